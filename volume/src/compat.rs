@@ -1,4 +1,4 @@
-//! The public paths of modules that have moved into a layer. Released paths keep resolving.
+//! Re-exports moved modules at their released public paths, so that those paths keep resolving.
 
 pub use crate::{
     cluster::{admin, heartbeat, masters},

@@ -26,15 +26,15 @@ pub struct VolumeServerConfig {
     pub cluster_port: u16,
     /// The `host:port` that clients are given; by default the advertised address.
     pub public_url: Option<String>,
-    /// Some of the masters. The others are learned from them.
+    /// The addresses of some of the masters. The server learns the others from them.
     pub masters: Vec<ServerAddress>,
     /// The server's data center.
     pub data_center: String,
     /// The server's rack in that data center.
     pub rack: String,
-    /// New volumes get 5-byte offsets.
+    /// Whether new volumes get 5-byte offsets.
     pub large_volumes: bool,
-    /// The largest needle, in bytes of data.
+    /// The maximum size of a needle's data, in bytes.
     pub max_needle_bytes: u64,
     /// The schedule of scrubs and vacuums.
     pub routine: Routine,
@@ -47,11 +47,12 @@ pub struct VolumeServerConfig {
 /// The schedule of automatic scrubs and vacuums.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct Routine {
-    /// Every volume is scrubbed within this time. `None` scrubs only on request.
+    /// The time within which every volume is scrubbed. If `None`, volumes are scrubbed only on
+    /// request.
     pub scrub_interval: Option<Duration>,
     /// The scrub rate limit per disk, in bytes per second.
     pub scrub_bytes_per_sec: NonZeroU64,
-    /// The delay of automatic work after a start.
+    /// How long automatic scrubs and vacuums wait after the server starts.
     pub quiet_after_start: Duration,
     /// The garbage ratio, between 0 and 1, above which a volume is vacuumed. `None` vacuums only on
     /// request.
@@ -61,10 +62,10 @@ pub struct Routine {
 /// How a server handles a read of a volume that it does not have.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum ReadMode {
-    /// Forwards it to a server that has the volume.
+    /// Forwards the read to a server that has the volume.
     #[default]
     Proxy,
-    /// Redirects the client to such a server.
+    /// Redirects the client to a server that has the volume.
     Redirect,
     /// Reports that the volume is not found.
     Local,
@@ -83,14 +84,14 @@ impl FromStr for ReadMode {
     }
 }
 
-/// One data directory.
+/// The settings of one data directory.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DirConfig {
-    /// Its path, which is created if it is missing.
+    /// The directory's path. The directory is created if it is missing.
     pub path: PathBuf,
-    /// Its disk type.
+    /// The directory's disk type.
     pub disk: DiskType,
-    /// Its volume limit and its reserve.
+    /// The directory's volume limit and its reserve of free space.
     pub limits: DirLimits,
 }
 
@@ -100,14 +101,15 @@ impl DirConfig {
         Self { path: path.into(), disk: DiskType::default(), limits: DirLimits::default() }
     }
 
-    /// Replaces the limits.
+    /// Returns these settings with the given limits.
     #[must_use]
     pub fn with_limits(self, limits: DirLimits) -> Self {
         Self { limits, ..self }
     }
 }
 
-/// Checks that a volume at `limit_bytes` can still take one needle of `max_needle_bytes`.
+/// Checks that the offset width can address a volume of `limit_bytes` plus one needle of
+/// `max_needle_bytes`.
 pub fn check_volume_size_limit(
     limit_bytes: u64,
     max_needle_bytes: u64,

@@ -59,8 +59,8 @@ use crate::{
     store::{Store, gauges, stalls::watch_disks},
 };
 
-/// A process runs one volume server per disk. Those whose directories share a file system must not claim its space
-/// twice.
+/// The file systems that this process uses. It runs one volume server per disk, and servers whose
+/// directories share a file system must not claim its space twice.
 static FILE_SYSTEMS: FileSystems = FileSystems::new();
 
 /// Why a volume server does not start.
@@ -81,15 +81,16 @@ pub enum VolumeStartError {
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct VolumeOptions {
-    /// Refuses all requests for needles on the public port.
+    /// Whether the public port refuses all requests for needles.
     pub s3_only: bool,
-    /// Whether a master of this process keeps its files in a data directory, which no remedy may then move.
+    /// Whether a master in this process keeps its files in a data directory. If so, no remedy may
+    /// advise moving that directory.
     pub is_beside_master: bool,
     feed_token: Option<FeedToken>,
 }
 
 impl VolumeOptions {
-    /// Serves `/changes` to the bearers of this token.
+    /// Enables `/changes` for clients that present this bearer token.
     pub fn enable_change_feed(&mut self, token: &str) {
         self.feed_token = Some(FeedToken::new(token));
     }
@@ -106,7 +107,7 @@ pub struct VolumeServer {
     masters: Arc<Masters>,
     acknowledged: watch::Receiver<bool>,
     report_numbers: Arc<ReportNumbers>,
-    /// This run of the server.
+    /// The id of this run of the server process.
     incarnation: Incarnation,
     gateway_port: Option<PublicPort>,
     routes: Option<PublicPort>,
@@ -137,7 +138,8 @@ impl VolumeServer {
         Self::start_boxed(config, options, clock, metrics, tasks).await
     }
 
-    /// Not async: the crate that awaits an `async fn` compiles it, and with it every task that it spawns.
+    /// Starts the server as a boxed future. This is not an `async fn`, because the crate that
+    /// awaits one would compile it, along with every task that it spawns.
     fn start_boxed(
         config: VolumeServerConfig,
         options: VolumeOptions,
@@ -284,18 +286,19 @@ impl VolumeServer {
         config.public_url.clone().unwrap_or_else(|| self.url(config))
     }
 
-    /// The public port's routes for an S3 gateway in this process. It reaches S3's needles and checks no
-    /// tokens, so never serve it on a port.
+    /// The public port's routes for an S3 gateway in this process. They can access S3's needles and
+    /// check no tokens, so never serve them on a port.
     pub fn door(&self) -> Option<PublicPort> {
         self.gateway_port.clone()
     }
 
-    /// What the public port serves, for a process that serves it on another port too.
+    /// The routes of the public port, for a process that also serves them on another port.
     pub fn public_routes(&self) -> Option<PublicPort> {
         self.routes.clone()
     }
 
-    /// The same for a caller in this process. Its requests count in the port's metrics.
+    /// The routes of the public port, for a caller in this process. Its requests count in the
+    /// port's metrics.
     #[doc(hidden)]
     pub fn metered_routes(&self) -> Option<Metered<PublicPort>> {
         self.metered_routes.clone()
@@ -321,8 +324,8 @@ impl VolumeServer {
         self.store.dirs()
     }
 
-    /// Resolves once a leading master has acknowledged this server; never if the process stops
-    /// before that, which the caller watches for.
+    /// Resolves once a leading master has acknowledged this server. Never resolves if the process
+    /// stops first, so the caller must also watch for that.
     pub async fn ready(&self) {
         let mut acknowledged = self.acknowledged.clone();
         let is_ready = acknowledged.wait_for(|is_acknowledged| *is_acknowledged).await.is_ok();
@@ -332,25 +335,27 @@ impl VolumeServer {
         }
     }
 
-    /// Reports to the leader at once, and waits up to a second for that.
+    /// Sends a report to the leader immediately, and waits up to a second for its acknowledgement.
     #[doc(hidden)]
     pub async fn flush_reports(&self) {
         self.report_numbers.flush().await;
     }
 
-    /// Whether the masters refuse this server, or cannot call it. It is not ready until an operator acts.
+    /// Whether the masters refuse this server, or cannot reach it. The server is then not ready
+    /// until an operator acts.
     pub fn is_rejected(&self) -> bool {
         self.masters.require_accepted().is_err()
             || self.masters.is_unreachable.load(Ordering::Relaxed)
     }
 
-    /// Whether the disk of a data directory is slow or hangs, so that others should be preferred.
+    /// Whether the disk of a data directory is slow or hangs, so that other servers should be
+    /// preferred.
     #[doc(hidden)]
     pub fn has_stalled_disk(&self) -> bool {
         self.store.data_dirs().iter().any(|dir| dir.liveness().is_stalled())
     }
 
-    /// Whether the disk of a data directory has finished nothing for ten seconds.
+    /// Whether the disk of a data directory has completed no operation for ten seconds.
     pub fn has_hung_disk(&self) -> bool {
         self.store.data_dirs().iter().any(|dir| dir.liveness().hangs())
     }

@@ -63,7 +63,7 @@ use crate::{
 /// The free space that counts as one volume slot.
 const MIN_VOLUME_BYTES: u64 = 1 << 20;
 
-/// How many volumes are closed in parallel. Each mostly waits for syncs.
+/// How many volumes are closed in parallel. Closing a volume mostly waits for syncs.
 const CLOSED_AT_ONCE: usize = 16;
 
 /// The volumes and directories of a server. Cheap to clone.
@@ -77,21 +77,22 @@ struct Inner {
     witness: Witness,
     lineage: StoredLineage,
     opener: Opener,
-    /// Includes the foreign volumes.
+    /// All open volumes, including foreign ones.
     volumes: RwLock<BTreeMap<VolumeId, Arc<Volume>>>,
     foreign: ForeignVolumes,
     unserved: Mutex<Unserved>,
     set_aside: Mutex<Vec<SetAsideReplica>>,
-    /// Held while those are moved or listed. It comes after `changing`.
+    /// Held while set-aside replicas are moved or listed. Lock it after `changing`.
     setting_aside: Mutex<()>,
     /// Held while a volume is created, replaced or removed.
     changing: locks::VolumeLocks,
-    /// The directory of each volume that is being created, whose slot it takes.
+    /// The directory of each volume that is being created. Such a volume already takes a slot
+    /// there.
     creating: Mutex<HashMap<VolumeId, Arc<DataDir>>>,
     neighbours: Arc<Neighbours>,
-    /// How stubs reach their shards.
+    /// The interface through which stubs read their shards.
     shard_access: OnceLock<Arc<dyn ShardAccess>>,
-    /// Ids that are reserved while a transferred or restored volume is being opened.
+    /// The volume ids that are reserved while a transferred or restored volume is being opened.
     replaced: Mutex<HashSet<VolumeId>>,
     changed: watch::Sender<()>,
     /// Held while joining a cluster, because masters of two clusters may respond at once.
@@ -110,9 +111,9 @@ pub enum StoreError {
         "this volume server belongs to cluster {ours}, but the request is for cluster {theirs}"
     )]
     OtherCluster {
-        /// Ours.
+        /// The cluster that this server belongs to.
         ours: ClusterId,
-        /// The caller's.
+        /// The cluster that the request is for.
         theirs: ClusterId,
     },
     /// No directory has both a free slot and free space.
@@ -137,8 +138,8 @@ impl StoreError {
 
 impl Store {
     /// Opens every volume of `dirs`, in parallel. A volume that cannot be opened is reported and
-    /// left untouched, without affecting the others. So is an unreadable directory, unless it is
-    /// the only usable one.
+    /// left untouched, without affecting the others. The same goes for an unreadable directory,
+    /// unless it is the only usable one.
     pub fn open(dirs: Vec<DataDir>, opener: Opener) -> Result<Self, DataDirError> {
         let dirs: Vec<Arc<DataDir>> = dirs.into_iter().map(Arc::new).collect();
         let me = dirs.first().map_or(ServerId::from(0), |dir| dir.identity().server);
@@ -191,19 +192,20 @@ impl Store {
         }
     }
 
-    /// The caller ensures that no volume with this id is open.
+    /// Adds an opened volume to the store. The caller must ensure that no volume with its id is
+    /// open.
     fn insert(&self, volume: Arc<Volume>) {
         stubs::connect_stub(self, &volume);
         let mut volumes = self.0.volumes.write();
         volumes.insert(volume.id(), volume);
     }
 
-    /// A volume that is served.
+    /// Returns the volume with this id if it is served, which excludes foreign volumes.
     pub fn volume(&self, id: VolumeId) -> Option<Arc<Volume>> {
         self.open_volume(id).filter(|volume| !volume.is_foreign())
     }
 
-    /// All volumes that are served, by id.
+    /// All volumes that are served, sorted by id.
     pub fn volumes(&self) -> Vec<Arc<Volume>> {
         self.open_volumes().into_iter().filter(|volume| !volume.is_foreign()).collect()
     }
@@ -221,7 +223,7 @@ impl Store {
         self.0.unserved.lock().reports()
     }
 
-    /// Why a volume that has files here is not served, if it is not.
+    /// Why a volume that has files here is not served. `None` if it is served or has no files here.
     pub fn unserved_reason(&self, id: VolumeId) -> Option<String> {
         self.0.unserved.lock().reason_of(id).map(str::to_owned)
     }
@@ -254,7 +256,7 @@ impl Store {
         &self.0.level
     }
 
-    /// What all volumes share: time, limits, the lease.
+    /// The state that all volumes share: the clock, the limits and the lease.
     pub fn shared(&self) -> &Shared {
         &self.0.opener.shared
     }
@@ -283,7 +285,7 @@ impl Store {
         &self.0.dirs
     }
 
-    /// Bytes free on the disks; one that has several directories counts once.
+    /// The free bytes on all disks. A disk with several data directories counts once.
     pub fn free_bytes(&self) -> u64 {
         let free = self.0.dirs.iter().map(|dir| (dir.device(), dir.free_bytes()));
         free.collect::<BTreeMap<u64, u64>>().values().sum()
@@ -321,7 +323,8 @@ impl Store {
         self.volumes().iter().map(|volume| volume.report()).collect()
     }
 
-    /// The highest needle key below `bound` on the disks, as the masters granted it.
+    /// The highest needle key below `bound` in any served volume. Keys of plain files in S3's
+    /// collection count without `PLAIN_KEY_BIT`, as the masters granted them.
     pub fn max_key_below(&self, bound: u64) -> u64 {
         let highest = |volume: &Arc<Volume>| {
             let published = volume.published();
@@ -335,7 +338,7 @@ impl Store {
         self.volumes().iter().map(highest).max().unwrap_or(0)
     }
 
-    /// Signals every change that warrants an immediate heartbeat.
+    /// Returns a receiver that is notified of every change that warrants an immediate heartbeat.
     pub fn subscribe(&self) -> watch::Receiver<()> {
         self.0.changed.subscribe()
     }
@@ -444,7 +447,7 @@ fn scan_dir(dir: &DataDir, unserved: &Mutex<Unserved>) -> Result<Vec<VolumeName>
     if dir.failure().is_some() {
         return Ok(Vec::new());
     }
-    // First, so that a volume on its way to the trash is not reported as missing.
+    // Finish moves first, so that a volume on its way to the trash is not reported as missing.
     deletion::finish_moves(dir);
     let scanned = unserved.lock().scan_leftovers(dir);
     scanned.map_err(|source| DataDirError::Io {
@@ -455,8 +458,8 @@ fn scan_dir(dir: &DataDir, unserved: &Mutex<Unserved>) -> Result<Vec<VolumeName>
     dir.volume_names()
 }
 
-/// Excludes all files that share a volume id: it is unknown which of them has the acknowledged
-/// writes.
+/// Removes all volumes that share an id from `found`, and records them as unserved, because it is
+/// unknown which has the acknowledged writes.
 fn without_duplicates<'a>(
     mut found: Vec<(&'a Arc<DataDir>, VolumeName)>,
     unserved: &Mutex<Unserved>,
@@ -480,8 +483,9 @@ fn without_duplicates<'a>(
     alone
 }
 
-/// How many volumes a directory may hold: the configured number, or else as many as have some free
-/// space. One more slot stays open inside the reserve, for a lost replica, however small.
+/// How many volumes a directory may hold: the configured number, or else the volumes in use plus as
+/// many as its free space allows. A directory that is down to its reserve keeps one slot open to
+/// replace a lost replica, however small.
 fn slots_of(dir: &DataDir, in_use: u32) -> u32 {
     dir.max_volumes().unwrap_or_else(|| {
         let available = dir.space().available_bytes();

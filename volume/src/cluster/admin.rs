@@ -108,11 +108,11 @@ async fn held_volumes(
     State((store, masters)): State<(Store, Arc<Masters>)>,
     headers: HeaderMap,
 ) -> Result<Json<WithSettings<HeldVolumes>>, Problem> {
-    // Older masters would recover the cluster at their own level.
+    // Refuse older masters, which would recover the cluster at their own, lower feature level.
     store.level().active().admit("the caller", caller_level(&headers))?;
     let masters = masters.reachable().iter().map(ToString::to_string).collect();
     let held = on_blocking_pool(move || {
-        // The timeline first: the volumes are then as the old masters left them.
+        // Read the timeline first: the volumes are then as the old masters left them.
         let timeline = store.level().timeline();
         let coding = store.level().codes_by_default();
         let mut held = WithSettings::new(store.held_volumes(masters), coding).on(timeline);

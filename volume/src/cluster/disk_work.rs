@@ -1,7 +1,8 @@
-//! The blocking work of the heartbeat loop, which must go on while a disk is slow or hangs.
+//! Runs the blocking work of the heartbeat loop, so that heartbeats continue while a disk is slow
+//! or hangs.
 //!
-//! Work that takes long finishes in the background, and further work is skipped meanwhile. So it must be work
-//! that the next heartbeat, or its response, asks for again.
+//! Work that takes long finishes in the background, and further work is skipped meanwhile. So only
+//! work that the next heartbeat, or its response, requests again may run here.
 
 use std::{sync::Arc, time::Duration};
 
@@ -9,19 +10,21 @@ use tokio::{task::spawn_blocking, time::timeout};
 
 use crate::store::Store;
 
-/// A few such waits and the heartbeat interval stay well below the masters' timeout.
+/// How long the heartbeat loop waits for disk work. A few such waits plus the heartbeat interval
+/// stay well below the masters' timeout.
 const WAIT_LIMIT: Duration = Duration::from_millis(200);
 
-/// One kind of work, of which one call runs at a time. A stalled disk may keep one more, so that it does not
-/// stop the work on the others.
+/// Runs one kind of blocking work, one call at a time. Each stalled disk allows one more call, so
+/// that it cannot block the work on the other disks.
 #[derive(Debug, Default)]
 pub(super) struct DiskWork {
-    /// Each running call has a clone.
+    /// Counts the running calls, each of which holds a clone.
     running: Arc<()>,
 }
 
 impl DiskWork {
-    /// Returns whether `work` has run to its end.
+    /// Runs `work` on the blocking pool, and waits for it briefly. Returns false if it was skipped,
+    /// or did not finish in time.
     pub(super) async fn run(
         &self,
         store: &Store,

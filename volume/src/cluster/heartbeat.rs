@@ -2,10 +2,10 @@
 //! carries the cluster id, the size limit, the read lease, newer configurations, and the volumes to
 //! delete.
 //!
-//! Reports are numbered deltas against the last one that the master acknowledged. A master that
-//! lost track acknowledges 0, and gets a full report. Numbers are unique across all masters within
-//! a run. So a master with two addresses, which gets two streams until `masters` notices, only
-//! causes extra full reports.
+//! Reports are numbered deltas against the last one that the master acknowledged. A master that has
+//! lost track acknowledges 0, and gets a full report. Within a run, report numbers are unique
+//! across all masters. So a master with two addresses, which gets two streams of reports until the
+//! `masters` module notices, only causes extra full reports.
 
 use std::{
     collections::HashMap,
@@ -50,11 +50,11 @@ use crate::{
     store::{Store, StoreError, Witness},
 };
 
-/// The heartbeat interval. A change triggers one earlier.
+/// The interval between heartbeats. A change triggers the next one early.
 const INTERVAL: Duration = Duration::from_millis(500);
 /// The retry interval while a master is unreachable.
 const RETRY: Duration = Duration::from_millis(100);
-/// The retry interval while this server is refused.
+/// The retry interval while a master refuses this server.
 const REFUSED_RETRY: Duration = Duration::from_secs(1);
 /// The retry interval for a master of another cluster.
 const OTHER_CLUSTER_RETRY: Duration = Duration::from_secs(5);
@@ -62,11 +62,11 @@ const OTHER_CLUSTER_RETRY: Duration = Duration::from_secs(5);
 /// The fixed properties of a server, which every heartbeat repeats.
 #[derive(Clone, Debug)]
 pub struct Introduction {
-    /// This run of the server.
+    /// The id of this run of the server process.
     pub incarnation: Incarnation,
-    /// `host:port` of the public listener, for the cluster.
+    /// The `host:port` of the public listener, as other servers reach it.
     pub url: String,
-    /// The same address as given to clients.
+    /// The address of the public listener that clients are given.
     pub public_url: String,
     /// `host:port` of the cluster listener.
     pub cluster_url: String,
@@ -76,7 +76,7 @@ pub struct Introduction {
     pub rack: String,
     /// Whether new volumes get 5-byte offsets.
     pub large_volumes: bool,
-    /// The largest needle, in bytes of data.
+    /// The maximum size of a needle's data, in bytes.
     pub max_needle_bytes: u64,
 }
 
@@ -92,9 +92,9 @@ pub(crate) struct ReportContext {
     /// Set once a leading master has acknowledged a report, and can call this server.
     pub(crate) acknowledged: watch::Sender<bool>,
     pub(crate) numbers: Arc<ReportNumbers>,
-    /// Counts requests.
+    /// The request counters that heartbeats report.
     pub(crate) traffic: Arc<TrafficCounter>,
-    /// Tracks the outcome of reports.
+    /// The known masters, with the outcome of the last report to each.
     pub(crate) masters: Arc<Masters>,
     pub(crate) tokens: Arc<TokenKeeper>,
     pub(crate) redundancy: Arc<Redundancy>,
@@ -140,24 +140,25 @@ pub(crate) struct Reporter {
     master: ServerAddress,
     /// Signalled by the watcher when the master has changes.
     news: Arc<Notify>,
-    /// Cancelled when this master leaves the set of those reported to.
+    /// Cancelled when this server should no longer report to this master.
     dropped: CancellationToken,
     /// Cancelled after the last report.
     ended: CancellationToken,
     /// The number and the contents of the last acknowledged report.
     base: Option<(u64, HashMap<VolumeId, VolumeReport>)>,
-    /// The master tracks only needle keys below this.
+    /// The limit below which the master tracks needle keys. Heartbeats report the highest key under
+    /// it.
     keys_below: u64,
-    /// The level in its last response.
+    /// The feature level in the master's last response.
     level: FeatureLevel,
     measuring: DiskWork,
-    /// Stores what responses bring.
+    /// Runs the disk work that stores and applies the master's responses.
     storing: DiskWork,
     marks: PendingMarks,
 }
 
 impl Reporter {
-    /// A reporter to `master`, which runs until `dropped` is cancelled.
+    /// Creates a reporter to `master`, which runs until `dropped` is cancelled.
     pub(crate) fn new(
         context: ReportContext,
         master: ServerAddress,
@@ -181,7 +182,8 @@ impl Reporter {
         }
     }
 
-    /// The long poll at the same master, which wakes this reporter when there are changes.
+    /// Creates the long poll to this reporter's master, which wakes the reporter when the master
+    /// has changes.
     pub(crate) fn watcher(&self) -> Watcher {
         let server = self.context.store.server();
         let incarnation = self.context.introduction.incarnation;
@@ -219,7 +221,7 @@ impl Reporter {
             // Best effort: otherwise the masters detect the stop themselves.
             drop(self.beat(true).await);
         }
-        // Only now: the master would take an earlier end of the long poll for a crash.
+        // End the long poll only now, because the master would take an earlier end for a crash.
         self.ended.cancel();
     }
 
@@ -295,8 +297,9 @@ impl Reporter {
             return Err(BeatError::Superseded);
         }
         if response.acknowledged > self.context.numbers.last() {
-            // The master has acknowledged a report that was never sent. This run may have acted in ways that it has
-            // forgotten, so it ends, without a last report.
+            // The master has acknowledged a report that this process never sent, so its memory was
+            // reverted. It may have acted in ways that it has forgotten, so this run ends without a
+            // last report.
             self.base = None;
             return Err(self.fail(REVERTED.to_owned()));
         }
@@ -306,7 +309,8 @@ impl Reporter {
             self.context.store.shared().lease.extend(sent);
         }
         self.keys_below = response.keys_below.unwrap_or(u64::MAX);
-        // A master that has just reached a level needs a full report to apply its rules.
+        // A master that has just reached a higher feature level needs a full report to apply that
+        // level's rules.
         let is_upgraded = std::mem::replace(&mut self.level, orders.feature_level) < self.level;
         let is_acknowledged = response.acknowledged == seq && !is_upgraded;
         let pause = match response.acknowledged {
@@ -318,7 +322,8 @@ impl Reporter {
         self.base = is_acknowledged.then_some((seq, reports));
         self.join(&response)?;
         self.marks.add(std::mem::take(&mut orders.marks));
-        // Before volumes are admitted, because they may hold S3 needles that the level protects.
+        // Store the feature level before volumes are admitted, because they may hold S3 needles
+        // that it protects.
         if !self.adopt_settings(&orders).await? {
             return Ok(pause);
         }
@@ -342,7 +347,8 @@ impl Reporter {
         Ok(pause)
     }
 
-    /// The server becomes ready only afterwards, however long they take.
+    /// Applies the response's orders for single volumes. If `is_ready`, the server becomes ready
+    /// once they are applied, however long that takes.
     async fn apply_volume_orders(&self, response: HeartbeatAnswer, is_ready: bool) {
         let marks = self.marks.clone();
         let acknowledged = self.context.acknowledged.clone();
@@ -478,8 +484,8 @@ impl Reporter {
     }
 }
 
-/// The delta against `base`: its number, the changed volumes, and the removed ones. Without a base,
-/// 0 and all volumes.
+/// Computes the delta against `base`: the base's report number, the changed volumes, and the
+/// removed volumes. Without a base, returns 0 and all volumes.
 fn changes(
     base: Option<&(u64, HashMap<VolumeId, VolumeReport>)>,
     reports: &HashMap<VolumeId, VolumeReport>,

@@ -22,7 +22,8 @@ pub(super) fn log_failure(master: &ServerAddress, error: &PeerError) {
 /// Why a heartbeat failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum BeatError {
-    /// The volumes' status is unknown, which must not be reported as having no volumes.
+    /// The volumes' status could not be collected. No heartbeat is sent, because it would report
+    /// that there are no volumes.
     #[error("internal error while collecting volume status ({0}): see the preceding log messages")]
     Unmeasured(#[from] JoinError),
     /// The request failed or was refused.
@@ -31,7 +32,8 @@ pub(super) enum BeatError {
     /// The master belongs to another cluster.
     #[error("{0}")]
     OtherCluster(String),
-    /// The same, but it is empty, and may be about to recover this server's cluster.
+    /// The master belongs to another cluster, but is empty, and may be about to recover this
+    /// server's cluster.
     #[error("{0}")]
     EmptyMaster(String),
     /// The master says that this server's data must not be served.
@@ -39,7 +41,7 @@ pub(super) enum BeatError {
     Refused(String),
     #[error("the cluster was recovered without it: stop it, and move its master directory aside")]
     Superseded,
-    /// The process has been told to stop, with the reason.
+    /// A fatal error is stopping the process, and its reason has already been reported.
     #[error("the server is shutting down")]
     Stopping,
 }

@@ -27,7 +27,8 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 
 static BOOT_ID: LazyLock<Option<String>> = LazyLock::new(platform::boot_id);
 
-/// `heartbeat` lists the volumes that have changed, and `reports` all.
+/// Collects the server facts that accompany a report. `heartbeat` lists only the changed volumes,
+/// and `reports` has all of them.
 pub(super) fn facts(
     context: &ReportContext,
     heartbeat: &Heartbeat,

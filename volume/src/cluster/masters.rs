@@ -1,9 +1,9 @@
 //! The set of masters that this server reports to.
 //!
-//! It starts as the configured addresses. A master that acknowledges a report lists all masters of
-//! the cluster, and each of them is then reported to. The configured addresses are tried again
-//! while none of those responds, because all may have moved. Each is tried at least once, so that a
-//! master of another cluster is noticed.
+//! The set starts as the configured addresses. A master that acknowledges a report lists all
+//! masters of the cluster, and the server then reports to each. While none of those responds, the
+//! configured addresses are tried again, because all masters may have moved. Each configured
+//! address is tried at least once, so that a master of another cluster is noticed.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, HashSet},
@@ -30,9 +30,10 @@ const LIST_LIMIT: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub struct Masters {
     list: Mutex<List>,
-    /// Those to report to.
+    /// The addresses of the masters to send heartbeats to.
     wanted: watch::Sender<HashSet<ServerAddress>>,
-    /// Whether the list has a refusal. Every request reads it.
+    /// Whether the masters refuse this server. It mirrors `List::refusal` without the lock, because
+    /// every request reads it.
     is_refused: AtomicBool,
     /// Whether the leader last said that it cannot call this server.
     pub(crate) is_unreachable: AtomicBool,
@@ -43,11 +44,12 @@ pub struct Masters {
 /// The outcome of the last report to an address.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Outcome {
-    /// A master of this server's cluster acknowledged it.
+    /// A master of this server's cluster acknowledged the report.
     Acknowledged,
-    /// A master of another cluster refused it, with this message.
+    /// A master of another cluster refused the report, with this message.
     OtherCluster(String),
-    /// A master of its own cluster said why its data must not be served.
+    /// A master of this server's cluster said that the server's data must not be served, for this
+    /// reason.
     Refused(String),
     Failed,
 }
@@ -62,7 +64,7 @@ pub(crate) struct Contradiction {
 
 #[derive(Debug, Default)]
 struct List {
-    /// From the leader's last response, foreign volumes included.
+    /// The volumes that the leader rejected in its last response, including foreign volumes.
     refused: Vec<Contradiction>,
     configured: Vec<ServerAddress>,
     /// The masters of the cluster, by node.
@@ -70,14 +72,14 @@ struct List {
     outcomes: HashMap<ServerAddress, Outcome>,
     /// Whether a master of this server's cluster has acknowledged or refused a report of this run.
     has_found_own: bool,
-    /// Why this server is refused. Only an acknowledgement ends that.
+    /// Why the masters refuse this server. Only an acknowledged report clears it.
     refusal: Option<String>,
     /// When a master of another cluster first responded.
     first_other_cluster_at: Option<BootTime>,
 }
 
 impl Masters {
-    /// Starts with the configured addresses.
+    /// Creates the set of masters from the configured addresses.
     pub fn new(configured: Vec<ServerAddress>) -> Self {
         let list = List { configured, ..List::default() };
         let wanted = watch::Sender::new(list.wanted());
@@ -107,8 +109,8 @@ impl Masters {
         self.publish(&list);
     }
 
-    /// Asks a master for the others. Its refusal lists none, and the status names a refused server only if the
-    /// leader hears from it.
+    /// Asks a master that refuses this server for the other masters. A refusal lists none, and the
+    /// cluster's status shows a refused server only if its heartbeats reach the leader.
     pub(crate) async fn learn_from(&self, master: &ServerAddress, peers: &PeerClient) {
         let listed = peers.fetch(&master.cluster(), route::MASTERS, LIST_LIMIT).await;
         if let Ok(wire::Masters { masters }) = listed {
@@ -130,7 +132,8 @@ impl Masters {
             list.first_other_cluster_at.get_or_insert(now);
         }
         list.outcomes.insert(master.clone(), outcome.clone());
-        // One master may lag behind those that have accepted this server.
+        // A refusal counts only if no master accepts this server, because one master may lag behind
+        // the others.
         if let Outcome::Refused(reason) = outcome
             && !list.wanted().iter().any(|at| list.is_reachable(at))
         {
@@ -156,7 +159,8 @@ impl Masters {
         self.list.lock().has_found_own
     }
 
-    /// Fails while the masters refuse this server: it would deny files that the cluster has.
+    /// Fails while the masters refuse this server, because it would report files as missing that
+    /// the cluster has.
     pub(crate) fn require_accepted(&self) -> Result<(), Problem> {
         if !self.is_refused.load(Ordering::Relaxed) {
             return Ok(());
@@ -203,8 +207,9 @@ impl Masters {
 }
 
 impl List {
-    /// Merges a master's list of all masters. Followers may lag, so only the leader's list removes
-    /// one. A master that responds at its known address keeps it, whatever other address is listed.
+    /// Merges one master's list of all masters into the known set. Only the leader's list removes a
+    /// master, because followers may lag. A master that responds at its known address keeps that
+    /// address, whatever the list says.
     fn learn(&mut self, from: &ServerAddress, masters: &[MasterReport], is_leader: bool) {
         if is_leader {
             self.known.retain(|node, _| masters.iter().any(|master| master.node == *node));

@@ -1,9 +1,12 @@
-//! This server as part of the cluster: what it reports to the masters, and what they order it to do.
+//! This server as part of the cluster: what it reports to the masters, and what they order it to
+//! do.
 //!
-//! - `masters`: which masters it reports to. `heartbeat`: the reports. `orders`: what their responses cause.
+//! - `masters`: which masters it reports to. `heartbeat`: the reports. `orders`: what their
+//!   responses cause.
 //! - `disk_work`: keeps heartbeats from waiting for a disk.
-//! - `redundancy`: what a refused copy holds that the cluster has too.
-//! - `watch`: the long poll that signals configuration changes one way, and a crash the other.
+//! - `redundancy`: finds the volumes of a refused server whose records the cluster also has.
+//! - `watch`: the long poll that tells this server of configuration changes, and the master of a
+//!   crash.
 //! - `warnings`: early signs of trouble that heartbeats include.
 //! - `admin`: the routes of the cluster port.
 

@@ -8,7 +8,8 @@ use parking_lot::Mutex;
 
 use crate::{engine::marks::learn_mark, store::Store};
 
-/// The marks of one master that have not reached their replicas. Unlike other orders, they are sent only once.
+/// The marks from one master that have not been delivered to their replicas yet. They are kept
+/// because, unlike other orders, a mark is sent only once.
 #[derive(Clone, Debug, Default)]
 pub(super) struct PendingMarks(Arc<Mutex<HashMap<VolumeId, VolumeMark>>>);
 
@@ -17,7 +18,8 @@ impl PendingMarks {
         self.0.lock().extend(marks.into_iter().map(|mark| (mark.volume, mark)));
     }
 
-    /// Has the replicas test themselves. The marks of those that are too busy stay.
+    /// Passes each mark to its replica, which checks whether it is stale. The mark of a replica
+    /// that is too busy stays pending.
     fn deliver(&self, store: &Store) {
         let marks: Vec<VolumeMark> = self.0.lock().values().copied().collect();
         for mark in marks {
@@ -41,7 +43,7 @@ pub(super) fn has_work(response: &HeartbeatAnswer, marks: &PendingMarks) -> bool
     marks.0.lock().len() + configs.len() + deleted.len() + surplus.len() + refused.len() > 0
 }
 
-/// Applies the marks, configurations, deletions and refusals. It blocks.
+/// Applies the marks, configurations, deletions and refusals of a heartbeat response. Blocks.
 pub(super) fn apply(store: &Store, response: HeartbeatAnswer, marks: &PendingMarks) {
     let HeartbeatAnswer { cluster, mut configs, deleted, surplus, refused, .. } = response;
     marks.deliver(store);

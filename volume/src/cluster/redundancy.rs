@@ -1,5 +1,6 @@
-//! While this server is refused as a copy, compares its logs with those of their members. The masters advise moving
-//! a copy away only if it has no record that the cluster lacks. Sizes and times cannot show that.
+//! While the masters refuse this server as a copy of another, compares each of its volumes with a
+//! member's replica. The masters advise moving the copy away only if it has no record that the
+//! cluster lacks, which sizes and times cannot show.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -18,23 +19,25 @@ const PAUSE_FACTOR: u32 = 4;
 
 #[derive(Debug, Default)]
 pub(crate) struct Redundancy {
-    /// The result of the last comparison.
+    /// The volumes that the last comparison found to be redundant.
     volumes: Mutex<Vec<VolumeId>>,
     comparing: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Redundancy {
-    /// The volumes of which a member has every record.
+    /// The local volumes whose records are all in a member's replica too.
     pub(super) fn volumes(&self) -> Vec<VolumeId> {
         self.volumes.lock().clone()
     }
 
-    /// Call it when the server is accepted, because its logs may then grow.
+    /// Discards the last comparison's result. Call it when the server is accepted, because its
+    /// volumes may then grow.
     pub(super) fn clear(&self) {
         self.volumes.lock().clear();
     }
 
-    /// Starts a comparison in the background, unless one is running. `master` is a cluster port.
+    /// Starts comparing the volumes with their members in the background, unless a comparison is
+    /// running. `master` is the address of a master's cluster port.
     pub(super) fn compare(self: Arc<Self>, replicator: &Replicator, master: String) {
         let Ok(turn) = self.comparing.clone().try_lock_owned() else { return };
         let tasks = &replicator.tasks;

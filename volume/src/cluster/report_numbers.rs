@@ -1,4 +1,5 @@
-//! Numbers the reports of one run to all masters, and tracks which the leader has.
+//! Numbers this run's reports to all masters, and tracks the latest one that the leader has
+//! acknowledged.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering},
@@ -7,7 +8,7 @@ use std::{
 
 use tokio::{sync::watch, time::timeout};
 
-/// There may be no leader.
+/// How long `flush` waits for the leader's acknowledgement, because there may be no leader.
 const FLUSH_LIMIT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
@@ -18,7 +19,7 @@ pub(crate) struct ReportNumbers {
 }
 
 impl ReportNumbers {
-    /// Call it before the report is collected.
+    /// Allocates the next report number. Call it before the report's contents are collected.
     pub(super) fn next(&self) -> u64 {
         self.last.fetch_add(1, Ordering::Relaxed) + 1
     }
@@ -31,12 +32,13 @@ impl ReportNumbers {
         self.received.send_replace(number);
     }
 
-    /// Changes when a report is wanted at once.
+    /// Returns a receiver that is notified when a report should be sent immediately.
     pub(super) fn requests(&self) -> watch::Receiver<()> {
         self.requests.subscribe()
     }
 
-    /// Waits until the leader has a report of all that has happened so far.
+    /// Triggers a report, and waits until the leader has acknowledged one that covers everything so
+    /// far, or until a timeout.
     pub(crate) async fn flush(&self) {
         let last = self.last();
         let mut received = self.received.subscribe();

@@ -1,11 +1,13 @@
-//! Draws the tokens by which the masters recognize this server's directories: at each start, at a stop, and
-//! periodically while its volumes change. A copy that was made before the latest draw is then refused.
+//! Generates the run tokens by which the masters recognize this server's directories. A token is
+//! *drawn* at each start, at a stop, and periodically while volumes change. A copy of a directory
+//! that predates the latest token is then refused.
 //!
-//! A token is in every directory before a heartbeat presents it. If it cannot be stored, the previous
-//! one stays in force.
+//! A token is stored in every directory before a heartbeat presents it. If it cannot be stored, the
+//! previous token stays in force.
 //!
-//! At feature level 4, which has no marks, each draw also stores how far the volumes have been written. A server
-//! that starts with less presents none of its stored tokens, so it counts as an older copy too.
+//! At feature level 4, which has no marks, each draw also stores the end of every volume's log. A
+//! server that starts with shorter logs presents none of its stored tokens, so it also counts as an
+//! older copy.
 
 use std::{
     hash::{DefaultHasher, Hash, Hasher},
@@ -32,29 +34,34 @@ use crate::{
 };
 
 const TICK: Duration = Duration::from_millis(500);
-/// Between two draws while the volumes change. Each costs two syncs here, and an entry in the masters' log.
+/// The interval between new run tokens while volumes change. Each token costs two syncs here, and
+/// an entry in the masters' log.
 const INTERVAL: Duration = Duration::from_secs(30);
-/// A slow disk delays the first and the last heartbeat by at most this.
+/// The maximum time by which storing a token on a slow disk delays the first and the last
+/// heartbeat.
 const WAIT_LIMIT: Duration = Duration::from_secs(1);
-/// Each start without a leader adds a token.
+/// The maximum number of run tokens that are kept. Each start without a leader adds one.
 const MAX_TOKENS: usize = 32;
-/// Further ones are named only in the log.
+/// The maximum number of outdated volumes that a heartbeat lists. Any others appear only in the
+/// log.
 const MAX_OUTDATED: usize = 64;
 
 #[derive(Debug)]
 pub(crate) struct TokenKeeper {
     store: Store,
-    /// What heartbeats present. `None` until the directories were read.
+    /// The run tokens that heartbeats present. `None` until the directories have been read.
     tokens: Mutex<Option<Tokens>>,
     is_contested: AtomicBool,
-    /// The volumes whose files were replaced by older ones. Nothing is stored until the masters accept that, so
-    /// that the newer files can still be put back.
+    /// The volumes whose files were replaced by older ones. No new token is stored until the
+    /// masters accept that, so that the newer files can still be put back.
     outdated: Mutex<Vec<VolumeId>>,
-    /// The log ends of the volumes that this run has not seen, or has seen damaged. Their files may return.
+    /// The stored log ends of volumes that are missing or damaged in this run. They are kept
+    /// because the files may return.
     absent: Mutex<LogEnds>,
-    /// Those of the last draw.
+    /// The log ends that were stored with the latest token.
     drawn: Mutex<LogEnds>,
-    /// The time of this run's last draw, and the digest of the volumes then. Held during a draw.
+    /// When this run last drew a token, and the digest of the volumes at that time. The lock is
+    /// held during a draw.
     last_draw: Mutex<Option<(BootTime, u64)>>,
 }
 
@@ -80,7 +87,8 @@ impl TokenKeeper {
         self.outdated.lock().clone()
     }
 
-    /// Drops the tokens from before the one that the masters have. The next draw stores that.
+    /// Drops the tokens that are older than `token`, which the masters have confirmed. The next
+    /// draw stores the shorter list.
     pub(super) fn confirm(&self, token: RunToken) {
         let mut tokens = self.tokens.lock();
         let Some(tokens) = tokens.as_mut() else { return };
@@ -95,7 +103,8 @@ impl TokenKeeper {
         }
     }
 
-    /// Reads the stored tokens, and draws this run's first. Call it before the first heartbeat.
+    /// Reads the stored tokens, and generates this run's first token. Call it before the first
+    /// heartbeat.
     pub(super) async fn start(self: &Arc<Self>) {
         let keeper = self.clone();
         match on_blocking_pool(move || Ok(keeper.read())).await {
@@ -105,9 +114,9 @@ impl TokenKeeper {
         self.draw_now().await;
     }
 
-    /// Draws a token, unless nothing has changed since the last one.
+    /// Generates and stores a new token, unless no volume has changed since the last one.
     pub(super) async fn draw_now(self: &Arc<Self>) {
-        // It finishes in the background.
+        // After the timeout, the draw finishes in the background.
         drop(tokio::time::timeout(WAIT_LIMIT, self.clone().draw_after(Duration::ZERO)).await);
     }
 
@@ -135,7 +144,8 @@ impl TokenKeeper {
         self.restore_files();
         let failed: Vec<_> =
             self.store.data_dirs().iter().filter(|dir| dir.failure().is_some()).collect();
-        // A failed disk would lack the new token when it is back. A copy that took a directory's place should.
+        // Skip the draw while a disk has failed, because it would lack the new token when it
+        // returns. A copy that has taken a directory's place is meant to lack it.
         if !failed.iter().all(|dir| is_swapped(dir)) {
             return Ok(());
         }
@@ -167,7 +177,8 @@ impl TokenKeeper {
         self.store.level().active() >= FeatureLevel::MARKS
     }
 
-    /// Puts back a file that was removed or replaced, or the next start would be taken for a copy.
+    /// Rewrites the token file in each directory where it was removed or replaced. Otherwise the
+    /// masters would take the server for a copy at its next start.
     fn restore_files(&self) {
         let tokens = self.current();
         let Some(latest) = tokens.values.last() else { return };
@@ -207,7 +218,8 @@ impl TokenKeeper {
         self.store.data_dirs().iter().filter(|dir| dir.failure().is_none())
     }
 
-    /// The newest of all directories: one that was added, or was out of service, has missed draws.
+    /// Reads the tokens of the directory that has the newest ones, because a directory that was
+    /// added or was out of service has missed some.
     fn read(&self) -> Tokens {
         let read = |dir: &Arc<DataDir>| {
             let path = dir.path().display();
@@ -232,7 +244,8 @@ impl TokenKeeper {
     }
 }
 
-/// A damaged volume has a finding of its own, which leaves the others in service.
+/// Returns the volumes whose logs end before their stored `ends`. Damaged volumes are excluded:
+/// they have their own health finding, which leaves the other volumes in service.
 fn outdated_volumes(ends: &LogEnds, reports: &[VolumeReport]) -> Vec<VolumeId> {
     let is_outdated =
         |report: &&VolumeReport| report.condition != Condition::Damaged && ends.is_ahead_of(report);
@@ -243,7 +256,7 @@ fn outdated_volumes(ends: &LogEnds, reports: &[VolumeReport]) -> Vec<VolumeId> {
     ids
 }
 
-/// Changes with every write.
+/// A hash of the volumes' log ends, which changes with every write.
 fn digest(reports: &[VolumeReport]) -> u64 {
     let of_each = reports.iter().map(|report| {
         let mut hasher = DefaultHasher::new();
@@ -257,7 +270,8 @@ fn is_swapped(dir: &DataDir) -> bool {
     !dir.is_in_place() && Tokens::read(dir).is_ok_and(|tokens| !tokens.values.is_empty())
 }
 
-/// The masters have one of the oldest tokens, or else one of the newest.
+/// Appends a token. A full list drops its middle token, because the masters have one of the oldest
+/// or one of the newest.
 fn add(tokens: &mut Tokens, value: u64) {
     if tokens.values.len() >= MAX_TOKENS {
         tokens.values.remove(MAX_TOKENS / 2);

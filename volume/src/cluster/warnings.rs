@@ -5,9 +5,10 @@ use dulse_shared::wire::{FindingCode, Warning};
 
 use crate::store::Store;
 
-/// Well below the minute of skew at which the deletion of expired data stops.
+/// The clock difference from a master above which the server warns. It is well below the one minute
+/// at which the deletion of expired data stops.
 const MAX_APART_SECS: f64 = 10.0;
-/// A new volume has three files.
+/// The number of free inodes below which the server warns. A new volume needs three.
 const FEW_FILES: u64 = 1_000;
 
 pub(crate) fn warnings(store: &Store) -> Vec<Warning> {

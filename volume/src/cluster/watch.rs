@@ -10,7 +10,7 @@ use dulse_shared::{
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-/// A master holds the request for half a minute.
+/// The timeout of the long poll, which a master holds open for half a minute.
 const TIMEOUT: Duration = Duration::from_secs(40);
 /// The retry interval while a master is unreachable. The heartbeats log that failure.
 const RETRY: Duration = Duration::from_millis(250);
@@ -18,20 +18,20 @@ const RETRY: Duration = Duration::from_millis(250);
 /// Watches one master.
 #[derive(Debug)]
 pub(crate) struct Watcher {
-    /// The request, with the last version seen.
+    /// The long poll's request, which includes the last configuration version seen.
     pub(crate) watch: Watch,
     /// `host:port` of the master's cluster port.
     pub(crate) master: String,
     pub(crate) peers: PeerClient,
     /// Cancelled after the last heartbeat to this master.
     pub(crate) ended: CancellationToken,
-    /// Triggers a heartbeat, which fetches the changes, or finds the master unreachable and then
-    /// retries quickly.
+    /// Notified to trigger a heartbeat. That heartbeat fetches the changes, or finds the master
+    /// unreachable and then retries quickly.
     pub(crate) news: Arc<Notify>,
 }
 
 impl Watcher {
-    /// Watches until the process stops.
+    /// Repeats the long poll until `ended` is cancelled.
     pub(crate) async fn run(mut self) {
         loop {
             let response = tokio::select! {

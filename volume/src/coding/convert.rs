@@ -1,5 +1,5 @@
-//! Brings the replicas of this server in line with their configurations: switches them to the active generation,
-//! or decodes them.
+//! Converts this server's replicas to match their configurations: switches them to the active shard
+//! generation, or decodes them.
 
 use std::{io, sync::Arc};
 
@@ -19,7 +19,7 @@ use crate::{
     erasure::{BaseReader, ShardAccess, confirm_shards, find_descriptor, spare_shards},
 };
 
-/// Conversions at a time. A decoding writes a whole volume.
+/// The maximum number of concurrent conversions, because decoding writes a whole volume.
 const MAX_RUNNING: usize = 4;
 
 /// Starts the conversions that are due, as far as there is capacity.
@@ -65,8 +65,9 @@ fn switch(service: &CodingService, volume: &Arc<Volume>, active: &Generation) ->
     convert(volume, Output::Stub(&base), &mut |_| true).map_err(io::Error::other)
 }
 
-/// Whether a stub loses no tolerance by switching to an incomplete generation: its own was retired, or lacks as
-/// many shards. One dead server usually had a shard of both.
+/// Whether a stub loses no fault tolerance by switching to the `active` shard generation, even if
+/// that lacks shards. This holds if the stub's own shard generation was retired, or has no more
+/// spare shards. A dead server usually held a shard of both.
 async fn is_no_worse(access: &dyn ShardAccess, volume: &Volume, active: &Generation) -> bool {
     let config = volume.config();
     let id = volume.id();
@@ -79,7 +80,7 @@ async fn is_no_worse(access: &dyn ShardAccess, volume: &Volume, active: &Generat
 }
 
 fn decode(volume: &Arc<Volume>, progress: &Progress) -> io::Result<()> {
-    // What is copied is read again from the disk.
+    // The total counts the live data twice, because the copied data is read back from the disk.
     let mut done_bytes = 0;
     let total_bytes = volume.report().logical_bytes() + volume.report().live_bytes;
     let mut pace = |bytes| {

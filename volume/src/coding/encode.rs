@@ -31,13 +31,15 @@ use crate::{
     format::append_crc,
 };
 
-/// Between two looks whether the encoding was cancelled, while a holder is awaited.
+/// The interval between checks for cancellation while the encoder waits for a holder.
 const PAUSE: Duration = Duration::from_millis(200);
-/// A holder that accepts no block for this long has failed.
+/// How long a holder may take to accept a block before the encoding fails.
 const SEND_LIMIT: Duration = Duration::from_secs(120);
-/// A holder reads its whole shard back before it responds.
+/// How long the encoder waits for a holder's final response. The holder first reads its whole shard
+/// back.
 const INSTALL_LIMIT: Duration = Duration::from_secs(3_600);
-/// Rows that are kept in memory at most, in bytes.
+/// The maximum size of the index rows that are buffered in memory before they are written to the
+/// spool file.
 const ROWS_PIECE_BYTES: usize = 1 << 20;
 
 pub(super) fn encode(
@@ -88,7 +90,8 @@ pub(super) fn encode(
     uploads.finish()
 }
 
-/// One request to each holder. Dropping it breaks them off.
+/// The streaming uploads of an encoding, one to each shard's holder. Dropping this value aborts
+/// them.
 struct Uploads<'a> {
     service: &'a CodingService,
     order: &'a CodingOrder,
@@ -173,7 +176,8 @@ fn wait(
     })
 }
 
-/// The rows of the base, which follow its records. A volume may have more than memory should hold.
+/// A temporary file for the index rows of a coded volume's base, which are sent after its records.
+/// A volume may have too many rows to keep in memory.
 struct RowSpool {
     file: Arc<dyn VolumeFile>,
     space: Arc<DirSpace>,

@@ -1,4 +1,5 @@
-//! The coding jobs of this server process: those that run, and how recent ones ended.
+//! The erasure coding jobs of this server process: the running ones, and the outcomes of recent
+//! ones.
 
 use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
 
@@ -12,9 +13,9 @@ use parking_lot::Mutex;
 
 use crate::io::blocking::on_blocking_pool;
 
-/// How long the end of a job is reported.
+/// How long a finished job stays in the reports to the masters.
 const REPORTED_FOR: Duration = Duration::from_secs(120);
-/// A job that failed rests for this long, and for as long again as it ran.
+/// The pause before a failed job may run again. The duration of the failed attempt is added to it.
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -38,7 +39,7 @@ pub(super) struct Jobs {
     tasks: Tasks,
 }
 
-/// What a running job reports through.
+/// The handle through which a running coding job reports its progress.
 #[derive(Debug)]
 pub(super) struct Progress {
     jobs: Jobs,
@@ -46,7 +47,7 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    /// Reports how far the job is. An error if the server stops.
+    /// Records the job's progress. Fails if the server is shutting down.
     pub(super) fn note(&self, done_bytes: u64, total_bytes: u64) -> io::Result<()> {
         if self.jobs.tasks.is_stopping() {
             return Err(io::Error::other("the server is shutting down"));
@@ -63,8 +64,8 @@ impl Jobs {
         Self { entries: Arc::default(), clock, tasks }
     }
 
-    /// Runs `work` on a blocking thread, unless the job runs or has just failed. A generation is encoded and
-    /// verified only once.
+    /// Runs `work` on a blocking thread, unless the job is already running or has just failed. A
+    /// shard generation is encoded and verified only once.
     pub(super) fn start(
         &self,
         id: JobId,
@@ -119,13 +120,14 @@ impl Jobs {
         self.tasks.is_stopping()
     }
 
-    /// The running jobs that match.
+    /// Counts the running jobs for which `matches` returns true.
     pub(super) fn running(&self, matches: impl Fn(&JobId) -> bool) -> usize {
         let entries = self.entries.lock();
         entries.iter().filter(|(id, entry)| entry.ended_at.is_none() && matches(id)).count()
     }
 
-    /// Forgets jobs that ended long ago, unless their generation is still pending, and reports the others.
+    /// Forgets jobs that ended long ago, unless their shard generation is still pending, and
+    /// reports the others.
     pub(super) fn report(&self, is_pending: impl Fn(&JobId) -> bool) -> Vec<CodingJob> {
         let mut entries = self.entries.lock();
         let is_recent = |at| self.clock.since(at) < REPORTED_FOR;

@@ -1,5 +1,5 @@
-//! Writes a shard on this server: copied from its holder where that has it intact, and otherwise
-//! reconstructed. Repair, drain and balance all use it.
+//! Writes a shard on this server, copying the pages that its current holder has intact and
+//! reconstructing the others. Repair, drain and balance all use this job.
 
 use std::io;
 

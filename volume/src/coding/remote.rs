@@ -1,4 +1,5 @@
-//! Shards wherever they are: on this server's disks, or on the cluster ports of their holders.
+//! Reads shards wherever they are: from this server's disks, or through the cluster ports of their
+//! holders.
 
 use std::{collections::HashMap, io, ops::Range, sync::Arc, time::Duration};
 
@@ -25,9 +26,9 @@ use crate::{
     store::{Neighbours, Store, shared_neighbours},
 };
 
-/// A holder that takes longer for some pages has failed.
+/// The timeout of one request to a shard's holder.
 const LIMIT: Duration = Duration::from_secs(10);
-/// Reads avoid a holder for this long after it has failed or been slow.
+/// How long reads avoid a holder after it has failed or been slow.
 const SUSPECT_FOR: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
@@ -35,7 +36,8 @@ pub(super) struct RemoteShards {
     me: ServerId,
     local: Arc<ShardStore>,
     pub(super) peers: PeerClient,
-    /// Addresses, from the masters' polls. Until the first, those that came with configurations serve.
+    /// The server addresses from the masters' polls. Until the first poll, the addresses that came
+    /// with volume configurations are used.
     polled: RwLock<HashMap<ServerId, Neighbour>>,
     neighbours: Arc<Neighbours>,
     failed_at: RwLock<HashMap<ServerId, BootTime>>,
@@ -61,7 +63,7 @@ impl RemoteShards {
         self.polled.write().extend(servers.into_iter().map(|known| (known.server, known)));
     }
 
-    /// The cluster port of a server.
+    /// The address of a server's cluster port.
     pub(super) fn address(&self, server: ServerId) -> io::Result<String> {
         let unknown = || io::Error::other(format!("the address of server {server} is unknown"));
         self.find(server).map(|known| known.cluster_url).ok_or_else(unknown)
@@ -78,7 +80,8 @@ impl RemoteShards {
         let limit = query.count as usize * PAGE_BYTES;
         let pages = async {
             let body: Body = self.peers.download(&address, &path).await.map_err(|error| {
-                // A holder that lacks one shard is no reason to avoid its others.
+                // Do not avoid a holder that refuses one shard, because it can still serve its
+                // others.
                 if !matches!(error, PeerError::Refused { .. }) {
                     self.note_slow(holder);
                 }
@@ -99,7 +102,8 @@ impl RemoteShards {
     }
 }
 
-/// Pages of a local shard. They are verified here too, so that the holder learns of its own corruption.
+/// Reads pages of a local shard. They are also verified here, so that the holder learns of its own
+/// corruption.
 pub(super) async fn read_local(file: Arc<ShardFile>, pages: Range<u64>) -> io::Result<Bytes> {
     let first = pages.start;
     let reader = file.clone();

@@ -31,15 +31,17 @@ pub(super) const TRAILER: &str = "/shards/trailer";
 pub(super) const SCRUB: &str = "/shards/scrub";
 pub(super) const STORE: &str = "/shards/store";
 
-/// Pages of one request: 4 MiB.
+/// The maximum number of pages in one request, which is 4 MiB.
 const MAX_PAGES: u64 = 1024;
-/// An encoder that sends nothing for this long is gone. It may wait for a vacuum before its first stripe.
+/// How long an encoder may send nothing before a shard's upload fails. It may have to wait for a
+/// vacuum before its first stripe.
 const SILENCE: Duration = Duration::from_secs(3_600);
 
 /// Which pages of which shard a request is about.
 #[derive(Clone, Copy, Debug, Deserialize)]
 pub(super) struct ShardQuery {
-    /// The server that is meant. Another one may have taken its address.
+    /// The id of the server that the request is meant for, because another server may have taken
+    /// over its address.
     pub(super) holder: ServerId,
     volume: VolumeId,
     generation: GenerationId,
@@ -167,14 +169,14 @@ async fn scrub(
     on_blocking_pool(verify).await.map(Json).map_err(failed)
 }
 
-/// Where a new shard goes, and about how large it is.
+/// The disk type and the estimated size of a new shard.
 #[derive(Deserialize)]
 struct Placement {
     disk: DiskType,
     bytes: u64,
 }
 
-/// Stores the body as a shard file. The response follows when it is durable and verified.
+/// Stores the request body as a shard file, and responds once the file is durable and verified.
 async fn store(
     State(service): Service,
     Query(query): Query<ShardQuery>,

@@ -1,4 +1,4 @@
-//! Answers the masters' polls and starts what they order.
+//! Responds to the masters' erasure coding polls, and starts the jobs that they order.
 
 use std::{io, sync::Arc};
 
@@ -33,14 +33,15 @@ use crate::{
     store::{Store, connect_stubs},
 };
 
-/// Cheap to clone.
+/// A volume server's erasure coding service, which holds its shards and runs its coding jobs. Cheap
+/// to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct CodingService {
     pub(super) store: Store,
     pub(super) shards: Arc<ShardStore>,
     pub(super) remote: Arc<RemoteShards>,
     pub(super) jobs: Jobs,
-    /// Shared with the repair of replicas.
+    /// The rate limiter for rebuilding shards, which is shared with the repair of replicas.
     pub(super) repair_rate: Arc<Pacer>,
 }
 
@@ -70,7 +71,7 @@ impl CodingService {
         self.remote.meet(poll.servers);
         let volumes = if poll.with_replicas { self.store.volumes() } else { Vec::new() };
         start_conversions(self, &volumes);
-        // Before the shards, so that those of a finished job are listed.
+        // Report the jobs before the shards, so that the shards of a finished job are listed.
         let jobs = self.jobs.report(|job| self.is_pending(job.volume, job.generation));
         CodingReport {
             server: self.store.server(),
@@ -107,7 +108,8 @@ impl CodingService {
         Ok(())
     }
 
-    /// The replica, if this process is the encoder, and no upload can be committed any more.
+    /// Returns the replica to encode. Fails unless this process is the order's encoder, and the
+    /// replica can no longer commit uploads.
     fn volume_to_encode(&self, order: &CodingOrder) -> Result<Arc<Volume>, Problem> {
         let encoder = order.generation.encoder;
         let id = order.volume;
@@ -120,7 +122,7 @@ impl CodingService {
         })
     }
 
-    /// Whether the replica here is still waiting for this generation.
+    /// Whether this shard generation is still pending in the local replica's configuration.
     pub(super) fn is_pending(&self, volume: VolumeId, generation: GenerationId) -> bool {
         self.store.volume(volume).is_some_and(|volume| {
             let config = volume.config();
@@ -129,14 +131,15 @@ impl CodingService {
         })
     }
 
-    /// Ends a job whose generation was abandoned.
+    /// Fails if the order's shard generation was abandoned, which ends its job.
     pub(super) fn check_pending(&self, order: &CodingOrder) -> io::Result<()> {
         let is_pending = self.is_pending(order.volume, order.generation.id);
         is_pending.then_some(()).ok_or_else(|| io::Error::other("the encoding was cancelled"))
     }
 }
 
-/// Probes the shards' files and restores the displaced ones, a last time when the process stops.
+/// Periodically checks that the shard files are still in place, and restores those that are not.
+/// Does so once more when the process stops.
 async fn keep_on_disk(shards: Arc<ShardStore>, tasks: Tasks) {
     let has_shards = |shards: &Arc<ShardStore>| !shards.is_empty();
     tokio::join!(

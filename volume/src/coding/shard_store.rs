@@ -1,7 +1,7 @@
 //! The shards in this server's data directories.
 //!
-//! A shard gets its name only after it was synced and verified from the disk. It leaves only by a decision that
-//! is newer than its assignment, never for being unknown.
+//! A shard file gets its final name only after it was synced and verified from the disk. It is
+//! removed only by a decision that is newer than its assignment, never for being unknown.
 
 mod presence;
 
@@ -25,10 +25,11 @@ use crate::disk::{
     shard_name, staged_path, write_all_at,
 };
 
-/// A discarded shard stays readable this long, for the downloads and backups that began with it, unless its space
-/// is needed.
+/// How long a discarded shard stays readable for downloads and backups that already use it, unless
+/// its space is needed.
 const READABLE_AFTER_DISCARD: Duration = Duration::from_secs(600);
-/// Bytes that are left to the page cache at most: a sync of many would hold up those of writers.
+/// The maximum number of unsynced bytes in a new shard. A larger sync would delay the syncs of
+/// client writes.
 const UNSYNCED_BYTES: u64 = 32 << 20;
 
 #[derive(Debug)]
@@ -40,7 +41,8 @@ pub(crate) struct ShardStore {
     writing: Mutex<BTreeSet<ShardId>>,
     /// Held while a shard is installed or discarded.
     changing: Mutex<()>,
-    /// The last shard of the previous turn of probes, unless that was the last of all.
+    /// The shard after which the next round of probes continues. `None` to start from the first
+    /// shard.
     probed_last: Mutex<Option<ShardId>>,
 }
 
@@ -48,7 +50,8 @@ pub(crate) struct ShardStore {
 struct Stored {
     dir: Arc<DataDir>,
     file: Arc<ShardFile>,
-    /// When to copy the file back, if its path no longer names it.
+    /// When to restore the shard from its open file. Set only if its path no longer names that
+    /// file.
     restore_at: Option<BootTime>,
 }
 
@@ -57,14 +60,15 @@ impl Stored {
         Self { dir: dir.clone(), file: Arc::new(file), restore_at: None }
     }
 
-    /// Whether the next start would find it.
+    /// Whether the shard's file is in place on a working disk, so that a restart would find it.
     fn is_on_disk(&self) -> bool {
         self.dir.failure().is_none() && self.restore_at.is_none()
     }
 }
 
 impl ShardStore {
-    /// Opens the shards of `dirs`. One that cannot be opened is left alone, and counts as missing.
+    /// Opens the shards in `dirs`. A shard that cannot be opened is left in place, and counts as
+    /// missing.
     pub(crate) fn open(dirs: &[Arc<DataDir>], clock: Clock) -> Self {
         let mut shards: BTreeMap<ShardId, Stored> = BTreeMap::new();
         for dir in dirs.iter().filter(|dir| dir.failure().is_none()) {
@@ -91,14 +95,15 @@ impl ShardStore {
         }
     }
 
-    /// A shard that this server holds.
+    /// Returns a shard if this server holds it and its file is in place.
     pub(crate) fn held(&self, id: ShardId) -> Option<Arc<ShardFile>> {
         let shards = self.shards.read();
         let stored = shards.get(&id).filter(|stored| stored.is_on_disk());
         stored.map(|stored| stored.file.clone())
     }
 
-    /// The same, or one that it is restoring or has just discarded.
+    /// Returns a shard that this server can read: one that it holds, is restoring, or has just
+    /// discarded.
     pub(crate) fn readable(&self, id: ShardId) -> Option<Arc<ShardFile>> {
         let stored = self.shards.read().get(&id).cloned();
         stored
@@ -116,8 +121,8 @@ impl ShardStore {
         usable.map(|stored| stored.file.report()).collect()
     }
 
-    /// Begins to write a shard whose estimated size is `bytes`. `replaces` is the directory of a full replica that
-    /// will become a stub of it.
+    /// Begins to write a shard whose estimated size is `bytes`. `replaces` is the directory of the
+    /// volume's full replica, which will shrink to a stub.
     pub(crate) fn create(
         self: &Arc<Self>,
         id: ShardId,
@@ -134,8 +139,9 @@ impl ShardStore {
         Ok(NewShard { staging, space, file, len: 0, synced: 0 })
     }
 
-    /// A shard that succeeds a shard or a replica of its volume may use the reserve of that disk, which gets the
-    /// space back.
+    /// Chooses a directory for a new shard, and claims space there. A shard that replaces a shard
+    /// or a replica of its volume may use the reserve of that disk, because the disk gets the space
+    /// back.
     fn claim_space(
         &self,
         id: ShardId,
@@ -155,7 +161,8 @@ impl ShardStore {
         let claim = |dir: Arc<DataDir>, work| {
             io::Result::Ok((dir.clone(), dir.space().claim(work, bytes)?))
         };
-        // Its file is replaced by a rename.
+        // Stay in the directory of an existing copy of this shard, because its file is replaced by
+        // a rename.
         if let Some(dir) = same {
             return claim(dir, Work::Reclaim);
         }
@@ -165,7 +172,8 @@ impl ShardStore {
         });
         let place = || {
             let no_dir = || io::Error::other("no usable data directory has its disk type");
-            // As for a replica: it may replace a lost one, and the masters plan the others outside the reserve.
+            // Claim as a repair, as for a replica: the shard may replace a lost one, and the
+            // masters plan all others outside the reserve.
             claim(largest.ok_or_else(no_dir)?.clone(), Work::Repair)
         };
         match predecessor {
@@ -174,7 +182,8 @@ impl ShardStore {
         }
     }
 
-    /// Moves a shard to the trash, unless it was assigned in or after the epoch of that decision.
+    /// Moves a shard to the trash, unless it was assigned in or after `decided_in`, the epoch in
+    /// which the masters decided to discard it.
     pub(crate) fn discard(&self, id: ShardId, decided_in: Epoch) -> io::Result<()> {
         let _changing = self.changing.lock();
         let stored = self.shards.read().get(&id).cloned();
@@ -186,7 +195,7 @@ impl ShardStore {
         let name = shard_name(id);
         let now_ns = self.clock.wall_ns();
         dir.space().trash().keep_open(Trash::name_of_shard(&name, now_ns), self.clock.boot(), file);
-        // First, because a move that fails may still have happened.
+        // Forget the shard first, because a move that reports failure may still have happened.
         self.shards.write().remove(&id);
         dir.space().move_to_trash(|trash| trash.take_shard(&name, now_ns))?;
         tracing::info!("moved {} to the trash: it is no longer needed", shard_name(id));
@@ -194,7 +203,8 @@ impl ShardStore {
     }
 }
 
-/// The shard with this file name. What an interrupted write left is removed.
+/// Opens a directory entry if it is a usable shard of this cluster. Removes the file if an
+/// interrupted write of a shard left it.
 fn open_entry(dir: &DataDir, name: &str) -> Option<ShardFile> {
     let path = dir.path().join(name);
     if name.strip_suffix(".new").and_then(parse_shard_name).is_some() {
@@ -219,7 +229,8 @@ fn path_of(dir: &DataDir, id: ShardId) -> PathBuf {
     dir.path().join(shard_name(id))
 }
 
-/// The right to write one shard. Dropping it removes a file that was not installed.
+/// The exclusive permission to write one shard. Dropping it removes the staged file, unless that
+/// was installed.
 #[derive(Debug)]
 struct Staging {
     store: Arc<ShardStore>,
@@ -242,7 +253,7 @@ impl Staging {
 
 impl Drop for Staging {
     fn drop(&mut self) {
-        // One that stays is removed by the next start, or written over.
+        // If the removal fails, the file is removed by the next start, or overwritten.
         drop(self.dir.files().remove(&self.staged()));
         self.store.writing.lock().remove(&self.id);
     }
@@ -272,7 +283,7 @@ impl NewShard {
         Ok(())
     }
 
-    /// Syncs the file, verifies it from the disk and gives it its name.
+    /// Syncs the shard's file, verifies it from the disk, and renames it into place.
     pub(crate) fn install(self) -> io::Result<()> {
         let Staging { store, dir, id } = &self.staging;
         self.file.sync_data()?;

@@ -1,5 +1,5 @@
-//! Verifies a new generation before any replica is given up for it: every page of every shard, the parity, every
-//! record and the rows.
+//! Verifies a new shard generation before any replica is given up for it: every page of every
+//! shard, the parity, every record and the index rows.
 
 use std::{io, ops::Range};
 
@@ -47,16 +47,17 @@ pub(super) fn verify(
     verifier.finish()
 }
 
-/// Takes the stripes of a base in order.
+/// Verifies the stripes of a coded volume's base, which must be passed in order.
 pub(crate) struct Verifier<'a> {
     descriptor: &'a Descriptor,
     encoder: Coder,
     parity: Vec<Vec<u8>>,
     checksums: Vec<ShardChecksum>,
     records: RecordStream,
-    /// How much of the base has passed.
+    /// The number of bytes of the base that have been verified.
     position: u64,
-    /// Of the rows that the records give, and of the stored ones.
+    /// The checksum of the index rows that are derived from the records. It must equal
+    /// `stored_rows_crc`.
     derived_rows_crc: u32,
     stored_rows_crc: u32,
 }

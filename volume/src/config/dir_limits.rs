@@ -7,29 +7,32 @@ use std::str::FromStr;
 
 use dulse_shared::{capacity::default_reserve, size::ByteSize};
 
-/// The value that derives a limit from the disk's size.
+/// The flag value that derives a limit from the disk's size.
 const BY_THE_DISK: &str = "auto";
-/// Hundredths of a per cent in a whole.
+/// 100 %, in hundredths of a percent.
 const WHOLE: u16 = 10_000;
 
 /// The limits of one data directory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct DirLimits {
-    /// The most volumes that it holds. `None` derives that from the disk's size.
+    /// The maximum number of volumes in the directory. If `None`, it is derived from the disk's
+    /// size.
     pub max_volumes: Option<u32>,
-    /// Its reserve.
+    /// The free space that the directory keeps in reserve.
     pub min_free_space: MinFreeSpace,
 }
 
-/// The reserve: the available bytes below which no volume is created in a directory and none there is assigned.
+/// A directory's reserve of free space. Below it, no volume is created in the directory, and no
+/// upload is assigned to its volumes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum MinFreeSpace {
-    /// 2 % of the disk, at most 60 GB, but so much that the largest upload fits; on a small disk a tenth.
+    /// 2 % of the disk, at most 60 GB, but enough for the largest upload. A small disk reserves a
+    /// tenth of its size.
     #[default]
     Default,
     /// A number of bytes.
     Bytes(u64),
-    /// A share of the disk in hundredths of a per cent, at most all of it.
+    /// A share of the disk's size in hundredths of a percent, capped at 100 %.
     HundredthsOfPercent(u16),
 }
 
@@ -37,7 +40,8 @@ impl DirLimits {
     /// No volume limit and no reserve.
     pub const NONE: Self = Self { max_volumes: None, min_free_space: MinFreeSpace::Bytes(0) };
 
-    /// The limits of each of `dirs` directories, by the values of the two flags.
+    /// Computes the limits for each of `dirs` directories from the values of `--max-volumes` and
+    /// `--min-free-space`.
     pub fn spread(
         max_volumes: &[Option<u32>],
         min_free_space: &[MinFreeSpace],
@@ -69,7 +73,7 @@ fn one_for_each<T: Copy + Default>(
 }
 
 impl MinFreeSpace {
-    /// The reserve of a disk of `total_bytes`.
+    /// The reserve in bytes on a disk of `total_bytes`.
     pub fn bytes(self, total_bytes: u64) -> u64 {
         match self {
             Self::Default => default_reserve(total_bytes),

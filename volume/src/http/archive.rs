@@ -32,7 +32,7 @@ use crate::io::{
     reader::{Found, ReadError},
 };
 
-/// What to do about a backup's file that cannot be read.
+/// The advice that error messages give when a backup's file cannot be read.
 pub const DAMAGE_ADVICE: &str =
     "run `dulse cluster verify-backup`, and choose an intact generation with --at";
 
@@ -49,7 +49,7 @@ pub struct ArchivePort {
 }
 
 impl ArchivePort {
-    /// A needle as it is stored.
+    /// Reads a needle as it is stored, without following a chunk manifest.
     pub async fn find(&self, fid: Fid) -> Result<Found, Problem> {
         let volume = self.archive.volume(fid.volume).await?;
         let found = volume.read(fid.key, fid.cookie).await;
@@ -64,7 +64,7 @@ impl ArchivePort {
         Ok(found)
     }
 
-    /// The needles that hold a file's bytes, in their order. Empty unless its needle is a manifest.
+    /// The fids of a file's chunks, in order. Empty unless the needle is a chunk manifest.
     pub async fn chunks(&self, fid: Fid) -> Result<Vec<Fid>, Problem> {
         let found = self.find(fid).await?;
         if !found.meta().is_chunk_manifest {
@@ -80,7 +80,7 @@ impl ArchivePort {
         content_headers::check_query(query)?;
         let means_list = query.means_list()?;
         match self.find(path.fid).await {
-            // Without a body, because some clients take any body for the file.
+            // Respond without a body, because some clients take any body for the file.
             Err(problem) if problem.code == Code::NotFound => {
                 Ok(StatusCode::NOT_FOUND.into_response())
             }
@@ -93,7 +93,7 @@ impl ArchivePort {
         if matches!(request.method, Method::GET | Method::HEAD) {
             return self.read(&request).await.unwrap_or_else(Problem::into_response);
         }
-        // A client that is still sending would not see the response.
+        // Drain the body, because a client that is still sending would not see the response.
         Incoming::new(&request.headers, body).discard().await;
         let text = "this endpoint serves a backup read-only: send writes to the cluster";
         Problem::new(Code::Forbidden, text).into_response()
@@ -114,7 +114,8 @@ impl NeedleSource for ArchivePort {
         range: Option<Range<u64>>,
     ) -> BoxFuture<'_, Result<DataStream, Problem>> {
         Box::pin(async move {
-            // As a range, even a needle without block checksums is verified before its first byte is sent.
+            // Always read a range, so that even a needle without block checksums is verified before
+            // its first byte is sent.
             let range = range.unwrap_or(0..needle.data_len());
             let verified = needle.stream_range(range).await;
             Ok(verified.map_err(|error| problem_of(fid, &error))?.boxed())
@@ -135,7 +136,8 @@ impl NeedleSource for ArchivePort {
     }
 }
 
-/// A server's remedies, such as a repair, do not apply to a backup.
+/// Converts a read error to a response with advice for a backup. A server's remedies, such as a
+/// repair, do not apply here.
 fn problem_of(fid: Fid, error: &ReadError) -> Problem {
     let message = match error {
         ReadError::NotFound => format!(

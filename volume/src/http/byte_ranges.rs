@@ -14,11 +14,12 @@ use futures_util::stream;
 
 use super::content_headers::OCTET_STREAM;
 
-/// The body for `ranges`, which lie within `data`. Its type and length replace those in `headers`.
+/// Builds the `multipart/byteranges` body for `ranges`, which must lie within `data`. Sets the
+/// content type and length in `headers`.
 pub(super) fn multipart(headers: &mut HeaderMap, data: &Bytes, ranges: &[Range<u64>]) -> Body {
     let boundary = format!("dulse-part-{:032x}", rand::random::<u128>());
     let kind = headers.get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
-    // Shared by all parts: the request can choose a long one.
+    // All parts share one copy of this header, because the request can choose a long content type.
     let kind = Bytes::from(format!("Content-Type: {}\r\n\r\n", kind.unwrap_or(OCTET_STREAM)));
     let mut pieces = Vec::new();
     for range in ranges {

@@ -1,7 +1,8 @@
-//! The response headers of a needle: those stored with it, then the request's overrides. Pure.
+//! Builds a needle's response headers from its stored metadata, then applies the request's
+//! overrides. Pure.
 //!
-//! Whatever was stored or requested, only types that are known to be harmless are served without
-//! the sandbox, and no stored pair can control a proxy or a browser.
+//! Whatever was stored or requested, only content types that are known to be harmless are served
+//! without the CSP sandbox, and no stored pair can control a proxy or a browser.
 
 use std::borrow::Cow;
 
@@ -29,7 +30,8 @@ const OVERRIDES: [(&str, HeaderName); 6] = [
     ("response-expires", header::EXPIRES),
 ];
 
-/// Types that no browser executes or loads other resources for.
+/// The content types that no browser executes or loads other resources for, and that therefore need
+/// no sandbox.
 const HARMLESS: [&str; 21] = [
     OCTET_STREAM,
     "application/gzip",
@@ -54,18 +56,18 @@ const HARMLESS: [&str; 21] = [
     "video/webm",
 ];
 
-/// A needle as a request sees it.
+/// The inputs for a needle's response headers: its metadata, and the request's path and query.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Described<'a> {
     pub(super) meta: &'a NeedleMeta,
-    /// The ETag with its quotes, and the time.
+    /// The needle's quoted ETag and its modification time.
     pub(super) validators: Validators<'a>,
     /// The path of the request.
     pub(super) path: NeedlePath<'a>,
     pub(super) query: Query<'a>,
 }
 
-/// The ETag of data with this checksum, with its quotes.
+/// Formats a data checksum as a quoted ETag.
 pub(super) fn etag(checksum: u32) -> String {
     let digit =
         |place: u32| char::from(b"0123456789abcdef"[(checksum >> (28 - 4 * place)) as usize & 15]);
@@ -74,7 +76,7 @@ pub(super) fn etag(checksum: u32) -> String {
     etag
 }
 
-/// Refuses the parameters that [`Described`] could not honour.
+/// Fails if `dl` or a `response-*` parameter has a value that [`Described`] could not apply.
 pub(super) fn check_query(query: Query<'_>) -> Result<(), Problem> {
     if query.is_empty() {
         return Ok(());
@@ -122,7 +124,7 @@ impl Described<'_> {
         }
     }
 
-    /// The stored type, else that of the extension.
+    /// The stored content type, or else the type that the file name's extension suggests.
     fn content_type(&self) -> HeaderValue {
         let stored = self.meta.mime.as_ref();
         let stored =
@@ -137,7 +139,7 @@ impl Described<'_> {
         guessed.unwrap_or(const { HeaderValue::from_static(OCTET_STREAM) })
     }
 
-    /// The name in the path, else the stored one.
+    /// The file name from the request's path, or else the stored name.
     fn filename(&self) -> Option<Cow<'_, str>> {
         if let Some(name) = self.path.filename {
             return Some(Cow::Borrowed(name));
@@ -146,7 +148,8 @@ impl Described<'_> {
         stored.map(|name| String::from_utf8_lossy(name))
     }
 
-    /// One that a pair has set stays, unless it would keep `dl=true` from taking effect.
+    /// Adds `Content-Disposition`. A value that a stored pair has set stays, unless it would keep
+    /// `dl=true` from taking effect.
     fn add_disposition(&self, headers: &mut HeaderMap) {
         let is_download = self.query.is_true("dl");
         if let Some(stored) = headers.get(header::CONTENT_DISPOSITION)
@@ -179,8 +182,8 @@ impl Described<'_> {
     }
 }
 
-/// The type for a file name's extension; `None` without one, or for plain bytes. Text is declared
-/// as UTF-8, or browsers would assume a legacy encoding.
+/// The content type for a file name's extension. `None` if there is no extension, or it maps to no
+/// specific type. Text is declared as UTF-8, or browsers would assume a legacy encoding.
 pub(super) fn type_of_extension(name: &str) -> Option<String> {
     let (_, extension) = name.rsplit_once('.')?;
     let mime = mime_guess::from_ext(extension).first_raw().filter(|mime| *mime != OCTET_STREAM)?;
@@ -188,15 +191,16 @@ pub(super) fn type_of_extension(name: &str) -> Option<String> {
     Some(format!("{mime}{charset}"))
 }
 
-/// Whether browsers only display content of this type. A value with several types is not harmless,
-/// because they may pick any.
+/// Whether browsers only display content of this type, and never execute it. A value with several
+/// types is not harmless, because a browser may pick any of them.
 fn is_harmless(content_type: &HeaderValue) -> bool {
     let text = content_type.to_str().ok().filter(|text| !text.contains(','));
     let essence = text.and_then(|text| text.split(';').next()).unwrap_or_default().trim();
     HARMLESS.iter().any(|known| known.eq_ignore_ascii_case(essence))
 }
 
-/// `inline; filename=…`: a token bare, other ASCII quoted, everything else percent-encoded.
+/// Formats a `Content-Disposition` value such as `inline; filename=…`. The name is unquoted if it
+/// is a token, quoted if it is other ASCII, and otherwise percent-encoded.
 fn disposition(kind: &str, name: &[u8]) -> String {
     // Space for quotes and a few escapes.
     let mut text = String::with_capacity(kind.len() + name.len() + 24);

@@ -1,7 +1,7 @@
-//! DELETE of a needle.
+//! Handles the DELETE of a needle.
 //!
-//! A success reports the needle's size, which is never 0. A missing needle gets only a size of 0,
-//! because some clients read nothing else.
+//! A successful response reports the needle's size, which is never 0. The response for a missing
+//! needle has only a size of 0, because some clients read nothing else.
 
 use std::sync::Arc;
 
@@ -32,7 +32,8 @@ use crate::{
     },
 };
 
-/// Deletes the needle that the path names, and before it the chunks that it lists.
+/// Deletes the needle that the path names. If it is a chunk manifest, first deletes the chunks that
+/// it lists.
 pub(super) async fn delete(state: &PublicPort, request: &Parts) -> Result<Response, Problem> {
     let path = needle_path::decode(request.uri.path())?;
     let path = NeedlePath::parse(&path)?;
@@ -78,7 +79,7 @@ fn refused(problem: Problem) -> Result<Response, Problem> {
             Ok((StatusCode::NOT_FOUND, Json(DeleteResponse { size: 0 })).into_response())
         }
         Code::CookieMismatch => {
-            // The code stands for 403 on a write; on a delete clients expect 400.
+            // This code maps to 403, which suits a write, but clients expect 400 on a delete.
             let mut response = problem.into_response();
             *response.status_mut() = StatusCode::BAD_REQUEST;
             Ok(response)

@@ -13,7 +13,8 @@ use super::state::{HttpSettings, PublicPort};
 
 const FETCH_LIMIT: Duration = Duration::from_secs(3);
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
-/// So that the masters of a cluster of any size get at most 20 such requests per second.
+/// The refresh interval per volume server in the cluster. It limits the masters to 20 such requests
+/// per second, whatever the cluster's size.
 const INTERVAL_PER_SERVER: Duration = Duration::from_millis(50);
 
 #[derive(Debug, Default)]
@@ -24,7 +25,8 @@ impl Directory {
         self.0.lock().clone()
     }
 
-    /// A master that has just started knows only some servers, so those that it omits are kept for a round.
+    /// Replaces the list of servers with the union of the last two listings, because a master that
+    /// has just started knows only some servers.
     fn replace(&self, listed: &[ServerPorts], listed_before: Vec<ServerPorts>) {
         let mut servers: Vec<_> = listed.iter().cloned().chain(listed_before).collect();
         servers.sort_by(|one, other| one.public.cmp(&other.public));
@@ -34,7 +36,7 @@ impl Directory {
 }
 
 impl PublicPort {
-    /// Keeps the directory up to date.
+    /// Periodically refreshes the list of the cluster's other volume servers from a master.
     pub(crate) async fn follow_directory(self) {
         let mut listed = Vec::new();
         loop {

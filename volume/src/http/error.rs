@@ -19,7 +19,8 @@ use crate::{
     store::Store,
 };
 
-/// The volume is not served here: it is not on this server, or its files cannot be used.
+/// The error for a volume that is not served here, because it is not on this server or its files
+/// cannot be used.
 pub(super) fn volume_not_here(store: &Store, id: VolumeId) -> Problem {
     if let Some(reason) = store.unserved_reason(id) {
         let message = format!("volume {id} cannot be opened on this server: {reason}");
@@ -45,7 +46,7 @@ pub(super) fn require_current(volume: &Volume) -> Result<(), Problem> {
     Err(Problem::new(Code::VolumeUnavailable, message))
 }
 
-/// The problem for a failed read.
+/// Converts a failed read into an API error.
 pub(super) fn read_problem(fid: Fid, error: &ReadError) -> Problem {
     match error {
         ReadError::NotFound => Problem::new(
@@ -70,7 +71,7 @@ pub(super) fn read_problem(fid: Fid, error: &ReadError) -> Problem {
     }
 }
 
-/// The problem for a write or delete that failed, or whose outcome is unknown.
+/// Converts a write or delete that failed, or whose outcome is unknown, into an API error.
 pub(super) fn write_problem(fid: Fid, error: &WriteError) -> Problem {
     let code = match error {
         WriteError::NotFound => Code::NotFound,

@@ -12,14 +12,15 @@ use futures_util::{Stream, StreamExt, TryStreamExt, stream, stream::BoxStream};
 use super::{content_headers::etag, error::read_problem, forward, manifest, state::PublicPort};
 use crate::io::large_needle::LargeNeedle;
 
-/// The stored bytes of a needle: those in `range`, or all.
+/// Streams a large needle's stored bytes in `range`, or all of them. If a verified stream fails
+/// midway, another replica supplies the rest.
 pub(super) async fn stream_needle(
     port: &PublicPort,
     fid: Fid,
     needle: LargeNeedle,
     range: Option<Range<u64>>,
 ) -> Result<BoxStream<'static, io::Result<Bytes>>, Problem> {
-    // Verifying such a needle in advance would read it twice.
+    // A needle without block checksums would have to be read twice to verify it in advance.
     if range.is_none() && !needle.has_block_checksums() {
         return Ok(needle.stream().boxed());
     }
@@ -30,17 +31,18 @@ pub(super) async fn stream_needle(
     Ok(Remainder { port: port.clone(), fid, checksum, range }.after(verified).boxed())
 }
 
-/// The bytes that a response still owes.
+/// The part of a needle that a response has not sent yet.
 struct Remainder {
     port: PublicPort,
     fid: Fid,
-    /// That of the whole needle, which identifies its version.
+    /// The checksum of the whole needle, which identifies its version.
     checksum: u32,
     range: Range<u64>,
 }
 
 impl Remainder {
-    /// `verified`, and after its first error the rest from another replica.
+    /// Streams `verified`, and after its first error continues with the remaining bytes from
+    /// another replica.
     fn after(
         self,
         verified: BoxStream<'static, io::Result<Bytes>>,
@@ -62,15 +64,16 @@ impl Remainder {
         })
     }
 
-    /// Two corrupt replicas cannot pass a request back and forth: one that fails in its first chunk
-    /// responds with an error.
+    /// Requests the remaining bytes from another replica. Two corrupt replicas cannot pass a
+    /// request back and forth, because a replica that fails in its first chunk responds with an
+    /// error.
     async fn fetch(&self) -> Option<BoxStream<'static, io::Result<Bytes>>> {
         let Self { port, fid, checksum, range } = self;
         let key = port.settings.tokens.read.as_ref();
         let mut request = manifest::request(Method::GET, *fid, key, port).ok()?;
         let range = format!("bytes={}-{}", range.start, range.end - 1);
         request.headers.insert(header::RANGE, range.try_into().ok()?);
-        // Asks for the stored bytes.
+        // Ask for the bytes as stored, without decompression.
         request.headers.insert(header::ACCEPT_ENCODING, HeaderValue::from_static("gzip"));
         let response = forward::read_around_corruption(port, &request).await?;
         let is_rest = response.status() == StatusCode::PARTIAL_CONTENT

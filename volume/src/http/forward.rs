@@ -38,27 +38,32 @@ use super::{
 };
 use crate::config::ReadMode;
 
-/// The number of times that a request has been forwarded.
+/// The header that counts how many times a request has been forwarded.
 const FORWARDED: HeaderName = HeaderName::from_static("dulse-forwarded");
-/// Once to a server that has the volume, and from there to the primary.
+/// The maximum number of times that a request is forwarded: once to a server that has the volume,
+/// and from there to the primary.
 const MAX_FORWARDS: u8 = 2;
-/// A master serves lookups from memory, but one that has just started waits a second.
+/// The timeout of a volume lookup. A master serves lookups from memory, but waits a second if it
+/// has just started.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// If a read's response has not begun by then, the next server is tried.
+/// How long a forwarded read waits for the response to begin before it tries the next server.
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a read waits for a replica to serve again: for an election, a lease and a new epoch.
+/// How long a read waits for a replica to serve again. It allows for an election, a lease and a new
+/// epoch.
 const FAILOVER_LIMIT: Duration = Duration::from_secs(8);
 const FAILOVER_PAUSE: Duration = Duration::from_millis(100);
-/// The time for a write's response after its last byte was sent. It grows with the body's length.
+/// The base timeout for a forwarded write's response, counted from its last byte. More time is
+/// added for a long body.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(15);
-/// It begins again this often while the server responds to health checks: the write may be in a queue.
+/// The maximum number of times that a forwarded write's timeout runs. It restarts while the server
+/// passes health checks, because the write may be queued.
 const MAX_WRITE_TIMEOUTS: u32 = 8;
 /// How often a forwarded write without a response asks the masters whether its server is alive.
 const LIVENESS_INTERVAL: Duration = Duration::from_millis(400);
 const SLOWEST_BYTES_A_SECOND: u64 = 16 << 20;
 
-/// How many servers are asked at once for a volume that no master can locate.
+/// How many servers are asked concurrently for a volume that no master can locate.
 const SEARCH_WIDTH: usize = 16;
 
 /// Why the servers of a volume are unknown.
@@ -92,8 +97,9 @@ pub(super) async fn write_target(
     towards_primary(state, request, fid.volume).await
 }
 
-/// A stopping server replicates only until the writes that began before have finished. A later one,
-/// such as the next needle of an S3 upload, would wait for its timeout.
+/// Refuses a write to a replicated volume while the server is stopping. Replication then runs only
+/// until the earlier writes have finished, so a later one, such as the next needle of an S3 upload,
+/// would wait until it times out.
 fn check_replication_runs(state: &PublicPort, id: VolumeId) -> Result<(), Problem> {
     let settings = &state.settings;
     if settings.tasks.is_stopping()
@@ -108,7 +114,8 @@ fn check_replication_runs(state: &PublicPort, id: VolumeId) -> Result<(), Proble
     Ok(())
 }
 
-/// The next server on the way to a volume's primary, or `None` if the way ends here.
+/// The next server to forward to in order to reach a volume's primary. `None` if this server should
+/// handle the request.
 pub(super) async fn towards_primary(
     state: &PublicPort,
     request: &Parts,
@@ -143,7 +150,8 @@ pub(super) async fn forward_write(
     let response = send(state, server, forwarded(request, body));
     let deadline = async {
         drop(is_sent.await);
-        // A server that runs ends the write itself once its volume makes no progress.
+        // Keep waiting while the server is alive, because it ends the write itself if its volume
+        // makes no progress.
         for _ in 0..MAX_WRITE_TIMEOUTS {
             sleep(limit).await;
             if !matches!(
@@ -161,8 +169,8 @@ pub(super) async fn forward_write(
     }
 }
 
-/// Resolves once two lookups in a row no longer list `server` for the request's volume. One could come from a
-/// master that has just started.
+/// Resolves once two lookups in a row no longer list `server` for the request's volume. A single
+/// such lookup could come from a master that has just started.
 async fn await_death(state: &PublicPort, request: &Parts, server: &ServerPorts) {
     let mut misses = 0;
     while misses < 2 {
@@ -179,7 +187,7 @@ async fn await_death(state: &PublicPort, request: &Parts, server: &ServerPorts) 
     }
 }
 
-/// Forwards a read to one server, and returns its response whatever that is.
+/// Forwards a read to one server, and returns its response, even if that is an error.
 pub(super) async fn forward_read(
     state: &PublicPort,
     request: &Parts,
@@ -239,7 +247,8 @@ pub(super) async fn read_from_holder(
     Ok(Some(response))
 }
 
-/// Tries the cached holder. Only a success counts, because the volume may have moved since.
+/// Forwards a read to the server that last served this volume. Only a success is returned, because
+/// the volume may have moved since.
 async fn read_from_last_holder(state: &PublicPort, request: &Parts) -> Option<Response> {
     let volume = fid_of(request).filter(|_| forward_count(request) == 0)?.volume;
     let server = state.holders.find(volume, state.settings.clock.boot())?;
@@ -250,7 +259,8 @@ async fn read_from_last_holder(state: &PublicPort, request: &Parts) -> Option<Re
     response
 }
 
-/// Asks the server that last served the volume, and then all others. Only a success counts.
+/// Searches for a volume without the masters: asks the server that last served it, and then all
+/// others. Only a success is returned.
 async fn search(state: &PublicPort, request: &Parts, volume: VolumeId) -> Option<Response> {
     let last = state.holders.last(volume);
     let all = state.directory.servers();
@@ -269,7 +279,8 @@ async fn search(state: &PublicPort, request: &Parts, volume: VolumeId) -> Option
     None
 }
 
-/// An image may have to wait for a worker before its first byte.
+/// The timeout for a forwarded read's response to begin. An image transformation gets longer,
+/// because it may have to wait for a worker.
 fn read_timeout(request: &Parts) -> Duration {
     match Transform::parse(Query::new(request.uri.query())) {
         Ok(Some(_)) => READ_TIMEOUT + image::WAIT_LIMIT,
@@ -297,7 +308,8 @@ async fn find(
     Ok(holders)
 }
 
-/// The servers that have the volume, this one included. There are none if the volume does not exist.
+/// Asks the masters for the servers that have the volume, including this one. The list is empty if
+/// the volume does not exist.
 async fn look_up(
     state: &PublicPort,
     request: &Parts,
@@ -325,7 +337,7 @@ async fn look_up(
 
 /// Serves a needle that this server's replica may not serve at the moment.
 pub(super) async fn read_around_failover(state: &PublicPort, request: &Parts) -> Option<Response> {
-    // A public read has tried the other members already.
+    // A public read has already tried the other members.
     if state.caller == Caller::Gateway
         && let Some(response) = read_from_other_replica(state, request).await
     {
@@ -334,8 +346,9 @@ pub(super) async fn read_around_failover(state: &PublicPort, request: &Parts) ->
     await_failover(state, request).await
 }
 
-/// Repeats a read at the volume's servers, this one included, for as long as one is expected to serve it:
-/// a master lists a current replica, and a majority of the masters is there to grant it a lease.
+/// Retries a read at the volume's servers, including this one, for as long as a failover can be
+/// expected: a master lists a current replica, and a majority of the masters is reachable to grant
+/// it a lease.
 async fn await_failover(state: &PublicPort, request: &Parts) -> Option<Response> {
     let fid = fid_of(request).filter(|_| forward_count(request) == 0)?;
     let settings = &state.settings;
@@ -356,7 +369,8 @@ async fn await_failover(state: &PublicPort, request: &Parts) -> Option<Response>
     None
 }
 
-/// Whether the volume has left the server since the lookup. The 404 of a missing needle has no body.
+/// Whether a response says that the volume has left that server since the lookup. The 404 for a
+/// missing needle differs by having no body.
 fn lacks_volume(response: &Response) -> bool {
     response.status() == StatusCode::NOT_FOUND
         && response.headers().contains_key(header::CONTENT_TYPE)
@@ -378,7 +392,8 @@ pub(super) async fn read_around_corruption(
     Some(response)
 }
 
-/// Serves a needle from another replica while this one may not, for example during its transfer.
+/// Serves a needle from another replica while this replica may not serve it, for example during its
+/// transfer.
 pub(super) async fn read_from_other_replica(
     state: &PublicPort,
     request: &Parts,
@@ -389,7 +404,8 @@ pub(super) async fn read_from_other_replica(
     first_success(state, request, others.into_iter().map(neighbour_ports)).await
 }
 
-/// For servers that may have lost the volume, whose 404 says nothing about the needle.
+/// Tries the servers in turn, and returns the first response only if it is a success. These servers
+/// may have lost the volume, so their 404 says nothing about the needle.
 async fn first_success(
     state: &PublicPort,
     request: &Parts,

@@ -1,16 +1,18 @@
-//! The server that last served a read of each volume that this server lacks, so that most forwarded reads
-//! need no lookup at a master.
+//! Caches, for each volume that this server lacks, the server that last served a read of it, so
+//! that most forwarded reads need no lookup at a master.
 //!
-//! An entry is only a hint. A replica checks its own lease, and only its successes are believed.
+//! An entry is only a hint. The replica checks its own lease, and only its successful responses are
+//! used.
 
 use std::{collections::HashMap, time::Duration};
 
 use dulse_shared::{clock::BootTime, id::VolumeId, net::gateway::ServerPorts};
 use parking_lot::Mutex;
 
-/// Shorter than the time in which the masters notice a silent server.
+/// How long a cached server is used without a lookup. It is shorter than the time in which the
+/// masters notice a silent server.
 const TTL: Duration = Duration::from_secs(1);
-/// Beyond this the cache starts over.
+/// The maximum number of cached volumes. When it is reached, the cache is cleared.
 const MAX_ENTRIES: usize = 16 << 10;
 
 #[derive(Debug, Default)]
@@ -23,7 +25,7 @@ impl Holders {
         (now.since(*noted) < TTL).then(|| server.clone())
     }
 
-    /// The last holder, even if its entry has expired.
+    /// The server that last served this volume, even if its cache entry has expired.
     pub(super) fn last(&self, volume: VolumeId) -> Option<ServerPorts> {
         self.0.lock().get(&volume).map(|(_, server)| server.clone())
     }

@@ -9,26 +9,27 @@ use super::{
 };
 use crate::engine::marks::stale_in;
 
-/// What a server has of a volume, the most useful first.
+/// A server's role for a volume. The variants are ordered from the most to the least useful for
+/// serving a request.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[non_exhaustive]
 pub enum Holding {
-    /// A replica whose writes no other server orders.
+    /// The server has a current replica, and orders the volume's writes itself.
     Primary,
-    /// A replica that forwards writes.
+    /// The server has a current replica, and forwards writes to the primary.
     Replica,
-    /// Nothing.
+    /// The server has no current replica.
     None,
 }
 
 impl PublicPort {
-    /// The volume in the path of a request for a needle.
+    /// Parses the volume id from the path of a needle request. `None` if the path names no needle.
     pub fn volume_in(path: &str) -> Option<VolumeId> {
         let path = needle_path::decode(path).ok()?;
         Some(NeedlePath::parse(&path).ok()?.fid.volume)
     }
 
-    /// What this server has of a volume.
+    /// This server's role for a volume. A stale replica counts as none.
     pub fn holding(&self, id: VolumeId) -> Holding {
         let store = &self.settings.store;
         match store.volume(id).filter(|volume| stale_in(volume).is_none()) {

@@ -1,6 +1,7 @@
-//! What becomes of a write to a replica whose disk hangs.
+//! Handles writes to a replica whose disk hangs.
 //!
-//! A replicated volume goes on without that replica, so its writes fail here. An upload to an only replica waits.
+//! A replicated volume continues without that replica, so its writes fail here. An upload to an
+//! unreplicated volume waits.
 
 use std::{sync::Arc, time::Duration};
 
@@ -10,12 +11,14 @@ use dulse_shared::wire::{Code, Problem};
 use super::{forward::fid_of, state::PublicPort};
 use crate::engine::volume::Volume;
 
-/// Most requests end before the first check.
+/// How often a pending write checks whether its disk hangs. Most requests end before the first
+/// check.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// How long an upload waits to begin, as it does for memory.
+/// How long an upload waits for a hung disk to resume. It equals the wait for upload memory.
 const WAIT_LIMIT: Duration = Duration::from_secs(60);
 
-/// Returns once a write may begin. An upload waits before its body is read, so it takes no memory from other disks.
+/// Returns once a write may begin, or fails if its disk hangs. An upload waits before its body is
+/// read, so that it takes no memory from uploads to other disks.
 pub(super) async fn admit(state: &PublicPort, request: &Parts) -> Result<(), Problem> {
     let mut waited = Duration::ZERO;
     while let Some(volume) = hung_replica(state, request) {
@@ -28,7 +31,8 @@ pub(super) async fn admit(state: &PublicPort, request: &Parts) -> Result<(), Pro
     Ok(())
 }
 
-/// Resolves once a write to a replicated volume is given up. It may still take effect when the disk resumes.
+/// Resolves with an error if the disk of a replicated volume hangs during a write. The write may
+/// still take effect when the disk resumes.
 pub(super) async fn interruption(state: &PublicPort, request: &Parts) -> Problem {
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;

@@ -36,7 +36,7 @@ impl LocalVolumes for PublicPort {
 }
 
 impl PublicPort {
-    /// Runs a gateway's read, and adds its success to this server's traffic.
+    /// Runs a gateway's read, and counts it in this server's traffic statistics if it succeeds.
     async fn counted(
         &self,
         read: impl Future<Output = Option<WholeNeedle>>,

@@ -39,18 +39,19 @@ use crate::{
     },
 };
 
-/// Far more than an upload may have, because earlier releases and SeaweedFS stored any length.
+/// The maximum size of a stored chunk manifest that is read. It far exceeds the upload limit,
+/// because earlier releases and SeaweedFS stored any length.
 const MAX_STORED_BYTES: usize = 16 << 20;
-/// Chunks that are deleted at a time.
+/// The number of chunks that are deleted concurrently.
 const DELETED_AT_ONCE: usize = 8;
-/// The response to a delete is just a number.
+/// The maximum size of the response to a chunk's deletion, which is normally just a number.
 const MAX_RESPONSE_BYTES: usize = 4 << 10;
 
-/// A reader of ranges needs one manifest again and again, and a long one takes milliseconds to
-/// parse.
+/// A cache of parsed chunk manifests. Range requests need the same manifest repeatedly, and a long
+/// one takes milliseconds to parse.
 static PARSED: LazyLock<Recent<VersionId, Manifest>> = LazyLock::new(Recent::in_half_of_pool);
 
-/// The list of a file's chunks, in their order.
+/// A parsed chunk manifest: the list of a file's chunks, in order.
 #[derive(Debug)]
 pub(super) struct Manifest {
     name: Option<String>,
@@ -59,7 +60,7 @@ pub(super) struct Manifest {
 }
 
 impl Manifest {
-    /// The manifest in a needle of `volume`.
+    /// Parses the chunk manifest in a needle of `volume`, or returns it from the cache.
     pub(super) async fn of(volume: VolumeId, found: &Found) -> Result<Arc<Self>, Problem> {
         let version = found.version(volume);
         if let Some(manifest) = PARSED.find(&version) {
@@ -88,21 +89,22 @@ impl Manifest {
         Ok(Self { name, mime, chunks })
     }
 
-    /// The length of the file.
+    /// The length of the whole chunked file, in bytes.
     pub(super) fn len(&self) -> u64 {
         self.chunks.last().map_or(0, |last| last.offset + last.size)
     }
 
-    /// The needles of the chunks, in their order.
+    /// The fids of the chunks, in order.
     pub(super) fn fids(&self) -> Vec<Fid> {
         self.chunks.iter().map(|chunk| chunk.fid).collect()
     }
 
-    /// The file's metadata, given the `meta` of the manifest needle.
+    /// The chunked file's metadata: the `meta` of the manifest's needle, overridden by the name and
+    /// type in the manifest.
     pub(super) fn describe(&self, meta: &NeedleMeta) -> NeedleMeta {
         let or = |own: &Option<String>, else_: &Option<Bytes>| match own.as_deref() {
             None | Some("") => else_.clone(),
-            // As long as those of a needle.
+            // Apply the same length limit as to a needle's name.
             Some(own) if own.len() > MAX_NAME_LEN => None,
             Some(own) => Some(Bytes::copy_from_slice(own.as_bytes())),
         };
@@ -111,7 +113,7 @@ impl Manifest {
         NeedleMeta { name, mime, is_gzipped: false, ..meta.clone() }
     }
 
-    /// A part of the file.
+    /// Streams a byte range of the chunked file, by reading the chunks that overlap it.
     pub(super) fn stream<S: NeedleSource>(
         &self,
         source: &S,
@@ -120,7 +122,7 @@ impl Manifest {
         let first = self.chunks.partition_point(|chunk| chunk.offset + chunk.size <= range.start);
         let wanted = self.chunks[first..].iter().take_while(|chunk| chunk.offset < range.end);
         let wanted: Vec<_> = wanted.map(|chunk| Chunk { ..*chunk }).collect();
-        // Keeps a stalled response's memory accounted.
+        // Count the chunk list as response memory, because a stalled client keeps it alive.
         let held = Held::new(size_of_val(&wanted[..]));
         let source = source.clone();
         let parts = wanted.into_iter().filter_map(move |chunk| {
@@ -139,7 +141,7 @@ async fn read_data(needle: LargeNeedle) -> Result<Bytes, Problem> {
         return Err(too_long());
     }
     let data: Result<Vec<Bytes>, _> = needle.stream().try_collect().await;
-    // With these codes, a read tries another replica.
+    // These error codes make a read try another replica.
     let unreadable = |error: io::Error| {
         let is_corrupt = error.kind() == io::ErrorKind::InvalidData;
         let text = format!(
@@ -163,7 +165,7 @@ pub(super) async fn listed_fids(needle: LargeNeedle) -> Result<Vec<Fid>, Problem
     Ok(manifest_json::listed_fids(&decompressed(&meta, &read_data(needle).await?)?))
 }
 
-/// Deletes the chunks of the manifest `own`. Those that are gone already do no harm.
+/// Deletes the chunks that the manifest `own` lists. A chunk that is already gone is not an error.
 pub(super) async fn delete_chunks(
     port: &PublicPort,
     own: Fid,
@@ -201,7 +203,7 @@ async fn read_chunk(
         async move {
             let piece = data.try_next().await?;
             let next = at + piece.as_ref().map_or(0, |piece| piece.len() as u64);
-            // Another length would shift all that follows.
+            // A chunk with an unexpected length would shift all following data.
             if next > sent.end || (piece.is_none() && next < sent.end) {
                 return Err(cannot("its length differs from the manifest".to_owned()));
             }
@@ -214,7 +216,7 @@ async fn read_chunk(
     }))
 }
 
-/// What `range` has of the bytes from `start` to `end`, counted from `start`.
+/// The part of `range` that lies between `start` and `end`, relative to `start`.
 fn overlap(range: &Range<u64>, start: u64, end: u64) -> Range<u64> {
     range.start.clamp(start, end) - start..range.end.clamp(start, end) - start
 }
@@ -251,20 +253,20 @@ async fn delete_chunk(port: PublicPort, fid: Fid) -> Result<(), Problem> {
 
 /// Whether the response to a chunk's deletion shows that the chunk no longer exists.
 async fn is_chunk_gone(response: Response) -> bool {
-    // A problem of this server has not been rendered into the body yet.
+    // An error from this server is still in the extensions, and not yet in the body.
     let local = response.extensions().get::<Problem>().map(|problem| problem.code);
     let body = to_bytes(response.into_body(), MAX_RESPONSE_BYTES).await.unwrap_or_default();
     let remote = serde_json::from_slice::<ProblemBody>(&body).ok().map(|problem| problem.code);
     match local.or(remote) {
-        // The needle has another cookie, so it is not the listed chunk.
+        // A needle with a different cookie is not the listed chunk.
         Some(code) => code == Code::CookieMismatch,
         // Deleted now or earlier.
         None => serde_json::from_slice::<DeleteResponse>(&body).is_ok(),
     }
 }
 
-/// A request for a needle's own bytes, even if it is a manifest, with the token that another server
-/// may require.
+/// Builds a request for a needle's own bytes, even if it is a chunk manifest. It carries the token
+/// that another server may require.
 pub(super) fn request(
     method: Method,
     fid: Fid,
@@ -283,7 +285,8 @@ pub(super) fn unsigned_request(method: Method, fid: Fid) -> io::Result<Parts> {
     Ok(request.body(()).map_err(io::Error::other)?.into_parts().0)
 }
 
-/// Serves an internal request. Boxed, because it may recurse.
+/// Serves an internal request through this server's own routes. The future is boxed, because the
+/// call may recurse.
 pub(super) fn ask(
     mut port: PublicPort,
     request: Parts,

@@ -21,10 +21,11 @@ use crate::format::{MAX_MIME_LEN, MAX_NAME_LEN};
 
 const FIELDS: [&str; 4] = ["name", "mime", "size", "chunks"];
 const CHUNK_FIELDS: [&str; 3] = ["fid", "offset", "size"];
-/// Up to this, a float holds every integer.
+/// The value up to which an `f64` represents every integer exactly.
 const MAX_EXACT_FLOAT: f64 = (1_u64 << 53) as f64;
 
-/// The manifest with its chunks in order, or a reason that names the field at fault.
+/// Strictly parses an uploaded chunk manifest, and sorts its chunks. An error names the field at
+/// fault.
 pub(super) fn parse_upload(json: &[u8]) -> Result<ChunkList, String> {
     let json = text(json);
     let object = Object::parse(&json)?;
@@ -48,7 +49,8 @@ pub(super) fn parse_upload(json: &[u8]) -> Result<ChunkList, String> {
     Ok(ChunkList { name, mime, size, chunks: Some(chunks) })
 }
 
-/// As in SeaweedFS, offsets only order the chunks, unless they suggest that data is missing or repeated.
+/// Leniently parses a stored chunk manifest. As in SeaweedFS, offsets only order the chunks, unless
+/// they suggest that data is missing or repeated.
 pub(super) fn parse_stored(json: &[u8]) -> Result<ChunkList, String> {
     let json = text(json);
     let object = Object::parse(&json)?;
@@ -68,14 +70,15 @@ pub(super) fn parse_stored(json: &[u8]) -> Result<ChunkList, String> {
     Ok(ChunkList { name, mime, size, chunks: Some(chunks) })
 }
 
-/// Every valid fid in the list of chunks.
+/// Every valid fid in a manifest's list of chunks, even if the manifest is otherwise invalid.
 pub(super) fn listed_fids(json: &[u8]) -> Vec<Fid> {
     let json = text(json);
     let chunks = Object::parse(&json).and_then(|object| object.list("chunks")).unwrap_or_default();
     chunks.into_iter().filter_map(|chunk| Object::parse(chunk.get()).ok()?.fid().ok()).collect()
 }
 
-/// .NET writes a byte order mark, and names may be in a legacy encoding.
+/// Decodes a manifest as lossy UTF-8, without a byte order mark. .NET writes such a mark, and names
+/// may be in a legacy encoding.
 fn text(json: &[u8]) -> Cow<'_, str> {
     String::from_utf8_lossy(json.strip_prefix("\u{feff}".as_bytes()).unwrap_or(json))
 }
@@ -99,7 +102,7 @@ fn parse_chunk(chunk: &Object<'_>) -> Result<Chunk, String> {
     })
 }
 
-/// A declared size of 0 is the default of a field that was not set.
+/// Fails if the declared size differs from the chunks' total. A declared size of 0 counts as unset.
 fn check_size(declared: Option<u64>, size: u64) -> Result<(), String> {
     match declared.filter(|declared| ![0, size].contains(declared)) {
         Some(declared) => Err(format!("size is {declared}, but the chunks have {size} bytes")),
@@ -108,14 +111,15 @@ fn check_size(declared: Option<u64>, size: u64) -> Result<(), String> {
 }
 
 struct Arranged {
-    /// Each begins where the one before it ends.
+    /// The chunks, with offsets corrected so that each begins where the previous one ends.
     chunks: Vec<Chunk>,
     size: u64,
-    /// The first declared offset that says otherwise.
+    /// A message about the first declared offset that was not contiguous, if any.
     gap: Option<String>,
 }
 
-/// Without any offsets, the order is that of the list.
+/// Sorts the chunks by their declared offsets, and makes the offsets contiguous. If all offsets are
+/// 0, the list's order is kept.
 fn arrange(mut chunks: Vec<Chunk>) -> Result<Arranged, String> {
     let has_offsets = chunks.iter().any(|chunk| chunk.offset != 0);
     if has_offsets {
@@ -135,12 +139,13 @@ fn arrange(mut chunks: Vec<Chunk>) -> Result<Arranged, String> {
     Ok(Arranged { chunks, size, gap })
 }
 
-/// The fields of a JSON object that are not null, unparsed. Their names have no letter case.
+/// The non-null fields of a JSON object, with unparsed values. Names are matched
+/// case-insensitively.
 struct Object<'a>(Vec<(String, &'a RawValue)>);
 
 impl<'a> Object<'a> {
     fn parse(json: &'a str) -> Result<Self, String> {
-        // The message would repeat a value of any length.
+        // Check this first, because serde's error would quote a value of any length.
         if !json.trim_start().starts_with('{') {
             return Err(format!("expected a JSON object, found {:?}", excerpt(json.as_bytes())));
         }
@@ -151,7 +156,8 @@ impl<'a> Object<'a> {
         self.0.iter().filter(move |(known, _)| known.eq_ignore_ascii_case(name))
     }
 
-    /// Of several the last, but lower case first: earlier releases read nothing else.
+    /// The value of a field. If it is repeated, the last lower-case spelling wins, because earlier
+    /// releases read only that; failing that, the last of any spelling.
     fn field(&self, name: &str) -> Option<&'a RawValue> {
         self.spellings(name).max_by_key(|(known, _)| known == name).map(|(_, value)| *value)
     }
@@ -197,7 +203,8 @@ impl<'a> Object<'a> {
         Ok(self.typed(name, "a list", |json| serde_json::from_str(json).ok())?.unwrap_or_default())
     }
 
-    /// Serializers also write 64-bit integers as strings, or as floats.
+    /// Reads an integer field. Strings and floats are accepted too, because serializers write
+    /// 64-bit integers that way.
     fn number(&self, name: &str) -> Result<Option<u64>, String> {
         self.typed(name, "a whole number of bytes", |json| {
             let digits = json.trim_matches('"');

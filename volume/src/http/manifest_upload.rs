@@ -1,7 +1,7 @@
 //! Checks an uploaded chunk manifest before it is stored, so that its file can be read.
 //!
-//! The checks find a client's mistakes. A chunk whose server does not respond in time is not one,
-//! so it does not fail the upload.
+//! The checks are meant to find a client's mistakes. A chunk whose server does not respond in time
+//! is not such a mistake, so it does not fail the upload.
 
 use std::{io::Read, time::Duration};
 
@@ -16,13 +16,15 @@ use tokio::time::timeout;
 use super::{manifest, manifest_json, state::PublicPort, upload::Upload};
 use crate::io::{blocking::on_blocking_pool, gunzip, reader::WHOLE_BODY_BYTES};
 
-/// About 15,000 chunks. A manifest of this length is still read in one piece.
+/// The maximum size of an uploaded chunk manifest, which fits about 15,000 chunks. A needle of this
+/// size is still read in one piece.
 const MAX_MANIFEST_BYTES: usize = WHOLE_BODY_BYTES as usize;
 const CHECKED_AT_ONCE: usize = 16;
-/// Well below the 15 s that a server waits for a write that it has forwarded.
+/// The time limit for checking that a manifest's chunks exist. It is well below the 15 s that a
+/// server waits for a forwarded write.
 const CHECK_LIMIT: Duration = Duration::from_secs(5);
 
-/// Refuses an upload to `own` that is not a valid manifest of existing chunks.
+/// Fails unless the upload to the fid `own` is a valid manifest of existing chunks.
 pub(super) async fn check(port: &PublicPort, own: Fid, upload: &Upload) -> Result<(), Problem> {
     let chunks = parse(upload).await?;
     if chunks.iter().any(|chunk| (chunk.fid.volume, chunk.fid.key) == (own.volume, own.key)) {

@@ -13,26 +13,27 @@ use dulse_shared::{
 };
 use percent_encoding::percent_decode_str;
 
-/// A parsed path.
+/// The parsed URL path of a request for a needle.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct NeedlePath<'a> {
     pub(super) fid: Fid,
-    /// The file name, where the path has one of its own.
+    /// The file name, if the path has the form `/vid/fid/filename`.
     pub(super) filename: Option<&'a str>,
-    /// The last segment as it stands: the name of a needle uploaded without one.
+    /// The path's last segment, unchanged. It becomes the name of a needle that is uploaded without
+    /// one.
     pub(super) base: &'a str,
 }
 
-/// A path that names no needle.
+/// Why a URL path does not name a needle.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(super) enum NeedlePathError {
     /// The fid is invalid.
     #[error("invalid needle path {0:?}: {1}")]
     Fid(String, ParseFidError),
-    /// Too many segments, or a comma in the first of several.
+    /// The path has too many segments, or a comma in the first of several.
     #[error("invalid needle path {0:?}: expected /VOLUME,FID or /VOLUME/FID or /VOLUME/FID/NAME")]
     Shape(String),
-    /// Percent-encoding of something else than UTF-8.
+    /// The path is not UTF-8 after percent-decoding.
     #[error("invalid path {0:?}: not UTF-8 after percent-decoding")]
     Encoding(String),
 }
@@ -43,16 +44,16 @@ impl From<NeedlePathError> for Problem {
     }
 }
 
-/// Undoes percent-encoding; borrows when there is none.
+/// Percent-decodes a path, and borrows it if nothing is encoded.
 pub(super) fn decode(path: &str) -> Result<Cow<'_, str>, NeedlePathError> {
     percent_decode_str(path).decode_utf8().map_err(|_| NeedlePathError::Encoding(path.to_owned()))
 }
 
 impl<'a> NeedlePath<'a> {
-    /// Reads a decoded path.
+    /// Parses a path that is already percent-decoded.
     pub(super) fn parse(path: &'a str) -> Result<Self, NeedlePathError> {
         let shape = || NeedlePathError::Shape(path.to_owned());
-        // Some clients join addresses and fids with a slash too many.
+        // Skip empty segments, because some clients join address and fid with an extra slash.
         let mut segments = path.split('/').filter(|segment| !matches!(*segment, "" | "."));
         let first = segments.next().unwrap_or_default();
         let second = segments.next();

@@ -33,7 +33,7 @@ use crate::{
 /// GET, and the listener drops the body.
 pub(super) fn serve(state: &PublicPort, request: &Parts) -> Option<Result<Response, Problem>> {
     let path = request.uri.path();
-    // Volume numbers start with a digit: the usual path is none of these.
+    // A needle's path begins with the digits of its volume id, and no page does.
     if path.as_bytes().get(1).is_some_and(u8::is_ascii_digit) {
         return None;
     }
@@ -73,7 +73,7 @@ fn ready(state: &PublicPort) -> Result<Response, Problem> {
     Ok(StatusCode::OK.into_response())
 }
 
-/// What the page shows, as JSON.
+/// The data of the server's status page, which `/ui/status.json` also serves.
 #[derive(Debug, Serialize)]
 struct Overview {
     version: &'static str,
@@ -86,35 +86,36 @@ struct Overview {
     volumes: Vec<VolumeLine>,
     /// The running background jobs.
     jobs: Vec<JobProgress>,
-    /// Seconds since 1970, on the server's clock.
+    /// The current time on the server's clock, in seconds since 1970.
     now_secs: u64,
     unserved: Vec<UnservedVolume>,
     foreign: Vec<ForeignLine>,
     contradictions: Vec<Contradiction>,
 }
 
-/// A volume of another program that is not served yet.
+/// A status row for a foreign volume: one that another program wrote, and that is not served yet.
 #[derive(Debug, Serialize)]
 struct ForeignLine {
     id: VolumeId,
     collection: Collection,
-    /// Its admission status, or why it was refused.
+    /// The volume's admission status, or why it was refused.
     state: String,
 }
 
-/// A volume's report and state.
+/// A status row with a volume's report and state.
 #[derive(Debug, Serialize)]
 struct VolumeLine {
     #[serde(flatten)]
     report: VolumeReport,
-    /// Bytes of the file that belong to no needle.
+    /// The bytes of the volume's file that belong to no needle.
     overhead_bytes: u64,
     state: &'static str,
-    /// Deprecated: `state` says more.
+    /// The volume's state, ignoring masters and other replicas. Deprecated, because `state` says
+    /// more.
     local: &'static str,
-    /// When all of it was last read from the disk, in seconds since 1970; 0 if it never was.
+    /// When the volume was last scrubbed completely, in seconds since 1970. 0 if it never was.
     last_scrub_secs: u64,
-    /// Records that did not verify then.
+    /// The number of records that failed verification in the last scrub.
     scrub_findings: u64,
 }
 
@@ -152,7 +153,7 @@ impl Overview {
     }
 }
 
-/// The condition without what masters and other replicas contribute to it.
+/// The name of a volume's condition, ignoring the states that masters and other replicas cause.
 fn local_state(condition: Condition) -> &'static str {
     match condition {
         Condition::Writable
@@ -204,7 +205,7 @@ impl VolumeLine {
         self.state.replace('_', " ")
     }
 
-    /// What a filter looks at.
+    /// The text against which the status page's filter matches this row.
     fn text(&self) -> String {
         let VolumeReport { id, collection, ttl, .. } = &self.report;
         format!("{id} {collection} {} {ttl}", self.state_words())
@@ -232,7 +233,8 @@ impl ServerPage {
 fn server(state: &PublicPort, request: &Parts) -> Result<Response, Problem> {
     let mut overview = Overview::of(state);
     let table = Table::new(take(&mut overview.volumes), &COLUMNS, &request.uri, VolumeLine::text);
-    // Where clients choose the host of this server, they reach the masters by it too.
+    // If clients reach this server by a host name of their choice, they reach the masters by that
+    // name too.
     let host = request_host(&request.headers)
         .filter(|_| host_of(&state.settings.public_url) == HOST_PLACEHOLDER);
     let link = |master: &String| {

@@ -1,19 +1,23 @@
-//! The pairs that were uploaded as `Seaweed-Name` headers, as response headers. Pure.
+//! Converts the pairs that were uploaded as `Seaweed-Name` headers to response headers. Pure.
 //!
-//! Whoever uploads must not control a browser or a proxy, so a name that those act on keeps its prefix.
+//! An uploader must not be able to control a browser or a proxy, so a header name that those act on
+//! keeps its `Seaweed-` prefix.
 
 use std::collections::BTreeMap;
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 
 const PREFIX: &str = "seaweed-";
-/// More pairs than this are sent under one name each: many clients reject over 100 headers.
+/// The maximum number of pairs that are sent both with and without the prefix. Beyond it each is
+/// sent only once, because many clients reject over 100 headers.
 const MAX_DOUBLED: usize = 40;
-/// Likewise for their size: by default nginx takes a response head of 4 KiB.
+/// The maximum total size of pairs that are sent both with and without the prefix. By default,
+/// nginx accepts a response head of only 4 KiB.
 const MAX_DOUBLED_BYTES: usize = 1 << 10;
 /// Standard headers that a pair may set.
 const ALLOWED: [&str; 4] = ["cache-control", "content-disposition", "content-language", "expires"];
-/// Names that browsers, proxies or our own clients act on.
+/// The header names that a pair may not set, because browsers, proxies or dulse's own clients act
+/// on them.
 #[rustfmt::skip]
 const RESERVED: &[&str] = &[
     "age", "allow", "alt-svc", "alt-used", "authorization", "connection", "cookie", "date",
@@ -36,15 +40,16 @@ const RESERVED_PREFIXES: &[&str] = &[
     "x-litespeed-", "x-permitted-", "x-real-ip", "x-reproxy-", "x-request-id", "x-sendfile",
     "x-xss-",
 ];
-/// Families of standard and CDN headers that keep growing.
+/// The suffixes of reserved header names. They cover families of standard and CDN headers that keep
+/// growing.
 const RESERVED_SUFFIXES: [&str; 3] = ["-cache-control", "-policy", "-report-only"];
 
-/// Adds the pairs, which are stored as a JSON object.
+/// Adds a needle's pairs, which are stored as a JSON object, to the response headers.
 pub(super) fn add_pairs(stored: &[u8], headers: &mut HeaderMap) {
     if stored.is_empty() {
         return;
     }
-    // Foreign volumes may hold anything here; what is no object of strings has no headers.
+    // Foreign volumes may hold anything here. Anything but an object of strings yields no headers.
     let pairs: BTreeMap<String, String> = serde_json::from_slice(stored).unwrap_or_default();
     for (name, value) in &pairs {
         let mut add = |name: &str| {

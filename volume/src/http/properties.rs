@@ -1,6 +1,7 @@
 //! Fuzz tests of the parsers of an upload: its form, its manifest and its request head.
 //!
-//! The first two know what the generated input means, and damage it for a second run.
+//! The form and manifest tests know the expected result for each generated input, and also run on a
+//! corrupted copy of it.
 
 #[path = "../../tests/http/generated.rs"]
 mod generated;
@@ -34,7 +35,8 @@ use crate::{
 static RUNTIME: LazyLock<Runtime> =
     LazyLock::new(|| Builder::new_current_thread().enable_time().build().unwrap());
 
-/// The file's bytes, or the status of the refusal.
+/// Receives a form in pieces of `piece_len` bytes. Returns the file's bytes, or the HTTP status of
+/// the refusal.
 fn receive_form(form: &[u8], piece_len: usize) -> Result<Vec<u8>, u16> {
     let kind = format!("multipart/form-data; boundary={BOUNDARY}");
     let request = Request::post("/").header("content-type", kind).body(()).unwrap().into_parts().0;
@@ -51,7 +53,7 @@ fn receive_form(form: &[u8], piece_len: usize) -> Result<Vec<u8>, u16> {
     Ok(data)
 }
 
-/// Each chunk's fid and size, after checking that they follow each other.
+/// Returns each chunk's fid and size, after asserting that the chunks are contiguous.
 fn layout(list: ChunkList) -> Vec<(String, u64)> {
     let chunks = list.chunks.unwrap();
     let mut end = 0;

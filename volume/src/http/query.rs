@@ -13,7 +13,7 @@ use percent_encoding::percent_decode_str;
 pub(super) struct Query<'a>(&'a str);
 
 impl<'a> Query<'a> {
-    /// `None` is a request without a query.
+    /// Wraps a raw query string. `None` stands for a request without a query.
     pub(super) fn new(query: Option<&'a str>) -> Self {
         Self(query.unwrap_or_default())
     }
@@ -33,7 +33,7 @@ impl<'a> Query<'a> {
         values.next().map(|(_, value)| decode(value))
     }
 
-    /// A boolean parameter, in any letter case; one that is present but empty counts as missing.
+    /// Parses a boolean parameter, in any letter case. An empty value counts as missing.
     pub(super) fn flag(self, name: &str) -> Result<Option<bool>, Problem> {
         Ok(self.parsed(name)?.map(|QueryFlag(is_set)| is_set))
     }
@@ -43,12 +43,13 @@ impl<'a> Query<'a> {
         matches!(self.flag(name), Ok(Some(true)))
     }
 
-    /// Whether the request is for a chunk manifest itself, and not for its file.
+    /// Whether the request has `cm=false`, and so addresses a chunk manifest itself instead of the
+    /// chunked file.
     pub(super) fn means_list(self) -> Result<bool, Problem> {
         Ok(self.flag("cm")? == Some(false))
     }
 
-    /// A parameter of a certain type; one that is present but empty counts as missing.
+    /// Parses a parameter as a `T`. An empty value counts as missing.
     pub(super) fn parsed<T: std::str::FromStr>(self, name: &str) -> Result<Option<T>, Problem>
     where
         T::Err: std::fmt::Display,

@@ -44,7 +44,8 @@ use crate::{
     },
 };
 
-/// More gzip than this is decompressed on the blocking pool: it takes a millisecond.
+/// The maximum size of gzip data that is decompressed inline. Larger data can take a millisecond,
+/// so it goes to the blocking pool.
 const INLINE_GUNZIP_BYTES: usize = 4 << 10;
 /// The length of the gzip magic number.
 const GZIP_MAGIC_BYTES: u64 = 2;
@@ -64,7 +65,7 @@ pub(super) async fn read(state: &PublicPort, request: &Parts) -> Result<Response
     let key = path.fid.key;
     let cookie = path.fid.cookie;
     let mut found = read_needle(&volume, key, cookie).await;
-    // Rare branches are boxed: the future of every other read would be as large.
+    // Rare branches are boxed, so that they do not enlarge the future of every read.
     let mut reaches_others = true;
     if matches!(found, Err(ReadError::NoLease(_))) {
         require_current(&volume)?;
@@ -74,7 +75,8 @@ pub(super) async fn read(state: &PublicPort, request: &Parts) -> Result<Response
         }
         reaches_others = is_confirmed.is_some();
     }
-    // A replica on a slow disk learns late of commits and epochs, and a redirected client knows no other.
+    // Try another replica: this one may learn late of commits and epochs if its disk is slow, and a
+    // redirected client knows no other server.
     if matches!(found, Err(ReadError::NoLease(_) | ReadError::Undecided(_)))
         && reaches_others
         && state.caller == Caller::Public
@@ -93,7 +95,8 @@ pub(super) async fn read(state: &PublicPort, request: &Parts) -> Result<Response
     serve_found(state, request, path, found, means_list).await
 }
 
-/// Serves a needle that the caller may read. With `means_list`, a manifest stands for itself.
+/// Serves a needle that the caller may read. If `means_list` is set, a chunk manifest is served as
+/// it is stored, instead of the chunked file.
 pub(super) async fn serve_found(
     source: &impl NeedleSource,
     request: &Parts,
@@ -256,8 +259,9 @@ impl<'a> Responder<'a> {
         requested.map_or(Selection::Whole, |requested| select(requested, len))
     }
 
-    /// The status and the range to send of `len` bytes, which are also set in `headers`. `None` if
-    /// the range is unsatisfiable. Several ranges get the whole.
+    /// Selects the status and the byte range to send of `len` bytes, and sets the matching
+    /// `headers`. `None` if the range is unsatisfiable. A request for several ranges gets all the
+    /// data.
     fn select(&self, headers: &mut HeaderMap, len: u64) -> Option<(StatusCode, Range<u64>)> {
         let (status, range) = match self.selection(len) {
             Selection::Unsatisfiable => return None,
@@ -273,7 +277,8 @@ impl<'a> Responder<'a> {
         Some((status, range))
     }
 
-    /// Other programs flag some data that is no gzip.
+    /// Whether the needle is flagged as gzipped and also begins with the gzip magic number. Other
+    /// programs flag some data that is not gzip.
     async fn is_really_gzipped(&self, needle: &LargeNeedle) -> Result<bool, Problem> {
         if !self.described.meta.is_gzipped {
             return Ok(false);
@@ -282,7 +287,8 @@ impl<'a> Responder<'a> {
         if gunzip::is_gzip(&needle.start(GZIP_MAGIC_BYTES).await.map_err(problem)?) {
             return Ok(true);
         }
-        // The magic number may be corrupt instead, which a range elsewhere would not notice.
+        // Verify the first bytes, because the magic number may be corrupt, which a read of another
+        // range would not notice.
         needle.clone().stream_range(0..GZIP_MAGIC_BYTES).await.map(|_| false).map_err(problem)
     }
 
@@ -292,7 +298,8 @@ impl<'a> Responder<'a> {
         if self.is_head() {
             return Ok(head_only(headers, len));
         }
-        // Clients would apply a Content-Encoding to the framing too.
+        // Send no multipart body with a Content-Encoding, which clients would apply to its framing
+        // too.
         if let Selection::Parts(parts) = self.selection(len)
             && parts.len() > 1
             && !headers.contains_key(header::CONTENT_ENCODING)
@@ -322,7 +329,8 @@ impl<'a> Responder<'a> {
         Ok(respond(StatusCode::OK, headers, body))
     }
 
-    /// Whether gzipped bytes may be sent as they are; the headers then say so.
+    /// Whether gzipped data may be sent to this client without decompression. Sets `Vary`, and if
+    /// so, `Content-Encoding`.
     fn takes_gzip(&self, headers: &mut HeaderMap) -> bool {
         headers.insert(header::VARY, HeaderValue::from_static("Accept-Encoding"));
         let takes = !self.is_head() && accepts_gzip(&self.request.headers);
@@ -347,8 +355,8 @@ impl<'a> Responder<'a> {
     }
 
     fn not_modified(&self) -> Response {
-        // A body of unknown length, so that no Content-Length is added: it would have to be that
-        // of the needle.
+        // Use a body of unknown length, so that no Content-Length is added. That header would have
+        // to give the needle's length.
         let body = Body::from_stream(stream::empty::<std::io::Result<Bytes>>());
         respond(StatusCode::NOT_MODIFIED, self.described.headers_without_content(), body)
     }
@@ -363,7 +371,8 @@ impl<'a> Responder<'a> {
     }
 }
 
-/// A response that takes the headers as they are, where a tuple would add them one by one.
+/// Builds a response by moving the header map in, whereas axum's tuple conversion would insert the
+/// headers one by one.
 fn respond(status: StatusCode, headers: HeaderMap, body: Body) -> Response {
     let mut response = Response::new(body);
     *response.status_mut() = status;
@@ -385,7 +394,7 @@ fn unsatisfiable(len: u64) -> Response {
     response
 }
 
-/// Whether the client takes gzip: named, or by star, and not with a weight of 0.
+/// Whether `Accept-Encoding` allows gzip, by name or by `*`, with a weight above 0.
 fn accepts_gzip(request: &HeaderMap) -> bool {
     let values = request.get_all(header::ACCEPT_ENCODING).iter();
     let mut codings = values.filter_map(|value| value.to_str().ok()).flat_map(|v| v.split(','));

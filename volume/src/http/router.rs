@@ -63,7 +63,8 @@ impl PublicPort {
     }
 }
 
-/// A proxy may pass an S3 signature on with a fid, so only a request without one is taken for an S3 client's.
+/// Whether an S3 client has sent this request to the volume server by mistake. Only a request
+/// without a fid counts, because a proxy may pass an S3 signature on with a fid.
 fn is_misdirected_s3(request: &Parts, routed: &Result<Response, Problem>) -> bool {
     let lacks_fid = match routed {
         Ok(_) => request.uri.path() == "/",
@@ -133,7 +134,8 @@ fn count(
     traffic.note(is_read, status >= 500, bytes.unwrap_or(0), clock.since(begun));
 }
 
-/// Discards the body first: a client that is still sending would not see the response.
+/// Discards the request body, then returns the error. A client that is still sending would
+/// otherwise not see the response.
 async fn refuse(request: &Parts, body: Body, problem: Problem) -> Result<Response, Problem> {
     Box::pin(Incoming::new(&request.headers, body).discard()).await;
     Err(problem)
@@ -145,7 +147,8 @@ pub(super) async fn serve(
     request: &Parts,
     body: Body,
 ) -> Result<Response, Problem> {
-    // What a read rarely needs is boxed: a future is as large as its largest branch, and is copied whole.
+    // Rare branches are boxed, because a future is as large as its largest branch, and is copied
+    // whole.
     if !matches!(request.method, Method::GET | Method::HEAD) {
         return Box::pin(change(state, request, body)).await;
     }
@@ -163,7 +166,7 @@ pub(super) async fn serve(
         Err(problem) if problem.code == Code::NotReady => {
             Box::pin(forward::read_around_failover(state, request)).await.ok_or(problem)
         }
-        // Without a body, because some clients take any body for the file.
+        // Respond without a body, because some clients take any body for the file.
         Err(problem) if problem.code == Code::NotFound => Ok(StatusCode::NOT_FOUND.into_response()),
         response => response,
     }
@@ -206,7 +209,7 @@ async fn change_here(state: &PublicPort, request: &Parts, body: Body) -> Result<
     }
 }
 
-/// Points a client that confused the two ports to the master.
+/// Refuses a path that belongs to the master's API, with an error that gives the master's address.
 fn refuse_master_route(port: &PublicPort, request: &Parts) -> Result<(), Problem> {
     let path = request.uri.path();
     let first = path.trim_start_matches('/').split('/').next().unwrap_or_default();
@@ -238,7 +241,7 @@ fn check_token(port: &PublicPort, request: &Parts) -> Result<(), Problem> {
         let wanted = Claim { fid, may_list, more };
         key.check(jwt.as_deref(), &request.headers, wanted, clock.wall_secs())
     };
-    // Of several fids that were assigned at once the token names the first.
+    // When several fids are assigned at once, their token names only the first.
     let more = fid.key.as_u64().saturating_sub(first.key.as_u64());
     check(fid, 0).or_else(|_| check(first, more))
 }

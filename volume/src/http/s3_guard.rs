@@ -1,8 +1,9 @@
-//! Keeps S3's needles from callers of the public port, from feature level 2 on.
+//! Protects S3's needles from callers of the public port, from feature level 2 on.
 //!
-//! An S3 needle is one in the collection `s3` that carries the pair `S3`. Public callers can neither touch
-//! nor create one. They keep their plain files in that collection, and create new ones only under keys with
-//! [`PLAIN_KEY_BIT`]. No gateway writes to those, so no needle changes sides between a check and a write.
+//! An S3 needle is a needle in the collection `s3` that carries the pair `S3`. Public callers can
+//! neither access nor create one. They keep access to their plain files in that collection, and can
+//! create new ones only under keys with [`PLAIN_KEY_BIT`]. No gateway writes to those keys, so no
+//! needle changes owner between a check and a write.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -24,28 +25,29 @@ use crate::{
 /// The pair in which a gateway records the object that a needle belongs to.
 const RECORD_PAIR: &str = "s3";
 
-/// The checks for one request.
+/// The access checks for one public request to a needle in the collection `s3`.
 pub(super) struct S3Guard<'a> {
     volume: &'a Arc<Volume>,
     fid: Fid,
-    /// False while a restarted server does not know yet whether the level was raised in its absence.
+    /// Whether S3's needles are known to be protected. False while a restarted server has yet to
+    /// learn whether the feature level was raised in its absence.
     is_certain: bool,
 }
 
 impl<'a> S3Guard<'a> {
-    /// `None` if the request is unrestricted.
+    /// Returns the guard for a request, or `None` if the request is unrestricted.
     pub(super) fn of(port: &PublicPort, volume: &'a Arc<Volume>, fid: Fid) -> Option<Self> {
         if port.caller == Caller::Gateway || !volume.collection().is_s3() {
             return None;
         }
         let level = port.settings.store.level();
-        // In this order, because the level is raised before it is confirmed.
+        // Read in this order, because the level is raised before it is confirmed.
         let is_confirmed = level.is_confirmed();
         let is_certain = level.active() >= FeatureLevel::PROTECTED_S3;
         (is_certain || !is_confirmed).then_some(Self { volume, fid, is_certain })
     }
 
-    /// Refuses a stored needle that is S3's.
+    /// Fails if the stored needle belongs to an S3 object.
     pub(super) fn check_stored(&self, meta: &NeedleMeta) -> Result<(), Problem> {
         if has_record(&meta.pairs) {
             Err(self.refusal("it belongs to an S3 object: use the S3 endpoint"))
@@ -64,7 +66,8 @@ impl<'a> S3Guard<'a> {
         })
     }
 
-    /// Passes if the fid is certainly a plain file's. [`Code::NotFound`] if a gateway may still write to it.
+    /// Succeeds if the fid certainly belongs to a plain file. Fails with [`Code::NotFound`] if it
+    /// is unused, and a gateway may still write to it.
     pub(super) async fn check_change(&self) -> Result<(), Problem> {
         match describe(self.volume, self.fid.key).await {
             Ok(needle) => self.check_stored(needle.meta()),
@@ -86,7 +89,8 @@ impl<'a> S3Guard<'a> {
     }
 }
 
-/// Pairs that cannot be parsed count as S3's.
+/// Whether a needle's pairs mark it as part of an S3 object. Pairs that cannot be parsed count as
+/// such a mark.
 pub(super) fn has_record(pairs: &[u8]) -> bool {
     if pairs.is_empty() {
         return false;

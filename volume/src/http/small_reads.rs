@@ -26,16 +26,19 @@ use futures_util::{FutureExt, future::join_all};
 use super::state::PublicPort;
 use crate::io::reader::{Found, read_needle};
 
-/// On the cluster port. A call has a fid, and returns the needle's pairs and data, if any.
+/// The cluster port's route for small reads. Each call sends a fid, and returns the needle's pairs
+/// and data if it can be served.
 pub(super) const ROUTE: &str = "/needles/read";
-/// For a larger needle, an HTTP request adds little.
+/// The maximum size of a needle that is read by a framed call. For a larger needle, the overhead of
+/// HTTP matters little.
 const MAX_NEEDLE_BYTES: u64 = 32 << 10;
 const MAX_FID_BYTES: usize = 64;
 const MAX_LISTED_NEEDLES: usize = 64;
-/// After this time, the gateway sends the GET.
+/// The timeout of a framed read, after which the gateway falls back to a GET.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Reads from the server that has lately served the volume, if there is one.
+/// Reads a small needle from the server that recently served its volume. `None` if the caller must
+/// fall back to a GET.
 pub(super) async fn read(port: &PublicPort, fid: Fid, size: u64) -> Option<WholeNeedle> {
     let settings = &port.settings;
     if size > MAX_NEEDLE_BYTES || settings.store.volume(fid.volume).is_some() {
@@ -47,7 +50,7 @@ pub(super) async fn read(port: &PublicPort, fid: Fid, size: u64) -> Option<Whole
     Some(WholeNeedle { pairs, data })
 }
 
-/// The route, for the cluster port.
+/// The cluster port's router for small reads.
 pub(crate) fn routes(gateway_port: PublicPort) -> Router {
     Router::new().route(ROUTE, get(calls).post(serve_list)).with_state(Arc::new(gateway_port))
 }
@@ -63,8 +66,9 @@ async fn serve(port: Arc<PublicPort>, body: Bytes) -> Result<Bytes, Problem> {
     encode(&read_small(&port, decode(&body)?).await)
 }
 
-/// For earlier releases. For each fid, the response has the lengths of its pairs and its data, as big-endian
-/// `u32`, and then both. A needle that is not returned has no pairs.
+/// Serves the batched reads that earlier releases send. For each fid, the response has the lengths
+/// of its pairs and its data as big-endian `u32`, followed by both. A needle that cannot be served
+/// has empty pairs.
 async fn serve_list(
     State(port): State<Arc<PublicPort>>,
     JsonRequest(fids): JsonRequest<Vec<Fid>>,
@@ -88,7 +92,8 @@ async fn read_small(port: &PublicPort, fid: Fid) -> Option<(Bytes, Bytes)> {
     (data.len() as u64 <= MAX_NEEDLE_BYTES).then_some((pairs, data))
 }
 
-/// A needle of this server, if it is intact and needs no more than a verified read.
+/// Reads a local needle if it is intact, small enough to read whole, and neither gzipped nor a
+/// chunk manifest.
 pub(super) async fn read_plain(port: &PublicPort, fid: Fid) -> Option<WholeNeedle> {
     let volume = port.settings.store.volume(fid.volume)?;
     let Ok(Found::Whole(needle)) = read_needle(&volume, fid.key, fid.cookie).await else {

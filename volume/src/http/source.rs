@@ -1,4 +1,5 @@
-//! Where a response gets the bytes that were not read with its needle: from a cluster, or from a backup.
+//! The source of a response's remaining data, such as a large needle's bytes or a manifest's
+//! chunks: a cluster, or a backup.
 
 use std::{io, ops::Range};
 
@@ -19,7 +20,7 @@ use crate::io::large_needle::LargeNeedle;
 pub(super) type DataStream = BoxStream<'static, io::Result<Bytes>>;
 
 pub(super) trait NeedleSource: Clone + Send + Sync + 'static {
-    /// The stored bytes of a large needle: those in `range`, or all.
+    /// Streams the stored bytes of a large needle in `range`, or all of them.
     fn stream(
         &self,
         fid: Fid,
@@ -27,7 +28,7 @@ pub(super) trait NeedleSource: Clone + Send + Sync + 'static {
         range: Option<Range<u64>>,
     ) -> BoxFuture<'_, Result<DataStream, Problem>>;
 
-    /// The response to a GET of a manifest's chunk, with the permissions of the manifest's reader.
+    /// Performs a GET of a manifest's chunk, with the permissions of the manifest's reader.
     fn read_chunk(
         self,
         fid: Fid,

@@ -1,7 +1,7 @@
 //! `/startupz`: whether this server's replicas have caught up since its start.
 //!
-//! The set of awaited volumes only shrinks, so the probe passes for good, and no later failure or repair takes
-//! this server out of service.
+//! The set of awaited volumes only shrinks. So once the probe passes it always does, and no later
+//! failure or repair takes this server out of service.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -16,14 +16,17 @@ use parking_lot::Mutex;
 
 use super::state::HttpSettings;
 
-/// Within the second that Kubernetes gives a probe by default.
+/// The timeout for asking the leader. It fits within the one second that Kubernetes gives a probe
+/// by default.
 const CALL_LIMIT: Duration = Duration::from_millis(800);
-/// A volume that never gets in sync must not keep the server's other volumes from their clients.
+/// How long the probe waits for replicas to catch up. A volume that never does must not keep the
+/// server's other volumes out of service.
 const CATCH_UP_LIMIT: Duration = Duration::from_secs(600);
 
 #[derive(Debug, Default)]
 pub(super) struct Startup {
-    /// The volumes that were syncing in each of the leader's responses, and the time of the first.
+    /// The volumes that were still syncing in every response of the leader so far, and the time of
+    /// the first response.
     awaited: Mutex<Option<(BTreeSet<VolumeId>, BootTime)>>,
 }
 
@@ -67,6 +70,7 @@ async fn ask_leader(settings: &HttpSettings) -> Option<BTreeSet<VolumeId>> {
             Err(_) => {}
         }
     }
-    // An older leader cannot tell, and is upgraded only after this server is ready.
+    // An older leader lacks the route, and is upgraded only after this server is ready, so report
+    // no syncing volumes.
     has_older_master.then(BTreeSet::new)
 }

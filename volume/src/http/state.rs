@@ -32,19 +32,19 @@ use crate::{
 #[derive(Clone, Debug)]
 pub struct HttpSettings {
     pub store: Store,
-    /// Replication with other servers.
+    /// The replicator, which exchanges writes and repairs with other servers.
     pub links: Replicator,
-    /// The background jobs.
+    /// The scheduler of scrubs and vacuums.
     pub maintenance: Maintenance,
-    /// Decides what "now" is for uploads and the pages.
+    /// The clock for upload timestamps and the status pages.
     pub clock: Clock,
-    /// Counts requests for needles.
+    /// The counters of needle requests.
     pub traffic: Arc<TrafficCounter>,
     /// The samples for the status page's graphs.
     pub history: Arc<History>,
-    /// What `/metrics` shows.
+    /// The metrics that `/metrics` serves.
     pub metrics: Metrics,
-    /// Tells that the process is stopping.
+    /// The process's tasks, which also tell whether it is stopping.
     pub tasks: Tasks,
     /// The masters, which locate other volumes.
     pub masters: Arc<Masters>,
@@ -54,11 +54,11 @@ pub struct HttpSettings {
     pub authorities: Option<Authorities>,
     /// How reads of volumes on other servers are handled.
     pub read_mode: ReadMode,
-    /// `host:port` that others use for this server, as the pages show it.
+    /// The `host:port` at which other servers reach this one, as the status pages show it.
     pub url: String,
-    /// The same address as given to clients.
+    /// The address of this server that clients are given.
     pub public_url: String,
-    /// The largest needle, in bytes of data.
+    /// The maximum size of a needle's data, in bytes.
     pub max_needle_bytes: u64,
 }
 
@@ -68,24 +68,25 @@ pub struct PublicPort {
     pub(super) settings: HttpSettings,
     pub(super) uploads: Arc<UploadBudget>,
     pub(super) started: BootTime,
-    /// Calls other public ports.
+    /// The client for calls to other servers' public ports.
     pub(super) http: PeerClient,
-    /// Calls other servers for a gateway.
+    /// The client for calls to other servers on behalf of an S3 gateway.
     pub(super) gateway: Arc<GatewayClient>,
     pub(super) holders: Arc<Holders>,
     pub(super) small_reads: Arc<CallClient>,
     pub(super) directory: Arc<Directory>,
     pub(super) startup: Arc<Startup>,
-    /// Whose requests this instance serves. Requests for a manifest's chunks inherit it.
+    /// Whether this instance serves public callers or S3 gateways. Requests for a manifest's chunks
+    /// inherit it.
     pub(super) caller: Caller,
-    /// Whether public callers are refused all needles.
+    /// Whether public callers are denied all access to needles.
     pub(super) s3_only: bool,
-    /// `None` disables the change feed.
+    /// The token that the change feed requires. `None` disables the feed.
     pub(super) feed_token: Option<FeedToken>,
 }
 
 impl PublicPort {
-    /// A port that is about to be served.
+    /// Creates the state for serving the public port.
     pub fn new(settings: HttpSettings) -> Self {
         let uploads = Arc::new(UploadBudget::new(settings.max_needle_bytes));
         let started = settings.clock.boot();
@@ -116,7 +117,8 @@ impl PublicPort {
         Self { s3_only, feed_token, ..self }
     }
 
-    /// The same routes for S3 gateways, which need no tokens and follow no redirects.
+    /// Returns a variant of this port for S3 gateways, which need no tokens and follow no
+    /// redirects.
     pub(crate) fn for_gateways(&self) -> Self {
         let mut port = Self { caller: Caller::Gateway, ..self.clone() };
         port.settings.read_mode = ReadMode::Proxy;

@@ -23,7 +23,7 @@ pub(super) struct Status {
     volumes: Vec<VolumeInfo>,
     /// The running background jobs.
     jobs: Vec<Value>,
-    /// Volumes with files here that are not served, and why.
+    /// The volumes that have files here but are not served, each with the reason.
     unserved: Vec<Value>,
     /// Volumes of other programs that are not served yet.
     foreign: Vec<Value>,
@@ -40,12 +40,12 @@ struct DiskStatus {
     percent_free: f64,
     percent_used: f64,
     disk_type: String,
-    /// Volumes it holds, and how many it may hold.
+    /// The number of volumes in the directory.
     volumes: u32,
     max_volumes: u32,
-    /// Below so many free bytes it gets no new data.
+    /// The free space in bytes below which the directory gets no new data.
     min_free: u64,
-    /// Why it cannot be used, if so.
+    /// Why the directory cannot be used, if it cannot.
     #[serde(skip_serializing_if = "Option::is_none")]
     reason: Option<String>,
 }
@@ -65,25 +65,26 @@ struct VolumeInfo {
     file_count: u64,
     delete_count: u64,
     deleted_byte_count: u64,
-    /// With the deleted ones and the overhead, all of the size.
+    /// The bytes of live needles. Together with the deleted and the overhead bytes, they add up to
+    /// `size`.
     live_byte_count: u64,
     overhead_byte_count: u64,
     read_only: bool,
-    /// In words, `writable` or why not.
+    /// The volume's state as a word: `writable`, or the reason why it is not.
     state: &'static str,
-    /// What failed and when, if something did.
+    /// What failed in this volume and when, if anything did.
     #[serde(skip_serializing_if = "Option::is_none")]
     reason: Option<String>,
     compact_revision: u16,
     modified_at_second: u64,
-    /// When all of it was last read from the disk, unless a finding says that the disk gave nothing
-    /// any more; 0 if it never was.
+    /// When the volume was last scrubbed completely, in seconds since 1970, or 0 if it never was. A
+    /// finding says so if that scrub ended because the disk became unreadable.
     last_scrub_at_second: u64,
-    /// Records that did not verify then.
+    /// The number of records that failed verification in the last scrub.
     scrub_finding_count: u64,
 }
 
-/// Digits that are 0 are left out.
+/// A volume's replication setting in SeaweedFS's JSON form, which omits digits that are 0.
 #[derive(Debug, Serialize)]
 struct Placement {
     #[serde(skip_serializing_if = "is_zero")]
@@ -106,7 +107,7 @@ fn is_zero(digit: &u8) -> bool {
     *digit == 0
 }
 
-/// What the server has now.
+/// Collects the server's current status for `/status`.
 pub(super) fn status(settings: &HttpSettings) -> Status {
     let HttpSettings { store, maintenance, masters, .. } = settings;
     let dirs = store.dirs();
@@ -163,7 +164,7 @@ impl VolumeInfo {
             replica_placement: Placement::of(report.placement),
             ttl: TtlParts::of(report.ttl),
             version: volume.version().as_byte(),
-            // Counted as puts: those that were overwritten or deleted since are among them.
+            // This counts uploads, so it includes needles that were since overwritten or deleted.
             file_count: report.live_needles.saturating_add(report.garbage_needles),
             delete_count: report.garbage_needles,
             deleted_byte_count: report.garbage_bytes,

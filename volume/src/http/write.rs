@@ -35,8 +35,8 @@ use crate::{
     replication::SendAhead,
 };
 
-/// A needle up to this size needs no task to hold its upload budget: a full queue of them is only a
-/// gigabyte.
+/// The maximum size of a needle that is written without a separate task to hold its upload budget.
+/// A full queue of such needles takes only a gigabyte.
 const ATTACHED_BYTES: u64 = 64 << 10;
 
 /// Stores the needle that the path names.
@@ -159,7 +159,8 @@ fn target<'a>(
     let volume = store.volume(id).ok_or_else(|| volume_not_here(store, id))?;
     let options = Options::parse(query)?;
     options.refuse_to_outlive(&volume)?;
-    // A gateway takes fids by the thousand, and would use up every margin. It retries in another volume.
+    // Only public callers may use a volume's margin. A gateway takes fids by the thousand and would
+    // use it up, so it retries in another volume instead.
     let is_promised = || state.caller == Caller::Public && is_within_margin(&volume);
     // A volume that refuses uploads still returns 204 for an identical needle.
     if let Err(refusal) = volume.check_takes_uploads()
@@ -181,7 +182,7 @@ pub(super) fn refuse_replica_traffic(query: Query<'_>) -> Result<(), Problem> {
     Err(Problem::new(Code::BadRequest, text))
 }
 
-/// The parameters of an upload.
+/// The query parameters of an upload.
 struct Options {
     /// The modification time in seconds since 1970, if the uploader gave one.
     ts: Option<u64>,
@@ -200,7 +201,8 @@ impl Options {
         })
     }
 
-    /// A volume with a TTL is deleted as a whole, so no needle may have a longer TTL.
+    /// Fails if the upload's TTL is longer than the volume's, because a volume with a TTL is
+    /// deleted as a whole.
     fn refuse_to_outlive(&self, volume: &Volume) -> Result<(), Problem> {
         let (Some(asked), Some(longest)) = (self.ttl, volume.ttl().duration()) else {
             return Ok(());

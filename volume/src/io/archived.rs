@@ -20,16 +20,16 @@ use crate::{
 #[derive(Debug)]
 pub struct ArchivedVolume {
     files: Files,
-    /// Records from this offset on have checksums over header and metadata.
+    /// The offset from which records have checksums over their header and metadata.
     own_from: u64,
     map: NeedleMap,
-    /// The time by which TTLs are judged.
+    /// The time against which TTLs are checked, in seconds since 1970.
     now_secs: u64,
     verified: VerifiedLately,
 }
 
 impl ArchivedVolume {
-    /// Reads the whole index, which must match `idx_crc32c`. Blocks.
+    /// Loads the volume's needle map from its whole index, which must match `idx_crc32c`. Blocks.
     pub fn load(
         files: Files,
         facts: Option<FileFacts>,
@@ -85,6 +85,7 @@ impl ReadableVolume for ArchivedVolume {
         &self.verified
     }
 
-    /// A backup has no other replica to repair from, and the read reports its own error.
+    /// Does nothing, because a backup has no other replica to repair from, and the read reports its
+    /// own error.
     fn note_suspect(&self, _: NeedleKey) {}
 }

@@ -4,7 +4,8 @@ use std::{any::Any, io};
 
 use tokio::task::spawn_blocking;
 
-/// Without its types, so that the runtime's task code is compiled once and not for every caller.
+/// A type-erased blocking job, so that the runtime's task code is compiled once and not for every
+/// caller.
 type Work = Box<dyn FnOnce() -> io::Result<Box<dyn Any + Send>> + Send>;
 
 /// Runs `work`, which may block on a disk, on the blocking pool.

@@ -18,10 +18,11 @@ use crate::{
     format::{BlockChecksums, BlockHasher},
 };
 
-/// An upload up to this size stays in memory, since a spooled one may hold as much there.
-/// A larger one is budgeted as spooled, even if `large_buffer` finds memory for it.
+/// The size up to which an upload always stays in memory, since a spool's buffers may take as much.
+/// A larger upload is budgeted as spooled, even if `large_buffer` finds memory for it.
 pub(crate) const SPOOLED_ABOVE_BYTES: u64 = 1 << 20;
-/// What a body that announces more must send before it gets a buffer or disk space for all of it.
+/// How many bytes a body with a large declared length must send before it gets a buffer or disk
+/// space for that whole length.
 const ANNOUNCED_LARGE_ABOVE_BYTES: u64 = 128 << 10;
 
 /// How much of a body of the `expected` length is received before it counts as large.
@@ -32,13 +33,13 @@ pub(crate) fn large_above_bytes(expected: Option<u64>) -> u64 {
     }
 }
 
-/// What was received so far.
+/// Collects a body's chunks in memory or in a spool file, and checksums them.
 #[derive(Debug)]
 pub(crate) struct Collector<'a> {
     /// The directory for a spool file.
     dir: &'a DataDir,
     sender: Sender<'a>,
-    /// The length of the whole, if it is known.
+    /// The body's total length, if it is known.
     expected: Option<u64>,
     first: Bytes,
     joined: BytesMut,
@@ -49,7 +50,7 @@ pub(crate) struct Collector<'a> {
 }
 
 impl<'a> Collector<'a> {
-    /// For the records of another replica.
+    /// Creates a collector for records that another replica sends.
     pub(crate) fn new(dir: &'a DataDir, expected: Option<u64>) -> Self {
         let first = Bytes::new();
         let joined = BytesMut::new();
@@ -59,7 +60,8 @@ impl<'a> Collector<'a> {
         Self { dir, sender, expected, first, joined, hasher, budget, lease: None, spooler: None }
     }
 
-    /// For a client's upload. `large_uploads` is the budget of those that it competes with for disk space.
+    /// Creates a collector for a client's upload. `large_uploads` is the budget of the uploads with
+    /// which it competes for disk space.
     pub(crate) fn for_upload(
         dir: &'a DataDir,
         expected: Option<u64>,
@@ -74,7 +76,8 @@ impl<'a> Collector<'a> {
         if let Some(spooler) = &mut self.spooler {
             return spooler.push(chunk).await;
         }
-        // Only now, so that a sender that announces much and sends little holds none of the budget.
+        // Take the buffer only now, so that a sender that declares much and sends little holds none
+        // of the budget.
         if len > large_above_bytes(self.expected) && self.lease.is_none() {
             self.lease = self.expected.and_then(|expected| Lease::take(self.budget, expected));
             if let Some(lease) = &self.lease {
@@ -111,13 +114,13 @@ impl<'a> Collector<'a> {
         self.joined.extend_from_slice(&chunk);
     }
 
-    /// Bytes so far.
+    /// The number of bytes collected so far.
     pub(crate) fn len(&self) -> u64 {
         let in_memory = (self.first.len() + self.joined.len()) as u64;
         in_memory + self.spooler.as_ref().map_or(0, Spooler::len)
     }
 
-    /// All bytes and their checksums.
+    /// Returns the collected data and its checksums.
     pub(crate) async fn finish(self) -> Result<(NeedleData, BlockChecksums), Problem> {
         if let Some(spooler) = self.spooler {
             return Ok((spooler.finish().await?, self.hasher.finish()));

@@ -14,14 +14,14 @@ use crate::{
     erasure::{BaseReader, Descriptor},
 };
 
-/// A prepared read. Its buffer is allocated on the thread that will free it: otherwise the
-/// allocator would keep the memory for a blocking thread that may be idle.
+/// A prepared read of a volume file. Its buffer is allocated on the thread that will free it,
+/// because the allocator would otherwise keep the memory for a blocking thread that may be idle.
 pub(crate) struct FileRead {
     file: Arc<dyn VolumeFile>,
     offset: u64,
     held: Held,
     buffer: ReadBuffer,
-    /// The bytes from `offset` on that the disk is asked for first.
+    /// The number of bytes from `offset` to prefetch if the read goes to the disk.
     prefetch_bytes: u64,
 }
 
@@ -31,12 +31,12 @@ pub(crate) enum Cached {
 }
 
 impl FileRead {
-    /// A read of `len` bytes, for which `held` accounts.
+    /// Prepares a read of `len` bytes at `offset`. `held` accounts for its memory.
     pub(crate) fn new(file: Arc<dyn VolumeFile>, offset: u64, held: Held, len: usize) -> Self {
         Self { file, offset, held, buffer: ReadBuffer::new(len), prefetch_bytes: 0 }
     }
 
-    /// If the read goes to the disk, it also requests all of the `bytes` that begin with its own.
+    /// Makes the read prefetch `bytes` bytes from its offset if it goes to the disk.
     pub(crate) fn prefetching(self, bytes: u64) -> Self {
         Self { prefetch_bytes: bytes, ..self }
     }
@@ -50,9 +50,9 @@ impl FileRead {
         })
     }
 
-    /// A reader of the erasure-coded base, if all bytes lie in it. That read stays async: waiting
-    /// for other servers on the blocking pool could exhaust the pool that they need to read this
-    /// server's shards.
+    /// Returns a reader of the erasure-coded base, if the whole read lies within it. Such a read
+    /// stays async, because waiting for other servers on the blocking pool could exhaust the pool
+    /// that they need to read this server's shards.
     fn base(&self) -> Option<io::Result<BaseReader>> {
         let stub = self.file.stub()?;
         let end = self.offset + self.buffer.as_ref().len() as u64;

@@ -19,12 +19,13 @@ use super::{
     response_memory::{self, Held},
 };
 
-/// The most output for one needle: far above any real one, and far below what a crafted needle
-/// could expand to.
+/// The maximum decompressed size of one needle. It is far above any real needle, and far below what
+/// a crafted one could expand to.
 pub(crate) const MAX_OUTPUT_BYTES: u64 = 1 << 30;
-/// The most output that is buffered to learn its length. More is streamed without one.
+/// The maximum output that is buffered to learn its length. Longer output is streamed without a
+/// length.
 pub(crate) const MAX_COLLECTED_BYTES: usize = 8 << 20;
-/// The output per step, which fits in the CPU cache.
+/// The size of the output of one decompression step, which fits in the CPU cache.
 const PIECE_BYTES: usize = 64 << 10;
 
 /// Limits long decompressions to one per core. More would finish no sooner, and would take the
@@ -35,7 +36,7 @@ pub(crate) fn cores() -> Semaphore {
     Semaphore::new(std::thread::available_parallelism().map_or(1, std::num::NonZero::get))
 }
 
-/// Does long work on the blocking pool, once a core is free for it.
+/// Runs long work on the blocking pool, once one of the `cores` permits is free.
 pub(crate) async fn with_one_of<T: Send + 'static>(
     cores: &'static Cores,
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
@@ -49,13 +50,13 @@ pub(crate) async fn with_one_of<T: Send + 'static>(
     .await
 }
 
-/// Whether data has the gzip magic number. Other programs flag some data that does not, which is
-/// sent as stored.
+/// Whether data begins with the gzip magic number. Other programs flag some data as gzipped that
+/// lacks it, and such data is sent as stored.
 pub(crate) fn is_gzip(data: &[u8]) -> bool {
     data.starts_with(&[0x1f, 0x8b])
 }
 
-/// The whole output, or `None` if it is more than `limit`.
+/// Decompresses `data` in memory. `None` if the output exceeds `limit` bytes.
 pub(crate) fn collect(data: &[u8], limit: usize) -> io::Result<Option<Bytes>> {
     // The trailer's length is only a hint, which spares the copies of a growing buffer.
     let declared = data.last_chunk().map_or(0, |trailer| u32::from_le_bytes(*trailer) as usize);
@@ -65,7 +66,8 @@ pub(crate) fn collect(data: &[u8], limit: usize) -> io::Result<Option<Bytes>> {
     Ok((output.len() <= limit).then(|| output.into()))
 }
 
-/// The length of the output, or an error above [`MAX_OUTPUT_BYTES`]. Each piece is passed to `see`.
+/// Decompresses `data`, passes each piece to `see`, and returns the output's length. Fails if that
+/// exceeds [`MAX_OUTPUT_BYTES`].
 pub(crate) fn measure(data: impl Read, mut see: impl FnMut(&[u8])) -> io::Result<u64> {
     let mut decoder = read::MultiGzDecoder::new(data);
     let mut piece = vec![0; PIECE_BYTES];
@@ -88,8 +90,8 @@ fn too_long() -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, text)
 }
 
-/// The output of a gzipped stream, in pieces of at most 64 KiB. An error ends it: of the input, of
-/// the gzip format, or of an output beyond [`MAX_OUTPUT_BYTES`].
+/// Decompresses a gzip stream in pieces of at most 64 KiB. The stream ends with an error if the
+/// input fails, is invalid, or expands beyond [`MAX_OUTPUT_BYTES`].
 pub(crate) fn decompress<S>(input: S) -> impl Stream<Item = io::Result<Bytes>> + Send + 'static
 where
     S: Stream<Item = io::Result<Bytes>> + Send + 'static,
@@ -99,7 +101,7 @@ where
     stream::try_unfold(walk, Walk::next)
 }
 
-/// Length of the output of a gzipped stream.
+/// Returns the decompressed length of a gzip stream.
 pub(crate) async fn measure_stream<S>(input: S) -> io::Result<u64>
 where
     S: Stream<Item = io::Result<Bytes>> + Send + 'static,
@@ -109,7 +111,8 @@ where
         .await
 }
 
-/// The decoder's input so far. At its end it returns `WouldBlock`, until the input is complete.
+/// The input that has arrived for the gzip decoder. When it runs out, reads return `WouldBlock`
+/// unless the input is complete.
 struct Arrived {
     pending: Bytes,
     is_whole: bool,
@@ -144,8 +147,8 @@ struct Walk<S> {
 
 impl<S: Stream<Item = io::Result<Bytes>>> Walk<S> {
     async fn next(mut self) -> io::Result<Option<(Bytes, Self)>> {
-        // Lets other tasks run: there may be a gigabyte of output, and no consumer that makes this
-        // one wait.
+        // Let other tasks run: there may be a gigabyte of output, and no consumer that makes this
+        // task wait.
         tokio::task::yield_now().await;
         let len = response_memory::share(PIECE_BYTES);
         let held = Held::piece(len);

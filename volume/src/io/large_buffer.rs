@@ -12,13 +12,16 @@ use dulse_shared::memory::Pool;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-/// So that one upload cannot take most of the budget.
+/// The maximum size of an upload that is buffered in memory, so that one upload cannot take most of
+/// the budget.
 pub(crate) const MAX_BUFFERED_BYTES: u64 = 32 << 20;
 
-/// Lets the buffer of a needle's data hold a record with as much, and the reverse.
+/// The extra capacity of each buffer, so that a buffer for a needle's data can be reused for a
+/// record with that much data, and the reverse.
 const SPARE_BYTES: usize = 64 << 10;
 
-/// For all uploads and replication streams of the process.
+/// The memory budget for large buffers, in bytes, which all uploads and replication streams of the
+/// process share.
 pub(crate) static BUDGET: LazyLock<Semaphore> =
     LazyLock::new(|| Semaphore::new(Pool::LargeUploads.bytes() as usize));
 
@@ -29,12 +32,13 @@ struct Reuse {
     idle: Vec<BytesMut>,
 }
 
-/// A share of the budget, which is returned on drop.
+/// A share of the budget for large buffers, which is released on drop.
 #[derive(Debug)]
 pub(super) struct Lease(SemaphorePermit<'static>);
 
 impl Lease {
-    /// `None` if an upload of this length has to be spooled.
+    /// Takes `len` bytes from the budget without waiting. `None` if an upload of this length has to
+    /// be spooled instead.
     pub(super) fn take(budget: &'static Semaphore, len: u64) -> Option<Self> {
         let len = u32::try_from(len).ok().filter(|_| len <= MAX_BUFFERED_BYTES)?;
         let permit = budget.try_acquire_many(len).ok()?;

@@ -1,8 +1,9 @@
 //! Streams the data of a large needle in bounded memory.
 //!
-//! With block checksums, each chunk is verified before it is sent. A needle that stores none is
-//! read whole to compute them for a range. A stream of all of such a needle withholds only its last
-//! chunk until the checksum matches, and otherwise ends with an error.
+//! If the needle has block checksums, each chunk is verified before it is sent. If it has none, a
+//! range request first reads the whole needle to compute them. A stream of a whole needle without
+//! them withholds only its last chunk until the checksum matches, and ends with an error if it does
+//! not.
 
 use std::{
     io,
@@ -33,10 +34,12 @@ const CHUNK_BYTES: usize = 512 << 10;
 /// The chunk size for reads from the page cache, small enough to stay in the CPU cache until it is
 /// sent.
 const CACHED_CHUNK_BYTES: usize = 256 << 10;
-/// For a longer range, the kernel's read-ahead wastes little, and needs less CPU time.
+/// The maximum length of a range that is prefetched explicitly. For a longer range, the kernel's
+/// read-ahead wastes little, and needs less CPU time.
 const MAX_PREFETCH_BYTES: u64 = 4 << 20;
 
-/// The computed checksums of needles that store none: a MiB holds those of 6 GiB in S3's needles.
+/// A cache of the block checksums that were computed for needles that store none. One MiB of it
+/// covers 6 GiB of S3's needles.
 static COMPUTED: LazyLock<Recent<VersionId, BlockChecksums>> =
     LazyLock::new(Recent::in_half_of_pool);
 
@@ -50,7 +53,7 @@ pub(crate) struct VersionId {
     pub(crate) checksum: u32,
 }
 
-/// A needle whose head and tail were read and verified, its data not yet.
+/// A large needle whose head and tail have been read and verified, but whose data has not.
 #[derive(Clone, Debug)]
 pub struct LargeNeedle {
     volume: Arc<dyn ReadableVolume>,
@@ -60,7 +63,8 @@ pub struct LargeNeedle {
     data_start: u64,
     data_len: u64,
     tail: Tail,
-    /// The encoded block checksums, which are no longer among the pairs of `tail`.
+    /// The needle's encoded block checksums, if it stores any. They have been removed from the
+    /// pairs in `tail`.
     stored_blocks: Option<Bytes>,
 }
 
@@ -87,7 +91,7 @@ impl LargeNeedle {
         self.cookie
     }
 
-    /// Its name, MIME type and other metadata.
+    /// The needle's name, MIME type and other metadata.
     pub fn meta(&self) -> &NeedleMeta {
         &self.tail.meta
     }
@@ -102,12 +106,12 @@ impl LargeNeedle {
         self.tail.stored_checksum
     }
 
-    /// The first bytes of the data, up to `len` of them, not verified.
+    /// Reads up to `len` bytes from the start of the data, without verifying them.
     pub async fn start(&self, len: u64) -> Result<Bytes, ReadError> {
         self.chunk(0, len.min(self.data_len)).await.map_err(|error| self.context().io(error))
     }
 
-    /// All of the data.
+    /// Streams all of the needle's data. The stream ends with an error if the data is corrupt.
     pub fn stream(self) -> impl Stream<Item = io::Result<Bytes>> + Send + 'static {
         let blocks = self.known_blocks();
         let range = 0..self.data_len;
@@ -223,12 +227,13 @@ impl LargeNeedle {
     }
 }
 
-/// The state of a stream.
+/// The state of a stream over a range of a large needle's data.
 struct Walk {
     needle: LargeNeedle,
-    /// Without them, the stream is of the whole needle.
+    /// The needle's block checksums. If `None`, the stream covers the whole needle, and is verified
+    /// at its end.
     blocks: Option<Arc<BlockChecksums>>,
-    /// The bytes that are not sent yet.
+    /// The byte range that has not been sent yet.
     left: Range<u64>,
     /// The checksum of the bytes sent, if there are no `blocks`.
     crc: u32,
@@ -289,7 +294,7 @@ impl Walk {
         }
     }
 
-    /// What has to be read to verify `range`.
+    /// Widens `range` to the blocks that must be read to verify it.
     fn cover(&self, range: Range<u64>) -> Range<u64> {
         match &self.blocks {
             Some(blocks) => blocks.cover(range),
@@ -297,14 +302,14 @@ impl Walk {
         }
     }
 
-    /// Prepares the read of a chunk that has about `longest` bytes at most.
+    /// Prepares the read of the chunk at `start`, which has at most about `longest` bytes.
     fn read(&self, start: u64, longest: usize) -> FileRead {
         let end = self.left.end.min(start + response_memory::share(longest) as u64);
         self.needle.read(self.cover(start..end))
     }
 
-    /// A short range is requested at once. The kernel would take its chunks for a sequential scan,
-    /// and read far past its end.
+    /// The number of bytes to prefetch: all of a short range, and otherwise 0. The kernel would
+    /// take a short range's chunks for a sequential scan, and read far past its end.
     fn prefetch_bytes(&self) -> u64 {
         let Range { start, end } = self.cover(self.left.clone());
         let is_short = end - start <= MAX_PREFETCH_BYTES && end - start < self.needle.data_len;

@@ -1,15 +1,17 @@
-//! Buffers for reads of volume files. A thread reuses its latest large ones, which need no zeroing and are
-//! still in the processor's cache.
+//! Buffers for reads of volume files. Each thread reuses its most recent large buffers, which need
+//! no zeroing and are still in the CPU cache.
 //!
-//! A reused buffer holds the bytes of an earlier read, so it must be filled completely before it is shown.
+//! A reused buffer holds the bytes of an earlier read, so it must be filled completely before its
+//! contents are used.
 
 use std::cell::RefCell;
 
 use bytes::Bytes;
 
-/// A shorter buffer costs less to allocate than to keep.
+/// The minimum size of a buffer that is reused. A smaller buffer costs less to allocate than to
+/// keep.
 const REUSED_FROM_BYTES: usize = 64 << 10;
-/// Idle buffers per thread. A stream frees one just before it needs the next.
+/// The maximum number of idle buffers per thread. A stream frees one just before it needs the next.
 const MAX_IDLE: usize = 2;
 
 thread_local! {
@@ -23,7 +25,7 @@ pub(crate) struct ReadBuffer {
 
 impl ReadBuffer {
     pub(crate) fn new(len: usize) -> Self {
-        // Memory is accounted by `len`, so the buffer may not be much longer.
+        // Memory is accounted by `len`, so a reused buffer must not be much longer.
         let fits = |bytes: &Vec<u8>| (len..=len + len / 8).contains(&bytes.len());
         let reuse = |idle: &mut Vec<Vec<u8>>| Some(idle.remove(idle.iter().rposition(fits)?));
         let reused = (len >= REUSED_FROM_BYTES).then(|| IDLE.with_borrow_mut(reuse)).flatten();
@@ -52,7 +54,7 @@ impl Drop for ReadBuffer {
         if self.len < REUSED_FROM_BYTES {
             return;
         }
-        // It fails only while the thread ends.
+        // This fails only while the thread is exiting.
         let _ = IDLE.try_with(|idle| {
             let mut idle = idle.borrow_mut();
             if idle.len() == MAX_IDLE {

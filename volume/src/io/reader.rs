@@ -25,19 +25,21 @@ use crate::{
     replica::Reads,
 };
 
-/// A body up to this size is read completely and verified before its first byte is sent.
+/// The maximum size of a needle's body that is read completely and verified before its first byte
+/// is sent.
 pub const WHOLE_BODY_BYTES: u32 = 1 << 20;
-/// How long a read waits for an uncommitted version to be decided, and how often it polls.
+/// How long a read waits for an uncommitted version of its needle to be committed or discarded.
 const NEWER_LIMIT: Duration = Duration::from_millis(500);
 const NEWER_PAUSE: Duration = Duration::from_millis(1);
 
-/// What a read needs of a volume once it has located a record: of a server's replica, or of a backup's files.
+/// The interface that a read needs once it has located a record. A server's replicas and a backup's
+/// volumes both implement it.
 pub(crate) trait ReadableVolume: Debug + Send + Sync + 'static {
     fn id(&self) -> VolumeId;
 
     fn version(&self) -> Version;
 
-    /// The time by which TTLs are judged, in seconds since 1970.
+    /// The time against which TTLs are checked, in seconds since 1970.
     fn now_secs(&self) -> u64;
 
     fn verified(&self) -> &VerifiedLately;
@@ -68,17 +70,17 @@ impl ReadableVolume for Volume {
     }
 }
 
-/// A needle that was found.
+/// A needle that a read has found, either whole or ready to be streamed.
 #[derive(Debug)]
 pub enum Found {
-    /// Read and verified completely.
+    /// The needle was read and verified completely.
     Whole(Needle),
-    /// Only its head and tail are verified so far. The data is streamed.
+    /// Only the needle's head and tail are verified so far. Its data is streamed.
     Large(LargeNeedle),
 }
 
 impl Found {
-    /// Its name, MIME type and other metadata.
+    /// The needle's name, MIME type and other metadata.
     pub fn meta(&self) -> &NeedleMeta {
         match self {
             Self::Whole(needle) => &needle.meta,
@@ -108,7 +110,8 @@ impl Found {
 /// Why a needle cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
-    /// Missing, deleted, expired, or with a different cookie. The caller cannot tell which.
+    /// The needle is missing, deleted or expired, or has a different cookie. The caller cannot tell
+    /// which.
     #[error("needle not found: it was deleted, has expired, or never existed")]
     NotFound,
     /// This replica has no lease from the leading master, so it may be outdated.
@@ -279,7 +282,7 @@ async fn read_large(
     Ok(LargeNeedle::new(volume, located, &head, tail))
 }
 
-/// Reads and verifies all of a record but its data.
+/// Reads and verifies a record's head and tail, without its data.
 pub(crate) async fn read_frame(
     context: Context<'_>,
     located: &Located,
@@ -308,7 +311,8 @@ fn is_expired(volume: &dyn ReadableVolume, meta: &NeedleMeta, ts: Ts) -> bool {
     meta.expires_at_secs(ts).is_some_and(|expires_at| volume.now_secs() >= expires_at)
 }
 
-/// The needle being read. Every read creates its errors here, which has the needle verified and reported.
+/// Identifies the needle being read. Every read creates its errors through this type, which also
+/// reports the needle for verification and repair.
 #[derive(Clone, Copy)]
 pub(crate) struct Context<'a> {
     pub(crate) volume: &'a dyn ReadableVolume,

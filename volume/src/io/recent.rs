@@ -8,7 +8,7 @@ use std::{
 use dulse_shared::memory::Pool;
 use parking_lot::Mutex;
 
-/// About what an entry takes besides its value's heap memory.
+/// The approximate size of a cache entry, excluding its value's heap memory.
 const ENTRY_BYTES: usize = 256;
 
 pub(crate) struct Recent<K, V> {
@@ -18,13 +18,13 @@ pub(crate) struct Recent<K, V> {
 
 struct Entries<K, V> {
     values: BTreeMap<K, Arc<V>>,
-    /// Keys and sizes, oldest first.
+    /// The key and size of each entry, oldest first.
     order: VecDeque<(K, usize)>,
     bytes: usize,
 }
 
 impl<K: Ord + Copy, V> Recent<K, V> {
-    /// One of the two caches that share [`Pool::ReadCaches`].
+    /// Creates a cache with half of [`Pool::ReadCaches`], because two caches share that pool.
     pub(crate) fn in_half_of_pool() -> Self {
         Self::new(Pool::ReadCaches.bytes() as usize / 2)
     }
@@ -38,7 +38,8 @@ impl<K: Ord + Copy, V> Recent<K, V> {
         self.entries.lock().values.get(key).cloned()
     }
 
-    /// Keeps `value`, unless it is larger than the cache. All values of a key have the same size.
+    /// Caches `value`, unless it is larger than the cache. All values for the same key must have
+    /// the same size.
     pub(crate) fn insert(&self, key: K, value: Arc<V>, heap_bytes: usize) {
         let mut entries = self.entries.lock();
         let bytes = heap_bytes + ENTRY_BYTES;

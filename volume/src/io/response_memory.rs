@@ -8,12 +8,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use bytes::Bytes;
 use dulse_shared::memory::Pool;
 
-/// A piece is at most this fraction of what remains of the pool: of 40 MiB, 64 responses get
-/// 200 KiB each.
+/// The divisor that limits a response's next piece to a fraction of the pool's free memory. With a
+/// pool of 40 MiB, 64 responses get 200 KiB each.
 const SHARES: usize = 8;
-/// The smallest piece. At this size the fixed cost of a read about equals that of its bytes.
+/// The minimum size of a response's piece. At this size, the fixed cost of a read about equals the
+/// cost of its bytes.
 const MIN_PIECE_BYTES: usize = 16 << 10;
-/// Responses up to this size are not counted, because the socket buffer usually takes them at once.
+/// The size up to which a response's memory is not counted, because the socket buffer usually takes
+/// it at once.
 pub(crate) const SMALL_BYTES: u32 = 64 << 10;
 
 static HELD_BYTES: AtomicUsize = AtomicUsize::new(0);
@@ -22,18 +24,20 @@ fn pool_bytes() -> usize {
     Pool::Responses.bytes() as usize
 }
 
-/// Whether responses hold more than their pool.
+/// Whether memory is short, because responses hold more than their pool's size.
 pub(crate) fn is_short() -> bool {
     HELD_BYTES.load(Ordering::Relaxed) > pool_bytes()
 }
 
-/// The length of a response's next piece: `longest` while memory is plentiful.
+/// The length for a response's next piece: `longest` while memory is plentiful, and less as the
+/// pool fills.
 pub(crate) fn share(longest: usize) -> usize {
     let left = pool_bytes().saturating_sub(HELD_BYTES.load(Ordering::Relaxed));
     (left / SHARES).clamp(MIN_PIECE_BYTES, longest)
 }
 
-/// Accounted memory. It counts from before the buffer is filled, so that concurrent readers see it.
+/// A guard that counts memory as held by a response. It is created before the buffer is filled, so
+/// that concurrent readers see it.
 pub(crate) struct Held(usize);
 
 impl Held {
@@ -41,7 +45,7 @@ impl Held {
         Self::piece(if len <= SMALL_BYTES as usize { 0 } else { len })
     }
 
-    /// For a piece of a streamed response, which counts however short it is.
+    /// Counts the memory of a piece of a streamed response, however small it is.
     pub(crate) fn piece(len: usize) -> Self {
         HELD_BYTES.fetch_add(len, Ordering::Relaxed);
         Self(len)
@@ -60,7 +64,7 @@ impl Drop for Held {
     }
 }
 
-/// Data that is counted until it is dropped.
+/// Response data whose memory is counted until it is dropped.
 struct Counted {
     data: Bytes,
     _held: Held,

@@ -27,15 +27,18 @@ use crate::{
     engine::needle_data::{NeedleData, Spool},
 };
 
-/// The write size at which the handover costs far less than the write.
+/// The maximum size of one write to the spool file. At this size, the handover to the blocking pool
+/// costs far less than the write.
 const MAX_PIECE_BYTES: u64 = 512 << 10;
-/// The longest chunk that a connection reads.
+/// The minimum size of a piece's buffer, which is the longest chunk that a connection reads.
 const MIN_PIECE_BYTES: u64 = 128 << 10;
-/// Pieces are smaller if the pool would otherwise hold fewer uploads than this.
+/// The number of concurrent uploads that the spool memory should fit. Pieces get smaller if it
+/// would fit fewer.
 const WANTED_UPLOADS: u64 = 256;
-/// A slow sender's chunks are short, and each keeps a read buffer of its connection alive.
+/// The maximum number of chunks in one piece. A slow sender's chunks are short, and each keeps a
+/// read buffer of its connection alive.
 const MAX_PIECE_CHUNKS: usize = 64;
-/// How long an upload waits for the disk space that other spools hold, and how often it tries.
+/// How long an upload waits for disk space that other spools hold.
 const SPACE_WAIT: Duration = Duration::from_secs(60);
 const SPACE_RETRY_PAUSE: Duration = Duration::from_millis(100);
 
@@ -44,11 +47,11 @@ pub(crate) fn memory_bytes() -> u64 {
     (Pool::Spools.bytes() / WANTED_UPLOADS).clamp(2 * MIN_PIECE_BYTES, 2 * MAX_PIECE_BYTES)
 }
 
-/// Whose data is spooled.
+/// Who sends the data that is spooled.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Sender<'a> {
-    /// A client, whose upload is refused unless it fits. While it waits for space, it evicts the slow uploads of
-    /// this budget.
+    /// A client, whose upload is refused unless it fits on the disk. While it waits for space, it
+    /// evicts the slowest uploads of this budget.
     Client(&'a BodyBudget),
     /// Another replica, whose records cannot be refused.
     Replica,
@@ -61,14 +64,15 @@ pub(super) struct Spooler {
     is_refusable: bool,
     pending: Vec<Bytes>,
     pending_bytes: u64,
-    /// Bytes that are in the file or on their way into it.
+    /// The number of bytes that are written to the file or being written.
     handed_over: u64,
     /// The running write.
     writing: Option<JoinHandle<Result<(), Problem>>>,
 }
 
 impl Spooler {
-    /// An empty spool in `dir`, with a claim for the `expected` bytes. Beyond them it claims as it grows.
+    /// Creates an empty spool in `dir`, and claims disk space for the `expected` bytes. Beyond
+    /// them, it claims space as it grows.
     pub(super) async fn create(
         dir: &DataDir,
         sender: Sender<'_>,
@@ -94,7 +98,7 @@ impl Spooler {
         })
     }
 
-    /// Bytes so far.
+    /// The number of bytes pushed so far.
     pub(super) fn len(&self) -> u64 {
         self.handed_over + self.pending_bytes
     }
@@ -102,7 +106,7 @@ impl Spooler {
     pub(super) async fn push(&mut self, chunk: Bytes) -> Result<(), Problem> {
         self.pending_bytes += chunk.len() as u64;
         self.pending.push(chunk);
-        // A chunk of the usual length must not take the piece beyond its size.
+        // Write the piece now if another chunk of the usual length would overfill it.
         let is_full = self.pending_bytes + MIN_PIECE_BYTES / 2 > memory_bytes() / 2;
         if !is_full && self.pending.len() < MAX_PIECE_CHUNKS {
             return Ok(());
@@ -110,7 +114,7 @@ impl Spooler {
         self.hand_over().await
     }
 
-    /// All bytes.
+    /// Writes the remaining chunks, and returns the spooled data.
     pub(super) async fn finish(mut self) -> Result<NeedleData, Problem> {
         self.hand_over().await?;
         self.written().await?;
@@ -147,7 +151,8 @@ impl Spooler {
     }
 }
 
-/// Raises an empty claim to `bytes`. It holds nothing meanwhile, so no two uploads wait for each other.
+/// Waits until an empty claim can grow to `bytes`. The claim holds no space meanwhile, so no two
+/// uploads wait for each other.
 async fn wait_for_space(
     mut claim: SpoolClaim,
     bytes: u64,
@@ -184,7 +189,7 @@ fn aborted(error: JoinError) -> Problem {
     Problem::new(Code::Internal, format!("cannot buffer the upload: {error}; nothing was stored"))
 }
 
-/// A spool file that returns its claim once it is closed.
+/// A spool file that releases its claim on disk space when it is dropped.
 #[derive(Debug)]
 struct ClaimedFile {
     file: Arc<dyn VolumeFile>,

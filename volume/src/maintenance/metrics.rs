@@ -17,12 +17,13 @@ use prometheus_client::metrics::{counter::Counter, gauge::Gauge, histogram::Hist
 /// Counters and gauges of scrubs.
 #[derive(Clone, Debug)]
 pub(super) struct ScrubMetrics {
-    /// Bytes that were read.
+    /// The bytes that scrubs have read.
     pub(super) bytes: Counter<u64, AtomicU64>,
-    /// Records that did not verify, each time they were found.
+    /// The corrupt records that scrubs have found. A record counts each time that it is found.
     pub(super) corrupt: Counter<u64, AtomicU64>,
     last_complete_secs: Gauge<i64, AtomicI64>,
-    /// The oldest last scrub of each directory.
+    /// For each directory, when its least recently scrubbed volume was scrubbed, in seconds since
+    /// 1970.
     oldest_secs: Arc<Mutex<BTreeMap<PathBuf, u64>>>,
 }
 
@@ -43,7 +44,8 @@ impl ScrubMetrics {
         }
     }
 
-    /// Records the oldest last scrub among the volumes of `dir`.
+    /// Records when the least recently scrubbed volume of `dir` was scrubbed, and updates the
+    /// gauge.
     pub(super) fn note_oldest(&self, dir: &Path, secs: u64) {
         let mut oldest = self.oldest_secs.lock();
         oldest.insert(dir.to_owned(), secs);

@@ -1,5 +1,6 @@
-//! Repeats the work on displaced files in the background, apart from scrubs and vacuums: a
-//! displaced file is lost if the process dies, so it waits for no other job.
+//! The background loop that restores displaced files: those that were removed or replaced while
+//! open. It is separate from scrubs and vacuums, because a displaced file is lost if the process
+//! dies, and so must wait for no other job.
 
 use std::time::Duration;
 
@@ -8,7 +9,8 @@ use tokio::task::spawn_blocking;
 
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// Calls `work` on the blocking pool whenever `is_due`, until the process stops.
+/// Periodically calls `work` on the blocking pool if `is_due` returns true, until the process
+/// stops.
 pub(crate) async fn repeat<T: Clone + Send + 'static>(
     tasks: Tasks,
     store: T,

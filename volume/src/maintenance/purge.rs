@@ -1,5 +1,5 @@
-//! Empties the trash in the background: within a second what occupies the reserve, and once a
-//! minute what has expired.
+//! Empties the trash in the background. Trash that occupies the reserve goes within a second, and
+//! expired trash once a minute.
 //!
 //! Writes and jobs also purge on demand, in `disk::space`.
 

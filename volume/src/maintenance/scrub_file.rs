@@ -1,8 +1,8 @@
 //! Persists scrub results across restarts, in each data directory's `scrub.json`.
 //!
-//! Otherwise a server that restarts weekly would never get through its volumes. They are not in the
-//! sidecars, whose writes sync the index and block clients: nothing depends on this file, and its
-//! loss only causes an early scrub. Only the directory's worker writes it.
+//! Without this file, a server that restarts weekly would never finish scrubbing its volumes. The
+//! results are not in the sidecars, whose writes sync the index and block clients. Nothing depends
+//! on this file, and its loss only causes an early scrub. Only the directory's worker writes it.
 
 use std::{collections::BTreeMap, io, path::Path};
 
@@ -15,9 +15,9 @@ use crate::{
 };
 
 const FILE: &str = "scrub.json";
-/// The findings kept per volume. It is fewer than in memory, because the file covers all volumes
-/// and is rewritten after each scrub. After a restart, one needle that is still bad keeps new
-/// needles off its volume; reads and the next scrub find the others.
+/// The maximum number of findings stored per volume. It is lower than in memory, because the file
+/// covers all volumes and is rewritten after each scrub. After a restart, one needle that is still
+/// corrupt keeps new needles off its volume; reads and the next scrub find the others.
 const MAX_KEPT: usize = 100;
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -28,9 +28,9 @@ pub(super) struct ScrubFile {
 /// What is known of a volume's last scrub.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(super) struct ScrubRecord {
-    /// When it was first seen here, in seconds since 1970.
+    /// When the volume was first seen in this directory, in seconds since 1970.
     pub(super) seen_at_secs: u64,
-    /// When its last scrub was complete; 0 if none ever was.
+    /// When the volume's last scrub completed, in seconds since 1970. 0 if none has.
     pub(super) completed_at_secs: u64,
     pub(super) findings: Vec<ScrubFinding>,
     /// The number of findings that were dropped.
@@ -75,7 +75,8 @@ impl ScrubFile {
         record.findings = kept;
     }
 
-    /// Adds the bad needles that reads have found since the last scrub. Returns whether there are any.
+    /// Adds the corrupt needles that reads have found since the last scrub. Returns whether any of
+    /// them is new.
     pub(super) fn add_bad_needles(
         &mut self,
         volume: VolumeId,
@@ -96,7 +97,8 @@ impl ScrubFile {
         true
     }
 
-    /// Updates the set of volumes, which must be sorted by id. Returns whether it changed.
+    /// Updates the file to list exactly these volumes, which must be sorted by id. Returns whether
+    /// it changed.
     pub(super) fn see(&mut self, volumes: &[VolumeId], now_secs: u64) -> bool {
         let before = self.volumes.len();
         self.volumes.retain(|id, _| volumes.binary_search(id).is_ok());
@@ -110,8 +112,8 @@ impl ScrubFile {
         is_news
     }
 
-    /// The oldest last scrub among the volumes, counting a new volume from its arrival. `None`
-    /// without volumes.
+    /// When the least recently scrubbed volume was scrubbed, counting a new volume from its
+    /// arrival. `None` if there are no volumes.
     pub(super) fn oldest_secs(&self) -> Option<u64> {
         let since = |record: &ScrubRecord| match record.completed_at_secs {
             0 => record.seen_at_secs,

@@ -20,8 +20,8 @@ use crate::engine::{
 };
 
 impl Worker {
-    /// Restores the results from before the restart. Bad needles are verified again, because the
-    /// file may have been restored meanwhile.
+    /// Loads the scrub results from before the restart. Needles that were corrupt are verified
+    /// again, because the volume's file may have been restored meanwhile.
     pub(super) fn restore(&self) {
         *self.file.lock() = ScrubFile::read(&**self.dir.files(), self.dir.path());
         for volume in self.volumes() {

@@ -8,11 +8,11 @@ use dulse_shared::id::VolumeId;
 
 use crate::config::Routine;
 
-/// A volume as the schedule sees it.
+/// The facts about a volume that decide when it is scrubbed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Candidate {
     pub(super) volume: VolumeId,
-    /// When its last scrub was complete, in seconds since 1970; 0 if none ever was.
+    /// When the volume's last scrub completed, in seconds since 1970. 0 if none has.
     pub(super) completed_at_secs: u64,
     pub(super) size_bytes: u64,
 }

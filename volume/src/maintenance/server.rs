@@ -26,7 +26,8 @@ use crate::{
     store::{Store, has_displaced_files, restore_files},
 };
 
-/// The background work of a server. Cheap to clone.
+/// The scheduler of a server's scrubs and vacuums, with one worker per data directory. Cheap to
+/// clone.
 #[derive(Clone, Debug)]
 pub struct Maintenance {
     store: Store,
@@ -54,13 +55,13 @@ impl Maintenance {
         );
     }
 
-    /// The running jobs.
+    /// The progress of the scrubs and vacuums that are running.
     pub fn running(&self) -> Vec<JobProgress> {
         self.workers.iter().flat_map(|worker| worker.running()).collect()
     }
 
-    /// Queues a scrub of one volume, or of all, ahead of automatic work. The report has the
-    /// previous results.
+    /// Queues a scrub of one volume, or of all, ahead of automatic work. The returned report has
+    /// the results of the previous scrubs.
     pub fn start_scrub(&self, volume: Option<VolumeId>) -> ScrubReport {
         let mut report = self.scrub_report(volume);
         for scrub in &mut report.volumes {
@@ -85,8 +86,8 @@ impl Maintenance {
         }
     }
 
-    /// Queues a vacuum of one volume, or of all, ahead of automatic work, if it has enough garbage.
-    /// The report has the previous results of those that were queued.
+    /// Queues a vacuum, ahead of automatic work, of one volume or of all that have enough garbage.
+    /// The returned report lists the queued volumes, with the results of their previous vacuums.
     pub fn start_vacuum(&self, request: StartVacuum) -> VacuumReport {
         let mut report = VacuumReport { volumes: Vec::new() };
         for volume in self.which(request.volume) {
@@ -95,7 +96,8 @@ impl Maintenance {
             let threshold = threshold.unwrap_or(DEFAULT_THRESHOLD);
             let sizes = volume.report();
             let has_garbage = is_above(sizes.garbage_bytes, sizes.logical_bytes(), threshold);
-            // One member's request re-encodes a coded volume for all.
+            // Only the first member vacuums a coded volume, because one request re-encodes it for
+            // all.
             let is_first = volume
                 .config()
                 .members
@@ -139,8 +141,8 @@ impl Maintenance {
         }
     }
 
-    /// A job's phase. Callers read the number of completed jobs afterwards, so a job that ends in
-    /// between shows as running or as complete, never as neither.
+    /// A job's phase and progress. Callers read the number of completed jobs afterwards, so a job
+    /// that ends in between shows as running or as complete, never as neither.
     fn job_of(&self, volume: &Volume, kind: JobKind) -> VolumeJob {
         let worker = self.worker_of(volume.id());
         let (phase, at) =

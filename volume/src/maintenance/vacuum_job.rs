@@ -28,29 +28,30 @@ use crate::{
     },
 };
 
-/// After each step a vacuum sleeps this multiple of the step's duration, which leaves most of a
+/// The sleep after each step of a vacuum, as a multiple of the step's duration. It leaves most of a
 /// busy disk and CPU to clients.
 const REST_PER_STEP: u32 = 3;
-/// The longest sleep, for steps that were slow only because the disk was busy.
+/// The maximum sleep after a step of a vacuum, because a step may be slow only because the disk was
+/// busy.
 const MAX_REST: Duration = Duration::from_millis(250);
-/// A vacuum of a coded volume reports a failure if no encoding runs for this long. It is below the pause after a
-/// failed encoding, so that the wait ends.
+/// How long the vacuum of a coded volume waits while no encoding runs, before it reports a failure.
+/// It is shorter than the pause after a failed encoding, so that the wait ends.
 const REENCODING_WAIT: Duration = Duration::from_secs(45);
 
 /// The vacuums of one directory's volumes in this run of the server.
 pub(super) type Vacuums = BTreeMap<VolumeId, Vacuumed>;
 
-/// The vacuums of one volume.
+/// The number of vacuums of one volume in this run of the server, and the last one's outcome.
 #[derive(Clone, Debug)]
 pub(super) struct Vacuumed {
     pub(super) completed: u64,
-    /// The outcome of the last one.
+    /// The outcome of the volume's last vacuum.
     pub(super) last: VacuumOutcome,
     ended_at: BootTime,
 }
 
 impl Worker {
-    /// The automatic vacuum that is due, if any. Those of coded volumes are requested from the
+    /// The automatic vacuum that is due, if any. For a coded volume, requests a vacuum from the
     /// masters instead.
     pub(super) fn due_vacuum(&self) -> Option<Job> {
         let threshold = self.routine.garbage_threshold?;
@@ -62,7 +63,8 @@ impl Worker {
         let disk_headroom = self.disk_headroom();
         for volume in self.volumes() {
             if let Some(stub) = stub_file(&volume).as_deref().and_then(VolumeFile::stub) {
-                // The masters find the space for its shards, and it takes no slot.
+                // A coded volume always fits: the masters find the space for its shards, and it
+                // takes no volume slot.
                 let candidate = Candidate { fits: true, ..self.candidate(&volume, disk_headroom) };
                 if candidate.has_garbage(threshold) {
                     stub.request_vacuum();
@@ -77,7 +79,9 @@ impl Worker {
         Some((JobKind::Vacuum, volume))
     }
 
-    /// A replicated volume with little garbage, if one has its turn.
+    /// Picks a volume of a full directory to vacuum for its little garbage, if the pause since the
+    /// previous such vacuum is over. For a coded volume, requests the vacuum from the masters and
+    /// returns `None`.
     fn trickle(&self, candidates: &[Candidate]) -> Option<VolumeId> {
         let mut next_at = self.next_trickle_at.lock();
         let now = self.clock.boot();
@@ -156,7 +160,8 @@ impl Worker {
         }
     }
 
-    /// The vacuum of a coded volume is a new generation, which the masters arrange.
+    /// Requests the vacuum of a coded volume and waits for it. The masters perform it by encoding a
+    /// new shard generation.
     fn await_reencoding(
         &self,
         volume: &Arc<Volume>,

@@ -1,8 +1,8 @@
 //! Decides which volume is vacuumed next. Pure.
 //!
-//! The less headroom a directory has, the less garbage it tolerates. A full one reclaims all
-//! garbage in the end, but slowly where the yield is low: a full disk must not rewrite a volume for
-//! every deleted file.
+//! The less headroom a directory has, the less garbage it tolerates. A full directory eventually
+//! reclaims all garbage, but slowly where the yield is low, because a full disk must not rewrite a
+//! volume for every deleted file.
 
 use std::time::Duration;
 
@@ -10,24 +10,28 @@ use dulse_shared::{clock::BootTime, id::VolumeId};
 
 /// The default garbage ratio above which a volume is vacuumed.
 pub(super) const DEFAULT_THRESHOLD: f64 = 0.3;
-/// Lack of headroom lowers the threshold to this at most, where a vacuum copies 19 bytes to free one.
+/// The lowest garbage ratio to which a lack of headroom reduces the threshold. At this ratio, a
+/// vacuum copies 19 bytes to free one.
 const LOWEST_THRESHOLD: f64 = 0.05;
-/// Below this headroom, garbage under the threshold is reclaimed too.
+/// The headroom below which a directory counts as full, so that garbage under the threshold is
+/// reclaimed too.
 const FULL_HEADROOM: f64 = 0.25;
-/// The average rate at which volumes are copied for that.
+/// The average rate at which a full directory copies volumes to reclaim garbage under the
+/// threshold.
 const TRICKLE_BYTES_PER_SEC: u64 = 2 << 20;
-/// A volume with less garbage is left alone, unless volumes are small or space is short.
+/// The minimum garbage for an automatic vacuum, unless volumes are small or space is short.
 const MIN_GARBAGE_BYTES: u64 = 4 << 20;
-/// Less garbage than one block frees nothing.
+/// The size of a file system block. Less garbage than this frees no space.
 const BLOCK_BYTES: u64 = 4 << 10;
 /// The pause after a volume's vacuum, successful or not: deletes tend to continue, and the cause of
 /// a failure usually persists.
 const REST: Duration = Duration::from_secs(15 * 60);
-/// The pauses when space is short, after a success and after a failure.
+/// The pause after a volume's successful vacuum when space is short.
 const REST_WHEN_SHORT: Duration = Duration::from_secs(5);
 const RETRY_WHEN_SHORT: Duration = Duration::from_secs(30);
 
-/// How far a directory is from refusing new data: 0 when it does, and 1 from one more reserve or volume on.
+/// How far a directory is from refusing new data, from 0 to 1. It is 0 when the directory refuses
+/// data, and 1 when it has at least another reserve's or volume's worth of space.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(super) struct Headroom(f64);
 
@@ -51,21 +55,21 @@ impl Headroom {
     }
 }
 
-/// A volume as the schedule sees it.
+/// The facts about a volume that decide when it is vacuumed.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(super) struct Candidate {
     pub(super) volume: VolumeId,
     pub(super) size_bytes: u64,
     pub(super) garbage_bytes: u64,
     pub(super) headroom: Headroom,
-    /// Whether there is space for its vacuum.
+    /// Whether the disk has enough free space to vacuum this volume.
     pub(super) fits: bool,
-    /// When its last vacuum of this run of the server ended.
+    /// When the volume's last vacuum ended. `None` if there was none in this run of the server.
     pub(super) vacuumed_at: Option<BootTime>,
     pub(super) has_failed: bool,
 }
 
-/// Whether more of a volume than `threshold` is garbage.
+/// Whether a volume's ratio of garbage to size exceeds `threshold`.
 pub(super) fn is_above(garbage_bytes: u64, size_bytes: u64, threshold: f64) -> bool {
     garbage_bytes > 0 && ratio(garbage_bytes, size_bytes) > threshold
 }
@@ -76,7 +80,8 @@ fn ratio(garbage_bytes: u64, size_bytes: u64) -> f64 {
 }
 
 impl Candidate {
-    /// Whether it has more garbage than `threshold`, as lowered by its headroom.
+    /// Whether the volume's garbage ratio exceeds `threshold`, after that is lowered for a lack of
+    /// headroom.
     pub(super) fn has_garbage(&self, threshold: f64) -> bool {
         let lowered = (threshold * self.headroom.0).max(LOWEST_THRESHOLD).min(threshold);
         is_above(self.garbage_bytes, self.size_bytes, lowered)
@@ -91,15 +96,17 @@ impl Candidate {
         self.vacuumed_at.is_none_or(|at| now.since(at) >= rest)
     }
 
-    /// How long the next [`trickle`] waits after this one.
+    /// The pause after [`trickle`] has chosen this volume, which keeps the average copy rate within
+    /// its limit.
     pub(super) fn trickle_pause(&self) -> Duration {
         let live_bytes = self.size_bytes.saturating_sub(self.garbage_bytes);
         Duration::from_secs(live_bytes / TRICKLE_BYTES_PER_SEC)
     }
 }
 
-/// The volume with the most garbage among those that are due at `now`. One that does not fit comes last, and only
-/// above the full threshold: its failure tells the operator.
+/// Picks the volume with the most garbage among those that are due at `now`. A volume without
+/// enough free space for its vacuum comes last, and is due only above the unreduced threshold. Its
+/// failure then alerts the operator.
 pub(super) fn due(
     candidates: &[Candidate],
     threshold: f64,
@@ -124,7 +131,8 @@ pub(super) fn due(
     due.max_by_key(|candidate| (candidate.fits, candidate.garbage_bytes)).map(|it| it.volume)
 }
 
-/// The most rewarding volume of a full directory, for when none is due.
+/// Picks the volume with the highest garbage ratio in a full directory, even below the threshold.
+/// It is used when no vacuum is due.
 pub(super) fn trickle(candidates: &[Candidate], now: BootTime) -> Option<&Candidate> {
     let is_eligible = |candidate: &&Candidate| {
         candidate.headroom.0 < FULL_HEADROOM

@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{config::Routine, disk::DataDir, engine::volume::Volume, store::Store};
 
-/// How often the worker checks for automatic work: normally, and when space is short.
+/// How often the worker checks for automatic work, unless space is short.
 const TICK: Duration = Duration::from_secs(30);
 const TICK_WHEN_SHORT: Duration = Duration::from_secs(2);
 
@@ -34,11 +34,11 @@ pub(super) struct Worker {
     pub(super) routine: Routine,
     pub(super) clock: Clock,
     pub(super) metrics: ScrubMetrics,
-    /// Only the worker's thread uses it.
+    /// The directory's stored scrub results. Only the worker's thread uses them.
     pub(super) file: Mutex<ScrubFile>,
     pub(super) vacuum_metrics: VacuumMetrics,
     pub(super) vacuums: Mutex<Vacuums>,
-    /// When the next volume may be vacuumed for little garbage.
+    /// The earliest time at which another volume may be vacuumed for garbage below the threshold.
     pub(super) next_trickle_at: Mutex<BootTime>,
     state: Mutex<State>,
     wake: Condvar,
@@ -136,8 +136,8 @@ impl Worker {
         }
     }
 
-    /// The automatic job that is due. Vacuums go first because they free space, and with a full
-    /// disk they ignore the delay after the start.
+    /// The automatic job that is due. Vacuums go first because they free space. If space is short,
+    /// they also ignore the quiet period after the start.
     fn due(&self, is_quiet: bool) -> Option<Job> {
         if is_quiet {
             self.due_vacuum().filter(|_| self.headroom().is_short())
@@ -225,7 +225,7 @@ impl Worker {
         self.state.lock().next_check_at = self.clock.boot().plus(TICK_WHEN_SHORT);
     }
 
-    /// Sleeps. Returns `false` if the server is stopping.
+    /// Sleeps for `length`, or until the server stops. Returns `false` if it is stopping.
     pub(super) fn pause(&self, length: Duration) -> bool {
         let mut state = self.state.lock();
         self.wake.wait_while_for(&mut state, |state| !state.is_stopping, length);

@@ -23,7 +23,7 @@ use crate::{
     format::OffsetWidth,
 };
 
-/// What was found in a directory.
+/// The result of checking one data directory.
 #[derive(Debug)]
 pub struct DirReport {
     pub dir: PathBuf,
@@ -32,28 +32,28 @@ pub struct DirReport {
     pub findings: Vec<Finding>,
 }
 
-/// What was found of a volume.
+/// The result of checking one volume.
 #[derive(Debug)]
 pub struct VolumeReport {
     pub name: VolumeName,
-    /// Whether it has a sidecar that can be read.
+    /// Whether the volume has a readable sidecar.
     pub is_own: bool,
     /// Length of the volume file in bytes.
     pub bytes: u64,
     pub records: u64,
-    /// Needles that can be read.
+    /// The number of live needles in the volume.
     pub live_needles: u64,
     pub findings: Findings<Finding>,
 }
 
 impl DirReport {
-    /// Whether nothing is wrong.
+    /// Whether the check had no findings, in the directory or in any volume.
     pub fn is_sound(&self) -> bool {
         self.findings.is_empty() && self.volumes.iter().all(|volume| volume.findings.is_empty())
     }
 }
 
-/// Bytes of all volume and shard files of a directory: what a check reads.
+/// The total size of a directory's volume and shard files, which is what a check reads.
 pub fn bytes_to_check(disk: &dyn Disk, dir: &Path) -> Result<u64, OfflineError> {
     let mut bytes = 0;
     let volumes = Directory::read(disk, dir)?.volumes.into_iter().map(|name| name.dat(dir));

@@ -19,7 +19,7 @@ use crate::{
 pub struct OfflineError(pub String);
 
 impl OfflineError {
-    /// What failed at `path`.
+    /// Returns a function that turns an I/O error at `path` into a message with advice.
     pub(super) fn at(path: &Path) -> impl FnOnce(io::Error) -> Self {
         let path = path.display().to_string();
         move |error| {
@@ -44,17 +44,17 @@ impl OfflineError {
     }
 }
 
-/// What lies in a directory.
+/// The volumes and leftover files in a data directory.
 #[derive(Debug)]
 pub struct Directory {
-    /// Its volumes, in the order of their ids.
+    /// The directory's volumes, sorted by id.
     pub volumes: Vec<VolumeName>,
     /// Findings that belong to no volume.
     pub findings: Vec<Finding>,
 }
 
 impl Directory {
-    /// Looks at the directory `dir`; an error if nothing in it is a volume's or a server's.
+    /// Lists the directory `dir`. Fails if it contains no files of a volume or a server.
     pub fn read(disk: &dyn Disk, dir: &Path) -> Result<Self, OfflineError> {
         let entries = disk.list(dir).map_err(OfflineError::at(dir))?;
         let files: BTreeSet<&str> = entries.iter().filter_map(file_name).collect();

@@ -40,7 +40,7 @@ use crate::{
     io::gunzip,
 };
 
-/// Names that are tried for a needle.
+/// The maximum number of file names that are tried for one needle.
 const MAX_ATTEMPTS: u32 = 1000;
 
 /// Which volumes to export, and how.
@@ -48,18 +48,18 @@ const MAX_ATTEMPTS: u32 = 1000;
 pub struct ExportOptions {
     pub collection: Option<Collection>,
     pub volume: Option<VolumeId>,
-    /// Leave gzipped data gzipped.
+    /// Whether gzipped data is exported without decompression.
     pub is_raw: bool,
 }
 
 /// The result of an export.
 #[derive(Debug, Default)]
 pub struct ExportReport {
-    /// Files that were written.
+    /// The number of files that were written.
     pub files: u64,
-    /// Their bytes.
+    /// The total size of the files that were written.
     pub bytes: u64,
-    /// Needles that have expired.
+    /// The number of needles that were skipped because they have expired.
     pub expired: u64,
     /// The needles and volumes that could not be exported, each with its reason.
     pub problems: Findings<String>,
@@ -71,7 +71,8 @@ impl ExportOptions {
             && self.collection.as_ref().is_none_or(|wanted| *wanted == name.collection)
     }
 
-    /// Which volumes are meant, to go on after the word "volume"; `None` if all are.
+    /// Describes the selected volumes, as text to follow the word "volume". `None` if all are
+    /// selected.
     fn in_words(&self) -> Option<String> {
         let collection = |name: &Collection| format!("in collection {:?}", name.as_str());
         match (self.volume, &self.collection) {
@@ -96,7 +97,7 @@ pub fn export_dir(
     export_with_shards(disk, dir, out, options, &ShardOptions::default(), clock, progress)
 }
 
-/// The same, with the shards of erasure-coded volumes from further directories.
+/// Like `export_dir`, and also reads the shards of erasure-coded volumes from further directories.
 pub fn export_with_shards(
     disk: &Arc<dyn Disk>,
     dir: &Path,
@@ -198,7 +199,8 @@ impl Export<'_> {
         self.needles(name, source, &found, progress)
     }
 
-    /// Exports all needles of a base, the deleted ones too.
+    /// Exports all needles of a coded volume that has no stub, including those deleted after its
+    /// encoding.
     fn base(
         &mut self,
         name: &VolumeName,
@@ -238,7 +240,7 @@ impl Export<'_> {
                 live.push((entry.offset.as_bytes(), size, key));
             }
         }
-        // In the order of the file, which is that of the disk.
+        // Sort by offset, so that the disk is read sequentially.
         live.sort_unstable();
         let into = self.out.join(name.stem());
         self.disk.create_dir(&into).map_err(OfflineError::at(&into))?;
@@ -254,8 +256,9 @@ impl Export<'_> {
         Ok(())
     }
 
-    /// Every record that verifies, wherever it begins: this may be the only copy, so whatever there is
-    /// to be found is found, however long it takes. Of several of a needle the last one counts.
+    /// Builds a needle map from every record that verifies, at any aligned offset. The search is
+    /// exhaustive however long it takes, because this may be the only copy. If a needle has several
+    /// records, the last one counts.
     fn search(
         &mut self,
         subject: &Subject<'_>,
@@ -352,7 +355,8 @@ impl Export<'_> {
         Ok(())
     }
 
-    /// Whether gzipped data is what it says; else it is written as it is, and reported.
+    /// Whether gzipped data decompresses without an error. If not, reports that, and the caller
+    /// exports it still compressed.
     fn can_unpack(&mut self, fid: &Fid, data: &Bytes) -> bool {
         match gunzip::measure(&data[..], |_| {}) {
             Ok(_) => true,
@@ -363,7 +367,7 @@ impl Export<'_> {
         }
     }
 
-    /// A new file, under the first name that is free.
+    /// Creates the output file for a needle, under the first name that is not taken.
     fn create(
         &self,
         into: &Path,
@@ -394,7 +398,8 @@ fn read_needle(source: Source<'_>, offset: u64, len: u64) -> Result<Needle, Stri
     needle.map_err(|error| error.to_string())
 }
 
-/// Writes data, unpacked or as it is; how many bytes.
+/// Writes a needle's data to the file, decompressing it if `unpacked` is set. Returns the number of
+/// bytes written.
 fn write_data(file: &dyn VolumeFile, data: &Bytes, unpacked: bool) -> io::Result<u64> {
     if !unpacked {
         write_all_at(file, &mut [IoSlice::new(data)], 0)?;

@@ -22,12 +22,12 @@ use crate::{
 pub struct ShardOptions {
     /// Directories with shards, besides the exported one.
     pub dirs: Vec<PathBuf>,
-    /// Also exports the volumes that have shards but no stub. That revives the needles which were deleted after
-    /// the encoding.
+    /// Whether to also export the volumes that have shards but no stub. That revives the needles
+    /// which were deleted after the encoding.
     pub without_stubs: bool,
 }
 
-/// Lets a stub read from `shards`, if they suffice.
+/// Connects a stub to `shards`. Fails if there are too few to read it.
 pub(super) fn connect(stub: &Stub, shards: &Arc<LocalShards>) -> io::Result<()> {
     check_count(stub.descriptor(), shards)?;
     stub.connect(&(shards.clone() as Arc<dyn ShardAccess>));
@@ -46,7 +46,7 @@ fn check_count(descriptor: &Descriptor, shards: &LocalShards) -> io::Result<()> 
     )))
 }
 
-/// A stub without a log, in an unnamed file in `dir`.
+/// Creates a stub with an empty log for `base`, in an unnamed file in `dir`.
 pub(super) fn temporary_stub(
     disk: &dyn Disk,
     dir: &Path,
@@ -66,7 +66,8 @@ pub(super) fn temporary_stub(
     Stub::create(disk.spool(dir)?, superblock, base)
 }
 
-/// The needles of a stub's base. Corrupt rows are an error: without them its needles cannot be listed.
+/// Builds the needle map of a stub's base. Corrupt index rows are an error, because the needles
+/// cannot be listed without them.
 pub(super) fn base_needles(stub: &Stub) -> io::Result<NeedleMap> {
     let mut map = NeedleMap::default();
     stub.rows(|row| {

@@ -5,12 +5,14 @@
 
 use dulse_shared::id::Fid;
 
-/// Bytes of a name before anything is added: file systems take 255.
+/// The maximum length of an exported name before extensions and suffixes are added. File systems
+/// allow 255 bytes in total.
 const MAX_NAME_BYTES: usize = 180;
-/// What is taken for an extension is no longer than this.
+/// The maximum length of a suffix that counts as a file extension.
 const MAX_EXTENSION_BYTES: usize = 16;
 
-/// The file name of a needle that was stored under `name`.
+/// Derives a safe file name for a needle that was stored under `name`, or from its fid if that name
+/// is unusable.
 pub(super) fn safe_name(name: Option<&[u8]>, fid: &Fid) -> String {
     let text = String::from_utf8_lossy(name.unwrap_or_default());
     let last = text.rsplit(['/', '\\']).next().unwrap_or_default();
@@ -24,7 +26,7 @@ pub(super) fn safe_name(name: Option<&[u8]>, fid: &Fid) -> String {
     }
 }
 
-/// Another name for the same needle, should the first be taken already.
+/// An alternative file name for a needle, for when `name` is already taken.
 pub(super) fn distinct_name(name: &str, fid: &Fid, attempt: u32) -> String {
     let (stem, extension) = split(name);
     match attempt {
@@ -33,13 +35,14 @@ pub(super) fn distinct_name(name: &str, fid: &Fid, attempt: u32) -> String {
     }
 }
 
-/// Key and cookie: the volume is the directory.
+/// The key and cookie of a fid as text. The volume id is omitted, because it is the directory's
+/// name.
 fn fid_name(fid: &Fid) -> String {
     let text = fid.to_string();
     text.split_once(',').map_or(text.clone(), |(_, needle)| needle.to_owned())
 }
 
-/// The name before its extension, and the extension with its dot.
+/// Splits a file name into its stem and its extension, including the dot.
 fn split(name: &str) -> (&str, &str) {
     match name.rfind('.') {
         Some(at) if at > 0 && name.len() - at <= MAX_EXTENSION_BYTES => name.split_at(at),

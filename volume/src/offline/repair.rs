@@ -1,7 +1,8 @@
-//! Runs the recovery of a server start on a stopped directory: finishes an interrupted compaction, rebuilds
-//! indexes, moves torn tails to the trash and removes temporary files.
+//! Runs the recovery of a server start on a stopped directory: finishes an interrupted compaction,
+//! rebuilds indexes, moves torn tails to the trash and removes temporary files.
 //!
-//! A volume with corrupt or lost records is left alone: its files may be all that knows of them.
+//! A volume with corrupt or lost records is left alone, because its files may be the only evidence
+//! of those records.
 
 use std::{path::Path, sync::Arc};
 
@@ -55,7 +56,8 @@ pub fn repair_dir(
     Ok(DirReport { dir: dir.to_owned(), volumes, findings })
 }
 
-/// Each step runs only if a new check still calls for it.
+/// Repairs a volume whose findings are all safe to repair, and updates `report`. Each step runs
+/// only if a new check shows that it is still needed.
 fn repair_volume(
     disk: &Arc<dyn Disk>,
     dir: &Path,
@@ -76,7 +78,8 @@ fn repair_volume(
     *report = check();
     let is_index = |finding: &Finding| matches!(finding, Finding::Index { .. });
     if is_repairable(report) && report.findings.as_slice().iter().any(is_index) {
-        // Recovery trusts an index that matches its checkpoint or came with a foreign volume.
+        // Force a rebuild, because recovery trusts an index that matches its checkpoint or came
+        // with a foreign volume.
         let files = open()?;
         recovered = files.rebuild(&files.subject(facts), &trash, clock.wall_ns())?;
         *report = check();

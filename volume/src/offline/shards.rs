@@ -65,12 +65,14 @@ pub(super) fn check_shards(
 pub(super) struct LocalShards {
     shards: BTreeMap<ShardId, ShardFile>,
     runtime: Handle,
-    /// Shut down without blocking, because the caller may itself be on a runtime.
+    /// The runtime behind `runtime`. It is shut down without blocking, because the caller may
+    /// itself run on a runtime.
     owned_runtime: Option<Runtime>,
 }
 
 impl LocalShards {
-    /// A shard that cannot be opened is skipped, and `note` is called with the reason.
+    /// Opens the shards in `dirs`. A shard that cannot be opened is skipped, and `note` is called
+    /// with the reason.
     pub(super) fn open(
         disk: &dyn Disk,
         dirs: &[&Path],
@@ -95,13 +97,14 @@ impl LocalShards {
         }))
     }
 
-    /// How many shards of a base there are.
+    /// The number of this base's shards that were found.
     pub(super) fn count(&self, descriptor: &Descriptor) -> usize {
         let numbers = 0..descriptor.code.total_shards();
         numbers.filter(|number| self.shards.contains_key(&descriptor.shard_id(*number))).count()
     }
 
-    /// For each volume, the newest base that has enough shards, or else any.
+    /// Returns one base for each volume: the newest that has enough shards, or else the newest of
+    /// all.
     pub(super) fn bases(self: &Arc<Self>) -> Vec<BaseReader> {
         let mut trailers: Vec<&Trailer> =
             self.shards.values().map(|shard| &shard.trailer).collect();

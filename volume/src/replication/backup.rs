@@ -1,6 +1,7 @@
-//! `/replica/tail`: sends a backup what it lacks of a volume.
+//! `/replica/tail`: sends a backup the records of a volume that it lacks.
 //!
-//! A replica responds under the conditions of a read, so with every write that was acknowledged before.
+//! A replica responds only when it may serve reads, so the response includes every write that was
+//! acknowledged before.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -19,7 +20,8 @@ use crate::{
     replica::Reads,
 };
 
-/// Outlasts a change of epoch.
+/// How long a backup's request waits for the replica to be current. It is longer than a change of
+/// epoch takes.
 const CURRENT_LIMIT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -39,7 +41,8 @@ pub(super) async fn send_tail(
     Ok(stream_files(Some(header), increment.ranges.into_iter().rev().collect(), replicator.rate))
 }
 
-/// Unless it is the primary, a member must assume that all the records that it has were acknowledged.
+/// Waits until this replica has committed every acknowledged write, and returns its committed log.
+/// A member other than the primary must assume that all its records were acknowledged.
 async fn await_current(replicator: &Replicator, volume: &Arc<Volume>) -> io::Result<Committed> {
     let begun = volume.clock().boot();
     let mut needed = None;

@@ -24,7 +24,8 @@ use crate::{
     },
 };
 
-/// A member describes its log between two commits.
+/// The timeout for fetching a member's description of its log, which it can give only between two
+/// commits.
 const COMPARISON_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Compares surplus replicas with their members and removes them, in the background. Each heartbeat repeats the
@@ -65,7 +66,7 @@ async fn remove_one(
     on_blocking_pool(move || disposal::remove_surplus(&store, &order, expendable, &member)).await
 }
 
-/// The log of a volume on the server with the cluster port `member`.
+/// Fetches the extent of a volume's log from the server whose cluster port is `member`.
 pub(crate) async fn member_log(
     replicator: &Replicator,
     member: &str,

@@ -17,11 +17,11 @@ use crate::{
     replica::{Message, MessageBody},
 };
 
-/// The message length (u32) and the records' length (u64), big-endian.
+/// The size of a frame's head: the message length (u32) and the records' length (u64), big-endian.
 const HEAD_BYTES: usize = 12;
-/// The longest message. One with a full epoch history has 40 KB.
+/// The maximum size of a replication message. A message with a full epoch history is 40 KB.
 const MAX_MESSAGE_BYTES: usize = 1 << 20;
-/// Records are read from the file in pieces of this many bytes.
+/// The size of the pieces in which records are read from the file.
 const PIECE_BYTES: u64 = 256 << 10;
 
 /// A [`Message`] on the wire.
@@ -29,12 +29,13 @@ const PIECE_BYTES: u64 = 256 << 10;
 struct Envelope {
     epoch: Epoch,
     word: MessageBody,
-    /// Has the data of the frame's only record, of which just the head and the tail follow.
+    /// The id of the receiver's buffer that has the data of the frame's only record. If set, the
+    /// frame carries just that record's head and tail.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     buffer: Option<u64>,
 }
 
-/// Encodes a frame up to its records, which have `records` bytes.
+/// Encodes the part of a frame that precedes its records. `records` is their length in bytes.
 pub(super) fn head(message: Message, buffer: Option<u64>, records: u64) -> io::Result<Bytes> {
     let Message { epoch, word } = message;
     let message = serde_json::to_vec(&Envelope { epoch, word, buffer })?;
@@ -70,7 +71,8 @@ pub(super) async fn next_piece(
     Ok(piece)
 }
 
-/// A sender that is silent for this long is gone. Even rate-limited repairs send something sooner.
+/// How long a sender may be silent before its stream fails. Even rate-limited repairs send
+/// something sooner.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Decodes frames from a stream of chunks.

@@ -53,7 +53,7 @@ const READY_TIMEOUT: Duration = Duration::from_secs(5);
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 /// The page size of `/replica/described`.
 const MAX_DESCRIBED: usize = 1_000;
-/// The polling interval of that wait.
+/// The interval at which a waiting message polls for its configuration and for space in the queue.
 const PAUSE: Duration = Duration::from_millis(1);
 
 pub(crate) fn routes(replicator: Replicator) -> Router {
@@ -106,15 +106,16 @@ async fn receive_log(
         let volume = find(store, id)?;
         let is_ready = || volume.config().epoch >= message.epoch && volume.has_room_to_hear();
         while let Err(error) = until(is_ready).await {
-            // A slow disk takes longer than that to store a configuration.
+            // Keep waiting while the disk is busy, because a slow disk can take longer than the
+            // timeout to store a configuration.
             if !volume.is_writing() || dir.liveness().hangs() {
                 return Err(broken(error));
             }
         }
         let begins_log = matches!(message.word, MessageBody::Parted { at: Some(_), .. });
         if begins_log && transfer::claim_for_log(&replicator, &volume, from).await.is_err() {
-            // Falls back to a transfer, as after any failed repair. That is refused too, and
-            // reports it to the masters.
+            // Fall back to a file transfer, as after any failed repair. The transfer is refused for
+            // lack of space too, and reports that to the masters.
             replicator.tasks.spawn_in_background(transfer::transfer_volume(
                 replicator.clone(),
                 id,
@@ -127,8 +128,9 @@ async fn receive_log(
     }
 }
 
-/// Runs while one message is awaited, and tells its sender whenever more of it has arrived. A replica that waits for
-/// a slow disk reports progress too, so that it stays in the epoch until that disk hangs.
+/// Runs while one message is awaited, and tells its sender whenever more of it has arrived. A
+/// replica that waits for a slow disk reports progress too, so that it stays in the epoch unless
+/// that disk hangs.
 async fn report_progress(
     store: &Store,
     id: VolumeId,
@@ -226,7 +228,7 @@ async fn described(
                 let pairs = String::from_utf8_lossy(&needle.meta().pairs).into_owned();
                 needles.push((fid, needle.data_len(), pairs));
             }
-            // The needle exists, and a list without it would pass for complete.
+            // Fail, because the needle exists, and a list without it would look complete.
             Err(ReadError::Io { source, .. }) if source.kind() == UNAVAILABLE => {
                 let message =
                     format!("cannot list the needles of volume {}: {source}", volume.id());

@@ -22,8 +22,8 @@ use crate::{
     io::blocking::on_blocking_pool,
 };
 
-/// A failed repair is retried with exponential backoff: a server that has just started does not
-/// know the other replicas yet.
+/// The number of attempts to repair a volume's needles, with exponential backoff. Retries are
+/// needed because a server that has just started does not know the other replicas yet.
 const ATTEMPTS: u32 = 8;
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
 
@@ -68,7 +68,8 @@ pub(super) async fn repair_needles(
     suspect: Option<NeedleKey>,
 ) {
     if let (Some(volume), Some(key)) = (replicator.store.volume(id), suspect) {
-        // This marks it if it is corrupt, so a repair that is already running finds it too.
+        // Checking the needle marks it if it is corrupt, so a repair that is already running finds
+        // it too.
         drop(on_blocking_pool(move || Ok(bad_record(&volume, key))).await);
     }
     if suspect.is_some() {
@@ -97,7 +98,8 @@ pub(super) async fn repair_needles(
     replicator.repairing.end(id);
 }
 
-/// Asks every present and former replica: an old one may still have what the present ones lost.
+/// Tries to repair a needle from every present and former replica, because an old one may still
+/// have what the present ones lost.
 async fn repair_needle(replicator: &Replicator, volume: &Arc<Volume>, key: NeedleKey) {
     for other in replicator.store.neighbours().all() {
         match fetch(replicator, volume, key, &other).await {

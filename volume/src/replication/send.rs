@@ -33,16 +33,18 @@ use crate::{
     store::Store,
 };
 
-/// An idle connection is closed after this time.
+/// How long a replication connection may be idle before it is closed.
 const IDLE: Duration = Duration::from_secs(60);
 /// How long a stopping server waits for the writes in progress.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
-/// A member that does not report its epoch within this time does not confirm a read.
+/// How long a member has to report its epoch, or else it does not confirm a read.
 const CONFIRM_TIMEOUT: Duration = Duration::from_millis(500);
-/// A larger batch is split into several messages, because the receiver buffers each in memory.
+/// The size at which a batch is split into several messages, because the receiver buffers each
+/// message in memory.
 const MESSAGE_BYTES: u64 = 512 << 10;
 
-/// Runs the jobs of all volumes, with one connection per send queue and one per file transfer.
+/// Runs the replication jobs of all volumes, with one connection per send queue and one per file
+/// transfer.
 #[derive(Clone, Debug)]
 pub struct Replicator {
     pub(crate) store: Store,
@@ -85,7 +87,8 @@ impl Replicator {
     }
 
     /// Resolves when the server is stopping and its writes in progress have finished. Replication
-    /// must outlast them: they need the other members, whose writes need this one.
+    /// must run until then, because those writes need the other members, and the other members'
+    /// writes need this server.
     pub(super) async fn stopped(&self) {
         self.tasks.stopped().await;
         self.writes.close();
@@ -143,7 +146,8 @@ impl Replicator {
         let path = format!("/replica/log?volume={volume}&from={}", self.store.server());
         let replicator = self.clone();
         let sender = Sender { replicator: self.clone(), queue, records: None, left: None };
-        // The connection outlives this task, and would keep the files of a stopped server open.
+        // End the body when the server stops: the connection outlives this task, and would keep the
+        // volume's files open.
         let stopped = async move { replicator.stopped().await };
         let body = Body::from_stream(stream::try_unfold(sender, Sender::next).take_until(stopped));
         let sent = tokio::select! {
@@ -225,8 +229,8 @@ impl Sender {
         is_repair(message) && now.is_none_or(|now| now > message.epoch)
     }
 
-    /// The next message, or `None` after the idle timeout. One that is queued just as the queue
-    /// closes is lost, which is reported as an error.
+    /// Returns the next queued message, or `None` after the idle timeout. A message that is queued
+    /// just as the queue closes is lost, which is reported as an error.
     async fn receive(&mut self) -> io::Result<Option<Outgoing>> {
         if let Ok(outgoing) = timeout(IDLE, self.queue.parcels.recv()).await {
             return Ok(outgoing.inspect(|_| self.queue.backlog.release()));

@@ -38,9 +38,10 @@ use crate::{
 
 /// The delay after a failed transfer.
 const PAUSE: Duration = Duration::from_secs(5);
-/// A transfer syncs after each this many bytes. One sync of a whole volume would stall every other on the disk.
+/// The number of bytes after which a transfer syncs. A single sync of a whole volume would stall
+/// every other sync on the disk.
 const UNSYNCED_BYTES: u64 = 4 << 20;
-/// The length prefix of the snapshot.
+/// The size of the length prefix before the snapshot header.
 const LEN_BYTES: usize = 4;
 
 /// The volumes for which a transfer, or a needle repair, is running.
@@ -48,7 +49,7 @@ const LEN_BYTES: usize = 4;
 pub(crate) struct InProgress(Mutex<HashSet<VolumeId>>);
 
 impl InProgress {
-    /// Marks a volume. Returns `false` if it was marked already.
+    /// Marks work on a volume as in progress. Returns `false` if it already was.
     pub(super) fn begin(&self, id: VolumeId) -> bool {
         self.0.lock().insert(id)
     }
@@ -95,9 +96,10 @@ pub(super) async fn claim_for_log(
     on_blocking_pool(move || Ok(claim_for_repair(&volume, config.epoch, work, bytes)?)).await
 }
 
-/// How much of the reserve a transfer may use. A stub is needed for deletes, and a member's new
-/// replica replaces its old one, so both count as reclaiming. Any other replica may replace a lost
-/// one that uploads had put inside the reserve. The masters plan moves outside of it.
+/// The kind of work that a transfer counts as, which decides how much of the reserve it may use. A
+/// stub is needed for deletes, and a member's new replica replaces its old one, so both count as
+/// reclaiming. Any other replica counts as a repair, because it may replace a lost one that uploads
+/// had grown into the reserve. The masters plan moves outside the reserve.
 fn work_of(config: &VolumeConfig, me: ServerId) -> Work {
     if config.has_stubs() || was_member(config, me) { Work::Reclaim } else { Work::Repair }
 }
@@ -212,7 +214,8 @@ pub(super) struct FileQuery {
     /// Whether the index is to include the uncommitted records.
     #[serde(default)]
     pending_rows: bool,
-    /// Whether the files are left out. Earlier releases send them anyway.
+    /// Whether to send only the snapshot header, without the files. Earlier releases send the files
+    /// anyway.
     #[serde(default)]
     snapshot_only: bool,
 }
@@ -243,7 +246,7 @@ pub(super) fn stream_volume(
     Ok(stream_files(Some(first), files, rate))
 }
 
-/// A header as JSON, after its length.
+/// Encodes a header as JSON, prefixed with its length as a big-endian `u32`.
 pub(super) fn length_prefixed(header: &impl Serialize) -> io::Result<Bytes> {
     let json = serde_json::to_vec(header)?;
     let len = u32::try_from(json.len()).map_err(io::Error::other)?;

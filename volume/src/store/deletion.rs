@@ -17,8 +17,8 @@ use crate::{
     replica::Disposal,
 };
 
-/// How many volumes expire, or move to the trash, per heartbeat. Each takes several syncs, and the
-/// next heartbeat must not be late.
+/// The maximum number of volumes that expire, or move to the trash, per heartbeat. Each takes
+/// several syncs, and the next heartbeat must not be late.
 const MAX_AT_ONCE: usize = 4;
 
 impl Store {
@@ -34,16 +34,16 @@ impl Store {
         }
     }
 
-    /// Moves volumes that the cluster has deleted to the trash, a few per call. Does nothing for
-    /// another cluster, whose ids mean other volumes.
+    /// Moves volumes that the cluster has deleted to the trash, a few per call. Does nothing if
+    /// `cluster` is not this server's, because its ids would mean other volumes.
     pub fn discard(&self, cluster: ClusterId, ids: &[VolumeId]) {
         self.discard_if(cluster, ids.iter().copied(), |volume| {
             !volume.is_foreign() && give_up(volume, Epoch(u64::MAX))
         });
     }
 
-    /// Like [`Store::discard`], for replicas that are surplus in the given epochs. One that has
-    /// accepted a newer epoch stays.
+    /// Like [`Store::discard`], for replicas that are surplus in the given epochs. A replica that
+    /// has accepted a newer epoch stays.
     pub fn discard_surplus(&self, cluster: ClusterId, surplus: &[(VolumeId, Epoch)]) {
         let is_surplus = |volume: &Volume| {
             surplus.iter().any(|(id, epoch)| *id == volume.id() && give_up(volume, *epoch))
@@ -106,7 +106,8 @@ fn discard_one(store: &Store, volume: &Arc<Volume>, is_first_attempt: bool) {
     }
 }
 
-/// Finishes interrupted moves, aside and to the trash. It runs at startup, before any volume is opened.
+/// Finishes interrupted moves of volumes to the trash or to the set-aside area. Runs at startup,
+/// before any volume is opened.
 pub(super) fn finish_moves(dir: &DataDir) {
     let moved = SetAside::of(dir).finish_moves();
     match moved.and_then(|()| dir.space().move_to_trash(Trash::finish_moves)) {

@@ -1,4 +1,5 @@
-//! Takes replicas out of service, to the trash or aside, and acts on those that an operator names.
+//! Takes replicas out of service, by trashing them or setting them aside, and acts on the replicas
+//! that an operator names.
 
 use std::{io, sync::Arc};
 
@@ -12,7 +13,8 @@ use crate::{
     replica::{Disposal, LogExtent},
 };
 
-/// Closes a replica, moves its files, and removes it from the store. The caller holds the lock `changing`.
+/// Closes a replica, trashes its files or sets them aside, and removes it from the store. The
+/// caller must hold the volume's lock in `changing`.
 pub(super) fn dispose(store: &Store, volume: &Arc<Volume>, disposal: Disposal) -> io::Result<()> {
     close(volume);
     match disposal {
@@ -20,7 +22,8 @@ pub(super) fn dispose(store: &Store, volume: &Arc<Volume>, disposal: Disposal) -
         Disposal::SetAside => {
             let _setting_aside = store.0.setting_aside.lock();
             marks::set_aside(volume)?;
-            // First, so that every heartbeat has the replica in one of its lists.
+            // List it before it leaves the store, so that every heartbeat has the replica in one of
+            // its lists.
             list_set_aside(store);
         }
     }
@@ -28,14 +31,16 @@ pub(super) fn dispose(store: &Store, volume: &Arc<Volume>, disposal: Disposal) -
     Ok(())
 }
 
-/// Which records of a surplus replica may go to the trash although the member lacks them.
+/// Which records of a surplus replica may go to the trash even if the member that it is compared
+/// with lacks them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Expendable {
     Nothing,
     UncommittedTail,
 }
 
-/// Removes a surplus replica, unless it has accepted a newer epoch. `member` is the log of a member.
+/// Removes a surplus replica, unless it has accepted a newer epoch. `member` is a current member's
+/// log, which decides whether the replica is trashed or set aside.
 pub(crate) fn remove_surplus(
     store: &Store,
     order: &SurplusReplica,
@@ -46,7 +51,8 @@ pub(crate) fn remove_surplus(
     let Some(volume) = store.open_volume(order.mark.volume) else { return Ok(()) };
     marks::learn_mark(&volume, order.mark)?;
     let disposal = match marks::disposal(&volume, member)? {
-        // It lost its history with its sidecar.
+        // A foreign replica has lost its history along with its sidecar, so only the digests can be
+        // compared.
         _ if volume.is_foreign() && volume.report().digest == order.digest => Disposal::Trash,
         _ if volume.is_foreign() => Disposal::SetAside,
         disposal if expendable == Expendable::UncommittedTail => disposal,
@@ -65,9 +71,9 @@ pub(crate) fn set_aside(store: &Store) -> Vec<SetAsideReplica> {
     store.0.set_aside.lock().clone()
 }
 
-/// Notices the replicas that an operator has moved away or put back.
+/// Lists the set-aside replicas again, to notice those that an operator has moved away or put back.
 pub(crate) fn refresh_set_aside(store: &Store) {
-    // The listing could wait for it.
+    // Skip the listing, which could block on a stalled disk.
     if store.0.dirs.iter().any(|dir| dir.liveness().is_stalled()) {
         return;
     }
@@ -107,7 +113,8 @@ fn not_here() -> io::Error {
     io::Error::other("the server does not have that replica")
 }
 
-/// Describes the log of a replica that a reset is to continue with.
+/// Describes the log of the replica that an operator has chosen for a reset. A set-aside replica is
+/// first put back.
 pub(crate) fn choose(store: &Store, named: &NamedReplica) -> io::Result<ChosenReplica> {
     let _changing = store.0.changing.lock(named.volume);
     if let Some(name) = &named.set_aside {
@@ -138,7 +145,7 @@ fn put_back(store: &Store, id: VolumeId, name: &str) -> io::Result<()> {
         store.0.unserved.lock().note(&entry.volume, &error.to_string());
         io::Error::other(error)
     })?;
-    // The reset may fail, and this log is not the volume's before it.
+    // Mark it as stale, because this log becomes the volume's only with the reset, which may fail.
     marks::declare_stale(&volume);
     store.0.foreign.note(&volume);
     store.insert(volume);
@@ -146,7 +153,7 @@ fn put_back(store: &Store, id: VolumeId, name: &str) -> io::Result<()> {
     Ok(())
 }
 
-/// Moves a replica to the trash, whatever it holds.
+/// Moves the named replica to the trash, even if it has records that no other replica has.
 pub(crate) fn trash(store: &Store, named: &NamedReplica) -> io::Result<()> {
     let Some(name) = &named.set_aside else {
         return take_out(store, named.volume, Disposal::Trash);
@@ -160,7 +167,8 @@ pub(crate) fn trash(store: &Store, named: &NamedReplica) -> io::Result<()> {
     Ok(())
 }
 
-/// Takes the replica that is in place out of service, whatever it holds.
+/// Takes the volume's open replica out of service, even if it has records that no other replica
+/// has.
 pub(crate) fn take_out(store: &Store, id: VolumeId, disposal: Disposal) -> io::Result<()> {
     let _changing = store.0.changing.lock(id);
     let volume = store.open_volume(id).ok_or_else(not_here)?;

@@ -14,7 +14,7 @@ use crate::engine::volume::Volume;
 #[derive(Clone, Debug)]
 pub struct Foreign {
     pub volume: ForeignVolume,
-    /// The reason, if a master refused to admit it.
+    /// Why a master refused to admit the volume, if one did.
     pub refused: Option<String>,
 }
 

@@ -17,9 +17,9 @@ use crate::{
     engine::{log::sidecar::Sidecar, open::read_sidecar},
 };
 
-/// The files that show that a volume id is taken.
+/// The extensions of the files that show that a volume id is taken.
 const SUFFIXES: [&str; 4] = ["dat", "dulse", "idx", "vif"];
-/// The most messages about skipped files. More would only repeat them.
+/// The maximum number of messages about skipped files. More would only be repetitive.
 const MAX_LEFT_OUT: usize = 1_000;
 
 #[derive(Default)]
@@ -30,7 +30,8 @@ struct Found {
 }
 
 impl Store {
-    /// Reads all sidecars. `masters` are the reachable masters.
+    /// Reads all sidecars, and reports the volumes and ids that this server holds. `masters` lists
+    /// the reachable masters, for the report.
     pub fn held_volumes(&self, masters: Vec<String>) -> HeldVolumes {
         let mut found = Found::default();
         for dir in self.data_dirs() {

@@ -1,7 +1,9 @@
-//! The feature level that this server enforces. It is stored in every data directory and never decreases.
+//! The feature level that this server enforces. It is stored in every data directory and never
+//! decreases.
 //!
-//! The cluster's coding default is stored beside it. That never goes from on to off either, so masters that have lost
-//! it cannot erase it before `dulse cluster recover` has read it. So is the masters' timeline, which only rises.
+//! Two other values are stored with it. The cluster's coding default never goes from on to off, so
+//! masters that have lost it cannot erase it before `dulse cluster recover` has read it. The
+//! masters' timeline only increases.
 
 use std::sync::{
     Arc,
@@ -13,7 +15,8 @@ use parking_lot::Mutex;
 
 use crate::disk::{DataDir, DataDirError};
 
-/// The highest level that a master has reported to this server.
+/// The highest feature level that a master has reported to this server, with the coding default and
+/// the timeline.
 #[derive(Debug)]
 pub(crate) struct StoredLevel {
     dirs: Vec<Arc<DataDir>>,
@@ -32,7 +35,8 @@ impl StoredLevel {
         Self { dirs: dirs.to_vec(), level, is_confirmed: false.into(), codes_by_default, timeline }
     }
 
-    /// Leaves out stalled directories while another works. The next start brings them up to date.
+    /// The directories to write to. Stalled ones are skipped as long as another works, and the next
+    /// start brings them up to date.
     fn responding(&self) -> impl Iterator<Item = &Arc<DataDir>> {
         let has_working =
             self.dirs.iter().any(|dir| dir.failure().is_none() && !dir.liveness().is_stalled());
@@ -43,7 +47,8 @@ impl StoredLevel {
         FeatureLevel(self.level.load(Ordering::SeqCst))
     }
 
-    /// Whether a leader has reported the level since the start. Until then the cluster's may be higher.
+    /// Whether a leader has reported the feature level since this server started. Until then, the
+    /// cluster's level may be higher.
     pub(crate) fn is_confirmed(&self) -> bool {
         self.is_confirmed.load(Ordering::SeqCst)
     }
@@ -57,7 +62,8 @@ impl StoredLevel {
         *self.codes_by_default.lock()
     }
 
-    /// Blocks on the disks. A failure is not retried before the next start.
+    /// Stores the cluster's coding default, and returns the directories' errors. Blocks on the
+    /// disks. A failure is not retried until the next start.
     pub(crate) fn store_coding_default(&self, codes_by_default: bool) -> Vec<DataDirError> {
         let stored = self.responding().map(|dir| dir.store_coding_default(codes_by_default));
         let errors = stored.filter_map(Result::err).collect();
@@ -70,7 +76,8 @@ impl StoredLevel {
         *self.timeline.lock()
     }
 
-    /// Blocks on the disks. The timeline counts once one directory has it, since a start takes the highest.
+    /// Stores the masters' timeline, and returns the directories' errors. Blocks on the disks. The
+    /// timeline takes effect once one directory has it, since a start takes the highest.
     pub(crate) fn store_timeline(&self, timeline: Timeline) -> Vec<DataDirError> {
         let errors =
             self.responding().filter_map(|dir| dir.store_timeline(timeline).err()).collect();

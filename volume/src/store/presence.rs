@@ -1,4 +1,5 @@
-//! Probes the files of all volumes in turn, and restores the displaced ones.
+//! Checks in turn that every volume's files are still at their paths, and restores those that were
+//! removed or replaced.
 
 use std::{ops::Bound, time::Duration};
 
@@ -7,21 +8,22 @@ use dulse_shared::{clock::BootTime, id::VolumeId};
 use super::Store;
 use crate::engine::displaced::{is_displaced, probe_unless_busy, restore_if_due};
 
-/// A little less than the heartbeat interval. Each master's heartbeat asks for a turn.
+/// The minimum interval between rounds of probes. It is a little less than the heartbeat interval,
+/// because each master's heartbeat triggers a round.
 const TURN_INTERVAL: Duration = Duration::from_millis(400);
-/// A probe takes about ten `stat` calls, so a turn takes a few milliseconds. 10,000 idle volumes
-/// need 20 turns.
+/// The number of volumes that one round probes. Each takes about ten `stat` calls, so a round takes
+/// a few milliseconds. 10,000 idle volumes need 20 rounds.
 const VOLUMES_PER_TURN: usize = 500;
 
-/// How far the probes have come.
+/// Where and when the next round of file probes continues.
 #[derive(Debug, Default)]
 pub(super) struct ProbeCursor {
-    /// The last volume of the previous turn, unless that was the last of all.
+    /// The volume after which the next round continues. `None` to start from the first volume.
     after: Option<VolumeId>,
     due_at: BootTime,
 }
 
-/// Probes the next volumes, if a turn is due.
+/// Checks that the files of the next batch of volumes are still in place, if a round is due.
 pub(super) fn probe_files(store: &Store) {
     let now = store.shared().clock.boot();
     let Some(mut cursor) = store.0.probe_cursor.try_lock().filter(|at| at.due_at <= now) else {
@@ -45,7 +47,7 @@ pub(crate) fn has_displaced_files(store: &Store) -> bool {
 
 /// Restores the files that the probes have found displaced. Blocks while they are copied.
 pub(crate) fn restore_files(store: &Store) {
-    // One that has not failed yet may still return.
+    // Reclaim only failed directories, because one that has not failed yet may still return.
     store.0.dirs.iter().filter(|dir| dir.failure().is_some()).for_each(|dir| dir.reclaim());
     let displaced: Vec<_> = {
         let volumes = store.0.volumes.read();

@@ -51,8 +51,8 @@ impl Neighbours {
         known.values().filter(|known| known.server != self.me).cloned().collect()
     }
 
-    /// The other servers that may have acknowledged writes to a volume: those with a known address,
-    /// and the total number.
+    /// The other servers that may have acknowledged writes to a volume. Returns those whose address
+    /// is known, and the number of all of them.
     pub(crate) fn others(&self, volume: &Volume) -> (Vec<Neighbour>, usize) {
         let config = volume.config();
         let holders = config.holders().map(|member| member.server);
@@ -69,11 +69,12 @@ impl Neighbours {
 }
 
 impl Store {
-    /// Replaces the replica `old` by the staged files of a transfer, if it is still in `epoch`. The
-    /// volume is absent while the new files are scanned, which takes a while.
+    /// Replaces the replica `old` with the staged files of a transfer, if it is still in `epoch`.
+    /// The volume is absent while the new files are scanned, which takes a while.
     ///
-    /// The received files are first verified and repaired from `old`, which stays if that fails. It is
-    /// set aside if it has records that they lack, and that may be committed.
+    /// The received files are first verified, and repaired from `old`. If that fails, `old` stays.
+    /// If `old` has possibly committed records that the new files lack, it is set aside instead of
+    /// trashed.
     pub fn replace_copy(
         &self,
         old: &Arc<Volume>,
@@ -139,7 +140,8 @@ impl Store {
             ));
         }
         let is_given = config.state == VolumeState::Repairing { target: self.server() };
-        // The master waits after this report, whereas without any it gives the target up for a minute.
+        // This report makes the master wait. Without any report, it would give up on this target
+        // for a minute.
         let run = self.0.opener.shared.run;
         let not_yet = ReplicaStatus::untested(id, LogReport { run, epoch: Epoch(0), tip: None });
         if is_given && self.open_volume(id).is_none() {
@@ -158,7 +160,7 @@ impl Store {
         let volume = self.open_volume(id).filter(|volume| !volume.is_foreign())?;
         match accept(&volume, cluster, config, mark) {
             Ok(status) => Some(status),
-            // The replica is busy, or on its way to the trash, after which a new one can be
+            // The replica is busy, or is on its way to the trash, after which a new one can be
             // created.
             Err(error)
                 if volume.condition() == Condition::Deleted

@@ -1,7 +1,8 @@
-//! A volume whose files arrive from a backup. It never replaces a file.
+//! Receives a volume's files from a backup, without ever replacing an existing file.
 //!
-//! As in a creation, `.dat.new` is written first and renamed last, so a start removes what a crash left.
-//! The volume has no sidecar: it is foreign until the masters admit it.
+//! As when a volume is created, `.dat.new` is written first and renamed last, so the next start
+//! removes whatever a crash left. The volume has no sidecar, so it is foreign until the masters
+//! admit it.
 
 use std::{io, sync::Arc};
 
@@ -13,7 +14,8 @@ use crate::{
     engine::open::remove_leftovers,
 };
 
-/// Reserves a volume id. Dropping it before it is finished removes its files.
+/// A volume that is being restored from a backup, which keeps its id reserved. Dropping it before
+/// it is finished removes its files.
 pub(crate) struct IncomingVolume {
     store: Store,
     dir: Arc<DataDir>,
@@ -49,7 +51,7 @@ impl IncomingVolume {
         Ok(Self { store: store.clone(), dir, name, claim: Arc::new(claim), is_finished: false })
     }
 
-    /// The space for its files.
+    /// The claim on disk space for the volume's files.
     pub(crate) fn claim(&self) -> &Arc<Claim> {
         &self.claim
     }

@@ -4,7 +4,8 @@ use dulse_shared::net::tasks::Tasks;
 
 use super::Store;
 
-/// The masters hear at once when the status of a disk changes.
+/// Starts watching each disk for stalls. A change of a disk's status triggers an immediate
+/// heartbeat.
 pub(crate) fn watch_disks(store: &Store, tasks: &Tasks) {
     for dir in store.0.dirs.iter().filter(|dir| dir.failure().is_none()) {
         let changed = store.0.changed.clone();
@@ -16,7 +17,7 @@ pub(crate) fn watch_disks(store: &Store, tasks: &Tasks) {
     }
 }
 
-/// Names a disk that hangs, unless another one responds.
+/// A message about a hung disk, if no other data directory is in service.
 pub(crate) fn total_stall(store: &Store) -> Option<String> {
     let dirs = &store.0.dirs;
     if dirs.iter().any(|dir| dir.liveness().is_in_service()) {

@@ -1,8 +1,10 @@
-//! This server's copy of the masters' lineage, kept in every data directory. `volume/FORMAT.md` has the file.
+//! This server's copy of the masters' lineage, kept in every data directory. `volume/FORMAT.md`
+//! describes the file.
 //!
-//! It is overwritten in place, so that a full disk does not stop garbage collection. A record is reported
-//! as stored only once it is synced: the masters take an older one for a rollback of this server. An invalid
-//! file therefore counts as no record at all, never as an older one.
+//! The file is overwritten in place, so that a full disk does not stop garbage collection. A
+//! lineage is reported as stored only once it is synced, because the masters take an older one for
+//! a rollback of this server. An invalid file therefore counts as no lineage at all, never as an
+//! older one.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -16,18 +18,20 @@ const FILE: &str = "catalog.lineage";
 const FILE_BYTES: usize = 4_096;
 const CHECKSUM_BYTES: usize = 4;
 const VERSION: u8 = 1;
-/// Offers do not pile up behind a disk that hangs.
+/// How long an offer waits for the lock, so that offers do not pile up behind a hung disk.
 const LOCK_LIMIT: Duration = Duration::from_secs(3);
 
 #[derive(Debug)]
 pub(crate) struct StoredLineage {
     dirs: Vec<Arc<DataDir>>,
-    /// None if nothing is known. It is locked while the files are written.
+    /// The lineage that this server holds, or `None` if it is unknown. The lock is held while the
+    /// files are written.
     held: Mutex<Option<Lineage>>,
 }
 
 impl StoredLineage {
-    /// A server that has a catalog position and no file is from before the first epoch.
+    /// Reads the newest lineage from `dirs`. A server with a catalog position but no lineage file
+    /// predates the first lineage epoch, and so holds the empty lineage.
     pub(super) fn open(dirs: &[Arc<DataDir>], has_position: bool) -> Self {
         let joined = || dirs.iter().filter(|dir| dir.identity().cluster.is_some());
         let latest = joined().filter_map(|dir| read(dir)).max_by_key(Lineage::epoch);
@@ -42,7 +46,7 @@ impl StoredLineage {
         &store.0.lineage
     }
 
-    /// Stores the offered record, unless the present one shows a rollback. Blocks on the disks.
+    /// Stores the offered lineage, unless the held one reveals a rollback. Blocks on the disks.
     pub(crate) fn consider(&self, offer: &LineageOffer) -> LineageReply {
         let Some(mut held) = self.held.try_lock_for(LOCK_LIMIT) else {
             return LineageReply::Unwritable;
@@ -50,7 +54,8 @@ impl StoredLineage {
         if let Some(refusal) = held.as_ref().and_then(|held| offer.refusal(held)) {
             return refusal;
         }
-        // Even the same record is written again: the one that a start read may not have been synced.
+        // Write even an unchanged lineage, because the file that was read at the start may not have
+        // been synced.
         if offer.lineage.epoch() > 0 && !self.write_everywhere(&offer.lineage) {
             return LineageReply::Unwritable;
         }
@@ -58,7 +63,7 @@ impl StoredLineage {
         LineageReply::Stored
     }
 
-    /// Returns whether any directory has it.
+    /// Writes the lineage to every usable directory. Returns whether at least one write succeeded.
     fn write_everywhere(&self, lineage: &Lineage) -> bool {
         let bytes = encode(lineage);
         let mut is_stored = false;

@@ -12,7 +12,7 @@ use crate::{
     erasure::{ShardAccess, confirm_shards},
 };
 
-/// Has all present and future stubs of `store` read through `access`.
+/// Makes all present and future stubs of `store` read their shards through `access`.
 pub(crate) fn connect_stubs(store: &Store, access: Arc<dyn ShardAccess>) {
     store.0.shard_access.get_or_init(|| access);
     store.open_volumes().iter().for_each(|volume| connect_stub(store, volume));
@@ -26,12 +26,14 @@ pub(super) fn connect_stub(store: &Store, volume: &Volume) {
     }
 }
 
-/// For a reader of shards, which must not keep the store and its locks alive.
+/// The addresses of other servers, for a reader of shards that must not keep the store and its
+/// locks alive.
 pub(crate) fn shared_neighbours(store: &Store) -> Arc<Neighbours> {
     store.0.neighbours.clone()
 }
 
-/// Refuses to give up the data of `old` for a received stub, unless all shards of that stub are intact.
+/// Fails if a received stub would replace the data in `old` while some shard of that stub is not
+/// intact.
 pub(super) fn check_staged_stub(store: &Store, old: &Volume) -> io::Result<()> {
     let path = staged_path(&old.name().dat(old.dir().path()));
     let staged = Stub::wrap(old.dir().files().open(&path, OpenMode::Read)?)?;

@@ -15,7 +15,7 @@ use crate::{
     engine::open::{Leftovers, find_leftovers, remove_leftovers},
 };
 
-/// In the order of discovery.
+/// The volumes that have files here but are not served, in the order of discovery.
 #[derive(Debug, Default)]
 pub(crate) struct Unserved(Vec<UnservedVolume>);
 
@@ -60,13 +60,13 @@ impl Unserved {
         self.0.iter().any(|volume| volume.id == id)
     }
 
-    /// Why the volume with this id is not served, if it is one of them.
+    /// Why the volume with this id is not served. `None` if it is not in this list.
     pub(crate) fn reason_of(&self, id: VolumeId) -> Option<&str> {
         let volume = self.0.iter().find(|volume| volume.id == id)?;
         Some(&volume.reason)
     }
 
-    /// The list for heartbeats, up to its limit.
+    /// The unserved volumes for a heartbeat, truncated to its limit.
     pub(crate) fn reports(&self) -> Vec<UnservedVolume> {
         self.0.iter().take(MAX_UNSERVED).cloned().collect()
     }

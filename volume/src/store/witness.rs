@@ -1,8 +1,10 @@
 //! The S3 catalog's position as a leader last reported it, kept in every data directory. From
-//! feature level 3 it stays as it is, and shows only a rollback of the masters to a lower level.
+//! feature level 3 it is no longer updated, and reveals only a rollback of the masters to a lower
+//! level.
 //!
-//! The file is version, tenure, index and their CRC32C, little-endian. It is overwritten in place and never synced: an
-//! older or invalid one only hides a rollback of the masters to that moment.
+//! The file holds a version, the tenure, the index and their CRC32C, little-endian. It is
+//! overwritten in place and never synced: an older or invalid file only hides a rollback of the
+//! masters to that moment.
 
 use std::{io, sync::Arc};
 
@@ -21,7 +23,7 @@ const VERSION: u8 = 1;
 pub(crate) struct Witness {
     dirs: Vec<Arc<DataDir>>,
     latest: Mutex<Option<CatalogPosition>>,
-    /// Held while the files are written.
+    /// The position that was last written to the files. The lock is held while they are written.
     stored: Mutex<Option<CatalogPosition>>,
 }
 
@@ -40,7 +42,8 @@ impl Witness {
         *self.latest.lock()
     }
 
-    /// Blocks on the disks, unless another call already does.
+    /// Records the catalog's position, and writes it to every directory unless another call is
+    /// already writing. Blocks on the disks.
     pub(crate) fn record(&self, position: CatalogPosition) {
         *self.latest.lock() = Some(position);
         let Some(mut stored) = self.stored.try_lock() else { return };

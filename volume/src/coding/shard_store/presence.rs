@@ -14,7 +14,8 @@ use crate::disk::{
     replace_file, shard_name,
 };
 
-/// A probe takes three `stat` calls, so a turn takes a few milliseconds.
+/// The number of shard files that one call of `probe_next` checks. Each takes three `stat` calls,
+/// so the call takes a few milliseconds.
 const SHARDS_PER_TURN: usize = 1_000;
 
 impl ShardStore {
@@ -22,7 +23,7 @@ impl ShardStore {
         self.shards.read().is_empty()
     }
 
-    /// Probes the next shards in turn.
+    /// Checks that the next batch of shard files is still in place, cycling through all shards.
     pub(crate) fn probe_next(&self) {
         let mut after = self.probed_last.lock();
         let rest = (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
@@ -88,7 +89,7 @@ impl ShardStore {
         let file = Arc::new(old.copied_to(copy)?);
         let _changing = self.changing.lock();
         if !self.stored(id).is_some_and(|stored| Arc::ptr_eq(&stored.file, old)) {
-            // It was discarded or rebuilt meanwhile.
+            // The shard was discarded or rebuilt meanwhile.
             return Ok(());
         }
         let path = path_of(dir, id);

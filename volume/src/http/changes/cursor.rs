@@ -1,4 +1,5 @@
-//! A consumer's place in the feed of one volume. Consumers store its text, so that form is kept.
+//! A consumer's position in the change feed of one volume. Consumers store it as text, so that
+//! format must stay stable.
 
 use std::{fmt, str::FromStr};
 
@@ -6,16 +7,19 @@ use dulse_shared::id::{ClusterId, LogIndex, NeedleKey, VolumeId};
 
 use crate::engine::log::LogPosition;
 
-/// As text: `1.CLUSTER.VOLUME.HISTORY.NEXT.TIME.KEY`, with the key 0 after the listing.
+/// A consumer's position in a volume's change feed. Its text form is
+/// `1.CLUSTER.VOLUME.HISTORY.NEXT.TIME.KEY`, where the key is 0 once the initial listing is
+/// complete.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Cursor {
     pub(super) cluster: ClusterId,
     pub(super) volume: VolumeId,
-    /// During the listing, the position at which it began.
+    /// The next log position to read. During the initial listing, the position at which that
+    /// listing began.
     pub(super) position: LogPosition,
-    /// The record before the position is not newer than this.
+    /// An upper bound on the timestamp of the record before `position`, in milliseconds since 1970.
     pub(super) time_ms: u64,
-    /// The next key of the listing.
+    /// The next key of the initial listing of live needles. `None` once that listing is complete.
     pub(super) listing: Option<NeedleKey>,
 }
 

@@ -1,7 +1,8 @@
-//! One page of a volume's feed: first the listing of its live needles, then its log.
+//! Reads one page of a volume's change feed, which first lists the live needles and then follows
+//! the log.
 //!
-//! The log continues from where the listing began, so it repeats whatever changed meanwhile. No record is
-//! ever skipped without an error.
+//! The log continues from where the listing began, so it repeats whatever changed meanwhile. No
+//! record is ever skipped without an error.
 
 use std::sync::Arc;
 
@@ -25,14 +26,15 @@ use crate::{
     replica::Reads,
 };
 
-/// Each takes two small reads, so a page from a cold hard disk takes a few seconds.
+/// The maximum number of changes in a page. Each takes two small reads, so a page from a cold hard
+/// disk takes a few seconds.
 const PAGE_CHANGES: usize = 250;
 
 #[derive(Serialize)]
 pub(super) struct Page {
     changes: Vec<Change>,
     cursor: String,
-    /// Whether acknowledged changes may follow.
+    /// Whether more acknowledged changes may follow this page.
     more: bool,
 }
 
@@ -44,12 +46,13 @@ struct Change {
 }
 
 pub(super) enum FeedError {
-    /// Changes were missed, for this reason.
+    /// The consumer has missed changes, for this reason, and must start again without a cursor.
     Missed(&'static str),
     Failed(Problem),
 }
 
-/// `reads` is what this replica may serve.
+/// Reads the page of the change feed that follows `cursor`, or the first page. `reads` says what
+/// this replica may currently serve.
 pub(super) async fn read(
     cluster: ClusterId,
     volume: &Arc<Volume>,
@@ -77,7 +80,7 @@ pub(super) async fn read(
     }
     for (row, located) in &log.records {
         let change = describe(volume, row.key, located).await.map_err(|error| match error {
-            // Garbage is never repaired, but a new listing gets past it.
+            // A corrupt record that is garbage is never repaired, but a new listing skips it.
             ReadError::Corrupt { .. } => FeedError::Missed("corrupt"),
             error => unavailable(volume, &error),
         })?;
@@ -90,7 +93,8 @@ pub(super) async fn read(
     Ok(Page { changes, cursor: cursor.to_string(), more })
 }
 
-/// Refuses a cursor whose last record was since replaced by a later one. Returns the time for the next cursor.
+/// Fails if the record before the cursor has since been replaced by a newer one, which means that
+/// the log has diverged. Returns the timestamp for the next cursor.
 async fn check_previous(
     volume: &Arc<Volume>,
     log: &LogPage,
@@ -108,7 +112,8 @@ async fn check_previous(
     }
 }
 
-/// The live needles from `first` on, and the key after them.
+/// Lists one page of live needles from the key `first` onward. Also returns the key at which to
+/// continue.
 async fn list(
     volume: &Arc<Volume>,
     first: Option<NeedleKey>,

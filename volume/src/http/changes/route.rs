@@ -1,7 +1,7 @@
-//! Admits a request for the feed, and serves it here or on the volume's primary.
+//! Authorizes a request for the change feed, and serves it here or on the volume's primary.
 //!
-//! A fid grants access to its file, so the feed has a token of its own. A JWT would not do: the master signs
-//! one for anybody.
+//! The feed reveals fids, and a fid grants access to its file, so the feed has its own token. A JWT
+//! would not suffice, because the master signs one for anybody.
 
 use std::time::Duration;
 
@@ -27,12 +27,13 @@ use crate::{
     replica::Reads,
 };
 
-/// The leader responds from memory.
+/// The timeout for fetching the list of volumes, which the leader serves from memory.
 const INVENTORY_LIMIT: Duration = Duration::from_secs(3);
-/// For the primary's response, which may need hundreds of seeks.
+/// The timeout for a page that is requested from the primary, which may need hundreds of seeks.
 const PAGE_LIMIT: Duration = Duration::from_secs(20);
 
-/// The digest of the token. The time to compare two digests reveals nothing about it.
+/// The SHA-256 digest of the change feed's token. Comparing digests keeps the comparison's timing
+/// from revealing the token.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct FeedToken([u8; 32]);
 
@@ -87,7 +88,8 @@ fn admit(state: &PublicPort, request: &Parts) -> Result<(), Problem> {
     }
 }
 
-/// From the leader, because a consumer drops the files of a volume that is not listed.
+/// Lists the volumes that have a change feed. The list comes from the leader and must be complete,
+/// because a consumer drops the files of a volume that is not listed.
 async fn list_volumes(state: &PublicPort) -> Result<Response, Problem> {
     let peers = &state.settings.links.peers;
     for master in state.settings.masters.reachable() {
@@ -121,7 +123,7 @@ async fn read_here(
     };
     let (volume, cluster) = match store.volume(id).zip(store.cluster()) {
         Some(found) => found,
-        // It has just moved. A consumer takes 404 to mean that it was deleted.
+        // The volume has just moved. A consumer would take 404 to mean that it was deleted.
         None if forward::forward_count(request) > 0 => return Err(not_current()),
         None => return Err(volume_not_here(store, id)),
     };

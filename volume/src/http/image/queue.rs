@@ -25,14 +25,16 @@ const MAX_SOURCE_BYTES: usize = 32 << 20;
 /// How long a request waits for a worker and for its source.
 pub(in crate::http) const WAIT_LIMIT: Duration = Duration::from_secs(30);
 
-/// Each may hold a few copies of the largest decoded image.
+/// Limits the images that are processed concurrently. Each worker may hold a few copies of the
+/// largest decoded image.
 static WORKERS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(workers()));
-/// Enough for the thumbnails of a few gallery pages.
+/// Limits the image requests in progress or waiting. The limit fits the thumbnails of a few gallery
+/// pages.
 static REQUESTS: Semaphore = Semaphore::const_new(256);
 static UNSENT_BYTES: LazyLock<Semaphore> =
     LazyLock::new(|| Semaphore::new(Pool::Images.bytes() as usize));
 
-/// The transformed image, from the `len` stored bytes of `source`.
+/// Loads an image from the `len` stored bytes of `source`, and returns it cropped or resized.
 pub(in crate::http) async fn transformed(
     source: BoxStream<'static, io::Result<Bytes>>,
     len: u64,
@@ -49,14 +51,14 @@ pub(in crate::http) async fn transformed(
         Problem::new(Code::VolumeUnavailable, format!("cannot read the image: {error}"))
     })?;
     let rendered = on_blocking_pool(move || {
-        // Released by the work, which goes on if the client hangs up.
+        // The work holds the permit, because it continues even if the client disconnects.
         let _worker = worker;
         Ok(decompress(stored, is_gzipped).and_then(|source| render(source, transform)))
     });
     let data = rendered.await.map_err(|error| {
         Problem::new(Code::Internal, format!("image processing failed: {error}"))
     })??;
-    // A result that exceeds the pool takes all of it.
+    // A result that is larger than the pool takes the whole pool.
     let bytes = Pool::Images.bytes().min(data.len() as u64);
     let permit = UNSENT_BYTES.try_acquire_many(bytes.try_into().unwrap_or(u32::MAX));
     Ok(Bytes::from_owner(Unsent { data, _permit: permit.map_err(|_| overloaded())? }))

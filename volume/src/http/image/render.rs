@@ -20,15 +20,17 @@ use image::{
 use super::transform::{Plan, Size, Transform, invalid};
 
 const MAX_SOURCE_MEGAPIXELS: u64 = 50;
-/// The memory limit that a decoded megapixel calls for. A worker holds two copies of 4 MB at most, and so uses
-/// half of the limit.
+/// The share of the process's memory limit that each decoded megapixel requires. A worker holds at
+/// most two copies of 4 MB per megapixel, and so uses half of the limit.
 const LIMIT_BYTES_PER_MEGAPIXEL: u64 = 16 << 20;
 const MAX_WORKERS: u64 = 2;
-/// What the Lanczos filter needs for each pixel of source width times result height.
+/// The memory that the Lanczos filter needs per pixel of its buffer, which has the source's width
+/// and the result's height.
 const FILTER_BYTES_PER_PIXEL: u64 = 16;
-/// The box filter sums in 32 bits, which this keeps from overflowing.
+/// The smallest side to which the box filter reduces an image, so that its 32-bit sums cannot
+/// overflow.
 const MIN_BOX_SIDE: u32 = 64;
-/// From 1 to 30. The default of 1 trains the palette on every pixel.
+/// The GIF encoder's speed, from 1 to 30. Its default of 1 would train the palette on every pixel.
 const GIF_SPEED: i32 = 20;
 
 /// How many images of the largest size the memory limit allows at a time.
@@ -44,7 +46,7 @@ fn max_source_megapixels() -> u64 {
     megapixels_in_memory().min(MAX_SOURCE_MEGAPIXELS)
 }
 
-/// The largest source at four bytes per pixel.
+/// The size of the largest allowed source when decoded, at four bytes per pixel.
 fn max_decoded_bytes() -> u64 {
     max_source_megapixels() * 4_000_000
 }
@@ -67,7 +69,8 @@ pub(super) fn render(source: Bytes, transform: Transform) -> Result<Bytes, Probl
     encode(&image, format).map_err(problem)
 }
 
-/// The upright image as 8-bit RGB or RGBA; `None` if there is nothing to change.
+/// Decodes the image as upright 8-bit RGB or RGBA, and plans its transformation. `None` if the
+/// transformation would change nothing.
 fn decode(
     source: &[u8],
     format: ImageFormat,
@@ -96,7 +99,7 @@ fn decode(
 }
 
 fn scale(mut image: DynamicImage, Size { width, height }: Size) -> DynamicImage {
-    // Premultiplied, or the colour of transparent pixels would bleed into their neighbours.
+    // Premultiply by alpha, or the colour of transparent pixels would bleed into their neighbours.
     map_colours(&mut image, |colour, alpha| (colour * alpha + 127) / 255);
     // The cheap box filter does most of a large reduction.
     let box_width = (2 * width).max(MIN_BOX_SIDE);
@@ -114,7 +117,8 @@ fn scale(mut image: DynamicImage, Size { width, height }: Size) -> DynamicImage 
     image
 }
 
-/// Changes each colour channel by the alpha of its pixel, if the image has alpha.
+/// Replaces each colour channel with `map(colour, alpha)`. Does nothing if the image has no alpha
+/// channel.
 fn map_colours(image: &mut DynamicImage, map: impl Fn(u32, u32) -> u32) {
     for pixel in image.as_mut_rgba8().into_iter().flat_map(|image| image.pixels_mut()) {
         let [colours @ .., alpha] = &mut pixel.0;

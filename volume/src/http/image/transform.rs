@@ -4,7 +4,7 @@ use dulse_shared::wire::{Code, Problem};
 
 use crate::http::query::Query;
 
-/// The longest side of a source or a result, in pixels.
+/// The maximum width or height of a source or a result, in pixels.
 pub(super) const MAX_SIDE: u32 = 16_384;
 const MAX_RESULT_MEGAPIXELS: u64 = 16;
 
@@ -21,7 +21,7 @@ pub(super) struct Region {
     pub(super) size: Size,
 }
 
-/// What to do when the requested aspect ratio is not the image's.
+/// How to resize an image when the requested aspect ratio differs from its own.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Mode {
     Stretch,
@@ -31,11 +31,12 @@ enum Mode {
     Fill,
 }
 
-/// What a request asks for.
+/// The crop and resize that a request asks for.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::http) struct Transform {
     crop: Option<Region>,
-    /// A side of 0 follows from the other.
+    /// The requested width and height. A side of 0 is derived from the other, keeping the aspect
+    /// ratio.
     bounds: Size,
     mode: Mode,
 }
@@ -48,7 +49,7 @@ pub(super) struct Plan {
 }
 
 impl Transform {
-    /// `None` if the query asks for neither a size nor a crop.
+    /// Parses the image parameters of a query. `None` if it asks for neither a size nor a crop.
     pub(in crate::http) fn parse(query: Query<'_>) -> Result<Option<Self>, Problem> {
         if query.is_empty() {
             return Ok(None);
@@ -69,7 +70,8 @@ impl Transform {
         Ok(Some(Self { crop, bounds: Size { width, height }, mode }))
     }
 
-    /// `None` if the source, which is not empty, is already what was asked for.
+    /// Computes the region and size of the result for a non-empty source of this size. `None` if
+    /// the source already matches the request.
     pub(super) fn plan(self, source: Size) -> Result<Option<Plan>, Problem> {
         let whole = Region { x: 0, y: 0, size: source };
         let region = self.crop.unwrap_or(whole);

@@ -1,8 +1,8 @@
-//! The bounds on the memory of uploads in progress, in the whole process.
+//! The process-wide memory budgets for uploads in progress.
 //!
-//! A small upload is charged for the bytes received, so a sender that sends nothing holds nothing. A large one
-//! is charged for the buffers of a spool, whose disk space the spooler claims. The two budgets are separate, so
-//! that small uploads never wait for large ones.
+//! A small upload is charged for the bytes received, so a sender that sends nothing holds nothing.
+//! A large upload is charged for the buffers of a spool, whose disk space the spooler claims. The
+//! two budgets are separate, so that small uploads never wait for large ones.
 
 use std::{
     sync::{Arc, LazyLock},
@@ -27,12 +27,14 @@ use crate::{
     },
 };
 
-/// The charge for a large upload that has arrived, and whose spool needs no buffers any more.
+/// The charge for a large upload that has arrived completely, and whose spool no longer needs
+/// buffers.
 const ARRIVED_BYTES: u64 = 16 << 10;
 /// How long an upload waits for its budget.
 const WAIT: Duration = Duration::from_secs(60);
 
-/// Several disks have a volume server each, but one memory.
+/// The upload budgets of the whole process. It may run one volume server per disk, and they all
+/// share its memory.
 static OF_PROCESS: LazyLock<Arc<Pools>> =
     LazyLock::new(|| Arc::new(Pools::new(Pool::SmallUploads.bytes(), Pool::Spools.bytes(), WAIT)));
 
@@ -40,8 +42,9 @@ static OF_PROCESS: LazyLock<Arc<Pools>> =
 struct Pools {
     small: BodyBudget,
     large: BodyBudget,
-    /// The bytes of uploads that wait for the large budget while they still hold some of the small one. They may
-    /// take half of that, so that small uploads keep the rest. One more is refused at once.
+    /// Limits the bytes of the small budget that uploads hold while they wait for the large budget.
+    /// They may hold half of it, so that small uploads keep the rest. A further upload is refused
+    /// immediately.
     outgrown: Semaphore,
 }
 
@@ -49,7 +52,7 @@ impl Pools {
     fn new(small_bytes: u64, large_bytes: u64, wait: Duration) -> Self {
         Self {
             small: BodyBudget::new(small_bytes, (small_bytes / 16).max(SPOOLED_ABOVE_BYTES), wait),
-            // A charge here never grows, so it needs no reserve.
+            // A charge on the large budget never grows, so that budget needs no reserve.
             large: BodyBudget::new(large_bytes, 0, wait),
             outgrown: Semaphore::new(small_bytes as usize / 2),
         }
@@ -59,9 +62,9 @@ impl Pools {
 #[derive(Debug)]
 pub(in crate::http) struct UploadBudget {
     pools: Arc<Pools>,
-    /// The largest needle, in bytes of data.
+    /// The maximum size of a needle's data, in bytes.
     pub(super) max_needle_bytes: u64,
-    /// How far a sender may fall behind the lowest speed.
+    /// How far a sender may fall behind the minimum upload speed.
     pub(super) patience: Duration,
 }
 
@@ -70,7 +73,8 @@ impl UploadBudget {
         Self { pools: OF_PROCESS.clone(), max_needle_bytes, patience: PATIENCE }
     }
 
-    /// With memory of its own, of `pool_bytes` for each of the two budgets.
+    /// Creates a budget that is not shared with the process, with `pool_bytes` each for small and
+    /// large uploads.
     #[cfg(test)]
     pub(super) fn apart(max_needle_bytes: u64, pool_bytes: u64, wait: Duration) -> Self {
         let pools = Arc::new(Pools::new(pool_bytes, pool_bytes, wait));
@@ -91,7 +95,7 @@ impl UploadBudget {
         Ok(Reservation { budget: self, dir, len, account, is_large: false })
     }
 
-    /// In KiB.
+    /// The free part of the budget for small uploads, in KiB.
     #[cfg(test)]
     pub(super) fn free_memory(&self) -> usize {
         (self.pools.small.free_bytes() >> 10) as usize
@@ -103,25 +107,26 @@ impl UploadBudget {
 pub(in crate::http) struct Reservation<'a> {
     budget: &'a UploadBudget,
     dir: &'a DataDir,
-    /// The declared length.
+    /// The body's declared length, if it has one.
     len: Option<u64>,
     account: Account<'a>,
-    /// Whether the account is with the large budget.
+    /// Whether the upload is charged to the budget for large uploads.
     is_large: bool,
 }
 
 impl<'a> Reservation<'a> {
-    /// A collector for the upload's data.
+    /// Creates the collector for this upload's data.
     pub(super) fn collector(&self) -> Collector<'a> {
         Collector::for_upload(self.dir, self.len, &self.budget.pools.large)
     }
 
-    /// Detaches the charge, for a holder of the bytes that outlives the request.
+    /// Detaches the memory charge, so that it can stay with the data after the request has ended.
     pub(in crate::http) fn into_charge(self) -> Charge {
         self.account.into_charge()
     }
 
-    /// Waits for the sender's next bytes, unless other uploads need the budget that it holds.
+    /// Waits for the sender's next bytes. Fails instead if other uploads need the budget that this
+    /// one holds.
     pub(super) fn wait<T>(
         &mut self,
         next: impl Future<Output = Result<T, Problem>>,
@@ -150,12 +155,13 @@ impl<'a> Reservation<'a> {
         let mut account = budget.pools.large.account();
         account.note_received(bytes);
         account.grow_to(spooler::memory_bytes(), spooler::memory_bytes()).await?;
-        // Returns the small budget, since the bytes are about to move on.
+        // Replacing the account releases the small budget, because the data is about to move to a
+        // large buffer or a spool.
         (self.account, self.is_large) = (account, true);
         Ok(())
     }
 
-    /// Returns the unused part, once all data has arrived and is collected.
+    /// Releases the unused part of the reservation, once all data has arrived and is collected.
     pub(super) fn shrink_to(&mut self, bytes: u64) {
         self.account.shrink_to(if self.is_large { ARRIVED_BYTES } else { bytes });
     }

@@ -13,7 +13,8 @@ use super::headers::{excerpt, invalid, latin1};
 pub(super) struct Parameters<'a>(Vec<(&'a [u8], Vec<u8>)>);
 
 impl<'a> Parameters<'a> {
-    /// Tolerates a missing type, semicolon or closing quote, and unescaped quotes and backslashes.
+    /// Parses a header's parameters. Tolerates a missing type, semicolon or closing quote, and
+    /// unescaped quotes and backslashes.
     pub(super) fn parse(header: &'a [u8]) -> Self {
         let mut rest = header;
         let mut parameters = Vec::new();
@@ -33,7 +34,7 @@ impl<'a> Parameters<'a> {
         found.map(|(_, value)| value.as_slice())
     }
 
-    /// Whether a file name is given in any form, even one that is invalid, and is not empty.
+    /// Whether the header has a non-empty `filename` parameter in any form, even an invalid one.
     pub(super) fn names_a_file(&self) -> bool {
         self.0.iter().any(|(name, value)| {
             let stem = name.split(|byte| *byte == b'*').next().unwrap_or_default();
@@ -41,7 +42,7 @@ impl<'a> Parameters<'a> {
         })
     }
 
-    /// The file name with any path before it; empty if there is none.
+    /// The decoded file name, including any path before it. Empty if there is none.
     pub(super) fn file_name(&self) -> Result<Vec<u8>, Problem> {
         let plain = self.value("filename").filter(|name| !name.is_empty());
         let plain = plain.map(|name| decode_mime_word(name).unwrap_or_else(|| name.to_vec()));
@@ -56,7 +57,8 @@ impl<'a> Parameters<'a> {
         }
     }
 
-    /// A name in the sections of RFC 2231: `filename*0`, `filename*1*` and so on.
+    /// Joins a file name that is split into RFC 2231 sections: `filename*0`, `filename*1*` and so
+    /// on.
     fn continued_name(&self) -> Result<Vec<u8>, Problem> {
         let mut name = Vec::new();
         let mut charset = &b""[..];
@@ -78,7 +80,8 @@ impl<'a> Parameters<'a> {
     }
 }
 
-/// More sections than this make a name that is too long to store.
+/// The maximum number of RFC 2231 sections in a file name. More would make a name that is too long
+/// to store.
 const MAX_SECTIONS: usize = 256;
 
 fn is_name_byte(byte: u8) -> bool {
@@ -87,7 +90,7 @@ fn is_name_byte(byte: u8) -> bool {
 
 /// Whether `rest` is empty, or begins with a semicolon or with the next parameter.
 fn ends_value(rest: &[u8]) -> bool {
-    // Bounded, because this is asked at every space and quote of a header.
+    // The lookahead is bounded, because this runs at every space and quote of a header.
     let mut ahead = rest.iter().take(64).skip_while(|byte| matches!(byte, b' ' | b'\t' | b','));
     match ahead.next() {
         None | Some(b';') => true,
@@ -97,15 +100,15 @@ fn ends_value(rest: &[u8]) -> bool {
     }
 }
 
-/// A value without quotes, and what follows it.
+/// Splits off an unquoted value, and returns it with the remaining text.
 fn bare(text: &[u8]) -> (Vec<u8>, &[u8]) {
     let is_end = |at: &usize| matches!(text[*at], b';' | b' ' | b'\t') && ends_value(&text[*at..]);
     let (value, rest) = text.split_at((0..text.len()).find(is_end).unwrap_or(text.len()));
     (value.to_vec(), rest)
 }
 
-/// The text up to the closing quote, and what follows it. Windows paths come without escapes, so
-/// a backslash escapes only a quote or another backslash.
+/// Splits off a quoted value up to its closing quote, and returns it with the remaining text.
+/// Windows paths come without escapes, so a backslash escapes only a quote or another backslash.
 fn quoted(mut rest: &[u8]) -> (Vec<u8>, &[u8]) {
     let mut value = Vec::new();
     loop {
@@ -121,7 +124,7 @@ fn quoted(mut rest: &[u8]) -> (Vec<u8>, &[u8]) {
     }
 }
 
-/// The first and the last field of `charset'language'percent-encoded`.
+/// Splits `charset'language'percent-encoded` into its charset and its encoded text.
 fn split_charset(extended: &[u8]) -> Result<(&[u8], &[u8]), Problem> {
     let mut fields = extended.splitn(3, |byte| *byte == b'\'');
     fields.next().zip(fields.nth(1)).ok_or_else(|| {
@@ -130,7 +133,7 @@ fn split_charset(extended: &[u8]) -> Result<(&[u8], &[u8]), Problem> {
     })
 }
 
-/// `=?charset?B?base64?=`, as .NET writes names that are not ASCII.
+/// Decodes a MIME encoded word, `=?charset?B?base64?=`, which .NET uses for non-ASCII names.
 fn decode_mime_word(name: &[u8]) -> Option<Vec<u8>> {
     let mut fields = name.strip_prefix(b"=?")?.strip_suffix(b"?=")?.splitn(3, |byte| *byte == b'?');
     let charset = fields.next()?;
@@ -153,7 +156,7 @@ pub(super) fn base_name(path: &[u8]) -> &[u8] {
         if *byte == b'/' || (*byte == b'\\' && !follows_lead_byte) {
             start = at + 1;
         }
-        // In GBK, Big5 and Shift JIS, the second byte of a character may be that of a backslash.
+        // In GBK, Big5 and Shift JIS, the second byte of a character may equal a backslash.
         follows_lead_byte = !is_utf8 && !follows_lead_byte && !byte.is_ascii();
     }
     &path[start..]

@@ -15,17 +15,19 @@ use super::{
 use crate::http::{content_headers::OCTET_STREAM, query::Query};
 
 const UPLOAD_PARAMETERS: [&str; 3] = ["ttl", "ts", "cm"];
-/// These matter only to `/submit`, which also assigns the fid.
+/// The parameters that choose a volume. They matter only to `/submit`, which also assigns the fid.
 const PLACEMENT_PARAMETERS: [&str; 6] =
     ["collection", "replication", "disk", "dataCenter", "rack", "dataNode"];
-/// Longer than any valid value.
+/// The number of bytes after which reading a parameter's form field stops. No valid value is this
+/// long.
 pub(super) const MAX_PARAMETER_BYTES: usize = 1 << 10;
 
-/// How clearly a part is the file, from least to most.
+/// How strongly a form's part appears to be the uploaded file, from least to most.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Rank {
     Field,
-    /// How libraries send a buffer, and browsers an empty file input.
+    /// A file part without a file name, which is how libraries send a buffer, and browsers an empty
+    /// file input.
     UnnamedFile,
     NamedFile,
 }
@@ -36,7 +38,8 @@ pub(super) enum Role {
     Parameter(&'static str),
 }
 
-/// The parameters of the request that the client sent.
+/// Classifies a form's parts, and checks its parameter fields against the query that the client
+/// sent.
 #[derive(Debug)]
 pub(super) struct FormFields<'a> {
     query: Cow<'a, str>,

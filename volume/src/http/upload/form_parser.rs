@@ -7,9 +7,10 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use bytes::{Buf, Bytes, BytesMut};
 use memchr::memmem::{self, Finder};
 
-/// Everything that is not the data of a part. It is buffered, so it is bounded.
+/// The maximum total size of a form's preamble, boundaries and part headers, which are all
+/// buffered.
 const MAX_FRAMING_BYTES: usize = 64 << 10;
-/// Clients send two or three.
+/// The maximum number of headers in one part. Clients send two or three.
 const MAX_PART_HEADERS: usize = 32;
 
 #[derive(PartialEq, Eq, Debug, thiserror::Error)]
@@ -33,7 +34,7 @@ pub(super) enum FormError {
 
 #[derive(Debug)]
 pub(super) enum Event {
-    /// A part begins.
+    /// A part begins, with these headers.
     Part(HeaderMap),
     /// More data of the current part; never empty.
     Data(Bytes),
@@ -44,7 +45,7 @@ pub(super) enum Event {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum State {
     Preamble,
-    /// Just after `--BOUNDARY`.
+    /// The parser is just after `--BOUNDARY`.
     BoundaryLine,
     Headers,
     DataStart,
@@ -54,13 +55,14 @@ enum State {
 
 #[derive(Debug)]
 pub(super) struct FormParser {
-    /// Finds `\n--BOUNDARY`.
+    /// The searcher for the delimiter `\n--BOUNDARY`.
     delimiter: Finder<'static>,
     buffer: BytesMut,
     state: State,
-    /// `None` before the end of the first boundary line.
+    /// Whether the form's lines end in CRLF rather than LF. `None` before the end of the first
+    /// boundary line.
     is_crlf: Option<bool>,
-    /// Of the part that is about to begin, with folded lines joined.
+    /// The header lines of the next part, with folded lines joined.
     header_lines: Vec<Vec<u8>>,
     framing_bytes: usize,
 }
@@ -81,7 +83,7 @@ impl FormParser {
         self.buffer.extend_from_slice(piece);
     }
 
-    /// `None` until more is pushed.
+    /// Returns the next event, or `None` until more input is pushed.
     pub(super) fn next_event(&mut self) -> Result<Option<Event>, FormError> {
         loop {
             let buffered = self.buffer.len();
@@ -102,7 +104,7 @@ impl FormParser {
         }
     }
 
-    /// Checks the end of a body whose events have all been taken.
+    /// Checks that the form ended properly. Call it after all events have been taken.
     pub(super) fn finish(&self) -> Result<(), FormError> {
         if self.state != State::Epilogue {
             return Err(FormError::Incomplete);
@@ -148,7 +150,8 @@ impl FormParser {
         Ok(Some(line))
     }
 
-    /// The first boundary need not begin a line: some clients send a byte order mark before it.
+    /// Skips to the first boundary. It need not begin a line, because some clients send a byte
+    /// order mark before it.
     fn skip_preamble(&mut self) -> Result<(), FormError> {
         if let Some(at) = memmem::find(&self.buffer, self.dash_boundary()) {
             self.take_framing(at + self.dash_boundary().len())?;
@@ -187,7 +190,8 @@ impl FormParser {
         Ok(None)
     }
 
-    /// The empty line after the headers of an empty part may also be the start of the delimiter.
+    /// Handles the start of a part's data. In an empty part, the blank line after the headers may
+    /// also be the start of the delimiter.
     fn data_start(&mut self) -> Result<Option<Event>, FormError> {
         if self.buffer.len() < self.dash_boundary().len() {
             return Ok(None);
@@ -205,7 +209,7 @@ impl FormParser {
     fn data(&mut self) -> Result<Option<Event>, FormError> {
         let delimiter_len = self.delimiter.needle().len();
         let len = match self.delimiter.find(&self.buffer) {
-            // The rest may be a CR and the start of a delimiter.
+            // Hold back the last bytes, which may be a CR and the start of a delimiter.
             None => self.buffer.len().saturating_sub(delimiter_len),
             Some(at) if self.is_crlf == Some(false) || self.buffer[..at].ends_with(b"\r") => {
                 let cr_len = usize::from(self.is_crlf == Some(true));
@@ -214,7 +218,8 @@ impl FormParser {
                 }
                 at - cr_len
             }
-            // After a bare LF it is data, unless it ends like one of this form's boundary lines.
+            // A boundary after a bare LF is data, unless it ends like one of this form's boundary
+            // lines.
             Some(at) => match self.buffer.get(at + delimiter_len..at + delimiter_len + 2) {
                 None => at,
                 Some(b"\r\n") => return Err(FormError::AmbiguousLineEnds),

@@ -16,20 +16,22 @@ use crate::{
     http::content_headers::{OCTET_STREAM, type_of_extension},
 };
 
-/// Request headers with this prefix are stored with the needle, without it.
+/// The prefix of request headers that are stored with the needle as pairs. The prefix itself is not
+/// stored.
 const PAIR_PREFIX: &str = "seaweed-";
-/// Codings that leave the bytes as they are. Java clients often name their charset as one.
+/// The content codings that leave the bytes unchanged. Java clients often give their charset as the
+/// coding.
 const IDENTITY_CODINGS: [&str; 8] =
     ["", "identity", "none", "binary", "7bit", "8bit", "utf-8", "utf8"];
-/// How much of a client's text a message repeats.
+/// The maximum number of bytes of client input that an error message quotes.
 const EXCERPT_BYTES: usize = 100;
 
-/// What is known of a file besides its bytes.
+/// The metadata of an uploaded file, taken from its headers.
 #[derive(Debug)]
 pub(in crate::http) struct FileInfo {
-    /// Without a path, and not always UTF-8; empty if none.
+    /// The file name without a path, which may not be UTF-8. Empty if there is none.
     pub(in crate::http) name: Bytes,
-    /// The type to store; empty if none.
+    /// The content type to store. Empty if there is none.
     pub(in crate::http) mime: Bytes,
     pub(in crate::http) is_gzipped: bool,
     /// The MD5 that the client says the file has.
@@ -37,7 +39,8 @@ pub(in crate::http) struct FileInfo {
 }
 
 impl FileInfo {
-    /// Of a body that is the file. `base` names one that brings no name.
+    /// Reads the metadata of a raw upload from the request's headers. `base` is the name to use if
+    /// they give none.
     pub(in crate::http) fn of_body(request: &HeaderMap, base: &str) -> Result<Self, Problem> {
         check_whole(request)?;
         let disposition = Parameters::parse(single(request, "Content-Disposition")?);
@@ -47,10 +50,11 @@ impl FileInfo {
         Self::new(request, name, content_type(request))
     }
 
-    /// Of the file in a form.
+    /// Reads the metadata of the file in a form, from the headers of its part and of the request.
     pub(super) fn of_part(part: &HeaderMap, request: &HeaderMap) -> Result<Self, Problem> {
         let name = Parameters::parse(single(part, "Content-Disposition")?).file_name()?;
-        // Clients declare this for every file, so the extension says more.
+        // Ignore `application/octet-stream`: clients declare it for every file, so the extension
+        // says more.
         let declared = Some(content_type(part)).filter(|kind| *kind != OCTET_STREAM.as_bytes());
         let mut info = Self::new(part, &name, declared.unwrap_or_default())?;
         if let Some(of_request) = content_md5(request)? {
@@ -94,7 +98,7 @@ pub(super) fn check_form(request: &HeaderMap) -> Result<(), Problem> {
     check_whole(request)
 }
 
-/// Empty if there is none.
+/// The value of `Content-Type`, or an empty slice if the header is missing.
 pub(super) fn content_type(headers: &HeaderMap) -> &[u8] {
     headers.get("content-type").map_or(&[], HeaderValue::as_bytes)
 }
@@ -105,7 +109,8 @@ pub(super) fn has_type(headers: &HeaderMap, wanted: &str) -> bool {
     essence.trim_ascii().eq_ignore_ascii_case(wanted.as_bytes())
 }
 
-/// A header that can have only one value; empty if it is missing.
+/// The value of a single-valued header, or an empty slice if it is missing. Fails if it is repeated
+/// with different values.
 pub(super) fn single<'a>(headers: &'a HeaderMap, name: &str) -> Result<&'a [u8], Problem> {
     let mut values = headers.get_all(name).into_iter().map(HeaderValue::as_bytes);
     let first = values.next().unwrap_or_default();
@@ -144,7 +149,8 @@ fn is_gzipped(headers: &HeaderMap) -> Result<bool, Problem> {
     }
 }
 
-/// One piece of a resumable upload would replace the whole file.
+/// Fails if `Content-Range` covers less than the whole file, because one piece of a resumable
+/// upload would replace the whole file.
 fn check_whole(request: &HeaderMap) -> Result<(), Problem> {
     let range = excerpt(single(request, "Content-Range")?);
     let is_whole = || {
@@ -169,7 +175,7 @@ pub(super) fn invalid(what: &str, why: &str) -> Problem {
     Problem::new(Code::BadRequest, format!("invalid {what}: {why}; nothing was stored"))
 }
 
-/// The start of a client's bytes as text.
+/// The first bytes of client input as text, for quoting in an error message.
 pub(in crate::http) fn excerpt(bytes: &[u8]) -> String {
     String::from_utf8_lossy(&bytes[..bytes.len().min(EXCERPT_BYTES)]).into_owned()
 }
@@ -178,8 +184,9 @@ pub(super) fn latin1(bytes: &[u8]) -> String {
     bytes.iter().copied().map(char::from).collect()
 }
 
-/// The pairs of a request as JSON; empty without any. A value that is not UTF-8 is read as
-/// Latin-1, in which Python and Node.js send headers. Repeated headers form a list, as in HTTP.
+/// Encodes a request's `Seaweed-` headers as JSON pairs, or as no bytes if it has none. A value
+/// that is not UTF-8 is read as Latin-1, in which Python and Node.js send headers. Repeated headers
+/// are joined as a list, as in HTTP.
 pub(in crate::http) fn pairs(headers: &HeaderMap) -> Bytes {
     let mut pairs = BTreeMap::<String, Vec<String>>::new();
     for (name, value) in headers {
@@ -196,7 +203,8 @@ pub(in crate::http) fn pairs(headers: &HeaderMap) -> Bytes {
     joined.collect::<Value>().to_string().into()
 }
 
-/// `round-shape` as `Round-Shape`: requests arrive with names in lower case.
+/// Capitalizes a header name, such as `round-shape` to `Round-Shape`, because names arrive in lower
+/// case.
 fn canonical(name: &str) -> String {
     let words = name.split('-').map(|word| {
         let mut characters = word.chars();

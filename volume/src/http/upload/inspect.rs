@@ -15,15 +15,16 @@ use crate::{
     io::gunzip::{self, Cores},
 };
 
-/// More than this is hashed and decompressed on the blocking pool, because it takes a millisecond.
+/// The maximum size of an upload that is hashed and decompressed inline. A larger one can take a
+/// millisecond, so it goes to the blocking pool.
 const INLINE_BYTES: u64 = 4 << 10;
 
-/// Separate from the readers' permits, so that uploads which expand to a gigabyte cannot delay
-/// reads.
+/// The permits for inspecting uploads. They are separate from those of reads, so that uploads which
+/// expand to a gigabyte cannot delay reads.
 static UPLOADS: Cores = Cores::new(gunzip::cores);
 
 impl Upload {
-    /// Checks MD5 and gzip; the length of the file without compression.
+    /// Verifies the upload's MD5 and gzip encoding, and returns its uncompressed length.
     pub(in crate::http) async fn inspect(&self) -> Result<u64, Problem> {
         if !self.info.is_gzipped && self.info.content_md5.is_none() {
             return Ok(self.data.data_len());
@@ -40,7 +41,8 @@ impl Upload {
     }
 }
 
-/// The MD5 is that of the file without compression.
+/// Returns the data's uncompressed length, after checking the MD5 of the uncompressed data against
+/// `expected`.
 fn inspect(data: &NeedleData, is_gzipped: bool, expected: Option<&str>) -> Result<u64, Problem> {
     let mut hasher = Md5::new();
     let len = if is_gzipped {
@@ -50,7 +52,7 @@ fn inspect(data: &NeedleData, is_gzipped: bool, expected: Option<&str>) -> Resul
             }
         });
         measured.map_err(|error| {
-            // The gzip format has no error number; a disk has.
+            // An OS error number means that the disk failed, and not that the gzip data is invalid.
             if error.raw_os_error().is_some() {
                 return unreadable(&error);
             }

@@ -1,7 +1,8 @@
-//! A file in a multipart form.
+//! Receives an upload that is a file in a multipart form.
 //!
-//! The file is the part that most clearly is one, whatever its field is called; a form in which two
-//! parts could be is refused. The form is read to its end: one that breaks off stores nothing.
+//! The file is the part that most clearly looks like one, whatever its field is called. A form in
+//! which two parts could be the file is refused. The form is read to its end, so a truncated form
+//! stores nothing.
 
 use std::cmp::Ordering;
 
@@ -27,7 +28,8 @@ use crate::{
     replication::SendAhead,
 };
 
-/// Parts of a form at most: an upload is one file and the other fields of a web form.
+/// The maximum number of parts in a form. An upload has one file, plus the other fields of a web
+/// form.
 const MAX_PARTS: usize = 500;
 
 pub(super) async fn receive<'a>(
@@ -64,7 +66,8 @@ pub(super) async fn receive<'a>(
     Ok((Upload { data, checksums, info }, form.reservation))
 }
 
-/// `None` unless the request's type is that of a form and has a boundary.
+/// The boundary of a multipart form. `None` unless the content type is `multipart/form-data` and
+/// has a boundary.
 pub(super) fn boundary(request: &HeaderMap) -> Option<Vec<u8>> {
     if !headers::has_type(request, "multipart/form-data") {
         return None;
@@ -113,7 +116,7 @@ impl Form<'_, '_> {
             has_field |= rank == Rank::Field;
             match Some(rank).cmp(&best_rank) {
                 Ordering::Greater => {
-                    // Memory is reserved for one of them.
+                    // Drop the previous candidate first, because memory is reserved for only one.
                     drop(file.take());
                     (file, best_rank, is_tied) =
                         (Some(self.collect(part).await?), Some(rank), false);
@@ -128,7 +131,8 @@ impl Form<'_, '_> {
                 Ordering::Less => {}
             }
         }
-        // A browser sends an unused file input so, and the content may be in a field instead.
+        // A browser sends an unused file input as an empty unnamed file, and the content may then
+        // be in a field.
         let is_unused_input = best_rank == Some(Rank::UnnamedFile)
             && file.as_ref().is_some_and(|file| file.data.data_len() == 0);
         if is_tied || (is_unused_input && has_field) {
@@ -140,7 +144,8 @@ impl Form<'_, '_> {
         file.ok_or_else(|| bad_form("the multipart form has no file: send one"))
     }
 
-    /// `None` at the end of a complete form.
+    /// Returns the parser's next event, reading more of the body as needed. `None` at the end of a
+    /// complete form.
     async fn next_event(&mut self) -> Result<Option<Event>, Problem> {
         loop {
             if let Some(event) = self.parser.next_event().map_err(unreadable)? {
@@ -157,7 +162,8 @@ impl Form<'_, '_> {
         }
     }
 
-    /// Skips what is left of the current part.
+    /// Skips the rest of the current part, and returns the headers of the next one. `None` at the
+    /// end of the form.
     async fn next_part(&mut self) -> Result<Option<HeaderMap>, Problem> {
         while let Some(event) = self.next_event().await? {
             if let Event::Part(headers) = event {
@@ -167,7 +173,7 @@ impl Form<'_, '_> {
         Ok(None)
     }
 
-    /// `None` at the end of the current part.
+    /// Returns the next chunk of the current part's data, or `None` at the end of the part.
     async fn next_chunk(&mut self) -> Result<Option<Bytes>, Problem> {
         Ok(match self.next_event().await? {
             Some(Event::Data(chunk)) => Some(chunk),

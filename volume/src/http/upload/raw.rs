@@ -16,7 +16,8 @@ use super::{
 };
 use crate::{disk::DataDir, replication::SendAhead};
 
-/// Receives a raw body, named by its `Content-Disposition` or else `base`.
+/// Receives an upload whose body is the file. Its name comes from `Content-Disposition`, or else
+/// from `base`.
 pub(super) async fn receive<'a>(
     budget: &'a UploadBudget,
     request: &HeaderMap,

@@ -23,8 +23,8 @@ pub(in crate::http) struct Upload {
     pub(in crate::http) info: FileInfo,
 }
 
-/// Receives a request's body; a large one goes into a file in `dir` meanwhile. `base` names a raw
-/// body that brings no name.
+/// Receives a request's body, spooling a large one to a file in `dir` if necessary. `base` is the
+/// name for a raw body that has none.
 pub(in crate::http) async fn receive<'a>(
     budget: &'a UploadBudget,
     parts: &Parts,
@@ -41,14 +41,15 @@ pub(in crate::http) async fn receive<'a>(
     }
 }
 
-/// Only a POST is a form, and one that says nothing of its type should be.
+/// Whether the body is a multipart form. Only a POST can be one, and a POST without a content type
+/// is assumed to be.
 fn is_form(parts: &Parts) -> Result<bool, Problem> {
     let kind = headers::content_type(&parts.headers);
     if parts.method == Method::POST {
         let kind = kind.to_ascii_lowercase();
         return Ok(kind.is_empty() || memchr::memmem::find(&kind, b"form-data").is_some());
     }
-    // Its sender may mean the file in the form, or the form itself.
+    // A PUT of a form is ambiguous: the sender may mean the file in it, or the form itself.
     if multipart::boundary(&parts.headers).is_some() {
         let why = "a PUT stores its body as it is: send a multipart form with POST, or give the \
                    body another type";

@@ -18,7 +18,7 @@ pub(super) struct Checksums {
 }
 
 impl Checksums {
-    /// `None` if the file is corrupt or of an unknown kind.
+    /// Parses an `.ecsum` file. `None` if it is corrupt or has an unknown format.
     pub(super) fn parse(file: &[u8]) -> Option<Self> {
         let (len, rest) = file.strip_prefix(MAGIC_AND_VERSION)?.split_first_chunk()?;
         let (crc, payload) = rest.split_first_chunk()?;
@@ -69,7 +69,8 @@ struct Message<'a> {
 }
 
 impl<'a> Message<'a> {
-    /// A payload has one field per shard, and a few more.
+    /// The maximum number of fields in a message. A valid payload has one per shard, and a few
+    /// more.
     const MAX_FIELDS: usize = 256;
 
     fn parse(mut rest: &'a [u8]) -> Option<Self> {
@@ -92,7 +93,7 @@ impl<'a> Message<'a> {
         None
     }
 
-    /// An absent number is 0.
+    /// The value of a varint field, or 0 if it is absent.
     fn number(&self, field: u64) -> u64 {
         self.numbers.iter().rfind(|(found, _)| *found == field).map_or(0, |(_, value)| *value)
     }

@@ -19,7 +19,7 @@ const DEFAULT_SHARDS: (u64, u64) = (10, 4);
 #[derive(Debug)]
 pub(super) struct Encoding {
     pub(super) code: Code,
-    /// No file records the shard counts.
+    /// Whether the default code is assumed, because no file records the shard counts.
     pub(super) is_code_assumed: bool,
     /// The length of the original volume file.
     pub(super) dat_bytes: Option<u64>,
@@ -134,7 +134,8 @@ fn invalid(reason: &dyn std::fmt::Display) -> OfflineError {
     OfflineError(format!("the .vif file is invalid ({reason}): restore it, or move it away"))
 }
 
-/// An import can do without these files, so one that is unusable is only a warning.
+/// Reads and parses a `.vif` or `.ecsum` file. An unusable file only causes a warning, because an
+/// import can do without it.
 fn read_valid<T>(
     disk: &dyn Disk,
     path: &Path,
@@ -150,7 +151,8 @@ fn read_valid<T>(
     None
 }
 
-/// 64-bit numbers are strings, and 0 means unknown.
+/// Reads a number from a `.vif` file, where 64-bit numbers are strings. 0 means unknown, and yields
+/// `None`.
 fn number(value: &Value) -> Option<u64> {
     value.as_u64().or_else(|| value.as_str()?.parse().ok()).filter(|number| *number != 0)
 }

@@ -1,4 +1,5 @@
-//! The steps of an import. A volume that would lose anything is written only on request.
+//! The steps of importing one erasure-coded volume. A volume that would lose any data is written
+//! only on request.
 
 use std::{
     io,
@@ -22,12 +23,13 @@ use crate::{
     offline::directory::OfflineError,
 };
 
-/// Needles that are read to confirm a layout. A wrong one still has a few blocks in the right place.
+/// The number of needles that are read to confirm a layout. One is not enough, because a wrong
+/// layout still has a few blocks in the right place.
 const LAYOUT_SAMPLES: usize = 16;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ImportOptions {
-    /// Write a volume even if it has problems, without its unrecoverable needles.
+    /// Whether to write a volume even if it has problems, omitting its unrecoverable needles.
     pub salvage: bool,
     pub block_sizes: BlockSizes,
 }
@@ -42,20 +44,20 @@ pub enum Outcome {
     Rejected,
 }
 
-/// What became of a volume.
+/// The result of importing one volume.
 #[derive(Debug, Default)]
 pub struct ImportReport {
     pub outcome: Outcome,
-    /// Live needles that were recovered.
+    /// The number of live needles that were recovered.
     pub needles: u64,
-    /// Needles that were deleted after the encoding.
+    /// The number of needles that were deleted after the encoding.
     pub deleted_needles: u64,
     /// The length of the new volume file.
     pub bytes: u64,
     pub missing_shards: Vec<usize>,
     /// Defects of the input that cost no data.
     pub warnings: Vec<String>,
-    /// What is or may be lost.
+    /// Messages about data that is or may be lost.
     pub problems: Findings<String>,
 }
 
@@ -83,7 +85,7 @@ pub struct Importer<'a> {
 }
 
 impl<'a> Importer<'a> {
-    /// Creates `out` if necessary. It must not be one of `inputs`.
+    /// Creates and locks the output directory `out`, which must not be one of `inputs`.
     pub fn new(
         disk: &'a dyn Disk,
         inputs: &[PathBuf],
@@ -102,7 +104,7 @@ impl<'a> Importer<'a> {
         Ok(Self { disk, out, options, _lock })
     }
 
-    /// Imports one volume. `report` keeps the warnings that precede an error.
+    /// Imports one volume. If that fails, `report` still has the warnings up to the error.
     pub fn import(
         &self,
         volume: &EcVolume,
@@ -174,7 +176,8 @@ impl<'a> Importer<'a> {
     }
 }
 
-/// Uses the layout under which most sampled needles verify, since `.vif` may be missing or incomplete.
+/// Opens a reader with the layout under which the most sampled needles verify, since `.vif` may be
+/// missing or incomplete.
 fn open_reader<'a>(
     encoding: &Encoding,
     shards: &'a Shards,
@@ -184,7 +187,7 @@ fn open_reader<'a>(
 ) -> Result<(Reader<'a>, Superblock), OfflineError> {
     let (mut layout, others) = Layout::candidates(encoding, shards.shard_bytes, sizes);
     let reader = |layout| Reader::new(shards, stripes, layout);
-    // All layouts begin alike.
+    // The superblock is at the same place in every layout.
     let superblock = reader(layout).superblock().map_err(|reason| {
         OfflineError(format!("cannot read the superblock ({reason}): restore more shards"))
     })?;

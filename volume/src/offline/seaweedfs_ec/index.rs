@@ -14,7 +14,7 @@ use crate::{
     offline::directory::OfflineError,
 };
 
-/// The rows of one volume are held in memory, at 24 bytes each.
+/// The maximum number of index rows in one volume. They are all held in memory, at 24 bytes each.
 const MAX_ROWS: u64 = 200_000_000;
 const KEY_BYTES: u64 = 8;
 const JOURNAL_READ_BYTES: u64 = KEY_BYTES << 16;
@@ -22,7 +22,7 @@ const JOURNAL_READ_BYTES: u64 = KEY_BYTES << 16;
 #[derive(Debug)]
 pub(super) struct Index {
     pub(super) width: OffsetWidth,
-    /// In file order.
+    /// The rows of the live needles, sorted by offset.
     pub(super) live: Vec<IndexRow>,
     pub(super) deleted: u64,
     /// The highest key, live or deleted.
@@ -90,7 +90,7 @@ impl Index {
     }
 }
 
-/// The width at which the file consists of valid rows with ascending keys.
+/// Detects the offset width at which the index consists of valid rows with ascending keys.
 fn detect_width(index: &Input<'_>) -> Result<OffsetWidth, OfflineError> {
     let path = index.path.display();
     for width in [OffsetWidth::Four, OffsetWidth::Five] {
@@ -131,7 +131,8 @@ fn merge(rows: &mut [IndexRow], copy: &Input<'_>, width: OffsetWidth) -> io::Res
     Ok(agrees && copy.len - end < width.row_len() as u64)
 }
 
-/// Returns the number of keys that have no row.
+/// Applies the deletes of an `.ecj` journal to `rows`. Returns the number of its keys that have no
+/// row.
 fn apply_journal(rows: &mut [IndexRow], journal: &Input<'_>) -> io::Result<u64> {
     let mut unknown = 0;
     for offset in (0..journal.len).step_by(JOURNAL_READ_BYTES as usize) {

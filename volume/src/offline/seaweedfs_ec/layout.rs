@@ -4,10 +4,10 @@
 
 use super::encoding::Encoding;
 
-/// SeaweedFS's two block sizes. Only tests need others than the default.
+/// SeaweedFS's two block sizes. Only tests need other values than the default.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BlockSizes {
-    /// A multiple of `small_bytes`.
+    /// The size of a large block, which must be a multiple of `small_bytes`.
     pub large_bytes: u64,
     pub small_bytes: u64,
 }
@@ -18,7 +18,8 @@ impl Default for BlockSizes {
     }
 }
 
-/// Rows of large blocks, then rows of small ones.
+/// How a volume file is striped over the data shards: rows of large blocks, then rows of small
+/// blocks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Layout {
     data_shards: u64,

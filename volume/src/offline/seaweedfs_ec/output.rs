@@ -24,7 +24,7 @@ use crate::{
     offline::directory::OfflineError,
 };
 
-/// Bytes that are collected for one write.
+/// The number of bytes that are buffered for one write.
 const WRITE_BYTES: usize = 1 << 20;
 
 /// Removes what an interrupted import of `name` left in `dir`.
@@ -124,7 +124,7 @@ pub(super) struct Output<'a> {
 }
 
 impl<'a> Output<'a> {
-    /// `source` is the superblock of the encoded volume.
+    /// Creates the output files. `source` is the superblock of the volume that was encoded.
     pub(super) fn create(
         disk: &'a dyn Disk,
         dir: &'a Path,
@@ -135,7 +135,7 @@ impl<'a> Output<'a> {
         let mut dat = Appender::create(disk, &staged_path(&name.dat(dir)))?;
         disk.sync_dir(dir)?;
         let idx = Appender::create(disk, &name.idx(dir))?;
-        // The needles move, as in a compaction.
+        // Increment the revision because the needles move, as in a compaction.
         let compaction_revision = source.compaction_revision.wrapping_add(1);
         dat.buffer.extend(Superblock { compaction_revision, extra_len: 0, ..source }.encode());
         Ok(Self { disk, dir, name, version: source.version, width, dat, idx })
@@ -171,7 +171,8 @@ impl<'a> Output<'a> {
         self.idx.flush_if_full().map(Ok)
     }
 
-    /// Verifies the volume file from disk, then gives it its name. `progress` gets the bytes verified.
+    /// Verifies the volume file from disk, then renames it into place. `progress` gets the number
+    /// of bytes verified.
     pub(super) fn publish(
         mut self,
         expire_at_secs: u64,

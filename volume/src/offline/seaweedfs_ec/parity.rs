@@ -20,8 +20,8 @@ pub(super) fn remove_corrupt(code: Code, blocks: &mut Vec<Block<'_>>) -> Result<
     Ok(true)
 }
 
-/// The one or two shards without which `column` is consistent. The search grows exponentially with
-/// more, and the default code cannot locate more.
+/// Finds the one or two shards without which `column` is consistent. More are not tried: the search
+/// grows exponentially, and the default code cannot locate more.
 fn explain(code: Code, column: &[Block<'_>]) -> Result<Option<[usize; 2]>, CodecError> {
     let spare = column.len() - code.data_shards();
     let numbers = || column.iter().map(|(number, _)| *number);
@@ -37,7 +37,8 @@ fn explain(code: Code, column: &[Block<'_>]) -> Result<Option<[usize; 2]>, Codec
     Ok(None)
 }
 
-/// An offset at which the spare blocks contradict the others.
+/// Finds an offset at which the spare blocks contradict the others. `None` if all blocks are
+/// consistent.
 fn find_mismatch(code: Code, blocks: &[Block<'_>]) -> Result<Option<usize>, CodecError> {
     let (numbers, bytes): (Vec<usize>, Vec<&[u8]>) = blocks.iter().copied().unzip();
     let (sources, targets) = numbers.split_at(code.data_shards());

@@ -13,14 +13,14 @@ use crate::format::{
     append_crc, record_len,
 };
 
-/// Bounds the memory of [`Unindexed`].
+/// The maximum number of keys that [`Unindexed`] collects, which bounds its memory.
 const MAX_UNINDEXED: usize = 1 << 20;
 
 /// Why bytes cannot be read or do not verify.
 type Reason = String;
 
-/// Needles without a tombstone whose key exceeds all keys of the index. A sorted index lacks them if it
-/// is truncated, which nothing else reveals.
+/// Collects the live needles whose key exceeds all keys of the index. They are the only sign that a
+/// sorted index was truncated.
 #[derive(Debug)]
 pub(super) struct Unindexed {
     last_key: Option<NeedleKey>,
@@ -44,7 +44,7 @@ pub(super) struct Reader<'a> {
     layout: Layout,
     /// The shard that is assumed to be corrupt in disputed stripes.
     suspect: Option<usize>,
-    /// Nothing is read ahead beyond this offset.
+    /// The offset beyond which nothing is read ahead.
     end: u64,
     window: Vec<u8>,
     window_start: u64,
@@ -69,7 +69,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Passes the record of `row` to `sink` in pieces. After an error, they must be discarded.
+    /// Passes the record of `row` to `sink` in pieces. After an error, the caller must discard
+    /// those pieces.
     pub(super) fn copy_record(
         &mut self,
         row: &IndexRow,
@@ -82,10 +83,11 @@ impl<'a> Reader<'a> {
         resolved.as_mut().unwrap_or(self).read_record(row, version, sink).map(drop)
     }
 
-    /// Walks the records in `gap`, which lies between live ones. Gaps must come in file order.
+    /// Searches `gap`, a range between live records, for needles that the index lacks. Gaps must be
+    /// passed in file order.
     pub(super) fn search_gap(&mut self, gap: Range<u64>, version: Version, found: &mut Unindexed) {
         let mut position = gap.start;
-        // The zeros after the last record are no valid header.
+        // The zeros after the last record do not parse as a header, which ends the loop.
         while position < gap.end
             && let Ok(head) = self.head(position, version)
         {
@@ -105,7 +107,9 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A reader for `range` if that is disputed. `verify` returns a digest of what it read.
+    /// If `range` touches a disputed stripe, returns a reader that omits a shard so that `verify`
+    /// succeeds. `None` if nothing is disputed. `verify` returns a digest of what it read, on which
+    /// all successful readers must agree.
     fn resolve<T: PartialEq>(
         &self,
         range: Range<u64>,
@@ -131,7 +135,8 @@ impl<'a> Reader<'a> {
         Ok(Some(reader))
     }
 
-    /// Returns a checksum of the whole record.
+    /// Reads and verifies the record of `row`, passing it to `sink`. Returns a checksum of the
+    /// whole record.
     fn read_record(
         &mut self,
         row: &IndexRow,
@@ -192,7 +197,7 @@ impl<'a> Reader<'a> {
         self.window_start..self.window_start + self.window.len() as u64
     }
 
-    /// Reads from `offset` to the end of its stripe at most.
+    /// Fills the window from `offset`, at most to the end of its stripe.
     fn load(&mut self, offset: u64, wanted_end: u64) -> Result<(), Reason> {
         let (Stripe { mut files, is_disputed }, shard, shard_offset) = self.locate(offset)?;
         for (position, file) in self.shards.members(files) {

@@ -47,14 +47,14 @@ pub(super) struct Shards {
     pub(super) code: Code,
     /// The length of an intact shard: a positive multiple of `stripe_bytes`.
     pub(super) shard_bytes: u64,
-    /// A stripe is this many bytes of each shard, at the same offset.
+    /// The number of bytes that each shard contributes to a stripe, at the same offset in each.
     pub(super) stripe_bytes: u64,
-    /// By shard number. Files may be truncated, and numbers may repeat.
+    /// The shard files, sorted by shard number. Files may be truncated, and numbers may repeat.
     pub(super) files: Vec<ShardFile>,
 }
 
 impl Shards {
-    /// Fails unless there are enough shards to reconstruct the others.
+    /// Opens a volume's shard files. Fails unless there are enough to reconstruct the others.
     pub(super) fn open(
         disk: &dyn Disk,
         volume: &EcVolume,
@@ -160,7 +160,7 @@ impl Shards {
     }
 }
 
-/// The most frequent length that a shard can have; the longest of those if there is a tie.
+/// The most frequent valid length among the shard files. A tie goes to the longest.
 fn usual_len(files: &[ShardFile], stripe_bytes: u64) -> u64 {
     let lens = files.iter().map(|file| file.len);
     let frequency = |len: u64| files.iter().filter(|file| file.len == len).count();

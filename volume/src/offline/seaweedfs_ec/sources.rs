@@ -16,13 +16,14 @@ use crate::{
 #[derive(Debug)]
 pub struct EcVolume {
     pub name: VolumeName,
-    /// By shard number. A number may occur in several directories.
+    /// The number and path of each shard file, sorted by number. A number may occur in several
+    /// directories.
     pub(super) shards: Vec<(usize, PathBuf)>,
     pub(super) indexes: Vec<PathBuf>,
     pub(super) journals: Vec<PathBuf>,
     pub(super) infos: Vec<PathBuf>,
     pub(super) checksums: Vec<PathBuf>,
-    /// Ordinary volume files of the same name.
+    /// The ordinary `.dat` files with the same volume name.
     pub(super) dats: Vec<PathBuf>,
 }
 

@@ -17,23 +17,24 @@ use crate::{disk::read_exact_at, format::append_crc, offline::directory::Offline
 pub(super) struct Stripe {
     /// The files to read, at most one per shard.
     pub(super) files: FileSet,
-    /// They contradict each other, and parity cannot tell which is corrupt.
+    /// Whether the files contradict each other, and parity cannot tell which is corrupt.
     pub(super) is_disputed: bool,
 }
 
 struct Verifier<'a> {
     shards: &'a Shards,
-    /// One stripe, by shard number.
+    /// The bytes of the current stripe, indexed by shard number.
     buffers: Vec<Vec<u8>>,
     /// The first defect of each file.
     defects: Vec<Option<String>>,
     /// Files that are used although their checksum does not match.
     irreplaceable: FileSet,
-    /// Some stripe has neither checksums nor a spare shard.
+    /// Whether some stripe has neither matching checksums nor a spare shard.
     has_unchecked: bool,
 }
 
-/// `progress` gets the number of bytes per shard that are done.
+/// Verifies all shards, and returns the files to trust in each stripe. `progress` gets the number
+/// of bytes verified per shard.
 pub(super) fn verify_shards(
     shards: &Shards,
     checksums: Option<&Checksums>,
@@ -67,7 +68,8 @@ pub(super) fn verify_shards(
 }
 
 impl Verifier<'_> {
-    /// One matching file per shard, and the files that do not match.
+    /// Checks one span of the files against its checksums. Returns one matching file per shard, and
+    /// the files that do not match.
     fn by_checksums(&mut self, checksums: &Checksums, span: &Range<u64>) -> (FileSet, FileSet) {
         let mut matching = FileSet::default();
         let mut mismatched = FileSet::default();
@@ -140,7 +142,8 @@ impl Verifier<'_> {
         files
     }
 
-    /// Fills the buffer of the file's shard, or records why it cannot.
+    /// Reads one stripe of a file into its shard's buffer. On failure, records the defect and
+    /// returns false.
     fn read(&mut self, position: usize, offset: u64) -> bool {
         let shard = &self.shards.files[position];
         let Err(error) = read_exact_at(&*shard.file, &mut self.buffers[shard.number], offset)

@@ -1,4 +1,5 @@
-//! A member's buffers of data that was sent ahead. They share the budget of large uploads.
+//! A member's buffers for upload data that the primary sent ahead of its record. They share the
+//! memory budget of large uploads.
 
 use std::{collections::HashMap, io, sync::Arc, time::Duration};
 
@@ -18,19 +19,23 @@ use crate::{
     io::{collector::Collector, large_buffer, spooler},
 };
 
-/// `POST` the data, with the `volume` and its greatest `len` in the query.
+/// The route to which the primary posts upload data, with the `volume` and the data's maximum `len`
+/// in the query.
 pub(crate) const ROUTE: &str = "/replica/buffer";
 /// The response header with the buffer's id.
 pub(super) const ID_HEADER: &str = "dulse-buffer";
 /// How long a member keeps a complete buffer.
 pub(super) const LIFETIME: Duration = Duration::from_secs(60);
-/// An upload that pauses for longer gains nothing from its buffer.
+/// How long a member waits for the next chunk of data. An upload that pauses for longer gains
+/// nothing from being sent ahead.
 const SILENCE_LIMIT: Duration = Duration::from_secs(15);
 
-/// A slow client may hold a spool for long, and this server cannot evict it. So it takes only space that is spare.
+/// The free space that a member requires for a buffer, as a multiple of the upload's size. A slow
+/// client may hold a spool for long, and this server cannot evict it, so only spare space is used.
 const SPARE_SPACE_FACTOR: u64 = 8;
 
-/// By id. Ids are random, so none of an earlier run names a buffer of this one.
+/// A member's buffers of data that was sent ahead, by id. Ids are random, so an id from an earlier
+/// run never names a buffer of this one.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Buffers(Arc<Mutex<HashMap<u64, Buffer>>>);
 
@@ -38,11 +43,11 @@ pub(crate) struct Buffers(Arc<Mutex<HashMap<u64, Buffer>>>);
 struct Buffer {
     data: NeedleData,
     checksum: u32,
-    /// Dropping it ends the response.
+    /// Keeps the response to the primary open. Dropping it ends that response.
     _response: oneshot::Sender<()>,
 }
 
-/// Frees a buffer that was not used.
+/// Frees the buffer with this id on drop, if it was not used.
 struct BufferGuard(Buffers, u64);
 
 impl Drop for BufferGuard {
@@ -52,7 +57,8 @@ impl Drop for BufferGuard {
 }
 
 impl Buffers {
-    /// Receives up to `len` bytes. The response lasts until they are used, or `stopped` resolves.
+    /// Receives up to `len` bytes into a new buffer, and responds with its id. The response body
+    /// stays open until the buffer is used or expires, or `stopped` resolves.
     pub(crate) async fn receive(
         &self,
         dir: &DataDir,
@@ -74,7 +80,8 @@ impl Buffers {
         Ok(([(ID_HEADER, id.to_string())], body).into_response())
     }
 
-    /// The record that has this buffer's data between its `ends`. A buffer serves once.
+    /// Assembles a record from the data in buffer `id` and the head and tail in `ends`. A buffer
+    /// can be used only once.
     pub(crate) fn complete(&self, id: u64, ends: &[u8]) -> io::Result<RecordBytes> {
         let record = self.take(id).and_then(|it| RecordBytes::around(ends, it.data, it.checksum));
         record.ok_or_else(|| io::Error::other("the data that was sent ahead of a record is gone"))
@@ -91,7 +98,7 @@ async fn collect(dir: &DataDir, len: u64, body: Body) -> Result<(NeedleData, u32
     }
     let spool_memory = large_buffer::BUDGET.try_acquire_many(spooler::memory_bytes() as u32);
     let _spool_memory = spool_memory.map_err(|_| refusal("the memory limit is reached"))?;
-    // What cannot stay in memory claims its space only as it arrives.
+    // Data that is too large for memory claims its disk space only as it arrives.
     let expected = (len <= large_buffer::MAX_BUFFERED_BYTES).then_some(len);
     let mut collector = Collector::new(dir, expected);
     let mut chunks = body.into_data_stream();
@@ -106,7 +113,8 @@ async fn collect(dir: &DataDir, len: u64, body: Body) -> Result<(NeedleData, u32
     Ok((data, checksums.whole()))
 }
 
-/// No server error, which would be logged: the record brings the data instead.
+/// The error for data that cannot be buffered. It is not a server error, which would be logged,
+/// because the record then carries the data instead.
 fn refusal(cause: impl std::fmt::Display) -> Problem {
     Problem::new(Code::Conflict, format!("cannot buffer data ahead of its record: {cause}"))
 }

@@ -1,6 +1,7 @@
-//! Which members have the data of which uploads, as the primary knows it.
+//! The primary's record of which members have already received the data of which uploads.
 //!
-//! An upload is known by the address of its data. Its fid and checksum would not do: two uploads can share both.
+//! An upload is identified by the memory address of its data. Its fid and checksum would not
+//! suffice, because two uploads can share both.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -26,14 +27,16 @@ pub(crate) struct Receipts(Arc<Mutex<HashMap<(usize, ServerId), Receipt>>>);
 struct Receipt {
     buffer: u64,
     data_len: u64,
-    /// In a later one, the member may have restarted.
+    /// The epoch in which the data was sent. In a later epoch, the member may have restarted and
+    /// lost it.
     epoch: Epoch,
     received_at: Instant,
-    /// The member keeps the buffer while this is open.
+    /// The member's response. The member keeps the buffer while this stays open.
     response: Body,
 }
 
-/// Withdraws a receipt that was not used, and keeps its address from being reused until then.
+/// Withdraws an unused receipt on drop. Until then it holds the data, so that no other upload can
+/// get the same address.
 pub(super) struct ReceiptGuard {
     receipts: Receipts,
     data: NeedleData,
@@ -46,7 +49,7 @@ impl Drop for ReceiptGuard {
     }
 }
 
-/// A record without its data.
+/// A record's head and tail, with the id of the member's buffer that has its data.
 pub(crate) struct Abridged {
     pub(crate) buffer: u64,
     pub(crate) head: Bytes,
@@ -72,7 +75,8 @@ impl Receipts {
         Some(ReceiptGuard { receipts: self.clone(), data: data.clone(), member })
     }
 
-    /// What is left to send of a single `record`, if `member` has its data.
+    /// Uses up the receipt for a single `record`, and returns the parts that remain to be sent.
+    /// `None` unless `member` already has its data.
     pub(crate) fn redeem(
         &self,
         record: &Records,
@@ -84,12 +88,12 @@ impl Receipts {
         let data_start = range.start + HEAD_LEN as u64;
         let address = dat.buffer_address(data_start)?;
         let receipt = self.0.lock().remove(&(address, member))?;
-        // This also shows that the address was still the record's.
+        // Success here also proves that the address still belonged to this record.
         let head = dat.shared_bytes(range.start..data_start)?;
         if receipt.epoch != epoch || receipt.received_at.elapsed() > LIFETIME / 2 {
             return None;
         }
-        // Untracked, because a frozen member must not delay a stop.
+        // This task is untracked, because a frozen member must not delay a stop.
         tasks.independent().spawn_contained(async {
             drop(timeout(LIFETIME, to_bytes(receipt.response, 0)).await);
         });

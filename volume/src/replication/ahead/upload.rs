@@ -21,18 +21,22 @@ use crate::{
     replication::Replicator,
 };
 
-/// More uploads than these keep the links of a process busy anyway.
+/// Limits the uploads that this process sends ahead concurrently. More uploads than this keep its
+/// network links busy anyway.
 static UPLOADS: Semaphore = Semaphore::const_new(4);
-/// Less is kept back, because it may be a field of a form and not its file.
+/// The number of bytes that must arrive before sending starts. Anything shorter may be a form's
+/// field and not its file.
 const FIRST_BYTES: usize = 16 << 10;
 const QUEUED_CHUNKS: usize = 2;
-/// How long a member may take for a chunk.
+/// How long a member may take to accept one chunk.
 const CHUNK_LIMIT: Duration = Duration::from_secs(10);
-/// And for its response, which waits for all that the sockets have buffered.
+/// How long a member may take to respond after the last chunk. It must first receive all that the
+/// sockets have buffered.
 const RESPONSE_LIMIT: Duration = Duration::from_secs(30);
 const EPOCH_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The default sends nothing. Dropping it frees the members' buffers, unless the record is on its way.
+/// Streams one upload to the volume's other members while it arrives. The default value sends
+/// nothing. Dropping it frees the members' buffers, unless the record is already being sent.
 #[derive(Default)]
 pub(crate) struct SendAhead(Option<Box<Upload>>);
 
@@ -41,14 +45,14 @@ struct Upload {
     volume: Arc<Volume>,
     epoch: Epoch,
     max_len: u64,
-    /// The first bytes, until the streams begin.
+    /// The upload's first bytes, which are held back until the streams begin.
     first: Option<Vec<u8>>,
     streams: Vec<Stream>,
     receipts: Vec<ReceiptGuard>,
     _permit: SemaphorePermit<'static>,
 }
 
-/// Dropping it cancels the request.
+/// The request that streams an upload to one member. Dropping it cancels the request.
 struct Stream {
     member: ServerId,
     chunks: mpsc::Sender<Bytes>,
@@ -56,7 +60,8 @@ struct Stream {
 }
 
 impl SendAhead {
-    /// For an upload to `volume` whose body has the `announced` length.
+    /// Prepares to send ahead an upload to `volume` whose body has the `announced` length. Only a
+    /// large upload to a replicated volume is sent.
     pub(crate) fn new(
         replicator: &Replicator,
         volume: &Arc<Volume>,
@@ -81,21 +86,22 @@ impl SendAhead {
         Self(None)
     }
 
-    /// Begins the data, and discards what was sent before.
+    /// Starts the file's data, and discards anything that was sent before.
     pub(crate) fn begin(&mut self) {
         if let Some(upload) = &mut self.0 {
             (upload.first, upload.streams) = (Some(Vec::new()), Vec::new());
         }
     }
 
-    /// Waits while a member's link is slower than the client's.
+    /// Sends a chunk to the members. Waits if a member's link is slower than the client's.
     pub(crate) async fn push(&mut self, chunk: &Bytes) {
         if let Some(upload) = &mut self.0 {
             Box::pin(upload.push(chunk.clone())).await;
         }
     }
 
-    /// Waits for the members' receipts. `data` is all that was pushed.
+    /// Ends the streams, and waits for the members' receipts. `data` must be everything that was
+    /// pushed.
     pub(crate) async fn finish(&mut self, data: &NeedleData) {
         if let Some(upload) = &mut self.0 {
             Box::pin(upload.finish(data)).await;
@@ -124,7 +130,7 @@ impl Upload {
     }
 
     async fn finish(&mut self, data: &NeedleData) {
-        // This ends every request's body.
+        // Dropping the chunk senders ends every request's body.
         let responses: Vec<_> = self.streams.drain(..).map(|it| (it.member, it.response)).collect();
         for (member, response) in responses {
             if let Some(response) = self.unless_stalled(RESPONSE_LIMIT, response).await {
@@ -155,7 +161,8 @@ impl Upload {
         Stream { member: server, chunks, response }
     }
 
-    /// Gives up as soon as the masters have excluded a member, so that a failover takes no longer.
+    /// Awaits `step`, and returns `None` if it fails, times out or the epoch ends. Giving up with
+    /// the epoch keeps an excluded member from prolonging a failover.
     async fn unless_stalled<T, E>(
         &self,
         limit: Duration,
