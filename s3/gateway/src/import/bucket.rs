@@ -1,4 +1,5 @@
-//! Imports one bucket's versions: joins the two listings, and hands their keys to concurrent copies.
+//! Imports one bucket's versions: merges the source's listing with the catalog's, and copies the
+//! keys concurrently.
 
 use futures_util::{StreamExt, stream};
 use tokio::sync::mpsc;
@@ -12,7 +13,8 @@ use super::{
     source::SourceKeys,
 };
 
-/// One page, so that copying goes on while the next is fetched. A key waits for as many free places as it has versions.
+/// The capacity of the queue between listing and copying: one page, so that copying continues while
+/// the next is fetched. A key waits for as many free slots as it has versions.
 const QUEUED_VERSIONS: usize = 1_000;
 
 pub(super) async fn import(job: &Job<'_>) -> Outcome<()> {
@@ -39,7 +41,8 @@ async fn join(job: &Job<'_>, queue: mpsc::Sender<Pair>) -> Outcome<()> {
     let mut has_work = false;
     while let Some((key, history)) = source.next().await? {
         has_work |= !job.options.overwrites || history.current().is_some();
-        // The walk has passed a key that the source lists out of order.
+        // If the source lists a key out of order, the catalog scan has already passed it, so its
+        // local versions are unknown.
         let mut found = (key > greatest).then(Vec::new);
         greatest = greatest.max(key.clone());
         while let Some((local_key, versions)) = local.next_up_to(Some(&key)).await? {

@@ -1,6 +1,8 @@
-//! Copies one version or delete marker. It is committed only if its size and digests are the source's.
+//! Copies one version or delete marker. It is committed only if its size and digests match the
+//! source's.
 //!
-//! In MinIO's directory, the checksums of the blocks decide instead: MinIO itself serves whatever passes them.
+//! When the source is MinIO's data directory, the checksums of its blocks decide instead, because
+//! MinIO itself serves whatever passes them.
 
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
 use dulse_s3_store::{
@@ -78,7 +80,8 @@ pub(super) async fn copy(
     Ok(copy)
 }
 
-/// Without `imported`, the version is stored like a client's upload, as the newest of its key.
+/// Copies an object version's data and metadata. If `imported` is `None`, it is stored like a
+/// client's upload, as its key's newest version.
 pub(super) async fn copy_object(
     job: &Job<'_>,
     source: &SourceVersion<'_>,
@@ -88,7 +91,7 @@ pub(super) async fn copy_object(
     write(job, source, imported, checksums).await
 }
 
-/// What happens to the checksums that a client has sent with a version.
+/// Whether the checksums that the source has for a version are verified and kept, or dropped.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Checksums {
     Verify,
@@ -115,7 +118,7 @@ async fn write(
     if let Some(imported) = &mut imported {
         imported.metadata = std::mem::take(&mut found.metadata);
     } else {
-        // No upload may have a retention period that has ended.
+        // An ordinary upload must not have a retention period that has already ended.
         let now_ms = job.store().now().await?.latest_ms();
         found.metadata.retention.take_if(|retention| retention.until_ms <= now_ms);
     }
@@ -148,7 +151,8 @@ async fn write(
     Ok(object)
 }
 
-/// Whether a version is encrypted as in the source, and not by the bucket's default.
+/// Whether a version keeps its encryption from the source, instead of getting the bucket's default
+/// encryption.
 fn keeps_encryption(job: &Job<'_>, sse: &Sse) -> bool {
     !job.has_default_encryption
         || (job.options.restores() && sse.wrapping_key(&job.store().keyring).is_ok())

@@ -22,7 +22,8 @@ use super::{
     settings::{SourceSettings, has_enabled_lifecycle_rules},
 };
 
-/// Afterwards the job reaches only this bucket, and no later one with its name.
+/// Creates or validates the local bucket, and applies the source's settings. Afterwards the job's
+/// store is confined to that bucket, and cannot reach a later one with the same name.
 pub(super) async fn prepare(
     job: &mut Job<'_>,
     identities: &Identities,
@@ -40,7 +41,8 @@ pub(super) async fn prepare(
     } else {
         bucket = job.retry(async |_| configure(job, &settings).await).await?;
     }
-    // Whoever restores objects into their own bucket has not asked for its settings.
+    // A restore into the objects' own existing bucket does not ask for the source's settings, so
+    // their differences are not reported.
     if !restores || is_unused || job.options.destination.is_some() {
         settings.report_omissions(job);
         for warning in settings.differences(&bucket) {
@@ -101,11 +103,12 @@ async fn configure(job: &Job<'_>, settings: &SourceSettings) -> Outcome<Bucket> 
     Ok(buckets::find(job.store(), job.bucket).await?)
 }
 
-/// Otherwise a tenant who took the name first would get the objects.
+/// Checks that the local bucket belongs to the intended owner. Otherwise a tenant who created a
+/// bucket with that name first would get the objects.
 async fn check_owner(job: &Job<'_>, owner: &str) -> Outcome<()> {
     let is_meant = match &job.options.owner {
         Some(meant) => meant == owner,
-        // A gateway's configured key has no user row.
+        // The root key in a gateway's configuration has no user row.
         None => find_user(job.store(), owner).await?.is_none_or(|user| user.is_administrator()),
     };
     if is_meant {
@@ -117,7 +120,8 @@ async fn check_owner(job: &Job<'_>, owner: &str) -> Outcome<()> {
     }
 }
 
-/// Looks at the first imported version, before anything is changed. Each key is checked again.
+/// Checks, before anything is changed, that the bucket's first imported version came from this
+/// source. Each key is checked again later.
 async fn check_earlier_source(job: &Job<'_>) -> Outcome<()> {
     for table in [Table::Objects, Table::Versions] {
         let mut walk = job.walk(table);

@@ -1,4 +1,4 @@
-//! Why a step of an import failed, and its repetition.
+//! The failures of an import's steps, and the retry of transient ones.
 
 use std::time::Duration;
 
@@ -23,13 +23,14 @@ pub(super) enum Failure {
     Changed,
     #[error("{0}")]
     Refused(String),
-    /// A transient failure that has outlasted its retries, so that enclosing steps do not repeat it.
+    /// A transient failure whose retries are exhausted. It is wrapped so that enclosing steps do
+    /// not retry it again.
     #[error(transparent)]
     Lasting(Box<Failure>),
 }
 
 impl Failure {
-    /// For the read of a version that the source has listed.
+    /// Classifies an error from reading a version that the source has listed.
     pub(super) fn of_read(error: RemoteError) -> Self {
         match error.status() {
             Some(StatusCode::PRECONDITION_FAILED | StatusCode::METHOD_NOT_ALLOWED) => Self::Changed,
@@ -57,7 +58,7 @@ impl Failure {
         }
     }
 
-    /// Whether the bucket's other versions would fail too.
+    /// Whether the failure ends the bucket's import, because its other versions would fail too.
     pub(super) fn ends_bucket(&self) -> bool {
         match self {
             Self::Source(error) => error.has_code("NoSuchBucket"),
@@ -70,7 +71,8 @@ impl Failure {
     }
 }
 
-/// Repeats a step after transient failures. The step learns whether it is being repeated.
+/// Runs `step`, and retries it with backoff after transient failures. Its argument is true on a
+/// retry.
 pub(super) async fn retry<T>(
     retries: u16,
     mut step: impl AsyncFnMut(bool) -> Outcome<T>,

@@ -1,4 +1,4 @@
-//! The local versions, one whole key at a time.
+//! Reads the local bucket's versions from the catalog, one whole key at a time.
 
 use dulse_catalog::Item;
 use dulse_s3_store::{
@@ -27,7 +27,7 @@ impl<'a> LocalKeys<'a> {
         Self { job, tables }
     }
 
-    /// The next key and its versions, unless it sorts after `last`.
+    /// The next local key and its versions. `None` at the end, or if that key sorts after `last`.
     pub(super) async fn next_up_to(
         &mut self,
         last: Option<&str>,
@@ -57,7 +57,8 @@ async fn next_key(job: &Job<'_>, table: &mut Walk<'_>) -> Outcome<Option<String>
     job.retry(peek).await
 }
 
-/// Only a restore compares ETags, so only a restore pays for unsealing them.
+/// Reduces a local version to what pairing needs. An encrypted version's ETag is decrypted only for
+/// a restore, because only a restore compares ETags.
 fn summarize(job: &Job<'_>, key: &str, mut object: Object) -> Local {
     if job.options.restores() {
         object.etag = listed_etag(&job.store().keyring, job.path(key), &object);
@@ -65,7 +66,7 @@ fn summarize(job: &Job<'_>, key: &str, mut object: Object) -> Local {
     object.into()
 }
 
-/// The versions that one key has now.
+/// Reads the current list of a key's local versions from the catalog.
 pub(super) async fn local_versions(job: &Job<'_>, key: &str) -> Result<Vec<Local>> {
     let current = codec::get::<Object>(job.store().catalog(), keys::object(job.path(key))).await?;
     let mut found = Vec::from_iter(current.map(|row| summarize(job, key, row.value)));
@@ -76,7 +77,7 @@ pub(super) async fn local_versions(job: &Job<'_>, key: &str) -> Result<Vec<Local
     Ok(found)
 }
 
-/// The row of a version, unless it was deleted or replaced.
+/// The catalog row of a local version. `None` if the version was deleted or replaced.
 pub(super) async fn row_of(
     job: &Job<'_>,
     key: &str,

@@ -1,4 +1,4 @@
-//! What all steps of one bucket's import share.
+//! The state that all steps of one bucket's import share.
 
 use std::{
     io,
@@ -29,7 +29,8 @@ use super::{
     source::{ByteStream, Source},
 };
 
-/// In each bucket. A MinIO with `--no-compat` gives every object a random ETag.
+/// The maximum number of changed ETags that get their own warning in each bucket. MinIO with
+/// `--no-compat` gives every object a random ETag.
 const MAX_NAMED_ETAGS: u64 = 20;
 
 pub(super) struct Job<'a> {
@@ -38,18 +39,21 @@ pub(super) struct Job<'a> {
     pub(super) report: &'a Report,
     pub(super) storage: Arc<Storage>,
     pub(super) source_bucket: &'a str,
-    /// The bucket here.
+    /// The name of the local bucket that receives the objects.
     pub(super) bucket: &'a str,
     /// When the source's bucket was created.
     pub(super) created_ms: u64,
-    /// Whether an operator has said so, now or for the same date before.
+    /// Whether an operator has confirmed with `--same-source`, in this or an earlier run, that
+    /// earlier imports came from this source bucket.
     pub(super) is_same_source: bool,
     pub(super) has_default_encryption: bool,
-    /// MinIO has none, which saves a request for each version.
+    /// Whether the source supports object ACLs. MinIO does not, which saves a request for each
+    /// version.
     pub(super) source_has_acls: bool,
-    /// Of the store here.
+    /// The dialect of the local store.
     pub(super) dialect: Dialect,
-    /// The versions in MinIO's directory whose ETag does not follow from their bytes.
+    /// The number of versions in MinIO's directory whose ETag does not match their bytes, and so
+    /// changes on import.
     pub(super) changed_etags: AtomicU64,
 }
 
@@ -62,7 +66,8 @@ impl Job<'_> {
         matches!(self.source, Source::Directory(..))
     }
 
-    /// Whether another step copies this subresource, or says why not.
+    /// Whether a later step copies this bucket subresource or reports why it cannot, so that the
+    /// first pass over the settings skips it.
     pub(super) fn copies_later(&self, name: &str) -> bool {
         match name {
             "policy" => self.reads_directory(),
@@ -83,7 +88,7 @@ impl Job<'_> {
         self.options.prefix.as_deref().unwrap_or_default()
     }
 
-    /// The bucket's objects, versions or uploads that have the prefix.
+    /// Scans the local bucket's objects, versions or uploads under the import's prefix.
     pub(super) fn walk(&self, table: Table) -> Walk<'_> {
         self.store().walk(table.in_bucket(self.bucket) + self.prefix())
     }
@@ -101,7 +106,8 @@ impl Job<'_> {
         Err(self.conflict(text))
     }
 
-    /// The refusal of what has another history here than in the source.
+    /// The failure for a bucket or key whose local history differs from the source's. Adds advice
+    /// on restoring, if the source is a URL.
     pub(super) fn conflict(&self, text: &str) -> Failure {
         if self.reads_directory() {
             return Failure::Refused(text.to_owned());
@@ -120,13 +126,15 @@ impl Job<'_> {
         self.report.add(true, self.bucket, subject, message);
     }
 
-    /// For a setting without which the bucket's data is less protected. It is a failure if clients switch over
-    /// without an operator's look.
+    /// Reports a skipped setting without which the bucket's data is less protected. It is a failure
+    /// instead of a warning before a cut-over, because clients then switch over without an
+    /// operator's review.
     pub(super) fn lose_protection(&self, message: impl ToString) {
         self.report.add(self.options.precedes_cut_over, self.bucket, Subject::Bucket, message);
     }
 
-    /// For a version in MinIO's directory whose blocks were verified, and which has got the ETag of its bytes.
+    /// Counts and warns about a version from MinIO's directory whose blocks are intact, but whose
+    /// ETag changed because it was recomputed from the bytes.
     pub(super) fn note_changed_etag(&self, subject: Subject<'_>) {
         if self.changed_etags.fetch_add(1, Ordering::Relaxed) < MAX_NAMED_ETAGS {
             let text = "its ETag has changed, because MinIO's does not follow from its bytes, as \
@@ -145,12 +153,14 @@ impl Job<'_> {
         }
     }
 
-    /// For a difference that is normal while the source takes writes, and a failure only under `--verify`.
+    /// Reports a difference that is normal while the source takes writes. It is a warning, or a
+    /// failure under `--verify`.
     pub(super) fn differ(&self, subject: Subject<'_>, message: impl ToString) {
         self.report.add(self.options.verifies, self.bucket, subject, message);
     }
 
-    /// Reports a failure that concerns only its subject, and returns any other.
+    /// Reports a failure that affects only `subject`, so that the import continues. Returns any
+    /// wider failure as an error.
     pub(super) async fn tolerate(&self, subject: Subject<'_>, failure: Failure) -> Outcome<()> {
         if failure.ends_bucket() || self.is_outage(&failure).await {
             return Err(failure);
@@ -166,7 +176,8 @@ impl Job<'_> {
         Ok(())
     }
 
-    /// Whether the cluster is full, or either end is down. A source can also fail for one damaged version.
+    /// Whether a failure means that the cluster is full, or that the cluster or the source is down.
+    /// The source is probed first, because it can also fail on a single corrupt version.
     pub(super) async fn is_outage(&self, failure: &Failure) -> bool {
         let Failure::Lasting(failure) = failure else { return false };
         match **failure {
@@ -176,7 +187,8 @@ impl Job<'_> {
         }
     }
 
-    /// Passes the source's bytes to `write`. If their stream breaks off, the failure is the source's.
+    /// Passes the source's bytes to `write` as an upload. If the stream breaks, the failure is
+    /// attributed to the source.
     pub(super) async fn receive<T>(
         &self,
         body: ByteStream,

@@ -23,11 +23,11 @@ const WRITTEN_HERE: &str = "it was also written here, and is left as it is";
 const LEADING_SLASH: &str = "the key begins with a slash, which this store drops as MinIO does: copy it \
                              with an S3 client, or run `dulse s3 dialect aws` first";
 
-/// What both ends have under one key.
+/// One key's versions in the source and in the local bucket.
 pub(super) struct Pair {
     pub(super) key: String,
     pub(super) history: History,
-    /// None if they were not read yet.
+    /// The key's local versions. `None` if they have not been read yet.
     pub(super) local: Option<Vec<Local>>,
 }
 
@@ -37,7 +37,8 @@ impl Pair {
     }
 }
 
-/// Fails only if the bucket's import cannot go on.
+/// Imports one key's missing versions, and returns the local versions that the source no longer
+/// has. Fails only if the bucket's import cannot continue.
 pub(super) async fn import(job: &Job<'_>, pair: Pair) -> Outcome<PendingDeletes> {
     let Pair { key, history, local } = pair;
     let listed = &history.listed;
@@ -86,7 +87,8 @@ pub(super) async fn import(job: &Job<'_>, pair: Pair) -> Outcome<PendingDeletes>
     Ok(PendingDeletes { key, gone, imported_before })
 }
 
-/// Refuses a key that has any version from elsewhere.
+/// Pairs the source's versions of a key with the local ones. Fails if a local version did not come
+/// from this source.
 fn plan<'a>(job: &Job<'_>, listed: &'a [Listed], local: Vec<Local>) -> Outcome<Plan<'a>> {
     if job.options.restores() {
         let plan = Plan::for_restore(listed, local, job.created_ms);
@@ -107,7 +109,8 @@ async fn import_version(
 ) -> Outcome<()> {
     let version = &current.listed[index];
     if is_repeated {
-        // The failed attempt may have been committed, or have met another writer.
+        // Plan again: the failed attempt may have committed, or may have conflicted with another
+        // writer.
         *current = plan(job, current.listed, local_versions(job, &version.key).await?)?;
     }
     let local = match &current.copies[index] {
@@ -120,7 +123,7 @@ async fn import_version(
     if job.options.restores() {
         return Err(job.conflict("its bytes differ from the source's, or are missing here"));
     }
-    // It can be replaced in a way that no listing shows.
+    // The source can replace a null version without any change in its listing, so copy it again.
     if version.version_id == NULL_VERSION {
         let local = copy::copy(job, source, current, index).await?;
         if verify::verify(job, source, &local).await? {

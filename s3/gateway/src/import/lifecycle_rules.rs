@@ -7,13 +7,14 @@ use dulse_s3_store::metadata::{lifecycle, store::Store, xml::Element};
 use super::job::Job;
 use crate::api::foreign::admit_setting;
 
-/// Every other element of a rule is an action.
+/// The elements of a lifecycle rule that are not actions.
 const SELECTORS: [&str; 4] = ["ID", "Status", "Filter", "Prefix"];
-/// MinIO's option of an `Expiration`.
+/// MinIO's extension of `Expiration` that deletes all versions of a key.
 const ALL_VERSIONS: &str = "ExpiredObjectAllVersions";
 const NONCURRENT: &str = "NoncurrentVersionExpiration";
 
-/// `omit` gets a message for each action that is left out.
+/// Reduces a lifecycle configuration to the actions that dulse supports. `omit` gets a message for
+/// each action that is left out.
 pub(super) fn supported(job: &Job<'_>, document: Element, mut omit: impl FnMut(String)) -> Element {
     let mut kept = Vec::new();
     for (index, rule) in document.children.iter().enumerate() {
@@ -54,7 +55,9 @@ fn check(store: &Store, selectors: &[Element], action: &Element) -> Result<(), S
     admit_setting(store, Element::parent(lifecycle::SETTING, [alone])).map(drop)
 }
 
-/// Of the rules that keep a number of a key's versions, MinIO applies only the first, and dulse all.
+/// Rejects an action that could delete versions that an earlier rule keeps on MinIO. Among rules
+/// that keep a number of noncurrent versions, MinIO applies only the first that matches, while
+/// dulse applies all.
 fn check_order(rule: &Element, action: &Element, earlier: &[Element]) -> Result<(), String> {
     let Some((versions, days)) = limits(action).filter(|_| is_enabled(rule)) else { return Ok(()) };
     let keeps_more = |other: &&Element| {
@@ -72,7 +75,8 @@ fn check_order(rule: &Element, action: &Element, earlier: &[Element]) -> Result<
     }
 }
 
-/// The versions and the days that an action keeps. None unless it keeps a number of versions.
+/// The number of noncurrent versions and of days that an action keeps. `None` unless it keeps a
+/// number of versions.
 fn limits(action: &Element) -> Option<(u64, u64)> {
     let number = |name| action.text_of(name).and_then(|it| it.parse().ok()).unwrap_or(0_u64);
     let versions = number("NewerNoncurrentVersions");

@@ -1,5 +1,5 @@
-//! The bucket settings that only an import from MinIO's directory brings: the policy, the quota, and at a cut-over the
-//! rules that act on objects.
+//! The bucket settings that only an import from MinIO's directory copies: the policy, the quota,
+//! and at a cut-over the lifecycle and notification rules.
 
 use dulse_s3_store::{
     auth::{admission, policy::minio_adoption},
@@ -23,8 +23,9 @@ use super::{
 };
 use crate::api::foreign::admit_setting;
 
-/// The condition keys that do not depend on who signs a request, in lower case. `aws:SourceIp` is not among them:
-/// behind a proxy, MinIO has the client's address and dulse may have the proxy's.
+/// The condition keys, in lower case, whose values do not depend on who signs a request.
+/// `aws:SourceIp` is excluded, because behind a proxy MinIO sees the client's address and dulse may
+/// see the proxy's.
 const ANONYMOUS_KEYS: [&str; 8] = [
     "aws:currenttime",
     "aws:epochtime",
@@ -36,7 +37,8 @@ const ANONYMOUS_KEYS: [&str; 8] = [
     "s3:prefix",
 ];
 
-/// Runs a step that copies one setting. Only an outage fails the bucket.
+/// Runs a step that copies one setting, and reports its failure as a finding. Only an outage fails
+/// the bucket's import.
 async fn copy(job: &Job<'_>, name: &str, step: impl AsyncFn() -> Outcome<()>) -> Outcome<()> {
     match job.retry(async |_| step().await).await {
         Err(failure @ Failure::Lasting(_)) => return Err(failure),
@@ -51,7 +53,8 @@ async fn copy(job: &Job<'_>, name: &str, step: impl AsyncFn() -> Outcome<()>) ->
     Ok(())
 }
 
-/// A bucket that clients have used may have private objects, or a policy that was deleted on purpose.
+/// Copies the bucket policy, but only if `is_unused`: a bucket that clients have used may have
+/// private objects, or a policy that was deleted on purpose.
 pub(super) async fn copy_policy(job: &Job<'_>, is_unused: bool) -> Outcome<()> {
     let store = job.store();
     copy(job, "policy", async || {
@@ -97,7 +100,8 @@ fn refused(cause: &str) -> Failure {
     Failure::Refused(cause.to_owned())
 }
 
-/// Whether it only allows, and allows everyone the same, as the policies of `mc anonymous set` do.
+/// Whether a bucket policy has only Allow statements that apply equally to everyone, like the
+/// policies of `mc anonymous set`.
 fn is_plainly_public(text: &str) -> bool {
     let is_plain = |statement: &Value| {
         let operators = statement["Condition"].as_object().into_iter().flat_map(|it| it.values());
@@ -111,7 +115,8 @@ fn is_plainly_public(text: &str) -> bool {
     !text.contains("${") && policy["Statement"].as_array().is_some_and(|it| it.iter().all(is_plain))
 }
 
-/// Follows the objects, because MinIO lets a bucket exceed its quota.
+/// Copies the bucket's quota. Runs after the objects are copied, because a MinIO bucket can exceed
+/// its quota.
 pub(super) async fn copy_quota(job: &Job<'_>) -> Outcome<()> {
     copy(job, "quota", async || {
         let Some(json) = job.source.subresource(job.bucket, "quota").await? else { return Ok(()) };
@@ -130,8 +135,9 @@ pub(super) async fn copy_quota(job: &Job<'_>) -> Outcome<()> {
     .await
 }
 
-/// Names every rule that cannot be copied, and leaves the bucket without any. Lifecycle rules would delete what a
-/// next run copies, and notification rules would announce every copied object.
+/// Reports every lifecycle and notification rule that cannot be copied, but installs none yet.
+/// Lifecycle rules would delete versions that the next run copies again, and notification rules
+/// would announce every copied object.
 pub(super) async fn check_rules(job: &Job<'_>) -> Outcome<()> {
     let warn = |omission: String| job.warn(Subject::Bucket, omission);
     copy(job, "lifecycle", async || lifecycle_xml(job, warn).await.map(drop)).await?;
@@ -143,7 +149,8 @@ pub(super) async fn check_rules(job: &Job<'_>) -> Outcome<()> {
     job.retry(async |_| notification_rules::remove(job).await).await
 }
 
-/// Follows the objects. [`check_rules`] has named what it skips.
+/// Copies the notification rules, after the objects. Skipped rules are not reported again, because
+/// [`check_rules`] has done so.
 pub(super) async fn copy_notifications(job: &Job<'_>) -> Outcome<()> {
     match job.retry(async |_| notification_rules::copy(job).await).await {
         Err(failure @ Failure::Lasting(_)) => Err(failure),
@@ -151,7 +158,8 @@ pub(super) async fn copy_notifications(job: &Job<'_>) -> Outcome<()> {
     }
 }
 
-/// Lets the quota and the lifecycle rules take effect. [`check_rules`] has named what it skips.
+/// Installs the source's quota and lifecycle rules. Skipped rules are not reported again, because
+/// [`check_rules`] has done so.
 pub(super) async fn cut_over(job: &Job<'_>) -> Outcome<()> {
     let bucket = match buckets::find(job.store(), job.bucket).await {
         Err(Error::NoSuchBucket) => return Ok(()),

@@ -1,4 +1,4 @@
-//! Gives a bucket as many of MinIO's notification rules, and of their events, as it can have here.
+//! Copies as many of MinIO's notification rules, and of their event types, as dulse supports.
 
 use dulse_s3_store::{
     error::Error,
@@ -12,10 +12,11 @@ use super::{failure::Outcome, job::Job};
 use crate::api::foreign::admit_notifications;
 
 const ROOT: &str = "NotificationConfiguration";
-/// A rule may name these events, and gets none of them.
+/// The prefix of MinIO's read events. A rule may name them, but dulse never sends them.
 const READS: &str = "s3:ObjectAccessed:";
 
-/// Replaces the bucket's rules, and returns a message for each omission.
+/// Replaces the bucket's notification rules with the source's, and returns a message for each
+/// omission.
 pub(super) async fn copy(job: &Job<'_>) -> Outcome<Vec<String>> {
     let document = job.source.setting(job.bucket, "notification", ROOT).await?.unwrap_or_default();
     let mut omissions = Vec::new();
@@ -39,7 +40,8 @@ pub(super) async fn remove(job: &Job<'_>) -> Outcome<()> {
     Ok(subscriptions::configure(job.store(), job.bucket, &[], true).await?)
 }
 
-/// Returns the rules that the bucket has afterwards. Of two that overlap, the broader one stays.
+/// Adds rules one event type at a time, skips what is rejected, and returns the resulting rules. If
+/// two rules overlap, the broader one is kept.
 async fn add_one_by_one(
     job: &Job<'_>,
     mut rules: Vec<Rule>,
@@ -67,7 +69,8 @@ async fn add_one_by_one(
     Ok(kept)
 }
 
-/// The inner error says why the bucket cannot have these rules.
+/// Sets the bucket's notification rules. The inner error says why the bucket cannot have these
+/// rules.
 async fn configure(job: &Job<'_>, rules: &[Rule]) -> Outcome<Result<(), String>> {
     match subscriptions::configure(job.store(), job.bucket, rules, true).await {
         Err(Error::EventSetting(cause)) => Ok(Err(cause)),
@@ -75,7 +78,8 @@ async fn configure(job: &Job<'_>, rules: &[Rule]) -> Outcome<Result<(), String>>
     }
 }
 
-/// On MinIO, `images/*` and `*.jpg` select the same keys as `images/` and `.jpg`.
+/// Removes the wildcards from a rule's filter. On MinIO, `images/*` and `*.jpg` select the same
+/// keys as `images/` and `.jpg`.
 fn without_wildcards(rule: Rule) -> Rule {
     let prefix = rule.prefix.trim_end_matches('*').to_owned();
     let suffix = rule.suffix.trim_start_matches('*').to_owned();

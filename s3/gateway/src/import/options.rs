@@ -1,4 +1,4 @@
-//! What an operator asks of an import.
+//! The source and the options of an import.
 
 use dulse_s3_store::{metadata::access_keys::Keys, remote::client::Remote};
 
@@ -6,14 +6,15 @@ use super::source::Source;
 use crate::api::{check_bucket_name, foreign::check_key};
 
 pub(super) const MAX_PARTS: u32 = 10_000;
-/// Of each key that is being copied.
+/// The number of parts that are copied concurrently for each key.
 pub(super) const CONCURRENT_PARTS: usize = 4;
 
 /// The store to copy from.
 pub struct ImportSource(#[doc(hidden)] pub Source);
 
 impl ImportSource {
-    /// Validates the settings without connecting. `certificates` in PEM replace the operating system's.
+    /// Creates a source for an S3 endpoint, and validates the settings without connecting.
+    /// `certificates`, in PEM, replace the operating system's CA certificates.
     pub fn new(
         url: &str,
         keys: Keys,
@@ -25,50 +26,58 @@ impl ImportSource {
     }
 }
 
-/// How to import.
+/// The options of an import.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct ImportOptions {
-    /// The user who owns the buckets. None for an administrator.
+    /// The user who owns the imported buckets. `None` for an administrator.
     pub owner: Option<String>,
-    /// The prefix of the keys to copy. None for all.
+    /// The prefix of the keys to copy. `None` for all keys.
     pub prefix: Option<String>,
-    /// The bucket that receives the one named bucket. None for the bucket with the same name.
+    /// The local bucket to import a single source bucket into. `None` for the bucket with the same
+    /// name.
     pub destination: Option<String>,
-    /// Whether to copy only current versions, as new uploads, where the current version here differs.
+    /// Whether to copy only the source's current versions, as new uploads, for the keys whose local
+    /// current version differs.
     pub overwrites: bool,
     /// Whether to delete the imported versions that the source no longer has.
     pub deletes: bool,
-    /// The most that one bucket may lose. None for half of the versions imported before.
+    /// The maximum number of versions to delete in one bucket. `None` for half of the versions
+    /// imported before.
     pub max_delete: Option<u64>,
-    /// Whether to compare all bytes, and to update metadata, tags and locks.
+    /// Whether to compare all bytes with the source's, and to update changed metadata, tags and
+    /// locks.
     pub verifies: bool,
-    /// Whether earlier imports came from this source, whatever its buckets' creation dates say.
+    /// Whether to assume that earlier imports came from this source, even if its buckets' creation
+    /// dates differ.
     pub is_same_source: bool,
     /// Whether to copy versions that do not match their own ETag or checksums.
     pub ignores_checksums: bool,
-    /// Whether a source without buckets is no error.
+    /// Whether a source without buckets is accepted instead of being an error.
     pub accepts_empty_source: bool,
-    /// Keys that are copied at once.
+    /// The number of keys that are copied concurrently.
     pub concurrency: u16,
-    /// Repetitions of a step after a transient error.
+    /// The maximum number of retries of a step after transient errors.
     pub retries: u16,
-    /// Whether lifecycle and notification rules are left to `Import::cut_over`.
+    /// Whether `Import::cut_over` will follow this import, which therefore postpones the lifecycle
+    /// and notification rules.
     #[doc(hidden)]
     pub precedes_cut_over: bool,
-    /// Whether a version in MinIO's directory is read to its end first, so that a damaged one leaves no garbage.
+    /// Whether to verify each version in MinIO's directory before copying it, so that a corrupt one
+    /// leaves no garbage.
     #[doc(hidden)]
     pub reads_before_writing: bool,
 }
 
 impl ImportOptions {
-    /// Whether the import is a restore, which leaves alone what the bucket here has gained since.
+    /// Whether the import is a restore: it has a prefix or a destination, or overwrites. A restore
+    /// keeps what was added to the local bucket since.
     #[doc(hidden)]
     pub fn restores(&self) -> bool {
         self.prefix.is_some() || self.destination.is_some() || self.overwrites
     }
 
-    /// Refuses what a restore cannot honour.
+    /// Rejects the options and sources that cannot be combined with a restore.
     #[doc(hidden)]
     pub fn validate(&self, source: &ImportSource, buckets: &[String]) -> Result<(), String> {
         if !self.restores() {
@@ -85,7 +94,8 @@ impl ImportOptions {
             return refuse("need the name of the source's bucket");
         }
         if let Some(prefix) = &self.prefix {
-            // An empty one is likely an unset shell variable, and would select the whole bucket.
+            // An empty prefix is probably an unset shell variable, and would select the whole
+            // bucket.
             check_key(prefix)
                 .map_err(|cause| format!("--prefix is the start of a key: {cause}"))?;
         }

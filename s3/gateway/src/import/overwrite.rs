@@ -18,7 +18,8 @@ use super::{
     verify::has_same_bytes,
 };
 
-/// Fails only if the bucket's import cannot go on.
+/// Uploads the source's current version of a key, unless the local one equals it. Fails only if the
+/// bucket's import cannot continue.
 pub(super) async fn import(job: &Job<'_>, history: &History) -> Outcome<()> {
     let Some(index) = history.current() else { return Ok(()) };
     let source = SourceVersion::new(job, history, index);
@@ -61,14 +62,16 @@ async fn is_current(job: &Job<'_>, source: &SourceVersion<'_>) -> Outcome<bool> 
     {
         return Ok(true);
     }
-    // Equal bytes have another ETag if their part boundaries differ.
+    // Compare the bytes, because equal bytes have different ETags if their part boundaries differ.
     has_same_bytes(job, key, &ours, source.open(Method::GET).await?.body).await
 }
 
-/// Locks do not count: a new version would not release those of the old one.
+/// Whether two versions differ in size, metadata, tags or encryption. Locks do not count, because a
+/// new version would not release the old version's locks.
 fn differs_visibly(ours: &Object, theirs: &Description) -> bool {
     let is_encrypted_otherwise = match &ours.encryption {
-        // No version that the source serves has a customer's key.
+        // A local SSE-C version always differs, because the source serves no version with a
+        // customer's key.
         Some(envelope) => envelope.master_key().is_none(),
         None => theirs.is_encrypted,
     };

@@ -1,4 +1,5 @@
-//! Copies a version in parts. With the source's boundaries, its ETag and checksums can be verified and stay.
+//! Copies a version as a multipart upload. With the source's part boundaries, its ETag and
+//! checksums can be verified and preserved.
 
 use std::ops::Range;
 
@@ -30,19 +31,20 @@ use super::{
 };
 
 pub(super) const MAX_PART_BYTES: u64 = 5 << 30;
-/// For a version whose own boundaries are unknown or invalid here.
+/// The part size for a version whose original part boundaries are unknown, or invalid in dulse.
 const USUAL_PART_BYTES: u64 = 64 << 20;
-/// Marks the uploads that an import has begun.
+/// The initiator that marks the multipart uploads of an import.
 const INITIATOR: &str = "dulse s3 import";
 
-/// One version on its way into an upload.
+/// The transfer of one source version into a multipart upload.
 struct Transfer<'a> {
     job: &'a Job<'a>,
     source: &'a SourceVersion<'a>,
     found: &'a Description,
 }
 
-/// Without `imported`, the version is a new upload with the metadata in `found`.
+/// Copies a version as a multipart upload. If `imported` is `None`, it is stored like a client's
+/// upload, with the metadata in `found`.
 pub(super) async fn copy(
     job: &Job<'_>,
     source: &SourceVersion<'_>,
@@ -56,7 +58,7 @@ pub(super) async fn copy(
     let sizes = transfer.original_sizes().await?;
     let is_original = sizes.is_some();
     let sizes = sizes.map_or_else(|| even_sizes(found.size), Ok)?;
-    // An upload has at most one algorithm.
+    // A multipart upload has at most one checksum algorithm.
     let checksum = found
         .checksums
         .clone()
@@ -111,7 +113,8 @@ pub(super) async fn copy(
 }
 
 impl Transfer<'_> {
-    /// None if the source does not tell them, or if an upload cannot have them.
+    /// The sizes of the version's parts in the source. `None` if the source does not report them,
+    /// or if they are invalid for an upload.
     async fn original_sizes(&self) -> Outcome<Option<Vec<u64>>> {
         let is_valid = |sizes: &Vec<u64>| {
             sizes.iter().all(|size| *size <= MAX_PART_BYTES)
@@ -159,7 +162,7 @@ fn even_sizes(size: u64) -> Outcome<Vec<u64>> {
     Ok((0..size.div_ceil(each).max(1)).map(|index| each.min(size - index * each)).collect())
 }
 
-/// Frees the parts of the versions that an earlier run was copying when it stopped.
+/// Aborts the multipart uploads that an interrupted import left behind, which frees their parts.
 pub(super) async fn abort_interrupted(job: &Job<'_>) -> Outcome<()> {
     let mut walk = job.walk(Table::Uploads);
     while let Some(upload) = walk.next::<Upload>().await? {

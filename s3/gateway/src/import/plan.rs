@@ -1,4 +1,5 @@
-//! Pairs the source's versions of one key with the local ones, and positions the missing ones. Pure.
+//! Pairs the source's versions of one key with the local ones, and chooses stamps that keep the
+//! missing ones in order. Pure.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -10,12 +11,14 @@ use dulse_s3_store::{
     remote::listing::Listed,
 };
 
-/// A stamp is drawn from this many nanoseconds, because it also tells the needles of two attempts apart.
+/// The width of the interval from which an imported version's stamp is drawn. The stamp is random
+/// because it also distinguishes the needles of two attempts.
 const SLOT_NS: u64 = 100_000;
-/// The year 2200. Stamps overflow in 2554.
+/// The latest modification time that an imported version can have, in the year 2200. Stamps
+/// overflow in 2554.
 const MAX_MODIFIED_MS: u64 = 7_258_118_400_000;
 
-/// As much of a local version as pairing needs.
+/// The fields of a local version that are needed to pair it with a source version.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Local {
     pub(super) stamp: u64,
@@ -23,9 +26,11 @@ pub(super) struct Local {
     is_marker: bool,
     version_id: String,
     etag: String,
-    /// Whether the source lists this very version, as a backup of this bucket does.
+    /// Whether the source lists this same version instead of the one it was copied from, as when
+    /// the source is a backup of this bucket.
     is_original: bool,
-    /// None if a client or a lifecycle rule wrote it.
+    /// The source version that this one was imported from. `None` if a client or a lifecycle rule
+    /// wrote it.
     pub(super) origin: Option<Box<Origin>>,
 }
 
@@ -38,7 +43,7 @@ impl From<Object> for Local {
 }
 
 impl Local {
-    /// Its version id in the source.
+    /// The id that this version has in the source. Empty if it did not come from there.
     pub(super) fn source_id(&self) -> &str {
         if self.is_original {
             return &self.version_id;
@@ -46,7 +51,8 @@ impl Local {
         self.origin.as_ref().map_or("", |origin| &origin.version)
     }
 
-    /// Whether a listing of this bucket shows this version like the one with its id. Listings have whole seconds.
+    /// Whether this version matches `listed`, which has the same id, in everything that a listing
+    /// shows. Times are compared in whole seconds.
     fn is_listed_as(&self, listed: &Listed) -> bool {
         self.stamp / 1_000_000_000 == listed.modified_ms / 1_000
             && self.size == listed.size
@@ -54,7 +60,8 @@ impl Local {
             && (self.version_id != NULL_VERSION || self.etag == listed.etag)
     }
 
-    /// Only the null version can be replaced under the same id.
+    /// Whether the source has replaced the version that this one is a copy of. Only the null
+    /// version can be replaced under the same id.
     fn is_outdated_by(&self, listed: &Listed) -> bool {
         let is_equal = |origin: &Origin| {
             (origin.modified_ms, self.size, self.is_marker)
@@ -67,7 +74,8 @@ impl Local {
     }
 }
 
-/// From the order of a listing, which decides between equal times. Pages of a changing key can overlap.
+/// Sorts a key's listed versions oldest first. The listing's order breaks ties. Removes duplicates,
+/// because pages can overlap while a key changes.
 pub(super) fn oldest_first(mut listed: Vec<Listed>) -> Vec<Listed> {
     let mut seen = HashSet::new();
     listed.retain(|version| seen.insert(version.version_id.clone()));
@@ -77,11 +85,11 @@ pub(super) fn oldest_first(mut listed: Vec<Listed>) -> Vec<Listed> {
 }
 
 pub(super) struct Plan<'a> {
-    /// Oldest first.
+    /// The source's versions of the key, oldest first.
     pub(super) listed: &'a [Listed],
-    /// The copy of each of those.
+    /// The local copy of each listed version, at the same index. `None` if it is not copied yet.
     pub(super) copies: Vec<Option<Local>>,
-    /// The other local versions, oldest first.
+    /// The local versions that match no listed version, oldest first.
     pub(super) unlisted: Vec<Local>,
     pub(super) newest: Option<u64>,
 }
@@ -89,7 +97,7 @@ pub(super) struct Plan<'a> {
 impl<'a> Plan<'a> {
     pub(super) fn new(listed: &'a [Listed], mut local: Vec<Local>) -> Self {
         local.sort_by_key(|version| version.stamp);
-        // A version that moved between two scans was seen by both.
+        // A version that moved between tables during the scans was seen twice.
         local.dedup_by_key(|version| version.stamp);
         let newest = local.last().map(|version| version.stamp);
         let mut positions: HashMap<&str, usize> =
@@ -107,8 +115,9 @@ impl<'a> Plan<'a> {
         Self { listed, copies, unlisted, newest }
     }
 
-    /// A plan that only adds versions. None if the key was written since: if it has a version that is neither listed
-    /// nor a copy of one from the bucket that was created at `created_ms`, or if it was undeleted.
+    /// A plan that only adds versions. `None` if the key has changed locally: it was undeleted, or
+    /// has a version that is neither listed nor imported from the source bucket created at
+    /// `created_ms`.
     pub(super) fn for_restore(
         listed: &'a [Listed],
         mut local: Vec<Local>,
@@ -126,15 +135,17 @@ impl<'a> Plan<'a> {
         }
         let has_originals = local.iter().any(|version| version.is_original);
         let plan = Self::new(listed, local);
-        // Without originals, an interrupted run may just not have reached the marker.
+        // A missing delete marker proves an undelete only if there are original versions. Otherwise
+        // an interrupted run may simply not have reached it.
         let is_undeleted = has_originals
             && listed.last().is_some_and(|newest| newest.is_marker)
             && plan.copies.last().is_some_and(Option::is_none);
         (plan.unlisted.is_empty() && !is_undeleted).then_some(plan)
     }
 
-    /// The stamps that put a version between its neighbours, as close to its time as they allow. They leave
-    /// gaps, for a version of the same time that can only be copied later. Empty if there are none.
+    /// The range of stamps that places the version at `index` between its neighbours, as close to
+    /// its modification time as possible. It leaves gaps for versions of the same time that can
+    /// only be copied later. Empty if no stamp fits.
     pub(super) fn slot(&self, index: usize) -> Range<u64> {
         let version = &self.listed[index];
         let modified = version.modified_ms.min(MAX_MODIFIED_MS) * 1_000_000;
@@ -146,7 +157,7 @@ impl<'a> Plan<'a> {
                 .zip(&self.copies[index + 1..])
                 .find_map(|(missing, it)| Some((missing, it.as_ref()?.stamp)))
         };
-        // What the source has dropped must not hide a successor with the same time.
+        // A local version that the source has dropped must not hide a successor with the same time.
         let is_predecessor = |local: &&Local| {
             let is_earlier =
                 local.origin.as_ref().is_some_and(|it| it.modified_ms <= version.modified_ms);
@@ -167,7 +178,7 @@ impl<'a> Plan<'a> {
         start + width / 2..start + width
     }
 
-    /// Takes in a new copy, which has replaced any earlier one.
+    /// Records a new copy of the listed version at `index`, which replaces any earlier copy.
     pub(super) fn record(&mut self, index: usize, copy: Local) {
         if copy.source_id() == NULL_VERSION {
             self.unlisted.retain(|local| local.source_id() != NULL_VERSION);

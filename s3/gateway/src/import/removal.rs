@@ -1,7 +1,8 @@
 //! Deletes the imported versions that the source no longer has.
 //!
-//! A listing alone proves nothing: MinIO omits some keys, and pages shift under writes. So the source must
-//! also deny each version, and nothing is deleted before the whole bucket was listed.
+//! A listing alone proves nothing, because MinIO omits some keys and pages shift under writes. So
+//! the source must also report each version as missing when it is requested, and nothing is deleted
+//! before the whole bucket is listed.
 
 use dulse_s3_store::metadata::{
     object_lock::Governance,
@@ -17,20 +18,22 @@ use super::{
     report::Subject,
 };
 
-/// Bounds the memory. Further versions are left to the next run.
+/// The maximum number of pending deletions, which bounds memory use. Further versions are left to
+/// the next run.
 const MAX_PENDING: u64 = 200_000;
 
 /// The imported versions of one key that the source no longer has.
 #[derive(Default)]
 pub(super) struct PendingDeletes {
     pub(super) key: String,
-    /// Oldest first, so that none becomes current on its way out.
+    /// The versions to delete, oldest first, so that none becomes current before it is deleted.
     pub(super) gone: Vec<Local>,
-    /// How many versions earlier runs have left under the key.
+    /// The number of the key's versions that earlier runs imported.
     pub(super) imported_before: u64,
 }
 
-/// Those of a key's unlisted versions that are gone from the source, or that two runs have both copied.
+/// Returns the unlisted local versions of a key that may be deleted: those that the source confirms
+/// are gone, and duplicates that two runs both copied.
 pub(super) async fn confirm(job: &Job<'_>, key: &str, plan: Plan<'_>) -> Outcome<Vec<Local>> {
     let mut gone = Vec::new();
     for local in plan.unlisted {
@@ -112,7 +115,8 @@ async fn remove_all(
 
 async fn remove(job: &Job<'_>, key: &str, local: &Local) -> Outcome<()> {
     let store = job.store();
-    // An older version may become current, and so escape a lifecycle rule.
+    // Anchor the commit, because an older version may become current and so escape a lifecycle
+    // rule.
     let mut txn = store.begin().anchored();
     while let Some(row) = row_of(job, key, local).await? {
         let now = store.now().await?;

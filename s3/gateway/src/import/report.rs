@@ -9,41 +9,41 @@ use serde::Serialize;
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 #[non_exhaustive]
 pub struct ImportCounts {
-    /// Versions that the source has listed.
+    /// The number of versions that the source has listed.
     pub listed: u64,
-    /// Versions that this run has stored.
+    /// The number of versions that this run has stored.
     pub copied: u64,
-    /// Versions that equal the source's after a comparison.
+    /// The number of versions that were compared with the source's and found equal.
     pub verified: u64,
-    /// Versions that got new metadata, tags or locks.
+    /// The number of versions whose metadata, tags or locks were updated.
     pub updated: u64,
-    /// Versions that were deleted because the source no longer has them.
+    /// The number of versions that were deleted because the source no longer has them.
     pub deleted: u64,
-    /// Object data received from the source.
+    /// The bytes of object data received from the source.
     pub read_bytes: u64,
-    /// Findings that are failures.
+    /// The number of findings that are failures.
     pub failures: u64,
-    /// The other findings.
+    /// The number of findings that are warnings.
     pub warnings: u64,
 }
 
-/// Something that is not as in the source.
+/// A warning or failure about something that the import did not reproduce exactly as in the source.
 #[derive(Clone, Debug, Serialize)]
 #[non_exhaustive]
 pub struct ImportFinding {
-    /// Otherwise it is a warning.
+    /// Whether the finding is a failure instead of a warning.
     pub is_failure: bool,
     /// The bucket's name.
     pub bucket: String,
-    /// None if it concerns the bucket.
+    /// The object's key. `None` if the finding is about the whole bucket.
     pub key: Option<String>,
-    /// The source's version id. None if it concerns the key.
+    /// The version's id in the source. `None` if the finding is about a whole key or bucket.
     pub version_id: Option<String>,
     /// What is different, and why.
     pub message: String,
 }
 
-/// One line, with control characters escaped.
+/// Formats the finding as one line, with control characters escaped.
 impl fmt::Display for ImportFinding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let level = if self.is_failure { "failed" } else { "warning" };

@@ -1,6 +1,7 @@
-//! One run of an import, beside the upkeep that a gateway's workers would do.
+//! One run of an import, together with the upkeep that a gateway's workers would otherwise do.
 //!
-//! The settings of all buckets come first, so that whatever will be missing is named before the long copy.
+//! The settings of all buckets are copied first, so that every omission is reported before the long
+//! copy of the objects.
 
 use std::{
     collections::BTreeSet,
@@ -33,12 +34,13 @@ use crate::{api::check_bucket_name, gateway::Gateway};
 
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
 const ACTIVATION_POLL: Duration = Duration::from_millis(100);
-/// Longer than a gateway waits for others after an upgrade.
+/// How long an import waits for the master key to become active. Longer than a gateway waits for
+/// other gateways after an upgrade.
 const ACTIVATION_LIMIT: Duration = Duration::from_secs(30);
 
 enum Preparation {
     Ready,
-    /// The source's directory only looked like a bucket.
+    /// The source's directory is not a bucket: it has an invalid name and no objects.
     NoBucket,
 }
 
@@ -51,7 +53,8 @@ pub struct Import {
 }
 
 impl Import {
-    /// Works through a gateway of its own, which needs no workers.
+    /// Creates an import that writes through `gateway`, which must be its own and needs no
+    /// background workers. `on_finding` is called for each warning or failure.
     pub fn new(
         gateway: Gateway,
         source: ImportSource,
@@ -62,17 +65,19 @@ impl Import {
         Self { gateway, source, options, report }
     }
 
-    /// The progress so far.
+    /// The import's progress so far.
     pub fn counts(&self) -> ImportCounts {
         *self.report.counts.lock()
     }
 
-    /// Imports these buckets, or all if none is named. An error means that it stopped early.
+    /// Imports the named buckets, or all if `buckets` is empty. An error means that the import
+    /// stopped early.
     pub async fn run(&self, buckets: &[String]) -> Result<(), String> {
         self.run_if(buckets, || Ok(())).await
     }
 
-    /// Like [`Self::run`]. `may_copy` is asked once all buckets have their settings, before any object is copied.
+    /// Like [`Self::run`], but calls `may_copy` once all buckets have their settings and before any
+    /// object is copied. Its error stops the import.
     #[doc(hidden)]
     pub async fn run_if(
         &self,
@@ -91,7 +96,7 @@ impl Import {
         outcome.map_err(|failure| failure.to_string())
     }
 
-    /// Lets the source's quotas and lifecycle rules take effect here. No further run may follow.
+    /// Installs the source's quotas and lifecycle rules. No further import may follow.
     #[doc(hidden)]
     pub async fn cut_over(&self, buckets: &[String]) -> Result<(), String> {
         for name in buckets {
@@ -127,7 +132,8 @@ impl Import {
         Ok(())
     }
 
-    /// The workers of a new server may not have activated its key yet, and a default encryption needs it.
+    /// Waits for the default master key, which a bucket's default encryption needs. The workers of
+    /// a new server may not have activated it yet.
     async fn await_master_key(&self) {
         let keyring = &self.gateway.store().keyring;
         let activated = async {
@@ -197,7 +203,7 @@ impl Import {
         }
     }
 
-    /// Creates the bucket with its settings, and names those that it will lack.
+    /// Creates the local bucket with its settings, and reports the settings that cannot be copied.
     async fn prepare(&self, job: &mut Job<'_>) -> Outcome<Preparation> {
         if let Err(cause) = check_bucket_name(job.bucket) {
             if self.source.0.is_empty_directory(job.source_bucket).await? {
@@ -235,7 +241,8 @@ impl Import {
         }
     }
 
-    /// It does not register as a gateway, whose lack of a key file would hold up a rotation.
+    /// Loads the active master key versions. The import does not register as a gateway, because one
+    /// without a key file would block a key rotation.
     async fn follow_master_keys(&self) -> Result<()> {
         let store = self.gateway.store();
         let (activations, _) = activation::read(store.catalog()).await?;
@@ -254,7 +261,8 @@ async fn copy_objects(job: &Job<'_>) -> Outcome<()> {
     Ok(())
 }
 
-/// Reports a bucket's failure. An error means that the other buckets would fail too.
+/// Reports the failure of one bucket's import. Returns an error if the other buckets would fail
+/// too.
 async fn give_up(job: &Job<'_>, failure: Failure) -> Outcome<()> {
     job.fail(Subject::Bucket, &failure);
     if job.is_outage(&failure).await {

@@ -19,7 +19,7 @@ use super::{
 };
 use crate::api::foreign::admit_setting;
 
-/// Each subresource that is copied, and its root element.
+/// The bucket subresources that are copied, each with the name of its root element.
 const COPIED: [(&str, &str); 6] = [
     ("object-lock", object_lock::SETTING),
     ("encryption", bucket_default::SETTING),
@@ -28,7 +28,8 @@ const COPIED: [(&str, &str); 6] = [
     ("tagging", "Tagging"),
     ("website", website::SETTING),
 ];
-/// These name the source's users, targets or features.
+/// The bucket subresources that are only reported, because they refer to the source's own users,
+/// targets or features.
 const REPORTED: [&str; 14] = [
     "acl",
     "policy",
@@ -45,24 +46,29 @@ const REPORTED: [&str; 14] = [
     "metrics",
     "uploads",
 ];
-/// The members of an encryption rule that dulse has. AWS adds others to every new bucket.
+/// The elements of an encryption rule that dulse supports. AWS adds others to every new bucket.
 const ENCRYPTION_OPTIONS: [&str; 2] = ["ApplyServerSideEncryptionByDefault", "BucketKeyEnabled"];
-/// Without these, objects would be less protected than in the source.
+/// The settings without which objects would be less protected than in the source.
 const ESSENTIAL: [&str; 2] = [object_lock::SETTING, bucket_default::SETTING];
-/// An operator adapts these, so a repeated run leaves them alone.
+/// The settings that a repeated import does not overwrite, because an operator may have adapted
+/// them.
 const COPIED_ONCE: [&str; 3] = [object_lock::SETTING, bucket_default::SETTING, lifecycle::SETTING];
 
 #[derive(Default)]
 pub(super) struct SourceSettings {
     versioning: Option<Versioning>,
-    /// By root element: the XML to store, or why there is none.
+    /// Each copied setting by its root element: the XML to store, or the reason why it cannot be
+    /// copied.
     documents: BTreeMap<&'static str, Result<String, String>>,
     warnings: Vec<String>,
-    /// The omissions that leave the objects less protected, besides those in `documents`.
+    /// Messages about omitted settings that leave the objects less protected, other than the errors
+    /// in `documents`.
     lost_protection: Vec<String>,
-    /// Whether objects have locks, although there is no configuration for them to copy.
+    /// Whether object lock must be enabled although there is no lock configuration to copy, because
+    /// objects may have locks.
     needs_object_lock: bool,
-    /// Whether no operator can have adapted the bucket, so that a repaired setting replaces its substitute.
+    /// Whether to overwrite all local settings. That is safe before a cut-over, when no operator
+    /// can have adapted them, and lets a repaired setting replace its substitute.
     replaces_all: bool,
     pub(super) has_acls: bool,
 }
@@ -79,7 +85,7 @@ impl SourceSettings {
             }
             Err(failure) => return Err(failure),
         }
-        // A bucket's directory can have been copied or renamed without its settings.
+        // A bucket's directory may have been copied or renamed without its settings.
         if job.created_ms == 0 && settings.versioning.is_none() {
             settings.provide(job.source.needs(job.source_bucket).await?);
         }
@@ -118,7 +124,7 @@ impl SourceSettings {
         Ok(settings)
     }
 
-    /// Enables what the objects cannot be stored without.
+    /// Enables versioning and object lock if the source's objects cannot be stored without them.
     fn provide(&mut self, needs: Needs) {
         if needs.versioning {
             self.versioning = Some(Versioning::Enabled);
@@ -144,7 +150,8 @@ impl SourceSettings {
         }
     }
 
-    /// None of them changes how the objects are stored.
+    /// Removes the encryption options that dulse lacks, with a warning for each. None of them
+    /// changes how the objects are stored.
     fn drop_encryption_options(&mut self, document: &mut Element) {
         for rule in &mut document.children {
             for option in
@@ -174,7 +181,8 @@ impl SourceSettings {
         }
     }
 
-    /// Before a cut-over, an operator is asked instead, and the objects are copied without the setting.
+    /// Fails if the object lock or encryption setting cannot be copied. Before a cut-over it never
+    /// fails: an operator is asked instead, and the objects are copied without the setting.
     pub(super) fn check_essentials(&self, job: &Job<'_>, bucket: &Bucket) -> Outcome<()> {
         if job.options.precedes_cut_over {
             return Ok(());
@@ -187,7 +195,8 @@ impl SourceSettings {
         Ok(())
     }
 
-    /// A restore changes no setting, so the bucket must have those that the source's versions need.
+    /// Checks that the local bucket already has the versioning and object lock that the source's
+    /// versions need, because a restore changes no setting.
     pub(super) fn check_restorable(&self, bucket: &Bucket, overwrites: bool) -> Outcome<()> {
         let has_locks = self.documents.contains_key(object_lock::SETTING);
         let lacking = if has_locks && !object_lock::is_enabled(bucket) {
@@ -203,7 +212,8 @@ impl SourceSettings {
         )))
     }
 
-    /// It never removes a setting, nor suspends versioning, on which local writers and replication may rely.
+    /// Applies the source's settings to the local bucket. It never removes a setting or suspends
+    /// versioning, on which local writers and replication may rely.
     pub(super) fn apply(&self, bucket: &mut Bucket) {
         for (root, document) in &self.documents {
             if let Ok(xml) = document
@@ -224,7 +234,7 @@ impl SourceSettings {
         };
     }
 
-    /// Names what cannot be copied.
+    /// Reports the settings that cannot be copied.
     pub(super) fn report_omissions(&self, job: &Job<'_>) {
         self.warnings.iter().for_each(|warning| job.warn(Subject::Bucket, warning));
         self.lost_protection.iter().for_each(|omission| job.lose_protection(omission));
@@ -239,7 +249,8 @@ impl SourceSettings {
         }
     }
 
-    /// How else the bucket differs from the source's after [`Self::apply`].
+    /// A warning for each setting in which the local bucket still differs from the source's after
+    /// [`Self::apply`], apart from the reported omissions.
     pub(super) fn differences(&self, bucket: &Bucket) -> Vec<String> {
         let mut found = Vec::new();
         if bucket.versioning != self.versioning {
@@ -267,7 +278,7 @@ impl SourceSettings {
 /// Whether a subresource differs from that of a new bucket.
 fn is_set(name: &str, document: &Element) -> bool {
     match name {
-        // A store that does not know the subresource may list the bucket.
+        // A store that does not know the subresource may return a listing of the bucket instead.
         _ if document.name == "ListBucketResult" => false,
         "accelerate" => document.text_of("Status") == Some("Enabled"),
         "requestPayment" => document.text_of("Payer") == Some("Requester"),
@@ -276,7 +287,8 @@ fn is_set(name: &str, document: &Element) -> bool {
     }
 }
 
-/// Lifecycle rules are disabled, because they would delete what the next run copies again.
+/// Disables every lifecycle rule in a setting, because the rules would delete versions that the
+/// next run copies again.
 fn disabled(mut document: Element) -> Element {
     let fields = document.children.iter_mut().flat_map(|rule| &mut rule.children);
     fields.filter(|it| it.name == "Status").for_each(|it| "Disabled".clone_into(&mut it.text));
@@ -289,7 +301,8 @@ pub(super) fn has_enabled_lifecycle_rules(bucket: &Bucket) -> bool {
     rules.and_then(Result::ok).is_some_and(|rules| rules.children.iter().any(is_enabled))
 }
 
-/// Whether the rules are those that were imported, and have been enabled since.
+/// Whether the local lifecycle rules are the imported ones, except that they have been enabled
+/// since.
 fn is_enabled_form(ours: &str, imported: &str) -> bool {
     Element::parse(ours.as_bytes()).is_ok_and(|rules| disabled(rules).to_xml() == imported)
 }
@@ -298,13 +311,13 @@ pub(super) fn adapted(mut element: Element) -> Element {
     if element.name == "KMSMasterKeyID" {
         element.text = master_key_name(&element.text).to_owned();
     }
-    // MinIO's own bookkeeping.
+    // `ExpiryUpdatedAt` is MinIO's internal bookkeeping.
     element.children.retain(|child| child.name != "ExpiryUpdatedAt");
     element.children = element.children.into_iter().map(adapted).collect();
     element
 }
 
-/// The last field of a KMS key's ARN.
+/// The master key's name for a KMS key id: the last field of an ARN, or else the id itself.
 pub(super) fn master_key_name(key_id: &str) -> &str {
     key_id.strip_prefix("arn:").and_then(|arn| arn.rsplit([':', '/']).next()).unwrap_or(key_id)
 }

@@ -26,7 +26,8 @@ use super::{
     source::{ByteStream, Opened, SourceVersion},
 };
 
-/// Returns whether the bytes are equal. If so, the rest is equal afterwards, or a restore fails.
+/// Returns whether a local copy has the same bytes as the source's version. If so, it also updates
+/// differing metadata, tags and locks; a restore fails on those instead.
 pub(super) async fn verify(
     job: &Job<'_>,
     source: &SourceVersion<'_>,
@@ -50,7 +51,8 @@ pub(super) async fn verify(
     Ok(true)
 }
 
-/// A restore updates nothing: it could release a lock that was placed since.
+/// Fails if a version's metadata, tags or locks differ from the source's. A restore updates none of
+/// them, because it could release a lock that was placed since.
 fn require_same_attributes(ours: &Object, found: &Description) -> Outcome<()> {
     let mut differences = Description::of_object(ours).differences(found).into_iter();
     match differences.find(|it| !matches!(it, Difference::Etag | Difference::Checksum)) {
@@ -103,7 +105,8 @@ pub(super) async fn has_same_bytes(
     Ok(compared == copy.size)
 }
 
-/// One edit for each aspect, so that each has its event.
+/// Updates a copy's metadata, tags and locks to the source's. Each kind of change is a separate
+/// edit, so that each emits its own event.
 async fn update(job: &Job<'_>, key: &str, mut copy: Object, found: &Description) -> Result<()> {
     let store = job.store();
     let wanted = &found.metadata;
@@ -115,7 +118,7 @@ async fn update(job: &Job<'_>, key: &str, mut copy: Object, found: &Description)
             Difference::Tags => Kind::PutTags,
             Difference::Retention => Kind::Retention,
             Difference::LegalHold => Kind::LegalHold,
-            // The bytes are equal.
+            // The bytes are already known to be equal.
             Difference::Size | Difference::Etag | Difference::Checksum => continue,
         };
         if object_lock::is_used_by(wanted) {

@@ -1,4 +1,5 @@
-//! MinIO's directory as a source. Its reader blocks, so every call of it runs on the blocking pool.
+//! MinIO's data directory as an import source. The reader does blocking I/O, so every call to it
+//! runs on the blocking pool.
 
 use std::{collections::BTreeMap, ops::Range, path::Path};
 
@@ -22,14 +23,15 @@ use crate::{
 const ONLINE_IMPORT: &str = "Use the online import: run MinIO on this data as a second service, give \
     dulse an empty directory, and run `dulse s3 import http://HOST:PORT` (see \
     docs/reference/minio.md)";
-/// Such a MinIO cannot list versions, which the online import needs.
+/// The advice for a MinIO that stores objects as plain files. Such a MinIO cannot list versions,
+/// which the online import needs.
 const MIRROR: &str = "Run the same release of MinIO on this data as a second service, give dulse an \
     empty directory, and copy with `mc mirror --preserve MINIO_ALIAS DULSE_ALIAS`. Then create the \
     users and the buckets' settings again (see docs/reference/minio.md)";
-/// Further unfinished uploads are only counted.
+/// The maximum number of unfinished uploads that get their own warning. The rest are only counted.
 const MAX_NAMED_UPLOADS: usize = 20;
 
-/// The error says what to do.
+/// Opens MinIO's data directory. The error message tells the operator what to do instead.
 pub fn open_drive(dir: &Path, kms_key: Option<KmsKey>) -> Result<Drive, String> {
     if let Ok(false) = dir.join(SYSTEM_DIR).try_exists() {
         return Err(format!(
@@ -43,7 +45,7 @@ pub fn open_drive(dir: &Path, kms_key: Option<KmsKey>) -> Result<Drive, String> 
     })
 }
 
-/// Names what only MinIO can read.
+/// Fails if the survey found files that dulse cannot read, and names some of them.
 pub fn refuse_unsupported(survey: &Survey) -> Result<(), String> {
     match survey.unsupported_count {
         0 => Ok(()),
@@ -55,7 +57,8 @@ pub fn refuse_unsupported(survey: &Survey) -> Result<(), String> {
     }
 }
 
-/// A warning for each of the drive's unfinished multipart uploads, which no import copies. This blocks.
+/// A warning for each of the drive's unfinished multipart uploads, which no import copies. Does
+/// blocking I/O.
 pub fn describe_uploads(drive: &Drive) -> Vec<String> {
     let uploads = match drive.uploads() {
         Ok(uploads) => uploads,
@@ -74,14 +77,15 @@ pub fn describe_uploads(drive: &Drive) -> Vec<String> {
     lines
 }
 
-/// What the objects in a bucket's directory need of their bucket.
+/// The bucket features that the objects in a bucket's directory require.
 #[derive(Clone, Copy, Default)]
 pub(in crate::import) struct Needs {
     pub(in crate::import) versioning: bool,
     pub(in crate::import) object_lock: bool,
 }
 
-/// This reads the metadata of all the bucket's objects.
+/// Finds out whether a bucket's objects require versioning or object lock. Reads the metadata of
+/// all its objects.
 pub(super) async fn needs(drive: &Drive, bucket: &str) -> Outcome<Needs> {
     let walk = drive.walk(bucket);
     blocking(move || {
@@ -101,7 +105,7 @@ pub(super) async fn needs(drive: &Drive, bucket: &str) -> Outcome<Needs> {
     .await
 }
 
-/// A key that cannot be read counts as an object.
+/// Whether a bucket's directory contains any object. A key that cannot be read counts as an object.
 pub(super) async fn has_objects(drive: &Drive, bucket: &str) -> Outcome<bool> {
     let mut walk = drive.walk(bucket);
     blocking(move || Ok(walk.any(|entry| matches!(entry, Entry::Key(..))))).await
@@ -117,7 +121,7 @@ pub(super) async fn blocking<T: Send + 'static>(
 pub(super) async fn list_buckets(drive: &Drive) -> Outcome<BTreeMap<String, u64>> {
     let drive = drive.clone();
     blocking(move || {
-        // Damaged settings fail their own bucket, when they are read again.
+        // Ignore corrupt settings here: they fail only their own bucket, when they are read again.
         let created_ms = |name: &str| drive.settings(name).map_or(0, |it| it.created_ms);
         Ok(drive.buckets()?.iter().map(|name| (name.clone(), created_ms(name))).collect())
     })
@@ -141,7 +145,8 @@ pub(super) async fn is_gone(drive: &Drive, path: ObjectPath<'_>, id: &str) -> Ou
     Ok(blocking(move || drive.versions(&bucket, &key)).await?.iter().all(|it| it.id != id))
 }
 
-/// Metadata that no upload could have here is left out, and `omit` learns what and why.
+/// Opens a version in MinIO's directory for reading. Metadata that dulse would reject in an upload
+/// is left out, and `omit` gets a message for each such entry.
 pub(super) fn open(record: &Version, omit: impl Fn(String)) -> Outcome<Opened> {
     let mut headers = HeaderMap::new();
     headers.insert(CONTENT_LENGTH, record.size().into());
@@ -165,7 +170,7 @@ pub(super) fn open(record: &Version, omit: impl Fn(String)) -> Outcome<Opened> {
 type Entries = BTreeMap<String, String>;
 type EntriesOf = fn(&mut ObjectMetadata) -> &mut Entries;
 
-/// Keeps as many entries as fit, the shortest first.
+/// Reduces metadata to dulse's limits by keeping as many entries as fit, shortest first.
 fn within_limits(mut metadata: ObjectMetadata, omit: impl Fn(String)) -> ObjectMetadata {
     let kinds: [(&str, EntriesOf); 3] = [
         ("header", |it| &mut it.headers),

@@ -11,12 +11,12 @@ use super::{
 };
 use crate::import::{failure::Outcome, job::Job, report::Subject};
 
-/// Read by one call on the blocking pool.
+/// The number of versions that one call on the blocking pool reads.
 const VERSIONS_PER_BATCH: usize = 250;
 
 pub(in crate::import) struct DirectoryKeys<'a> {
     job: &'a Job<'a>,
-    /// None at the end.
+    /// The directory walk. `None` once it has ended.
     walk: Option<Walk>,
     batch: VecDeque<Entry>,
     stray: Option<PathBuf>,
@@ -61,7 +61,7 @@ impl<'a> DirectoryKeys<'a> {
     }
 }
 
-/// Also returns the walk, unless it has ended.
+/// Reads the next batch of entries. Returns the walk too, unless it has ended.
 fn next_batch(mut walk: Walk) -> (VecDeque<Entry>, Option<Walk>) {
     let mut batch = VecDeque::new();
     let mut versions = 0;
@@ -73,7 +73,8 @@ fn next_batch(mut walk: Walk) -> (VecDeque<Entry>, Option<Walk>) {
     (batch, Some(walk))
 }
 
-/// As MinIO would list them, so that either source can continue the other's import.
+/// A key's versions exactly as MinIO's S3 API would list them, so that an online import and a
+/// directory import can continue each other.
 fn listing(key: &str, records: &[Version]) -> Vec<Listed> {
     let listed = |(record, position): (&Version, usize)| Listed {
         key: key.to_owned(),

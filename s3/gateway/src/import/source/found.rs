@@ -1,4 +1,4 @@
-//! What either source reports of a key and of a version.
+//! What both kinds of source report about a key and a version.
 
 use bytes::Bytes;
 use dulse_s3_minio::Version;
@@ -16,12 +16,12 @@ pub(super) const STORAGE_CLASSES: &str = "storage classes are not copied";
 #[derive(Default)]
 pub(in crate::import) struct History {
     pub(in crate::import) listed: Vec<Listed>,
-    /// The record of each, if the source is a directory.
+    /// MinIO's stored record of each listed version. Empty unless the source is a directory.
     pub(super) records: Vec<Version>,
 }
 
 impl History {
-    /// The position of the current version. None if the key is deleted.
+    /// The index of the key's current version. `None` if the key is deleted.
     pub(in crate::import) fn current(&self) -> Option<usize> {
         self.listed.len().checked_sub(1).filter(|newest| !self.listed[*newest].is_marker)
     }
@@ -31,7 +31,7 @@ pub(in crate::import) type ByteStream = BoxStream<'static, Outcome<Bytes>>;
 
 pub(in crate::import) struct Opened {
     pub(in crate::import) found: Description,
-    /// Its encryption in the source.
+    /// The version's encryption in the source.
     pub(in crate::import) sse: Option<Sse>,
     pub(in crate::import) body: ByteStream,
 }

@@ -1,4 +1,4 @@
-//! The keys of a source's bucket.
+//! Iterates over the keys of a source's bucket, for both kinds of source.
 
 use super::{directory_keys::DirectoryKeys, found::History, online::OnlineKeys, store::Source};
 use crate::import::{failure::Outcome, job::Job};
@@ -16,7 +16,8 @@ impl<'a> SourceKeys<'a> {
         }
     }
 
-    /// Keys ascend only as far as a running store's pages do.
+    /// The next key and its versions. Keys usually ascend, but a running store may list some out of
+    /// order.
     pub(in crate::import) async fn next(&mut self) -> Outcome<Option<(String, History)>> {
         match self {
             Self::Online(keys) => keys.next().await,

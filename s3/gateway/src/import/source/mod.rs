@@ -1,5 +1,5 @@
-//! What an import reads: a running S3 store, or MinIO's directory. Nothing else in it tells them apart, except for
-//! the settings that only the directory has.
+//! The sources of an import: a running S3 store, or MinIO's data directory. The rest of the import
+//! treats them alike, except for the settings that only the directory has.
 
 mod directory;
 mod directory_keys;

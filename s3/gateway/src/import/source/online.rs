@@ -1,4 +1,4 @@
-//! A running S3 store as a source. It may take writes meanwhile.
+//! A running S3 store as an import source. It may take writes during the import.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -36,7 +36,7 @@ use crate::import::{
     settings::{grants_to_others, master_key_name},
 };
 
-/// All versions of a key are in memory together.
+/// The maximum number of versions of one key, because all of them are held in memory together.
 const MAX_VERSIONS_PER_KEY: usize = 250_000;
 const HIDDEN_KEYS: &str = "MinIO does not list a key such as a/b while a key a has any version, so such keys are \
     not copied: search its drives for them, as \"Keys that MinIO hides\" in docs/reference/minio.md shows";
@@ -45,10 +45,11 @@ pub(in crate::import) struct OnlineKeys<'a> {
     job: &'a Job<'a>,
     remote: &'a Remote,
     has_permissions: bool,
-    /// None at the end.
+    /// The position of the next listing page. `None` after the last page.
     cursor: Option<Cursor>,
     fetched: BTreeMap<String, Vec<Listed>>,
-    /// The key that the next page may continue.
+    /// The last key of the previous page and its versions so far, if the next page may have more of
+    /// them.
     unfinished: Option<(String, Vec<Listed>)>,
     warned: BTreeSet<&'static str>,
 }
@@ -122,7 +123,8 @@ impl<'a> OnlineKeys<'a> {
     }
 }
 
-/// A GET silently omits the tags and locks that its caller may not read.
+/// Checks that the source's access key may read tags and locks, because a GET silently omits those
+/// that its caller may not read.
 async fn check_permissions(job: &Job<'_>, remote: &Remote, version: &Listed) -> Outcome<()> {
     let has_locks = object_lock::is_enabled(&buckets::find(job.store(), job.bucket).await?);
     let names: &[&str] =
@@ -141,7 +143,7 @@ async fn check_permissions(job: &Job<'_>, remote: &Remote, version: &Listed) -> 
     Ok(())
 }
 
-/// By GET, because the 404 of a HEAD could be a proxy's, or be about the bucket.
+/// One listed version in a running S3 store.
 pub(in crate::import) struct OnlineVersion<'a> {
     pub(super) job: &'a Job<'a>,
     pub(super) remote: &'a Remote,
@@ -153,7 +155,8 @@ impl OnlineVersion<'_> {
         let Self { job, remote, listed } = self;
         let read = remote.read(method, job.source_path(&listed.key), Some(&listed.version_id));
         let (found, response) = read.await.map_err(Failure::of_read)?;
-        // The ETag alone does not tell: SeaweedFS lists another one than it serves.
+        // A different ETag alone proves no replacement: SeaweedFS lists a different ETag than it
+        // serves.
         let modified_secs = response.header("last-modified").and_then(parse_http_date);
         let is_replaced = listed.version_id == NULL_VERSION
             && found.etag != listed.etag
@@ -200,7 +203,7 @@ impl OnlineVersion<'_> {
         found: &Description,
         range: &Range<u64>,
     ) -> Outcome<ByteStream> {
-        // No range of HTTP is empty, but the body of a HEAD is.
+        // HTTP has no empty range, so use the empty body of a HEAD.
         if range.is_empty() {
             let response = self.remote.send(self.request(Method::HEAD, found)).await;
             return response.map(body_of).map_err(Failure::of_read);
@@ -234,7 +237,8 @@ fn body_of(response: Response) -> ByteStream {
     response.into_stream().map_err(Failure::Source).boxed()
 }
 
-/// What is encrypted in the source is never stored as plaintext.
+/// The encryption that the source's response reports, so that an encrypted version is never stored
+/// as plaintext.
 fn encryption_of(response: &Response) -> Result<Option<Sse>> {
     let key_id =
         response.header("x-amz-server-side-encryption-aws-kms-key-id").map(master_key_name);

@@ -14,12 +14,12 @@ use crate::import::failure::{Failure, Outcome};
 
 pub enum Source {
     Online(Box<Remote>),
-    /// With MinIO's root key, which its files do not have.
+    /// MinIO's data directory, with MinIO's root key, which its files do not contain.
     Directory(Drive, Option<Keys>),
 }
 
 impl Source {
-    /// When each was created, in milliseconds since 1970.
+    /// The source's buckets by name, with their creation times in milliseconds since 1970.
     pub(in crate::import) async fn list_buckets(&self) -> Outcome<BTreeMap<String, u64>> {
         match self {
             Self::Online(remote) => Ok(remote.list_buckets().await?),
@@ -27,7 +27,8 @@ impl Source {
         }
     }
 
-    /// Those that were not deleted, but cannot be listed.
+    /// The buckets that MinIO has settings for, but whose directories are missing. Empty for a
+    /// running store.
     pub(in crate::import) async fn missing_buckets(&self) -> Outcome<Vec<String>> {
         let Self::Directory(drive, _) = self else { return Ok(Vec::new()) };
         let drive = drive.clone();
@@ -40,7 +41,8 @@ impl Source {
         Ok(!directory::has_objects(drive, bucket).await?)
     }
 
-    /// For a bucket whose settings MinIO has lost. A running store has them.
+    /// The features that a bucket's objects require, for a bucket whose settings MinIO has lost.
+    /// Returns none for a running store, which has its settings.
     pub(in crate::import) async fn needs(&self, bucket: &str) -> Outcome<Needs> {
         let Self::Directory(drive, _) = self else { return Ok(Needs::default()) };
         directory::needs(drive, bucket).await
@@ -61,7 +63,8 @@ impl Source {
         }
     }
 
-    /// A subresource that is an XML document with this root.
+    /// A bucket's subresource, parsed as an XML document with the root element `root`. `None` if it
+    /// is not set.
     pub(in crate::import) async fn setting(
         &self,
         bucket: &str,
@@ -72,12 +75,13 @@ impl Source {
             return Ok(remote.setting(bucket, name, root).await?);
         }
         let Some(xml) = self.subresource(bucket, name).await? else { return Ok(None) };
-        // MinIO keeps some roots as its client has named them.
+        // MinIO stores some documents under whichever root name its client used.
         let document = Element::parse(&xml).map_err(Failure::Refused)?;
         Ok(Some(Element { name: root.to_owned(), ..document }))
     }
 
-    /// Whether the source denies having a version.
+    /// Whether the source confirms that it does not have a version. A running store is asked with
+    /// GET, because the 404 of a HEAD could come from a proxy or be about the bucket.
     pub(in crate::import) async fn is_gone(
         &self,
         path: ObjectPath<'_>,
@@ -94,7 +98,7 @@ async fn is_gone_online(remote: &Remote, path: ObjectPath<'_>, version_id: &str)
     match remote.send(Request::object(Method::GET, path, Some(version_id))).await {
         Ok(_) => Ok(false),
         Err(error) if error.has_code("NoSuchKey") || error.has_code("NoSuchVersion") => Ok(true),
-        // A delete marker.
+        // The version exists, and is a delete marker.
         Err(error) if error.status() == Some(StatusCode::METHOD_NOT_ALLOWED) => Ok(false),
         Err(error) => Err(error.into()),
     }

@@ -45,7 +45,8 @@ impl<'a> SourceVersion<'a> {
         }
     }
 
-    /// Fails unless it is still the listed version. The method is HEAD if the body will not be read.
+    /// Opens the version for reading, and fails if the source has replaced or deleted it since the
+    /// listing. Pass HEAD as `method` if the body will not be read.
     pub(in crate::import) async fn open(&self, method: Method) -> Outcome<Opened> {
         match self {
             Self::Online(version) => {
@@ -60,7 +61,8 @@ impl<'a> SourceVersion<'a> {
         }
     }
 
-    /// Those from which its ETag follows. None if the source does not tell them.
+    /// The sizes of the parts that the version's ETag was computed from. `None` if the source does
+    /// not report them.
     pub(in crate::import) async fn part_sizes(
         &self,
         found: &Description,
@@ -87,7 +89,8 @@ impl<'a> SourceVersion<'a> {
         }
     }
 
-    /// A running store verifies its own.
+    /// Reads a version in MinIO's directory to its end, to verify its block checksums. Does nothing
+    /// for a running store, which verifies its own.
     pub(in crate::import) async fn verify_blocks(&self) -> Outcome<()> {
         if let Self::Directory(.., record) = self {
             let mut blocks = directory::read(record, 0..record.size());
