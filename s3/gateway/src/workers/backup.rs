@@ -33,10 +33,12 @@ use dulse_shared::{
     wire::{Code, Problem, behind_all},
 };
 
-/// Attempts to reach the catalog when a hold ends, so that one election does not fail a whole backup.
+/// The number of attempts to reach the catalog when a hold is released, so that one election does
+/// not fail a whole backup.
 const RELEASE_ATTEMPTS: usize = 10;
 
-/// While it is held, no needle that the catalog referenced at or after its start is deleted.
+/// A hold on garbage collection. While it is held, no needle that the catalog referenced at or
+/// after its start is deleted.
 pub struct GcHold {
     catalog: Arc<dyn Catalog>,
     key: String,
@@ -51,8 +53,8 @@ impl GcHold {
         Self::acquire_as(catalog, rand::random()).await
     }
 
-    /// Takes a new hold under a random number that was never used, and that the caller can keep for
-    /// [`Self::abandon`].
+    /// Takes a new hold under the id `holder`, which must be a random number that was never used.
+    /// The caller can save it for [`Self::abandon`].
     pub async fn acquire_as(catalog: Arc<dyn Catalog>, holder: u64) -> Result<Self, Problem> {
         let key = Hold::key(holder);
         let mut txn = Transaction::new(&*catalog);
@@ -69,7 +71,7 @@ impl GcHold {
         Ok(())
     }
 
-    /// Fails only if the hold is known to be lost.
+    /// Renews the hold. Fails only if the hold is known to be lost; other errors are logged.
     pub async fn renew(&self) -> Result<(), Problem> {
         match self.touch().await {
             Ok(true) => {}
@@ -81,7 +83,8 @@ impl GcHold {
         Ok(())
     }
 
-    /// Ends the hold. Succeeds only if it was in force throughout: a lapsed hold's row never returns.
+    /// Releases the hold. Succeeds only if it was in force the whole time, which is certain if its
+    /// row still exists, because an expired hold's row is never recreated.
     pub async fn release(&self) -> Result<(), Problem> {
         let mut attempts = 1;
         loop {
@@ -103,7 +106,7 @@ impl GcHold {
         Ok(())
     }
 
-    /// Rewrites the row, and returns whether it still existed.
+    /// Rewrites the hold's row, and returns whether it still existed.
     async fn touch(&self) -> Result<bool> {
         let mut txn = Transaction::new(&*self.catalog);
         while txn.get::<Hold>(self.key.clone()).await?.is_some() {
@@ -123,8 +126,9 @@ fn lost() -> Problem {
     )
 }
 
-/// Records the run that follows `previous_run` in a series of backups, and returns its number. The first
-/// follows 0. None if the catalog does not descend from the one that the previous run exported.
+/// Records the run that follows `previous_run` in a series of backups, and returns its number. Pass
+/// 0 for the first run. `None` if the catalog does not descend from the one that the previous run
+/// exported.
 pub async fn continue_series(
     catalog: &dyn Catalog,
     series: u64,
@@ -141,13 +145,15 @@ pub async fn is_catalog_outdated(catalog: &dyn Catalog) -> Result<bool, Problem>
 /// Finds the needles that an export of the catalog needs.
 #[derive(Default)]
 pub struct References {
-    /// The parts' needles by upload, until the garbage rows have shown which uploads are dead.
+    /// The parts' needles by upload id. They are held back until the garbage rows have shown which
+    /// uploads are dead.
     parts: BTreeMap<String, Vec<Fid>>,
     master_keys: BTreeSet<KeyVersion>,
 }
 
 impl References {
-    /// Takes the next row in key order, and returns needles that are now known to be needed.
+    /// Adds the export's next row, in key order. Returns the needles that are now known to be
+    /// needed.
     pub fn add(&mut self, key: &str, value: &str) -> Result<Vec<Fid>, Problem> {
         if Table::Objects.contains(key) || Table::Versions.contains(key) {
             let object = codec::decode::<Object>(key, value)?;
@@ -180,27 +186,29 @@ impl References {
         self.master_keys.extend(envelope.and_then(Envelope::master_key).cloned());
     }
 
-    /// The versions of master keys that the rows so far are encrypted with.
+    /// The master key versions that the rows added so far are encrypted with.
     pub fn master_keys(&self) -> Vec<KeyVersion> {
         self.master_keys.iter().cloned().collect()
     }
 
-    /// The remaining needles, after the last row.
+    /// Returns the remaining needed needles. Call it after the last row.
     pub fn finish(self) -> Vec<Fid> {
         self.parts.into_values().flatten().collect()
     }
 }
 
-/// When a row is restored.
+/// The phase of a restore in which a catalog row is written.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum RestorePhase {
-    /// First, while no request or lifecycle rule can reach it.
+    /// The first phase: all rows but the buckets', which no request or lifecycle rule can reach
+    /// yet.
     Contents,
-    /// Last: a bucket's row makes its contents visible.
+    /// The last phase: the buckets' rows, which make their contents visible.
     Buckets,
 }
 
-/// None for a row that describes the running cluster rather than its data.
+/// The phase in which the row with this key is restored. `None` for a row that is not restored,
+/// because it describes the running cluster rather than its data.
 pub fn restore_phase(key: &str) -> Option<RestorePhase> {
     use Table::{
         BackupSeries, Buckets, Gateways, Holds, Lease, OpenBatches, SealedBatches, Status,
@@ -214,7 +222,8 @@ pub fn restore_phase(key: &str) -> Option<RestorePhase> {
     Some(if Buckets.contains(key) { RestorePhase::Buckets } else { RestorePhase::Contents })
 }
 
-/// The value that a row gets when it is restored at `wall_ms`. None if the cluster keeps its own.
+/// The value that a row gets when it is restored at `wall_ms`. `None` if the cluster keeps its own
+/// value instead.
 pub fn restored_value(
     key: &str,
     value: Arc<str>,
@@ -246,8 +255,8 @@ pub fn access_key_range() -> (String, String) {
     range(Table::AccessKeys)
 }
 
-/// The half-open key ranges of all users, groups, roles, managed policies and providers, and of their names.
-/// Each comes before those that it refers to.
+/// The half-open key ranges of all users, groups, roles, managed policies and providers, and of the
+/// generations of their names. Each range comes before the ranges that its rows refer to.
 pub fn identity_ranges() -> Vec<(String, String)> {
     IdentityKind::ALL
         .iter()

@@ -15,24 +15,25 @@ use dulse_shared::{net::metrics::Metrics, wire::S3Totals};
 use parking_lot::Mutex;
 use prometheus_client::metrics::{family::Family, gauge::Gauge};
 
-/// Buckets beyond this, in the order of their names, have no series.
+/// The maximum number of buckets with metric series. The first ones by name get them.
 const MAX_BUCKETS: usize = 1_000;
-/// The totals stop here, so that counting does not load the catalog.
+/// The maximum number of buckets that the cluster's totals include, so that counting does not
+/// overload the catalog.
 const MAX_COUNTED: usize = 10_000;
 
-/// What a bucket holds. The numbers are absent while it is being counted.
+/// A bucket's usage and quota. The usage figures are `None` while the bucket is being counted.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct BucketUsage {
     /// The bucket's name.
     pub bucket: String,
-    /// The size of its current and noncurrent versions.
+    /// The total size of the bucket's current and noncurrent versions.
     pub bytes: Option<u64>,
-    /// Its current versions.
+    /// The number of current versions.
     pub objects: Option<u64>,
-    /// Its current and noncurrent versions, without delete markers.
+    /// The number of current and noncurrent versions, without delete markers.
     pub versions: Option<u64>,
-    /// Its limits.
+    /// The bucket's quota.
     pub quota: Quota,
 }
 
@@ -50,7 +51,7 @@ impl BucketUsage {
     }
 }
 
-/// The first `limit` buckets.
+/// The usage of the first `limit` buckets by name.
 pub async fn list(store: &Store, limit: usize) -> Result<Vec<BucketUsage>> {
     let mut walk = store.walk(Table::Buckets.prefix());
     let mut listed = Vec::new();
@@ -70,7 +71,8 @@ pub async fn list(store: &Store, limit: usize) -> Result<Vec<BucketUsage>> {
     Ok(listed)
 }
 
-/// Sums up the buckets' counters for this gateway's reports. After a failure it reports none.
+/// Adds up the buckets' counters for this gateway's reports to the masters. After a failure, the
+/// reports have no totals.
 pub(crate) async fn count_totals(store: &Store) -> Result<()> {
     let counted = list(store, MAX_COUNTED).await.map(|listed| {
         let mut totals = S3Totals::default();
@@ -84,7 +86,7 @@ pub(crate) async fn count_totals(store: &Store) -> Result<()> {
     counted.map(drop)
 }
 
-/// Bucket names need no escaping.
+/// The `bucket` label of a metric series. Bucket names need no escaping.
 type Labels = [(&'static str, String); 1];
 type Field = fn(&BucketUsage) -> Option<u64>;
 
@@ -98,7 +100,7 @@ const SERIES: [(&str, &str, Field); 5] = [
 
 pub(crate) struct BucketMetrics {
     families: [Family<Labels, Gauge>; SERIES.len()],
-    /// The buckets that have series.
+    /// The names of the buckets that currently have metric series.
     shown: Mutex<Vec<String>>,
 }
 
@@ -108,7 +110,7 @@ impl BucketMetrics {
         Self { families, shown: Mutex::default() }
     }
 
-    /// Updates series in place, so that no scrape misses one.
+    /// Updates the metric series in place, so that no scrape misses one.
     pub(crate) async fn refresh(&self, store: &Store) -> Result<()> {
         let listed = list(store, MAX_BUCKETS).await?;
         let mut usages: HashMap<String, Option<&BucketUsage>> = HashMap::new();

@@ -1,4 +1,4 @@
-//! Checks that every object and part has its needles, and that those say the same.
+//! Checks that every object and part has its needles, and that the needles' records match its row.
 
 use std::{
     collections::{BTreeMap, HashSet},
@@ -22,10 +22,10 @@ use dulse_s3_store::{
 use super::references::filter_map;
 
 const PAGE_ROWS: usize = 200;
-/// Faulty parts whose objects are looked up in one scan of the catalog.
+/// The maximum number of faulty parts whose objects are looked up in one scan of the catalog.
 const PARTS_PER_SCAN: usize = 100_000;
 
-/// Reports each row with a fault, and returns the number of rows.
+/// Calls `report` for each row with a fault, and returns the number of rows checked.
 pub(crate) async fn check_rows(storage: &Storage, mut report: impl FnMut(String)) -> Result<u64> {
     let mut count = 0;
     let mut parts = Vec::new();
@@ -68,7 +68,8 @@ fn name_of(key: &str) -> String {
     name.escape_debug().to_string()
 }
 
-/// A part's row names only its upload, so its object has to be searched for.
+/// Reports faulty parts under the names of their objects. A part's row names only its upload, so
+/// the object must be found by a scan.
 async fn report_parts(
     store: &Store,
     parts: Vec<Finding>,
@@ -100,7 +101,8 @@ async fn report_parts(
     Ok(())
 }
 
-/// The collector deletes a part's needles before its row, and that before the garbage entry.
+/// Drops the findings about parts that are being garbage collected. The collector deletes a part's
+/// needles first, then its row, then the garbage entry.
 async fn without_garbage(store: &Store, mut parts: Vec<Finding>) -> Result<Vec<Finding>> {
     if parts.is_empty() {
         return Ok(parts);
@@ -127,7 +129,8 @@ async fn check_row(storage: &Storage, key: Arc<str>, row: Row) -> Result<Option<
     if faults.is_empty() {
         return Ok(None);
     }
-    // It may have been replaced and collected meanwhile.
+    // Read the row again, because it may have been replaced and its needles collected in the
+    // meantime.
     let [again] = codec::lookup(storage.store.catalog(), [key.to_string()]).await?;
     Ok((again.row == Some(row)).then(|| (key, faults.join(", "))))
 }

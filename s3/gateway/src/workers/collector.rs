@@ -27,26 +27,29 @@ use prometheus_client::metrics::counter::Counter;
 
 use super::time_slice::TimeSlice;
 
-/// They share one read of the holds, which anchors the catalog.
+/// The number of garbage entries that share one read of the holds. That read anchors the catalog.
 const PAGE_ENTRIES: usize = 200;
-/// On PostgreSQL a batch with over 256 keys blocks all other gateways, and lifecycle rules may add 128.
+/// The number of entries or parts deleted in one commit. On PostgreSQL a batch with over 256 keys
+/// blocks all other gateways, and lifecycle rules may add 128 to a batch.
 const ENTRIES_PER_COMMIT: usize = 100;
 const CONCURRENT_ENTRIES: usize = 16;
-/// A hold lapses after one grace period without renewal, but never sooner than this.
+/// The minimum time after which an unrenewed hold expires. Normally it expires after one grace
+/// period.
 const MIN_HOLD_TIMEOUT: Duration = Duration::from_secs(30);
-/// Retries start at 1/32 of the grace period, and double up to four times the grace period.
+/// The first retry delay is the grace period divided by this. The delay then doubles, up to four
+/// times the grace period.
 const FIRST_BACKOFF_DIVISOR: u64 = 32;
 const MAX_DOUBLINGS: u32 = 7;
 
 #[derive(Default)]
 pub(crate) struct Collector {
     pub(crate) deleted_needles: Counter,
-    /// When each hold was first seen at its revision.
+    /// When this gateway first saw each hold, by its key and revision.
     holds_seen: Mutex<BTreeMap<(String, u64), BootTime>>,
 }
 
 impl Collector {
-    /// One whole pass, on this gateway alone.
+    /// Runs one whole pass of garbage collection on this gateway alone.
     pub(crate) async fn collect(&self, storage: &Storage) -> Result<()> {
         let mut result = Ok(());
         for range in self.due_ranges(&storage.store).await? {
@@ -55,7 +58,7 @@ impl Collector {
         result
     }
 
-    /// The rows of a pass: none while everything is held.
+    /// The key ranges of the garbage entries that are due. Empty while a hold covers everything.
     pub(super) async fn due_ranges(&self, store: &Store) -> Result<Vec<Range<String>>> {
         if self.holds(store).await?.contains(&Hold::Everything) {
             return Ok(Vec::new());
@@ -64,7 +67,8 @@ impl Collector {
         Ok(QUEUES.iter().map(|queue| queue.prefix()..keys::garbage(*queue, now_ms, "")).collect())
     }
 
-    /// Collects a range of one queue. A failing entry delays only itself; the last failure is returned.
+    /// Collects the due garbage in a key range of one queue. A failing entry delays only itself,
+    /// and the last failure is returned.
     pub(super) async fn collect_range(
         &self,
         storage: &Storage,
@@ -165,7 +169,8 @@ impl Collector {
         Ok(())
     }
 
-    /// The holds in force. A lapsed one counts until its row is deleted, which its owner then notices.
+    /// The holds that are in force. An expired hold still counts until this function has deleted
+    /// its row, which its owner then notices.
     async fn holds(&self, store: &Store) -> Result<Vec<Hold>> {
         if !outdated::is_current(store.catalog()).await? {
             return Ok(vec![Hold::Everything]);
@@ -186,7 +191,7 @@ impl Collector {
                     );
                     continue;
                 }
-                // It was renewed just now, perhaps for other objects.
+                // The hold was renewed just now, perhaps for other objects.
                 holds.push(Hold::Everything);
             }
             seen.insert(version, since);
@@ -197,7 +202,7 @@ impl Collector {
     }
 }
 
-/// Whether no garbage is due, and there is no hold that could lapse.
+/// Whether no garbage is due, and no hold exists that could expire.
 pub(crate) async fn is_idle(store: &Store) -> Result<bool> {
     let now_ms = store.now().await?.trusted_ms;
     for queue in QUEUES {

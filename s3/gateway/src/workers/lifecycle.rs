@@ -38,23 +38,24 @@ use futures_util::{StreamExt, stream::FuturesUnordered};
 
 use super::time_slice::TimeSlice;
 
-/// In the order of a pass.
+/// The catalog tables that lifecycle rules apply to, in the order in which a pass visits them.
 const TABLES: [Table; 3] = [Table::Objects, Table::Versions, Table::Uploads];
-/// Keys in progress. Clients wait behind their calls for a database connection.
+/// The maximum number of keys handled concurrently. It is limited because client requests queue
+/// behind these calls for a database connection.
 const CONCURRENT_KEYS: usize = 64;
-/// Rows that are held in memory.
+/// The number of rows that are read into memory at a time.
 const CHUNK_ROWS: usize = 400;
 
 type Rows = Vec<(Arc<str>, Row)>;
 /// The surviving newer versions of a key, nearest first.
 type Newer = VecDeque<StoredVersion>;
 
-/// The rows of a pass.
+/// The key ranges that one lifecycle pass covers.
 pub(super) fn ranges() -> Vec<Range<String>> {
     TABLES.iter().map(|table| keys::with_prefix(table.prefix())).collect()
 }
 
-/// One whole pass, on this gateway alone.
+/// Runs one whole pass of lifecycle rules on this gateway alone.
 pub async fn expire(store: &Store) -> Result<()> {
     let mut result = Ok(());
     for range in ranges() {
@@ -63,7 +64,8 @@ pub async fn expire(store: &Store) -> Result<()> {
     result
 }
 
-/// Applies the rules to a range of one table. A bucket or row that fails does not hold up the others.
+/// Applies lifecycle rules to a key range of one table. A bucket or row that fails does not block
+/// the others.
 pub(super) async fn expire_range(
     store: &Store,
     range: &Range<String>,
@@ -124,7 +126,8 @@ struct Pass<'a> {
 }
 
 impl Pass<'_> {
-    /// The rows of the range that the rules with some action could match.
+    /// Scans the rows in this pass's range that a rule with `has_action` could match. `None` if no
+    /// rule has that action.
     fn walk(&self, table: Table, has_action: fn(&Rule) -> bool) -> Option<Walk<'_>> {
         let prefix = self
             .rules
@@ -141,7 +144,8 @@ impl Pass<'_> {
         Walk::over(self.store.catalog(), start.max(matching.start)..end.min(matching.end))
     }
 
-    /// Empty at the end. An error is left to the next call, so that the rows before it are handled.
+    /// Reads the next chunk of rows, which is empty at the end. An error after some rows is left to
+    /// the next call, so that those rows are still handled.
     async fn next_chunk(&self, walk: &mut Walk<'_>) -> Result<Rows> {
         let mut rows = Rows::new();
         while rows.len() < CHUNK_ROWS {
@@ -163,8 +167,9 @@ impl Pass<'_> {
         txn
     }
 
-    /// Listeners rewrite the bucket's row as they come and go, and a migration of the catalog changes its
-    /// revision. Neither must void the rest of the pass.
+    /// Commits a deletion, and returns false on a conflict. If the bucket's row changed only in its
+    /// listeners or, after a catalog migration, only in its revision, the rest of the pass
+    /// continues with the new revision.
     async fn commit(&self, mut txn: Transaction<'_>) -> Result<bool> {
         if txn.commit().await? {
             self.slice.count_deletions(1);
@@ -237,7 +242,8 @@ impl Pass<'_> {
             let jobs = jobs.map(|(rows, newer)| self.expire_versions(rows, newer)).collect();
             result = result.and(concurrently(jobs).await);
             unfinished = newer.pop().unwrap_or_default();
-            // The remainder repeats the last key, whose older versions are judged by its newer ones.
+            // The remaining range starts again at the last key, because its older versions can only
+            // be judged together with its newer ones.
             let has_advanced = !newer.is_empty();
             let last = ObjectPath::of_row(last);
             if has_advanced && self.slice.stops_at(self.store, keys::versions(last)) {
@@ -247,7 +253,8 @@ impl Pass<'_> {
         result
     }
 
-    /// Consecutive versions of one key, newest first.
+    /// Applies the rules to consecutive noncurrent versions of one key, newest first. `newer` holds
+    /// the surviving versions before them.
     async fn expire_versions(&self, rows: &[(Arc<str>, Row)], newer: &mut Newer) -> Result<()> {
         let most_kept =
             self.rules.iter().map(|rule| rule.newer_noncurrent_versions).max().unwrap_or(0);
@@ -272,7 +279,8 @@ impl Pass<'_> {
         result
     }
 
-    /// Returns whether the version was deleted.
+    /// Deletes a noncurrent version or delete marker if a rule expires it, and returns whether it
+    /// did.
     async fn expire_version(&self, version: &StoredVersion, newer: &Newer) -> Result<bool> {
         let key = ObjectPath::of_row(&version.key).key;
         let status = self.bucket.value.replication_status(key, &version.value);
@@ -307,7 +315,8 @@ impl Pass<'_> {
         }
     }
 
-    /// `expiry` is the dialect's.
+    /// Aborts the multipart uploads that are due. `expiry` is the age at which MinIO's dialect
+    /// aborts an upload that no rule covers.
     async fn abort_uploads(&self, expiry: Option<&Stored<Duration>>) -> Result<()> {
         let walk = match expiry {
             Some(_) => Some(self.walk_under(Table::Uploads, "")),
@@ -354,8 +363,9 @@ impl Pass<'_> {
         Ok(())
     }
 
-    /// Newer releases of MinIO count from an upload's start, and older ones from its last part. The later of the two
-    /// aborts nothing that either would have kept.
+    /// Whether an upload and all its parts are older than `expiry`. Newer releases of MinIO count
+    /// from the upload's start, and older ones from its last part, so using the later time aborts
+    /// nothing that either would keep.
     async fn is_abandoned(
         &self,
         upload: &Stored<Upload>,

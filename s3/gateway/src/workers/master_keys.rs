@@ -1,7 +1,9 @@
-//! Follows a gateway's key file, registers its versions in the catalog, and activates those that all have.
+//! Watches a gateway's key file, registers its master key versions in the catalog, and activates
+//! the versions that all gateways have.
 //!
-//! A registration has no expiry date, so neither a wrong clock nor an outage of the catalog can end it. A
-//! gateway deletes one that it has seen unchanged for too long, so the only gateway need not renew its own.
+//! A registration has no expiry date, so neither a wrong clock nor a catalog outage can end it.
+//! Instead, a gateway deletes another's registration once it has seen it unchanged for too long. So
+//! a cluster's only gateway need not renew its own.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -23,16 +25,19 @@ use dulse_s3_store::{
 };
 use dulse_shared::{clock::BootTime, wire::FindingCode};
 
-/// Between two reads of the key file.
+/// The interval between two reads of the key file.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Between two renewals of a registration.
+/// The interval between two renewals of this gateway's registration.
 const RENEW_INTERVAL: Duration = Duration::from_secs(10);
-/// A gateway whose registration stays unchanged for this long is dead.
+/// How long a registration may stay unchanged before its gateway is considered dead.
 const EXPIRY: Duration = Duration::from_secs(40);
-/// After the feature level was raised, all gateways get this long to notice it and register.
+/// How long activation waits after the feature level is raised, so that all gateways can notice
+/// that and register.
 const UPGRADE_PAUSE: Duration = Duration::from_secs(15);
 
-/// Earlier releases ignored MinIO's variable, so nobody may come to depend on it by an upgrade alone.
+/// Whether the cluster uses the master key from `MINIO_KMS_SECRET_KEY`: it has MinIO's dialect, or
+/// that key is already active. Earlier releases ignored the variable, so an upgrade alone must not
+/// make data depend on it.
 async fn has_opted_in(store: &Store, keys: &KeyFile) -> Result<bool> {
     if dialect::read(store).await? == Dialect::Minio {
         return Ok(true);
@@ -46,16 +51,16 @@ pub(crate) struct KeyWatcher {
     has_unique_name: bool,
     /// Why the key file could not be read the last time.
     file_error: Option<String>,
-    /// What was last registered, and when.
+    /// The registration that this gateway last wrote, and when.
     registered: Option<(Registration, BootTime)>,
     /// Whether a version in the key file awaits its activation.
     is_waiting: bool,
-    /// The versions that data may need and the key file lacks, as last logged.
+    /// The key versions that data may need but the key file lacks, as last logged.
     missing: Vec<KeyVersion>,
-    /// The revision of each registration, and since when it has been seen.
+    /// The revision of each gateway's registration, and when it was first seen at that revision.
     seen: HashMap<String, (u64, BootTime)>,
     last_at_old_level: Option<BootTime>,
-    /// Whether the store is known to use the key of MinIO's variable.
+    /// Whether the cluster is known to use the master key from `MINIO_KMS_SECRET_KEY`.
     uses_variable: bool,
 }
 
@@ -79,7 +84,8 @@ impl KeyWatcher {
         self.synchronize().await
     }
 
-    /// An invalid file leaves the keys as they were, so that a typing error causes no outage.
+    /// Reads the key file again. An invalid file leaves the keys unchanged, so that a typo causes
+    /// no outage.
     async fn reload(&mut self) -> Result<()> {
         let keyring = &self.storage.store.keyring;
         let Some(KeyFile { path, .. }) = keyring.file().filter(|it| !it.is_from_variable()) else {
@@ -101,7 +107,8 @@ impl KeyWatcher {
         Ok(())
     }
 
-    /// Does nothing while the registration is fresh and no version awaits its activation.
+    /// Registers this gateway's key versions and activates new ones. Does nothing while the
+    /// registration is fresh and no version awaits activation.
     pub(crate) async fn synchronize(&mut self) -> Result<()> {
         let storage = self.storage.clone();
         let store = &storage.store;
@@ -113,7 +120,7 @@ impl KeyWatcher {
         let mut file = store.keyring.file();
         if let Some(keys) = file.as_ref().filter(|it| it.is_from_variable() && !self.uses_variable)
         {
-            // The exchange below reports an outage of the catalog.
+            // Ignore an error here: the exchange below reports a catalog outage.
             self.uses_variable = has_opted_in(store, keys).await.unwrap_or(false);
         }
         file.take_if(|it| it.is_from_variable() && !self.uses_variable);
@@ -130,7 +137,8 @@ impl KeyWatcher {
         }
         let result = self.exchange(store, own, is_fresh).await;
         if result.is_err() {
-            // The others may have been unable to renew theirs.
+            // Restart the expiry timers, because the other gateways may have been unable to renew
+            // their registrations too.
             store.set_only_gateway(false);
             self.seen.clear();
             self.registered = None;
@@ -175,7 +183,8 @@ impl KeyWatcher {
         self.missing = missing;
     }
 
-    /// The commit depends on all registrations, so it conflicts with a gateway that has just joined.
+    /// Activates the key versions that all live gateways have, and deletes dead registrations. The
+    /// commit depends on all registrations, so it conflicts if a gateway has just joined.
     async fn activate(&mut self, store: &Store) -> Result<Activations> {
         let mut txn = store.begin();
         loop {
@@ -221,7 +230,8 @@ impl KeyWatcher {
         row.key != self.row_key() && (is_earlier_run || is_expired)
     }
 
-    /// Spares the others the wait for the expiry. A gateway with a unique name does that when it returns.
+    /// Deletes this gateway's registration at shutdown, so that the others need not wait for it to
+    /// expire. A gateway with a unique name does that when it restarts instead.
     pub(crate) async fn deregister(&self) -> Result<()> {
         if self.has_unique_name || self.registered.is_none() {
             return Ok(());

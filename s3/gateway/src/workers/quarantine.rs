@@ -1,8 +1,9 @@
-//! Quarantine: needles that no row references, kept because the catalog may be the one that is wrong.
+//! Quarantine: needles that no row references, which are kept because it may be the catalog that is
+//! wrong.
 //!
-//! A needle leaves quarantine only by a commit that claims its row: a rebuild's or a purge's. A row may be
-//! stale, so both first confirm that its needle is still unreferenced. What is known to be garbage has no
-//! row here: see `retained`.
+//! A needle leaves quarantine only through a commit of a rebuild or a purge that claims its row. A
+//! row may be stale, so both first confirm that its needle is still unreferenced. Known garbage has
+//! no quarantine row: see `retained`.
 
 use std::collections::{HashMap, HashSet};
 
@@ -35,7 +36,8 @@ pub(crate) type Quarantined = Stored<Needle>;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum InProgress {
     Skip,
-    /// Seal its batch, which fails that upload. Skipped at feature level 1, whose gateways ignore seals.
+    /// Seal the needle's fid batch, which makes that upload fail. At feature level 1, whose
+    /// gateways ignore seals, the needle is skipped instead.
     Fence,
 }
 
@@ -43,7 +45,8 @@ fn key_of(needle: &Needle) -> String {
     keys::quarantine(needle.record.path(), needle.fid)
 }
 
-/// Adds those of `needles` that may be unreferenced for good, and are not yet in quarantine.
+/// Adds to `suspects` the needles that may be permanently unreferenced and are not yet in
+/// quarantine.
 pub(crate) async fn add_suspects(
     storage: &Storage,
     suspects: &mut Suspects,
@@ -58,11 +61,12 @@ pub(crate) async fn add_suspects(
     if needles.is_empty() {
         return Ok(());
     }
-    // This looks for their rows again, because an upload may have committed before its batch ended.
+    // `add` looks for the needles' rows again, because an upload may have committed before its
+    // batch ended.
     suspects.add(storage, outside_uploads(storage, needles, in_progress).await?).await
 }
 
-/// Those of `needles` that no upload can commit any more.
+/// Keeps only the needles that no upload in progress can still commit.
 async fn outside_uploads(
     storage: &Storage,
     mut needles: Vec<Needle>,
@@ -76,7 +80,8 @@ async fn outside_uploads(
     let is_in_batch = |needle: &mut Needle| batches.iter().any(|it| it.value.contains(needle.fid));
     let recent: Vec<Needle> = needles.extract_if(.., is_in_batch).collect();
     if in_progress == InProgress::Fence && !recent.is_empty() && are_seals_enforced(store).await? {
-        // Garbage is no reason to fail uploads. Few pages have needles of open batches, and scan for it.
+        // Do not fail uploads for needles that are merely garbage. That check scans the garbage
+        // queue, but few pages have needles of open batches.
         let recent = references::unreferenced(storage, recent).await?;
         for Stored { value: batch, .. } in &batches {
             if recent.iter().any(|needle| batch.contains(needle.fid)) {
@@ -97,7 +102,8 @@ pub(super) async fn add_detached(storage: &Storage, fids: Vec<Fid>) -> Result<()
     add(&storage.store, retained::readable(storage, fids).await?).await
 }
 
-/// Quarantines the parts of aborted uploads that were retained, so that they share their manifests' fate.
+/// Moves the retained parts of aborted uploads into quarantine, so that they are restored or purged
+/// together with their manifests.
 pub(super) async fn add_aborted_parts(storage: &Storage) -> Result<()> {
     let mut entries = storage.store.walk(keys::retained_garbage());
     while let Some(entry) = entries.next::<Garbage>().await? {
@@ -114,22 +120,24 @@ pub(crate) async fn add(store: &Store, needles: Vec<Needle>) -> Result<()> {
         let mut txn = store.begin();
         txn.require_absent(key_of(&needle));
         txn.writes.put(key_of(&needle), &needle)?;
-        // On a conflict it is there already.
+        // A conflict means that the needle is already in quarantine.
         txn.commit().await.map(Some)
     };
     filter_map(needles, add).await.map(drop)
 }
 
-/// A walk over the rows whose needles are still unreferenced. It deletes the stale ones.
+/// A scan over the quarantine rows whose needles are still unreferenced. It deletes the stale rows.
 ///
-/// It looks ahead at many rows, so that they share one scan of the garbage queue. The result holds while a
-/// row is unchanged, because whatever references or releases its needle claims it.
+/// It looks ahead at many rows, so that they share one scan of the garbage queue. The result stays
+/// valid while a row is unchanged, because any commit that references or releases its needle claims
+/// the row.
 pub(crate) struct Confirmed<'a> {
     storage: &'a Storage,
     ahead: Walk<'a>,
-    /// Follows over the rows that were examined.
+    /// A second scan that trails `ahead`, over the rows that were already examined.
     behind: Option<Walk<'a>>,
-    /// Their revisions. A row that was written since is left to the next walk.
+    /// The revision of each examined row, by fid. A row that was written since is left to the next
+    /// scan.
     examined: HashMap<Fid, u64>,
     unreferenced: HashSet<Fid>,
 }
@@ -145,7 +153,8 @@ impl<'a> Confirmed<'a> {
         }
     }
 
-    /// All rows of an object are in the same page.
+    /// The next page of confirmed rows, or `None` at the end. All rows of an object are in the same
+    /// page.
     pub(crate) async fn next_page(&mut self) -> Result<Option<Vec<Quarantined>>> {
         loop {
             if let Some(behind) = &mut self.behind
@@ -160,7 +169,8 @@ impl<'a> Confirmed<'a> {
         }
     }
 
-    /// Returns a walk over the rows that it has examined, if there were any.
+    /// Examines the next batch of rows, and returns a scan over them. `None` if there are no more
+    /// rows.
     async fn look_ahead(&mut self) -> Result<Option<Walk<'a>>> {
         let store = &self.storage.store;
         let mut suspects = HashSet::new();
@@ -202,7 +212,7 @@ impl<'a> Confirmed<'a> {
     }
 }
 
-/// The next page of rows, which splits no object.
+/// The next page of quarantine rows, extended so that no object's rows are split across pages.
 async fn next_groups(walk: &mut Walk<'_>) -> Result<Option<Vec<Quarantined>>> {
     let mut rows = walk.take::<Needle>(PAGE_NEEDLES).await?;
     let Some(last) = rows.last().map(|row| row.key.clone()) else { return Ok(None) };
@@ -217,9 +227,10 @@ async fn next_groups(walk: &mut Walk<'_>) -> Result<Option<Vec<Quarantined>>> {
 #[derive(Default, Debug)]
 #[non_exhaustive]
 pub struct PurgeReport {
-    /// Needles that were released to the garbage collector.
+    /// The number of needles that were released to the garbage collector.
     pub released: u64,
-    /// Needles that stay in quarantine because their upload had an object lock that still applies.
+    /// The number of needles that stay in quarantine because their upload had an object lock that
+    /// still applies.
     pub locked: u64,
 }
 
@@ -265,7 +276,8 @@ async fn purge_retained(
 ) -> Result<()> {
     let store = &storage.store;
     let describe = async |entry: Stored<Garbage>| {
-        // Aborted during this purge. Its lock may be in a manifest that has not been read yet.
+        // This upload was aborted during the purge. Its lock may be in a manifest that has not been
+        // read yet.
         if entry.value.is_aborted_upload() {
             return Ok(None);
         }
@@ -291,7 +303,8 @@ async fn purge_retained(
     Ok(())
 }
 
-/// The object locks that uploads were made with. A part's is in the record of its manifest.
+/// Tracks the object locks that quarantined uploads were created with. A part's lock is in the
+/// record of its object's manifest.
 struct Locks {
     now: Time,
     uploads: HashSet<String>,
@@ -302,7 +315,8 @@ impl Locks {
         Self { now, uploads: HashSet::new() }
     }
 
-    /// A manifest must be noted before its parts are asked about.
+    /// Remembers the upload of a locked manifest. Call it for a manifest before `covers` is asked
+    /// about its parts.
     fn note(&mut self, needle: &Needle) {
         if let Some(upload) = needle.record.object.upload.as_ref().filter(|_| self.covers(needle)) {
             self.uploads.insert(upload.id.clone());

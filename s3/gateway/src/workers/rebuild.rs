@@ -1,8 +1,9 @@
-//! Rebuilds catalog rows from the records of quarantined needles. It never has a needle deleted.
+//! Rebuilds catalog rows from the records of quarantined needles. A rebuild never deletes a needle.
 //!
-//! A needle's record does not say whether its upload was acknowledged. So a candidate that would displace an
-//! existing version stays in quarantine unless the operator asks for it. Whatever a rebuild finds to be
-//! garbage it retains as such, so that repeating it changes nothing.
+//! A needle's record does not say whether its upload was acknowledged. So a candidate (an upload
+//! found in quarantine) that would displace an existing version stays in quarantine unless the
+//! operator asks for it. Whatever a rebuild finds to be garbage is retained as garbage, so that
+//! repeating the rebuild changes nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,52 +31,57 @@ use super::{
     retained,
 };
 
-/// The most conflicts, and the most failures, that a report names.
+/// The maximum number of conflicts, and of failures, that a report lists by name.
 const MAX_NAMED: usize = 10_000;
 
 /// The result of a rebuild.
 #[derive(Default, Debug)]
 #[non_exhaustive]
 pub struct RebuildReport {
-    /// Object versions that are back in the catalog.
+    /// The number of object versions that were restored to the catalog.
     pub adopted: u64,
-    /// The first 10,000 candidates that [`OnConflict::Replace`] would adopt.
+    /// The names of the first 10,000 objects that conflict with the catalog, and that
+    /// [`OnConflict::Replace`] would restore.
     pub conflicts: Vec<String>,
-    /// The number of further ones.
+    /// The number of conflicts beyond those in `conflicts`.
     pub more_conflicts: u64,
-    /// Candidates that are incomplete or were overwritten. They stay in quarantine.
+    /// The number of uploads that were not restored because they are incomplete or were
+    /// overwritten. They stay in quarantine.
     pub skipped: u64,
-    /// Those of them that were overwritten.
+    /// How many of the `skipped` uploads were overwritten.
     pub overwritten: u64,
-    /// The first 10,000 candidates that could not be adopted, and why.
+    /// A message for each of the first 10,000 uploads that could not be restored, with the reason.
     pub failures: Vec<String>,
-    /// The number of further ones.
+    /// The number of failures beyond those in `failures`.
     pub more_failures: u64,
-    /// How many candidates stay in quarantine because another bucket now has their bucket's name.
+    /// For each bucket name, the number of uploads that stay in quarantine because the name now
+    /// belongs to another bucket.
     pub bucket_conflicts: BTreeMap<String, u64>,
     /// Buckets that were recreated, without their owner and settings.
     pub created_buckets: BTreeSet<String>,
     /// Buckets whose lifecycle rules were disabled because the catalog was outdated.
     pub disabled_lifecycles: Vec<String>,
-    /// Deleted, overwritten or rejected uploads that an outdated catalog had released. They stay in
-    /// quarantine, and no rebuild restores them unless they are undeleted.
+    /// The number of deleted, overwritten or rejected uploads that an outdated catalog had
+    /// released. They stay in quarantine, and no rebuild restores them unless they are undeleted.
     pub quarantined_garbage: u64,
-    /// Deleted or overwritten uploads that the `undelete` option made candidates again.
+    /// The number of deleted or overwritten uploads that the `undelete` option made restorable
+    /// again.
     pub undeleted: u64,
-    /// Candidates that [`RebuildRun::restores_nothing`] left in quarantine as if they were deleted.
+    /// The number of uploads that [`RebuildRun::restores_nothing`] left in quarantine as if they
+    /// were deleted.
     pub declined: u64,
     /// Whether recent uploads were left out because the cluster is at feature level 1.
     pub skipped_open_batches: bool,
-    /// Whether the catalog was marked as outdated.
+    /// Whether the catalog was marked as outdated when the rebuild began.
     pub was_outdated: bool,
-    /// Whether it still is.
+    /// Whether the catalog is still marked as outdated after the rebuild.
     pub is_outdated: bool,
-    /// Whether a candidate failed for a reason that may pass.
+    /// Whether an upload could not be restored because of a transient error.
     has_transient_failure: bool,
 }
 
 impl RebuildReport {
-    /// Whether another rebuild could restore more. Until then a purge must not run.
+    /// Whether another rebuild could restore more objects. A purge must not run while that is so.
     fn has_left_objects(&self) -> bool {
         !self.conflicts.is_empty()
             || !self.bucket_conflicts.is_empty()
@@ -106,18 +112,21 @@ impl RebuildReport {
     }
 }
 
-/// One rebuild. It begins before the volumes are scanned.
+/// One rebuild and its options. It must begin before the volumes are scanned.
 #[derive(Debug)]
 pub struct RebuildRun {
-    /// What to do with candidates that compete with the catalog's version.
+    /// What to do with a quarantined upload that conflicts with the catalog's version.
     pub on_conflict: OnConflict,
-    /// Buckets that may receive the objects of another bucket with their name.
+    /// The buckets that may receive the objects of a different bucket with the same name.
     pub into_buckets: Vec<String>,
-    /// Whether the scan missed a volume. An outdated catalog then stays paused.
+    /// Whether the scan missed a volume. An outdated catalog then stays marked as outdated, and its
+    /// deletions stay paused.
     pub is_partial: bool,
-    /// Buckets and key prefixes whose deleted and overwritten uploads in quarantine are candidates again.
+    /// The buckets and key prefixes whose deleted and overwritten uploads in quarantine may be
+    /// restored again.
     pub undelete: Vec<(String, String)>,
-    /// Whether all candidates stay in quarantine as if they were deleted. That ends a pause too.
+    /// Whether to restore nothing, and leave all uploads in quarantine as if they were deleted.
+    /// That also ends the pause of an outdated catalog.
     pub restores_nothing: bool,
     marker: Option<Stored<Marker>>,
     skips_open_batches: bool,
@@ -153,7 +162,8 @@ impl RebuildRun {
             None => quarantine::add_aborted_parts(storage).await,
         };
         match rescued {
-            // Garbage may lie on the missing volumes. A pause goes on, and the next run repeats this.
+            // Garbage may be on the missing volumes. An outdated catalog stays paused, and the next
+            // rebuild repeats this step.
             Err(error @ Error::Cluster(_)) if self.is_partial => {
                 report.failures.push(format!("parts of multipart uploads: {error}"))
             }
@@ -207,7 +217,8 @@ impl RebuildRun {
             let mut named = self.undelete.iter();
             named.any(|(bucket, prefix)| record.bucket == *bucket && record.key.starts_with(prefix))
         };
-        // Unless it is paused, the collector may be deleting the other garbage.
+        // Unless the catalog is outdated, the collector may be deleting any garbage that is not
+        // retained.
         let prefixes = match self.marker {
             Some(_) => QUEUES.map(Table::prefix).to_vec(),
             None => vec![keys::retained_garbage()],
@@ -242,7 +253,9 @@ impl RebuildRun {
         Ok(())
     }
 
-    /// Runs before the adoptions, with which a change of their bucket would conflict.
+    /// Creates or adapts the buckets that these records need, and returns the names of the created
+    /// ones. Runs before objects are restored, because changing a bucket would conflict with their
+    /// commits.
     async fn prepare_buckets(&self, store: &Store, records: Vec<&Record>) -> Result<Vec<String>> {
         let mut by_bucket: BTreeMap<&str, Vec<&Record>> = BTreeMap::new();
         for record in records {

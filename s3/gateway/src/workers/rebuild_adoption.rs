@@ -1,5 +1,6 @@
-//! Decides each upload that a rebuild finds in quarantine: it becomes a version, is retained as garbage, or
-//! stays as it is. The commit that decides it claims its needles' rows.
+//! Decides the fate of each upload that a rebuild finds in quarantine: it is adopted as a version,
+//! is retained as garbage, or stays in quarantine. The deciding commit claims the quarantine rows
+//! of its needles.
 
 use std::{
     cmp::Reverse,
@@ -43,19 +44,21 @@ use super::{
 };
 
 const MAX_ADOPTION_ATTEMPTS: usize = 3;
-/// Keeps a commit and its garbage row small.
+/// The maximum number of superseded amendments retained in one commit, which keeps the commit and
+/// its garbage row small.
 const AMENDMENTS_PER_COMMIT: usize = 200;
 
-/// What a rebuild does with a candidate that is newer than the catalog's version, or outlived its data.
+/// What a rebuild does with a quarantined upload that is newer than the catalog's version, or whose
+/// key's version has lost its data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OnConflict {
-    /// Report it, and leave it in quarantine.
+    /// Report the upload as a conflict, and leave it in quarantine.
     Keep,
-    /// Adopt it. A version that it replaces goes into quarantine.
+    /// Restore the upload. A version that it replaces goes into quarantine.
     Replace,
 }
 
-/// What the operator has asked of a rebuild.
+/// The options that the operator has chosen for a rebuild.
 #[derive(Clone, Copy)]
 pub(super) struct Choices<'a> {
     pub(super) on_conflict: OnConflict,
@@ -64,7 +67,9 @@ pub(super) struct Choices<'a> {
 }
 
 impl Choices<'_> {
-    /// Another bucket of the same name may have another owner. One that a rebuild created has none.
+    /// Whether the upload in `record` may be restored into `bucket`. A different bucket with the
+    /// same name may have another owner, so it needs the operator's consent, unless a rebuild
+    /// created it without an owner.
     pub(super) fn may_enter(self, bucket: &Bucket, record: &Record) -> bool {
         record.is_of(bucket)
             || bucket.owner.is_empty()
@@ -87,19 +92,20 @@ pub(super) enum Outcome {
 #[derive(Clone)]
 pub(super) struct Candidate<'a> {
     path: ObjectPath<'a>,
-    /// The stamp in the records of its data.
+    /// The upload's id: the stamp in the records of its data needles.
     id: u64,
-    /// With the stamp and metadata of its newest amendment.
+    /// The object to restore, with the stamp and metadata of its newest amendment.
     object: Object,
-    /// Oldest first.
+    /// The upload's amendments, oldest first.
     amendments: Vec<&'a Quarantined>,
-    /// By offset.
+    /// The upload's data needles, by offset.
     needles: BTreeMap<u64, &'a Quarantined>,
-    /// Of needles that were written twice, with the same bytes both times.
+    /// The duplicates of needles that were written twice with the same bytes.
     copies: Vec<&'a Quarantined>,
-    /// All rows of its key, among which are its parts.
+    /// All quarantine rows of the upload's key, which include its parts.
     siblings: &'a [Quarantined],
-    /// The needles that its manifests list. None unless it was found to be complete.
+    /// The needles that the upload's manifests list. `None` unless the upload was found to be
+    /// complete.
     chunks: Result<Option<Vec<Piece>>>,
 }
 
@@ -114,7 +120,8 @@ pub(super) async fn assemble_key<'a>(
     Ok(Some(candidates))
 }
 
-/// Returns the name and the outcome of each candidate.
+/// Decides each of a key's candidates in order, and returns their names and outcomes. Stops early
+/// after a transient failure.
 pub(super) async fn decide_key(
     storage: &Storage,
     candidates: Vec<Candidate<'_>>,
@@ -133,7 +140,7 @@ pub(super) async fn decide_key(
                 outcome = candidate.clone().decide(storage, choices).await;
             }
         }
-        // After a passing failure, an older version must not take the newer one's place.
+        // After a transient failure, an older version must not take the newer one's place.
         let must_wait = outcome.as_ref().is_err_and(|error| !error.is_corruption());
         outcomes.push((candidate.path.to_string(), outcome));
         if must_wait {
@@ -144,12 +151,12 @@ pub(super) async fn decide_key(
 }
 
 impl<'a> Candidate<'a> {
-    /// The candidates among the rows of one key. In this order, older versions go below newer ones, and
-    /// overwritten ones are recognized.
+    /// Groups one key's quarantine rows into candidates, newest first. In that order, older
+    /// versions are inserted below newer ones, and overwritten ones are recognized.
     pub(super) fn newest_first(rows: &'a [Quarantined]) -> Vec<Self> {
         let mut by_id = BTreeMap::new();
         let mut own: Vec<_> = rows.iter().filter(|row| row.value.record.part.is_none()).collect();
-        // The data first, then the amendments from the oldest on.
+        // Sort the data first, then the amendments from oldest to newest.
         own.sort_by_key(|row| row.value.record.amends.map(|_| row.value.record.object.stamp));
         for row in own {
             let record = &row.value.record;
@@ -190,7 +197,8 @@ impl<'a> Candidate<'a> {
                 (None, None) => Outcome::Incomplete,
             },
         };
-        // Or a later rebuild would restore it, once what stands in its way is deleted.
+        // Retain it as garbage. Otherwise a later rebuild would restore it once the version in its
+        // way is deleted.
         if matches!(outcome, Outcome::Superseded | Outcome::Declined) {
             let mut rows = self.data_rows();
             rows.extend(self.amendments.last());
@@ -201,7 +209,8 @@ impl<'a> Candidate<'a> {
         Ok(outcome)
     }
 
-    /// Only the newest can be restored. There may be too many of the others for the commit that decides it.
+    /// Retains all amendments but the newest as garbage, because only the newest can be restored.
+    /// This takes separate commits, because they may not fit in the deciding one.
     async fn retain_older_amendments(&mut self, storage: &Storage) -> Result<()> {
         let older: Vec<_> =
             self.amendments.drain(..self.amendments.len().saturating_sub(1)).collect();
@@ -217,7 +226,8 @@ impl<'a> Candidate<'a> {
         self.needles.values().chain(&self.copies).copied().collect()
     }
 
-    /// Decides the amendments of a version that the catalog has, with its data. None for other candidates.
+    /// Decides the amendments of a version that the catalog already has with intact data. `None`
+    /// for any other candidate.
     async fn amend_existing(
         &self,
         storage: &Storage,
@@ -242,7 +252,7 @@ impl<'a> Candidate<'a> {
         }
         let earlier = history.amend(&mut txn.writes, &object, storage.store.now().await?)?;
         retained::stage(storage, &mut txn.writes, earlier).await?;
-        // The version has its data, so these are second copies.
+        // The version already has its data, so these needles are duplicates.
         retained::stage_rows(&mut txn, &self.data_rows())?;
         txn.claim(*newest);
         commit_once(&mut txn).await?;
@@ -300,14 +310,15 @@ impl<'a> Candidate<'a> {
             if txn.commit().await? {
                 return Ok(Outcome::Adopted);
             }
-            // Counting a recreated bucket's usage changes its row.
+            // Try again, because counting a recreated bucket's usage changes its row.
             self.object.stamp = record_stamp;
             history =
                 self.position(storage, &mut txn, choices).await?.map_err(|_| Error::Contention)?;
         }
     }
 
-    /// Fills in the object's needles, and returns those that its manifests list. None if any is missing.
+    /// Fills in the object's needles, and returns the needles that its manifests list. `None` if
+    /// any needle is missing.
     async fn assemble(&mut self, storage: &Storage) -> Result<Option<Vec<Piece>>> {
         if self.needles.is_empty() {
             return Ok(None);
@@ -351,7 +362,8 @@ impl<'a> Candidate<'a> {
         Ok((is_complete && has_parts).then_some(chunks))
     }
 
-    /// The history to insert the candidate into, or why it stays out.
+    /// Reads the key's history to insert the candidate into. The inner error is the outcome that
+    /// keeps the candidate out.
     async fn position(
         &mut self,
         storage: &Storage,
@@ -374,7 +386,8 @@ impl<'a> Candidate<'a> {
             if !lacks_data(storage, null).await? {
                 return Ok(Err(Outcome::Superseded));
             }
-            // A record has the time at which its upload began, so a slow one overwrites a later stamp.
+            // A record's stamp is the start of its upload, so a slow upload may have overwritten a
+            // version with a later stamp.
             self.object.stamp = null.stamp;
         } else if is_taken {
             return Ok(Err(Outcome::Superseded));
@@ -388,7 +401,7 @@ impl<'a> Candidate<'a> {
     }
 }
 
-/// A restored version is replicated like a new one, but causes no event.
+/// Queues a restored version for replication, like a new one. It causes no event notification.
 async fn queue_copy(
     store: &Store,
     txn: &mut Transaction<'_>,
@@ -407,7 +420,7 @@ fn amended(object: &Object, amendment: &Quarantined) -> Object {
     Object { stamp, metadata, amendment: Some(amendment.value.fid), origin: None, ..object.clone() }
 }
 
-/// Whether a version has this stamp.
+/// Whether the key already has a version with this stamp.
 async fn is_taken(txn: &mut Transaction<'_>, history: &History<'_>, stamp: u64) -> Result<bool> {
     Ok(history.newest().is_some_and(|newest| newest.value.stamp == stamp)
         || txn.get::<Object>(keys::version(history.path, stamp)).await?.is_some())
@@ -418,7 +431,8 @@ async fn lacks_data(storage: &Storage, object: &Object) -> Result<bool> {
     Ok(found.len() < object.data.len())
 }
 
-/// An encrypted object is adopted even without its key, and then keeps its opaque ETag.
+/// Recomputes a restored object's ETag from its bytes. An encrypted object is restored even without
+/// its key, and then gets its opaque ETag.
 async fn restore_etag(storage: &Storage, path: ObjectPath<'_>, object: &mut Object) -> Result<()> {
     let Some(envelope) = object.encryption.as_deref() else {
         object.etag = compute_etag(storage, path, object, None).await?;

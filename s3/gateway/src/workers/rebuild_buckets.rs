@@ -1,4 +1,5 @@
-//! The buckets that a rebuild adopts objects into. Versioning and object lock follow from their objects.
+//! Recreates the buckets that a rebuild restores objects into. Their versioning and object lock are
+//! inferred from their objects.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +17,7 @@ use dulse_s3_store::{
     },
 };
 
-/// The settings that an object needs of its bucket. Each includes those before it.
+/// The bucket settings that an object requires. Each variant includes those before it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Needs {
     Nothing,
@@ -34,7 +35,9 @@ impl Needs {
     }
 }
 
-/// Returns whether it created the bucket. That has no owner, so only keys with a permission can use it.
+/// Ensures that a bucket exists with the settings in `needs`, and returns whether it had to be
+/// created. A created bucket has no owner, so only access keys with an explicit permission can use
+/// it.
 pub(super) async fn ensure(store: &Store, name: &str, needs: Needs) -> Result<bool> {
     let created_ms = store.now().await?.latest_ms();
     let mut txn = store.begin();
@@ -60,8 +63,9 @@ pub(super) async fn ensure(store: &Store, name: &str, needs: Needs) -> Result<bo
     }
 }
 
-/// A bucket that is no more open than the lost one, as far as its surviving rows tell. Their ACLs may have
-/// been overridden by settings that are gone.
+/// Access settings for a recreated bucket that make it no more open than the lost one, as far as
+/// its surviving rows show. Public access is blocked, because their ACLs and policy may have been
+/// overridden by settings that are lost.
 async fn protections(store: &Store, txn: &mut Transaction<'_>, name: &str) -> Result<Bucket> {
     let policy_digest = bucket_policies::surviving(txn, name).await?;
     let mut has_survivors = policy_digest.is_some();
@@ -81,7 +85,7 @@ async fn protections(store: &Store, txn: &mut Transaction<'_>, name: &str) -> Re
     })
 }
 
-/// Of the rows that outlived their bucket's row.
+/// The bucket settings required by the object rows that survived the loss of their bucket's row.
 async fn needs_of_rows(store: &Store, name: &str) -> Result<Needs> {
     let mut needs = Needs::Nothing;
     for (table, least) in [(Table::Objects, Needs::Nothing), (Table::Versions, Needs::Versioning)] {

@@ -1,7 +1,8 @@
-//! Removes what an outdated catalog could destroy data with: its stale uploads and lifecycle rules.
+//! Disarms the parts of an outdated catalog that could destroy data: its stale multipart uploads
+//! and its lifecycle rules.
 //!
-//! Each step can be repeated, and touches only garbage that is retained or that the marker keeps from being
-//! collected.
+//! Each step can be repeated, and touches only garbage that is retained, or that the outdated
+//! marker protects from collection.
 
 use dulse_s3_store::{
     data::{needles::Needle, storage::Storage},
@@ -22,7 +23,8 @@ use dulse_s3_store::{
 
 use super::{quarantine, rebuild_parts, references::PAGE_NEEDLES, retained};
 
-/// Moves the parts of uploads that may have been completed since into quarantine, beside their manifests.
+/// Moves into quarantine the parts of uploads that may have been completed after the catalog's
+/// state, so that they join their manifests.
 pub(super) async fn rescue_parts(storage: &Storage, marker: &Stored<Marker>) -> Result<()> {
     let store = &storage.store;
     let mut quarantined = store.walk(Table::Quarantine.prefix());
@@ -35,7 +37,7 @@ pub(super) async fn rescue_parts(storage: &Storage, marker: &Stored<Marker>) -> 
             rebuild_parts::commit_once(&mut txn).await?;
         }
     }
-    // Including those that clients have aborted or sent again.
+    // This includes the parts that clients have aborted or uploaded again.
     let has_only_parts = |garbage: &Garbage, needles: &[Needle]| match needles.first() {
         Some(needle) => needle.record.part.is_some(),
         None => garbage.is_aborted_upload(),
@@ -43,8 +45,9 @@ pub(super) async fn rescue_parts(storage: &Storage, marker: &Stored<Marker>) -> 
     rescue_garbage(storage, &QUEUES.map(Table::prefix), has_only_parts).await.map(drop)
 }
 
-/// Turns the garbage entries with these prefixes into orphans if they match, and returns how many.
-/// `matches` also gets the readable needles that an entry itself names.
+/// Moves the needles of matching garbage entries under these key prefixes into quarantine, and
+/// returns the number of entries. `matches` also gets the readable needles that the entry names
+/// directly.
 pub(super) async fn rescue_garbage(
     storage: &Storage,
     prefixes: &[String],
@@ -63,7 +66,7 @@ pub(super) async fn rescue_garbage(
             detached.extend(needles.iter().map(|needle| needle.fid));
             detached.extend(retained::dissolve(store, &entry).await?);
             rescued += 1;
-            // After an interruption they are unreferenced, and the next scan finds them.
+            // If this is interrupted, the needles are unreferenced, and the next scan finds them.
             if detached.len() >= PAGE_NEEDLES {
                 quarantine::add_detached(storage, std::mem::take(&mut detached)).await?;
             }
@@ -93,10 +96,10 @@ pub(super) async fn disable_lifecycle(store: &Store) -> Result<Vec<String>> {
     Ok(changed)
 }
 
-/// Removes the marker, unless it was written again since it was read.
+/// Removes the catalog's outdated marker, unless it was written again since it was read.
 pub(super) async fn remove_marker(store: &Store, marker: &Stored<Marker>) -> Result<()> {
     backup_series::begin_generation(store.catalog()).await?;
-    // No gateway may have been running to do so.
+    // Pause the targets here, because no gateway may have been running to do it.
     targets::pause_outdated(store).await?;
     let mut txn = store.begin();
     txn.claim(marker);

@@ -1,7 +1,7 @@
 //! Rebuilds the part rows of a multipart object.
 //!
-//! They do not fit one commit, so they are restored under an upload row that is closed for the rebuild, as
-//! in a completion. An interrupted rebuild resumes from there.
+//! The rows do not fit in one commit, so they are restored under an upload row that is closed for
+//! the rebuild, as in a completion. An interrupted rebuild resumes from that row.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -30,17 +30,18 @@ pub(super) struct MultipartPlan<'a> {
     encryption: Option<Box<Envelope>>,
     upload: Option<Stored<Upload>>,
     existing: Parts,
-    /// Depends on the key's history, so that no upload claims the parts of an object adopted meanwhile.
+    /// The transaction that closes the upload. It depends on the key's history, so that no upload
+    /// claims the parts of an object that was restored in the meantime.
     closing: Transaction<'a>,
     /// The parts that the manifests list, each with the quarantine rows that it still has to claim.
     wanted: BTreeMap<u32, (Part, Vec<&'a Quarantined>)>,
 }
 
-/// Why a manifest cannot have its parts.
+/// Why the parts that a manifest lists cannot be restored.
 pub(super) enum Obstacle {
-    /// Another completion of the same upload is a version.
+    /// The catalog already has a version from another completion of the same upload.
     Owned,
-    /// One is garbage, or is neither in quarantine nor in a part row.
+    /// A part is garbage, or is neither in quarantine nor in a part row.
     Missing,
 }
 
@@ -56,7 +57,7 @@ impl<'a> MultipartPlan<'a> {
         let store = &storage.store;
         let mut closing = store.begin();
         objects::read_history(&mut closing, path, objects::Purpose::Put).await?;
-        // In the order in which parts change hands: upload, object, garbage.
+        // Read in the order in which parts change hands: upload, object, garbage.
         let upload = codec::get(store.catalog(), keys::upload(path, upload_id)).await?;
         let is_owner = |object: &Object| object.is_from_upload(upload_id);
         if objects::search(store, path, 0, &is_owner).await?.is_some() {
@@ -94,13 +95,14 @@ impl<'a> MultipartPlan<'a> {
         Ok(Ok(Self { path, upload_id, encryption, upload, existing, closing, wanted }))
     }
 
-    /// Whether the catalog has the upload as a client's, which may still be using it.
+    /// Whether the catalog has the upload as a client's own, so that the client may still be using
+    /// it.
     pub(super) fn is_still_open(&self) -> bool {
         self.upload.as_ref().is_some_and(|upload| upload.value.closed_by != CLOSED_BY_REBUILD)
     }
 
-    /// Returns the closed upload's row, which the object's commit must claim. The needles of other parts
-    /// go into quarantine.
+    /// Restores the part rows, and returns the closed upload's row, which the object's commit must
+    /// claim. The needles of parts that the manifests do not list go into quarantine.
     pub(super) async fn restore_parts(mut self, storage: &Storage) -> Result<Stored<Upload>> {
         let store = &storage.store;
         let closed = self.close(store).await?;

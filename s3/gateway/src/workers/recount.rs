@@ -1,7 +1,9 @@
-//! Makes usage counters exact while requests go on: after an upgrade, after a rebuild, or on request.
+//! Corrects the buckets' usage counters while requests continue: after an upgrade, after a rebuild,
+//! or on request.
 //!
-//! One export shows a counter and the rows that it should equal in the same state. Every later commit keeps
-//! their difference, so adding it once corrects the counter. The bucket's row makes that happen only once.
+//! One export shows a counter and the rows that it counts in the same state. Every later commit
+//! preserves their difference, so adding that difference once corrects the counter. A condition on
+//! the bucket's row ensures that it is added only once.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -25,7 +27,8 @@ pub(crate) async fn start_metering(store: &Store) -> Result<()> {
     finish(store).await
 }
 
-/// Marks buckets for [`finish`]. From then on their commits add to their counters.
+/// Marks the buckets that `is_meant` selects to be recounted by [`finish`]. From then on, their
+/// commits update their counters.
 pub async fn mark(store: &Store, is_meant: fn(&Bucket) -> bool) -> Result<()> {
     store.now().await?;
     if !store.has_level(FeatureLevel::ACCESS_CONTROL) {
@@ -57,8 +60,8 @@ async fn names(store: &Store, is_meant: fn(&Bucket) -> bool) -> Result<Vec<Strin
     Ok(names)
 }
 
-/// Corrects the counters of the marked buckets. One whose settings change meanwhile stays marked, and so
-/// does one with an invalid row, which is reported after the others are done.
+/// Corrects the counters of the marked buckets. A bucket stays marked if its settings change in the
+/// meantime, or if it has an invalid row, which is reported after the other buckets are done.
 pub async fn finish(store: &Store) -> Result<()> {
     if names(store, |bucket| bucket.metering == Metering::Counting).await?.is_empty() {
         return Ok(());
@@ -83,12 +86,12 @@ pub async fn finish(store: &Store) -> Result<()> {
 #[derive(Default)]
 struct Count {
     counters: HashMap<String, Usage>,
-    /// Each marked bucket, and what its counter lacks.
+    /// Each marked bucket's row, and the correction to add to its counter.
     marked: BTreeMap<String, (Stored<Bucket>, Usage)>,
 }
 
 impl Count {
-    /// Takes the next row of an export: counters sort first, then buckets, then their contents.
+    /// Adds the export's next row. Counters sort first, then buckets, then their contents.
     fn add(&mut self, key: &str, row: &Row) -> Result<()> {
         let name = keys::name_of(key);
         let is_current = Table::Objects.contains(key);

@@ -1,9 +1,10 @@
-//! Decides whether needles are unreferenced, while requests and the collector go on.
+//! Decides whether needles are unreferenced, while requests and the collector keep running.
 //!
-//! A needle moves one way: referenced, queued as garbage, deleted. The checks follow that order, so one that
-//! moves meanwhile is still seen. The answer is final only for a needle whose batch is no longer open.
+//! A needle's state only advances: referenced, queued as garbage, deleted. The checks follow that
+//! order, so a needle that advances in the meantime is still seen. The result is final only for a
+//! needle whose fid batch is no longer open.
 //!
-//! The garbage queue has no index by fid, so one scan of it checks a batch of needles.
+//! The garbage queue has no index by fid, so each scan of it checks many needles at once.
 
 use std::{
     collections::{HashSet, VecDeque},
@@ -27,12 +28,14 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 
 pub(crate) const CONCURRENT_LOOKUPS: usize = 32;
 
-/// The most needles that share one scan of the garbage queue. Each waits for it in a few dozen bytes.
+/// The maximum number of needles that share one scan of the garbage queue. Each takes a few dozen
+/// bytes while it waits.
 pub(crate) const NEEDLES_PER_SCAN: usize = 1_000_000;
-/// Needles that are held with their records.
+/// The number of needles in one page, which are held in memory with their records.
 pub(crate) const PAGE_NEEDLES: usize = 1_000;
 
-/// Those of `needles` that still exist and that no row names. For more than a few pages, use [`Suspects`].
+/// Keeps the needles that still exist and that no row references. For more than a few pages, use
+/// [`Suspects`].
 pub(crate) async fn unreferenced(storage: &Storage, needles: Vec<Needle>) -> Result<Vec<Needle>> {
     let mut suspects = without_row(storage, needles).await?;
     let unqueued = unqueued(&storage.store, suspects.iter().map(|it| it.fid).collect()).await?;
@@ -41,14 +44,15 @@ pub(crate) async fn unreferenced(storage: &Storage, needles: Vec<Needle>) -> Res
     filter_map(suspects, existing).await
 }
 
-/// The first check: those of `needles` that no object or part has.
+/// Keeps the needles that no object or part references. The first of the three checks for an
+/// orphan.
 pub(crate) async fn without_row(storage: &Storage, needles: Vec<Needle>) -> Result<Vec<Needle>> {
     let check =
         async |needle: Needle| Ok((!is_referenced(storage, &needle).await?).then_some(needle));
     filter_map(needles, check).await
 }
 
-/// The second check: those of `fids` that no garbage entry names.
+/// Keeps the fids that no garbage entry names. The second of the three checks for an orphan.
 pub(crate) async fn unqueued(store: &Store, mut fids: HashSet<Fid>) -> Result<HashSet<Fid>> {
     if !fids.is_empty() {
         let remove =
@@ -58,7 +62,7 @@ pub(crate) async fn unqueued(store: &Store, mut fids: HashSet<Fid>) -> Result<Ha
     Ok(fids)
 }
 
-/// The third check. A needle that cannot be read is there all the same.
+/// Whether a needle exists, even if it is corrupt. The last of the three checks for an orphan.
 pub(crate) async fn exists(storage: &Storage, fid: Fid) -> Result<bool> {
     match storage.needles.describe(fid).await {
         Err(error) if error.is_corruption() => Ok(true),
@@ -66,7 +70,7 @@ pub(crate) async fn exists(storage: &Storage, fid: Fid) -> Result<bool> {
     }
 }
 
-/// [`unreferenced`] for the needles of many pages, with one scan of the garbage queue.
+/// Finds the [`unreferenced`] needles among many pages, with one scan of the garbage queue.
 #[derive(Default)]
 pub(crate) struct Suspects {
     without_row: Vec<Suspect>,
@@ -75,7 +79,8 @@ pub(crate) struct Suspects {
 
 struct Suspect {
     fid: Fid,
-    /// The record is kept only if it cannot be read again.
+    /// The needle with its record, kept only if the needle is corrupt and so cannot be read again
+    /// later.
     unreadable: Option<Box<Needle>>,
 }
 
@@ -98,7 +103,8 @@ impl Suspects {
         self.without_row.len() >= NEEDLES_PER_SCAN
     }
 
-    /// Takes out the next unreferenced needles. None once all that were added are decided.
+    /// Removes and returns the next page of unreferenced needles. `None` once all added needles are
+    /// classified.
     pub(crate) async fn next_page(&mut self, storage: &Storage) -> Result<Option<Vec<Needle>>> {
         let fids = self.without_row.iter().map(|suspect| suspect.fid).collect();
         let unqueued = unqueued(&storage.store, fids).await?;
@@ -143,7 +149,8 @@ async fn is_referenced(storage: &Storage, Needle { fid, record, .. }: &Needle) -
     Ok(objects::search(store, record.path(), record.object.stamp, &is_owner).await?.is_some())
 }
 
-/// An object is read through its manifests, so it needs a part's needles even if that part's row was lost.
+/// Whether a manifest of the upload's object lists this fid. An object is read through its
+/// manifests, so it needs a part's needles even if the part's row was lost.
 async fn is_in_manifest(
     storage: &Storage,
     path: ObjectPath<'_>,

@@ -1,7 +1,9 @@
-//! Retained garbage: the part of the quarantine that no rebuild restores unless the operator names it.
+//! Retained garbage: the part of the quarantine that no rebuild restores unless the operator names
+//! it.
 //!
-//! An outdated catalog may have released what a lost lock protected, or a key's only surviving version, so
-//! its garbage is not deleted. It stays in the garbage queue, never due, and so is never taken for an orphan.
+//! An outdated catalog may have released a version that a lost lock protected, or a key's only
+//! surviving version, so its garbage is not deleted. It stays in the garbage queue without ever
+//! becoming due, and so is never mistaken for an orphan.
 
 use dulse_s3_store::{
     data::{needles::Needle, storage::Storage},
@@ -20,7 +22,7 @@ use dulse_shared::id::Fid;
 
 use super::references::{exists, filter_map};
 
-/// Entries whose needles are held with their records.
+/// The number of garbage entries in one page, whose needles are held in memory with their records.
 pub(super) const PAGE_ENTRIES: usize = 100;
 
 /// The needles with these fids, without the missing and the corrupt ones.
@@ -32,7 +34,7 @@ pub(super) async fn readable(storage: &Storage, fids: Vec<Fid>) -> Result<Vec<Ne
     filter_map(fids, describe).await
 }
 
-/// The readable needles of an entry, its parts' last.
+/// The readable needles of a garbage entry, followed by those of its upload's parts.
 pub(super) async fn contents(storage: &Storage, garbage: &Garbage) -> Result<Vec<Needle>> {
     let mut all = garbage.needles.clone();
     if let Some(upload_id) = &garbage.upload {
@@ -42,7 +44,8 @@ pub(super) async fn contents(storage: &Storage, garbage: &Garbage) -> Result<Vec
     readable(storage, all).await
 }
 
-/// Adds an entry to a commit that removes the last reference to its needles. Returns whether any is left.
+/// Adds a retained garbage entry to `writes`, which must also remove the last reference to its
+/// needles. Returns whether any of those needles still exists.
 pub(super) async fn stage(
     storage: &Storage,
     writes: &mut Writes,
@@ -50,7 +53,7 @@ pub(super) async fn stage(
 ) -> Result<bool> {
     let sizes: Vec<u64> = contents(storage, &garbage).await?.iter().map(|it| it.size).collect();
     let mut is_left = !sizes.is_empty();
-    // One that cannot be read now may be repaired.
+    // A corrupt needle still counts, because it may be repaired.
     for fid in &garbage.needles {
         is_left = is_left || exists(storage, *fid).await?;
     }
@@ -58,14 +61,15 @@ pub(super) async fn stage(
     Ok(is_left)
 }
 
-/// Adds to a transaction that the needles of these quarantine rows are garbage.
+/// Stages turning these quarantine rows into one retained garbage entry.
 pub(super) fn stage_rows(txn: &mut Transaction<'_>, rows: &[&Stored<Needle>]) -> Result<()> {
     rows.iter().for_each(|row| txn.claim(row));
     let (fids, sizes): (_, Vec<u64>) = rows.iter().map(|it| (it.value.fid, it.value.size)).unzip();
     Garbage::of_needles(fids).retain(&mut txn.writes, &sizes)
 }
 
-/// Retains the entries that still have needles, and returns their number. Garbage collection must be paused.
+/// Turns all queued garbage entries that still have needles into retained ones, and returns their
+/// number. Garbage collection must be paused.
 pub(super) async fn retain_queued(storage: &Storage) -> Result<u64> {
     let retain = async |entry: Stored<Garbage>| {
         let mut txn = storage.store.begin();
@@ -88,7 +92,8 @@ pub(super) async fn retain_queued(storage: &Storage) -> Result<u64> {
     Ok(count)
 }
 
-/// Deletes an entry and its part rows without releasing any needle, and returns the parts' needles.
+/// Deletes a garbage entry and its part rows without deleting any needle, and returns the fids of
+/// the parts' needles.
 pub(super) async fn dissolve(store: &Store, entry: &Stored<Garbage>) -> Result<Vec<Fid>> {
     let mut detached = Vec::new();
     if let Some(upload_id) = &entry.value.upload {

@@ -1,4 +1,5 @@
-//! When each worker runs. Every worker has its own task, so that a slow one delays no other.
+//! Schedules a gateway's background workers. Every worker has its own task, so that a slow one
+//! delays no other.
 
 use std::{
     sync::{Arc, OnceLock},
@@ -40,19 +41,21 @@ use super::{
     status,
 };
 
-/// A tick is an eighth of the grace period, but at most this.
+/// The maximum length of a tick, the unit of all workers' intervals. Below that, a tick is an
+/// eighth of the GC grace period.
 const MAX_TICK: Duration = Duration::from_secs(5);
-/// Between attempts to start, while the cluster is not there yet.
+/// The pause between attempts to start the workers while the catalog is unavailable.
 const START_PAUSE: Duration = Duration::from_millis(200);
-/// After an outage or a leap of trusted time, gateways get this many ticks to renew their holds.
+/// The number of ticks that garbage collection waits after an outage or a leap of trusted time, so
+/// that gateways can renew their holds.
 const SETTLING_TICKS: u32 = 3;
-/// A pass that takes longer logs its progress at this interval.
+/// The interval at which a long pass logs its progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
 /// The name of the worker that follows the key file.
 const MASTER_KEYS: &str = "master_keys";
 /// The name of the worker that delivers events.
 const EVENTS: &str = "events";
-/// A gateway that cannot deregister within this time stops all the same.
+/// The timeout for deregistering at shutdown. The gateway stops anyway after it.
 const DEREGISTER_LIMIT: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -81,19 +84,20 @@ const WORKERS: [(Worker, &str, u32); 9] = [
     (Worker::BucketMetrics, "bucket_metrics", 2),
 ];
 
-/// The same for the work that all gateways share. They look for free ranges at every tick.
+/// Each kind of work that all gateways share, its name, and the ticks between two of its passes.
+/// Gateways look for free ranges at every tick.
 const SHARED_WORKERS: [(Work, &str, u32); 2] =
     [(Work::Garbage, "collector", 1), (Work::Lifecycle, "lifecycle", 720)];
 
 struct Scheduler {
     storage: Arc<Storage>,
-    /// The access key of the gateway's own configuration.
+    /// The root access key from the gateway's own configuration.
     root_key: Option<String>,
     collector: Collector,
     metrics: WorkerMetrics,
     event_metrics: EventMetrics,
     bucket_metrics: Option<BucketMetrics>,
-    /// Since when other gateways can know of this one.
+    /// When this gateway registered in the catalog, and so became visible to other gateways.
     registered_at: OnceLock<BootTime>,
     state: Mutex<State>,
 }
@@ -106,7 +110,8 @@ struct State {
     steady_ticks: u32,
 }
 
-/// Starts all workers. They end when `tasks` stop. `has_started` is set once requests find the keys in place.
+/// Starts all workers, which end when `tasks` stop. `has_started` is set once the master keys and
+/// access keys are ready for requests.
 pub(crate) fn spawn(
     storage: Arc<Storage>,
     root_key: Option<String>,
@@ -173,7 +178,7 @@ fn spawn_until_stopped(tasks: &Tasks, work: impl Future<Output = ()> + Send + 's
     });
 }
 
-/// Runs a pass, and logs by how much it has raised `counter` if it takes long.
+/// Runs a pass. If it takes long, periodically logs how much `counter` has grown.
 async fn log_progress(
     pass: impl Future<Output = Result<()>>,
     counter: &Counter,
@@ -225,7 +230,8 @@ impl Scheduler {
         }
     }
 
-    /// No worker waits for this one, and its failures are not counted: a gateway on a database works without the masters.
+    /// Polls the feature level until no higher one matters. No worker waits for this, and its
+    /// failures are not counted, because a gateway on a database works without the masters.
     async fn follow_level(self: Arc<Self>) {
         let store = &self.storage.store;
         while !store.has_last_relevant_level() {
@@ -242,11 +248,11 @@ impl Scheduler {
         loop {
             let state = *self.state.lock();
             if !state.has_lease {
-                // A new holder cannot know when the last pass was.
+                // A new lease holder cannot know when the last pass ran, so it starts one at once.
                 next_pass_at = Instant::now();
             }
             let is_pass_due = state.has_lease && Instant::now() >= next_pass_at;
-            // The last check writes an anchor.
+            // `may_delete` comes last, because it writes an anchor.
             if !state.is_restoring
                 && self.has_work(work, is_pass_due).await
                 && self.may_delete().await
@@ -271,7 +277,7 @@ impl Scheduler {
 
     async fn may_delete(&self) -> bool {
         let is_current = outdated::is_current(self.storage.store.catalog()).await;
-        // Expected after an election. The lease worker reports a catalog that is unavailable.
+        // An error is expected after an election. The lease worker reports an unavailable catalog.
         is_current.inspect_err(|error| tracing::debug!("S3: deletions are paused: {error}"))
             == Ok(true)
     }
@@ -328,7 +334,7 @@ impl Scheduler {
         }
     }
 
-    /// Counts every failed pass, and logs an error unless the pass before had the same.
+    /// Counts a failed pass, and logs its error unless the previous pass failed with the same one.
     fn report(&self, name: &'static str, error: Option<Error>, last_error: &mut Option<Error>) {
         if let Some(error) = &error {
             self.metrics.errors_of(name).inc();
@@ -402,7 +408,8 @@ impl Scheduler {
         Ok(())
     }
 
-    /// Whether so much time passed since the last tick that a download may lack its hold.
+    /// Whether so much time has passed since the last tick that a download in progress may lack its
+    /// GC hold.
     fn is_leap(&self, state: State, now_ms: u64) -> bool {
         Duration::from_millis(now_ms.abs_diff(state.last_tick_ms)) > self.storage.store.gc_grace / 2
     }

@@ -1,4 +1,5 @@
-//! Cleans up after crashed gateways: seals their fid batches, and quarantines what those left unreferenced.
+//! Cleans up after crashed gateways: seals their fid batches, and quarantines the needles that they
+//! left unreferenced.
 
 use dulse_s3_store::{
     data::storage::Storage,
@@ -13,10 +14,12 @@ use dulse_s3_store::{
 
 use super::{quarantine, references::unreferenced, retained};
 
-/// An upload that takes longer than this fails with 503.
+/// The age at which an open fid batch counts as abandoned and is sealed. An upload that takes
+/// longer fails with 503.
 const ABANDONED_AFTER_SECS: u64 = 48 * 3_600;
 
-/// Seals the batches of earlier runs of a gateway whose name no other gateway has.
+/// Seals the fid batches of this gateway's earlier runs. Only safe if no other gateway has the same
+/// name.
 pub(crate) async fn seal_earlier_runs(storage: &Storage) -> Result<()> {
     let fids = &storage.fids;
     seal_where(&storage.store, |Batch { owner: (name, run), .. }| {
@@ -40,7 +43,8 @@ async fn seal_where(store: &Store, is_meant: impl Fn(&Batch) -> bool) -> Result<
     Ok(())
 }
 
-/// A batch that cannot be examined does not hold up the others.
+/// Quarantines the unreferenced needles of each sealed fid batch, and deletes the batch. A batch
+/// that fails does not block the others.
 pub(crate) async fn examine_sealed(storage: &Storage) -> Result<()> {
     let mut sealed = storage.store.walk(Table::SealedBatches.prefix());
     let mut result = Ok(());

@@ -1,4 +1,5 @@
-//! Seals the stored secret keys, tokens and secrets of roles that are in plaintext, or that an earlier version of the master key has sealed.
+//! Encrypts stored secret keys, target tokens and role secrets with the active master key version,
+//! if they are in plaintext or use an earlier version.
 
 use dulse_s3_store::{
     error::{Error, Result},
@@ -16,7 +17,8 @@ use dulse_s3_store::{
     },
 };
 
-/// A key that changes meanwhile is left to the next pass.
+/// Encrypts every stored secret with the active master key version. A secret that changes in the
+/// meantime is left to the next pass.
 pub(crate) async fn seal_all(store: &Store) -> Result<()> {
     let Some(active) = sealing_version(&mut store.begin()).await? else { return Ok(()) };
     let mut walk = store.walk(Table::AccessKeys.prefix());
@@ -28,7 +30,8 @@ pub(crate) async fn seal_all(store: &Store) -> Result<()> {
         let access_key = keys::name_of(&row.key);
         let mut txn = store.begin();
         let secret_key = match row.value.secret(&store.keyring, access_key) {
-            // A health finding reports that, and it must not keep the other secrets in plaintext.
+            // A health finding reports the missing master key, which must not keep the other
+            // secrets in plaintext.
             Err(Error::MasterKeyUnavailable(_)) => continue,
             Err(error) => {
                 result = Err(error);

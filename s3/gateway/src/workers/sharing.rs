@@ -1,7 +1,8 @@
-//! Shares lifecycle rules and garbage collection among all gateways.
+//! Shares the work of lifecycle rules and garbage collection among all gateways.
 //!
-//! The holder of the GC lease begins each pass. What it does not finish in one time slice becomes ranges in the
-//! catalog, which any gateway leases. So a short pass writes no lease, and a long one outlives its gateways.
+//! The holder of the GC lease begins each pass. What it does not finish in one time slice is stored
+//! as key ranges in the catalog, which any gateway can lease. So a short pass writes no lease, and
+//! a long one survives the gateways that work on it.
 
 use std::ops::Range;
 
@@ -20,14 +21,15 @@ use dulse_s3_store::{
 
 use super::{collector::Collector, lifecycle, time_slice::TimeSlice};
 
-/// Their deletion takes over ten times as long as the commit that leases them.
+/// The number of rows in a small range. Deleting that many takes over ten times as long as the
+/// commit that leases them.
 const SMALL_RANGE_ROWS: usize = 800;
 const RANGES_PER_DIVISION: usize = 32;
-/// Of the keys at which a range is divided. Each is stored twice, JSON can make it six times as long, and a
-/// commit is limited to 128 KiB.
+/// The limit on the total size of the keys at which a range is divided. Each is stored twice, JSON
+/// can make it six times as long, and a commit is limited to 128 KiB.
 const MAX_BOUNDARY_BYTES: usize = 5_000;
 
-/// One gateway's part in one kind of work.
+/// One gateway's share of one kind of background work: lifecycle rules or garbage collection.
 pub(crate) struct SharedWork<'a> {
     pub(crate) work: Work,
     pub(crate) storage: &'a Storage,
@@ -35,7 +37,7 @@ pub(crate) struct SharedWork<'a> {
 }
 
 impl SharedWork<'_> {
-    /// Begins a pass over all rows, except for the ranges that earlier passes have left.
+    /// Begins a pass over all rows, except for the ranges that earlier passes have left unfinished.
     pub(crate) async fn begin_pass(&self) -> Result<()> {
         let store = &self.storage.store;
         let is_shared = store.has_level(FeatureLevel::SHARED_WORK);
@@ -59,7 +61,7 @@ impl SharedWork<'_> {
         result
     }
 
-    /// Works until no range is free. Rows that fail are left to the next pass.
+    /// Leases and processes ranges until none is free. Rows that fail are left to the next pass.
     pub(crate) async fn drain(&self) -> Result<()> {
         let store = &self.storage.store;
         let mut result = Ok(());
@@ -75,7 +77,8 @@ impl SharedWork<'_> {
         result
     }
 
-    /// Returns what remains of the range, even if some of its rows have failed.
+    /// Works on a range for one time slice. Returns the remainder of the range together with the
+    /// result, even if some rows failed.
     async fn run_slice(&self, range: &RangeLease) -> (Vec<RangeLease>, Result<()>) {
         let store = &self.storage.store;
         let slice = TimeSlice::begin(store, !range.is_small && !store.is_only_gateway());
@@ -103,7 +106,7 @@ impl SharedWork<'_> {
     }
 }
 
-/// Cuts small ranges off the front. A large one follows them if rows may remain.
+/// Splits small ranges off the front of `remainder`. A large range follows them if rows may remain.
 async fn divide(store: &Store, mut remainder: Range<String>) -> Result<Vec<RangeLease>> {
     let mut ranges = Vec::new();
     let mut boundary_bytes = 0;
@@ -117,7 +120,7 @@ async fn divide(store: &Store, mut remainder: Range<String>) -> Result<Vec<Range
     Ok(ranges)
 }
 
-/// None if `range` has no rows.
+/// The key at which a small range at the start of `range` ends. `None` if `range` has no rows.
 async fn end_of_small_range(store: &Store, range: &Range<String>) -> Result<Option<String>> {
     let mut walk =
         Walk::over(store.catalog(), range.clone()).heads_only().page_size(SMALL_RANGE_ROWS);

@@ -16,14 +16,15 @@ use serde::{Deserialize, Serialize};
 
 use super::{events, master_keys};
 
-/// Counting stops here, so that a large backlog or quarantine does not load the catalog.
+/// The number of entries at which counting stops, so that a large backlog or quarantine does not
+/// overload the catalog.
 const MAX_COUNTED: u64 = 100_000;
-/// A backlog older than this many grace periods is a finding.
+/// The age of the garbage backlog, in grace periods, beyond which it is a health finding.
 const STALLED_GRACE_PERIODS: u64 = 4;
-/// A wall clock further than this from trusted time is a finding.
+/// The difference between the wall clock and trusted time beyond which it is a health finding.
 const MAX_CLOCK_GAP_MS: u64 = 10 * 60_000;
 
-/// The row. Older readers ignore the targets.
+/// The status row that gateways publish in the catalog. Older readers ignore `event_targets`.
 #[derive(PartialEq, Default, Serialize, Deserialize)]
 pub(crate) struct Published {
     #[serde(flatten)]
@@ -75,7 +76,7 @@ pub(crate) async fn publish(store: &Store) -> Result<()> {
 #[derive(Clone, Copy, Default)]
 struct Backlog {
     entries: u64,
-    /// How long the oldest has been due.
+    /// How long the oldest entry has been due.
     age_secs: u64,
 }
 
@@ -86,7 +87,8 @@ impl Backlog {
     }
 }
 
-/// Sets the whole backlog, and returns the part that no backup or download holds.
+/// Sets the whole garbage backlog in `status`, and returns the part that no backup or download
+/// holds.
 async fn measure_backlog(store: &Store, status: &mut S3Status) -> Result<Backlog> {
     let mut all = Backlog::default();
     let mut unheld = Backlog::default();
@@ -100,7 +102,7 @@ async fn measure_backlog(store: &Store, status: &mut S3Status) -> Result<Backlog
     for mut walk in [due, store.walk(Table::GarbageRetries.prefix())] {
         for _ in 0..MAX_COUNTED {
             let Some((key, row)) = walk.next_row().await? else { break };
-            // The collector reports an invalid entry; here it only counts.
+            // The collector reports an invalid entry; here it is only counted.
             let entry: Garbage = codec::decode(&key, &row.value).unwrap_or_default();
             let due_ms = entry.retry.map_or(keys::due_ms_of(&key), |retry| retry.first_due_ms);
             let Some(age_ms) = now_ms.checked_sub(due_ms) else { continue };
@@ -115,7 +117,8 @@ async fn measure_backlog(store: &Store, status: &mut S3Status) -> Result<Backlog
     Ok(unheld)
 }
 
-/// These are shown without authentication, so they name no bucket, key or fid.
+/// The S3 health findings, each as a code and a message. They are shown without authentication, so
+/// they name no bucket, key or fid.
 async fn findings(
     store: &Store,
     status: &S3Status,
@@ -143,7 +146,7 @@ async fn findings(
         );
         add(FindingCode::S3GcBacklog, &message);
     } else if status.gc_backlog_age_secs > stalled_secs
-        // An older master would take the unknown notice for a risk.
+        // An older master would report this notice, which it does not know, as a risk.
         && store.catalog().feature_level().await? >= FeatureLevel::GENERATIONS
     {
         let message = format!(

@@ -11,12 +11,14 @@ use std::{
 use dulse_s3_store::metadata::store::Store;
 use dulse_shared::clock::BootTime;
 
-/// A third of a range's lease, which is never renewed.
+/// The length of a time slice: a third of a range's lease, which is never renewed.
 const DURATION: Duration = Duration::from_secs(10);
-/// Dividing a range takes a scan of it, so it pays only where rows are deleted.
+/// The number of deletions after which a range is divided. Dividing takes a scan of the range, so
+/// it pays off only where many rows are deleted.
 const BUSY_DELETIONS: usize = 200;
 
-/// The default never ends.
+/// The time and the deletions that a worker may spend on a range before it stops. The default slice
+/// never ends.
 #[derive(Default)]
 pub(super) struct TimeSlice {
     deadline: Option<BootTime>,
@@ -38,7 +40,8 @@ impl TimeSlice {
         self.may_divide && self.deletions.load(Ordering::Relaxed) >= BUSY_DELETIONS
     }
 
-    /// Whether a worker that has handled all rows before `key` must stop. The first such key is kept.
+    /// Whether a worker that has handled all rows before `key` must stop. The first such key is
+    /// recorded as the start of the remainder.
     pub(super) fn stops_at(&self, store: &Store, key: String) -> bool {
         let is_over = self.should_divide()
             || self.deadline.is_some_and(|deadline| store.clock.boot() >= deadline);
@@ -48,7 +51,7 @@ impl TimeSlice {
         is_over
     }
 
-    /// Where the remainder begins, if the worker was stopped.
+    /// The key at which the range's remainder begins, if the worker was stopped.
     pub(super) fn stopped_at(&self) -> Option<String> {
         self.stopped_at.get().cloned()
     }

@@ -1,7 +1,7 @@
-//! When the failed events of a target are tried again. Pure.
+//! Decides when a target's failed events are retried. Pure.
 //!
-//! One failing key delays no other. Many in a row mean that the target is down, and slow all attempts, unless
-//! it has rejected them.
+//! One failing key delays no other key. Many consecutive failures mean that the target is down, and
+//! slow down all attempts, unless they are rejections.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,18 +14,20 @@ use super::{failure::Fault, window::Lane};
 
 const FIRST_DELAY: Duration = Duration::from_secs(1);
 const MAX_DELAY: Duration = Duration::from_secs(60);
-/// So many new failures in a row are an outage, during which each round tries so many keys.
+/// The number of consecutive newly failing keys that counts as an outage. Also the number of keys
+/// that each round tries during one.
 pub(super) const OUTAGE_KEYS: usize = 32;
-/// Bounds memory. Further keys wait until some of these succeed.
+/// The maximum number of failing keys that are tracked, which bounds memory. Further keys wait
+/// until some of these succeed.
 const MAX_FAILING_KEYS: usize = 100_000;
 
 #[derive(Default)]
 pub(super) struct Backoff {
-    /// By the hash of bucket and key.
+    /// The failing keys, by the hash of bucket and key.
     failing: BTreeMap<u64, Failure>,
-    /// The keys that began to fail since the last success.
+    /// The number of keys that began to fail since the last success.
     streak: usize,
-    /// The successes in the retry lane since the last failure there.
+    /// The number of successes in the retry lane since its last failure.
     recoveries: usize,
     /// The keys that may enter the retry lane in this sweep.
     turn: BTreeSet<u64>,
@@ -52,7 +54,8 @@ impl Backoff {
         self.failing.get(&hash).map_or(Lane::First, |failure| failure.lane)
     }
 
-    /// Fills the retry lane up to `capacity` keys, with those that have been due for the longest.
+    /// Chooses the keys for the retry lane in this sweep: those that have been due the longest, up
+    /// to `capacity` including those in flight.
     pub(super) fn begin_sweep(&mut self, capacity: usize, is_in_flight: impl Fn(u64) -> bool) {
         let of_lane = self.failing.iter().filter(|(_, failure)| failure.lane == Lane::Retry);
         let (in_flight, mut waiting): (Vec<_>, Vec<_>) =
@@ -81,8 +84,9 @@ impl Backoff {
         self.failing.insert(hash, Failure { lane, delay, retry_at: now.plus(delay) });
     }
 
-    /// Returns whether that ended an outage, which makes all keys due. Many successful retries in a row show that
-    /// the rejections were one too.
+    /// Records a key's successful delivery. Returns whether that ended an outage, which makes all
+    /// keys due. Many consecutive successful retries show that the earlier rejections were an
+    /// outage too.
     pub(super) fn succeed(&mut self, hash: u64, now: BootTime) -> bool {
         self.recoveries += usize::from(self.lane(hash) == Lane::Retry);
         let has_recovered = self.recoveries >= OUTAGE_KEYS;
@@ -99,7 +103,8 @@ impl Backoff {
         was_outage
     }
 
-    /// Forgets the keys that were due for a whole sweep without being tried: another sender delivered them.
+    /// Forgets the failing keys that were due for a whole sweep without being tried, because
+    /// another sender must have delivered them.
     pub(super) fn forget_untried(&mut self, sweep_start: BootTime, is_tried: impl Fn(u64) -> bool) {
         let hashes = self.failing.keys().copied();
         let untried: Vec<u64> =

@@ -1,4 +1,4 @@
-//! Runs one target's sender: when it polls, and how many events are under way at once.
+//! Runs one target's sender: decides when it polls, and how many events are in flight at once.
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
@@ -37,20 +37,24 @@ use super::{
 };
 use crate::workers::replication::{destination::CopyError, replicator::Replicator};
 
-/// Of a key in an error, which is stored.
+/// The maximum length of an object key quoted in a delivery error, because the error is stored in
+/// the catalog.
 const MAX_QUOTED_CHARS: usize = 100;
-/// A confirmation names each key at most once, where an acknowledgement names it twice, so this fits a commit.
+/// The number of queue entries read in one scan. Twice an acknowledgement's page still fits in a
+/// commit, because confirming durability names each key once and acknowledging names it twice.
 const SCAN_ENTRIES: usize = 2 * PAGE_ENTRIES;
-/// The events of one interval share their scan, their confirmation and their acknowledgement.
+/// The poll interval of a busy queue. The events of one interval share their scan, their durability
+/// check and their acknowledgement.
 const BUSY_POLL: Duration = Duration::from_millis(50);
 const IDLE_POLL: Duration = Duration::from_millis(100);
 const IDLE_AFTER: Duration = Duration::from_secs(1);
-/// An empty queue is still scanned at this interval, because a salvage of the catalog can lose its counter.
+/// The interval at which a queue is scanned although its counter is zero, because a salvage of the
+/// catalog can lose the counter.
 const IDLE_SCAN: Duration = Duration::from_secs(5);
-/// While the target or the catalog is down.
+/// The poll interval while the target or the catalog is down.
 const OUTAGE_POLL: Duration = Duration::from_secs(1);
 
-/// The pause between two polls of a queue that last had an entry so long ago.
+/// The pause between two polls of a queue, given the time since it last had an entry.
 pub(crate) fn poll_interval(since_last_entry: Duration) -> Duration {
     if since_last_entry < IDLE_AFTER { BUSY_POLL } else { IDLE_POLL }
 }
@@ -61,16 +65,18 @@ pub(super) struct Delivery {
     pub(super) target: Target,
     pub(super) cluster: String,
     pub(super) counters: DeliveryCounters,
-    /// The failures that may mean that this gateway has no route to the target.
+    /// The count of failures that may mean that this gateway has no route to the target.
     pub(super) failures_to_reach: Counter,
-    /// Opened by the first event, so that a missing master key fails like any delivery.
+    /// The connection to an event target. The first event opens it, so that a missing master key is
+    /// reported like any failed delivery.
     pub(super) transport: OnceCell<Transport>,
-    /// Takes its place for an S3 target.
+    /// The replicator, which an S3 target uses instead of `transport`.
     pub(super) replicator: Option<Replicator>,
 }
 
 impl Delivery {
-    /// Never ends, and can be dropped at any time. The sender bounds both channels.
+    /// Delivers the target's events. Never returns, and is safe to cancel at any time. Its channels
+    /// are unbounded because the `Sender` limits what is in flight.
     pub(super) async fn run(self) {
         let (chains, waiting) = unbounded_channel();
         let (finished, outcomes) = unbounded_channel();
@@ -130,7 +136,8 @@ impl Delivery {
             };
             let count = taken.len();
             taken.into_iter().for_each(|chain| drop(chains.send(chain)));
-            // A request that hangs must not hold up the next page, nor a busy key make the sweep race ahead.
+            // Wait only briefly for outcomes: a hanging request must not delay the next page, but a
+            // busy key must not make the sweep race ahead either.
             for _ in 0..count.max(sender.is_sending().into()) {
                 last_entry_at = started;
                 let Ok(Some(outcome)) = timeout(BUSY_POLL, outcomes.recv()).await else { break };
@@ -149,8 +156,9 @@ impl Delivery {
         }
     }
 
-    /// Polls the queue's counter, which costs less than a scan. All targets poll at the same instants, so
-    /// their lookups are batched.
+    /// Waits until the queue has entries, or for a few seconds at most, by polling its counter,
+    /// which costs less than a scan. All targets poll at the same instants, so that their lookups
+    /// are batched.
     async fn await_entries(&self, last_entry_at: BootTime) -> Result<(), Error> {
         let store = &self.storage.store;
         let begun = store.clock.boot();
@@ -231,7 +239,7 @@ impl Delivery {
     }
 }
 
-/// The chains that wait for the window.
+/// The chains of entries that wait for a slot in the send window, by lane.
 #[derive(Default)]
 struct Lanes {
     first: VecDeque<Chain>,
@@ -246,7 +254,8 @@ impl Lanes {
         }
     }
 
-    /// The probe is the newest event, which is the least likely to be of a kind with those that hang.
+    /// Takes the next chain that the window has a slot for. A probe uses the newest event, which is
+    /// the least likely to resemble those that hang.
     fn admit(&mut self, window: &Mutex<Window>, now: BootTime) -> Option<Chain> {
         let mut window = window.lock();
         let chain = if !self.retry.is_empty() && window.has_room(Lane::Retry) {

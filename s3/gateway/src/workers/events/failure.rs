@@ -1,4 +1,5 @@
-//! Why a delivery failed, which decides who waits for it: its own key, or the whole target.
+//! Why a delivery failed, which decides what must wait for a retry: only its key, or the whole
+//! target.
 
 use std::time::Duration;
 
@@ -7,20 +8,20 @@ use tokio::time::timeout;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Fault {
-    /// The target works, but not for this event.
+    /// The target is up, but rejects this event.
     Rejected,
-    /// The target would fail any event.
+    /// The target is down, and would fail any event.
     Unavailable,
-    /// Either of the two.
+    /// The target did not respond in time, which may be caused by either the event or the target.
     TimedOut,
-    /// The target asks for a pause.
+    /// The target asks for a pause of this length.
     Busy(Duration),
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Failure {
     pub(crate) fault: Fault,
-    /// For the operator. It never has the token.
+    /// The error message for the operator. It never contains the target's token.
     pub cause: String,
 }
 

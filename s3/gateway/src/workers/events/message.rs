@@ -24,11 +24,13 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
 
 pub const REGION: &str = "us-east-1";
-/// The principal and the address of changes without a request, by which consumers recognize a lifecycle rule's.
+/// The principal and source address in AWS-style events that no request caused. Consumers recognize
+/// lifecycle events by it.
 const AWS_LIFECYCLE: &str = "s3.amazonaws.com";
-/// The user agent that does the same at MinIO.
+/// The user agent by which consumers recognize lifecycle events in MinIO's dialect.
 const MINIO_LIFECYCLE: &str = "Internal: [ILM-Expiry]";
-/// A space becomes `+` afterwards.
+/// The characters that are percent-encoded in an event's object key. A space is left out, because
+/// it is replaced by `+` afterwards.
 const FORM: &AsciiSet =
     &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~').remove(b' ');
 const FORM_PATH: &AsciiSet = &FORM.remove(b'/');
@@ -225,7 +227,7 @@ impl Event {
     }
 }
 
-/// What `dulse s3 target test` sends. Like AWS's test message, it has no records.
+/// The message that `dulse s3 target test` sends. Like AWS's test message, it has no records.
 pub fn test_message(now_ms: u64) -> Vec<u8> {
     format!(
         r#"{{"Service":"dulse","Event":"s3:TestEvent","Time":"{}"}}"#,
@@ -238,7 +240,8 @@ fn content_type(metadata: &ObjectMetadata) -> &str {
     metadata.headers.get("content-type").map_or(DEFAULT_CONTENT_TYPE, String::as_str)
 }
 
-/// Standard headers in lower case, and the user's with capitals.
+/// The `userMetadata` of a MinIO-style event: standard headers in lower case, and user-defined ones
+/// capitalized.
 fn user_metadata(metadata: &ObjectMetadata) -> BTreeMap<String, String> {
     let mut fields = metadata.headers.clone();
     fields.insert("content-type".to_owned(), content_type(metadata).to_owned());

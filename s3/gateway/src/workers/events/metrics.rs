@@ -6,7 +6,7 @@ use prometheus_client::metrics::{counter::Counter, family::Family, gauge::Gauge}
 
 use super::status::PAUSED;
 
-/// Names of targets need no escaping.
+/// The `target` label of a metric series. Target names need no escaping.
 type Labels = [(&'static str, String); 1];
 type Field = fn(&EventTargetStatus) -> u64;
 
@@ -38,12 +38,12 @@ pub(crate) struct EventMetrics {
     catalog_errors: Counter,
 }
 
-/// Those of one kind of target.
+/// The metric families of one kind of target: events or replication.
 struct Families {
     gauges: Vec<(Family<Labels, Gauge>, Field)>,
     deliveries: Family<Labels, Counter>,
     failures: Family<Labels, Counter>,
-    /// The targets that have gauges.
+    /// The labels of the targets that currently have gauges.
     shown: Mutex<Vec<Labels>>,
 }
 
@@ -98,7 +98,7 @@ impl Families {
         Self { gauges, deliveries, failures, shown: Mutex::default() }
     }
 
-    /// Updates series in place, so that no scrape misses one.
+    /// Updates the gauges in place, so that no scrape misses a series.
     fn show(&self, targets: &[&EventTargetStatus]) {
         let current: Vec<Labels> = targets.iter().map(|target| labels_of(&target.name)).collect();
         let mut shown = self.shown.lock();

@@ -1,7 +1,8 @@
 //! Publishes messages to NATS JetStream, and awaits the stream's acknowledgement of each.
 //!
-//! Left alone, the client would reconnect for ever, even after it was dropped, and tell nobody why it fails. So its
-//! attempts are bounded, and a client that is disconnected or silent is replaced by one whose error is reported.
+//! By default the NATS client reconnects forever, even after it is dropped, and never reports why
+//! it fails. So its attempts are limited, and a disconnected or silent client is replaced by a new
+//! one whose connection error is reported.
 
 use std::{
     sync::{
@@ -28,13 +29,14 @@ use tokio::sync::Mutex;
 
 use super::failure::{Failure, Fault, within_limit};
 
-/// Of a subject or a user.
+/// The maximum length of a NATS subject or user name.
 const MAX_NAME_BYTES: usize = 255;
-/// For each server, so that a frozen one leaves time for the others.
+/// The connection timeout for each server, so that a frozen one leaves time for the others.
 const CONNECT_LIMIT: Duration = Duration::from_secs(3);
-/// The client leaves a server that misses two pings.
+/// The interval between pings. The client disconnects from a server that misses two.
 const PING_INTERVAL: Duration = Duration::from_secs(2);
-/// Beyond one for each listed server. They reach the servers that a cluster has announced.
+/// The reconnection attempts in addition to one for each configured server. They reach the servers
+/// that a NATS cluster has announced.
 const EXTRA_RECONNECTS: usize = 5;
 
 pub struct Nats {
@@ -42,9 +44,11 @@ pub struct Nats {
     subject: String,
     user: Option<String>,
     token: Option<String>,
-    /// Requires TLS of every server. Without it, a server can still ask for TLS.
+    /// The TLS configuration, if TLS is required of every server. Without it, a server can still
+    /// ask for TLS.
     tls: Option<ClientConfig>,
-    /// Held while connecting, so that concurrent events share one attempt's connection.
+    /// The current connection. The lock is held while connecting, so that concurrent events share
+    /// one attempt.
     connection: Mutex<Option<Arc<Connection>>>,
     has_responded: AtomicBool,
 }
@@ -108,8 +112,9 @@ impl Nats {
         result
     }
 
-    /// A disconnected client would keep a message until it has reconnected, even beyond a pause. It stays
-    /// until there is a new one, because it may reach a server that is not listed.
+    /// Returns a live connection, and opens a new one if necessary. A disconnected client is not
+    /// used, because it would buffer a message and send it even after the target is paused. It is
+    /// kept until a new one connects, because it may reach a server that is not configured.
     async fn connected(&self) -> Result<Arc<Connection>, Failure> {
         let mut current = self.connection.lock().await;
         match &*current {
@@ -143,7 +148,7 @@ impl Nats {
 
 fn failure_of(error: PublishError) -> Failure {
     let fault = match error.kind() {
-        // The second is the stream's own refusal, such as of a message that is too large.
+        // `Other` is the stream's own rejection, for example of a message that is too large.
         PublishErrorKind::MaxPayloadExceeded | PublishErrorKind::Other => Fault::Rejected,
         PublishErrorKind::TimedOut => Fault::TimedOut,
         _ => Fault::Unavailable,

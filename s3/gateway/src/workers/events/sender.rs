@@ -1,7 +1,9 @@
-//! Chooses the entries of a queue to send next, and records the outcomes. It has no timers and no network.
+//! Chooses which entries of a queue to send next, and records the outcomes. It has no timers and no
+//! network.
 //!
-//! A sender sweeps its queue from the start again and again, and follows its end in between. It hands out
-//! only durable entries, deletes only delivered ones, and keeps nothing that its successor would need.
+//! A sender repeatedly sweeps its queue from the start, and follows the queue's tail between
+//! sweeps. It hands out only durable entries, deletes only delivered ones, and keeps no state that
+//! its successor would need.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -24,19 +26,24 @@ use super::{
     window::Lane,
 };
 
-/// A sweep that cannot catch up starts again after this time, for retries and late commits.
+/// The initial time limit of a sweep that cannot catch up. The sweep then restarts, to pick up
+/// retries and late commits.
 const FIRST_SWEEP_LIMIT: Duration = Duration::from_secs(300);
-/// How long a sweep follows the end of the queue. A new one has to pass over all recently deleted rows.
+/// The minimum time for which a sweep follows the queue's tail, because a new sweep must step over
+/// all recently deleted rows.
 const MIN_FOLLOWING: Duration = Duration::from_secs(1);
-/// It follows longer if a new one would read many entries of failing keys again.
+/// The time for which a sweep follows the tail, per skipped entry of a failing key, because a new
+/// sweep would read those entries again.
 const FOLLOWING_PER_SKIPPED: Duration = Duration::from_micros(200);
 const MAX_FOLLOWING: Duration = Duration::from_secs(30);
-/// Most commits arrive within this time of taking their sequence number. The next sweep finds the others.
+/// How far back from now a sweep reads while it follows the tail. Most commits arrive within this
+/// time of taking their sequence number, and the next sweep finds the others.
 const LOOKBACK_NS: u64 = 500_000_000;
-/// Bounds memory while the target is slow. The retry lane has one more page, of one entry for each key.
+/// The maximum number of pages in flight, which bounds memory while the target is slow. The retry
+/// lane has one more page, with one entry for each key.
 const MAX_PAGES_IN_FLIGHT: usize = 2;
 
-/// Entries of one key, to be sent one after the other until one fails.
+/// The queued entries of one object key, which are sent in order until one fails.
 pub(crate) struct Chain {
     pub(super) hash: u64,
     pub(super) lane: Lane,
@@ -45,15 +52,15 @@ pub(crate) struct Chain {
 
 pub(crate) struct Outcome {
     pub(crate) chain: Chain,
-    /// The position of the entry that failed, and why. Those before it were delivered.
+    /// The index of the entry that failed, and why. The entries before it were delivered.
     pub(crate) failure: Option<(usize, Failure)>,
 }
 
-/// A key that is being sent.
+/// The state of an object key whose entries are being sent.
 struct InFlight {
-    /// Of the last entry in its chain.
+    /// The sequence number of the last entry in the key's chain.
     sequence: u64,
-    /// A later entry that the sweep has passed over meanwhile, and must return to.
+    /// The row key of a later entry that the sweep has skipped in the meantime, and must return to.
     passed: Option<String>,
 }
 
@@ -61,29 +68,34 @@ pub(crate) struct Sender {
     name: String,
     generation: u64,
     page_entries: usize,
-    /// Where the sweep goes on. None begins a new one.
+    /// The row key at which the sweep continues. `None` starts a new sweep.
     cursor: Option<String>,
-    /// Retries become due only here, so a key's later entries do not overtake its failed one.
+    /// When the current sweep started. Retries are judged due by this time, so that a key's later
+    /// entries cannot overtake its failed one.
     sweep_start: BootTime,
-    /// Doubles whenever it cuts a sweep short, so that failing entries cannot use up every sweep.
+    /// The time limit of a sweep. It doubles whenever it cuts a sweep short while keys are failing,
+    /// so that failing entries cannot use up every sweep.
     sweep_limit: Duration,
     /// When this sweep first reached the end of the queue.
     caught_up_at: Option<BootTime>,
-    /// The entries of failing keys that it passed over until then.
+    /// The number of entries of failing keys that this sweep skipped before it reached the end of
+    /// the queue.
     skipped: u32,
     /// Whether more entries follow the last page.
     is_behind: bool,
-    /// By the hash of bucket and key.
+    /// The keys that are being sent, by the hash of bucket and key.
     in_flight: BTreeMap<u64, InFlight>,
-    /// Without those of the retry lane.
+    /// The number of entries in flight, excluding those in the retry lane.
     entries_in_flight: usize,
     backoff: Backoff,
-    /// Whether the catalog was found current since it last failed, which a rollback would make it do.
+    /// Whether the catalog was found not to be outdated since its last failure. A rollback would
+    /// cause such a failure.
     is_verified: bool,
     unacknowledged: Vec<Queued>,
     unrecorded_failures: i64,
     last_error: Option<String>,
-    /// Whether that error is an earlier sender's. It stands until a delivery ends, or the queue is found empty.
+    /// Whether `last_error` comes from an earlier sender. Such an error stands until a delivery
+    /// ends or the queue is found empty.
     is_error_inherited: bool,
     recorded_error: Option<String>,
 }
@@ -125,13 +137,14 @@ impl Sender {
         !self.in_flight.is_empty()
     }
 
-    /// Whether it has nothing to send, retry or acknowledge.
+    /// Whether the sender has nothing to send, retry or acknowledge.
     pub(super) fn is_idle(&self) -> bool {
         !(self.is_behind || self.is_sending() || self.backoff.has_failures())
             && self.unacknowledged.is_empty()
     }
 
-    /// For a failure of the catalog that happened outside [`Self::advance`].
+    /// Makes the sender check again that the catalog is not outdated. Call it after a catalog
+    /// failure outside [`Self::advance`].
     pub(super) fn verify_again(&mut self) {
         self.is_verified = false;
     }
@@ -140,7 +153,8 @@ impl Sender {
         self.entries_in_flight >= MAX_PAGES_IN_FLIGHT * self.page_entries
     }
 
-    /// Records the outcomes so far, and takes the next page. Each chain must come back to [`Self::finish`].
+    /// Records the outcomes so far in the catalog, and returns the next page's chains to send. Each
+    /// chain must be passed back to [`Self::finish`].
     pub(crate) async fn advance(&mut self, store: &Store) -> Result<Vec<Chain>> {
         let result = match self.record(store).await {
             Ok(()) if self.is_saturated() => Ok(Vec::new()),
@@ -191,7 +205,8 @@ impl Sender {
         Ok(())
     }
 
-    /// Unless it succeeds, the next call begins a new sweep.
+    /// Reads the next page, and returns its chains to send. After a failure, the next call starts a
+    /// new sweep.
     async fn take(&mut self, store: &Store) -> Result<Vec<Chain>> {
         let now = store.clock.boot();
         let is_over = self.is_sweep_over(now);
@@ -238,7 +253,8 @@ impl Sender {
         let following = (FOLLOWING_PER_SKIPPED * self.skipped).clamp(MIN_FOLLOWING, MAX_FOLLOWING);
         match self.caught_up_at {
             Some(caught_up_at) => now.since(caught_up_at) >= following,
-            // An outage may only be a long run of events that time out.
+            // Do not restart during an outage, which may only be a long run of events that time
+            // out.
             None => !self.is_outage() && now.since(self.sweep_start) >= self.sweep_limit,
         }
     }
@@ -264,7 +280,9 @@ impl Sender {
         Page { entries, next: page.next }
     }
 
-    /// It asks after the scan, so no event that follows a pause is sent.
+    /// Whether these entries may be sent: the catalog is not outdated, the target is active, and
+    /// the entries are durable. Checked after the scan, so that no event queued after a pause is
+    /// sent.
     async fn may_send(&mut self, store: &Store, entries: &[Queued]) -> Result<bool> {
         self.is_verified = self.is_verified || outdated::is_current(store.catalog()).await?;
         Ok(self.is_verified
@@ -273,7 +291,7 @@ impl Sender {
     }
 }
 
-/// In the order of their first entries.
+/// Groups entries into one chain for each object key, ordered by their first entries.
 fn chains_of(entries: Vec<Queued>, backoff: &Backoff) -> Vec<Chain> {
     let mut chains = Vec::new();
     let mut positions = BTreeMap::new();

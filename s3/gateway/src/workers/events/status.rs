@@ -53,7 +53,8 @@ pub async fn measure(store: &Store, target: &Stored<Target>) -> Result<EventTarg
     [status.delivered, status.failures, status.dropped] =
         [counts.delivered, counts.failures, counts.dropped]
             .map(|count| count.max(0).unsigned_abs());
-    // A resume resets the counter, but not what is still missing.
+    // Resuming a target resets its drop counter, but the versions that are still missing must stay
+    // counted.
     status.dropped = status.dropped.max(target.scans().map_or(0, |scans| scans.incomplete));
     Ok(status)
 }

@@ -24,20 +24,23 @@ use tokio::sync::{OnceCell, oneshot};
 use super::{delivery::Delivery, metrics::EventMetrics};
 use crate::workers::replication::replicator::Replicator;
 
-/// How soon a new or resumed target gets its events.
+/// How often the targets are polled, and so how soon a new or resumed target gets its events.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// The interval, in polls, at which a gateway without a lease looks for one.
+/// The number of polls between two checks for a lease, on a gateway that holds none.
 const IDLE_POLLS: u32 = 5;
-/// A gateway that has failed to reach a target so often, and has never delivered to it, may have no route to it.
+/// The number of failed attempts to reach a target, without any delivery, after which this gateway
+/// assumes that it has no route to it.
 const MAX_FIRST_FAILURES: u64 = 5;
-/// It then leaves the target to the others for this long, because the target itself may have been down.
+/// How long a gateway leaves an unreachable target to other gateways. It then tries again, because
+/// the target itself may have been down.
 const RETRY_AFTER: Duration = Duration::from_secs(60);
 
 /// The attempts at a target to which this gateway has never delivered.
 #[derive(Default)]
 struct FirstAttempts {
-    /// Only those before the target has responded. A move would not help with the others, and would restart the sweep
-    /// and the copies that are under way.
+    /// The count of failures before the target first responded. Later failures do not count: moving
+    /// the target to another gateway would not help, and would restart its sweep and the copies in
+    /// progress.
     failures: Counter,
     ignored_failures: u64,
     last_held_at: Option<BootTime>,
@@ -55,11 +58,13 @@ impl FirstAttempts {
     }
 }
 
-/// Dropping it ends its tasks.
+/// Runs a delivery task for each active target whose lease this gateway holds. Dropping the
+/// supervisor ends its tasks.
 pub(crate) struct Supervisor {
     storage: Arc<Storage>,
     leases: TargetLeases,
-    /// By the target's row and generation. A task ends with its channel.
+    /// The running tasks, by the target's row key and target generation. Dropping a task's channel
+    /// ends it.
     running: BTreeMap<(String, u64), oneshot::Sender<()>>,
     listeners: Expiry,
     first_attempts: BTreeMap<String, FirstAttempts>,
@@ -98,7 +103,8 @@ impl Supervisor {
     ) -> Result<()> {
         let targets = self.refresh_leases(has_gc_lease, metrics).await;
         let now = self.storage.store.clock.boot();
-        // Leases also end while the catalog is unreachable.
+        // Stop tasks before returning an error, because leases also expire while the catalog is
+        // unreachable.
         self.running.retain(|(key, _), _| self.leases.holds(keys::name_of(key), now));
         let mut active = targets?;
         active.retain(|target| {
@@ -107,14 +113,15 @@ impl Supervisor {
         self.run_only(active, metrics, tasks).await
     }
 
-    /// Returns all targets. The holder of the GC lease also removes abandoned listeners.
+    /// Renews or acquires the targets' leases, and returns all targets. The holder of the GC lease
+    /// also removes abandoned listeners.
     async fn refresh_leases(
         &mut self,
         has_gc_lease: bool,
         metrics: &EventMetrics,
     ) -> Result<Vec<Stored<Target>>> {
         let store = &self.storage.store;
-        // After an error the listeners get their full time again.
+        // After an error, every listener's expiry timer starts again.
         let mut listeners = std::mem::take(&mut self.listeners);
         let all = if !has_gc_lease {
             targets::all(store).await?

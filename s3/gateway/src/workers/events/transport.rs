@@ -1,4 +1,5 @@
-//! The connection to a target of any kind. An error is a message for the operator, without the token.
+//! The connection to an event target of any kind. Errors are messages for the operator, and never
+//! contain the token.
 
 use dulse_s3_store::metadata::{
     encryption::{keyring::Keyring, secret_keys::Owner},
@@ -17,7 +18,7 @@ pub enum Transport {
 }
 
 impl Transport {
-    /// Validates the settings, and connects to nothing yet.
+    /// Creates a transport after validating the settings. It does not connect yet.
     pub fn new(settings: &TargetSettings, token: Option<&str>) -> Result<Self, String> {
         let certificates = settings.certificates.as_deref();
         Ok(match &settings.endpoint {
@@ -45,7 +46,8 @@ impl Transport {
         }
     }
 
-    /// Succeeds once the target has acknowledged the message. A repetition must have the same `id`.
+    /// Sends a message, and succeeds once the target has acknowledged it. A retry must use the same
+    /// `id`.
     pub async fn send(&self, id: &str, message: Vec<u8>) -> Result<(), Failure> {
         match self {
             Self::Webhook(webhook) => within_limit(webhook.post(message)).await,

@@ -14,10 +14,12 @@ use tokio::time::timeout;
 
 use super::failure::{Failure, Fault};
 
-/// A response's body is read only to reuse its connection, and only within these limits.
+/// The most of a response's body that is read, within `BODY_LIMIT`. The body is read only so that
+/// the connection can be reused.
 const MAX_BODY_BYTES: usize = 64 << 10;
 const BODY_LIMIT: Duration = Duration::from_secs(1);
-/// The pause after a 429 without `Retry-After`, and the longest that a webhook can ask for.
+/// The pause after a 429 without `Retry-After`. `MAX_PAUSE` is the longest that a webhook can ask
+/// for.
 const DEFAULT_PAUSE: Duration = Duration::from_secs(1);
 const MAX_PAUSE: Duration = Duration::from_secs(600);
 
@@ -40,7 +42,7 @@ impl Webhook {
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
         headers.insert(header::USER_AGENT, HeaderValue::from_static("dulse"));
         if let Some(token) = token {
-            // As in MinIO, two words are a scheme and its credentials.
+            // As in MinIO, a token of two words is a scheme and its credentials.
             let scheme = if token.split_whitespace().count() == 2 { "" } else { "Bearer " };
             let value = HeaderValue::try_from([scheme, token].concat());
             headers.insert(header::AUTHORIZATION, value.map_err(|error| describe(&error))?);
@@ -72,7 +74,8 @@ impl Webhook {
     }
 }
 
-/// An error in a consumer's own code is a 500, and usually depends on the event.
+/// Classifies a webhook's error status. A 500 counts as a rejection, because an error in a
+/// consumer's own code usually depends on the event.
 fn fault_of(status: StatusCode, retry_after: Option<Duration>) -> Fault {
     match (status.as_u16(), retry_after) {
         (429 | 503, Some(pause)) => Fault::Busy(pause.min(MAX_PAUSE)),

@@ -1,10 +1,13 @@
-//! Which events may be sent to a target now. Pure.
+//! The send window, which limits how many events are in flight to a target. Pure.
 //!
-//! A consumer with few workers queues the other requests. They time out there but still run, and their retries
-//! add to the queue. So the window grows slowly, and is halved whenever the target is unavailable, as in TCP.
+//! A consumer with few workers queues the other requests. They time out there but still run, and
+//! their retries add to the queue. So the window grows slowly, and is halved whenever the target is
+//! unavailable, as in TCP.
 //!
-//! A slow event must not pass for a slow target. A request that a later one has *overtaken* is in no queue, so it
-//! leaves the window, and its timeout is its own fault. While nothing responds, *probes* find out which it is.
+//! A slow event must not be mistaken for a slow target. A request that a later one has *overtaken*
+//! is not waiting in a queue, so it no longer counts towards the window, and its timeout is blamed
+//! on the event. While nothing responds, *probes* are sent to find out whether the events or the
+//! target are slow.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -14,33 +17,36 @@ use super::failure::Fault;
 
 const INITIAL: usize = 4;
 const MAX: usize = 32;
-/// With probes and overtaken requests. Each has a connection to a webhook.
+/// The maximum number of first attempts in flight, including probes and overtaken requests. Each
+/// holds a connection to a webhook.
 const MAX_FIRST_ATTEMPTS: usize = 128;
-/// Retries may add this fraction to the window.
+/// Retries may use the window's size divided by this, in addition to the window.
 const RETRY_DIVISOR: usize = 4;
-/// Requests that are sent within less than this may be reordered for no reason. Also the least pause before a probe.
+/// How much later a request must have been sent to count as overtaking another, because closer
+/// requests can be reordered by chance. Also the minimum pause before a probe.
 const TOLERANCE: Duration = Duration::from_millis(250);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Lane {
     First,
-    /// For events that may have caused their last failure.
+    /// The lane for events that may themselves have caused their last failure.
     Retry,
 }
 
 pub(super) struct Window {
     size: usize,
-    /// None for transfers, whose duration tells their size and not the target's load.
+    /// The timeout for a response. `None` for replication, whose window is fixed because a
+    /// transfer's duration reflects its size and not the target's load.
     response_limit: Option<Duration>,
-    /// Since the size last changed.
+    /// The number of responses since the window's size last changed.
     responses: usize,
     /// The lane of each key that is being sent, and the start of its latest request.
     running: BTreeMap<u64, (Lane, BootTime)>,
-    /// The start of the latest request that has had a response.
+    /// The start time of the latest request that has received a response.
     responded_until: BootTime,
-    /// The last response, or the last start of a first attempt.
+    /// The time of the last response, or of the last start of a first attempt if that is later.
     active_at: BootTime,
-    /// The moving average.
+    /// The moving average of the target's response time.
     latency: Option<Duration>,
     paused_until: BootTime,
 }
@@ -73,7 +79,8 @@ impl Window {
         }
     }
 
-    /// Whether the target has been silent for much longer than it usually is.
+    /// Whether to send a probe, because the target has been silent for much longer than its usual
+    /// latency.
     pub(super) fn is_probe_due(&self, now: BootTime) -> bool {
         let patience = TOLERANCE.max(self.latency.unwrap_or_default() * 2);
         self.response_limit.is_some()
@@ -81,12 +88,12 @@ impl Window {
             && self.starts_in(Lane::First).count() < MAX_FIRST_ATTEMPTS
     }
 
-    /// What is left of the pause that the target has asked for.
+    /// The remaining time of the pause that the target has asked for.
     pub(super) fn pause(&self, now: BootTime) -> Duration {
         self.paused_until.since(now)
     }
 
-    /// Call it for each request of the key.
+    /// Records the start of a request. Call it for each request of the key, not only the first.
     pub(super) fn begin(&mut self, key: u64, lane: Lane, now: BootTime) {
         self.running.insert(key, (lane, now));
         if lane == Lane::First {
@@ -98,7 +105,8 @@ impl Window {
         self.running.remove(&key);
     }
 
-    /// Accounts for the result of a request, and returns whose fault it was.
+    /// Adjusts the window to the result of a request, and returns the fault to act on. The timeout
+    /// of an overtaken request becomes a rejection.
     pub(super) fn record(
         &mut self,
         sent_at: BootTime,

@@ -20,26 +20,28 @@ use super::{
 };
 
 const CONCURRENT_KEYS: usize = 32;
-/// Rows that are held in memory.
+/// The number of rows that are read into memory at a time.
 const CHUNK_ROWS: usize = 400;
 
 /// How many keys of a replicated bucket are in each state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
 #[non_exhaustive]
 pub struct ReplicationReport {
-    /// The destination has their current version, or has none if they are deleted.
+    /// The number of keys whose current version the destination has, or that are deleted at both
+    /// ends.
     pub equal: u64,
-    /// They await replication, or changed during the check.
+    /// The number of keys that await replication, or that changed during the check.
     pub pending: u64,
-    /// They differ, and were left so.
+    /// The number of keys that differ at the destination, and were not queued again.
     pub different: u64,
-    /// They differed, and were queued again.
+    /// The number of keys that differed at the destination, and were queued again.
     pub requeued: u64,
-    /// No rule covers their newest version, so they were not compared.
+    /// The number of keys that were not compared, because no rule covers their newest version.
     pub not_replicated: u64,
-    /// The destination serves them, and the source has no version of them. None if it may not be listed.
+    /// The number of keys that the destination has and the source has no version of. `None` if
+    /// listing the destination is not permitted.
     pub only_at_destination: Option<u64>,
-    /// The destination serves them, but omits them from its listing.
+    /// The number of keys that the destination serves but omits from its listing.
     pub unlisted: u64,
 }
 
@@ -58,7 +60,8 @@ struct Check<'a> {
     repairs: bool,
 }
 
-/// Tells `on_difference` each key that differs, and how.
+/// Compares a replicated bucket with its destination, and calls `on_difference` with each differing
+/// key and a description. If `repairs` is set, differing keys are queued again.
 pub async fn run(
     store: &Store,
     name: &str,
@@ -110,7 +113,8 @@ impl ReplicationReport {
 }
 
 impl Check<'_> {
-    /// Only the newest row of a key has a verdict.
+    /// Compares one row with the destination, and returns its object key and the verdict. The
+    /// verdict is `None` unless the row is its key's newest.
     async fn examine<'a>(
         &self,
         row: &'a StoredVersion,

@@ -1,4 +1,5 @@
-//! How what the destination serves differs from a key's newest version, and which edits close the gap. Pure.
+//! Compares the destination's current version of a key with the source's newest, and finds the
+//! edits that would make them equal. Pure.
 
 use dulse_s3_store::{
     metadata::{
@@ -12,7 +13,7 @@ use super::destination::{Edit, Found, Replica};
 
 #[derive(PartialEq, Eq, Debug)]
 pub(super) enum Comparison<'a> {
-    /// The destination's newest version is a copy of this one.
+    /// The destination's newest version is a copy of the source's, apart from `gap`.
     Copy {
         version_id: String,
         gap: Gap<'a>,
@@ -24,22 +25,25 @@ pub(super) enum Comparison<'a> {
     Unknown,
 }
 
-/// What a copy lacks. A stronger lock at the destination is no difference.
+/// The attributes in which a copy differs from its source version. A stronger lock at the
+/// destination is not a difference.
 #[derive(Default, PartialEq, Eq, Debug)]
 pub(super) struct Gap<'a> {
     pub(super) differences: Vec<Difference>,
-    /// One for each difference that an edit can remove.
+    /// One edit for each difference that an edit can remove.
     pub(super) edits: Vec<Edit<'a>>,
 }
 
-/// What a new copy gets. Stores refuse a retention period that has ended.
+/// The attributes to send with a new copy. An expired retention period is left out, because stores
+/// reject it.
 pub(super) fn describe(version: &Object, now_ms: u64) -> Description {
     let mut description = Description::of_object(version);
     description.metadata.retention.take_if(|retention| retention.until_ms <= now_ms);
     description
 }
 
-/// `recorded` is the version id of the copy that `version` is known to have.
+/// Compares a key's newest version with what was `found` at the destination. `recorded` is the
+/// version id of its known copy there, if any.
 pub(super) fn compare<'a>(
     version: &'a Object,
     recorded: Option<&str>,
@@ -64,14 +68,15 @@ pub(super) fn compare<'a>(
     if !is_same_version && gap.differences.iter().any(|it| !is_editable(*it)) {
         return Comparison::Stale(gap.to_string());
     }
-    // An encrypted version's ETag need not follow from its bytes, so only an equal one says anything.
+    // An encrypted version's ETag need not be derived from its bytes, so only an equal ETag proves
+    // anything.
     if !is_same_version && version.etag != theirs.etag {
         return stale("another version is current at the destination");
     }
     Comparison::Copy { version_id: replica.version_id, gap }
 }
 
-/// Whether `replica` differs from `version` only in what edits change.
+/// Whether `replica` has the same content as `version`, and differs at most in tags and locks.
 pub(super) fn is_duplicate(version: &Object, replica: &Replica) -> bool {
     let differences = Description::of_object(version).differences(&replica.description);
     version.etag == replica.description.etag && differences.into_iter().all(is_editable)
@@ -120,12 +125,14 @@ impl std::fmt::Display for Gap<'_> {
     }
 }
 
-/// In whole seconds, as in headers.
+/// Whether retention `one` is at least as long and as strict as `other`. Times are compared in
+/// whole seconds, as in headers.
 fn covers(one: Retention, other: Retention) -> bool {
     one.until_ms / 1_000 >= other.until_ms / 1_000 && (one.is_compliance || !other.is_compliance)
 }
 
-/// None if the retention in force is longer or stricter in one respect.
+/// The edit that raises a copy's retention to `wanted`. `None` if the retention in force is longer
+/// or stricter in some respect.
 fn extension(in_force: Option<Retention>, wanted: Retention) -> Option<Edit<'static>> {
     let governance = match in_force {
         Some(found) if !covers(wanted, found) => return None,

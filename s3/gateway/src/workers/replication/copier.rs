@@ -1,7 +1,7 @@
-//! Does what one entry of a replication queue asks for. It has no timers and no network.
+//! Processes one entry of a replication queue. It has no timers and no network of its own.
 //!
-//! A destination makes current whatever arrives last. So a key's versions go oldest first, each is recorded
-//! before the next is sent, and none follows a newer one.
+//! At the destination, whichever version arrives last becomes current. So a key's versions are sent
+//! oldest first, each is recorded before the next is sent, and none is sent after a newer one.
 
 use dulse_s3_store::metadata::{
     events::entry::Entry,
@@ -22,7 +22,8 @@ use super::{
     reconcile::{Outcome, reconcile},
 };
 
-/// Succeeds once the entry's version is no longer pending, or the key that it asks to compare is reconciled.
+/// Processes a replication queue entry. Succeeds once its version is no longer pending, or once the
+/// key that it asks to compare is reconciled.
 pub async fn replicate(
     store: &Store,
     target: &str,
@@ -67,7 +68,7 @@ async fn reconcile_key(
     }
 }
 
-/// For a key of which the source has no version left.
+/// Adds a delete marker at the destination for a key of which the source has no version left.
 async fn hide(key: ReplicatedKey<'_>, destination: &impl Destination) -> Result<(), CopyError> {
     #[cfg(test)]
     if dulse_s3_store::flaw::Flaw::PurgedKeyStaysVisible.is_active() {
@@ -81,7 +82,7 @@ async fn hide(key: ReplicatedKey<'_>, destination: &impl Destination) -> Result<
         Ok(Found::Version(_) | Found::Unknown) => {
             destination.add(key.path, &marker).await.map(drop)
         }
-        // It cannot have such a key.
+        // A destination that rejects the key cannot have it.
         Err(error) if error.is_rejection => Ok(()),
         found => found.map(drop),
     }
@@ -120,7 +121,8 @@ async fn add_unsent(
     for stamp in stamps {
         let is_unsent = |it: &StoredVersion| key.is_pending(it) && key.copy_of(it).is_none();
         let Some(version) = key.version(stamp).await?.filter(is_unsent) else { continue };
-        // The bucket may have lost its rules meanwhile, or its name to another owner.
+        // The bucket's rules may have been removed in the meantime, or its name reused by another
+        // owner.
         let current = configuration::find(key.store, key.path.bucket, &key.replication.target);
         if current.await?.as_ref() != Some(key.replication) {
             return Err(CopyError::new("the replication configuration has changed"));
@@ -147,7 +149,8 @@ async fn add(
     conclude(key, version, &version_id, refusal).await
 }
 
-/// What the destination refuses is given up, so that it blocks nothing. The next scan tries it again.
+/// Brings the tags and locks of an existing copy up to date. An edit that the destination rejects
+/// is skipped, so that it blocks nothing, and the next scan retries it.
 async fn update(
     key: ReplicatedKey<'_>,
     version: &StoredVersion,
@@ -177,8 +180,9 @@ async fn update(
     conclude(key, version, copy, refusal).await
 }
 
-/// The copy of the newest version that readers get. It is not the recorded one if the commit of that record was
-/// delayed, so that the version was sent again.
+/// The destination's current version, if that is a copy of `version` and `version` is its key's
+/// newest. It differs from the recorded copy if the commit of that record was delayed, so that the
+/// version was sent twice.
 async fn duplicate(
     key: ReplicatedKey<'_>,
     version: &StoredVersion,
@@ -209,7 +213,8 @@ async fn conclude(
     Ok(key.record(version, Failed, Some(copy)).await?)
 }
 
-/// A database can show a commit that a failover would still undo. False if the version is gone.
+/// Confirms that a version's row is durable, because a database can show a commit that a failover
+/// would still undo. False if the version is gone.
 async fn is_durable(key: ReplicatedKey<'_>, version: &StoredVersion) -> Result<bool, CopyError> {
     let mut row = (version.key.clone(), version.revision);
     while !key.store.catalog().confirm_durable(vec![row.clone()]).await {

@@ -1,4 +1,5 @@
-//! What replication asks of a bucket that takes copies. Nothing here can delete a version or weaken a lock.
+//! The interface that replication needs from a destination bucket. Nothing in it can delete a
+//! version or weaken a lock.
 
 use dulse_s3_store::{
     error::Error,
@@ -10,12 +11,12 @@ use dulse_s3_store::{
     remote::{description::Description, error::RemoteError},
 };
 
-/// Why an attempt failed.
+/// Why an attempt at replication failed.
 #[derive(Debug)]
 pub struct CopyError {
-    /// A sentence for the operator.
+    /// The error message for the operator.
     pub cause: String,
-    /// The destination works, but not for this request.
+    /// Whether the destination is up, but rejects this particular request.
     pub is_rejection: bool,
 }
 
@@ -25,7 +26,7 @@ pub enum Found {
     /// A delete marker, with its version id.
     Marker(String),
     Absent,
-    /// The target's access key may not read it.
+    /// Unknown, because the target's access key may not read the object.
     Unknown,
 }
 
@@ -38,11 +39,12 @@ pub struct Replica {
 /// A new version at the destination.
 pub struct Added {
     pub(crate) version_id: String,
-    /// The refusal because of which it lacks some attributes.
+    /// The destination's error, if the copy lacks some attributes because the destination rejected
+    /// them.
     pub(crate) refusal: Option<String>,
 }
 
-/// A change of an existing copy.
+/// A change to the tags or locks of an existing copy.
 #[derive(PartialEq, Eq, Debug)]
 pub enum Edit<'a> {
     SetTags(&'a Tags),
@@ -52,13 +54,14 @@ pub enum Edit<'a> {
 
 #[expect(async_fn_in_trait, reason = "callers know the implementation")]
 pub trait Destination {
-    /// Fails unless it can take copies now.
+    /// Checks that the destination can accept copies now.
     async fn verify(&self) -> Result<(), CopyError>;
 
-    /// The version with this id, or the current one.
+    /// Looks up a key's version with this id at the destination, or its current version if `id` is
+    /// `None`.
     async fn find(&self, key: &str, id: Option<&str>) -> Result<Found, CopyError>;
 
-    /// Makes a version or delete marker the newest of its key.
+    /// Adds a version or delete marker at the destination, as the newest of its key.
     async fn add(&self, path: ObjectPath<'_>, version: &Object) -> Result<Added, CopyError>;
 
     async fn edit(&self, key: &str, copy: &str, edit: Edit<'_>) -> Result<(), CopyError>;
@@ -69,7 +72,8 @@ impl CopyError {
         Self { cause: cause.into(), is_rejection: false }
     }
 
-    /// For a request about one key, to a destination that has just been verified.
+    /// Converts the error of a request about one key. The destination must have just been verified,
+    /// so that a rejection can be blamed on the key.
     pub(super) fn of_key(error: RemoteError) -> Self {
         Self { is_rejection: error.is_rejection(), cause: error.to_string() }
     }

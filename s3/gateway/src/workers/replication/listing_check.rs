@@ -1,7 +1,8 @@
-//! Compares the destination's listing with the source's: an import of the destination would copy what it lists.
+//! Compares the destination's listing with the source's, because an import from the destination
+//! would copy exactly what it lists.
 //!
-//! Joining the two listings only selects candidates. Each is confirmed, so neither a concurrent write nor a key that
-//! is listed out of order counts.
+//! Merging the two listings only selects candidates. Each is then confirmed, so neither a
+//! concurrent write nor a key that is listed out of order is counted.
 
 use dulse_s3_store::metadata::{
     history::StoredVersion,
@@ -23,7 +24,8 @@ pub(super) struct ListingCheck<'a> {
 }
 
 impl ListingCheck<'_> {
-    /// Returns the number of keys that only the destination has, or None if it may not be listed.
+    /// Returns the number of keys that only the destination has, or `None` if listing it is not
+    /// permitted. Calls `on_unlisted` for each key that it serves but does not list.
     pub(super) async fn run(
         &self,
         mut on_unlisted: impl FnMut(&str),
@@ -38,7 +40,7 @@ impl ListingCheck<'_> {
                 Err(error) if error.status() == Some(StatusCode::FORBIDDEN) => return Ok(None),
                 page => page?,
             };
-            // After the last page, all that is left here was not listed.
+            // After the last page, all remaining local keys were not listed by the destination.
             for listed in page.keys.iter().map(Some).chain(page.next.is_none().then_some(None)) {
                 let mut is_ours = false;
                 while let Some(row) =
@@ -69,7 +71,8 @@ impl ListingCheck<'_> {
                 || ReplicatedKey { store, replication, path }.newest().await?.is_none()))
     }
 
-    /// MinIO does not list `a/b` while `a` has any version.
+    /// Whether the destination serves a key but omits it from its listing. MinIO does not list
+    /// `a/b` while `a` has any version.
     async fn is_hidden(&self, row: &StoredVersion) -> Result<bool, CopyError> {
         let RemoteBucket { remote, endpoint } = self.bucket;
         let key = key_of(row);

@@ -21,13 +21,14 @@ pub struct MemoryBucket {
 }
 
 impl MemoryBucket {
-    /// What a GET finds.
+    /// The key's current version, as a GET would find it.
     pub fn current(&self, key: &str) -> Option<Object> {
         let newest = self.copies.lock().iter().rfind(|copy| copy.0 == key).cloned();
         newest.map(|copy| copy.1).filter(|version| !version.is_marker)
     }
 
-    /// Each copy as its key and its size or `-`, then the values of its tags.
+    /// A summary for assertions: each copy's key, its size or `-` for a delete marker, and the
+    /// values of its tags.
     pub fn outline(&self) -> String {
         let mut copies = self.copies.lock().clone();
         copies.sort_by(|one, other| one.0.cmp(&other.0));

@@ -1,6 +1,8 @@
-//! Compares a key's newest version with the destination, and queues what makes the two ends read the same.
+//! Compares a key's newest version with the destination, and queues whatever makes both ends serve
+//! the same object.
 //!
-//! It only reads the destination, so the scan can call it while the sender works on the same key.
+//! It only reads from the destination, so the scan can call it while the sender works on the same
+//! key.
 
 use dulse_s3_store::metadata::{
     history::StoredVersion,
@@ -15,13 +17,13 @@ use super::{
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Outcome {
-    /// The ends agree, or will once the queue is empty.
+    /// The source and the destination agree, or will once the queue is empty.
     Settled,
     /// The destination has refused the version or an attribute before, and still lacks it.
     Incomplete,
-    /// The version awaits a copy or an edit, and may have no entry.
+    /// The version awaits a copy or an edit, and may have no queue entry.
     Pending,
-    /// The version changed meanwhile.
+    /// The version changed during the comparison.
     Changed,
     /// The target's access key may not read the destination.
     Unreadable,
@@ -34,7 +36,8 @@ pub(super) async fn reconcile(
 ) -> Result<Outcome, CopyError> {
     let version = &newest.value;
     let is_pending = key.is_pending(newest);
-    // One without any state may be at the destination already, as after a failback.
+    // A version without any replication state may be at the destination already, as after a
+    // failback.
     if is_pending && (key.replication.has_state(version) || version.needs_customer_key()) {
         return Ok(Outcome::Pending);
     }
@@ -47,7 +50,7 @@ pub(super) async fn reconcile(
     let status = key.replication.status(key.path.key, version);
     let mut outcome = Outcome::Settled;
     let is_unchanged = match compare(version, recorded, found, now_ms) {
-        // Once an older version has a copy, equal bytes may be those of that one.
+        // If an older version already has a copy, equal bytes at the destination may be that copy.
         Comparison::Copy { version_id, gap } if !is_pending || key.unsent().await?.1.is_none() => {
             let is_reported = !gap.differences.is_empty() && status == Some(Failed);
             if is_reported {

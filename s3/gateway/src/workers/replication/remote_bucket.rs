@@ -1,4 +1,5 @@
-//! The bucket of an S3 target: whether it can take copies, and what it has.
+//! The destination bucket of an S3 target: checks that it can accept copies, and looks up its
+//! versions.
 
 use std::time::Duration;
 
@@ -23,9 +24,10 @@ use super::{
     throttle::MIN_RATE,
 };
 
-/// AWS once allowed names of this length.
+/// The maximum length of a bucket name in a target. AWS once allowed names this long.
 const MAX_BUCKET_BYTES: usize = 255;
-/// A client waits for it.
+/// The timeout for the loop check on a destination. It is short, because a client's
+/// PutBucketReplication waits for it.
 const PROBE_LIMIT: Duration = Duration::from_secs(5);
 
 pub struct RemoteBucket {
@@ -33,7 +35,8 @@ pub struct RemoteBucket {
     pub(super) endpoint: S3Endpoint,
 }
 
-/// Whether the destination of this bucket's target is known to be replicated itself. One that does not respond is not.
+/// Whether the destination of this bucket's target is known to have a replication configuration
+/// itself. False if it does not respond.
 pub(crate) async fn would_loop(store: &Store, bucket: &str, target: &str) -> bool {
     let Ok(row) = targets::find(&mut store.begin(), target).await else { return false };
     let opened = RemoteBucket::open(store, target, &row.value).ok();
@@ -47,7 +50,7 @@ pub(crate) async fn would_loop(store: &Store, bucket: &str, target: &str) -> boo
 }
 
 impl RemoteBucket {
-    /// Validates the settings, and connects to nothing yet.
+    /// Creates a client for the destination after validating the settings. It does not connect yet.
     pub fn new(
         endpoint: &S3Endpoint,
         secret_key: Option<&str>,
@@ -89,7 +92,8 @@ impl RemoteBucket {
         RemoteKey { remote: &self.remote, path: ObjectPath { bucket: &self.endpoint.bucket, key } }
     }
 
-    /// Fails unless it is versioned, and has object lock if the source does. Writes nothing.
+    /// Checks that the destination bucket is versioned, and has object lock if the source bucket
+    /// does. Writes nothing.
     pub async fn verify(&self, store: &Store) -> Result<(), CopyError> {
         let S3Endpoint { bucket, source_bucket, .. } = &self.endpoint;
         let lacks =
@@ -106,7 +110,8 @@ impl RemoteBucket {
         Ok(())
     }
 
-    /// The version with this id, or the current one.
+    /// Looks up a key's version with this id at the destination, or its current version if `id` is
+    /// `None`.
     pub(super) async fn find(&self, key: &str, id: Option<&str>) -> Result<Found, CopyError> {
         match self.remote.read(Method::HEAD, self.key(key).path, id).await {
             Ok((description, response)) => {

@@ -1,4 +1,5 @@
-//! Replication to one S3 target: the destination of its copier, and the timer of its scan.
+//! Replication to one S3 target: the real `Destination` for the copier, and the loop that runs the
+//! scan.
 
 use std::{
     sync::{Arc, OnceLock},
@@ -28,23 +29,25 @@ use super::{
     upload::Upload,
 };
 
-/// How long the destination is trusted to stay versioned.
+/// How long a successful check that the destination is versioned stays valid.
 const VERIFIED_FOR: Duration = Duration::from_secs(5);
-/// Also the pause between two steps of a periodic scan.
+/// The interval at which the replicator checks whether a scan is due. Also the pause between two
+/// steps of a periodic scan.
 const SCAN_POLL: Duration = Duration::from_secs(1);
 
 pub(crate) struct Replicator {
     storage: Arc<Storage>,
     name: String,
     target: Target,
-    /// Opened by the first request, so that a missing master key fails like any copy.
+    /// The destination bucket. The first request opens it, so that a missing master key is reported
+    /// like any failed copy.
     bucket: OnceLock<RemoteBucket>,
     throttle: Option<Arc<Throttle>>,
     verified_at: Mutex<Option<BootTime>>,
 }
 
 impl Replicator {
-    /// None for a target of events.
+    /// Creates the replicator of an S3 target. `None` for an event target.
     pub(crate) fn new(storage: &Arc<Storage>, name: &str, target: &Target) -> Option<Self> {
         Some(Self {
             throttle: target.settings.endpoint.s3()?.rate.map(Throttle::new),
@@ -66,7 +69,7 @@ impl Replicator {
         self.verified_at.lock().is_some()
     }
 
-    /// Never ends.
+    /// Runs the target's scans whenever they are due. Never returns.
     pub(crate) async fn keep_scanning(&self) {
         let mut last_error = None;
         loop {
@@ -83,7 +86,8 @@ impl Replicator {
         }
     }
 
-    /// A HEAD cannot tell a missing key from a missing bucket, nor a missing permission from a wrong secret key.
+    /// The destination bucket, verified recently. That is necessary because a HEAD cannot tell a
+    /// missing key from a missing bucket, nor a missing permission from a wrong secret key.
     async fn verified(&self) -> Result<&RemoteBucket, CopyError> {
         let store = &self.storage.store;
         let bucket = match self.bucket.get() {
@@ -157,7 +161,8 @@ impl Destination for Replicator {
             Edit::PlaceLegalHold => to.place_legal_hold(copy).await,
         };
         match edited {
-            // Only this permission is missing if the destination still accepts the access key.
+            // If the destination still accepts the access key, only the permission for this edit is
+            // missing.
             Err(error) if error.status() == Some(StatusCode::FORBIDDEN) => {
                 self.verify().await?;
                 Err(CopyError { cause: error.to_string(), is_rejection: true })

@@ -1,7 +1,8 @@
-//! Finds what no entry announces: versions from before their rule, and keys that differ at the destination.
-//! The target's row holds the position.
+//! The replication scan, which finds work that has no queue entry: versions that predate their
+//! rule, and keys that differ at the destination. Its position is stored in the target's row.
 //!
-//! It reads the current versions first. One that becomes noncurrent meanwhile is thus still ahead of it.
+//! The scan reads current versions first, so a version that becomes noncurrent in the meantime is
+//! still ahead of it.
 
 use std::time::Duration;
 
@@ -34,23 +35,25 @@ use super::{
     reconcile::{Outcome, reconcile},
 };
 
-/// From the end of one scan to the start of the next.
+/// The time from the end of one periodic replication scan to the start of the next.
 pub const INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
-/// The scan waits at this backlog, so that new versions queue behind no more than these.
+/// The queue backlog at which the scan pauses, so that new versions never wait behind more entries
+/// than this.
 const MAX_BACKLOG: u64 = 10_000;
 const ROWS_PER_STEP: usize = 1_000;
-/// With one more entry and the target's row, that fits a commit.
+/// The size of the writes at which a scan step ends. With one more entry and the target's row, that
+/// still fits in a commit.
 const BYTES_PER_STEP: usize = 48 << 10;
 const CONCURRENT_ROWS: usize = 32;
 
-/// What a row needs.
+/// What the scan has to do about a row.
 enum Need {
     Nothing,
     Copy,
     Comparison,
     ReadAccess,
     Attention,
-    /// The destination, which is unavailable for this reason.
+    /// The scan must wait for the destination, which is unavailable for this reason.
     Destination(String),
 }
 
@@ -58,19 +61,21 @@ struct Step<'a, D> {
     store: &'a Store,
     replication: &'a Replication,
     destination: &'a D,
-    /// Otherwise pending versions are known to have entries, which may be stuck.
+    /// Whether to queue versions that are already pending. If false, they are known to have queue
+    /// entries, which may be stuck.
     queues_pending: bool,
 }
 
-/// What a step has found.
+/// The queue entries and counts that one scan step has produced.
 struct Progress {
     writes: Writes,
     scans: Scans,
-    /// Why it ended early.
+    /// The destination's error, if that ended the step early.
     outage: Option<String>,
 }
 
-/// Examines the next rows. Returns whether another step should follow at once: a periodic scan takes its time.
+/// Examines the next rows of a target's replication scan. Returns whether another step should
+/// follow immediately, which a periodic scan never asks for.
 pub async fn step(store: &Store, name: &str, destination: &impl Destination) -> Result<bool> {
     let Some(target) = codec::get::<Target>(store.catalog(), Table::Targets.key(name)).await?
     else {
@@ -112,7 +117,8 @@ pub async fn step(store: &Store, name: &str, destination: &impl Destination) -> 
     outage.map_or(Ok(is_urgent), |cause| Err(Error::EventSetting(cause)))
 }
 
-/// Does nothing if the target has changed since it was `read`, as by new rules. Only its last error may.
+/// Commits a scan step's `writes` and new position. Does nothing if the target has changed since it
+/// was `read`, for example by new rules, apart from its last error.
 async fn commit(store: &Store, read: &Stored<Target>, link: Link, writes: Writes) -> Result<()> {
     let mut txn = store.begin();
     while let Some(Stored { key, value, .. }) = txn.get::<Target>(read.key.clone()).await?
@@ -133,7 +139,8 @@ fn is_due(link: &Link, now_ms: u64) -> bool {
 }
 
 impl<D: Destination> Step<'_, D> {
-    /// Returns where the next step begins.
+    /// Examines the rows that start at `from`. Returns the key at which the next step begins, or
+    /// `None` if the scan is complete.
     async fn run(
         &self,
         bucket: &str,

@@ -8,10 +8,11 @@ use dulse_shared::{clock::Clock, pacer::Pacer};
 use futures_util::{TryStreamExt, stream};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-/// Bytes per second that each upload gets at least: servers close connections that only trickle.
+/// The minimum rate of each upload, in bytes per second, because servers close connections that
+/// only trickle.
 pub(super) const MIN_RATE: u64 = 64 << 10;
 const CHUNK_BYTES: usize = 32 << 10;
-/// An upload may be this far ahead of the rate, because timers are coarse.
+/// How far an upload may run ahead of the rate limit, because timers are coarse.
 const BURST: Duration = Duration::from_millis(50);
 
 pub(super) struct Throttle {

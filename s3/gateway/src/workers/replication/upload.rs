@@ -26,7 +26,7 @@ use super::{
     throttle::Throttle,
 };
 
-/// After these, the whole upload begins again.
+/// The retries of one part. Once they are exhausted, the whole upload starts again.
 const PART_BACKOFF: Backoff = Backoff::exponential(4, Duration::from_secs(1), Duration::MAX);
 
 pub(super) struct Upload<'a> {
@@ -34,18 +34,18 @@ pub(super) struct Upload<'a> {
     pub(super) throttle: Option<&'a Arc<Throttle>>,
     pub(super) path: ObjectPath<'a>,
     pub(super) version: &'a Object,
-    /// None unless the version is encrypted.
+    /// The version's data key. `None` unless the version is encrypted.
     pub(super) data_key: Option<&'a DataKey>,
     pub(super) to: RemoteKey<'a>,
 }
 
-/// The bytes of one request.
+/// The byte range that one upload request sends, and its MD5 digest if known.
 struct Span {
     range: Range<u64>,
     md5: Option<[u8; 16]>,
 }
 
-/// Why an attempt failed.
+/// Why an upload attempt failed.
 #[derive(thiserror::Error, Debug)]
 enum Failure {
     #[error(transparent)]
@@ -55,7 +55,8 @@ enum Failure {
 }
 
 impl Upload<'_> {
-    /// The bytes matter most, so attributes that the destination refuses are left out.
+    /// Uploads the version. The bytes matter most, so attributes that the destination rejects are
+    /// left out.
     pub(super) async fn send(&self) -> Result<Added, CopyError> {
         let whole = describe(self.version, self.storage.store.now().await?.latest_ms());
         let mut result = self.attempt(&whole).await;
@@ -74,7 +75,7 @@ impl Upload<'_> {
         }
     }
 
-    /// Returns the version id of the copy.
+    /// Uploads the version once with these attributes, and returns the version id of the copy.
     async fn attempt(&self, description: &Description) -> Result<String, Failure> {
         let mut headers = description.to_headers()?;
         if self.data_key.is_some() {
@@ -122,7 +123,7 @@ impl Upload<'_> {
         Ok(Span { range: 0..object.size, md5: md5_of(&object.etag).filter(|_| is_digest) })
     }
 
-    /// With their numbers.
+    /// The byte range of each of the version's parts, with its part number.
     async fn parts(&self, upload: &CompletedUpload) -> Result<Vec<(u32, Span)>> {
         let mut spans = Vec::new();
         let mut offset = 0;
@@ -152,13 +153,15 @@ impl Upload<'_> {
     }
 }
 
-/// Tags need a permission of their own.
+/// Whether a retry with the `reduced` attributes could avoid `error`. AccessDenied counts if only
+/// tags are dropped, because tags need their own permission.
 fn may_help(error: &RemoteError, whole: &Description, reduced: &Description) -> bool {
     error.refuses_attribute()
         || (error.has_code("AccessDenied") && whole.differences(reduced) == [Difference::Tags])
 }
 
-/// Without the user's metadata, without the tags, without both, and then without headers too. Locks always stay.
+/// The fallback attribute sets, in order: without user metadata, without tags, without both, and
+/// also without headers. Locks are always kept.
 fn reductions(whole: &Description) -> impl Iterator<Item = Description> {
     let mut tried = Vec::new();
     let steps =
