@@ -47,7 +47,8 @@ fn unreachable() -> Problem {
     Problem::new(Code::NoLeader, "simulated failure")
 }
 
-/// Each batch has a volume of its own, by which its row is found.
+/// The first fid of a batch. Each batch has its own volume, so the volume id identifies the batch's
+/// row.
 fn first_of_batch(volume: impl std::fmt::Display) -> Fid {
     format!("{volume},0100000000").parse().unwrap()
 }
@@ -89,7 +90,7 @@ fn describe(world: &World, fid: Fid) -> Option<Needle> {
     Some(Needle { fid, size: bytes.len() as u64, record: record.clone() })
 }
 
-/// The commit that a gateway with the active flaw would have sent.
+/// Alters a commit as a gateway with the active injected flaw would have.
 fn with_flaws(mut commit: Commit) -> Commit {
     let Commit { expect, rows, .. } = &mut commit;
     if Flaw::NoBatchFence.is_active() && rows.iter().any(|(key, _)| Table::Objects.contains(key)) {
@@ -112,7 +113,7 @@ impl Catalog for Network {
         self.call(|world| world.catalog.get(keys).now_or_never().unwrap()).boxed()
     }
 
-    /// Short pages let rows change in the middle of a walk.
+    /// Scans with a short random page size, so that rows can change in the middle of a walk.
     fn scan<'a>(&'a self, scan: &'a Scan) -> BoxFuture<'a, Result<Page, Problem>> {
         Box::pin(self.call(|world| {
             let scan =
@@ -137,7 +138,8 @@ impl Catalog for Network {
             if has_arrived {
                 let _lost_reply = world.commit(actor, &commit);
             }
-            // Resending the others too would end most runs with a milder violation.
+            // The flaw resends only commits that store an object. Resending the others too would
+            // end most runs with a milder violation.
             let stores_object = commit
                 .rows
                 .iter()

@@ -19,7 +19,8 @@ use super::model::{Attributes, Contents, KEYS, Upload, Version};
 
 pub(super) type Needles = HashMap<Fid, (Record, String)>;
 
-/// The bytes of some needles, manifests resolved. None if one is missing.
+/// The concatenated content of these needles, with manifests resolved. `None` if a needle is
+/// missing.
 pub(super) fn bytes(needles: &Needles, fids: &[Fid], visited: &mut HashSet<Fid>) -> Option<String> {
     let mut all = String::new();
     for fid in fids {
@@ -36,7 +37,8 @@ pub(super) fn bytes(needles: &Needles, fids: &[Fid], visited: &mut HashSet<Fid>)
     Some(all)
 }
 
-/// What clients would see, and the needles that it needs. All of them exist, and none is queued as garbage.
+/// The bucket's contents as clients would see them, and the needles that they reference. Asserts
+/// that all those needles exist, and that none is queued as garbage.
 pub(super) fn contents(catalog: &MemoryCatalog, needles: &Needles) -> (Contents, HashSet<Fid>) {
     let rows = catalog.snapshot();
     let mut contents = Contents::default();
@@ -87,7 +89,8 @@ fn version(object: &Object, body: Option<String>) -> Version {
     Version { id: object.version(), created_ms: object.stored_ms(), body, attributes }
 }
 
-/// The counter equals a scan, unless the bucket says that it is being counted. Returns whether it is exact.
+/// Asserts that a bucket's usage counter equals a scan of its rows. Returns false without checking
+/// if the bucket is missing or its usage is not exact yet.
 pub(super) fn assert_usage(catalog: &MemoryCatalog, name: &str) -> bool {
     let rows = catalog.snapshot();
     let Some(bucket) = rows.get(&*keys::bucket(name)) else { return false };
@@ -108,7 +111,7 @@ pub(super) fn assert_usage(catalog: &MemoryCatalog, name: &str) -> bool {
     true
 }
 
-/// At rest no work is pending, and every needle is live, in quarantine or `excused`.
+/// Asserts that no work is pending, and that every needle is live, in quarantine or `excused`.
 pub(super) fn assert_no_garbage(
     catalog: &MemoryCatalog,
     needles: &Needles,

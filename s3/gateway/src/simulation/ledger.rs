@@ -1,6 +1,7 @@
-//! What clients were told about their uploads, and what must follow from it across rollbacks and rebuilds.
+//! Tracks what clients were told about their uploads, and checks those promises across rollbacks
+//! and rebuilds.
 //!
-//! A version is known by the stamp in its needles' records, which no rebuild changes.
+//! A version is identified by the stamp in its needles' records, which no rebuild changes.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashSet},
@@ -26,11 +27,11 @@ use super::{
 
 pub(super) type Rows = BTreeMap<Arc<str>, Row>;
 
-/// What the catalog knows. It is rolled back with it.
+/// The versions that the catalog knows about. It is rolled back together with the catalog.
 #[derive(Clone, Default)]
 pub(super) struct Timeline {
     visible: BTreeMap<u64, (usize, Object)>,
-    /// The versions that it has had and removed, with their needles.
+    /// The versions that the catalog has removed, by stamp, with their needles.
     garbage: BTreeMap<u64, Vec<Fid>>,
 }
 
@@ -45,14 +46,17 @@ struct Version {
     key: usize,
     object: Object,
     body: String,
-    /// Its needles and its parts'. A second copy of one is as good.
+    /// The needles of the version and of its parts. An identical duplicate of a needle is just as
+    /// good.
     data: Vec<(Record, String)>,
     is_acknowledged: bool,
-    /// A client deleted or overwrote it, or the operator purged it.
+    /// Whether a client deleted or overwrote the version, or the operator purged it.
     is_deleted: bool,
-    /// A later upload may have taken its place, or the operator declined it.
+    /// Whether a rebuild may leave the version unrestored, because a later upload may have replaced
+    /// it or the operator declined it.
     may_stay_in_quarantine: bool,
-    /// The stamp of a client's last amendment, unless the operator may have given that up.
+    /// The stamp of a client's last amendment. `None` if there is none, or if the operator may have
+    /// discarded it.
     amended: Option<u64>,
 }
 
@@ -63,7 +67,7 @@ pub(super) struct Ledger {
     rejected: BTreeSet<String>,
     /// Whether writes fail, so that a copy of a needle can arrive after the version was removed.
     has_late_copies: bool,
-    /// The requests of this step that may replace a null version, by key.
+    /// For each key, the number of requests in this step that may replace a null version.
     writers: [usize; KEYS.len()],
     observed_commits: u64,
 }
@@ -129,7 +133,7 @@ impl Ledger {
         }
     }
 
-    /// Follows the catalog after a step of a client or of a rebuild.
+    /// Updates the ledger from the catalog after a step of a client or of a rebuild.
     pub(super) fn observe(&mut self, world: &World, is_client: bool) {
         if std::mem::replace(&mut self.observed_commits, world.commits) == world.commits {
             return;
@@ -180,7 +184,8 @@ impl Ledger {
         })
     }
 
-    /// Whether a rebuild has restored it from another attempt at its completion, which then counts instead.
+    /// Whether a rebuild has restored the version from another attempt at the same completion,
+    /// which then counts in its place.
     fn is_stood_in_for(&self, stamp: u64, version: &Version) -> bool {
         let is_visible = |stamp| self.timeline.visible.contains_key(&stamp);
         let stands_in = |(other_stamp, other): (&u64, &Version)| {
@@ -196,7 +201,8 @@ impl Ledger {
         }
     }
 
-    /// After a complete rebuild that replaces what conflicts.
+    /// Asserts that every promised version is visible. Call it after a complete rebuild that
+    /// replaces conflicting rows.
     pub(super) fn assert_restored(&self) {
         for (stamp, Version { body, may_stay_in_quarantine, amended, .. }) in self.promised() {
             let is_stale = |(_, object): &(usize, Object)| Some(object.stamp) < *amended;
@@ -211,7 +217,8 @@ impl Ledger {
 }
 
 impl Version {
-    /// Each attempt at a completion writes manifests with its own stamp, and a rebuild takes the newest.
+    /// Whether two versions are attempts at completing the same upload. Each attempt writes
+    /// manifests with its own stamp, and a rebuild takes the newest.
     fn is_same_completion(&self, other: &Self) -> bool {
         let upload = self.object.upload.as_ref();
         self.body == other.body && upload.is_some_and(|it| other.object.is_from_upload(&it.id))

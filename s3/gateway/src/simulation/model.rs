@@ -10,7 +10,7 @@ pub(super) const KEYS: [&str; 2] = ["a", "tmp/b"];
 pub(super) struct Version {
     pub(super) id: String,
     pub(super) created_ms: u64,
-    /// None for a delete marker.
+    /// The version's content. `None` for a delete marker.
     pub(super) body: Option<String>,
     pub(super) attributes: Attributes,
 }
@@ -19,7 +19,7 @@ pub(super) struct Version {
 pub(super) struct Attributes {
     /// The value of the tag `temp`.
     pub(super) tag: Option<String>,
-    /// Until when, and whether in COMPLIANCE mode.
+    /// The end of the retention period in milliseconds, and whether the mode is COMPLIANCE.
     pub(super) retention: Option<(u64, bool)>,
     pub(super) legal_hold: bool,
 }
@@ -47,7 +47,7 @@ pub(super) struct Contents {
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Model {
-    /// Whether it is enabled, if it ever was.
+    /// Whether versioning is enabled or suspended. `None` if it was never enabled.
     pub(super) versioning: Option<bool>,
     pub(super) rule: Option<Rule>,
     pub(super) contents: Contents,
@@ -96,7 +96,8 @@ impl Attributes {
 }
 
 impl Model {
-    /// Executes a request. The gateway chooses the ids and times of what is new, so they come from `actual`.
+    /// Executes a request on the model. The gateway chooses the ids and times of new versions and
+    /// uploads, so those are taken from `actual`.
     pub(super) fn apply(&mut self, request: &Request, now_ms: u64, actual: &Contents) -> Response {
         let key = request.key;
         let current = self.contents.versions[key].first().and_then(|newest| newest.body.clone());
@@ -197,7 +198,8 @@ impl Model {
         versions.insert(0, Version { id, created_ms, body, attributes });
     }
 
-    /// The deletions of versions that the lifecycle rule calls for now, locked ones included.
+    /// The deletions that the lifecycle rule requires at `now_ms`, including those of locked
+    /// versions.
     pub(super) fn due_expirations(&self, now_ms: u64) -> Vec<Request> {
         let Some(rule) = self.rule else { return Vec::new() };
         let is_old = |version: &Version| version.created_ms + DAY_MS <= now_ms;

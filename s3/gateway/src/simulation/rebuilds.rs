@@ -1,6 +1,8 @@
-//! One seeded history in which the catalog is rolled back and rebuilt again and again, while clients go on.
+//! One seeded history in which the catalog is repeatedly rolled back and rebuilt while clients keep
+//! working.
 //!
-//! A rollback takes the catalog where no model of S3 can follow, so a [`Ledger`] judges these histories.
+//! No model of S3 can describe a catalog after a rollback, so a [`Ledger`] checks these histories
+//! instead.
 
 use std::{collections::BTreeMap, rc::Rc, sync::Arc, time::Duration};
 
@@ -40,7 +42,7 @@ enum Mode {
     RestoreNothing,
 }
 
-/// A request and its definite response.
+/// A request and its response. `None` if the task was not a request, or got no definite response.
 type Answer = Option<(Request, Response)>;
 
 struct Task {
@@ -57,7 +59,7 @@ pub(super) struct Rebuilds {
     bodies: usize,
 }
 
-/// Returns whether the catalog is still outdated.
+/// Runs a rebuild, and returns whether the catalog is still outdated.
 async fn rebuild(process: Rc<Process>, mode: Mode) -> Result<bool> {
     let on_conflict = if mode == Mode::Replace { OnConflict::Replace } else { OnConflict::Keep };
     let restores_nothing = mode == Mode::RestoreNothing;
@@ -85,7 +87,7 @@ impl Rebuilds {
         [Mode::Keep, Mode::Keep, Mode::Replace, Mode::Replace, Mode::RestoreNothing][self.below(5)]
     }
 
-    /// Panics at the first violation.
+    /// Executes the history. Panics at the first violation.
     pub(super) fn run(&mut self) {
         for _ in 0..STEPS {
             match self.below(100) {
@@ -107,7 +109,8 @@ impl Rebuilds {
         self.ledger.assert_data_survives(&self.cluster.world().needles);
     }
 
-    /// Some requests and perhaps rebuilds, on a network that fails. Any of them may be cut short.
+    /// Interleaves some requests and perhaps rebuilds on a failing network. Any of them may be cut
+    /// short.
     fn interleave(&mut self) {
         let mut tasks = Vec::new();
         self.ledger.begin_step();
@@ -144,9 +147,9 @@ impl Rebuilds {
         }
     }
 
-    /// Returns whether the task has ended.
+    /// Polls a task once, and returns whether it has ended.
     fn poll(&mut self, task: &mut Task) -> bool {
-        // More than a commit can raise a stamp by.
+        // Advance the clock by more than a commit can raise a stamp.
         self.cluster.advance(Duration::from_millis(2));
         let ended = task.future.as_mut().now_or_never();
         let mut world = self.cluster.world();
@@ -189,7 +192,8 @@ impl Rebuilds {
         Request { key, operation }
     }
 
-    /// The key, id and parts of an upload that the catalog has as open, although it may have ended since.
+    /// The key, id and parts of a random upload that the catalog shows as open, although it may
+    /// have ended before a rollback.
     fn random_upload(&self) -> Option<(usize, String, BTreeMap<u32, String>)> {
         let mut world = self.cluster.world();
         let rows = world.catalog.snapshot();
@@ -231,7 +235,8 @@ impl Rebuilds {
             assert!(!is_paused || mode == Mode::Keep, "violation: {mode:?} does not end the pause");
             self.ledger.observe(&self.cluster.world(), false);
             let mut rows = self.cluster.world().catalog.snapshot();
-            // Every rebuild has the usage counted again, which rewrites the bucket's row.
+            // Ignore the bucket's revision: every rebuild recounts the usage, which rewrites the
+            // bucket's row.
             rows.iter_mut()
                 .filter(|(key, _)| Table::Buckets.contains(key))
                 .for_each(|(_, row)| row.revision = 0);
@@ -246,7 +251,8 @@ impl Rebuilds {
         self.cluster.world().count("repeated rebuilds");
     }
 
-    /// The operator gives up whatever the catalog lacks, unless that is outdated.
+    /// Purges the quarantine, which gives up every version that the catalog lacks. Does nothing
+    /// while the catalog is outdated.
     fn purge(&mut self) {
         if finish(quarantine::purge(&self.gateway().storage)).is_ok() {
             self.ledger.note_purged();

@@ -46,7 +46,7 @@ pub(super) fn random_request(world: &mut World, has_object_lock: bool) -> Reques
     let now_ms = world.now_ms();
     let World { random, model, calls, .. } = world;
     let mut key = usize::from(random.random_ratio(3, 4));
-    // Unique, and often longer than one needle.
+    // Each body is unique, and often longer than one needle.
     let body = format!("<{}{}>", calls.len(), "-".repeat(random.random_range(0..8)));
     let newest = model.contents.versions[key].iter().take(random.random_range(2..5));
     let id = newest.choose(random).map_or("null".to_owned(), |version| version.id.clone());
@@ -94,7 +94,8 @@ pub(super) fn random_request(world: &mut World, has_object_lock: bool) -> Reques
     Request { key, operation }
 }
 
-/// The definite response to a request, or the failure that left it unanswered.
+/// Executes a request with the real gateway code. Returns its definite response, or the failure
+/// that left it without one.
 pub(super) async fn execute(storage: &Storage, request: Request) -> Result<Response> {
     let path = ObjectPath { bucket: BUCKET, key: KEYS[request.key] };
     let result = match request.operation {
@@ -194,7 +195,8 @@ pub(super) async fn change(
     }
 }
 
-/// Gives up where a gateway would go on to copy the bytes, which is an ordinary upload.
+/// Replaces an object's tags by an amendment. Fails where a gateway would fall back to copying the
+/// bytes, which is an ordinary upload.
 async fn amend(storage: &Storage, path: ObjectPath<'_>, tag: Option<String>) -> Result<()> {
     let source = objects::find(&storage.store, path, None).await?.value;
     let metadata = ObjectMetadata { tags: tags(tag), ..ObjectMetadata::default() };

@@ -8,13 +8,14 @@ use super::{rebuilds::Rebuilds, scheduler::Simulation};
 
 const DEFAULT_SEEDS: Range<u64> = 0..25;
 const EXHAUSTIVE_SEEDS: Range<u64> = 0..500;
-/// Any change to the code reshuffles the runs, so the search for a defect has a margin.
+/// The seeds that are searched for an injected defect. The range has a margin, because any code
+/// change reshuffles the runs.
 const DEFECT_SEEDS: Range<u64> = 0..5_000;
 
 pub(super) type Coverage = BTreeMap<&'static str, u64>;
 pub(super) type Run = fn(u64) -> Coverage;
 
-/// Each seed gives one run of each kind.
+/// The kinds of run. Each seed gives one run of each kind.
 const RUNS: [Run; 2] = [against_the_model, with_rebuilds];
 
 fn against_the_model(seed: u64) -> Coverage {
@@ -29,7 +30,7 @@ fn with_rebuilds(seed: u64) -> Coverage {
     history.cluster.world().coverage.clone()
 }
 
-/// What happened in a run, or its first violation.
+/// Executes one run, and returns its coverage or the message of its first violation.
 fn attempt(run: Run, seed: u64) -> Result<Coverage, String> {
     catch_unwind(|| run(seed)).map_err(|panic| {
         panic.downcast::<String>().map_or_else(
@@ -59,7 +60,8 @@ pub(super) fn assert_no_violation(label: &str, runs: &[Run]) {
     run_seeds(seeds, label, runs);
 }
 
-/// The exhaustive seeds must also cover `event_kinds` kinds of events.
+/// Runs the exhaustive seeds, and asserts that they cover `event_kinds` kinds of events without a
+/// violation.
 pub(super) fn assert_covered(label: &str, runs: &[Run], event_kinds: usize) {
     let total = run_seeds(EXHAUSTIVE_SEEDS, label, runs);
     assert!(

@@ -1,6 +1,7 @@
-//! One seeded run: requests and workers interleave on three gateways, which pause, crash and lose the time.
+//! One seeded run: requests and workers interleave on three gateways, which pause, crash and have
+//! wrong clocks.
 //!
-//! Workers ignore the GC lease here, so that they are shown to be safe without it.
+//! Workers ignore the GC lease here, to show that they are safe without it.
 
 use std::{collections::HashSet, pin::pin, rc::Rc, sync::Arc, time::Duration};
 
@@ -44,9 +45,9 @@ pub(super) const DAY: Duration = Duration::from_millis(DAY_MS);
 pub(super) const GRACE: Duration = Duration::from_secs(15 * 60);
 const GATEWAYS: usize = 3;
 const REQUESTS: usize = 60;
-/// Needles in one page of a volume's listing.
+/// The number of needles in one page of a volume's listing.
 const LISTED_NEEDLES: usize = 20;
-/// Tasks that are not paused.
+/// The maximum number of tasks that are running and not paused.
 const MAX_RUNNABLE: usize = 6;
 
 /// One run of a gateway process.
@@ -128,7 +129,8 @@ impl Process {
         sealing::examine_sealed(&self.storage).await
     }
 
-    /// A backup that kept its hold must find every needle that its export references.
+    /// Simulates a backup, and asserts that every needle that its export references survives while
+    /// its GC hold is kept.
     async fn back_up(&self) -> Result<()> {
         let hold = GcHold::acquire_as(self.network.clone(), self.storage.store.random()).await?;
         let mut export = self.network.export().await?;
@@ -171,7 +173,8 @@ impl Process {
 }
 
 impl Simulation {
-    /// The seed also picks the kind of bucket: unversioned, versioned, or with object lock.
+    /// Sets up a run. The seed also picks the kind of bucket: unversioned, versioned, or with
+    /// object lock.
     pub(super) fn new(seed: u64) -> Self {
         let network = Network::new(seed);
         let now_ns = network.0.lock().now_ns;
@@ -188,7 +191,7 @@ impl Simulation {
         gateways.iter().for_each(|gateway| finish(gateway.maintain()).unwrap());
         finish(buckets::create(&gateways[0].storage.store, BUCKET, &bucket)).unwrap();
         if seed % 4 == 3 {
-            // As after an upgrade.
+            // Start without usage metering, as after an upgrade.
             let unmetered = |bucket: &mut Bucket| {
                 bucket.metering = Metering::Off;
                 Ok(())
@@ -212,7 +215,7 @@ impl Simulation {
         self.gateways.iter().for_each(|gateway| gateway.storage.store.clock.advance(time));
     }
 
-    /// Panics at the first violation.
+    /// Executes the run. Panics at the first violation.
     pub(super) fn run(&mut self) {
         let fault_rate = [0, 20, 60, 150][self.below(4)];
         self.world().fault_rate = fault_rate;
@@ -241,7 +244,8 @@ impl Simulation {
         }
     }
 
-    /// Workers' errors are injected ones; at rest the same workers must succeed.
+    /// Spawns a random request or worker. Workers' errors are ignored here because they are
+    /// injected; at the end of the run the same workers must succeed.
     fn spawn(&mut self) {
         let gateway = self.below(GATEWAYS);
         let choice = self.below(100);
@@ -289,7 +293,7 @@ impl Simulation {
         let delayed = self.world().delayed.len();
         match self.below(40) {
             0 => self.crash(gateway),
-            // Each machine is wrong in its own way: two that agree are trusted.
+            // Give each machine a different clock error, because two clocks that agree are trusted.
             1 => {
                 self.set_clock(gateway, [-1, 0, 1, 1][self.below(4)] * 1_000 * (gateway as i64 + 1))
             }
@@ -375,7 +379,8 @@ impl Simulation {
         self.assert_no_garbage(&HashSet::new());
     }
 
-    /// One pass can expose another expired version, so it is repeated until nothing changes.
+    /// Asserts that lifecycle rules delete everything that is due and unlocked. Repeats the pass
+    /// until nothing changes, because one pass can expose another expired version.
     fn check_lifecycle_finishes(&self) {
         self.world().actor = Actor::Lifecycle;
         let mut model = None;

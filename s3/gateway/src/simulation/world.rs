@@ -1,6 +1,7 @@
-//! The simulated cluster's state, and the judge of every change to it.
+//! The simulated cluster's state, and the checks on every change to it.
 //!
-//! A request takes effect in the model at the moment its commit is applied, and the two must then be equal.
+//! A request takes effect in the model at the moment its commit is applied, and the model and the
+//! catalog must then be equal.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -26,7 +27,7 @@ use super::{
 /// On whose behalf a task runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Actor {
-    /// The request with this index.
+    /// The client request with this index.
     Client(usize),
     Lifecycle,
     Rebuild,
@@ -47,17 +48,18 @@ pub(super) struct Call {
     pub(super) request: Request,
     pub(super) is_running: bool,
     pub(super) is_applied: bool,
-    /// The client was told that it had no effect.
+    /// Whether the client was told that the request had no effect.
     pub(super) is_refused: bool,
-    /// The responses without effect that were right at some moment of the call.
+    /// The responses without a side effect that would have been correct at some moment during the
+    /// call.
     pub(super) justified: Vec<Response>,
 }
 
 pub(super) struct World {
     pub(super) random: SmallRng,
-    /// The true time.
+    /// The true time, from which the gateways' clocks may differ.
     pub(super) now_ns: u64,
-    /// How often a message fails, per thousand.
+    /// The failure rate of messages, per thousand.
     pub(super) fault_rate: u32,
     pub(super) catalog: MemoryCatalog,
     pub(super) feature_level: FeatureLevel,
@@ -70,7 +72,7 @@ pub(super) struct World {
     pub(super) actor: Actor,
     pub(super) model: Model,
     pub(super) calls: Vec<Call>,
-    /// How often each interesting thing happened.
+    /// How often each interesting event happened, by its name.
     pub(super) coverage: BTreeMap<&'static str, u64>,
     /// How many commits were applied.
     pub(super) commits: u64,
@@ -231,7 +233,8 @@ impl World {
         (0..self.calls.len()).for_each(|index| self.note_justified(index));
     }
 
-    /// A rebuild may only add an upload that was never visible, and may displace nothing.
+    /// Checks a rebuild's commit: it may only add an upload that was never visible, and must not
+    /// displace a version.
     fn judge_adoption(&mut self, actual: &Contents) {
         for (known, actual) in self.model.contents.versions.iter_mut().zip(&actual.versions) {
             if let Some(index) = actual.iter().position(|version| !known.contains(version)) {
@@ -246,8 +249,8 @@ impl World {
                     .referenced
                     .intersection(&self.stragglers)
                     .any(|fid| self.needles[fid].0.object.stored_ms() == uploaded_ms);
-                // So does the second copy of an uncommitted upload that was retried on another volume,
-                // because adopting the first copy releases nothing.
+                // The second copy of an uncommitted upload that was retried on another volume also
+                // looks new, because adopting the first copy releases nothing.
                 let is_used = |fid: &Fid| self.needles[fid].0.object.stored_ms() == uploaded_ms;
                 let used: HashSet<Fid> = self.referenced.iter().copied().filter(is_used).collect();
                 let is_new = !self.ever_visible.contains(body);
@@ -298,7 +301,8 @@ impl World {
         let Call { request, is_applied, justified, .. } = &self.calls[index];
         let is_right = match (&request.operation, response) {
             _ if *is_applied => *response == Response::Done,
-            // After an unknown outcome, it found the same row that a rebuild had made of its needle.
+            // After an unknown outcome, the request read back the row that a rebuild had created
+            // from its needle.
             (Operation::Put { body, .. }, Response::Done) if self.adopted.contains_key(body) => {
                 true
             }

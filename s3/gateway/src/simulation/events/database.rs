@@ -19,14 +19,14 @@ pub(super) struct Database(pub(super) Mutex<State>);
 
 pub(super) struct State {
     pub(super) random: SmallRng,
-    /// How often a message fails, per thousand.
+    /// The failure rate of messages, per thousand.
     pub(super) fault_rate: u32,
     pub(super) is_standby_cut_off: bool,
     pub(super) actor: Actor,
     pub(super) primary: MemoryCatalog,
     pub(super) delayed: Vec<(Actor, Commit)>,
     pub(super) oracle: Oracle,
-    /// Every applied commit, and how many of them the standby has.
+    /// Every applied commit. The standby has the first `replicated` of them.
     log: Vec<Commit>,
     replicated: usize,
 }
@@ -53,7 +53,8 @@ impl State {
         outcome
     }
 
-    /// Barriers take the place of the lost commits, so that no revision is used again.
+    /// Fails over to the standby, which loses the unreplicated commits. Barrier commits replace
+    /// them, so that no revision is reused.
     pub(super) fn fail_over(&mut self) {
         self.is_standby_cut_off = false;
         self.log[self.replicated..].fill(barrier(Vec::new()));
@@ -108,7 +109,7 @@ impl Database {
         response
     }
 
-    /// Sends what a gateway with the active flaw would have sent.
+    /// Sends a commit, altered as a gateway with the active injected flaw would have.
     async fn commit_with_flaws(&self, mut commit: Commit) -> Result<CommitOutcome, Problem> {
         if Flaw::NoSlotCondition.is_active() {
             commit.expect.retain(|(key, _)| !Table::Slots.contains(key));

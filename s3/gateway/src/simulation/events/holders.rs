@@ -1,4 +1,5 @@
-//! The gateways' real views of the targets' leases, of which no two may hold the same.
+//! Runs each gateway's real view of the targets' leases, and asserts that no two gateways hold the
+//! same lease.
 
 use std::{cell::RefCell, collections::BTreeMap};
 
@@ -14,7 +15,7 @@ use super::{
 };
 
 pub(super) struct Holders {
-    /// By gateway. Locked while it refreshes them.
+    /// Each gateway's view of the leases, locked while that gateway refreshes it.
     views: Vec<Mutex<TargetLeases>>,
     /// The gateway that last held each target.
     latest: RefCell<BTreeMap<&'static str, usize>>,
@@ -26,12 +27,14 @@ impl Holders {
         Self { views: views.collect(), latest: RefCell::default() }
     }
 
-    /// The tasks of its last run must have been dropped.
+    /// Restarts a gateway with an empty view of the leases. The tasks of its previous run must
+    /// already be dropped.
     pub(super) fn restart(&self, gateway: usize, name: String) {
         *self.views[gateway].try_lock().unwrap() = TargetLeases::new(name);
     }
 
-    /// Returns the targets that the gateway may send now. Each believes that it has the GC lease.
+    /// Refreshes a gateway's leases, and returns the targets that it may send to now. Every gateway
+    /// acts as if it held the GC lease.
     pub(super) async fn refresh(
         &self,
         gateway: usize,

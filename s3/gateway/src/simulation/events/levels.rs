@@ -1,4 +1,5 @@
-//! Below its feature level, nothing writes a row that an older gateway could not read.
+//! Tests that no feature writes a row that older gateways cannot read before its feature level is
+//! reached.
 
 use dulse_catalog::FeatureLevel;
 use dulse_s3_store::{

@@ -1,4 +1,5 @@
-//! What each target must receive. It follows the commits' object rows, and never looks at their entries.
+//! The oracle for the events that each target must receive. It derives them from the commits'
+//! object rows, never from their queue entries.
 
 use std::collections::BTreeMap;
 
@@ -13,17 +14,18 @@ use serde_json::Value;
 
 use crate::simulation::{requests::BUCKET, runs::Coverage, scheduler::finish};
 
-/// Its queue is never full.
+/// The name of a target whose queue is never full.
 pub(super) const ROOMY: &str = "roomy";
-/// Its queue is often full.
+/// The name of a target whose queue is often full.
 pub(super) const NARROW: &str = "narrow";
 
-/// A request or a pass of lifecycle rules.
+/// The cause of a commit: a request, or a pass of lifecycle rules.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Actor {
-    /// Its events have this as their request id.
+    /// The actor's id, which its events carry as their request id.
     pub(super) id: usize,
-    /// The first part of their names. Empty if it must change no object.
+    /// The prefix of the names of the actor's events, such as `ObjectCreated`. Empty if the actor
+    /// must not change any object.
     pub(super) family: &'static str,
 }
 
@@ -38,7 +40,7 @@ struct Due {
 
 #[derive(Default)]
 pub(super) struct Oracle {
-    /// In the order of their commits. The standby has the first `durable`.
+    /// The expected events, in commit order. The standby has the first `durable` of them.
     due: Vec<Due>,
     durable: usize,
     /// The request ids that each target has acknowledged for each key, by sequencer.
@@ -85,7 +87,8 @@ impl Oracle {
         }
     }
 
-    /// A message reaches its target, which may fail to process it.
+    /// Checks and records a message that reaches its target. `is_processed` is false if the target
+    /// fails to process it.
     pub(super) fn receive(&mut self, target: &str, message: &[u8], is_processed: bool) {
         let message: Value = serde_json::from_slice(message).unwrap();
         let text = |path: &str| message["Records"][0].pointer(path).unwrap().as_str().unwrap();
@@ -109,7 +112,8 @@ impl Oracle {
         }
     }
 
-    /// Once the target's queue is empty.
+    /// Asserts that a target received all its events in order, and that its counts are right. Its
+    /// queue must be empty.
     pub(super) fn check_at_rest(&self, target: &str, object_keys: &[String], counts: Counts) {
         let (dropped, sent): (Vec<_>, Vec<_>) =
             self.due.iter().filter(|due| due.target == target).partition(|due| due.is_dropped);

@@ -60,12 +60,12 @@ use crate::{
 const GATEWAYS: usize = 3;
 const TASKS: usize = 60;
 const MAX_RUNNABLE: usize = 6;
-/// Small, so that a sweep has several pages.
+/// The page size of a queue sweep. It is small, so that a sweep has several pages.
 const PAGE_ENTRIES: usize = 3;
 const FAMILIES: [&str; 4] =
     ["ObjectCreated", "ObjectRemoved", "ObjectTagging", "LifecycleExpiration"];
 
-/// The first two share a slot.
+/// The object keys of a run. The first two share a sequencer slot.
 static KEYS: LazyLock<[String; 3]> = LazyLock::new(|| {
     let slot = |key: &str| keys::slot(keys::hash_of(ObjectPath { bucket: BUCKET, key }));
     let first = slot("a");
@@ -98,7 +98,7 @@ pub(super) struct Outbox {
     needles: Arc<Network>,
     gateways: Vec<Rc<Storage>>,
     holders: Rc<Holders>,
-    /// A gateway that gets no new tasks.
+    /// The gateway that is stopped, and gets no new tasks.
     stopped: Option<usize>,
     tasks: Vec<Task>,
     spawned: usize,
@@ -106,7 +106,8 @@ pub(super) struct Outbox {
 }
 
 impl Outbox {
-    /// The seed also picks the bucket's versioning, and whether the narrow queue drops or refuses.
+    /// Sets up a run. The seed also picks the bucket's versioning, and whether the narrow queue
+    /// drops events or rejects writes when full.
     pub(super) fn new(seed: u64) -> Self {
         let database = Arc::new(Database::new(seed));
         let needles = Network::new(seed);
@@ -163,7 +164,7 @@ impl Outbox {
         self.gateways.iter().for_each(|gateway| gateway.store.clock.advance(time));
     }
 
-    /// Panics at the first violation.
+    /// Executes the run, and returns its coverage. Panics at the first violation.
     pub(super) fn run(mut self) -> Coverage {
         let fault_rate = [0, 20, 60, 150][self.below(4)];
         self.state().fault_rate = fault_rate;
@@ -197,7 +198,8 @@ impl Outbox {
         if self.stopped == Some(gateway) { (gateway + 1) % GATEWAYS } else { gateway }
     }
 
-    /// Two polls of a supervisor, which a handover takes, and then the senders of what it holds.
+    /// Spawns a task that refreshes a gateway's leases twice, as a handover requires, and then
+    /// sends to the targets that it holds.
     fn spawn_supervisor(&mut self) {
         self.spawned += 1;
         let gateway = self.running_gateway();
@@ -270,7 +272,7 @@ impl Outbox {
         }
     }
 
-    /// Kills a gateway. It restarts, or one with another name joins.
+    /// Kills a gateway, and either restarts it or replaces it with one of another name.
     fn replace(&mut self, gateway: usize) {
         self.tasks.retain(|task| task.gateway != gateway);
         self.gateways[gateway] = self.start(self.gateways[gateway].store.clock.clone());
@@ -288,7 +290,8 @@ impl Outbox {
         }
     }
 
-    /// The last gateway must now take over and empty each queue, although its target still fails at first.
+    /// Asserts that the last gateway takes over and empties every queue, although each target still
+    /// fails at first.
     fn check_at_rest(&self) {
         while !self.state().delayed.is_empty() {
             self.deliver_late_commit();
@@ -296,7 +299,7 @@ impl Outbox {
         self.state().is_standby_cut_off = false;
         self.state().fault_rate = 0;
         let store = &self.gateways[0].store;
-        // It may first hand a lease to a successor that has gone.
+        // The gateway may first hand a lease to a successor that no longer exists.
         let holds_all = (0..6).any(|_| {
             self.advance(LIFETIME);
             finish(self.holders.refresh(0, store, &self.database)) == [ROOMY, NARROW]
@@ -356,7 +359,7 @@ async fn send(store: &Store, database: &Database, name: &str) -> Result<()> {
     Ok(())
 }
 
-/// Gives the bucket random rules, which match most changes.
+/// Gives the bucket random notification rules, which match most changes.
 async fn subscribe(store: &Store) -> Result<()> {
     let is_usual = || !store.random().is_multiple_of(6);
     let rule = |name: &str| Rule {
@@ -377,7 +380,7 @@ async fn subscribe(store: &Store) -> Result<()> {
     subscriptions::configure(store, BUCKET, &rules, true).await
 }
 
-/// Drives the real sender, in the place of its timers and its network.
+/// Drives the real `Sender`, and simulates its timers and its network.
 struct Courier<'a> {
     store: &'a Store,
     database: &'a Database,

@@ -1,7 +1,8 @@
 //! The stores as a gateway reaches them, over a network that loses and delays messages.
 //!
-//! [`Selected`] wires the real anchors together as a gateway and its leader do. Each gateway plays the leader
-//! by itself, so exchanges with the volume servers overlap as those of a deposed leader and its successor do.
+//! [`Selected`] wires the real anchors together as a gateway and its leader do. Each gateway acts
+//! as its own leader, so exchanges with the volume servers overlap like those of a deposed leader
+//! and its successor.
 
 use std::{
     ops::Range,
@@ -60,7 +61,7 @@ async fn call<T>(
     }
 }
 
-/// The masters' rows or a database's.
+/// A catalog behind the simulated network: either the masters' or a database's.
 struct Remote {
     world: Shared,
     rows: usize,
@@ -68,7 +69,7 @@ struct Remote {
 }
 
 impl Remote {
-    /// A row as a build with the active flaw would have stored it.
+    /// Alters a row as a build with the active injected flaw would have stored it.
     fn with_flaws(&self, key: &str, row: Row) -> Option<Row> {
         let is_one_way =
             Flaw::DatabaseAdmitsClones.is_active() || Flaw::OnlyCatalogsRollBack.is_active();
@@ -161,7 +162,8 @@ impl VolumeServers for Servers {
             let mut world = self.world.lock();
             let disks = self.site.disks;
             let server = offer.server.as_u128() as usize;
-            // A rollback is found only if a server that knows of it responds whenever another does.
+            // A rollback is detected only if a server that knows of it responds whenever another
+            // server does.
             let may_fail = !world.oracle.has_forked || world.disks[disks].len() == 1;
             if !may_fail || !world.fails() {
                 return Some(world.disks[disks][server].consider(&offer));
@@ -240,7 +242,7 @@ impl NeedleStore for Servers {
     }
 }
 
-/// The catalog of one gateway.
+/// The catalog as one gateway uses it, with the anchoring of its back ends.
 pub(super) struct Selected {
     masters: Remote,
     database: Option<Remote>,

@@ -1,6 +1,7 @@
-//! What clients were told, which no rollback undoes, and the judge of each deletion of a needle.
+//! The oracle that tracks what clients were promised, which no rollback undoes, and checks each
+//! deletion of a needle against it.
 //!
-//! Every needle has a unique body, which therefore names its version.
+//! Every needle has a unique body, which therefore identifies its version.
 
 use std::collections::{HashMap, HashSet};
 
@@ -18,7 +19,7 @@ use crate::simulation::model::{KEYS, Operation, Request};
 /// On whose behalf a task runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Actor {
-    /// The request with this index.
+    /// A client's request, by its site and its index.
     Client(Site, usize),
     Lifecycle(Site),
     Housekeeping,
@@ -28,18 +29,18 @@ pub(super) enum Actor {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 enum Protection {
     NoRule,
-    /// Of the key with this index.
+    /// The tag was removed from the key with this index.
     NoTag(usize),
     LegalHold(usize),
 }
 
-/// Why a needle was released.
+/// Why a needle was released for deletion.
 #[derive(Clone, Debug)]
 enum Cause {
     Legitimate,
-    /// By the version with this body.
+    /// The needle was overwritten by the version with this body.
     Overwritten(String),
-    /// By a site that has other volume servers.
+    /// The needle was released by a cloned site that has its own volume servers.
     Clone,
     Expired {
         despite: String,
@@ -60,11 +61,11 @@ pub(super) struct Oracle {
     commits: u64,
     bodies: HashMap<Fid, String>,
     protections: HashSet<Protection>,
-    /// The last commit that ended each protection.
+    /// For each protection, the number of the last commit that ended it.
     ended: HashMap<Protection, u64>,
-    /// The part of each upload whose completion was acknowledged.
+    /// The body of the single part of each upload whose completion was acknowledged, by upload id.
     completed: HashMap<String, String>,
-    /// By catalog and body.
+    /// Why each needle was released, by catalog and needle body.
     causes: HashMap<(usize, String), Cause>,
 }
 
@@ -78,7 +79,8 @@ impl Oracle {
         self.calls.len() - 1
     }
 
-    /// Returns whether the request protects something.
+    /// Records that the request with this index was acknowledged. Returns whether it protects
+    /// something from expiration.
     pub(super) fn acknowledge(&mut self, index: usize) -> bool {
         let Call { request: Request { key, operation }, began } = &self.calls[index];
         let protection = match operation {
@@ -101,7 +103,7 @@ impl Oracle {
         self.bodies.insert(fid, body.to_owned());
     }
 
-    /// A marker or a refusal.
+    /// Notes an outdated marker or a refused link, which is a violation unless the run has forked.
     pub(super) fn note_alarm(&self) {
         assert!(self.has_forked, "violation: a healthy cluster is paused");
     }
@@ -143,7 +145,8 @@ impl Oracle {
         }
     }
 
-    /// `key` is that of the object whose row the commit changes.
+    /// Records why a commit released `garbage`. `key` is the index of the object whose row the
+    /// commit changes, if any.
     fn note_release(
         &mut self,
         actor: Actor,
@@ -177,7 +180,8 @@ impl Oracle {
         self.causes.extend(bodies.into_iter().map(|body| ((catalog, body), cause.clone())));
     }
 
-    /// A clone's own disks hold only copies.
+    /// Panics if deleting this needle breaks a promise. Deletions on a clone's own disks are
+    /// ignored, because those hold only copies.
     pub(super) fn check_deletion(&self, site: Site, fid: Fid) {
         let body = &self.bodies[&fid];
         match self.causes.get(&(site.catalog(), body.clone())).filter(|_| site.disks == 0) {

@@ -1,4 +1,5 @@
-//! One seeded run: a healthy cluster, a snapshot, a rollback to it or a clone of it, and the way out.
+//! One seeded run: a healthy cluster, a snapshot, a rollback to it or a clone of it, and the
+//! recovery.
 
 use std::{collections::BTreeMap, rc::Rc, sync::Arc, time::Duration};
 
@@ -127,7 +128,7 @@ struct Task {
     future: LocalBoxFuture<'static, ()>,
 }
 
-/// All three stores at one instant.
+/// The state of the masters, the database and the volume servers at one instant.
 struct Snapshot {
     logs: [Vec<Arc<Commit>>; 2],
     disks: Vec<Disk>,
@@ -142,7 +143,7 @@ pub(super) struct Forks {
 }
 
 impl Forks {
-    /// The seed also picks the catalog's back end, and one or two volume servers.
+    /// Sets up a run. The seed also picks the catalog's back end, and one or two volume servers.
     pub(super) fn new(seed: u64) -> Self {
         let world = Arc::new(Mutex::new(World::new(seed, 1 + (seed % 2) as usize)));
         let original =
@@ -165,7 +166,8 @@ impl Forks {
         self.world().random.random_range(0..bound)
     }
 
-    /// Panics at the first violation. Returns how often each interesting thing happened.
+    /// Executes the run, and returns how often each interesting event happened. Panics at the first
+    /// violation.
     pub(super) fn run(mut self) -> BTreeMap<&'static str, u64> {
         let fault_rate = [0, 0, 20, 80][self.below(4)];
         self.world().fault_rate = fault_rate;
@@ -225,7 +227,8 @@ impl Forks {
         Request { key: self.below(KEYS.len()), operation }
     }
 
-    /// Errors are injected ones, or those of a site that is refused.
+    /// Spawns a random task. Its errors are ignored, because they are either injected or come from
+    /// a refused site.
     fn spawn(&mut self) {
         let index = self.below(self.gateways.len());
         let choice = self.below(10);
@@ -289,7 +292,7 @@ impl Forks {
         self.world().absent_server = None;
         let is_anchored = self.below(2) == 0;
         if is_anchored {
-            // As within a second of any commit.
+            // Anchor, as a real cluster does within a second of any commit.
             let fault_rate = std::mem::take(&mut self.world().fault_rate);
             finish(Selected::new(&self.world, self.original).anchor()).unwrap();
             self.world().fault_rate = fault_rate;
@@ -328,7 +331,8 @@ impl Forks {
         }
     }
 
-    /// A further gateway uses the copies, and the original's other stores. Cloned disks come with masters.
+    /// Clones some stores from the snapshot, and starts a gateway that uses the clones with the
+    /// original's other stores. Cloned disks always come with cloned masters.
     fn clone_stores(&mut self, stores: u8, snapshot: &Snapshot) {
         let mut world = self.world();
         let mut site = self.original;
@@ -356,7 +360,8 @@ impl Forks {
         std::mem::take(&mut world.delayed).into_iter().for_each(|message| world.deliver(message));
     }
 
-    /// Each site tries. A refused one fails.
+    /// Runs lifecycle rules and garbage collection at each site. A refused site's failure is
+    /// ignored.
     fn delete_what_is_due(&self) {
         self.clock.advance(3 * DAY);
         for gateway in &self.gateways[1..] {
@@ -370,7 +375,8 @@ impl Forks {
         }
     }
 
-    /// Stops the clone, and does what the findings say. Deletion must then resume.
+    /// Stops the clone, and applies the remedies that the health findings name. Deletion must then
+    /// resume.
     fn recover(&mut self, must_be_paused: bool) {
         self.gateways.truncate(2);
         let gateway = &self.gateways[1];

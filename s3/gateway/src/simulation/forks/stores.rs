@@ -1,4 +1,4 @@
-//! The three kinds of stores, as values that can be copied and put back.
+//! The masters, the database and the volume servers, as values that can be cloned and rolled back.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -24,7 +24,8 @@ pub(super) struct Rows {
 }
 
 impl Rows {
-    /// The rows after `log`. No revision up to `used` is issued again.
+    /// Rebuilds the rows by replaying `log`. Pads it with empty commits, so that no revision up to
+    /// `used` is issued again.
     pub(super) fn replay(log: &[Arc<Commit>], used: usize) -> Self {
         let mut rows = Self::default();
         let padding = Arc::new(Commit::default());
@@ -68,7 +69,8 @@ pub(super) struct Site {
 }
 
 impl Site {
-    /// Where S3's rows are.
+    /// The index of the store that holds the S3 catalog: the database if there is one, otherwise
+    /// the masters.
     pub(super) fn catalog(self) -> usize {
         self.database.unwrap_or(self.masters)
     }
@@ -82,14 +84,14 @@ pub(super) enum Delayed {
 
 pub(super) struct World {
     pub(super) random: SmallRng,
-    /// How often a message fails, per thousand.
+    /// The failure rate of messages, per thousand.
     pub(super) fault_rate: u32,
     pub(super) rows: Vec<Rows>,
-    /// The original's volume servers come first.
+    /// The volume servers' disks of each site, starting with the original site's.
     pub(super) disks: Vec<Vec<Disk>>,
     /// A volume server that is not asked for its lineage.
     pub(super) absent_server: Option<usize>,
-    /// Each `catalog replace` changes it.
+    /// The database's identity, which each `catalog replace` changes.
     pub(super) database_id: u64,
     pub(super) assigned: u32,
     pub(super) delayed: Vec<Delayed>,

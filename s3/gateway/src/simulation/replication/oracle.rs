@@ -8,9 +8,12 @@ use dulse_s3_store::metadata::{
 
 use crate::{simulation::model::KEYS, workers::replication::memory_bucket::MemoryBucket};
 
-/// `earlier` is what the destination had at the last catch-up, with the holds that were placed there since.
-/// `excused` are the ETags of versions that may lack a copy while they are noncurrent: one that returns beneath
-/// a replicated version cannot be sent without becoming current, and is counted as dropped.
+/// Asserts that the destination matches the source after replication has caught up.
+///
+/// `earlier` is the destination's content at the previous catch-up, plus the legal holds placed
+/// there since. `excused` lists the ETags of versions that may lack a copy while they are
+/// noncurrent: a version that a rebuild restores beneath a replicated one cannot be sent without
+/// becoming current, so it is counted as dropped.
 pub(super) fn judge(
     source: &[StoredVersion],
     destination: &MemoryBucket,

@@ -1,4 +1,4 @@
-//! Interleavings that few seeds reach, spelled out.
+//! Scripted tests of interleavings that few seeds reach.
 
 use std::time::Duration;
 
@@ -56,7 +56,8 @@ fn a_version_that_is_edited_while_it_is_sent_is_queued_again() {
     let (sites, replication) = &Sites::with_one_version();
     let key = ReplicatedKey { store: sites.store(), replication, path: PATH };
     let sent = finish(key.newest()).unwrap().unwrap();
-    // As if it were sent for the entry of a newer version.
+    // Acknowledge the version's own entry, as if it were being sent because of a newer version's
+    // entry.
     finish(queue::acknowledge(sites.store(), TARGET, &sites.queued())).unwrap();
     sites.apply(Operation::Tag(sent.value.version(), Some("edited".to_owned())));
     finish(key.record(&sent, ReplicationStatus::Completed, Some("0"))).unwrap();

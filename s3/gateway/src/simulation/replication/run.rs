@@ -45,7 +45,7 @@ const LOCK: &str = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectL
 pub(super) struct Sites {
     pub(super) cluster: Simulation,
     destination: Rc<Remote>,
-    /// What the destination must keep.
+    /// The versions that the destination must never lose.
     kept: Vec<(String, Object)>,
     /// The ETags of deleted versions that a rebuild has brought back.
     undeleted: Vec<String>,
@@ -60,7 +60,7 @@ async fn send(store: &Store, destination: &Remote, queued: Queued) {
 }
 
 impl Sites {
-    /// The bucket has some history before it is replicated.
+    /// Sets up a run with a bucket that already has some history when replication is configured.
     pub(super) fn new(seed: u64) -> Self {
         let cluster = Simulation::new(seed);
         cluster.world().actor = Actor::Scenario;
@@ -129,7 +129,7 @@ impl Sites {
         finish(queue::page(self.store(), TARGET, None, PAGE_ENTRIES)).unwrap().entries
     }
 
-    /// Panics at the first violation.
+    /// Executes the run, and returns its coverage. Panics at the first violation.
     pub(super) fn run(mut self) -> Coverage {
         for _ in 0..STEPS {
             match self.below(100) {
@@ -145,7 +145,7 @@ impl Sites {
     }
 
     fn client(&mut self) -> LocalBoxFuture<'static, ()> {
-        // More than a commit can raise a stamp by.
+        // Advance the clock by more than a commit can raise a stamp.
         self.cluster.advance(Duration::from_millis(2));
         self.bodies += 1;
         let mut key = KEYS[self.below(KEYS.len())];
@@ -169,7 +169,8 @@ impl Sites {
         async move { drop(change(&process.storage, path, operation).await) }.boxed_local()
     }
 
-    /// Some requests, the sender with some entries in any order, and the scan. Any of them may be cut short.
+    /// Interleaves some requests, the sender with entries in random order, and the scan. Any of
+    /// them may be cut short.
     fn interleave(&mut self) {
         let mut tasks: Vec<_> = (0..=self.below(3)).map(|_| self.client()).collect();
         let entries: Vec<_> =
@@ -230,7 +231,7 @@ impl Sites {
         }
     }
 
-    /// Only the next periodic scan can find it.
+    /// Writes a foreign version at the destination, which only the next periodic scan can find.
     fn write_at_destination(&mut self) {
         self.catch_up();
         let Some(row) = self.choose(self.versions()) else { return };
@@ -252,7 +253,7 @@ impl Sites {
         self.cluster.world().count("writes at the destination");
     }
 
-    /// As after a salvage of the catalog.
+    /// Removes one key's rows, as a salvage of the catalog might, and rebuilds them.
     fn lose_rows_and_rebuild(&mut self) {
         let versions = self.versions();
         let Some(row) = self.choose(versions.iter().filter(|row| !row.value.is_marker).collect())

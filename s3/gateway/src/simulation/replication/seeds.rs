@@ -7,7 +7,8 @@ use dulse_s3_store::flaw::Flaw;
 use super::run::Sites;
 use crate::simulation::runs::{Coverage, assert_covered, assert_found_among, assert_no_violation};
 
-/// Any change to the code reshuffles the runs, so the search for a defect has a margin.
+/// The seeds that are searched for an injected defect. The range has a margin, because any code
+/// change reshuffles the runs.
 const DEFECT_SEEDS: Range<u64> = 0..2_000;
 
 fn with_replication(seed: u64) -> Coverage {

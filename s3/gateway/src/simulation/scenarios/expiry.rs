@@ -9,7 +9,7 @@ use rand::{SeedableRng, rngs::StdRng};
 
 use super::*;
 
-/// Makes every commit slow, and notes how many overlap.
+/// A catalog wrapper that slows every commit, and records how many overlap.
 struct SlowCommits {
     inner: Arc<dyn Catalog>,
     in_flight: AtomicUsize,
@@ -54,7 +54,7 @@ fn cluster_with(seed: u64, keys: usize, fill: impl Fn(&Simulation, ObjectPath<'_
     cluster
 }
 
-/// Applies a rule, and returns the most commits that were in flight.
+/// Applies a lifecycle rule, and returns the peak number of concurrent commits.
 fn expire_after_days(cluster: &Simulation, kept_versions: usize) -> usize {
     let rule = Rule { prefix: "", tag: None, kept_versions };
     cluster.change(A, Operation::SetRule(Some(rule))).unwrap();
@@ -89,7 +89,7 @@ fn objects_and_uploads_expire_concurrently() {
     }
 }
 
-/// With seven rows for each key, one key lies in two chunks.
+/// Each key has seven rows, so one key spans two chunks of the scan.
 #[test]
 fn noncurrent_versions_expire_concurrently_and_each_key_keeps_its_newest() {
     let cluster = cluster_with(VERSIONED, 60, |cluster, path| {

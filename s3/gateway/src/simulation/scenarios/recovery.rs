@@ -25,7 +25,7 @@ impl Simulation {
         self.world().catalog.snapshot()
     }
 
-    /// As the masters do when they notice a rollback.
+    /// Marks the catalog as outdated, as the masters do when they detect a rollback.
     fn mark_outdated(&self) {
         self.write_rows(vec![(OUTDATED_KEY.to_owned(), Some("{}".into()))]);
     }
@@ -161,7 +161,7 @@ fn a_rebuild_that_missed_a_volume_leaves_the_catalog_paused() {
 fn a_newer_bucket_gets_the_objects_of_its_namesake_only_on_request() {
     let mut cluster = Simulation::new(LOCKED);
     cluster.put_retained(A);
-    // As in the records of earlier releases.
+    // Records from earlier releases lack the bucket's creation time.
     cluster.world().needles.values_mut().for_each(|(record, _)| record.bucket_created_ms = None);
     cluster.roll_back(BTreeMap::new());
     let store = &cluster.storage().store;

@@ -64,7 +64,7 @@ impl Cluster {
         self.rows.snapshot().keys().filter(|key| table.contains(key)).count()
     }
 
-    /// The commits that wrote a lease since the last call.
+    /// The number of commits that wrote a lease since the last call.
     pub(super) fn take_lease_commits(&self) -> usize {
         self.lease_commits.swap(0, Ordering::Relaxed)
     }
@@ -108,7 +108,7 @@ impl Catalog for Cluster {
     }
 }
 
-/// Only deletions reach it.
+/// A needle store that supports only deletions.
 struct NoNeedles;
 
 #[async_trait]

@@ -99,7 +99,7 @@ fn four_gateways_expire_one_bucket_and_examine_each_row_once() {
     assert_eq!((cluster.rows_in(Table::Objects), cluster.rows_in(Table::Lease)), (0, 0));
 }
 
-/// Both ranges span two buckets.
+/// Each of the two ranges spans two buckets.
 #[test]
 fn a_dead_gateway_delays_only_its_range_and_only_until_the_lease_ends() {
     let cluster = Cluster::new();
@@ -148,7 +148,7 @@ fn a_pass_ends_although_no_gateway_lives_as_long_as_it_takes() {
     assert_eq!(cluster.rows_in(Table::Objects), 2_400);
 }
 
-/// Seven rows for each key divide neither a chunk nor a range.
+/// Each key has seven rows, which divides neither the chunk size nor the range size evenly.
 #[test]
 fn the_versions_of_a_key_stay_in_one_range() {
     let cluster = Cluster::new();

@@ -1,4 +1,4 @@
-//! Which gateway sends to which target.
+//! Tests of how the event targets' leases are spread among gateways.
 
 use std::{sync::Arc, time::Duration};
 
@@ -21,7 +21,7 @@ struct Gateway {
 }
 
 impl Gateway {
-    /// With six targets.
+    /// Starts a gateway that knows six targets.
     fn start(cluster: &Arc<Cluster>, id: u64) -> Self {
         let targets = (0..6).map(|number| (format!("hook-{number}"), Ability::Able)).collect();
         Self { storage: cluster.start(id), leases: TargetLeases::new(id.to_string()), targets }
@@ -33,7 +33,8 @@ impl Gateway {
     }
 }
 
-/// Polls each second, and returns how many targets each gateway then holds. The first has the GC lease.
+/// Lets every gateway poll once a second, and returns how many targets each then holds. The first
+/// gateway has the GC lease.
 fn run(cluster: &Cluster, gateways: &mut [Gateway], seconds: u32) -> Vec<usize> {
     for _ in 0..seconds {
         cluster.clock.advance(Duration::from_secs(1));

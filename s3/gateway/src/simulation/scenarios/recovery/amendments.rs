@@ -1,4 +1,5 @@
-//! Metadata that was replaced in place, against other writers, the collector, rollbacks and rebuilds.
+//! Tests amendments (metadata replaced in place) against other writers, the collector, rollbacks
+//! and rebuilds.
 
 use super::*;
 

@@ -34,7 +34,8 @@ impl Simulation {
         finish(buckets::create(store, BUCKET, &bucket)).unwrap();
     }
 
-    /// An upload with `If-None-Match: *` that another one overtakes, so that only its commit can fail.
+    /// Starts an upload with `If-None-Match: *`, and lets another upload overtake it, so that it
+    /// fails only at its commit.
     fn start_overtaken_upload(&self) -> impl Future<Output = Result<()>> {
         let body = "rejected".to_owned();
         let attributes = Attributes::default();
@@ -47,7 +48,8 @@ impl Simulation {
         upload
     }
 
-    /// Stores a needle that no row knows: all of an object, or its first byte.
+    /// Stores a one-byte needle that no row references. Depending on `object.size`, it is the whole
+    /// object or only its first byte.
     fn add_orphan(&self, number: u32, object: Object) -> Fid {
         let fid = format!("{},0100000000", 1_000 + number).parse().unwrap();
         let record = Record::new(ObjectPath { key: &number.to_string(), ..A }, object);
