@@ -1,7 +1,8 @@
 //! The S3 gateway. Objects' bytes are needles, and their names and metadata are rows of a catalog.
 //!
-//! An upload goes into needles first, and exists once one commit has referenced them. This crate assembles the S3
-//! port, and exports the stable names of the internal crates beneath it.
+//! An upload is written to needles first, and exists as an object once a commit references them.
+//! This crate assembles the S3 port, and exports the stable names of the internal crates beneath
+//! it.
 
 mod port;
 

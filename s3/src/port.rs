@@ -1,4 +1,4 @@
-//! The S3 port: a gateway's own operations, and the administrative APIs beside them.
+//! The S3 port, which serves a gateway's S3 operations and the administrative APIs.
 
 use std::sync::Arc;
 
@@ -14,14 +14,15 @@ use dulse_shared::net::{listening::Listening, metrics::Metrics, server::Answer, 
 pub struct S3Port(Arc<GatewayPort>);
 
 impl S3Port {
-    /// A port with default settings, which serves `metrics` if there are any.
+    /// Creates a port with default settings, which serves `metrics` at `/metrics` if they are
+    /// given.
     pub fn new(gateway: Gateway, metrics: Option<Metrics>) -> Self {
         let mut config = PortConfig::default();
         (config.serves_metrics, config.metrics) = (metrics.is_some(), metrics.unwrap_or_default());
         Self::with_config(gateway, config)
     }
 
-    /// A port with these settings.
+    /// Creates a port with the given settings.
     pub fn with_config(gateway: Gateway, config: PortConfig) -> Self {
         Self(Arc::new(GatewayPort::new(gateway, &ADMIN_API, config)))
     }
@@ -32,17 +33,19 @@ impl S3Port {
         website.hand_over(self.0.clone());
     }
 
-    /// Reports to all masters until `tasks` stop. `masters` has the `host:port` of at least one's cluster
-    /// port, and `port` is this port's number.
+    /// Reports this gateway's state to all masters until `tasks` stop. `masters` must have the
+    /// `host:port` of at least one master's cluster port, and `port` is the number of this S3 port.
     pub fn spawn_reports(&self, masters: Vec<String>, at: &Listening, port: u16, tasks: &Tasks) {
         self.0.spawn_reports(masters, at, port, tasks);
     }
 }
 
 impl Answer for S3Port {
-    /// Clients take the names of metadata as they come.
+    /// Header names are not title-cased, because clients use metadata names exactly as they receive
+    /// them.
     const HAS_TITLES: bool = false;
-    /// 2 KiB of metadata in the shortest possible entries, and the usual headers.
+    /// The maximum number of request headers: enough for 2 KiB of metadata in the shortest possible
+    /// entries, plus the usual headers.
     const MAX_HEADERS: Option<usize> = Some(1_200);
     const MAX_HEAD_BYTES: usize = 64 << 10;
     const NEEDS_REQUEST_INFO: bool = true;

@@ -3,7 +3,7 @@
 const CSS: &str = "text/css; charset=utf-8";
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 
-/// Path, content type and contents.
+/// Each asset's URL path, content type and contents.
 pub static ASSETS: &[(&str, &str, &str)] = &[
     ("/ui/console.css", CSS, include_str!("../assets/console.css")),
     ("/ui/access-keys.js", SCRIPT, include_str!("../assets/access-keys.js")),

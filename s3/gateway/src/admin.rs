@@ -29,13 +29,14 @@ pub type ListedNeedle = (Fid, u64, String);
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct NeedleInfo {
-    /// Its id.
+    /// The needle's file id.
     pub fid: Fid,
-    /// In bytes.
+    /// The needle's size in bytes.
     pub size: u64,
-    /// The `bucket/key` that it was uploaded for, with control characters escaped.
+    /// The `bucket/key` that the needle was uploaded for, with control characters escaped.
     pub object: String,
-    /// Whether it is known to be deleted, overwritten or rejected, so that a rebuild leaves it alone.
+    /// Whether the needle's object is known to be deleted, overwritten or rejected, so that a
+    /// rebuild does not restore it.
     pub is_garbage: bool,
 }
 
@@ -60,15 +61,17 @@ impl fmt::Display for NeedleInfo {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum OrphanAction {
-    /// Nothing, like [`Admin::orphans`].
+    /// Only reports them, like [`Admin::orphans`].
     Report,
-    /// Like [`Admin::quarantine`].
+    /// Quarantines them, like [`Admin::quarantine`].
     Quarantine,
-    /// Like [`Admin::quarantine_for_rebuild`].
+    /// Quarantines them without waiting for uploads in progress, like
+    /// [`Admin::quarantine_for_rebuild`].
     QuarantineForRebuild,
 }
 
-/// A search for orphans. It defers its decisions, so that many pages share one read of the garbage queue.
+/// A search for orphans: needles that the catalog does not know. It defers its decisions, so that
+/// many pages of needles share one read of the garbage queue.
 pub struct OrphanScan<'a, F> {
     gateway: &'a Gateway,
     action: OrphanAction,
@@ -78,7 +81,8 @@ pub struct OrphanScan<'a, F> {
 }
 
 impl<F: FnMut(NeedleInfo)> OrphanScan<'_, F> {
-    /// Takes the next page of needles. Plain files are ignored.
+    /// Adds the next page of needles to the scan. Needles that were not written through S3 are
+    /// ignored.
     pub async fn add(&mut self, needles: Vec<ListedNeedle>) -> Result<(), Problem> {
         let storage = &self.gateway.storage;
         if self.action != OrphanAction::Report {
@@ -95,7 +99,7 @@ impl<F: FnMut(NeedleInfo)> OrphanScan<'_, F> {
         Ok(())
     }
 
-    /// Decides the remaining needles, and returns the number of all orphans.
+    /// Classifies the remaining needles, and returns the total number of orphans.
     pub async fn finish(mut self) -> Result<u64, Problem> {
         self.decide().await?;
         Ok(self.found)
@@ -122,18 +126,20 @@ impl<F: FnMut(NeedleInfo)> OrphanScan<'_, F> {
 pub struct Admin(Gateway);
 
 impl Admin {
-    /// Works through a gateway, which needs no workers.
+    /// Creates an `Admin` that uses the gateway's storage. The gateway's background workers need
+    /// not be running.
     pub fn new(gateway: Gateway) -> Self {
         Self(gateway)
     }
 
-    /// Begins a search for orphans among all needles, which calls `visit` for each one. The methods for a
-    /// single page read the whole garbage queue each time.
+    /// Begins a search for orphans that calls `visit` for each one. Prefer this for many pages of
+    /// needles, because the single-page methods read the whole garbage queue on every call.
     pub fn scan<F: FnMut(NeedleInfo)>(&self, action: OrphanAction, visit: F) -> OrphanScan<'_, F> {
         OrphanScan { gateway: &self.0, action, visit, suspects: Suspects::default(), found: 0 }
     }
 
-    /// Those of the needles that the catalog does not know at all. Plain files are ignored.
+    /// Returns the needles that the catalog does not know at all. Needles that were not written
+    /// through S3 are ignored.
     pub async fn orphans(&self, needles: Vec<ListedNeedle>) -> Result<Vec<NeedleInfo>, Problem> {
         let mut orphans = Vec::new();
         self.scan(OrphanAction::Report, |orphan| orphans.push(orphan)).finish_with(needles).await?;
@@ -181,7 +187,7 @@ impl Admin {
         Ok(report)
     }
 
-    /// Has the quarantined needles deleted permanently, except those under object lock.
+    /// Schedules the quarantined needles for permanent deletion, except those under object lock.
     pub async fn purge(&self) -> Result<PurgeReport, Problem> {
         let mut has_faults = false;
         check::check_rows(&self.0.storage, |_| has_faults = true).await?;

@@ -1,4 +1,4 @@
-//! Earlier public interfaces, as adapters to the current ones.
+//! Superseded public interfaces, implemented as adapters to the current ones.
 
 use std::{ops::Deref, sync::Arc};
 
@@ -26,10 +26,11 @@ pub trait Catalog: Send + Sync {
     /// The rows with these keys, in the same order.
     fn rows<'a>(&'a self, keys: &'a [String]) -> BoxFuture<'a, Result<Vec<Option<Row>>, Problem>>;
 
-    /// Rows in key order.
+    /// Returns a page of rows in key order.
     fn scan<'a>(&'a self, scan: &'a Scan) -> BoxFuture<'a, Result<Page, Problem>>;
 
-    /// Returns whether the commit was applied. After an error the outcome is unknown.
+    /// Applies a commit atomically. Returns false if its conditions did not hold. After an error
+    /// the outcome is unknown.
     fn commit<'a>(&'a self, commit: &'a Commit) -> BoxFuture<'a, Result<bool, Problem>>;
 }
 
@@ -63,7 +64,7 @@ impl<C: Deref<Target: Catalog> + Send + Sync> dulse_catalog::Catalog for Adapter
         })
     }
 
-    /// The formats of this level are valid at every other.
+    /// Reports the initial feature level, whose formats are valid at every level.
     fn feature_level(&self) -> BoxFuture<'_, Result<FeatureLevel, Problem>> {
         Box::pin(async { Ok(FeatureLevel::INITIAL) })
     }
@@ -72,7 +73,7 @@ impl<C: Deref<Target: Catalog> + Send + Sync> dulse_catalog::Catalog for Adapter
 /// Superseded by [`GatewayConfig`].
 #[derive(Clone)]
 pub struct Cluster {
-    /// Holds the metadata.
+    /// The catalog, which holds the metadata.
     pub catalog: Arc<dyn Catalog>,
     /// A master, which assigns fids.
     pub master: Arc<dyn HttpTransport>,
@@ -142,7 +143,7 @@ pub async fn gateway_on_duty(catalog: &dyn Catalog) -> Result<Option<String>, Pr
 pub struct Orphans(Admin);
 
 impl Orphans {
-    /// For a gateway's cluster.
+    /// Creates an orphan check for the gateway's cluster.
     pub fn new(gateway: Gateway) -> Self {
         Self(Admin::new(gateway))
     }
@@ -158,25 +159,25 @@ impl Orphans {
 pub struct Rebuild {
     admin: Admin,
     page: Vec<ListedNeedle>,
-    /// Objects that were adopted.
+    /// The number of objects that the rebuild restored to the catalog.
     pub objects: u64,
-    /// Objects that could not be adopted, and why.
+    /// A message for each object that could not be restored, with the reason.
     pub left_out: Vec<String>,
 }
 
 impl Rebuild {
-    /// For a gateway's cluster.
+    /// Begins a rebuild of the catalog of the gateway's cluster.
     pub fn new(gateway: Gateway) -> Self {
         Self { admin: Admin::new(gateway), page: Vec::new(), objects: 0, left_out: Vec::new() }
     }
 
-    /// Takes a needle of `size` bytes.
+    /// Adds a needle of `size` bytes to the rebuild. `pairs` holds its name-value pairs as JSON.
     pub async fn take(&mut self, fid: Fid, size: u64, pairs: &str) -> Result<(), String> {
         self.page.push((fid, size, pairs.to_owned()));
         if self.page.len() < PAGE_NEEDLES { Ok(()) } else { self.flush().await }
     }
 
-    /// Adopts the objects, after the last needle.
+    /// Restores the objects to the catalog. Call it after the last needle was added.
     pub async fn finish(&mut self) -> Result<(), String> {
         self.flush().await?;
         let report =

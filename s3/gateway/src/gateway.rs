@@ -33,41 +33,44 @@ use tokio::{sync::watch, time::timeout};
 use crate::workers::{bucket_metrics::BucketMetrics, scheduler};
 
 const DEFAULT_GC_GRACE: Duration = Duration::from_secs(15 * 60);
-/// Without a catalog, a gateway opens its port after this time and refuses what it cannot do.
+/// How long a starting gateway waits for its catalog. After that it opens its port anyway, and
+/// fails the requests that it cannot serve.
 const START_LIMIT: Duration = Duration::from_secs(3);
 
 /// How a gateway reaches its cluster, and its settings.
 #[non_exhaustive]
 pub struct GatewayConfig {
-    /// Holds the metadata.
+    /// The catalog, which holds the metadata.
     pub catalog: Arc<dyn Catalog>,
     /// A master, which assigns fids.
     pub master: Arc<dyn HttpTransport>,
     /// A volume server, which forwards requests for other servers' volumes.
     pub volumes: Arc<dyn HttpTransport>,
-    /// The same server, if it is in this process. Small objects are preferably written to its volumes, and
-    /// are read from it directly.
+    /// The volume server of `volumes`, if it runs in this process. Small objects are preferably
+    /// written to its volumes, and are read from it directly.
     pub local_volumes: Option<Arc<dyn LocalVolumes>>,
     /// The gateway's `host:port`.
     pub name: String,
     /// Whether no other gateway has this name, so that earlier runs under it are known to be dead.
     pub has_unique_name: bool,
-    /// A key with every permission, in addition to those in the catalog.
+    /// The root access key, which has every permission, in addition to the keys in the catalog.
     pub keys: Option<Keys>,
-    /// The master keys of server-side encryption. The workers follow changes of the file.
+    /// The file with the master keys for server-side encryption. The workers reload it when it
+    /// changes.
     pub key_file: Option<KeyFile>,
-    /// Sign requests to volume servers.
+    /// The keys that sign requests to volume servers.
     pub tokens: TokenKeys,
     /// The source of wall and monotonic time.
     pub clock: Clock,
     /// How long deleted or overwritten data is kept. At least a second, and the same on all gateways.
     pub gc_grace: Duration,
-    /// Whether the metrics have each bucket's usage and quota, and so its name.
+    /// Whether to export each bucket's usage and quota as metrics, which reveals the buckets'
+    /// names.
     pub has_bucket_metrics: bool,
 }
 
 impl GatewayConfig {
-    /// The default settings.
+    /// A configuration with these connections and the default settings.
     pub fn new(
         catalog: Arc<dyn Catalog>,
         master: Arc<dyn HttpTransport>,
@@ -114,10 +117,11 @@ pub struct Gateway {
 }
 
 impl Gateway {
-    /// A gateway without background work. One that accepts uploads also needs [`Self::spawn_workers`].
+    /// Opens a gateway without starting its background work. A gateway that accepts uploads also
+    /// needs [`Self::spawn_workers`].
     pub fn open(config: GatewayConfig) -> Self {
         let GatewayConfig { catalog, master, volumes, name, tokens, clock, .. } = config;
-        // Without an id, this gateway's clock confirms no other's.
+        // Without a boot id, this gateway's clock cannot confirm another gateway's clock.
         let machine = platform::boot_id().unwrap_or_default();
         let store = Store::new(
             catalog,
@@ -146,7 +150,8 @@ impl Gateway {
         }
     }
 
-    /// A gateway to a backup's catalog and needles. Its port serves only reads, and only with `keys`.
+    /// Opens a gateway that serves a backup's catalog and needles. Its port allows only reads that
+    /// are signed with `keys`.
     #[doc(hidden)]
     pub fn open_backup(config: GatewayConfig, keys: Keys) -> Self {
         let identities = Arc::new(Identities::exclusive(keys));
@@ -168,7 +173,8 @@ impl Gateway {
         );
     }
 
-    /// Waits a few seconds at most until the workers have registered this gateway's master keys.
+    /// Waits until the workers have registered this gateway's master keys, but for a few seconds at
+    /// most.
     pub async fn started(&self) {
         let mut has_started = self.has_started.subscribe();
         if timeout(START_LIMIT, has_started.wait_for(|it| *it)).await.is_err() {
@@ -176,7 +182,8 @@ impl Gateway {
         }
     }
 
-    /// While it is starting, a gateway answers S3 requests and readiness checks with 503.
+    /// Sets whether the gateway is starting. While it is, it responds to S3 requests and readiness
+    /// checks with 503.
     pub fn set_starting(&self, is_starting: bool) {
         self.is_starting.store(is_starting, Ordering::Relaxed);
     }

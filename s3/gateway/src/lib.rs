@@ -1,11 +1,11 @@
-//! The S3 protocol, and the work on all objects. Internal: it has no stable API.
+//! The S3 protocol, and the background work on all objects. Internal: it has no stable API.
 //!
 //! The layers, top first. Each imports only those below it.
 //!
-//! - `compat`: earlier public interfaces.
+//! - `compat`: superseded public interfaces.
 //! - `admin`: the operator's interface to check, quarantine and rebuild.
 //! - `import`: copies buckets from another store.
-//! - `api`: the path of a request, and the operations.
+//! - `api`: the request pipeline, and the operations.
 //! - `gateway`: what requests and workers share.
 //! - `workers`: garbage collection, lifecycle, events and replication.
 
