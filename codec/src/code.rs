@@ -34,14 +34,14 @@ impl Code {
         self.data + self.parity
     }
 
-    /// Computes the parity shards from the data shards.
+    /// Returns a coder that computes the parity shards from the data shards.
     pub fn encoder(self) -> Coder {
         let shards: Vec<usize> = (0..self.total_shards()).collect();
         Coder::new(&shards[..self.data], &shards[self.data..])
     }
 
-    /// Computes the shards `targets` from exactly k `sources`. No matrix is inverted, so a coder is
-    /// cheap enough to create for each read.
+    /// Returns a coder that computes the shards `targets` from exactly k `sources`. No matrix is
+    /// inverted, so a coder is cheap enough to create for each read.
     pub fn coder(self, sources: &[usize], targets: &[usize]) -> Result<Coder, CodecError> {
         check_count(self.data, sources.len())?;
         self.check_numbers(sources)?;
@@ -83,7 +83,8 @@ impl Coder {
         Self { kernel, ..self }
     }
 
-    /// Overwrites `outputs` with the targets. `inputs` are the sources, in their order.
+    /// Computes the target shards into `outputs`. `inputs` are the source shards, in the order that
+    /// the coder was created with.
     ///
     /// Byte positions are independent, so the buffers may hold any one range of the shards.
     pub fn apply(

@@ -1,9 +1,10 @@
 //! Arithmetic and interpolation in GF(2⁸) with the polynomial 0x11D. Addition is XOR.
 
-/// The most shards of a code. The field allows 256; this limit keeps weights on the stack.
+/// The maximum number of shards in a code. The field allows 256; this limit keeps weights on the
+/// stack.
 pub const MAX_SHARDS: usize = 32;
 
-/// One output's factor for each input.
+/// The coefficients of one output shard, one for each input shard.
 pub(crate) type Weights = [u8; MAX_SHARDS];
 
 /// The number of nonzero elements, all of which are powers of 2.
@@ -19,7 +20,8 @@ static POWERS: [u8; ORDER] = {
     powers
 };
 
-/// Zero has no logarithm. Its entry is 0, so a sum of logarithms skips zero factors.
+/// The base-2 logarithm of each field element. Zero has none: its entry is 0, so a sum of
+/// logarithms skips zero factors.
 static LOGARITHMS: [u8; 256] = {
     let mut logarithms = [0; 256];
     let mut exponent = 0;

@@ -7,17 +7,19 @@ use super::x86::{avx2, gfni};
 use super::{portable, tiles::LARGEST_TILE_BYTES};
 use crate::field::Weights;
 
-/// The sums of more outputs would not fit the registers.
+/// The maximum number of outputs computed in one pass over the inputs. More sums would not fit the
+/// registers.
 const OUTPUTS_PER_PASS: usize = 4;
 
-/// Unsafe only because it may need CPU features.
+/// A function that computes some outputs in one pass over the inputs. Unsafe only because it may
+/// need CPU features.
 type Pass = unsafe fn(&[Weights], &[&[u8]], &mut [&mut [u8]]);
 
 /// An implementation of the codec's inner loop.
 #[derive(Clone, Copy, Debug)]
 pub struct Kernel {
     name: &'static str,
-    /// For one output, for two, and so on.
+    /// The pass functions by number of outputs: `passes[n - 1]` computes n outputs.
     passes: [Pass; OUTPUTS_PER_PASS],
 }
 

@@ -11,7 +11,8 @@ use super::{
 };
 use crate::field::Weights;
 
-/// With four outputs, the sums take 16 of the 32 registers, the nibbles 8 and the tables 2.
+/// The bytes of each shard that one iteration processes. With four outputs, the sums take 16 of the
+/// 32 registers, the nibbles 8 and the tables 2.
 const TILE_BYTES: usize = 64;
 type Tile = [uint8x16_t; TILE_BYTES / 16];
 

@@ -3,11 +3,11 @@
 use super::tiles::tile_offsets;
 use crate::field::{Weights, double, multiply};
 
-/// Eight registers of SSE2 or NEON.
+/// The bytes of each shard that one iteration processes: eight SSE2 or NEON registers.
 const TILE_BYTES: usize = 128;
 
-/// Horner's rule over the bits of the weights. It needs only doubling and XOR, which the compiler
-/// vectorizes, unlike table lookups.
+/// Computes the weighted sums by Horner's rule over the bits of the weights. That needs only
+/// doubling and XOR, which the compiler vectorizes, unlike table lookups.
 pub(super) fn bit_planes(weights: &[Weights], inputs: &[&[u8]], outputs: &mut [&mut [u8]]) {
     let plane = |weights: &Weights, bit: usize| -> Vec<&[u8]> {
         let selected = inputs.iter().zip(weights).filter(|(_, weight)| *weight >> bit & 1 == 1);
@@ -31,7 +31,7 @@ pub(super) fn bit_planes(weights: &[Weights], inputs: &[&[u8]], outputs: &mut [&
     }
 }
 
-/// For shards shorter than a tile.
+/// Computes the weighted sums one byte at a time, for shards that are shorter than a tile.
 pub(super) fn bytewise(weights: &[Weights], inputs: &[&[u8]], outputs: &mut [&mut [u8]]) {
     for (output, weights) in outputs.iter_mut().zip(weights) {
         output.fill(0);

@@ -1,6 +1,7 @@
 //! Divides shards into tiles, whose fixed size lets the compiler keep them in registers.
 
-/// Kernels take no shorter shards.
+/// The largest tile size of any kernel, and so the minimum shard length that the tiled kernels
+/// accept.
 pub(super) const LARGEST_TILE_BYTES: usize = 256;
 
 /// The offsets of tiles that cover `length` bytes. The last tile may overlap its predecessor, which

@@ -16,7 +16,8 @@ pub(super) static NIBBLE_PRODUCTS: [[u8; 32]; 256] = {
     products
 };
 
-/// The table entries of the weights in the order of use: by input, then by output.
+/// Looks up each weight in `table`, and returns the entries in the order of use: by input, then by
+/// output.
 #[inline(always)]
 pub(super) fn look_up<T: Copy + Default, const OUTPUTS: usize>(
     table: &[T; 256],

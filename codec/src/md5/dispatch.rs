@@ -23,7 +23,7 @@ pub fn compress(mut states: &mut [State], mut streams: &[&[Block]]) {
     }
 }
 
-/// Compresses the first streams, and returns their number.
+/// Compresses as many of the leading streams as one kernel call takes, and returns their number.
 fn compress_some(states: &mut [State], streams: &[&[Block]]) -> usize {
     #[cfg(target_arch = "x86_64")]
     if let Some(count) = compress_in_vectors(states, streams) {
@@ -39,8 +39,9 @@ fn compress_some(states: &mut [State], streams: &[&[Block]]) -> usize {
     count
 }
 
-/// A vector lane can be three times slower than a general register, so it takes several streams to
-/// gain.
+/// Compresses the leading streams with a vector kernel, and returns their number. `None` without
+/// AVX2, or with fewer than four streams, because a vector lane can be three times slower than a
+/// general register.
 #[cfg(target_arch = "x86_64")]
 #[expect(unsafe_code, reason = "each kernel's CPU features are detected before its call")]
 fn compress_in_vectors(states: &mut [State], streams: &[&[Block]]) -> Option<usize> {

@@ -4,7 +4,7 @@ use std::array;
 
 use super::steps::{Block, SINES, State, each_step, rotation, word};
 
-/// Takes exactly `N` streams of equal length.
+/// Compresses exactly `N` streams of equal length, alternating their steps.
 #[expect(clippy::needless_range_loop, reason = "the index applies to every stream")]
 pub(super) fn interleaved<const N: usize>(states: &mut [State], streams: &[&[Block]]) {
     for index in 0..streams[0].len() {

@@ -3,7 +3,7 @@
 pub(super) type State = [u32; 4];
 pub(super) type Block = [u8; 64];
 
-/// The integer part of 2³² × |sin(step + 1)|.
+/// MD5's constant for each step: the integer part of 2³² × |sin(step + 1)|.
 #[rustfmt::skip]
 pub(super) static SINES: [u32; 64] = [
     0xd76a_a478, 0xe8c7_b756, 0x2420_70db, 0xc1bd_ceee,

@@ -11,7 +11,7 @@ pub(super) const LANES: usize = 8;
 
 macro_rules! kernel {
     ($name:ident, $features:literal) => {
-        /// Takes one to eight streams of equal length.
+        /// Compresses one to eight streams of equal length.
         #[target_feature(enable = $features)]
         pub(super) fn $name(states: &mut [State], streams: &[&[Block]]) {
             // Spare lanes repeat a stream, and their results are dropped.
@@ -19,7 +19,8 @@ macro_rules! kernel {
             let mut state: [_; 4] = array::from_fn(|at| {
                 from_words(array::from_fn(|lane| states[lane % states.len()][at]))
             });
-            // The compiler adds known constants last, which lengthens the chain of steps.
+            // Hide the constants: the compiler adds known ones last, which lengthens the dependency
+            // chain.
             let sines = black_box(&SINES);
             for index in 0..streams[0].len() {
                 let words = [transposed(&streams, index, 0), transposed(&streams, index, 1)];
@@ -62,7 +63,8 @@ fn step<const STEP: usize>([a, b, c, d]: [__m256i; 4], addend: __m256i) -> [__m2
     [d, _mm256_add_epi32(b, rotated), b, c]
 }
 
-/// The eight words in one half of a block, each with the streams in its lanes.
+/// Loads one half of block `index` of every stream, transposed: vector i holds word i, with one
+/// stream in each lane.
 #[inline]
 #[target_feature(enable = "avx2")]
 fn transposed(streams: &[&[Block]; LANES], index: usize, half: usize) -> [__m256i; 8] {
