@@ -1,9 +1,9 @@
 //! Tracks the free space of one file system between measurements.
 //!
-//! It is measured twice a second, and a fast disk takes gigabytes in that time. So writes since the
-//! last measurement are subtracted from its result, and a write that overlaps a measurement may be
-//! counted twice. Directories on one file system share these counts, and with them their claims and
-//! their trash.
+//! Free space is measured twice a second, and a fast disk writes gigabytes in that time. So writes
+//! since the last measurement are subtracted from its result, and a write that overlaps a
+//! measurement may be counted twice. Directories on one file system share these counts, and with
+//! them their claims and their trash.
 
 use std::{
     collections::BTreeMap,
@@ -37,24 +37,24 @@ impl FileSystems {
 pub(super) struct FileSystemSpace {
     counts: Mutex<Counts>,
     trashes: Mutex<Vec<Weak<TrashLedger>>>,
-    /// One measurement at a time.
+    /// Serializes measurements of the free space.
     measuring: Mutex<()>,
-    /// One purge at a time, so that two do not both free the same missing bytes.
+    /// Serializes purges of the trash, so that two do not both purge for the same shortfall.
     pub(super) purging: Mutex<()>,
-    /// One vacuum at a time: the reserve is sized for one.
+    /// Serializes vacuums, because the reserve has space for only one.
     pub(super) vacuuming: Mutex<()>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Counts {
     pub(super) measured: Capacity,
-    /// Written, or about to be, since the last measurement began.
+    /// The bytes written, or about to be written, since the last measurement began.
     pub(super) taken_bytes: u64,
-    /// What running jobs have claimed and not written yet.
+    /// The bytes that running jobs have claimed and not yet written.
     pub(super) claimed_bytes: u64,
-    /// The sizes of the spools, whose data is yet to be copied into volumes.
+    /// The total size of the spool files, whose data has yet to be copied into volumes.
     pub(super) spool_bytes: u64,
-    /// Trash that may be purged on demand.
+    /// The bytes of trash that may be purged on demand.
     pub(super) trash_bytes: u64,
 }
 
@@ -70,7 +70,8 @@ impl Counts {
         obtainable.saturating_sub(self.taken_bytes).saturating_sub(self.claimed_bytes)
     }
 
-    /// The trash that has to go for `bytes` to be free beside the claims.
+    /// The bytes of trash that must be purged so that `bytes` are free in addition to the claimed
+    /// space.
     pub(super) fn trash_in_the_way(&self, bytes: u64) -> u64 {
         let wanted = bytes.saturating_add(self.taken_bytes).saturating_add(self.claimed_bytes);
         wanted.saturating_sub(self.measured.free_bytes).min(self.trash_bytes)
@@ -78,13 +79,13 @@ impl Counts {
 }
 
 impl FileSystemSpace {
-    /// Hold the guard only briefly.
+    /// Locks the space counters. Hold the guard only briefly.
     pub(super) fn counts(&self) -> MutexGuard<'_, Counts> {
         self.counts.lock()
     }
 
-    /// Measures with `probe`, and adopts the result unless it is for another file system than
-    /// `device`.
+    /// Measures the capacity with `probe` and returns it. The counters are updated only if the
+    /// result is for `device`.
     pub(super) fn measure(
         &self,
         device: u64,

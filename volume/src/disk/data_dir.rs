@@ -35,16 +35,16 @@ use super::{
 use crate::config::{DirConfig, DirLimits};
 
 pub const IDENTITY_FILE: &str = "dulse.json";
-/// The newest format of a directory. The format is the cluster's feature level, so that a program too old to
-/// enforce that level's rules refuses the directory.
+/// The newest directory format that this program supports. The format is the cluster's feature
+/// level, so that a program too old to enforce that level's rules refuses the directory.
 const FORMAT_VERSION: u32 = FeatureLevel::HIGHEST.0;
-/// A directory has failed once its disk has returned errors for this long.
+/// How long a disk may keep returning errors before its directory counts as failed.
 const PATIENCE: Duration = Duration::from_millis(1500);
 
 /// The server and the cluster that own a directory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Identity {
-    /// The format of the directory.
+    /// The directory's format version, which is the cluster's feature level.
     pub version: u32,
     pub server: ServerId,
     /// The cluster, once the server has joined one.
@@ -62,36 +62,36 @@ pub enum DataDirError {
         #[source]
         source: io::Error,
     },
-    /// Another process holds its lock.
+    /// Another process holds the directory's lock, or the directory is listed twice.
     #[error(
         "data directory {0} is listed twice or in use by another dulse process: stop that \
          process, or pass a different --dir"
     )]
     InUse(PathBuf),
-    /// Its identity cannot be read.
+    /// The directory's identity file cannot be parsed.
     #[error(
         "invalid identity file {0}: {1}; restore it, or move it away to let the directory join as \
          a new server"
     )]
     Identity(PathBuf, String),
-    /// It was written by a newer program.
+    /// The directory has a format that only a newer dulse supports.
     #[error(
         "data directory {dir} has format {found}, but this version supports only format \
          {FORMAT_VERSION}: install a newer dulse"
     )]
     Newer { dir: PathBuf, found: u32 },
-    /// Directories that belong to different servers or clusters.
+    /// Two directories belong to different servers or clusters.
     #[error(
         "data directories {first} and {second} belong to different servers or clusters: start one \
          `dulse volume` for each"
     )]
     Mixed { first: PathBuf, second: PathBuf },
-    /// All directories were known, and none is usable.
+    /// All configured directories were used at the last start, and none is usable now.
     #[error(
         "none of the data directories {0:?} is usable: see the preceding errors for the causes"
     )]
     NoneLeft(Vec<PathBuf>),
-    /// It was used at the last start, but has no identity file now.
+    /// The directory was used at the last start, but has no identity file now.
     #[error(
         "dulse.json is missing but existed at the last start: check that the disk is mounted. If \
          the disk is permanently lost, start once without this --dir; it can then be added as a \
@@ -115,19 +115,21 @@ pub struct DataDir {
     files: Arc<dyn Disk>,
     path: PathBuf,
     disk: DiskType,
-    /// Never held while the disk is used: heartbeats read it.
+    /// The contents of the identity file. Heartbeats read them, so this lock is never held during
+    /// disk I/O.
     identity: Mutex<IdentityFile>,
     /// Held while the identity file is written.
     storing_identity: Mutex<()>,
     limits: DirLimits,
     space: Arc<DirSpace>,
-    /// Since when its disk has returned errors.
+    /// When the disk began to fail its probes. `None` if the last probe succeeded.
     troubled_since: Mutex<Option<BootTime>>,
     failure: OnceLock<String>,
     /// The moving average of the sync latency, in microseconds.
     mean_sync: AtomicU64,
     progress: DiskProgress,
-    /// Held while the directory is in use. `None` if it is unusable.
+    /// The lock that keeps other processes out of the directory. `None` if the directory could not
+    /// be opened.
     lock: Mutex<Option<Box<dyn Lock>>>,
 }
 
@@ -140,10 +142,12 @@ pub(super) struct IdentityFile {
     /// one.
     #[serde(default)]
     pub(super) dirs: Vec<String>,
-    /// The cluster's default of `--erasure-coding`, for a recovery of its masters. Stored from format 3 on.
+    /// The cluster's default of `--erasure-coding`, kept for a recovery of its masters. Stored from
+    /// format 3 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) codes_by_default: Option<bool>,
-    /// Masters on a lower one are ignored. Stored from format 3 on.
+    /// The highest timeline of the masters seen so far. Masters on a lower timeline are ignored.
+    /// Stored from format 3 on.
     #[serde(default, skip_serializing_if = "Timeline::is_initial")]
     pub(super) timeline: Timeline,
 }
@@ -156,7 +160,8 @@ impl Identity {
 }
 
 impl DataDir {
-    /// An identified and measured directory. Without a lock, nothing in it may be touched.
+    /// Wraps a directory that has been identified and measured. If `lock` is `None`, nothing in the
+    /// directory may be touched.
     pub(super) fn new(
         files: &Arc<dyn Disk>,
         config: &DirConfig,
@@ -181,18 +186,19 @@ impl DataDir {
         }
     }
 
-    /// Why it is unusable, if it has failed.
+    /// Why the directory is unusable, if it has failed.
     pub fn failure(&self) -> Option<&str> {
         self.failure.get().map(String::as_str)
     }
 
-    /// Stops using it until the server restarts, because only a start examines the disk's contents.
+    /// Takes the directory out of service until the server restarts, because only startup examines
+    /// the disk's contents.
     pub(crate) fn fail(&self, reason: &str) {
         self.failure.get_or_init(|| bounded_sentence(reason));
         self.space.trash().abandon();
     }
 
-    /// The file system that it is on.
+    /// The file system that the directory is on.
     pub fn files(&self) -> &Arc<dyn Disk> {
         &self.files
     }
@@ -210,12 +216,12 @@ impl DataDir {
         &self.disk
     }
 
-    /// The device number of its file system; 0 if it is unusable.
+    /// The device number of the directory's file system; 0 if the directory could not be opened.
     pub fn device(&self) -> u64 {
         self.space.device()
     }
 
-    /// The server and the cluster that own it.
+    /// The server and the cluster that own the directory.
     pub fn identity(&self) -> Identity {
         self.identity.lock().identity
     }
@@ -226,7 +232,8 @@ impl DataDir {
         self.update_identity(|file| file.identity.cluster = Some(cluster))
     }
 
-    /// Records the cluster's feature level in the same way, unless a higher one is recorded.
+    /// Durably records the cluster's feature level, unless a higher one is recorded. A failed
+    /// directory is skipped.
     pub(crate) fn raise_level(&self, level: FeatureLevel) -> Result<(), DataDirError> {
         self.update_identity(|file| file.identity.version = file.identity.version.max(level.0))
     }
@@ -235,7 +242,8 @@ impl DataDir {
         self.identity.lock().codes_by_default
     }
 
-    /// Records the cluster's coding default in the same way.
+    /// Durably records the cluster's default of `--erasure-coding`, which never changes from true
+    /// to false. A failed directory is skipped.
     pub(crate) fn store_coding_default(&self, codes_by_default: bool) -> Result<(), DataDirError> {
         self.update_identity(|file| {
             file.codes_by_default = file.codes_by_default.max(Some(codes_by_default));
@@ -246,7 +254,8 @@ impl DataDir {
         self.identity.lock().timeline
     }
 
-    /// Records the masters' timeline in the same way, unless a higher one is recorded.
+    /// Durably records the masters' timeline, unless a higher one is recorded. A failed directory
+    /// is skipped.
     pub(crate) fn store_timeline(&self, timeline: Timeline) -> Result<(), DataDirError> {
         self.update_identity(|file| file.timeline = file.timeline.max(timeline))
     }
@@ -267,7 +276,7 @@ impl DataDir {
         Ok(())
     }
 
-    /// The volumes that have a `.dat` here.
+    /// Lists the volumes that have a `.dat` file in this directory, sorted by id.
     pub fn volume_names(&self) -> Result<Vec<VolumeName>, DataDirError> {
         let entries =
             self.files.list(&self.path).map_err(io_error("list the files", &self.path))?;
@@ -360,27 +369,28 @@ impl DataDir {
         self.space.counts().free_bytes()
     }
 
-    /// The configured limit on its volumes, if any.
+    /// The configured maximum number of volumes in this directory, if any.
     pub fn max_volumes(&self) -> Option<u32> {
         self.limits.max_volumes
     }
 
-    /// Admits writes, and counts them.
+    /// The directory's space accounting, which admits and counts writes.
     pub(crate) fn space(&self) -> &Arc<DirSpace> {
         &self.space
     }
 
-    /// The reserve.
+    /// The size of the reserve: the free space that new volumes and fid assignments must leave.
     pub fn min_free_bytes(&self) -> u64 {
         self.space.reserve_bytes()
     }
 
-    /// Less than the reserve is available: no volume is created here, and none is assigned.
+    /// Whether less than the reserve is available, or the directory has failed. No volume is then
+    /// created here, and no fid is assigned.
     pub fn is_low(&self) -> bool {
         !self.space.admits(Work::Placement, 0) || self.failure().is_some()
     }
 
-    /// Less than twice the reserve is available, so vacuums run more eagerly.
+    /// Whether less than twice the reserve is available. Vacuums then run more eagerly.
     pub fn is_short(&self) -> bool {
         !self.space.admits(Work::Placement, self.min_free_bytes())
     }
@@ -390,17 +400,20 @@ impl DataDir {
         self.space.admits(Work::Upload, bytes)
     }
 
-    /// No upload is admitted, so that vacuums, deletes and sidecars still fit.
+    /// Whether free space is so low that all uploads are refused, to leave space for vacuums,
+    /// deletes and sidecars.
     pub fn is_exhausted(&self) -> bool {
         !self.has_room_for(0)
     }
 
-    /// Counts `bytes` that are about to be written, whatever is left after them. It may purge trash.
+    /// Accounts for `bytes` that are about to be written, however little space remains. May purge
+    /// trash.
     pub fn take_room(&self, bytes: u64) {
         self.space.take(bytes);
     }
 
-    /// Counts `bytes` that are to be uploaded, if they are admitted. It may purge trash.
+    /// Accounts for an upload of `bytes`, or returns `false` if there is not enough space for it.
+    /// May purge trash.
     pub fn try_take_room(&self, bytes: u64) -> bool {
         self.space.try_take(Work::Upload, bytes).is_ok()
     }
@@ -443,7 +456,7 @@ pub(super) fn write_identity(
         .map_err(io_error("write dulse.json", dir))
 }
 
-/// The error of `action` on a directory.
+/// Returns a function that wraps an I/O error as a failure of `action` on `dir`.
 pub(super) fn io_error(action: &'static str, dir: &Path) -> impl FnOnce(io::Error) -> DataDirError {
     let dir = dir.to_owned();
     move |source| DataDirError::Io { action, dir, source }

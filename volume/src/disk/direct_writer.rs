@@ -1,4 +1,4 @@
-//! Writes a long run of bytes past the page cache.
+//! Writes a long run of bytes with direct I/O, bypassing the page cache.
 //!
 //! Direct I/O needs memory that is aligned like the file offset, which is unknown while an upload
 //! arrives. So the bytes are copied through an aligned buffer. The partial pages at both ends go
@@ -17,9 +17,10 @@ use super::{
     platform,
 };
 
-/// One huge page. It is the size of a write, which the kernel splits into parallel requests.
+/// The size of the aligned buffer, and so of each write: one huge page. The kernel splits a write
+/// into parallel requests.
 const BUFFER_BYTES: usize = 2 << 20;
-/// Buffers that are kept for reuse, because the kernel has to zero a new one.
+/// The maximum number of buffers kept for reuse. Reuse saves the kernel from zeroing a new one.
 const MAX_IDLE: usize = 4;
 
 static IDLE: Mutex<Vec<MmapMut>> = Mutex::new(Vec::new());
@@ -27,7 +28,7 @@ static IDLE: Mutex<Vec<MmapMut>> = Mutex::new(Vec::new());
 pub(crate) struct DirectWriter<'a> {
     file: &'a dyn VolumeFile,
     buffer: MmapMut,
-    /// The unit of direct writes. `None` if everything goes through the page cache.
+    /// The alignment of direct writes, in bytes. `None` if everything goes through the page cache.
     alignment: Option<usize>,
     /// The file offset of the buffer's first byte, which is aligned.
     offset: u64,
@@ -57,7 +58,8 @@ impl<'a> DirectWriter<'a> {
         Ok(())
     }
 
-    /// Space for up to `at_most` further bytes. The caller fills all of it, or drops the writer.
+    /// Returns buffer space for up to `at_most` more bytes. The caller must fill all of it, or drop
+    /// the writer.
     pub(crate) fn next_bytes(&mut self, at_most: usize) -> io::Result<&mut [u8]> {
         if self.end == BUFFER_BYTES {
             self.flush()?;
@@ -68,7 +70,7 @@ impl<'a> DirectWriter<'a> {
         Ok(&mut self.buffer[from..self.end])
     }
 
-    /// Writes the rest, and returns the file offset after it.
+    /// Writes the buffered bytes, and returns the file offset after them.
     pub(crate) fn finish(mut self) -> io::Result<u64> {
         self.flush()?;
         let mut idle = IDLE.lock();
@@ -90,7 +92,8 @@ impl<'a> DirectWriter<'a> {
                 Err(error) => return Err(error),
             }
         }
-        // This includes what a short write has left.
+        // Write the partial last page, and whatever a short direct write left, through the page
+        // cache.
         self.write_cached_up_to(self.end)
     }
 

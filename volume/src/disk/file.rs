@@ -32,12 +32,14 @@ pub trait VolumeFile: Send + Sync + Debug {
         Ok(None)
     }
 
-    /// A prefix of `range` without a copy, if this process has it in memory. Never empty.
+    /// Returns a non-empty prefix of `range` without copying, if this process holds those bytes in
+    /// memory.
     fn shared_bytes(&self, _range: Range<u64>) -> Option<Bytes> {
         None
     }
 
-    /// Identifies the buffer of an upload whose data begins at `offset`, while this process has it.
+    /// The address of the upload buffer whose data is stored at `offset`, if this process still
+    /// holds the buffer. The address serves as the buffer's identity.
     #[doc(hidden)]
     fn buffer_address(&self, _offset: u64) -> Option<usize> {
         None
@@ -51,9 +53,9 @@ pub trait VolumeFile: Send + Sync + Debug {
         Err(io::ErrorKind::ReadOnlyFilesystem.into())
     }
 
-    /// Writes a prefix of `bytes` past the page cache if it can, and otherwise through it. That
-    /// needs an address, a length and an offset that are multiples of
-    /// [`VolumeFile::direct_alignment`]. Either way the bytes are durable only after a sync.
+    /// Writes a prefix of `bytes`, bypassing the page cache if possible. Bypassing needs an
+    /// address, a length and an offset that are multiples of [`VolumeFile::direct_alignment`].
+    /// Either way the bytes are durable only after a sync.
     fn write_direct_at(&self, bytes: &[u8], offset: u64) -> io::Result<usize> {
         self.write_vectored_at(&[IoSlice::new(bytes)], offset)
     }
@@ -84,20 +86,22 @@ pub trait VolumeFile: Send + Sync + Debug {
         Err(io::ErrorKind::ReadOnlyFilesystem.into())
     }
 
-    /// The length in bytes.
+    /// The file's length in bytes.
     fn len(&self) -> io::Result<u64>;
 
-    /// Whether its length is 0.
+    /// Whether the file's length is 0.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
 
-    /// The stamp of the open file, if its file system has inodes.
+    /// The inode, length and modification time of the open file. `None` if its file system has no
+    /// inodes.
     fn stamp(&self) -> Option<FileStamp> {
         None
     }
 
-    /// This file as a stub, if it is one: its needles are then stored in shards.
+    /// Returns this file as a stub, if it belongs to an erasure-coded volume whose needles are
+    /// stored in shards.
     fn stub(&self) -> Option<&Stub> {
         None
     }
@@ -133,9 +137,8 @@ pub enum OpenMode {
 /// An entry of a directory.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DirEntry {
-    /// Its name. Entries whose names are not UTF-8 are never ours, and are skipped.
+    /// The file name. Entries whose names are not UTF-8 are never dulse's, and are skipped.
     pub name: String,
-    /// Whether it is a directory.
     pub is_dir: bool,
 }
 
@@ -149,7 +152,7 @@ pub struct Capacity {
     pub free_files: u64,
     /// The device number, which changes if the disk is unmounted.
     pub device: u64,
-    /// Whether it is mounted read-only.
+    /// Whether the file system is mounted read-only.
     pub is_read_only: bool,
 }
 
@@ -195,7 +198,8 @@ pub trait Disk: Send + Sync + Debug {
     /// Whether a path exists, without opening it.
     fn is_there(&self, path: &Path) -> io::Result<bool>;
 
-    /// The stamp of the file at `path`; `None` if this file system has no inodes.
+    /// The inode, length and modification time of the file at `path`. `None` if this file system
+    /// has no inodes.
     fn stamp(&self, _path: &Path) -> io::Result<Option<FileStamp>> {
         Ok(None)
     }
@@ -207,9 +211,10 @@ pub trait Disk: Send + Sync + Debug {
     fn modified_at_secs(&self, path: &Path) -> u64;
 }
 
-/// Slices that one system call takes (`IOV_MAX`).
+/// The maximum number of slices in one system call (`IOV_MAX`).
 const MAX_SLICES: usize = 1024;
-/// The limit of [`read_small_file`]. Our metadata files have a few hundred bytes.
+/// The maximum file size that [`read_small_file`] accepts. Our metadata files have a few hundred
+/// bytes.
 const MAX_SMALL_FILE_BYTES: u64 = 16 << 20;
 
 /// Reads exactly `buffer.len()` bytes; an end of file before that is `UnexpectedEof`.
@@ -257,7 +262,7 @@ pub struct FileRange<'a> {
 }
 
 impl<'a> FileRange<'a> {
-    /// The bytes of `file` in `range`.
+    /// Creates a reader of the bytes of `file` in `range`.
     pub fn new(file: &'a dyn VolumeFile, range: Range<u64>) -> Self {
         Self { file, from: range.start, to: range.end }
     }
@@ -273,7 +278,7 @@ impl Read for FileRange<'_> {
     }
 }
 
-/// The bytes of a small file; `None` if there is none.
+/// Reads a small file whole. `None` if the file does not exist.
 pub fn read_small_file(disk: &dyn Disk, path: &Path) -> io::Result<Option<Vec<u8>>> {
     let file = match disk.open(path, OpenMode::Read) {
         Ok(file) => file,

@@ -9,7 +9,7 @@ use super::{DataDir, durable_replace, read_small_file};
 pub(crate) trait JsonFile: Default + Serialize + DeserializeOwned {
     const NAME: &str;
 
-    /// Empty if the directory has none.
+    /// Reads the file from `dir`, or returns the default value if the file does not exist.
     fn read(dir: &DataDir) -> io::Result<Self> {
         match read_small_file(&**dir.files(), &dir.path().join(Self::NAME))? {
             Some(bytes) => Ok(serde_json::from_slice(&bytes)?),

@@ -1,5 +1,6 @@
-//! `log-ends.json`: how far each volume with a single replica had been written. It tells a volume's files from
-//! older copies of them, which no other replica can. Stored at feature level 4 only: marks replace it.
+//! `log-ends.json`: how far each unreplicated volume had been written. It detects files that were
+//! replaced by older copies, where no other replica could. Stored at feature level 4 only: marks
+//! replace it.
 
 use std::{collections::BTreeMap, io};
 
@@ -14,7 +15,8 @@ use super::{DataDir, JsonFile};
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct LogEnds {
     volumes: BTreeMap<VolumeId, (Epoch, LogIndex)>,
-    /// The epochs in their sidecars, which may lag behind until the next append.
+    /// The epoch in each volume's sidecar, which may lag behind the current epoch until the next
+    /// append.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     stored_epochs: BTreeMap<VolumeId, Epoch>,
 }
@@ -29,15 +31,16 @@ impl LogEnds {
         if dir.files().is_there(&path)? { dir.files().remove(&path) } else { Ok(()) }
     }
 
-    /// Whether a volume lacks records that it had. A restore may shorten it, but begins a later epoch. The files
-    /// of an earlier epoch lack what was written since, however long they are.
+    /// Whether the reported volume has lost records since this file was written. A shorter log in a
+    /// later epoch is a deliberate restore, and does not count. Files from an earlier epoch do
+    /// count, whatever their length.
     pub(crate) fn is_ahead_of(&self, report: &VolumeReport) -> bool {
         let recorded = self.volumes.get(&report.id).filter(|_| report.placement.copies() == 1);
         recorded.is_some_and(|&(epoch, end)| report.epoch <= epoch && report.log_end < end)
             || self.stored_epochs.get(&report.id).is_some_and(|stored| report.epoch < *stored)
     }
 
-    /// Drops the entries of these volumes.
+    /// Drops the entries of the volumes in `reports`.
     pub(crate) fn remove(&mut self, reports: &[VolumeReport]) {
         for report in reports {
             self.volumes.remove(&report.id);
@@ -45,7 +48,7 @@ impl LogEnds {
         }
     }
 
-    /// Takes over what `earlier` has about these volumes.
+    /// Copies from `earlier` the entries of the volumes in `reports`.
     pub(crate) fn keep(&mut self, earlier: &Self, reports: &[VolumeReport]) {
         for VolumeReport { id, .. } in reports {
             self.volumes.extend(earlier.volumes.get_key_value(id));
@@ -53,7 +56,8 @@ impl LogEnds {
         }
     }
 
-    /// These entries, and those of the given volumes. `stored_epoch` is asked about those that differ from `earlier`.
+    /// Returns a copy with the log ends of the unreplicated volumes in `reports` added.
+    /// `stored_epoch` is called only for volumes whose entry differs from that in `earlier`.
     pub(crate) fn with(
         &self,
         reports: &[VolumeReport],

@@ -55,5 +55,5 @@ pub(crate) use stub::Stub;
 pub(crate) use test_dir::test_dir;
 pub use trash::{Trash, TrashedVolume};
 
-// A released name.
+// The former name of `Capacity`, kept because it was released.
 pub use self::file::Capacity as Room;

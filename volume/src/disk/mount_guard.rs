@@ -1,7 +1,8 @@
-//! The real file system, except that nothing is written into the mount point of a disk that has gone.
+//! The real file system, except that nothing is written into the mount point of an unmounted disk.
 //!
-//! Files are named by path, and an unmount is noticed only after a moment. A fence or a lineage record that
-//! was created meanwhile would be acknowledged, and be hidden as soon as the disk returned.
+//! Files are named by path, and an unmount is noticed only after a moment. A fence or a lineage
+//! record that was created meanwhile would be acknowledged, and be hidden as soon as the disk
+//! returned.
 
 use std::{
     io,
@@ -18,13 +19,15 @@ use super::{
     real::RealDisk,
 };
 
-/// Refuses changes below a locked directory once its path names another one.
+/// A `Disk` that refuses changes below a locked directory once its path refers to a different
+/// directory, as after an unmount.
 #[derive(Debug, Default)]
 pub(crate) struct MountGuard {
     locked: RwLock<Vec<PinnedPath>>,
 }
 
 impl MountGuard {
+    /// Runs `change`, and checks before and after it that the locked directory is still in place.
     /// The first check keeps the mount point empty. The second covers an unmount during the change.
     fn guarded<T>(&self, path: &Path, change: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
         self.check(path)?;
@@ -87,7 +90,8 @@ impl Disk for MountGuard {
         RealDisk.is_there(path)
     }
 
-    /// A file of a directory that has gone is not missing: it is wherever the directory is.
+    /// Fails with the guard's error if the file's directory is no longer in place, so that the file
+    /// is not mistaken for a removed one.
     fn stamp(&self, path: &Path) -> io::Result<Option<FileStamp>> {
         let stamp = RealDisk.stamp(path);
         self.check(path).and(stamp)

@@ -10,24 +10,24 @@ use dulse_shared::id::{Collection, VolumeId};
 /// The collection and the id that name a volume's files.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct VolumeName {
-    /// The collection before the last `_`.
+    /// The collection: the part of the file name before the last `_`, if any.
     pub collection: Collection,
-    /// The id after it.
+    /// The volume id: the part of the file name just before the extension.
     pub id: VolumeId,
 }
 
 impl VolumeName {
-    /// Reads the name of a `.dat` file; `None` if it is not a volume's.
+    /// Parses the name of a `.dat` file. `None` if it is not a valid volume file name.
     pub fn parse_dat(file_name: &str) -> Option<Self> {
         Self::parse(file_name, "dat")
     }
 
-    /// Reads the name of a volume's file with this suffix; `None` if it is not one.
+    /// Parses a volume file name with the extension `suffix`. `None` if the name is not valid.
     pub fn parse(file_name: &str, suffix: &str) -> Option<Self> {
         let stem = file_name.strip_suffix(suffix)?.strip_suffix('.')?;
         let (collection, id) = stem.rsplit_once('_').unwrap_or(("", stem));
         let name = Self { collection: collection.parse().ok()?, id: id.parse().ok()? };
-        // `_7.dat` and `007.dat` would be read back under another name.
+        // Reject `_7.dat` and `007.dat`: their files would be looked up as `7.dat`.
         (name.stem() == stem).then_some(name)
     }
 
@@ -53,7 +53,7 @@ impl VolumeName {
         dir.join(self.with_suffix("idx"))
     }
 
-    /// The volume information file.
+    /// The path of the volume information file, `.vif`.
     pub fn vif(&self, dir: &Path) -> PathBuf {
         dir.join(self.with_suffix("vif"))
     }

@@ -24,7 +24,8 @@ use super::{
 };
 use crate::config::DirConfig;
 
-/// The cluster that the first readable identity names. Nothing is locked or modified.
+/// The cluster id in the first of these directories whose identity file has one. Nothing is locked
+/// or modified.
 pub fn cluster_of(configs: &[DirConfig]) -> Option<ClusterId> {
     let identities = configs.iter().map(|config| read_identity(&RealDisk, &config.path));
     identities.filter_map(|file| file.ok()??.identity.cluster).next()
@@ -35,10 +36,10 @@ pub fn identity_of(dir: &Path) -> Result<Option<Identity>, DataDirError> {
     Ok(read_identity(&RealDisk, dir)?.map(|file| file.identity))
 }
 
-/// A directory as it was found.
+/// A configured data directory as startup found it, before anything is written.
 struct FoundDir<'a> {
     config: &'a DirConfig,
-    /// Its resolved path and its identity file, or why they cannot be read.
+    /// The directory's resolved path and its identity file, or why they cannot be read.
     found: Result<(PathBuf, Option<IdentityFile>), DataDirError>,
     lock: Option<Box<dyn Lock>>,
 }
@@ -55,7 +56,8 @@ pub fn open_data_dirs(
     open_data_dirs_on(&FileSystems::new(), files, configs)
 }
 
-/// The same, sharing claims and trash with the other directories on `file_systems`.
+/// Opens directories like `open_data_dirs`, but shares their space accounting with the other
+/// directories in `file_systems`.
 pub(crate) fn open_data_dirs_on(
     file_systems: &FileSystems,
     files: &Arc<dyn Disk>,
@@ -138,9 +140,9 @@ fn spellings(found: &[FoundDir<'_>]) -> Vec<String> {
     all
 }
 
-/// The identity that the directories share, if any has one. A directory that missed the joining of
-/// the cluster, by its absence or a crash, adopts the others' cluster, and likewise their feature
-/// level.
+/// The identity that the directories share, if any has one. A directory that was absent, or
+/// crashed, when the server joined its cluster adopts the others' cluster id, and likewise their
+/// feature level.
 fn common_identity(found: &[FoundDir<'_>]) -> Result<Option<Identity>, DataDirError> {
     let mut common: Option<(&PathBuf, Identity)> = None;
     for dir in found {
@@ -178,7 +180,8 @@ impl FoundDir<'_> {
         Ok(())
     }
 
-    /// The path as it was given, and without symbolic links.
+    /// The two spellings of the directory's absolute path: as configured, and with symbolic links
+    /// resolved.
     fn spellings(&self) -> Vec<String> {
         let given = std::path::absolute(&self.config.path).ok();
         let resolved = self.found.as_ref().ok().map(|(path, _)| path.clone());

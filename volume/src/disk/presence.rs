@@ -1,4 +1,5 @@
-//! Tells whether a path still names a file that this server uses, and copies one back that it does not.
+//! Detects that a path no longer refers to a file that this server has open, and copies such a file
+//! back.
 //!
 //! A file that was removed, moved or replaced is *displaced*. Its descriptor goes on working, so
 //! nothing fails until the next start, which finds other data or none.
@@ -18,15 +19,18 @@ use super::{
     space::Claim,
 };
 
-/// A displaced file is left alone for this long, so that the command which moved it can finish.
+/// How long to wait before restoring a removed or replaced file, so that the command which moved it
+/// can finish.
 pub(crate) const RESTORE_DELAY: Duration = Duration::from_secs(1);
-/// The pause after a failed attempt to put a file back.
+/// The pause after a failed attempt to restore a removed or replaced file.
 pub(crate) const RESTORE_RETRY: Duration = Duration::from_secs(5);
 const COPY_BYTES: usize = 1 << 20;
-/// The most that a copy leaves to the page cache: a longer sync would delay those of writers.
+/// The maximum bytes that a file copy writes between syncs, because a longer sync would delay the
+/// syncs of writers.
 const UNSYNCED_BYTES: u64 = 32 << 20;
 
-/// Identifies a file and its contents without reading them.
+/// A file's inode, length and modification time, which identify the file and its contents without
+/// reading them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct FileStamp {
@@ -41,15 +45,15 @@ impl FileStamp {
         Self { inode: (metadata.dev(), metadata.ino()), len: metadata.len(), modified }
     }
 
-    /// Whether both have one inode and one length. An inode alone identifies only an open file,
-    /// because the number of a removed one is reused at once.
+    /// Whether both stamps have the same inode and length. An inode alone identifies only an open
+    /// file, because the number of a removed one is reused at once.
     pub(crate) fn is_same_file(self, other: Self) -> bool {
         (self.inode, self.len) == (other.inode, other.len)
     }
 }
 
-/// Whether `path` names no file, or one that is not `expected`. An error or a missing
-/// directory proves neither: the directory's own probe reports those.
+/// Whether the file at `path` is missing, or its stamp fails the test `expected`. Other errors and
+/// a missing directory return `false`: the directory's own probe reports those.
 pub(crate) fn lacks(
     disk: &dyn Disk,
     path: &Path,
@@ -66,7 +70,8 @@ pub(crate) fn is_displaced(disk: &dyn Disk, path: &Path, file: &dyn VolumeFile) 
     file.stamp().is_some_and(|open| lacks(disk, path, |found| found.inode == open.inode))
 }
 
-/// Durably makes `to` a copy of `from`. An error of `check`, which precedes each piece, ends it.
+/// Copies `from` over `to`, and syncs it. `check` runs before each chunk, and its error aborts the
+/// copy.
 pub(crate) fn copy_file(
     from: &dyn VolumeFile,
     to: &dyn VolumeFile,

@@ -1,7 +1,9 @@
-//! Replicas that are kept for an operator, each in its own directory under `set-aside/`. Nothing purges them.
+//! Replicas that are kept for an operator, each in its own directory under `set-aside/`. Nothing
+//! purges them.
 //!
-//! The files keep their names, so that `dulse export` reads them. A replica is where its `.dat` is: that leaves the
-//! data directory first and returns last, and the next start moves the companions that a crash left.
+//! The files keep their names, so that `dulse export` reads them. The location of the `.dat`
+//! decides whether a replica is set aside: that file leaves the data directory first and returns
+//! last. After a crash, the next start moves the remaining files.
 
 use std::{
     io,
@@ -36,7 +38,8 @@ impl<'a> SetAside<'a> {
         &**self.dir.files()
     }
 
-    /// Durably moves a volume's files here, and returns their directory.
+    /// Durably moves a volume's files into a new directory under `set-aside/`, and returns its
+    /// path.
     pub(crate) fn take(
         &self,
         volume: &VolumeName,
@@ -49,7 +52,7 @@ impl<'a> SetAside<'a> {
         if disk.is_there(&volume.dat(&path))? {
             return Err(io::ErrorKind::AlreadyExists.into());
         }
-        // An earlier attempt may have moved it.
+        // An earlier attempt may have moved the `.dat` already.
         if disk.is_there(&volume.dat(home))? {
             disk.create_dir(&path)?;
             write_file(disk, &path.join(CONTENTS_FILE), &serde_json::to_vec(&contents)?)?;
@@ -85,7 +88,7 @@ impl<'a> SetAside<'a> {
         Ok(())
     }
 
-    /// The entries of one volume are in the order of their arrival.
+    /// Lists the replicas that are set aside. Those of one volume are listed oldest first.
     pub(crate) fn entries(&self) -> io::Result<Vec<Entry>> {
         let root = self.dir.path().join(DIRECTORY);
         let mut entries = Vec::new();
@@ -101,7 +104,8 @@ impl<'a> SetAside<'a> {
         Ok(entries)
     }
 
-    /// A replica without a readable description is still reported.
+    /// Describes a set-aside replica for the masters. If its `contents.json` is unreadable, default
+    /// contents are reported.
     pub(crate) fn report(&self, Entry { name, volume, path }: Entry) -> SetAsideReplica {
         let stored = read_small_file(self.disk(), &path.join(CONTENTS_FILE)).ok().flatten();
         let contents =
@@ -109,7 +113,8 @@ impl<'a> SetAside<'a> {
         SetAsideReplica { volume: volume.id, name, path: path.display().to_string(), contents }
     }
 
-    /// Never replaces a file.
+    /// Durably moves the volume's files with these suffixes. A file that is missing, or already
+    /// exists in `to`, is skipped.
     fn move_files(
         &self,
         volume: &VolumeName,
@@ -128,7 +133,8 @@ impl<'a> SetAside<'a> {
         Ok(())
     }
 
-    /// One that stays has no `.dat`, and is ignored.
+    /// Removes the entry's emptied directory. A failure is only logged, because a directory without
+    /// a `.dat` is ignored.
     fn remove_directory(&self, entry: &Entry) {
         let removed = self.disk().remove(&entry.path.join(CONTENTS_FILE));
         if let Err(error) = removed.and_then(|()| std::fs::remove_dir(&entry.path)) {

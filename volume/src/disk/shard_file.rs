@@ -13,9 +13,10 @@ use crate::{
     erasure::{PAGE_BYTES, ShardChecksum, Trailer, corrupt_pages, mark_lost},
 };
 
-/// More than a trailer with the most lost pages takes.
+/// The maximum size of a trailer, which is enough for one that lists the maximum number of lost
+/// pages.
 const MAX_TRAILER_BYTES: u32 = 1 << 20;
-/// The trailer's checksum and length.
+/// The size of the footer that ends a shard file: the trailer's checksum and length.
 const FOOTER_BYTES: usize = 8;
 const PAGE: u64 = PAGE_BYTES as u64;
 
@@ -23,7 +24,7 @@ pub(crate) fn shard_name(id: ShardId) -> String {
     format!("{}.{}.{}.shard", id.volume, id.generation, id.number)
 }
 
-/// `None` if it is not the name of a shard file.
+/// Parses the name of a shard file. `None` if `name` is not one.
 pub(crate) fn parse_shard_name(name: &str) -> Option<ShardId> {
     let mut parts = name.split('.');
     let volume = parts.next()?.parse().ok()?;
@@ -32,7 +33,7 @@ pub(crate) fn parse_shard_name(name: &str) -> Option<ShardId> {
     (shard_name(id) == name).then_some(id)
 }
 
-/// The trailer of a file, and where it begins.
+/// Reads and verifies a shard file's trailer, and returns it with its offset.
 fn read_trailer(file: &dyn VolumeFile) -> io::Result<(Trailer, u64)> {
     let corrupt = || io::Error::other("the shard's trailer is missing or corrupt");
     let end = file.len()?.checked_sub(FOOTER_BYTES as u64).ok_or_else(corrupt)?;
@@ -57,12 +58,13 @@ pub(crate) struct ShardFile {
     pub(crate) trailer: Trailer,
     file: Arc<dyn VolumeFile>,
     size_bytes: u64,
-    /// The first page that was found corrupt, apart from the lost ones.
+    /// The first page that was found corrupt, not counting those that the trailer already lists as
+    /// lost.
     corrupt_page: OnceLock<u64>,
 }
 
 impl ShardFile {
-    /// Reads the trailer, and checks that the file is the whole of this shard.
+    /// Reads the trailer, and checks that the file holds shard `id` and is complete.
     pub(crate) fn open(file: Arc<dyn VolumeFile>, id: ShardId) -> io::Result<Self> {
         let (trailer, pages_end) = read_trailer(&*file)?;
         let descriptor = &trailer.descriptor;
@@ -78,12 +80,12 @@ impl ShardFile {
         Ok(Self { id, trailer, size_bytes: file.len()?, file, corrupt_page: OnceLock::new() })
     }
 
-    /// The file as it is stored.
+    /// The underlying file, with its page checksums and trailer.
     pub(crate) fn stored_file(&self) -> &dyn VolumeFile {
         &*self.file
     }
 
-    /// The same shard in `file`, a copy of the stored one.
+    /// Opens `file`, which is a copy of this shard's file, and carries over any known corruption.
     pub(crate) fn copied_to(&self, file: Arc<dyn VolumeFile>) -> io::Result<Self> {
         Ok(Self { corrupt_page: self.corrupt_page.clone(), ..Self::open(file, self.id)? })
     }
@@ -98,7 +100,7 @@ impl ShardFile {
         }
     }
 
-    /// The trailer, with a page that was found corrupt among the lost ones.
+    /// Returns the trailer, with any page since found corrupt added to its lost pages.
     pub(crate) fn describe(&self) -> Trailer {
         let mut trailer = self.trailer.clone();
         trailer.lost_pages.extend(self.corrupt_page.get());
@@ -106,14 +108,15 @@ impl ShardFile {
         trailer
     }
 
-    /// The pages, if they are in the page cache.
+    /// Reads pages without verifying them. `None` if they are not all in the page cache.
     pub(crate) fn read_cached(&self, pages: Range<u64>) -> io::Result<Option<Vec<u8>>> {
         let mut bytes = self.buffer(&pages)?;
         let read = self.file.read_cached_at(&mut bytes, pages.start * PAGE).ok().flatten();
         Ok((read == Some(bytes.len())).then_some(bytes))
     }
 
-    /// The pages, unverified. One that the disk cannot read is zeros, so that the others remain usable.
+    /// Reads pages without verifying them. An unreadable page is returned as zeros with an invalid
+    /// checksum, so that the others remain usable.
     pub(crate) fn read(&self, pages: Range<u64>) -> io::Result<Vec<u8>> {
         let mut bytes = self.buffer(&pages)?;
         if read_exact_at(&*self.file, &mut bytes, pages.start * PAGE).is_err() {
@@ -126,7 +129,8 @@ impl ShardFile {
         Ok(bytes)
     }
 
-    /// The corrupt pages among `bytes`. New ones are reported to the masters, which have the shard rebuilt.
+    /// Returns the numbers of the corrupt pages in `bytes`, which begin at page `first`. New
+    /// corruption is recorded for the masters, which have the shard rebuilt.
     pub(crate) fn verify(&self, first: u64, bytes: &[u8]) -> Vec<u64> {
         let corrupt = corrupt_pages(self.id, first, bytes);
         let is_new = |page: &&u64| self.trailer.lost_pages.binary_search(page).is_err();
@@ -138,7 +142,7 @@ impl ShardFile {
         corrupt
     }
 
-    /// Reads pages past the page cache, and leaves none of them there.
+    /// Reads pages from the disk itself, evicting them from the page cache before and after.
     pub(crate) fn read_from_disk(&self, pages: Range<u64>) -> io::Result<Vec<u8>> {
         let start = pages.start * PAGE / CACHED_AS_ONE_BYTES * CACHED_AS_ONE_BYTES;
         let cached = start..(pages.end * PAGE).next_multiple_of(CACHED_AS_ONE_BYTES);
@@ -148,8 +152,9 @@ impl ShardFile {
         Ok(bytes)
     }
 
-    /// Reads the whole shard and returns its corrupt pages. An error if all pages verify, but are not those that
-    /// the descriptor names. `progress` is called with the number of additional bytes read.
+    /// Reads the whole shard and returns its corrupt pages. Fails if every page verifies, but the
+    /// shard's checksum differs from the descriptor's. `progress` is called with the number of
+    /// additional bytes read.
     pub(crate) fn verify_all(&self, progress: &mut dyn FnMut(u64)) -> io::Result<Vec<u64>> {
         let mut corrupt = Vec::new();
         let mut checksum = ShardChecksum::default();

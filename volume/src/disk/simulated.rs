@@ -26,12 +26,12 @@ use state::State;
 
 use super::file::{Capacity, DirEntry, Disk, Lock, OpenMode, VolumeFile};
 
-/// A disk in memory. Clones are the same disk.
+/// A simulated disk in memory. Clones share the same disk.
 #[derive(Clone, Debug)]
 pub struct SimulatedDisk(Arc<Mutex<State>>);
 
 impl SimulatedDisk {
-    /// An empty disk of some size.
+    /// Creates an empty 1 TiB disk whose random choices are determined by `seed`.
     pub fn new(seed: u64) -> Self {
         Self(Arc::new(Mutex::new(State::new(seed))))
     }
@@ -43,7 +43,7 @@ impl SimulatedDisk {
         state.stop_at = Some(state.operations.len() as u64 + operations);
     }
 
-    /// Whether that point has been reached.
+    /// Whether the disk has reached the limit set by `stop_after`, and now fails every operation.
     pub fn is_stopped(&self) -> bool {
         self.0.lock().is_stopped
     }
@@ -53,13 +53,13 @@ impl SimulatedDisk {
         self.0.lock().crash();
     }
 
-    /// The operations so far that changed something.
+    /// The modifying operations performed so far, in order.
     pub fn operations(&self) -> Vec<Operation> {
         self.0.lock().operations.clone()
     }
 
-    /// The `nth` such operation from now on (0 is the next) on a file with this extension goes
-    /// wrong.
+    /// Injects `fault` into the `nth` matching `operation` from now on (0 is the next). If
+    /// `extension` is given, only files with that extension match.
     pub fn plan(&self, operation: Operation, extension: Option<&str>, nth: u64, fault: Fault) {
         let extension = extension.map(str::to_owned);
         self.0.lock().faults.push(Planned { operation, extension, countdown: nth, fault });
@@ -71,7 +71,7 @@ impl SimulatedDisk {
         faults.is_empty()
     }
 
-    /// How many bytes are free from now on.
+    /// Sets the capacity so that exactly `bytes` are free now.
     pub fn limit_free_bytes(&self, bytes: u64) {
         let mut state = self.0.lock();
         state.capacity = state.used_bytes() + bytes;
@@ -93,12 +93,12 @@ impl SimulatedDisk {
         self.0.lock().entries.keys().cloned().collect()
     }
 
-    /// Puts a file there from outside, durably: a backup that was put back, say.
+    /// Durably creates or replaces a file from outside the server, as restoring a backup would.
     pub fn put(&self, path: &Path, bytes: Vec<u8>) {
         self.0.lock().put(path, bytes);
     }
 
-    /// Takes a file away from outside, durably.
+    /// Durably removes a file from outside the server.
     pub fn erase(&self, path: &Path) {
         self.0.lock().erase(path);
     }
@@ -224,7 +224,7 @@ struct SimulatedFile {
 enum Access {
     Read,
     Write,
-    /// To read and write; it goes when it is closed.
+    /// An unnamed file for reading and writing, which is deleted when it is closed.
     Spool,
 }
 
@@ -238,7 +238,8 @@ impl Drop for SimulatedFile {
 }
 
 impl SimulatedFile {
-    /// The disk, for one more operation on this file; the fault that meets it.
+    /// Begins an operation on this file. Returns the locked disk state, and the fault to inject, if
+    /// any.
     fn begin(&self, operation: Operation) -> io::Result<(MutexGuard<'_, State>, Option<Fault>)> {
         let mut state = self.disk.0.lock();
         if state.boot != self.boot || (self.access == Access::Read && operation != Operation::Read)
@@ -296,7 +297,7 @@ impl VolumeFile for SimulatedFile {
     }
 
     fn begin_writeback(&self, _range: Range<u64>) {
-        // The disk may have any of it at any time anyway.
+        // Nothing to do: the simulation already assumes that writeback may happen at any time.
     }
 
     fn forget_cached(&self, range: Range<u64>) -> io::Result<()> {

@@ -1,7 +1,9 @@
-//! Which writes a data directory admits: the capacity model of [`dulse_shared::capacity`], applied.
+//! Decides which writes a data directory admits, by the capacity model of
+//! [`dulse_shared::capacity`].
 //!
-//! Work is admitted by the *available* space. Trash counts as available, so whoever is admitted purges what is in
-//! its way before it writes; a refusal purges nothing. All methods that admit or count may block on the disk.
+//! Work is admitted by the *available* space. Trash counts as available, so admitted work purges
+//! the trash that it needs before it writes; a refusal purges nothing. All methods that admit or
+//! count may block on the disk.
 
 mod spool;
 #[cfg(test)]
@@ -36,7 +38,7 @@ pub(crate) struct DirSpace {
     trash: Arc<TrashLedger>,
 }
 
-/// Work that does not fit.
+/// The error for work that needs more disk space than is available.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error(
     "not enough free space in {dir}: {needed_bytes} bytes are needed, but {usable_bytes} are \
@@ -71,7 +73,7 @@ impl DirSpace {
         Ok(space)
     }
 
-    /// That of a directory which cannot be opened.
+    /// A placeholder without any free space, for a directory that cannot be opened.
     pub(super) fn unusable(files: &Arc<dyn Disk>, path: &Path, reserve: MinFreeSpace) -> Self {
         let trash = Arc::new(TrashLedger::new(Trash::of(files.clone(), path)));
         let files = files.clone();
@@ -112,7 +114,8 @@ impl DirSpace {
         self.available_bytes().saturating_sub(self.rewrite_must_leave())
     }
 
-    /// Purges the trash that keeps `bytes` from fitting above the floor.
+    /// Purges trash until `bytes` fit above the floor, which is the free space that even a vacuum
+    /// should leave.
     pub(crate) fn clear_for(&self, bytes: u64) {
         self.purge_until_free(bytes.saturating_add(self.must_leave(Work::Reclaim)));
     }
@@ -129,20 +132,21 @@ impl DirSpace {
         Ok(())
     }
 
-    /// Sets `bytes` aside for a job.
+    /// Reserves `bytes` of disk space for a job, if `work` may write that much.
     pub(crate) fn claim(self: &Arc<Self>, work: Work, bytes: u64) -> Result<Claim, NoSpace> {
         self.refresh();
         self.claim_leaving(bytes, self.must_leave(work))
     }
 
-    /// The same for a vacuum, or a switch to a stub. Both return more than they take as soon as they end, so near and
-    /// below the floor they may still use half of what is left.
+    /// Reserves `bytes` for a vacuum, or for a switch to a stub. Both free more than they take as
+    /// soon as they end, so even on a nearly full disk they may use half of the available space.
     pub(crate) fn claim_for_rewrite(self: &Arc<Self>, bytes: u64) -> Result<Claim, NoSpace> {
         self.refresh();
         self.claim_leaving(bytes, self.rewrite_must_leave())
     }
 
-    /// The turn to vacuum on this file system, unless another vacuum keeps it for longer than `limit`.
+    /// Takes the lock that allows one vacuum per file system. `None` if another vacuum holds it for
+    /// longer than `limit`.
     pub(crate) fn vacuum_turn(&self, limit: Duration) -> Option<MutexGuard<'_, ()>> {
         self.file_system.vacuuming.try_lock_for(limit)
     }
@@ -151,7 +155,8 @@ impl DirSpace {
         &self.trash
     }
 
-    /// Makes a change to the trash, whose new contents count as available afterwards.
+    /// Runs `action`, which moves files to the trash, and then counts the new trash as available
+    /// space.
     pub(crate) fn move_to_trash<T>(&self, action: impl FnOnce(&Trash) -> T) -> T {
         let result = self.trash.move_in(action);
         self.file_system.recount_trash();
@@ -188,7 +193,8 @@ impl DirSpace {
         self.must_leave(Work::Reclaim).min(self.available_bytes() / 2)
     }
 
-    /// The last measurement stands if this one fails. [`super::DataDir::measure`] reports the failure.
+    /// Measures the free space again. On a failure the last measurement stands, and
+    /// [`super::DataDir::measure`] reports the error.
     fn refresh(&self) {
         drop(self.measure());
     }
@@ -199,7 +205,8 @@ impl DirSpace {
         Ok(Claim { space: self.clone(), left_bytes: Mutex::new(bytes), overrun_must_leave })
     }
 
-    /// The locked counts, if `bytes` more leave `must_leave` available.
+    /// Checks that writing `bytes` leaves `must_leave` available, and purges trash as needed.
+    /// Returns the locked counters for the caller to update.
     fn admit(&self, bytes: u64, must_leave: u64) -> Result<MutexGuard<'_, Counts>, NoSpace> {
         let wanted = bytes.saturating_add(must_leave);
         if self.available_bytes() >= wanted {
@@ -214,14 +221,16 @@ impl DirSpace {
         Err(NoSpace { dir: self.path.clone(), needed_bytes: bytes, usable_bytes })
     }
 
-    /// Purges trash of this file system until `bytes` are free beside the claims, or none is left.
+    /// Purges this file system's trash until `bytes` are free in addition to the claimed space, or
+    /// no trash is left.
     fn purge_until_free(&self, bytes: u64) {
         if self.counts().trash_in_the_way(bytes) == 0 {
             return;
         }
         let _purging = self.file_system.purging.lock();
         self.refresh();
-        // By sizes, and not by measuring after each file: some file systems free blocks with a delay.
+        // Go by file sizes instead of measuring after each file: some file systems free blocks with
+        // a delay.
         let missing_bytes = self.counts().trash_in_the_way(bytes);
         if missing_bytes > 0 {
             purge_oldest(&self.file_system.trashes(), missing_bytes);
@@ -230,13 +239,14 @@ impl DirSpace {
     }
 }
 
-/// Space that is set aside for one job. Dropping it returns what the job has not written.
+/// Disk space that is reserved for one job. Dropping the claim releases what the job has not
+/// written.
 #[derive(Debug)]
 pub(crate) struct Claim {
     space: Arc<DirSpace>,
     left_bytes: Mutex<u64>,
-    /// Sizes are estimates, and a job that is nearly done should not fail for a few bytes. It may exceed its claim
-    /// down to half the floor.
+    /// The available bytes that the job must leave when it exceeds its claim: at most half the
+    /// floor. Sizes are estimates, and a job that is nearly done should not fail for a few bytes.
     overrun_must_leave: u64,
 }
 

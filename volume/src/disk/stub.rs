@@ -1,8 +1,9 @@
-//! The volume file of a member of a coded volume: the base's descriptor and rows, then the log.
+//! A stub: the `.dat` file that a member of an erasure-coded volume keeps. It has the descriptor
+//! and rows of the base (the needles stored in shards), followed by the log.
 //!
-//! As a [`VolumeFile`] it is the ordinary volume file that base and log make together, so offsets keep their
-//! meaning for the engine. Reading the base that way waits for other servers: never do it while holding the
-//! log.
+//! As a [`VolumeFile`], a stub presents base and log as one ordinary volume file, so offsets keep
+//! their meaning for the engine. Reading the base that way waits for other servers: never do it
+//! while holding the log's lock.
 
 use std::{
     io::{self, IoSlice},
@@ -25,25 +26,28 @@ use crate::{
     format::{CURRENT_VERSION, SUPERBLOCK_LEN, Superblock},
 };
 
-/// In the place of the superblock's version, so that programs which know no stubs refuse the file.
+/// The first byte of a stub. It replaces the superblock's version, so that programs which do not
+/// know stubs refuse the file.
 const STUB_VERSION: u8 = 0xec;
-/// The superblock, and the length of the descriptor.
+/// The size of a stub's fixed prefix: the superblock and the descriptor's length.
 const PREAMBLE_BYTES: usize = SUPERBLOCK_LEN + 4;
 const MAX_DESCRIPTOR_BYTES: u32 = 64 << 10;
-/// Bytes of rows that are read at once.
+/// The size of the chunks in which a stub's rows (its list of needles) are read.
 const ROWS_PIECE_BYTES: u64 = 16_384 * ROW_BYTES as u64;
-/// The most that one blocking read takes from the shards.
+/// The maximum number of bytes that one blocking read fetches from the shards.
 const BASE_PIECE_BYTES: u64 = 2 << 20;
 
-/// A stub, read and written as the whole volume file.
+/// The local `.dat` file of an erasure-coded volume. It reads like an ordinary volume file: needles
+/// come from the shards, and later tombstones from the local log.
 #[derive(Debug)]
 pub struct Stub {
     file: Arc<dyn VolumeFile>,
-    /// That of the ordinary volume file.
+    /// The superblock as an ordinary volume file has it, with the real version byte.
     superblock: [u8; SUPERBLOCK_LEN],
     descriptor: Arc<Descriptor>,
     rows_start: u64,
-    /// The last known ones. They outlast the generation's retirement, for the reads that began before it.
+    /// The servers last known to hold the shards. They are kept after the shard generation is
+    /// retired, for the reads that began before.
     holders: RwLock<Arc<[ServerId]>>,
     access: OnceLock<Arc<dyn ShardAccess>>,
     has_corrupt_rows: AtomicBool,
@@ -51,7 +55,7 @@ pub struct Stub {
 }
 
 impl Stub {
-    /// `file` as the engine is to see it: itself, unless it is a stub.
+    /// Wraps `file` in a `Stub` if it is one, and otherwise returns it unchanged.
     pub(crate) fn wrap(file: Arc<dyn VolumeFile>) -> io::Result<Arc<dyn VolumeFile>> {
         let mut preamble = [0; PREAMBLE_BYTES];
         if file.read_at(&mut preamble[..1], 0)? == 0 || preamble[0] != STUB_VERSION {
@@ -78,7 +82,7 @@ impl Stub {
         Ok(Arc::new(stub))
     }
 
-    /// Writes a stub without a log into `file`, and reads it back from the disk.
+    /// Writes a stub of `base` with an empty log into `file`, and reopens it from the disk.
     pub(crate) fn create(
         file: Arc<dyn VolumeFile>,
         superblock: Superblock,
@@ -125,7 +129,7 @@ impl Stub {
         }
     }
 
-    /// The same stub in `file`, a copy of the stored one.
+    /// Returns this stub backed by `file`, which is a byte-for-byte copy of its local file.
     pub(crate) fn copied_to(&self, file: Arc<dyn VolumeFile>) -> Self {
         Self {
             holders: RwLock::new(self.holders.read().clone()),
@@ -149,12 +153,13 @@ impl Stub {
         offset < self.descriptor.records_end
     }
 
-    /// The file as it is stored.
+    /// The underlying local file, without the translation of offsets.
     pub(crate) fn stored_file(&self) -> &Arc<dyn VolumeFile> {
         &self.file
     }
 
-    /// Where an offset of the log lies in the stored file. Offsets in the base give the log's start.
+    /// Translates an offset in the volume to one in the local file. Offsets in the erasure-coded
+    /// part map to the start of the log.
     pub(crate) fn stored_offset(&self, offset: u64) -> u64 {
         self.log_start().saturating_add(offset.saturating_sub(self.descriptor.records_end))
     }
@@ -167,7 +172,7 @@ impl Stub {
         self.access.get_or_init(|| access.clone());
     }
 
-    /// Takes the holders from a configuration that names them.
+    /// Updates the list of shard holders from `config`, if it lists this stub's shard generation.
     pub(crate) fn follow(&self, config: &VolumeConfig) {
         let coding = config.coding.as_deref();
         if let Some(generation) = coding.and_then(|coding| coding.generation(self.generation())) {
@@ -183,7 +188,8 @@ impl Stub {
         Ok(BaseReader { descriptor, holders, access })
     }
 
-    /// Visits all rows, in the order of their records. After an error none of them may be trusted.
+    /// Calls `visit` with the row of each erasure-coded record, in file order. After an error, none
+    /// of the visited rows may be trusted.
     pub(crate) fn rows(&self, mut visit: impl FnMut(BaseRow) -> io::Result<()>) -> io::Result<()> {
         let mut crc = 0;
         for piece in self.row_pieces() {
@@ -197,13 +203,13 @@ impl Stub {
         if crc == self.descriptor.rows_crc32c { Ok(()) } else { Err(self.corrupt_rows()) }
     }
 
-    /// Verifies the rows from the disk.
+    /// Verifies the stub's rows (its list of needles), bypassing the page cache.
     pub(crate) fn verify_rows(&self) -> io::Result<()> {
         self.forget_rows()?;
         self.rows(|_| Ok(()))
     }
 
-    /// The row of the record at `offset`.
+    /// Finds the row of the erasure-coded record at `offset`, by binary search.
     pub(crate) fn row_at(&self, offset: u64) -> io::Result<BaseRow> {
         let mut candidates = 0..self.descriptor.rows;
         let mut bytes = [0; ROW_BYTES];
@@ -224,14 +230,15 @@ impl Stub {
         self.has_corrupt_rows.load(Ordering::Relaxed)
     }
 
-    /// Rewrites the rows from the shards. They are the same bytes, so an interruption does no harm.
+    /// Rewrites the stub's rows from their copy in the shards. The bytes are the same, so an
+    /// interruption does no harm.
     pub(crate) fn repair_rows(&self) -> io::Result<()> {
         self.copy_rows(&self.base()?)?;
         self.has_corrupt_rows.store(false, Ordering::Relaxed);
         self.verify_rows()
     }
 
-    /// Asks the masters for a new generation without the garbage.
+    /// Asks the masters to encode the volume again without its garbage.
     pub(crate) fn request_vacuum(&self) {
         self.wants_vacuum.store(true, Ordering::Relaxed);
     }
@@ -270,7 +277,8 @@ impl Stub {
         io::Error::other("the needle list in the erasure-coded volume file is corrupt")
     }
 
-    /// Refuses to change the base.
+    /// Translates `offset` to the local file for a write. Fails if it lies in the immutable,
+    /// erasure-coded part.
     fn writable_offset(&self, offset: u64) -> io::Result<u64> {
         if self.is_in_base(offset) {
             Err(io::Error::other("the erasure-coded part of a volume cannot be modified"))
@@ -322,7 +330,8 @@ impl VolumeFile for Stub {
         self.file.sync_data()
     }
 
-    /// The engine aligns ranges to the cache by its own offsets, so they are widened again.
+    /// Widens the range to whole cache units again, because translating the offsets loses the
+    /// caller's alignment.
     fn forget_cached(&self, range: Range<u64>) -> io::Result<()> {
         let Range { start, end } = self.stored_range(range);
         let start = start / CACHED_AS_ONE_BYTES * CACHED_AS_ONE_BYTES;

@@ -1,4 +1,4 @@
-//! A data directory on a simulated disk, for the tests of what is received.
+//! A data directory on a simulated disk, for tests of the code that receives uploads and records.
 
 use std::sync::Arc;
 

@@ -7,9 +7,10 @@ use super::JsonFile;
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Tokens {
-    /// The generation of the last token that the masters are known to have recorded.
+    /// The masters' sequence number for the last token that they are known to have recorded.
     pub(crate) generation: u64,
-    /// That token, and those that were drawn since.
+    /// The last token that the masters are known to have recorded, followed by those generated
+    /// since.
     pub(crate) values: Vec<u64>,
 }
 

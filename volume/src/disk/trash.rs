@@ -21,11 +21,11 @@ pub(super) use self::ledger::{TrashLedger, purge_oldest};
 use super::file::{Disk, OpenMode, VolumeFile, write_all_at};
 
 const TRASH: &str = "trash";
-/// Bytes that are copied at once.
+/// The buffer size for copying a torn tail into the trash.
 const COPY_BYTES: usize = 1 << 20;
 /// The suffix of a truncated tail, for which no write was acknowledged.
 const TORN: &str = "torn";
-/// A shard. It is kept as long as a deleted volume.
+/// The suffix of a discarded shard, which is kept as long as a deleted volume.
 const SHARD: &str = "shard";
 
 /// A directory's trash, which is created on first use.
@@ -42,7 +42,8 @@ impl Trash {
         Self { disk, dir: dir.to_owned(), path: dir.join(TRASH) }
     }
 
-    /// The same trash, for files that are in `dir`.
+    /// Returns a handle to the same trash that takes its files from `dir` instead of the data
+    /// directory.
     pub(super) fn for_files_in(&self, dir: &Path) -> Self {
         Self { dir: dir.to_owned(), ..self.clone() }
     }
@@ -66,7 +67,7 @@ impl Trash {
         kept_name(name.rsplit_once('.').map_or(name, |(stem, _)| stem), now_ns, SHARD)
     }
 
-    /// Moves the shard file with this name here, durably.
+    /// Durably moves the shard file `name` from the data directory to the trash.
     pub(crate) fn take_shard(&self, name: &str, now_ns: u64) -> io::Result<()> {
         self.disk.create_dir(&self.path)?;
         let kept = self.path.join(Self::name_of_shard(name, now_ns));
@@ -90,7 +91,7 @@ impl Trash {
         self.disk.sync_dir(&self.path)
     }
 
-    /// Creates a file with an unused name.
+    /// Creates a file for a torn tail in the trash, under an unused name.
     fn unused(&self, stem: &str, now_ns: u64) -> io::Result<(PathBuf, Arc<dyn VolumeFile>)> {
         let path = self.path.join(kept_name(stem, now_ns, TORN));
         match self.disk.open(&path, OpenMode::CreateNew) {
@@ -101,7 +102,7 @@ impl Trash {
         }
     }
 
-    /// The names of the files here; none if there is no trash yet.
+    /// The names of the files in the trash. Empty if the trash does not exist yet.
     fn names(&self) -> io::Result<Vec<String>> {
         match self.disk.list(&self.path) {
             Ok(entries) => {
@@ -117,18 +118,18 @@ fn kept_name(what: &str, now_ns: u64, kind: &str) -> String {
     format!("{what}.{now_ns}.{kind}")
 }
 
-/// The parts of an entry's name.
+/// The parsed name of a file in the trash: `what.since_ns.kind`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct KeptName<'a> {
-    /// Its time of arrival, in nanoseconds since 1970.
+    /// When the file arrived in the trash, in nanoseconds since 1970.
     since_ns: u64,
-    /// Its original name, or the stem of its volume.
+    /// The file's original name, without its extension.
     what: &'a str,
     kind: &'a str,
 }
 
 impl<'a> KeptName<'a> {
-    /// `None` for a name that is not one of ours.
+    /// Parses the name of a file in the trash. `None` if dulse did not give it that name.
     fn parse(name: &'a str) -> Option<Self> {
         let (rest, kind) = name.rsplit_once('.')?;
         let (what, since_ns) = rest.rsplit_once('.')?;

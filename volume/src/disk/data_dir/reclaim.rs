@@ -1,22 +1,23 @@
-//! Takes a data directory back that was emptied or removed while it was in use.
+//! Recreates a data directory that was emptied or removed while it was in use.
 //!
-//! The open files are the only current ones then, and the next start must find them at this path.
-//! An unmounted or moved directory still has its files, and a copy in its place may be a deliberate
-//! restore. So a path is taken over only if the directory is gone for good, and never on another
-//! file system.
+//! The server's open files then hold the only current data, and the next start must find them at
+//! this path. An unmounted or moved directory still has its files, and a copy in its place may be a
+//! deliberate restore. So a path is taken over only if the directory is permanently gone, and never
+//! on another file system.
 
 use std::io;
 
 use super::{DataDir, IDENTITY_FILE, lock_dir, read_identity};
 
 impl DataDir {
-    /// Whether the path names the locked directory.
+    /// Whether the directory's path still refers to the directory that this server locked.
     pub(crate) fn is_in_place(&self) -> bool {
         let is_locked = self.lock.lock().is_some();
         is_locked && matches!(self.files.stamp(&self.path), Ok(Some(_)))
     }
 
-    /// Writes the identity file again if it alone is missing. Returns whether it did.
+    /// Rewrites the identity file if it is missing while the directory itself is still in place.
+    /// Returns whether it did.
     pub(super) fn restore_identity(&self) -> bool {
         let is_missing = matches!(self.files.is_there(&self.path.join(IDENTITY_FILE)), Ok(false));
         let is_restored = is_missing && self.is_in_place() && self.store_identity(|_| ()).is_ok();
@@ -29,8 +30,8 @@ impl DataDir {
         is_restored
     }
 
-    /// Makes the path this server's directory again if that is safe, so that displaced files can be
-    /// put back. A directory that has failed stays out of service. Blocks.
+    /// Recreates and locks a removed data directory if that is safe, so that the open files can be
+    /// copied back into it. A directory that has failed stays out of service. Blocks.
     pub(crate) fn reclaim(&self) {
         if let Err(error) = self.relock() {
             tracing::error!("cannot restore data directory {}: {error}", self.path.display());

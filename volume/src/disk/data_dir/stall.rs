@@ -1,6 +1,7 @@
 //! A directory's view of the [progress](dulse_protocol::disk_progress) of its disk.
 //!
-//! A stall fails nothing here. The masters hear of it, and they decide whether a volume goes on without a replica.
+//! A stall does not fail the directory. It is reported to the masters, which decide whether a
+//! volume continues without that replica.
 
 use dulse_protocol::{
     disk_progress::{DiskProgress, DiskStatus},
@@ -9,7 +10,7 @@ use dulse_protocol::{
 
 use super::DataDir;
 
-/// How a directory's disk responds.
+/// A view of a data directory that tells whether its disk is working, stalled or hung.
 pub(crate) struct Liveness<'a>(&'a DataDir);
 
 impl DataDir {
@@ -23,7 +24,8 @@ impl<'a> Liveness<'a> {
         &self.0.progress
     }
 
-    /// A directory that has failed is reported as that, and not as stalled.
+    /// Whether the disk is stalled or hung. A failed directory returns `Working`, because its
+    /// failure is reported separately.
     pub(crate) fn status(&self) -> DiskStatus {
         if self.0.failure().is_some() { DiskStatus::Working } else { self.0.progress.status() }
     }

@@ -15,7 +15,8 @@ use rustix::{
     io::{Errno, ReadWriteFlags, preadv2, pwrite},
 };
 
-/// The fast paths of one file. One that its file system has refused is not tried again.
+/// Non-blocking reads and direct writes for one file. Once the file system refuses either, it is
+/// not tried again.
 #[derive(Debug, Default)]
 pub(crate) struct FastPaths {
     lacks_nowait: AtomicBool,
@@ -23,7 +24,8 @@ pub(crate) struct FastPaths {
 }
 
 impl FastPaths {
-    /// `None` if the read would wait for the disk.
+    /// Reads from the page cache only. `None` if the read would wait for the disk, or non-blocking
+    /// reads are unsupported.
     pub(crate) fn read_cached(
         &self,
         file: &File,
@@ -44,7 +46,8 @@ impl FastPaths {
         }
     }
 
-    /// `None` if the bytes have to go through the page cache.
+    /// Writes with direct I/O, and returns the length written. `None` if the caller must write
+    /// through the page cache instead.
     pub(crate) fn write_direct(&self, file: &File, bytes: &[u8], offset: u64) -> Option<usize> {
         if self.lacks_direct.load(Ordering::Relaxed) {
             return None;
@@ -66,16 +69,17 @@ impl FastPaths {
     }
 }
 
-/// Opens the file again for each write, because readers share this descriptor and its flags, and a
-/// second one for every volume would double the open files.
+/// Writes through a temporary `O_DIRECT` descriptor. The file is reopened for each write, because
+/// readers share its descriptor and flags, and a permanent second one for every volume would double
+/// the open files.
 fn try_direct_write(file: &File, bytes: &[u8], offset: u64) -> io::Result<usize> {
     let access = fcntl_getfl(file)? & OFlags::RWMODE;
     let flags = access | OFlags::DIRECT | OFlags::CLOEXEC;
     Ok(pwrite(rustix::fs::open(path_of(file)?, flags, Mode::empty())?, bytes, offset)?)
 }
 
-/// A page is the minimum, because the kernel caches whole pages. Kernels before 6.1 report no
-/// alignment, and refuse a write that needs a larger one.
+/// The alignment that direct writes to `file` need: at least a page, because the kernel caches
+/// whole pages. Kernels before 6.1 report no alignment, and refuse a write that needs a larger one.
 pub(crate) fn direct_alignment(file: &File) -> usize {
     let stat = statx(file, "", AtFlags::EMPTY_PATH, StatxFlags::DIOALIGN);
     let needed = stat.map_or(0, |stat| stat.stx_dio_offset_align.max(stat.stx_dio_mem_align));
@@ -86,8 +90,9 @@ pub(crate) fn begin_reading(file: &File, range: Range<u64>) {
     hint(file, range, Advice::WillNeed);
 }
 
-/// Linux starts writeback of dirty pages before it drops clean ones. These were just written, so
-/// none is dropped. If the hint has no effect, the sync does all the work.
+/// Starts writeback of `range` with `POSIX_FADV_DONTNEED`, which also drops clean pages. These
+/// pages were just written, so none is dropped. If the hint has no effect, the sync does all the
+/// work.
 pub(crate) fn begin_writeback(file: &File, range: Range<u64>) {
     hint(file, range, Advice::DontNeed);
 }
@@ -99,7 +104,8 @@ fn hint(file: &File, range: Range<u64>, advice: Advice) {
     }
 }
 
-/// Only a hint. The kernel pins huge pages faster, and builds larger requests from them.
+/// Advises the kernel to back `buffer` with huge pages, which it pins faster and builds larger
+/// requests from.
 pub(crate) fn prefer_huge_pages(buffer: &MmapMut) {
     let _ = buffer.advise(memmap2::Advice::HugePage);
 }

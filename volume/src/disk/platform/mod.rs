@@ -1,6 +1,6 @@
-//! The ways past and around the page cache, which only Linux has.
+//! Direct I/O, non-blocking reads and page cache hints, which only Linux has.
 //!
-//! `portable` has the same names, and does without. The feature `portable-io` selects it on Linux too,
+//! `portable` has fallbacks with the same names. The feature `portable-io` selects it on Linux too,
 //! so that it can be tested there.
 
 #[cfg(all(target_os = "linux", not(feature = "portable-io")))]

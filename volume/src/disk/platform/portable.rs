@@ -1,4 +1,5 @@
-//! Does without fast paths: every read may block, and every write goes through the page cache.
+//! The fallbacks for other systems: every read may block, and every write goes through the page
+//! cache.
 
 use std::{fs::File, io, ops::Range};
 

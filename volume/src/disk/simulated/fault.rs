@@ -2,7 +2,7 @@
 
 use std::{io, path::Path};
 
-/// What is done with a disk. All but reads change something and are counted for a stop.
+/// A kind of disk operation. All but reads modify the disk, and count towards `stop_after`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Operation {
     /// Bytes are read.
@@ -11,9 +11,9 @@ pub enum Operation {
     Write,
     /// A file is synced.
     Sync,
-    /// A file is cut.
+    /// A file is truncated.
     Truncate,
-    /// A file is made.
+    /// A file is created.
     Create,
     /// A file is renamed.
     Rename,
@@ -26,17 +26,17 @@ pub enum Operation {
 /// How an operation goes wrong.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Fault {
-    /// It does nothing and fails with this error number.
+    /// The operation has no effect, and fails with this error number.
     Fails(i32),
-    /// A write writes a part and says so.
+    /// A write stores only half of its bytes, and returns that length.
     WritesShort,
     /// A write stores a part, and fails for lack of space.
     Tears,
-    /// A write goes somewhere else in its file and succeeds.
+    /// A write lands at a wrong offset in its file, and reports success.
     Misdirects,
     /// A sync fails, some pages are lost, and every later sync succeeds without them.
     LosesPages {
-        /// Reads go on to see what was lost, until it leaves the cache.
+        /// Whether reads still return the lost pages, until they are evicted from the cache.
         keeps_cache: bool,
     },
 }
@@ -46,13 +46,13 @@ pub const EIO: i32 = 5;
 /// The error number of a full disk.
 pub const ENOSPC: i32 = 28;
 
-/// A fault that waits for its operation.
+/// A fault that will be injected into a future operation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Planned {
     pub(super) operation: Operation,
-    /// Only on files with this extension.
+    /// If set, the fault applies only to files with this extension.
     pub(super) extension: Option<String>,
-    /// How many more times it goes well.
+    /// The number of matching operations that succeed before the fault occurs.
     pub(super) countdown: u64,
     pub(super) fault: Fault,
 }

@@ -9,16 +9,16 @@ use std::{collections::BTreeSet, ops::Range};
 
 use super::random::Random;
 
-/// What a disk writes whole or not at all.
+/// The size of a sector, which a disk writes atomically.
 pub(super) const SECTOR_BYTES: usize = 512;
 
-/// A file's bytes.
+/// The contents of a simulated file: cached, durable and pending.
 #[derive(Debug, Default)]
 pub(super) struct Inode {
     pub(super) cache: Vec<u8>,
-    /// What survives a crash for certain.
+    /// The durable contents, which are certain to survive a crash.
     disk: Vec<u8>,
-    /// What the disk may or may not have.
+    /// The unsynced changes, which may or may not survive a crash.
     pending: Vec<Change>,
 }
 
@@ -29,7 +29,7 @@ enum Change {
 }
 
 impl Inode {
-    /// A file that holds `bytes`, durably.
+    /// Creates a file whose durable contents are `bytes`.
     pub(super) fn durable(bytes: Vec<u8>) -> Self {
         Self { cache: bytes.clone(), disk: bytes, pending: Vec::new() }
     }
@@ -52,13 +52,13 @@ impl Inode {
         }
     }
 
-    /// Reads come from the disk again where the cache holds nothing that is still to be written.
+    /// Evicts the clean bytes of `range` from the cache, so that reads return what the disk holds.
     pub(super) fn forget_cached(&mut self, range: Range<usize>) {
         let mut fresh = self.disk.clone();
         for change in &self.pending {
             change.apply(&mut fresh);
         }
-        // The length is kept in memory as long as the file is known.
+        // Eviction does not change the length, which the kernel keeps in memory.
         fresh.resize(self.cache.len(), 0);
         let range = range.start..range.end.min(fresh.len());
         if let (Some(cache), Some(fresh)) = (self.cache.get_mut(range.clone()), fresh.get(range)) {
@@ -66,8 +66,8 @@ impl Inode {
         }
     }
 
-    /// A sync that fails: some of what was to be written is on the disk, and the kernel takes all
-    /// of it for written. The cache keeps what it held, or reads the disk again.
+    /// Simulates a failed sync: only some pending changes reach the disk, but the kernel treats all
+    /// as written. Unless `keeps_cache` is set, later reads return what the disk holds.
     pub(super) fn lose_pages(&mut self, keeps_cache: bool, random: &mut Random) {
         self.settle(random);
         if !keeps_cache {
@@ -91,7 +91,7 @@ impl Inode {
         flip_in(&mut self.disk, bit);
     }
 
-    /// Some of what is pending reaches the disk, the rest never will.
+    /// Applies a random part of the pending changes to the disk, and discards the rest.
     fn settle(&mut self, random: &mut Random) {
         let pending = std::mem::take(&mut self.pending);
         if pending.is_empty() {
@@ -114,7 +114,7 @@ impl Inode {
         self.disk = torn;
     }
 
-    /// The length after some of the changes.
+    /// The file's length after a random prefix of the `pending` changes.
     fn some_len(&self, pending: &[Change], mood: Mood, random: &mut Random) -> usize {
         let mut len = self.disk.len();
         for change in &pending[..mood.some_of(pending.len(), random)] {
@@ -127,7 +127,8 @@ impl Inode {
     }
 }
 
-/// How much of the pending changes survives: the extremes are as likely as what lies between.
+/// How much of the pending changes survives a crash. `Nothing` and `Everything` together are drawn
+/// as often as `Some`.
 #[derive(Clone, Copy)]
 enum Mood {
     Nothing,
@@ -189,7 +190,7 @@ fn flip_in(bytes: &mut [u8], bit: usize) {
     }
 }
 
-/// The sectors that the changes reach into. A cut reaches into all that lay behind it.
+/// The sectors that the changes affect. A truncation affects all sectors after the new end.
 fn touched_sectors(pending: &[Change], disk_len: usize) -> BTreeSet<usize> {
     let mut sectors = BTreeSet::new();
     for change in pending {

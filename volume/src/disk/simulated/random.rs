@@ -1,6 +1,6 @@
-//! Numbers that a seed determines: SplitMix64 (Steele, Lea and Flood, 2014).
+//! A seeded pseudo-random number generator: SplitMix64 (Steele, Lea and Flood, 2014).
 
-/// A source of numbers.
+/// A seeded pseudo-random number generator.
 #[derive(Clone, Debug)]
 pub(super) struct Random(u64);
 
@@ -17,10 +17,10 @@ impl Random {
         mixed ^ (mixed >> 31)
     }
 
-    /// One of `0..bound`; 0 if there is none.
+    /// A random number in `0..bound`, or 0 if `bound` is 0.
     pub(super) fn below(&mut self, bound: usize) -> usize {
         let bound = bound.max(1) as u64;
-        // The remainder is below a number that was a usize.
+        // The remainder is below `bound`, so it fits a `usize`.
         usize::try_from(self.next() % bound).unwrap_or(0)
     }
 }

@@ -16,26 +16,27 @@ use super::{
 /// The disk's capacity, unless a test limits it.
 const CAPACITY_BYTES: u64 = 1 << 40;
 
-/// Everything on the disk.
+/// The whole state of a simulated disk.
 #[derive(Debug)]
 pub(super) struct State {
     random: Random,
-    /// Counts the crashes: what was opened before one is dead.
+    /// The number of crashes so far. Files and locks from before a crash are invalid after it.
     pub(super) boot: u64,
-    /// Files by number; one without an entry lives on for those who have it open.
+    /// The files, by inode number. A file without a directory entry remains usable through open
+    /// handles.
     pub(super) inodes: Vec<Inode>,
-    /// The entries that are seen.
+    /// The current directory entries, from path to inode number.
     pub(super) entries: BTreeMap<PathBuf, usize>,
-    /// Those that survive a crash for certain.
+    /// The directory entries that are certain to survive a crash.
     durable: BTreeMap<PathBuf, usize>,
-    /// Changes that may or may not.
+    /// The unsynced directory changes, which may or may not survive a crash.
     pending: Vec<EntryChange>,
     pub(super) dirs: BTreeSet<PathBuf>,
-    /// Files that never had an entry and are open.
+    /// The inode numbers of the open spool files, which have no directory entry.
     spools: BTreeSet<usize>,
     pub(super) locks: BTreeSet<PathBuf>,
     pub(super) capacity: u64,
-    /// The file system that is mounted, and whether it is only read.
+    /// The device number of the mounted file system, and whether it is read-only.
     pub(super) mounted: (u64, bool),
     pub(super) faults: Vec<Planned>,
     pub(super) operations: Vec<Operation>,
@@ -43,7 +44,7 @@ pub(super) struct State {
     pub(super) is_stopped: bool,
 }
 
-/// A change of a directory, whole or not at all.
+/// An atomic change to directory entries.
 #[derive(Debug)]
 enum EntryChange {
     Set { path: PathBuf, inode: usize },
@@ -72,12 +73,13 @@ impl State {
         }
     }
 
-    /// An error once the machine has stopped.
+    /// Fails with `EIO` once the simulated machine has stopped.
     pub(super) fn alive(&self) -> io::Result<()> {
         if self.is_stopped { Err(failure(EIO)) } else { Ok(()) }
     }
 
-    /// One more operation, on the file with this number.
+    /// Begins an operation on the file `inode`, and returns the fault that the caller must inject,
+    /// if any.
     pub(super) fn begin_on(
         &mut self,
         operation: Operation,
@@ -91,8 +93,8 @@ impl State {
         self.begin(operation, &path)
     }
 
-    /// One more operation: counted, refused if the machine has stopped, failed if that was planned.
-    /// Otherwise the fault that its caller has to act out.
+    /// Begins and counts an operation. Fails if the machine has stopped or an error was planned.
+    /// Any other planned fault is returned for the caller to inject.
     fn begin(&mut self, operation: Operation, path: &Path) -> io::Result<Option<Fault>> {
         self.alive()?;
         if operation != Operation::Read {
@@ -158,7 +160,7 @@ impl State {
         Ok(inode)
     }
 
-    /// A file without an entry, as long as it is open.
+    /// Creates an unnamed file that exists while it is open, and returns its inode number.
     pub(super) fn spool(&mut self, dir: &Path) -> io::Result<usize> {
         if !self.dirs.contains(dir) {
             return Err(io::ErrorKind::NotFound.into());
@@ -170,7 +172,7 @@ impl State {
         Ok(inode)
     }
 
-    /// Its last user is gone, and so is it.
+    /// Deletes a spool file whose last handle was closed.
     pub(super) fn drop_spool(&mut self, inode: usize) {
         self.spools.remove(&inode);
         self.inodes[inode] = Inode::default();
@@ -235,13 +237,13 @@ impl State {
         Ok(())
     }
 
-    /// Bytes of all files that have an entry or are spooled to.
+    /// The total size of all named files and open spool files.
     pub(super) fn used_bytes(&self) -> u64 {
         let inodes = self.entries.values().chain(&self.spools);
         inodes.map(|inode| self.inodes[*inode].cache.len() as u64).sum()
     }
 
-    /// Writes as much as fits.
+    /// Writes as much of `bytes` as fits on the disk, and returns that length.
     pub(super) fn write(&mut self, inode: usize, offset: usize, bytes: &[u8]) -> io::Result<usize> {
         let end = offset + bytes.len();
         let grows = end.saturating_sub(self.inodes[inode].cache.len());
@@ -255,7 +257,7 @@ impl State {
         Ok(fits)
     }
 
-    /// Where a misdirected write goes: a few sectors away, within the file.
+    /// Picks the offset of a misdirected write: a random number of sectors away from `offset`.
     pub(super) fn elsewhere(&mut self, inode: usize, offset: usize) -> usize {
         let sectors = self.inodes[inode].cache.len() / SECTOR_BYTES + 1;
         let away = (1 + self.random.below(sectors)) * SECTOR_BYTES;
@@ -296,7 +298,7 @@ impl EntryChange {
                 entries.insert(path.clone(), *inode);
             }
             Self::Move { from, to, inode } => {
-                // What stands at the old name may be another file by now.
+                // The old name may refer to another file by now.
                 if entries.get(from) == Some(inode) {
                     entries.remove(from);
                 }
@@ -308,7 +310,7 @@ impl EntryChange {
         }
     }
 
-    /// A rename across directories counts for the one it goes to.
+    /// Whether a sync of `dir` makes this change durable. A rename belongs to its target directory.
     fn is_in(&self, dir: &Path) -> bool {
         let (Self::Set { path, .. } | Self::Unset { path } | Self::Move { to: path, .. }) = self;
         path.parent() == Some(dir)

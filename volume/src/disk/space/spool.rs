@@ -1,8 +1,8 @@
-//! The disk space of spool files.
+//! Accounts for the disk space of spool files, which buffer large uploads.
 //!
-//! Spooled data is on the disk twice until it is stored. A spool claims the space of its file, like a job. The
-//! space of the copy must stay available, because the volume takes it as for any upload, so it is only kept
-//! from other spools.
+//! Spooled data is on the disk twice until it is stored. A spool claims the space of its file, like
+//! a job. The space for the copy in the volume must stay available, because the volume takes it as
+//! for any upload, so it is withheld only from other spools.
 
 use std::{io, sync::Arc};
 
@@ -16,15 +16,15 @@ use futures_util::future::BoxFuture;
 
 use super::{Counts, DirSpace};
 
-/// Why a spool gets no space.
+/// Why a spool file cannot get disk space.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Shortage {
-    /// It may fit once other spools are gone.
+    /// The spool may fit once other uploads have released their spools.
     Temporary,
     Lasting,
 }
 
-/// The space of one spool. It must outlive the file.
+/// The disk space claimed for one spool file. The claim must outlive the file.
 #[derive(Debug)]
 pub(crate) struct SpoolClaim {
     space: Arc<DirSpace>,
@@ -33,7 +33,6 @@ pub(crate) struct SpoolClaim {
 }
 
 impl SpoolClaim {
-    /// An empty claim.
     pub(crate) fn new(space: &Arc<DirSpace>) -> Self {
         Self { space: space.clone(), bytes: 0, unwritten_bytes: 0 }
     }
@@ -44,7 +43,7 @@ impl SpoolClaim {
         if more == 0 {
             return Ok(());
         }
-        // A spool that ends during the measurement may still occupy the disk in it.
+        // A spool that ends during the measurement may still be included in the measured usage.
         let spools_before = self.space.counts().spool_bytes;
         self.space.refresh();
         let wanted = more.saturating_mul(2).saturating_add(self.space.must_leave(Work::Upload));
@@ -134,7 +133,8 @@ impl SpoolSpace for SpoolClaim {
         &self.space.path
     }
 
-    /// It never waits: spools that each hold a part of the space would wait for each other.
+    /// Claims and accounts for `bytes` more. It fails instead of waiting for space, because spools
+    /// that each hold a part of it would deadlock.
     fn take(&mut self, bytes: u64) -> Result<(), Problem> {
         let total = (self.bytes - self.unwritten_bytes).saturating_add(bytes);
         self.try_grow_to(total).map_err(|shortage| self.refusal(shortage))?;

@@ -1,9 +1,9 @@
-//! Moves the files of a deleted volume to the trash, safely against a crash.
+//! Moves the files of a deleted volume to the trash, in a crash-safe order.
 //!
 //! The `.dat` moves first, durably, and then its companion files. A crash leaves either the
 //! complete volume, or companions without a `.dat`, which the next start moves too. It never leaves
 //! a `.dat` without its sidecar, which would pass for a foreign volume. All files of one deletion
-//! get the same time.
+//! get the same timestamp.
 
 use std::{io, path::PathBuf};
 
@@ -13,8 +13,8 @@ use super::{KeptName, SHARD, Trash, kept_name};
 use crate::disk::VolumeName;
 
 const VOLUME_FILE: &str = "dat";
-/// The files that accompany a `.dat`, a compaction's included. None may stay behind and pass for a
-/// volume that is still wanted.
+/// The extensions of the files that accompany a `.dat`, including those of a compaction. None may
+/// stay behind, where it would suggest that the volume still exists.
 pub(in crate::disk) const COMPANIONS: [&str; 6] = ["dulse", "idx", "vif", "cpc", "cpd", "cpx"];
 
 /// Whether a deleted volume can have a file with this suffix.
@@ -31,7 +31,7 @@ pub struct TrashedVolume {
 }
 
 impl Trash {
-    /// Durably moves a volume's files here, or those that an earlier attempt left.
+    /// Durably moves a volume's files to the trash, or completes an earlier attempt to do so.
     pub fn take_volume(&self, name: &VolumeName, now_ns: u64) -> io::Result<()> {
         self.disk.create_dir(&self.path)?;
         let files = self.names_in_data_dir()?;
@@ -47,7 +47,8 @@ impl Trash {
         self.take_companions(name)
     }
 
-    /// Moves whatever has the name of a volume's `.dat` here, without its companions.
+    /// Moves only the file at the volume's `.dat` path to the trash, if there is one. The index and
+    /// sidecar stay.
     pub(crate) fn take_volume_file(&self, name: &VolumeName, now_ns: u64) -> io::Result<()> {
         if !self.disk.is_there(&name.dat(&self.dir))? {
             return Ok(());
@@ -77,7 +78,7 @@ impl Trash {
         Ok(moved)
     }
 
-    /// The ids of the volumes here.
+    /// The ids of the volumes in the trash.
     pub fn deleted_volumes(&self) -> io::Result<Vec<VolumeId>> {
         let kept = self.names()?;
         let parsed = kept.iter().filter_map(|kept| KeptName::parse(kept));
@@ -87,7 +88,7 @@ impl Trash {
         Ok(names.map(|name| name.id).collect())
     }
 
-    /// The replicas of one volume that are here.
+    /// The replicas of volume `id` that are in the trash.
     pub fn replicas_of(&self, id: VolumeId) -> io::Result<Vec<TrashedVolume>> {
         let kept = self.names()?;
         let parsed = kept.iter().filter_map(|kept| KeptName::parse(kept));

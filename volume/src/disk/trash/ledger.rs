@@ -1,7 +1,7 @@
-//! How much of an open data directory's trash can be purged on demand, and that purge.
+//! Counts how much of an open data directory's trash can be purged on demand, and purges it.
 //!
-//! Only what a purge would free is counted: deleted volumes and shards, unless the directory has failed or the last
-//! purge did.
+//! Only what a purge would free is counted: deleted volumes and shards. Nothing is counted if the
+//! directory or the last purge has failed.
 
 use std::{
     collections::BTreeMap,
@@ -24,15 +24,16 @@ use crate::disk::{OpenMode, ShardFile};
 #[derive(Debug)]
 pub(crate) struct TrashLedger {
     trash: Trash,
-    /// Held while files move in, and while a purge lists them. A volume file that was purged in the middle of its
-    /// move would leave its sidecar behind, which then looks like a lost volume.
+    /// Held while files move into the trash, and while a purge lists them. A volume file that was
+    /// purged in the middle of its move would leave its sidecar behind, which then looks like a
+    /// lost volume.
     moving: Mutex<()>,
     /// The size of each purgeable file. Files in the trash do not change.
     sizes: Mutex<BTreeMap<String, u64>>,
     purgeable_bytes: AtomicU64,
     is_abandoned: AtomicBool,
-    /// Discarded shards that are still read, by their names in the trash. A purge closes them, or it would free
-    /// nothing.
+    /// Discarded shards that are kept open for readers, keyed by their names in the trash. A purge
+    /// closes them, or it would free nothing.
     open_shards: Mutex<BTreeMap<String, (BootTime, Arc<ShardFile>)>>,
 }
 
@@ -46,7 +47,7 @@ impl TrashLedger {
         if self.is_abandoned() { 0 } else { self.purgeable_bytes.load(Ordering::Relaxed) }
     }
 
-    /// Its directory has failed, and is not touched any more.
+    /// Stops counting and purging this trash, because its directory has failed.
     pub(in crate::disk) fn abandon(&self) {
         self.is_abandoned.store(true, Ordering::Relaxed);
     }
@@ -63,7 +64,8 @@ impl TrashLedger {
         result
     }
 
-    /// Keeps a shard readable that goes to the trash under this name.
+    /// Keeps a discarded shard open for readers. `name` is its name in the trash, and `since` the
+    /// time of the discard.
     pub(crate) fn keep_open(&self, name: String, since: BootTime, file: Arc<ShardFile>) {
         self.open_shards.lock().insert(name, (since, file));
     }
@@ -73,12 +75,13 @@ impl TrashLedger {
         shards.values().map(|(_, file)| file).rfind(|file| file.id == id).cloned()
     }
 
-    /// Closes the shards that `is_over` by the time of their discard.
+    /// Closes each discarded shard for whose time of discard `is_over` returns `true`.
     pub(crate) fn close_shards(&self, is_over: impl Fn(BootTime) -> bool) {
         self.open_shards.lock().retain(|_, (since, _)| !is_over(*since));
     }
 
-    /// Counts the purgeable files anew. One that cannot be examined counts as empty until the next time.
+    /// Recounts the size of the purgeable files. A file that cannot be examined counts as empty
+    /// until the next recount.
     pub(in crate::disk) fn recount(&self) {
         let mut sizes = self.sizes.lock();
         let entries = self.entries().into_iter().filter(|entry| entry.kind != EntryKind::Evidence);
@@ -138,8 +141,9 @@ impl TrashLedger {
     }
 }
 
-/// Purges at least `bytes` from the trash of one file system, or else all of it: shards first, because their data
-/// is still in the cluster, and then deleted volumes, each the oldest first.
+/// Purges at least `bytes` from the trash of one file system, or else all that is purgeable. Shards
+/// go first, because their data is still in the cluster, and then deleted volumes, each kind oldest
+/// first.
 pub(in crate::disk) fn purge_oldest(trashes: &[Arc<TrashLedger>], bytes: u64) {
     let mut entries: Vec<(Entry, usize)> = Vec::new();
     for (number, trash) in trashes.iter().enumerate() {

@@ -1,9 +1,9 @@
-//! The only place where anything in the trash is removed for good.
+//! The only place where anything in the trash is removed permanently.
 //!
-//! A deleted volume or shard stays a day, in case it was a mistake, and evidence of something that went
-//! wrong stays a month. When the disk needs the space they go earlier: shards, then deleted volumes, and
-//! last evidence of more than a day, each the oldest first. Files that dulse did not name are never
-//! removed.
+//! A deleted volume or shard stays a day, in case the deletion was a mistake. A torn tail stays a
+//! month, as evidence of what went wrong. When the disk needs the space they go earlier: shards,
+//! then deleted volumes, then torn tails older than a day, each kind oldest first. Files that dulse
+//! did not name are never removed.
 
 use std::{collections::BTreeMap, io, time::Duration};
 
@@ -13,11 +13,11 @@ use super::{KeptName, SHARD, TORN, Trash};
 const KEEP_VOLUME: Duration = Duration::from_secs(24 * 3600);
 /// How long torn tails are kept: an investigation may come weeks later.
 const KEEP_EVIDENCE: Duration = Duration::from_secs(30 * 24 * 3600);
-/// The minimum for torn tails when space is low. They may still hold data that is needed.
+/// How long torn tails are kept even when space is low, because they may hold data that is needed.
 const KEEP_EVIDENCE_WHEN_LOW: Duration = Duration::from_secs(24 * 3600);
 
-/// What is purged together: a shard, the files of one deleted volume, or a torn tail. Entries are ordered as they
-/// are purged.
+/// Files in the trash that are purged together: a shard, the files of one deleted volume, or a torn
+/// tail. Entries sort in purge order.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct Entry {
     pub(super) kind: EntryKind,
@@ -70,7 +70,8 @@ impl Trash {
 }
 
 impl Entry {
-    /// An entry with a time in the future counts as new: the clock was wrong then, or is now.
+    /// Whether the entry should be purged at `now_ns`. One with a timestamp in the future counts as
+    /// new: the clock was wrong then, or is now.
     pub(super) fn is_due(&self, now_ns: u64, is_low: &mut dyn FnMut() -> bool) -> bool {
         let age = Duration::from_nanos(now_ns.saturating_sub(self.since_ns));
         match self.kind {
