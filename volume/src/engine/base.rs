@@ -1,5 +1,5 @@
-//! Reads a volume's live needles as the base of an erasure coding, and relates a replica to its
-//! volume's coding state.
+//! Reads a volume's live needles as the *base*, which is the input of erasure coding, and relates a
+//! replica to its volume's coding state.
 //!
 //! A volume with a coding state refuses uploads. A base that is read from any of its committed
 //! states therefore holds every needle that is live in any later one, in the same version.
@@ -22,12 +22,12 @@ use crate::{
     format::{CURRENT_VERSION, Superblock, record_len},
 };
 
-/// Bytes that are read at once.
+/// The size at which a run of adjacent live records is read, instead of being extended further.
 const PIECE_BYTES: u64 = 1 << 20;
 /// How often the wait for a running compaction checks for cancellation.
 const COMPACTION_WAIT: Duration = Duration::from_millis(200);
 
-/// Where the parts of a base begin and end.
+/// The offsets of the records in a base (the input of erasure coding), and their newest timestamp.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct BaseExtent {
     pub(crate) records_start: u64,
@@ -36,10 +36,12 @@ pub(crate) struct BaseExtent {
     pub(crate) newest_stamp: Ts,
 }
 
-/// Takes the next bytes of a base, and the rows of the records that they complete. An error ends the reading.
+/// A callback that receives the next bytes to be erasure-coded, and the rows of the records that
+/// they complete. An error aborts the read.
 pub(crate) type BaseSink<'a> = dyn FnMut(&[u8], &[BaseRow]) -> io::Result<()> + 'a;
 
-/// The generation of which `volume` is a stub.
+/// The shard generation that `volume` reads its needles from. `None` if it is a full replica and
+/// not a stub.
 pub(crate) fn base_of(volume: &Volume) -> Option<GenerationId> {
     volume.published().dat.stub().map(Stub::generation)
 }
@@ -59,12 +61,14 @@ pub(crate) fn stub_file(volume: &Volume) -> Option<Arc<dyn VolumeFile>> {
     Some(&volume.published().dat).filter(|dat| dat.stub().is_some()).cloned()
 }
 
-/// What the configuration that `volume` serves requires of it.
+/// The conversion between full replica and stub, if any, that the current configuration requires of
+/// `volume`.
 pub(crate) fn conversion_of(volume: &Volume) -> Conversion {
     Conversion::of(volume.config().coding.as_deref(), base_of(volume))
 }
 
-/// Whether the replica is a full one, or a stub whose shards still exist.
+/// Whether the replica's needles still exist: it is a full replica, or a stub whose shards are not
+/// retired.
 pub(crate) fn holds_data(volume: &Volume) -> bool {
     let config = volume.config();
     let is_listed =
@@ -72,13 +76,16 @@ pub(crate) fn holds_data(volume: &Volume) -> bool {
     base_of(volume).is_none_or(is_listed)
 }
 
-/// Whether this run of the server is a member of a writable epoch, and so has published all that is committed.
+/// Whether this run of the server is a member of a writable epoch, and so has published every
+/// committed record.
 pub(crate) fn is_open_member(volume: &Volume) -> bool {
     volume.condition().takes_deletes()
 }
 
-/// Whether `volume` may switch now. A stub whose shards were retired serves nothing until it does, so it does not
-/// wait for a writable epoch: one that was opened with too few replicas has committed its whole log as well.
+/// Whether `volume` may be replaced by a stub of new shards now, which normally needs a writable
+/// epoch. A stub whose shards were retired serves nothing until it switches, so it may also do so
+/// in an epoch that was opened read-only with too few replicas: that has committed its whole log as
+/// well.
 pub(crate) fn may_switch(volume: &Volume) -> bool {
     let config = volume.config();
     let is_opened = matches!(config.state, VolumeState::ReadOnly { .. })
@@ -103,7 +110,8 @@ pub(crate) fn replica_report(volume: &Volume) -> ReplicaReport {
     }
 }
 
-/// Gives `sink` a superblock and the live records, each verified. It also gets empty pieces while it waits.
+/// Streams a superblock and the volume's verified live records to `sink`, for erasure coding. While
+/// this waits for a running compaction, `sink` gets empty slices, so that it can cancel.
 pub(crate) fn read_base(volume: &Volume, sink: &mut BaseSink<'_>) -> io::Result<BaseExtent> {
     let _alone = loop {
         match volume.compaction.try_lock_for(COMPACTION_WAIT) {
@@ -152,7 +160,7 @@ struct LiveReader<'a, 's> {
     dat: &'a dyn VolumeFile,
     sink: &'a mut BaseSink<'s>,
     records: RecordStream,
-    /// The part of the file that is read next, and the needles that the map has there.
+    /// The range of the file to read next. `expected` lists the needles that the map has there.
     chosen: Range<u64>,
     expected: VecDeque<LiveEntry>,
     buffer: Vec<u8>,
@@ -203,7 +211,8 @@ impl LiveReader<'_, '_> {
         }
     }
 
-    /// The error about the next needle, which is repaired from another replica if it is corrupt.
+    /// Builds the error for the next expected needle, and requests its repair from another replica
+    /// in case it is corrupt.
     fn unreadable(&self, reason: &dyn std::fmt::Display) -> io::Error {
         let Some(LiveEntry { key, .. }) = self.expected.front() else {
             return io::Error::other(reason.to_string());

@@ -9,14 +9,17 @@ use std::{collections::BTreeMap, time::Duration};
 use dulse_shared::clock::{BootTime, Clock, Reading};
 use parking_lot::Mutex;
 
-/// After the start nothing is deleted for this long.
+/// How long after startup no expired data is deleted, because the clock may not be set yet.
 const WAIT_AFTER_START: Duration = Duration::from_secs(3600);
-/// How far two clocks may differ.
+/// The maximum difference between this server's clock and a master's at which expired data is still
+/// deleted.
 const TOLERANCE: Duration = Duration::from_secs(60);
-/// A response that took longer, as across a pause of the process, says little about a master's clock.
+/// The maximum latency of a response whose time is used. A slower one, as across a pause of the
+/// process, says little about the master's clock.
 const MAX_ROUND_TRIP: Duration = Duration::from_secs(5);
 
-/// A server's clock, and the masters' clocks to compare it with.
+/// Compares this server's clock with the masters' clocks, to decide whether expired data may be
+/// deleted.
 #[derive(Debug)]
 pub struct ClockTrust {
     clock: Clock,
@@ -27,13 +30,14 @@ pub struct ClockTrust {
 }
 
 impl ClockTrust {
-    /// For a server that starts now.
+    /// Creates the state for a server that starts now, and has heard from no master.
     pub fn new(clock: Clock) -> Self {
         let started = clock.boot();
         Self { clock, started, masters: Mutex::default() }
     }
 
-    /// The time in seconds since 1970, if it is reliable enough to delete by.
+    /// The current time in seconds since 1970. `None` if the clock is not reliable enough to delete
+    /// expired data.
     pub fn secs_to_delete_by(&self) -> Option<u64> {
         let now = self.clock.read();
         let masters = self.masters.lock();
@@ -56,14 +60,15 @@ impl ClockTrust {
         }
     }
 
-    /// Like [`Self::heard`] for the response to a request that was sent at `sent`, unless it is outdated.
+    /// Records a master's wall time like [`Self::heard`], unless the request, sent at `sent`, took
+    /// too long for the time to be accurate.
     pub(crate) fn heard_since(&self, sent: BootTime, master: &str, wall_ns: u64) {
         if self.clock.since(sent) <= MAX_ROUND_TRIP {
             self.heard(master, wall_ns);
         }
     }
 
-    /// Drops a master that is no longer reported to.
+    /// Forgets the clock of a master that this server no longer sends heartbeats to.
     pub fn forget(&self, master: &str) {
         self.masters.lock().remove(master);
     }
@@ -81,7 +86,7 @@ impl ClockTrust {
     }
 }
 
-/// By how much wall time is ahead of boot time.
+/// Wall time minus boot time in this reading, in nanoseconds.
 fn ahead_ns(reading: Reading) -> i128 {
     let boot = reading.boot.since(BootTime::default());
     i128::from(reading.wall_ns) - i128::try_from(boot.as_nanos()).unwrap_or(i128::MAX)

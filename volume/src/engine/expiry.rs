@@ -26,11 +26,11 @@ impl Volume {
         if !is_due(self) && !was_never_written(self) {
             return Ok(false);
         }
-        // It must not block: heartbeats wait for this call.
+        // Do not wait for the lock, because heartbeats wait for this call.
         let Some(mut log) = self.log.try_lock() else { return Ok(false) };
         // A write may have arrived since the check, or be uncommitted.
         let is_written = log.indexed < log.replica.log().end;
-        // The writes that a stale replica lacks may be recent.
+        // A stale replica cannot judge expiry: the writes that it lacks may be recent.
         let may_be_stale = log.replica.is_stale() || log.replica.awaits_mark();
         if is_written || may_be_stale || (!is_due(self) && !is_unused(self, &log)) {
             return Ok(false);

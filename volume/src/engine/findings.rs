@@ -1,9 +1,10 @@
 //! A bounded list of findings, which counts those that it drops.
 
-/// The most findings that are kept. More would not help to understand a volume's state.
+/// The maximum number of findings that are kept. More would not help to understand a volume's
+/// state.
 const MAX_KEPT: usize = 1000;
 
-/// Findings in the order of their discovery.
+/// A bounded list of findings, in order of discovery. Findings beyond the limit are only counted.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Findings<T> {
     kept: Vec<T>,
@@ -17,7 +18,7 @@ impl<T> Default for Findings<T> {
 }
 
 impl<T> Findings<T> {
-    /// Restores earlier findings, of which `more` were dropped.
+    /// Recreates a list from its `kept` findings and the number, `more`, that exceeded the limit.
     pub fn from_kept(mut kept: Vec<T>, more: u64) -> Self {
         kept.truncate(MAX_KEPT);
         Self { kept, more }
@@ -31,17 +32,17 @@ impl<T> Findings<T> {
         }
     }
 
-    /// The findings that were kept.
+    /// The findings within the limit, in order of discovery.
     pub fn as_slice(&self) -> &[T] {
         &self.kept
     }
 
-    /// The number of dropped findings.
+    /// The number of findings that exceeded the limit, and were only counted.
     pub fn more(&self) -> u64 {
         self.more
     }
 
-    /// The number of all findings, dropped ones included.
+    /// The total number of findings, including those beyond the limit.
     pub fn len(&self) -> u64 {
         self.more.saturating_add(self.kept.len() as u64)
     }

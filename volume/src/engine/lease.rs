@@ -8,7 +8,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use dulse_shared::{clock::BootTime, wire::LEASE};
 
-/// When the lease of this server ends.
+/// The time until which this server may serve reads of replicated volumes without asking other
+/// replicas.
 #[derive(Debug, Default)]
 pub struct Lease(AtomicU64);
 

@@ -1,4 +1,5 @@
-//! Connects an open volume to the rules for marks in [`crate::replica`].
+//! Connects an open volume to the rules for marks in [`crate::replica`]. A mark is a position that
+//! the masters know to be acknowledged, and a replica without it is stale.
 
 use std::io;
 
@@ -18,12 +19,13 @@ use crate::{
     replica::{Disposal, LogExtent, Replica, StoredStanding},
 };
 
-/// As of the last configuration or mark. Heartbeats and requests read it without the log's lock.
+/// Whether the replica is stale, and its committed position, as of the last configuration or mark.
+/// Heartbeats and requests read this copy without the log's lock.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct MarkStatus {
     pub(super) is_stale: bool,
     lacks_mark: bool,
-    /// The epoch that came with the mark.
+    /// The epoch that the masters sent with the last mark.
     tested_in: Option<Epoch>,
     committed: Option<Position>,
 }
@@ -51,14 +53,16 @@ pub(crate) fn declare_stale(volume: &Volume) {
     recover_standing(volume, StoredStanding { was_stale: true, ..stored });
 }
 
-/// Has the replica test itself against its volume's mark. Fails if its log stays locked.
+/// Gives the replica its volume's mark (the last position known to be acknowledged), and makes it
+/// stale if its log lacks that. Fails if the log stays locked.
 pub(crate) fn learn_mark(volume: &Volume, mut mark: VolumeMark) -> io::Result<()> {
     if is_member_beyond(volume, &mark) {
         return Ok(());
     }
     let mut log = volume.try_lock_log()?;
     if is_damaged(volume) {
-        // It already counts as absent, and fails the reads that it cannot serve. The others may be all that is left.
+        // Do not make a damaged replica stale. It already counts as absent, and fails the reads
+        // that it cannot serve. Its intact needles may be the only ones left.
         mark.mark.position = Position::default();
     }
     let was_stale = log.replica.is_stale();
@@ -70,8 +74,8 @@ pub(crate) fn learn_mark(volume: &Volume, mut mark: VolumeMark) -> io::Result<()
     Ok(())
 }
 
-/// Whether a member has already passed the test in this epoch, and has committed the mark since. A busy volume thus
-/// needs no lock.
+/// Whether this member was already found not to be stale in this epoch, and has committed up to
+/// `mark` since. A busy volume thus needs no lock for the test.
 fn is_member_beyond(volume: &Volume, mark: &VolumeMark) -> bool {
     let Served { config, marks, .. } = volume.served.read().clone();
     let has_passed = marks.tested_in == Some(mark.epoch) && !marks.is_stale;
@@ -86,7 +90,7 @@ fn publish(volume: &Volume, log: &Log) {
     *volume.served.write() = served;
 }
 
-/// Whether its file is known to have lost records. The end of its log is then unknown.
+/// Whether the volume's file is known to have lost records. The end of its log is then unknown.
 fn is_damaged(volume: &Volume) -> bool {
     volume.obstacle.condition() == Some(Condition::Damaged)
 }
@@ -95,13 +99,14 @@ pub(crate) fn mark_of(volume: &Volume) -> Option<VolumeMark> {
     volume.log().replica.mark()
 }
 
-/// If the replica is stale, the epoch in which that was found.
+/// The epoch in which the replica was found to be stale. `None` if it is not stale.
 pub(crate) fn stale_in(volume: &Volume) -> Option<Epoch> {
     let Served { config, marks, .. } = &*volume.served.read();
     marks.is_stale.then(|| marks.tested_in.filter(|_| marks.lacks_mark).unwrap_or(config.epoch))
 }
 
-/// How far the volume is committed, if this replica is its first member.
+/// The volume's committed position, for a heartbeat. `None` unless this replica is the volume's
+/// first member and is undamaged.
 pub(crate) fn commit_report(volume: &Volume) -> Option<CommitReport> {
     // The epoch is read first: if a later one has written since, the masters ignore the report.
     let Served { config, marks, .. } = volume.served.read().clone();
@@ -114,14 +119,16 @@ pub(crate) fn commit_report(volume: &Volume) -> Option<CommitReport> {
     Some(CommitReport { volume: volume.id(), epoch, position })
 }
 
-/// Completes the report with which the replica has just accepted a configuration.
+/// Extends `report`, the replica's response to a configuration, by whether it is stale and which
+/// run wrote its last record.
 pub(crate) fn status(volume: &Volume, report: LogReport) -> io::Result<ReplicaStatus> {
     let replica = &volume.try_lock_log()?.replica;
     let writer = report.tip.and_then(|tip| replica.log().position_at(tip.end).writer);
     Ok(ReplicaStatus { id: volume.id(), log: report, writer, is_stale: replica.is_stale() })
 }
 
-/// The log with which a reset would continue.
+/// Describes this replica's log for an operator's reset, which would make it the authoritative one.
+/// Fails if the replica is damaged, failed or deleted.
 pub(crate) fn describe_log(volume: &Volume) -> io::Result<ChosenReplica> {
     if matches!(volume.condition(), Condition::Damaged | Condition::Failed | Condition::Deleted) {
         return Err(io::Error::other(format!("it {}", volume.condition().sentence())));
@@ -136,7 +143,8 @@ pub(crate) fn describe_log(volume: &Volume) -> io::Result<ChosenReplica> {
     })
 }
 
-/// What becomes of the replica's files if `member`, the log of a member, takes their place.
+/// Decides whether the replica's files may be discarded, or must be set aside, when they are
+/// replaced by those of a member whose log is `member`.
 pub(crate) fn disposal(volume: &Volume, member: &LogExtent) -> io::Result<Disposal> {
     let replica = &volume.try_lock_log()?.replica;
     let epochs = replica.log().history.newest().zip(replica.mark());
@@ -154,8 +162,9 @@ pub(crate) fn is_contained_in(volume: &Volume, member: &LogExtent) -> io::Result
     Ok(!is_damaged(volume) && replica.log().shared_end(member) >= replica.log().end)
 }
 
-/// Like [`is_contained_in`], for a replica of any origin. `digest` is the member's. It decides where the histories
-/// prove nothing, as with imported needles, which belong to no epoch.
+/// Whether a member with the log `member` and this `digest` has all the replica's records. Unlike
+/// [`is_contained_in`], this holds for a replica of any origin: the digest decides where epoch
+/// histories prove nothing, as with imported needles.
 pub(crate) fn is_duplicate(volume: &Volume, member: &LogExtent, digest: u64) -> io::Result<bool> {
     let report = volume.report();
     let is_proven = {
@@ -166,7 +175,8 @@ pub(crate) fn is_duplicate(volume: &Volume, member: &LogExtent, digest: u64) -> 
     Ok((is_proven || report.digest == digest) && is_contained_in(volume, member)?)
 }
 
-/// Like [`Volume::withdraw`], but the files are set aside.
+/// Takes the replica out of service like [`Volume::withdraw`], but keeps its files under
+/// `set-aside/` instead of in the trash.
 pub(crate) fn set_aside(volume: &Volume) -> io::Result<()> {
     let contents = Contents { base: base_of(volume), ..Contents::from(&volume.report()) };
     let mut log = volume.log();

@@ -6,11 +6,11 @@ use prometheus_client::metrics::histogram::Histogram;
 /// How long writes wait, how long syncs take and how much each one commits.
 #[derive(Clone, Debug)]
 pub struct EngineMetrics {
-    /// Seconds from when a write was queued until its batch was taken.
+    /// The time from queueing a write until its batch begins, in seconds.
     pub queue_wait_seconds: Histogram,
-    /// Seconds of one `fdatasync` of a volume file.
+    /// The latency of one `fdatasync` of a volume file, in seconds.
     pub fsync_seconds: Histogram,
-    /// Writes that one sync made durable.
+    /// The number of writes that one sync made durable.
     pub commit_batch_size: Histogram,
 }
 

@@ -16,16 +16,16 @@ use crate::{
     format::DataLen,
 };
 
-/// Completely received data. Cheap to clone.
+/// The completely received data of a needle, in memory or in a spool file. Cheap to clone.
 #[derive(Clone, Debug)]
 pub enum NeedleData {
-    /// In memory.
+    /// The data is in memory.
     Memory(Bytes),
-    /// In a file.
+    /// The data is in a temporary file.
     Spooled(Spool),
 }
 
-/// A file that holds the data and nothing else.
+/// An unnamed temporary file that holds one upload's data.
 #[derive(Clone, Debug)]
 pub struct Spool {
     file: Arc<dyn VolumeFile>,
@@ -33,12 +33,12 @@ pub struct Spool {
 }
 
 impl Spool {
-    /// The first `len` bytes of `file`, which must no longer be written.
+    /// Wraps the first `len` bytes of `file`, which must no longer be written.
     pub fn new(file: Arc<dyn VolumeFile>, len: u64) -> Self {
         Self { file, len }
     }
 
-    /// Length in bytes.
+    /// The length of the data in bytes.
     #[expect(clippy::len_without_is_empty, reason = "nothing empty is spooled")]
     pub fn len(&self) -> u64 {
         self.len
@@ -48,19 +48,20 @@ impl Spool {
         &*self.file
     }
 
-    /// Fills `buffer` with what is at `position`.
+    /// Fills `buffer` with the data at byte offset `position`.
     pub fn read_exact_at(&self, buffer: &mut [u8], position: u64) -> io::Result<()> {
         read_exact_at(&*self.file, buffer, position)
     }
 }
 
 impl NeedleData {
-    /// Whether it lies in a file.
+    /// Whether the data is in a spool file instead of memory.
     pub fn is_spooled(&self) -> bool {
         matches!(self, Self::Spooled(_))
     }
 
-    /// The same for all clones. No other data has it while one of them exists.
+    /// An address that identifies this data. All clones share it, and no other data has it while
+    /// one of them exists.
     pub(crate) fn address(&self) -> usize {
         match self {
             Self::Memory(bytes) => bytes.as_ptr().addr(),

@@ -3,7 +3,8 @@
 use dulse_shared::wire::{Condition, bounded_sentence};
 use parking_lot::RwLock;
 
-/// The most severe condition so far, and its message.
+/// The most severe condition that has stopped a volume's writes, such as a disk failure or expiry,
+/// and its message.
 #[derive(Debug, Default)]
 pub(super) struct Obstacle(RwLock<Option<(Condition, Option<String>)>>);
 

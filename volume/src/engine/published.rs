@@ -19,7 +19,7 @@ use crate::{
     format::{Offset, RowSize},
 };
 
-/// The most map entries that are copied under one lock.
+/// The maximum number of map entries that are copied during one hold of the lock.
 const ENTRIES_AT_ONCE: usize = 4096;
 
 #[derive(Debug)]
@@ -29,11 +29,12 @@ pub struct Published {
     pub(super) revision: u16,
     /// The file offset after the last committed record.
     pub(super) end: u64,
-    /// The file offset after the last record that a repair has stored, committed or not, or else 0.
+    /// The file offset after the last record received during a repair of this replica, committed or
+    /// not. 0 if there was none.
     pub(super) repair_end: u64,
     /// The log index after the last committed record.
     pub(super) log_end: LogIndex,
-    /// Records from this offset on were written by dulse, and have checksums over header and
+    /// The offset from which records were written by dulse, and so have checksums over header and
     /// metadata.
     pub(super) own_from: u64,
     pub(super) map: NeedleMap,
@@ -56,9 +57,9 @@ pub struct Located {
     pub dat: Arc<dyn VolumeFile>,
     /// The file's compaction revision. The offset is valid only in that revision.
     pub revision: u16,
-    /// Byte position of the record.
+    /// The record's offset in the file, in bytes.
     pub offset: u64,
-    /// Its size according to the index.
+    /// The record's body size according to the index, or a tombstone.
     pub size: RowSize,
     /// Whether dulse wrote the record, so that its padding holds checksums.
     pub is_own: bool,
@@ -68,7 +69,7 @@ pub struct Located {
 pub(super) struct MapPiece {
     pub(super) revision: u16,
     pub(super) entries: Vec<(NeedleKey, Entry)>,
-    /// The first key of the next piece; `None` after the last.
+    /// The key at which the next piece starts; `None` after the last piece.
     pub(super) next: Option<NeedleKey>,
 }
 
@@ -85,7 +86,7 @@ impl Located {
 }
 
 impl Published {
-    /// A volume that was just opened, which has no uncommitted records.
+    /// The state of a volume that was just opened, which has no uncommitted records.
     pub(super) fn opened(
         dat: Arc<dyn VolumeFile>,
         revision: u16,
@@ -100,7 +101,7 @@ impl Published {
         Self { dat, revision, end, repair_end, log_end, own_from, map, counters, newer }
     }
 
-    /// Keys in the map, tombstones included.
+    /// The number of keys in the map, tombstones included.
     pub fn keys(&self) -> usize {
         self.map.len()
     }
@@ -150,7 +151,7 @@ impl Published {
         }
     }
 
-    /// A bounded number of entries from `first` on.
+    /// Copies up to `ENTRIES_AT_ONCE` map entries, starting at key `first`.
     pub(super) fn piece(&self, first: NeedleKey) -> MapPiece {
         let entries: Vec<_> = self.map.iter_from(first).take(ENTRIES_AT_ONCE).collect();
         let last = entries.last().map(|(key, _)| key.as_u64());

@@ -1,5 +1,6 @@
-//! A volume's space: a new replica claims it before it receives the log, the primary refuses
-//! uploads for which another replica has none, and a full volume has a margin for assigned fids.
+//! The disk space rules of a volume. A new replica claims its space before it receives the log. The
+//! primary refuses uploads that another replica has no space for. A full volume has a margin for
+//! fids that were already assigned.
 
 use std::{sync::atomic::Ordering, time::Duration};
 
@@ -11,8 +12,8 @@ use dulse_shared::{
 use super::volume::Volume;
 use crate::{config::check_volume_size_limit, disk::NoSpace, format::OffsetWidth};
 
-/// The margin is the size limit again, but at most this: the default size of the largest needle, which an upload in
-/// progress can add anyway.
+/// The maximum by which a full volume may exceed its size limit; a smaller limit is its own margin.
+/// This is the default size of the largest needle, which an upload in progress can add anyway.
 const MAX_MARGIN_BYTES: u64 = 256 << 20;
 
 /// Whether a volume has reached its size limit, but still takes new needles. Their fids were assigned before it
@@ -27,8 +28,8 @@ pub(crate) fn is_within_margin(volume: &Volume) -> bool {
         && check_volume_size_limit(end, volume.shared.max_needle_bytes, is_large).is_ok()
 }
 
-/// Sets space aside for the log that `volume` is sent in `epoch`, until that epoch ends. `bytes` is the size of
-/// the whole replica.
+/// Reserves disk space for the log that `volume` receives in `epoch`, until that epoch ends.
+/// `bytes` is the size of the whole replica.
 pub(crate) fn claim_for_repair(
     volume: &Volume,
     epoch: Epoch,
@@ -49,7 +50,7 @@ pub(crate) fn release_repair_claim(volume: &Volume) {
     volume.log().repair_claim = None;
 }
 
-/// Refuses uploads for a while, because another replica has no space for them.
+/// Refuses uploads for the duration `length`, because another replica has no space for them.
 pub(crate) fn pause_uploads(volume: &Volume, length: Duration) {
     *volume.uploads_paused_until.lock() = Some(volume.clock().boot().plus(length));
 }

@@ -1,27 +1,29 @@
 //! Locations of records, and the locks under which large ones are verified whole.
 //!
-//! The list of recent verifications is released API, which reads no longer use.
+//! Reads no longer use the list of recent verifications. It remains because it is released API.
 
 use std::{collections::VecDeque, time::Duration};
 
 use dulse_shared::clock::BootTime;
 use parking_lot::Mutex;
 
-/// The cache size per volume. Players and downloaders read few needles at once.
+/// The maximum number of verified records that a volume remembers. Players and downloaders read few
+/// needles at once.
 const MAX_REMEMBERED: usize = 256;
 /// How long a verification stays valid.
 const REMEMBERED_FOR: Duration = Duration::from_secs(60);
 
-/// A record's location: the revision of the volume file, and the offset in it.
+/// A record's location: the compaction revision of the volume file, and the offset in it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Place {
     /// The file's compaction revision.
     pub revision: u16,
-    /// Byte position of the record.
+    /// The record's offset in the file, in bytes.
     pub offset: u64,
 }
 
-/// Records that were verified, oldest first.
+/// Locks that keep concurrent readers from verifying the same large record, and a deprecated list
+/// of recently verified records.
 #[derive(Debug, Default)]
 pub struct VerifiedLately {
     records: Mutex<VecDeque<(Place, BootTime)>>,
@@ -40,7 +42,8 @@ impl VerifiedLately {
         records.push_back((place, now));
     }
 
-    /// Waits until no other reader is verifying the record at `place`.
+    /// Waits until no other reader is verifying the record at `place`, and returns the guard to
+    /// hold while verifying it.
     pub async fn turn(&self, place: Place) -> tokio::sync::MutexGuard<'_, ()> {
         self.turns[(place.offset / 8 % 16) as usize].lock().await
     }

@@ -46,7 +46,7 @@ const END_OF_DATES_SECS: u64 = 253_402_300_799;
 /// The longest wait for the log's lock by callers that must not block.
 const LOG_LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What all volumes of a server share.
+/// The clock, limits and services that all volumes of a server share.
 #[derive(Debug)]
 pub struct Shared {
     pub clock: Clock,
@@ -56,8 +56,8 @@ pub struct Shared {
     pub clock_trust: ClockTrust,
     /// The size at which a volume is full. It is 0, meaning no limit, until a master reports it.
     pub volume_size_limit_bytes: AtomicU64,
-    /// The largest needle, in bytes of data. A volume is also full once its offsets could not
-    /// address one more such needle.
+    /// The maximum size of a needle's data, in bytes. A volume is also full once its offsets could
+    /// not address one more such needle.
     pub max_needle_bytes: u64,
     pub metrics: EngineMetrics,
     /// Messages and requests to other servers.
@@ -71,15 +71,16 @@ pub struct Shared {
 pub struct Volume {
     pub(super) name: VolumeName,
     pub(crate) dir: Arc<DataDir>,
-    /// The superblock as it was opened. Its compaction revision is not updated.
+    /// The superblock as it was when the volume was opened. Its compaction revision is not updated.
     pub(super) superblock: Superblock,
     pub(super) width: OffsetWidth,
     pub(super) shared: Arc<Shared>,
-    /// This run of the server, as a configuration names it.
+    /// This server and its current run, as a volume's configuration names a member.
     pub(super) me: Member,
     pub(super) served: RwLock<Served>,
     pub(super) published: RwLock<Published>,
-    /// Whoever changes the files holds this lock, usually the writer thread.
+    /// The log's mutable state. Whoever changes the volume's files holds this lock, usually the
+    /// writer thread.
     pub(super) log: Mutex<Log>,
     pub(super) queue: Queue,
     pub(super) progress: Progress,
@@ -92,17 +93,17 @@ pub struct Volume {
     /// Lets one reader at a time compute the block checksums of a needle.
     pub(crate) verified: VerifiedLately,
     pub(super) scrubbed: ScrubBook,
-    /// Bytes received so far of a transfer that will replace this replica.
+    /// The bytes received so far of a file transfer that will replace this replica.
     pub(super) arrived_bytes: AtomicU64,
-    /// Uploads are refused until then, because another replica has no space for them.
+    /// The time until which uploads are refused, because another replica has no space for them.
     pub(super) uploads_paused_until: Mutex<Option<BootTime>>,
 }
 
-/// The configuration in effect, readable without the log's lock.
+/// The volume's current configuration and what it allows, readable without the log's lock.
 #[derive(Clone, Debug)]
 pub(super) struct Served {
     pub(super) config: Arc<VolumeConfig>,
-    /// What reads may return without a lease, and with one.
+    /// What reads may return: at index 0 without a lease, at index 1 with one.
     reads: [Reads; 2],
     pub(super) marks: MarkStatus,
 }
@@ -116,8 +117,9 @@ pub struct Refusal {
 }
 
 impl Served {
-    /// `indexed` is the end of the records that readers can find. After a restart it may be past
-    /// the commit index, and reads are then refused.
+    /// Derives what the replica may serve under `config`. `indexed` is the end of the records that
+    /// readers can find. After a restart it may be past the commit index, and reads are then
+    /// refused.
     pub(super) fn new(config: Arc<VolumeConfig>, replica: &Replica, indexed: LogIndex) -> Self {
         let shows_too_much = replica.committed() < indexed;
         let reads =
@@ -154,12 +156,12 @@ impl Volume {
         &self.name.collection
     }
 
-    /// The default TTL of its needles.
+    /// The default TTL of the volume's needles.
     pub fn ttl(&self) -> Ttl {
         self.superblock.ttl
     }
 
-    /// The format of its records.
+    /// The format version of the volume's records.
     pub fn version(&self) -> Version {
         self.superblock.version
     }
@@ -177,13 +179,13 @@ impl Volume {
         self.served.read().config.clone()
     }
 
-    /// Whether the masters have not admitted it yet: it came from another program, or lost its
-    /// sidecar. It is neither read nor written until then.
+    /// Whether the masters have not adopted this volume yet: it came from another program, or lost
+    /// its sidecar. It is neither read nor written until then.
     pub fn is_foreign(&self) -> bool {
         self.config().epoch == Epoch::default()
     }
 
-    /// Whether its first record was written by dulse.
+    /// Whether the volume's first record was written by dulse.
     pub fn has_own_records(&self) -> bool {
         let published = self.published();
         if published.dat.stub().is_some() {
@@ -196,7 +198,7 @@ impl Volume {
         matches!(scanner.advance(), Ok(Some(Ok(_))))
     }
 
-    /// Where a live needle is; `None` if it is missing or deleted.
+    /// The location of a live needle; `None` if it is missing or deleted.
     pub fn locate(&self, key: NeedleKey) -> Option<Located> {
         self.published().locate(key).filter(|located| located.size != RowSize::Tombstone)
     }
@@ -215,20 +217,20 @@ impl Volume {
         self.arrived_bytes.store(bytes, Ordering::Relaxed);
     }
 
-    /// Has `suspect` verified from the disk, and the corrupt needles repaired from another replica if there
-    /// is one.
+    /// Requests that `suspect` be verified from the disk, and that the corrupt needles be repaired
+    /// from another replica if there is one.
     pub fn ask_to_mend(&self, suspect: Option<NeedleKey>) {
         if suspect.is_some() || self.scrubbed.has_bad_needles() {
             self.shared.outbox.mend(self.id(), suspect);
         }
     }
 
-    /// Its known corrupt needles, and the result of its last scrub.
+    /// The volume's known corrupt needles, and the result of its last scrub.
     pub fn scrubbed(&self) -> &ScrubBook {
         &self.scrubbed
     }
 
-    /// Its status, for heartbeats and status pages.
+    /// The volume's status, for heartbeats and status pages.
     pub fn report(&self) -> VolumeReport {
         let (revision, end, size_bytes, log_end, counters) = {
             let Published { dat, revision, end, repair_end, log_end, counters, .. } =
@@ -263,7 +265,7 @@ impl Volume {
         }
     }
 
-    /// Whether it accepts writes, and if not, why.
+    /// Whether the volume accepts writes, and if not, why.
     pub fn condition(&self) -> Condition {
         if is_displaced(self) && !has_ended(self) {
             // Not `Failed`, whose remedy is a restart: that would close the only current files.
@@ -275,8 +277,9 @@ impl Volume {
         } else if self.version() != CURRENT_VERSION {
             Condition::OldFormat
         } else if conversion_of(self) == Conversion::Stranded {
-            // A member is stranded only if the masters are outdated. It may have the newest log, so
-            // the volume stops instead of continuing without it.
+            // The stub's shards are unknown to the masters. For a member that means that the
+            // masters are outdated. It may have the newest log, so the volume stops instead of
+            // continuing without it.
             let is_member = self.config().has_member(self.me.server);
             if is_member { Condition::Sealed } else { Condition::Damaged }
         } else {
@@ -351,7 +354,7 @@ impl Volume {
 
 fn trouble(volume: &Volume) -> Option<String> {
     let of_disk = || volume.dir.failure().map(str::to_owned);
-    // A stranded replica that is not a member is about to go to the trash.
+    // Report unknown shards only for a member: any other such replica is about to go to the trash.
     let stranded = || {
         let is_stranded = conversion_of(volume) == Conversion::Stranded
             && volume.config().has_member(volume.me.server);

@@ -16,7 +16,7 @@ use crate::{
     format::RowSize,
 };
 
-/// The result of a check.
+/// The result of checking a volume's files.
 #[derive(Debug)]
 pub struct Checked {
     pub findings: Findings<Finding>,
@@ -24,13 +24,14 @@ pub struct Checked {
     pub map: NeedleMap,
     pub counters: Counters,
     pub records: u64,
-    /// Where the last record ends.
+    /// The offset at which the last record ends.
     pub end: u64,
-    /// The number of records from the log's start on.
+    /// The number of records in the log, which follows the compacted part of the file.
     pub log_records: u64,
 }
 
-/// Reads a whole volume. `progress` is called with the offset reached.
+/// Verifies every record of a volume, and compares the index with them. `progress` is called with
+/// the offset reached.
 pub fn check_files(subject: &Subject<'_>, progress: &mut dyn FnMut(u64)) -> io::Result<Checked> {
     let mut findings = Findings::default();
     let (by_index, is_sure) = read_index(subject)?;

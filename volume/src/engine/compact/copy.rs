@@ -30,14 +30,15 @@ use crate::{
     format::{IndexRow, Offset, RowSize, SUPERBLOCK_LEN, Superblock, Version},
 };
 
-/// Bytes that are copied between two pauses.
+/// The number of bytes that a compaction copies between two calls of its throttle.
 const STEP_BYTES: u64 = 256 << 10;
-/// The most unsynced bytes. A larger sync would delay the syncs of client writes.
+/// The maximum bytes that a compaction writes between syncs. A larger sync would delay the syncs of
+/// client writes.
 const UNSYNCED_BYTES: u64 = 1 << 20;
-/// Expired needles that are deleted in one batch.
+/// The maximum number of expired needles that are deleted in one batch.
 const EXPIRED_AT_ONCE: usize = 1024;
 
-/// The new files, and how much of the old file they cover.
+/// A compaction in progress: the new files, and how much of the old file they cover.
 #[derive(Debug)]
 pub(super) struct Copy<'a> {
     pub(super) volume: &'a Arc<Volume>,
@@ -52,10 +53,11 @@ pub(super) struct Copy<'a> {
     pub(super) superblock: Superblock,
     /// Where the log begins in the new file.
     pub(super) log: LogStart,
-    /// Needles that were deleted because they had expired.
+    /// The number of needles that were deleted because they had expired.
     pub(super) expired: u64,
     own_from: Option<u64>,
-    /// The offset and the log index up to which the old file has been copied.
+    /// The offset up to which the old file has been copied. `copied_index` is the matching log
+    /// index.
     pub(super) copied_to: u64,
     copied_index: LogIndex,
     is_primary: bool,
@@ -64,7 +66,7 @@ pub(super) struct Copy<'a> {
     round: RoundDigest,
 }
 
-/// The file that is compacted.
+/// The old volume file, which the compaction reads.
 #[derive(Debug)]
 struct Source {
     dat: Arc<dyn VolumeFile>,
@@ -213,7 +215,7 @@ impl<'a> Copy<'a> {
             Ok(Ok(record)) if (record.key, record.size) == (key, size) => return Ok(record),
             Ok(Ok(_)) => "the index points to a different record".to_owned(),
             Ok(Err(error)) => error.to_string(),
-            // Its shards are only unreachable, so the needle must not be reported as damaged.
+            // The shards are only unreachable, so the needle must not be reported as corrupt.
             Err(error) if error.kind() == UNAVAILABLE => return Err(error.into()),
             Err(error) => format!("disk read failed: {error}"),
         };
@@ -237,8 +239,8 @@ impl<'a> Copy<'a> {
         self.end_round(pace)
     }
 
-    /// Copies the uncommitted records to the end, without entering them in the map. Returns the new
-    /// end. The caller holds the log's lock.
+    /// Appends the uncommitted records to the new file, without entering them in the map, and
+    /// returns its new length. The caller holds the log's lock.
     pub(super) fn copy_pending(&mut self, log: &Log) -> Result<u64, CompactionError> {
         let from = self.copied_to;
         let mut end = self.len;
@@ -256,9 +258,9 @@ impl<'a> Copy<'a> {
     }
 
     /// Whether to delete a needle as expired, which only the primary does. With an untrusted clock
-    /// the needle is merely hidden, which a corrected clock undoes.
+    /// the needle is kept and only hidden from reads, which a corrected clock undoes.
     fn has_expired(&self, record: &Scanned) -> bool {
-        // A stub lacks its needles' timestamps, which an expiry has to name.
+        // Expiring a needle needs its timestamp, which a stub does not store.
         if !self.is_primary || self.source.dat.stub().is_some() {
             return false;
         }
@@ -342,8 +344,8 @@ impl<'a> Copy<'a> {
         Ok(())
     }
 
-    /// Syncs the round's output and reads it back from the disk. It must equal what was copied, and
-    /// the new map must point to each record or to a later version.
+    /// Syncs the records that this round copied, and reads them back from the disk. They must equal
+    /// the originals, and the new map must point to each record or to a later version.
     fn end_round(&mut self, pace: &mut dyn FnMut(u64) -> bool) -> Result<(), CompactionError> {
         self.write_pending()?;
         self.sync()?;

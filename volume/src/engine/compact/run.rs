@@ -23,22 +23,23 @@ use crate::{
     erasure::{BaseReader, ROW_BYTES},
 };
 
-/// The most bytes left for the last round, which blocks writes: a few milliseconds.
+/// The maximum bytes left for a compaction's last round of copying, which blocks writes for a few
+/// milliseconds.
 const LAST_ROUND_BYTES: u64 = 1 << 20;
-/// The most catch-up rounds. Each is shorter than the last, unless writes arrive faster than they
-/// are copied.
+/// The maximum number of rounds in which a compaction catches up with new writes. Each is shorter
+/// than the last, unless writes arrive faster than they are copied.
 const MAX_ROUNDS: u32 = 16;
 
 /// The result of a compaction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Compacted {
-    /// Length of the volume file before, in bytes.
+    /// The length of the volume file before the compaction, in bytes.
     pub before_bytes: u64,
-    /// Length of the volume file after, in bytes.
+    /// The length of the volume file after the compaction, in bytes.
     pub after_bytes: u64,
-    /// Needles that were deleted because they had expired.
+    /// The number of needles that were deleted because they had expired.
     pub expired: u64,
-    /// How long the last round blocked writes.
+    /// How long writes were blocked at the end of the compaction.
     pub writes_stopped: Duration,
 }
 
@@ -48,7 +49,8 @@ pub enum CompactionError {
     /// Another compaction of the volume is running.
     #[error("a vacuum of this volume is already running")]
     Busy,
-    /// The volume's condition does not even allow deletes.
+    /// The volume does not accept deletes in its current condition, so it cannot be compacted
+    /// either.
     #[error(transparent)]
     Refused(#[from] Refusal),
     /// The new file would not fit beside the old one.
@@ -57,11 +59,11 @@ pub enum CompactionError {
          space or add a disk"
     )]
     NoRoom {
-        /// For the live needles and their index.
+        /// The bytes needed for the live needles and their index.
         needed: u64,
         free: u64,
     },
-    /// It was cancelled.
+    /// The compaction was cancelled.
     #[error("the vacuum was cancelled before it finished")]
     Stopped,
     /// A needle's record is corrupt or unreadable.
@@ -76,7 +78,7 @@ pub enum CompactionError {
     /// The new file does not match what was copied.
     #[error("the compacted file does not match the data written to it: check the disk for errors")]
     Differs,
-    /// It never caught up with the writes.
+    /// The compaction never caught up with incoming writes.
     #[error("the vacuum cannot keep up with incoming writes: try again under lower load")]
     Outrun,
     /// An I/O error.
@@ -104,20 +106,21 @@ impl Volume {
     }
 }
 
-/// What the new file is.
+/// The kind of volume file that a compaction produces.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Output<'a> {
-    /// A full replica, from a full replica.
+    /// A full replica without the garbage of the current one.
     Compacted,
-    /// A full replica, from a stub.
+    /// A full replica, decoded from the shards of an erasure-coded volume.
     Decoded,
-    /// A stub of this base.
+    /// A stub, which reads its needles from these shards.
     Stub(&'a BaseReader),
 }
 
 impl Output<'_> {
-    /// Whether the accepted configuration calls for it. The masters retire a generation once the members have
-    /// accepted an epoch without it, so this is checked again while the log is held for the swap.
+    /// Checks that `config` still calls for this kind of output. The masters retire a shard
+    /// generation once the members have accepted an epoch without it, so the check is repeated
+    /// under the log's lock before the swap.
     fn check(self, volume: &Volume, config: &VolumeConfig) -> Result<(), CompactionError> {
         if !(matches!(self, Self::Stub(_)) && may_switch(volume)) {
             volume.check_takes_deletes()?;
@@ -155,7 +158,7 @@ fn rewrite(
     let _alone = volume.compaction.try_lock().ok_or(CompactionError::Busy)?;
     output.check(volume, &volume.config())?;
     let claim = claim_space(volume, output)?;
-    // Restoring displaced files waits for this lock.
+    // Stop if the files are displaced, because their restore waits for the compaction lock.
     let pace = &mut |bytes| !is_displaced(volume) && pace(bytes);
     let compacted = copy_and_swap(volume, output, &claim, pace);
     match &compacted {
@@ -180,7 +183,8 @@ pub(crate) fn compacted_bytes(volume: &Volume) -> u64 {
     framing + counters.live_bytes + counters.live_needles * volume.width.row_len() as u64
 }
 
-/// The claim does not cover concurrent writes, whose size is not known yet.
+/// Reserves disk space for the compaction's output. The claim does not cover concurrent writes,
+/// whose size is not known yet.
 fn claim_space(volume: &Volume, output: Output<'_>) -> Result<Claim, CompactionError> {
     let space = volume.dir.space();
     match output {
@@ -208,7 +212,7 @@ fn copy_and_swap(
         Output::Stub(base) => copy.take_base(base)?,
     }
     let mut rounds = 0;
-    // `announce` takes several syncs, during which much may be written.
+    // Loop, because `announce` takes several syncs, during which much may be written.
     let (mut log, stopped_at) = loop {
         catch_up(&mut copy, &mut rounds)?;
         announce(volume, &copy)?;
@@ -252,7 +256,7 @@ fn abort(volume: &Volume) {
     }
 }
 
-/// Copies rounds until little is left, or fails after `MAX_ROUNDS`.
+/// Copies newly committed records in rounds until little is left, or fails after `MAX_ROUNDS`.
 fn catch_up(copy: &mut Copy<'_>, rounds: &mut u32) -> Result<(), CompactionError> {
     loop {
         *rounds += 1;

@@ -23,16 +23,17 @@ use crate::{
     replica::Event,
 };
 
-/// The old files, to be dropped after writes have resumed. Closing a large deleted file frees its
-/// blocks and pages, which takes 0.1 s for the index of 30 million needles alone.
+/// The files that a compaction replaced, to be dropped after writes have resumed. Closing a large
+/// deleted file frees its blocks and pages, which takes 0.1 s for the index of 30 million needles
+/// alone.
 pub(super) struct Replaced {
     _published: Published,
     _idx: IndexFile,
 }
 
 impl Copy<'_> {
-    /// Swaps the files on disk and in memory. The caller holds the log's lock, and the sidecar has
-    /// entries for both.
+    /// Replaces the volume's files by the new ones, on disk and in memory. The caller holds the
+    /// log's lock, and the sidecar must describe both the old and the new files.
     pub(super) fn swap(mut self, log: &mut Log) -> Result<Replaced, CompactionError> {
         let facts = self.facts(log);
         let volume = self.volume.clone();
@@ -41,7 +42,7 @@ impl Copy<'_> {
             return Err(CompactionError::Differs);
         }
         let end = self.copy_pending(log)?;
-        // Keeps the old index open, so that it is freed later: see `Replaced`.
+        // Keep the old index open, so that its blocks are freed only after writes have resumed.
         log.idx.reopen(&volume)?;
         let disk = &**volume.dir.files();
         let dir = volume.dir.path();
@@ -89,8 +90,8 @@ impl Copy<'_> {
     }
 }
 
-/// Removes the marker after a failure. If it may have stayed, recovery would swap, so the volume
-/// fails.
+/// Removes the swap marker after a failed attempt to create it. If the marker may remain, recovery
+/// would swap the files, so the volume is marked as failed.
 fn take_marker_back(volume: &Volume) {
     let disk = &**volume.dir.files();
     let dir = volume.dir.path();
@@ -104,8 +105,8 @@ fn put_marker(disk: &dyn Disk, dir: &Path, name: &VolumeName) -> io::Result<()> 
     disk.sync_dir(dir)
 }
 
-/// Durably removes any marker. One left by an earlier swap, or one whose removal a crash undoes,
-/// would make recovery install unfinished files.
+/// Durably removes any swap marker. A marker left by an earlier swap, or one whose removal a crash
+/// undoes, would make recovery install unfinished files.
 pub(super) fn remove_marker(disk: &dyn Disk, dir: &Path, name: &VolumeName) -> io::Result<()> {
     match disk.remove(&name.swap_marker(dir)) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -119,7 +120,7 @@ fn rename_all(disk: &dyn Disk, dir: &Path, name: &VolumeName) -> io::Result<()> 
     disk.sync_dir(dir)
 }
 
-/// Completes a swap that a crash interrupted. Returns whether there was one.
+/// Completes a compaction's file swap that a crash interrupted. Returns whether there was one.
 pub fn finish_swap(disk: &dyn Disk, dir: &Path, name: &VolumeName) -> Result<bool, OpenError> {
     let marker = name.swap_marker(dir);
     match disk.open(&marker, OpenMode::Read) {

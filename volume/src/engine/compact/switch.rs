@@ -15,11 +15,12 @@ use crate::{
     format::{CURRENT_VERSION, IndexRow, Offset, RowSize, encode_tombstone},
 };
 
-/// Index rows, and tombstones, that are written at once.
+/// The number of index rows, and the maximum number of tombstones, in one write.
 const ROWS_AT_ONCE: usize = 8192;
 
 impl Copy<'_> {
-    /// Makes the new file a stub of `base` with the needles that live here.
+    /// Makes the new file a stub of the erasure-coded `base`, with a tombstone for each needle that
+    /// this replica has deleted since the encoding.
     pub(super) fn take_base(&mut self, base: &BaseReader) -> Result<(), CompactionError> {
         let descriptor = &base.descriptor;
         if descriptor.records_start != self.len {
@@ -43,7 +44,8 @@ impl Copy<'_> {
         Ok(())
     }
 
-    /// Enters rows of the base, and writes a tombstone for each that is no longer live.
+    /// Adds rows of the base to the new map and index, and writes a tombstone for each needle that
+    /// is no longer live.
     fn enter_rows(&mut self, rows: &mut Vec<BaseRow>, ts: Ts) -> io::Result<()> {
         let mut tombstones = Vec::new();
         for row in rows.iter() {
@@ -57,7 +59,8 @@ impl Copy<'_> {
         self.write(&mut tombstones)
     }
 
-    /// Enters the tombstones as the disk has them.
+    /// Reads the tombstones from `start` on back from the disk, and adds them to the new map and
+    /// index.
     fn enter_tombstones(&mut self, start: u64) -> Result<(), CompactionError> {
         let dat = self.dat.clone();
         dat.sync_data()?;
@@ -84,8 +87,9 @@ impl Copy<'_> {
     }
 }
 
-/// The digest does not tell two versions of the same size apart. Masters that were restored from an old directory
-/// may name a generation from before the volume was decoded and overwritten.
+/// Fails if this replica has newer needles than the shards, which the digest cannot detect if their
+/// sizes are equal. Masters that were restored from an old directory may name a shard generation
+/// from before the volume was decoded and overwritten.
 fn check_is_not_newer(volume: &Volume, base: &Descriptor) -> io::Result<()> {
     let (dat, own_from, end) = {
         let published = volume.published();

@@ -1,7 +1,8 @@
-//! Replicas whose files were removed, moved or replaced while the volume was open.
+//! Replicas whose files were removed, moved or replaced while the volume was open. Such files are
+//! called *displaced*.
 //!
-//! - `probe`: notices it. The replica is then damaged: it takes no writes, and the masters treat it
-//!   as lost.
+//! - `probe`: detects displaced files. The replica is then damaged: it takes no writes, and the
+//!   masters treat it as lost.
 //! - `restore`: writes the files again from the open volume file, which has all that the replica
 //!   acknowledged. Its log is unchanged, so it rejoins like a replica that was unreachable.
 

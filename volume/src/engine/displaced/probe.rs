@@ -25,20 +25,21 @@ use crate::{
     engine::{log::Log, volume::Volume},
 };
 
-/// How often a volume that is being written probes its own files.
+/// How often a volume that is being written checks that its files are still in place.
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Whether a volume's files are displaced.
+/// Tracks whether a volume's files were removed, moved or replaced while open, and the attempts to
+/// restore them.
 #[derive(Debug, Default)]
 pub(in crate::engine) struct Displacement {
-    /// Whether `found` is set. Every write asks.
+    /// Whether `found` is set. Every write checks this, so it needs no lock.
     is_found: AtomicBool,
     found: Mutex<Option<Found>>,
 }
 
 #[derive(Debug)]
 struct Found {
-    /// The name of the first displaced file.
+    /// The name of the first file that was found removed, moved or replaced.
     file: String,
     /// Why the last attempt to restore the files failed.
     error: Option<String>,
@@ -46,7 +47,8 @@ struct Found {
 }
 
 impl Displacement {
-    /// What happened and what to do, for the status.
+    /// A status message for the operator about the missing file and its restore. `None` if all
+    /// files are in place.
     pub(in crate::engine) fn message(&self) -> Option<String> {
         let found = self.found.lock();
         let Found { file, error, .. } = found.as_ref()?;
@@ -63,7 +65,8 @@ impl Displacement {
         self.found.lock().as_ref().is_some_and(|found| found.restore_at <= now)
     }
 
-    /// Postpones the next attempt. Returns whether the error differs from the last one.
+    /// Records a failed restore, and postpones the next attempt. Returns whether the error differs
+    /// from the last one.
     pub(super) fn note_failure(&self, error: String, now: BootTime) -> bool {
         self.found.lock().as_mut().is_some_and(|found| {
             found.restore_at = now.plus(RESTORE_RETRY);
@@ -82,19 +85,21 @@ impl Displacement {
     }
 }
 
-/// Whether a probe has found displaced files that are not restored yet.
+/// Whether a file of the volume was found removed, moved or replaced, and is not restored yet.
 pub(crate) fn is_displaced(volume: &Volume) -> bool {
     volume.displacement.is_found.load(Ordering::Relaxed)
 }
 
-/// Probes a volume without waiting for its log. One that is being written probes itself.
+/// Checks that the volume's files are still in place, unless its log is locked. A volume that is
+/// being written does this check itself.
 pub(crate) fn probe_unless_busy(volume: &Volume) {
     if let Some(mut log) = volume.log.try_lock() {
         log.probe_files(volume);
     }
 }
 
-/// The `.dat` as it is stored, which differs from the volume file for a stub.
+/// The volume's local `.dat` file. For a stub, that is the underlying file without the
+/// erasure-coded needles.
 pub(super) fn stored_file(volume: &Volume) -> Arc<dyn VolumeFile> {
     let dat = &volume.published().dat;
     dat.stub().map_or(dat, |stub| stub.stored_file()).clone()
@@ -118,7 +123,7 @@ impl Log {
         }
     }
 
-    /// Returns whether the volume's files are displaced.
+    /// Checks the volume's paths, and returns whether a file was removed, moved or replaced.
     pub(in crate::engine) fn probe_files(&mut self, volume: &Volume) -> bool {
         self.probed_at = volume.clock().boot();
         if has_ended(volume) || volume.is_foreign() || is_displaced(volume) {
@@ -152,7 +157,8 @@ impl Log {
         }
     }
 
-    /// A copy over the file keeps its inode, and destroys the data. An older copy is shorter.
+    /// Marks the volume as damaged if its file has become shorter than the log. That detects an
+    /// older copy written over the file, which keeps its inode and destroys the data.
     fn check_length(&self, volume: &Volume) {
         let dat = volume.published().dat.clone();
         let Ok(len) = dat.len() else { return };

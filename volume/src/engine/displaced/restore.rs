@@ -1,8 +1,8 @@
-//! Writes a volume's displaced files again, from its open volume file and its memory.
+//! Rewrites a volume's removed or replaced files, from its open volume file and its memory.
 //!
-//! A displaced replica neither appends nor truncates, so the long part needs no lock. The new files
-//! are built under a compaction's names, which a start removes, and the `.dat` is renamed last. A
-//! file that has taken its name goes to the trash.
+//! Such a replica neither appends nor truncates, so the long copy needs no lock on the log. The new
+//! files are built under a compaction's names, which startup removes, and the `.dat` is renamed
+//! last. Any other file that has taken the `.dat`'s name goes to the trash.
 
 use std::{io, sync::Arc};
 
@@ -19,17 +19,19 @@ use crate::{
     format::{IndexRow, vif},
 };
 
-/// Index rows that are written at once.
+/// The number of index rows in one write.
 const ROWS_AT_ONCE: usize = 1 << 14;
 
-/// Restores the files if a probe has found them displaced, and the delay is over. Blocks.
+/// Restores the volume's files if they were found removed or replaced, and the next attempt is due.
+/// Blocks.
 pub(crate) fn restore_if_due(volume: &Volume) {
     if is_displaced(volume) && volume.displacement.is_restore_due(volume.clock().boot()) {
         restore(volume);
     }
 }
 
-/// Probes the files and restores them at once, because the process is about to close them.
+/// Checks the volume's files, and restores any removed or replaced ones without delay. Called
+/// before the process closes them.
 pub(crate) fn restore_now(volume: &Volume) {
     if volume.log().probe_files(volume) {
         restore(volume);
@@ -37,7 +39,8 @@ pub(crate) fn restore_now(volume: &Volume) {
 }
 
 fn restore(volume: &Volume) {
-    // A compaction or an encoding ends at its next step.
+    // A running compaction or encoding notices the displaced files, and releases this lock at its
+    // next step.
     let _alone = volume.compaction.lock();
     if !is_displaced(volume) || has_ended(volume) {
         return;
@@ -64,7 +67,8 @@ fn rewrite_files(volume: &Volume) -> io::Result<()> {
     };
     let dat = needs_dat.then(|| copy_dat(volume)).transpose()?;
     let idx = needs_idx.then(|| rebuild_index(volume)).transpose()?;
-    // Dropped after the lock, because freeing the blocks of a large file takes long.
+    // Keep the old file open until the log's lock is released, because freeing the blocks of a
+    // large file is slow.
     let _old = volume.published().dat.clone();
     let mut log = volume.log();
     check_is_wanted(volume)?;
@@ -84,7 +88,7 @@ fn rewrite_files(volume: &Volume) -> io::Result<()> {
         install_dat(volume, dat)?;
     }
     volume.displacement.clear();
-    // More files may have gone meanwhile.
+    // More files may have been removed meanwhile.
     log.probe_files(volume);
     Ok(())
 }
@@ -93,7 +97,8 @@ fn check_is_wanted(volume: &Volume) -> io::Result<()> {
     if has_ended(volume) { Err(io::Error::other("the replica was deleted")) } else { Ok(()) }
 }
 
-/// With the marker of a failed swap, a start would install the unfinished files.
+/// Durably removes the marker that a failed compaction may have left. With it, startup would
+/// install the unfinished files.
 fn remove_swap_marker(volume: &Volume) -> io::Result<()> {
     let disk = volume.dir.files();
     let dir = volume.dir.path();
@@ -103,7 +108,8 @@ fn remove_swap_marker(volume: &Volume) -> io::Result<()> {
     }
 }
 
-/// A removed file frees its space once it is closed, so its copy may use the reserve.
+/// Reserves `bytes` for a restored file. The copy may use the reserve, because the removed file
+/// frees its space once it is closed.
 fn claim(volume: &Volume, bytes: u64) -> io::Result<Claim> {
     Ok(volume.dir.space().claim(Work::Reclaim, bytes)?)
 }
@@ -117,7 +123,8 @@ fn copy_dat(volume: &Volume) -> io::Result<Arc<dyn VolumeFile>> {
     Ok(new)
 }
 
-/// The caller holds the log's lock.
+/// Renames the restored `.dat` into place, and switches readers to it. The caller holds the log's
+/// lock.
 fn install_dat(volume: &Volume, new: Arc<dyn VolumeFile>) -> io::Result<()> {
     let name = &volume.name;
     let dir = volume.dir.path();
@@ -135,15 +142,16 @@ fn install_dat(volume: &Volume, new: Arc<dyn VolumeFile>) -> io::Result<()> {
     Ok(())
 }
 
-/// An index of the records that were committed when its scan began.
+/// A rebuilt index of the records that were committed when the rebuild began.
 struct RebuiltIndex {
-    /// `None` if the scan could not pass a corrupt record.
+    /// The new index file. `None` if the scan could not get past a corrupt record.
     file: Option<IndexFile>,
-    /// The rows of the later records.
+    /// The rows of the records that were still uncommitted when the rebuild began.
     pending_rows: Vec<IndexRow>,
 }
 
-/// The index of an idle volume is closed, so it cannot be copied.
+/// Rebuilds the index by scanning the volume file. The old index cannot be copied, because an idle
+/// volume keeps it closed.
 fn rebuild_index(volume: &Volume) -> io::Result<RebuiltIndex> {
     let (dat, end, facts, pending_rows) = {
         let log = volume.log();
@@ -153,7 +161,7 @@ fn rebuild_index(volume: &Volume) -> io::Result<RebuiltIndex> {
         (published.dat.clone(), published.end, facts, pending_rows)
     };
     let idx_bytes = volume.log().idx.len();
-    // For the map's rows, and for the index.
+    // Space for two files: the spooled map, and the new index.
     let claim = claim(volume, idx_bytes.saturating_mul(2))?;
     let live_rows = spool_map(volume, &claim)?;
     let superblock = volume.superblock;
@@ -182,8 +190,9 @@ fn rebuild_index(volume: &Volume) -> io::Result<RebuiltIndex> {
     Ok(RebuiltIndex { file: (walked.end == end).then_some(idx), pending_rows })
 }
 
-/// The map as an index. It tells the scan what the records do not: the length of a corrupt one, and
-/// which of another program's are empty needles.
+/// Writes the needle map to a temporary file in index format. That tells the scan what the records
+/// do not: the length of a corrupt record, and which of another program's records are empty needles
+/// and not tombstones.
 fn spool_map(volume: &Volume, claim: &Claim) -> io::Result<Arc<dyn VolumeFile>> {
     let file = volume.dir.files().spool(volume.dir.path())?;
     let mut idx = IndexFile::over(file.clone(), volume.width, 0, 0);

@@ -13,9 +13,11 @@ use crate::{
     format::{DataLen, Record, TOMBSTONE_LEN, append_crc},
 };
 
-/// From this length on, filling the page cache costs more CPU time than all the rest of a write.
+/// The record length from which a write bypasses the page cache. Filling the cache would then cost
+/// more CPU time than all the rest of the write.
 const DIRECT_FROM_BYTES: u64 = 1 << 20;
-/// Spooled data is read in pieces that are still in the CPU cache when they are checksummed.
+/// The size of each read from a spool file: small enough that the data is still in the CPU cache
+/// when it is checksummed.
 const PIECE_BYTES: usize = 256 << 10;
 
 /// The encoded bytes of one or more records.
@@ -42,8 +44,9 @@ pub(super) enum AppendError {
 }
 
 impl RecordBytes {
-    /// A record from its head and tail, which `ends` has in a row, and from data that was sent ahead. Like any
-    /// replicated record, it is verified by the checksums in its tail before it is appended.
+    /// Assembles a replicated record from `ends`, which is its head followed by its tail, and from
+    /// `data` that the primary streamed earlier. `None` if `ends` is too short. Like any replicated
+    /// record, it is verified by the checksums in its tail before it is appended.
     #[doc(hidden)]
     pub fn around(ends: &[u8], data: NeedleData, checksum: u32) -> Option<Self> {
         let (head, tail) = ends.split_first_chunk()?;
@@ -58,7 +61,8 @@ impl RecordBytes {
         }
     }
 
-    /// Whether it is written past the page cache, and with it the rest of its batch.
+    /// Whether this record, and so its whole batch, is written with direct I/O: it is large or
+    /// spooled.
     pub(super) fn is_direct(&self) -> bool {
         self.len() >= DIRECT_FROM_BYTES
             || self.parts().any(|part| matches!(part, Part::Spooled { .. }))
@@ -76,7 +80,7 @@ impl RecordBytes {
     }
 }
 
-/// Consecutive bytes of a record.
+/// A contiguous part of a record, in memory or in a spool file.
 enum Part<'a> {
     Memory(&'a [u8]),
     Spooled { spool: &'a Spool, checksum: u32 },
@@ -92,7 +96,7 @@ impl<'a> Part<'a> {
 }
 
 /// Writes `records` at `start`, followed by `zeros` bytes of preallocation. If the disk is full,
-/// retries without them. Returns the number of zeros written.
+/// retries without the zeros. Returns the number of zeros written.
 pub(super) fn append_records(
     dat: &dyn VolumeFile,
     records: &[&RecordBytes],
@@ -123,7 +127,7 @@ fn try_append(
     if is_direct {
         position = write_direct(dat, parts, start)?;
     } else {
-        // Spooled records are direct.
+        // No part is spooled here, because spooled records always take the direct path.
         slices.extend(parts.filter_map(|part| match part {
             Part::Memory(bytes) => Some(IoSlice::new(bytes)),
             Part::Spooled { .. } => None,
@@ -133,7 +137,7 @@ fn try_append(
     write_all_at(dat, &mut slices, position).map_err(AppendError::Volume)
 }
 
-/// Returns the offset after the last part.
+/// Writes `parts` at `start` with direct I/O, and returns the offset after the last part.
 fn write_direct<'a>(
     dat: &dyn VolumeFile,
     parts: impl Iterator<Item = Part<'a>>,

@@ -11,16 +11,18 @@ use std::collections::VecDeque;
 
 use super::queue::Queued;
 
-/// The most writes in a batch. More would hardly amortize the sync further, and would add latency.
+/// The maximum number of writes in a batch. More would hardly amortize the sync further, and would
+/// add latency.
 pub(super) const BATCH_WRITES: usize = 1024;
-/// The most bytes in a batch, unless a single needle is larger.
+/// The maximum size of a batch, unless a single needle is larger.
 const BATCH_BYTES: u64 = 32 << 20;
 
-/// One is transferred while the other replicas sync the one before.
+/// The maximum number of uncommitted large writes. With two, one is transferred while the other
+/// replicas sync the previous one.
 const MAX_UNCOMMITTED_LARGE: usize = 2;
 
-/// Which kinds of writes may be appended now. At most two large writes and two full batches of
-/// small ones are ever uncommitted.
+/// Whether small writes, and whether large writes, may be appended now. At most two large writes
+/// and two full batches of small ones are ever uncommitted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Window {
     admits_small: bool,
@@ -30,7 +32,8 @@ pub(super) struct Window {
 impl Window {
     pub(super) const OPEN: Self = Self { admits_small: true, admits_large: true };
 
-    /// The window after these uncommitted records.
+    /// The window that remains while `large_records` large records and `small_bytes` bytes of small
+    /// ones are uncommitted.
     pub(super) fn after(large_records: usize, small_bytes: u64) -> Self {
         Self {
             admits_small: small_bytes < BATCH_BYTES,
@@ -43,7 +46,7 @@ impl Window {
 pub(super) struct Waiting {
     small: VecDeque<Queued>,
     large: VecDeque<Queued>,
-    /// Whether the last batch was a large write.
+    /// Whether small writes go next, because the last batch was a large write.
     is_turn_of_small: bool,
 }
 

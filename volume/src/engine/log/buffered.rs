@@ -17,10 +17,11 @@ use crate::{
     format::{DataLen, Record},
 };
 
-/// Consecutive records. Reads outside them return nothing.
+/// Consecutive new records, readable at their file offsets from the buffers that they arrived in.
+/// Reads outside them return nothing.
 #[derive(Debug)]
 pub(super) struct BufferedRecords {
-    /// Each with its range in the file, in order.
+    /// The buffers in file order, each with its range in the volume file.
     parts: Vec<(Range<u64>, NeedleData)>,
 }
 
@@ -46,7 +47,8 @@ impl BufferedRecords {
         Self { parts }
     }
 
-    /// The part in which `len` bytes at `offset` begin, and what it has of them.
+    /// Finds the buffer that holds file offset `offset`, and the range in it of up to `len` bytes
+    /// from there.
     fn find(&self, offset: u64, len: usize) -> Option<(&NeedleData, Range<usize>)> {
         let index = self.parts.partition_point(|(range, _)| range.end <= offset);
         let (range, data) = self.parts.get(index)?;
@@ -92,8 +94,8 @@ impl VolumeFile for BufferedRecords {
     }
 }
 
-/// A volume file, of which some records are read from their buffers for as long as the log keeps
-/// those. A send queue that has stalled therefore holds no memory.
+/// A volume file whose newest records are read from their upload buffers while the log keeps those,
+/// and otherwise from the disk. The reference is weak, so a stalled send queue holds no memory.
 #[derive(Debug)]
 pub(super) struct Overlay {
     dat: Arc<dyn VolumeFile>,

@@ -30,7 +30,8 @@ use crate::{
 
 /// A checkpoint is due after this many bytes, which bounds what recovery has to scan.
 const CHECKPOINT_BYTES: u64 = 64 << 20;
-/// A checkpoint is also due after this time, if the volume is being written.
+/// The time after which a volume that is being written takes a checkpoint, however few bytes were
+/// written.
 const CHECKPOINT_AGE: Duration = Duration::from_secs(10);
 /// A configuration that is repeated within this time is ignored: a joining replica has only just
 /// requested the log.
@@ -57,11 +58,11 @@ impl Volume {
     }
 
     /// Accepts a configuration unless a newer one is known, and reports the log's position. The
-    /// first configuration admits a foreign volume into `cluster`.
+    /// first configuration adopts a foreign volume (one without a sidecar) into `cluster`.
     pub fn accept_config(&self, cluster: ClusterId, config: VolumeConfig) -> io::Result<LogReport> {
         let report = adopt_config(self, cluster, config)?;
         if is_displaced(self) {
-            // Its log is not on disk, so the masters must not rely on it.
+            // The replica's log is not safely on disk, so the masters must not rely on it.
             return Ok(LogReport { tip: None, ..report });
         }
         if conversion_of(self) != Conversion::Stranded {
@@ -183,8 +184,8 @@ impl Log {
         FileFacts { revision, own_from, log: self.start, checkpoint }
     }
 
-    /// A failed sync may have lost rows that the page cache still shows, so the index then counts
-    /// as broken.
+    /// Syncs the index file. A failed sync may have lost rows that the page cache still shows, so
+    /// the index then counts as broken, and the volume fails.
     fn sync_index(&mut self, volume: &Volume) -> io::Result<()> {
         if self.idx_is_broken {
             return Ok(());
@@ -203,7 +204,8 @@ impl Log {
         }
         let published = volume.published();
         // Until a transferred file is repaired, every recovery must find its corrupt records again:
-        // the masters keep the replica that it succeeds only while they are reported.
+        // the masters keep the replica that this one replaces only while the corruption is
+        // reported.
         if self.checkpoint.is_of_copy() && volume.scrubbed.may_have_bad_needles() {
             return Checkpoint::of_copy(published.end);
         }

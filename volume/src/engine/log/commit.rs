@@ -37,23 +37,23 @@ pub(super) enum Failure {
     Refused,
     #[error("the write failed because the disk is out of space")]
     NoRoom,
-    /// The file is unchanged.
+    /// The write failed and was rolled back, so the file is unchanged.
     #[error("the disk write failed and was rolled back")]
     RolledBack,
     /// The received records did not verify. The file is unchanged.
     #[error("the write was rolled back because the received data failed an integrity check")]
     Corrupt,
-    /// The file's contents are unknown.
+    /// A disk error has left the file's contents unknown.
     #[error(
         "writing to the volume file failed with a disk error, and the data may be partly written"
     )]
     Disk,
 }
 
-/// The records that accompany an event.
+/// The records that accompany an event of the replication state machine.
 pub(super) enum Payload<'a> {
     Nothing,
-    /// Validated writes of clients.
+    /// A validated batch of client writes.
     Writes(&'a Batch),
     /// Encoded records from the primary.
     Replicated(RecordBytes),
@@ -135,7 +135,7 @@ impl Log {
         self.probe_files_if_due(volume);
         for Incoming { from, message, records } in incoming {
             if is_displaced(volume) && needs_files(&message) {
-                // As for any lost message, the masters begin a new epoch.
+                // Drop the message. As for any lost message, the masters begin a new epoch.
                 volume.note_stuck();
                 continue;
             }
@@ -146,8 +146,8 @@ impl Log {
                     volume = %volume.id(),
                     "cannot store records replicated from server {from}: {failure}"
                 );
-                // A repair falls back to a file transfer, which copies corrupt records too. Those
-                // can be repaired afterwards.
+                // A replica under repair falls back to a file transfer, which copies corrupt
+                // records too. Those can be repaired afterwards.
                 match self.config.state {
                     VolumeState::Repairing { .. } => {
                         volume.shared.outbox.request_transfer(volume.id(), from)
@@ -181,7 +181,7 @@ impl Log {
                 self.is_sync_due = true;
                 Ok(())
             }
-            // Published below, up to the commit index.
+            // The records are published below, up to the commit index.
             Action::Commit(_) => {
                 has_committed = true;
                 Ok(())
@@ -239,7 +239,8 @@ impl Log {
     }
 }
 
-/// Whether a message is about more than the commit index.
+/// Whether handling `message` needs the volume's files. Acknowledgements and empty batches only
+/// move the commit index.
 fn needs_files(message: &Message) -> bool {
     match &message.word {
         MessageBody::Batch { run, .. } => run.count > 0,
@@ -248,8 +249,8 @@ fn needs_files(message: &Message) -> bool {
     }
 }
 
-/// A replica that may not serve reads must not report "not found" or a cookie mismatch either:
-/// another replica may have a newer version by now.
+/// Replaces "not found" and cookie mismatch outcomes by a refusal. A replica that may not serve
+/// reads must not report them, because another replica may have a newer version by now.
 fn refuse_stale_outcomes(volume: &Volume, batch: &Batch, outcomes: &mut [Outcome]) {
     for (index, outcome) in outcomes.iter_mut().enumerate() {
         let depends_on_state =

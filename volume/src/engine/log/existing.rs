@@ -19,7 +19,7 @@ use crate::{
     format::{DecodeError, HEAD_LEN, Head, NeedleHeader, RowSize, Tail},
 };
 
-/// The version that a write would replace.
+/// The current version of a needle, which a write would replace.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::engine) struct Existing {
     pub(super) size: RowSize,
@@ -29,7 +29,7 @@ pub(in crate::engine) struct Existing {
 }
 
 impl Existing {
-    /// The version in an uncommitted record.
+    /// Describes the needle version in an appended but uncommitted record.
     pub(super) fn of(record: &NewRecord) -> Self {
         let NewRecord { row, cookie, ts } = *record;
         Self { size: row.size, cookie, ts, is_committed: false }
@@ -45,15 +45,15 @@ pub(super) enum RecordError {
     /// The record has a different key.
     #[error("the needle's record is not at the offset stored in the volume index")]
     Other,
-    /// The record has the right key, but does not verify. Holds its head.
+    /// The record has the right key, but does not verify. The field is the record's first bytes.
     #[error("the needle's record in the volume file is corrupt")]
     Corrupt([u8; HEAD_LEN]),
 }
 
 impl Volume {
     /// The newest version of `key`, committed or not. Tombstones count, because their cookie still
-    /// protects the fid. An unreadable record is assumed to have the caller's `cookie`, unless its
-    /// remains show another.
+    /// protects the fid. A corrupt record is assumed to have the caller's `cookie`, unless its
+    /// header still shows another.
     pub(super) fn existing(&self, key: NeedleKey, cookie: Cookie) -> io::Result<Option<Existing>> {
         let located = {
             let published = self.published();
@@ -117,8 +117,8 @@ pub(super) fn read_ends(
     Ok(Existing { size: record.size, cookie, ts: tail.ts, is_committed: true })
 }
 
-/// The cookie of a corrupt record: `claimed`, if that differs from the stored one in one bit and
-/// the record verifies with it.
+/// Recovers the cookie of a corrupt record. Returns `claimed` if that differs from the stored
+/// cookie in one bit and the record verifies with it, and otherwise the stored cookie.
 fn cookie_of(
     volume: &Volume,
     mut head: [u8; HEAD_LEN],

@@ -13,15 +13,17 @@ use std::io::{self, IoSlice};
 
 use crate::disk::{VolumeFile, read_exact_at};
 
-/// The most zeros in one write. Up to this size they hardly lengthen the sync.
+/// The maximum number of zeros that one write preallocates. Up to this size they hardly lengthen
+/// the sync.
 const MAX_FILL_BYTES: u64 = 512 << 10;
-/// From this append size on, writing the bytes twice costs more than the metadata update.
+/// The append size from which nothing is preallocated, because writing the bytes twice costs more
+/// than the metadata update.
 const UNFILLED_FROM_BYTES: u64 = 128 << 10;
-/// Preallocation ends at a multiple of this.
+/// The alignment of the end of the preallocated zeros.
 const PAGE_BYTES: u64 = 4 << 10;
 static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
 
-/// How far the file is preallocated.
+/// Tracks how far a volume file is preallocated with zeros.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(in crate::engine) struct FillAhead {
     filled_to: u64,
@@ -30,7 +32,7 @@ pub(in crate::engine) struct FillAhead {
 }
 
 impl FillAhead {
-    /// The state of a file whose last record ends at its length, `len`.
+    /// The state of a file of `len` bytes without preallocation.
     pub(in crate::engine) fn at_rest(len: u64) -> Self {
         Self { filled_to: len, busy_from: len }
     }

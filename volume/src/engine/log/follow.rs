@@ -13,13 +13,14 @@ use crate::{
     format::IndexRow,
 };
 
-/// A place between two records.
+/// A position between two records of a volume's log, valid on every replica.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct LogPosition {
     /// The index of the next record.
     pub(crate) next: LogIndex,
-    /// Identifies all that precedes it: the epoch of the last record. A restored volume begins a new log after
-    /// its needles, so at the start of a log this is the file offset.
+    /// Identifies the log's history up to this position: the epoch of the preceding record. At the
+    /// start of a log it is the file offset instead, because a restored volume begins a new log
+    /// after its needles.
     pub(crate) history: u64,
 }
 
@@ -34,19 +35,20 @@ pub(crate) enum Gap {
 
 /// The committed records after a position.
 pub(crate) struct LogPage {
-    /// The record before the position, if this replica has it. A directory that was rolled back repeats its
-    /// epochs, so only this record tells its histories apart.
+    /// The record before the requested position, if this replica has it. A directory that was
+    /// rolled back repeats its epochs, so only this record tells its histories apart.
     pub(crate) previous: Option<(IndexRow, Located)>,
     pub(crate) records: Vec<(IndexRow, Located)>,
-    /// The position after them.
+    /// The position after the last record of this page.
     pub(crate) end: LogPosition,
     /// The index after the last record that readers of this replica see.
     pub(crate) committed: LogIndex,
-    /// Whether this replica has further records, whose fate it does not know yet.
+    /// Whether this replica has further records that it does not yet know to be committed.
     pub(crate) has_uncommitted: bool,
 }
 
-/// At most `limit` records from `position` on; without one, the empty page at the log's end. Blocks on the disk.
+/// Reads at most `limit` committed records from `position` on. Without a position, returns an empty
+/// page at the log's end. Blocks on the disk.
 pub(crate) fn follow(
     volume: &Volume,
     position: Option<LogPosition>,
@@ -84,7 +86,8 @@ fn position_at(log: &Log, next: LogIndex) -> LogPosition {
     LogPosition { next, history: epoch.map_or(log.start.offset, |epoch| epoch.0) }
 }
 
-/// The index file ends with one row for each committed record, in log order.
+/// Looks up `count` committed records from log index `first` on. This relies on the index file
+/// ending with one row for each committed record, in log order.
 fn locate(
     volume: &Volume,
     log: &Log,

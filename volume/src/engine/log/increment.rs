@@ -1,6 +1,7 @@
-//! What a backup's copy of a volume lacks: the committed records after its cursor, or the whole files.
+//! Computes what a backup's copy of a volume lacks: the committed records after its cursor, or the
+//! whole files.
 //!
-//! Neither is given to a copy that has records which this volume has lost.
+//! Neither is sent to a backup that has records which this volume has lost.
 
 use std::{io, ops::Range, sync::Arc};
 
@@ -15,34 +16,36 @@ use crate::{
     engine::volume::Volume,
 };
 
-/// A response to a backup.
+/// The response to a backup's request for a volume's new data: a header, and the file ranges to
+/// send.
 pub(crate) struct Increment {
     pub(crate) header: TailHeader,
-    /// What follows the header, in order.
+    /// The file ranges that follow the header, in order.
     pub(crate) ranges: Vec<(Arc<dyn VolumeFile>, Range<u64>)>,
 }
 
-/// The committed part of a volume. Appends and compactions do not change it, so it is read without a lock.
+/// A snapshot of the committed part of a volume. Appends and compactions do not change it, so it is
+/// read without a lock.
 pub(crate) struct Committed {
     snapshot: Snapshot,
     dat: Arc<dyn VolumeFile>,
     idx: Arc<dyn VolumeFile>,
-    /// None if the index file lacks rows.
+    /// The digest of the live needles. `None` if the index file is broken and lacks rows.
     digest: Option<u64>,
-    /// The end of the log, with the uncommitted records.
+    /// The end of the log, including the uncommitted records.
     pub(crate) appended: LogIndex,
 }
 
-/// How a volume relates to a copy.
+/// How a volume's log relates to a backup's copy of it.
 enum Descent {
-    /// The copy lacks exactly the records from this offset on.
+    /// The backup lacks exactly the records from this file offset on.
     From(u64),
     Compacted,
     Diverged,
 }
 
 impl Committed {
-    /// Blocks while a batch is written.
+    /// Takes a snapshot of the committed part of `volume`. Blocks while a batch is written.
     pub(crate) fn of(volume: &Volume) -> io::Result<Self> {
         let log = volume.try_lock_log()?;
         let (mut snapshot, [dat, idx]) = Snapshot::of(volume, &log)?;
@@ -60,7 +63,7 @@ impl Committed {
         self.snapshot.log.end
     }
 
-    /// Blocks on the disk.
+    /// Works out what the backup that sent `request` lacks. Blocks on the disk.
     pub(crate) fn increment(self, request: &TailRequest) -> io::Result<Increment> {
         let Snapshot { dat_len, idx_len, .. } = self.snapshot;
         let descent = request.copy.map_or(Ok(Descent::Compacted), |copy| self.descent(&copy))?;
@@ -95,7 +98,8 @@ impl Committed {
         let (Descent::Diverged, Some((len, ending))) = (&by_log, copy.file) else {
             return Ok(by_log);
         };
-        // A restored volume has a new log, but has lost nothing if its file begins with the copy.
+        // A restored volume has a new log, but has lost nothing if its file begins with the
+        // backup's copy.
         let log_start = self.snapshot.file.log.offset;
         if len > log_start || self.ending_at(len)? != Some(ending) {
             return Ok(Descent::Diverged);
@@ -122,7 +126,8 @@ impl Committed {
         Ok(Descent::From(offset))
     }
 
-    /// The index file ends with one row for each committed record, in log order.
+    /// The file offset of the record at log index `index`. This relies on the index file ending
+    /// with one row for each committed record, in log order.
     fn offset_of(&self, index: LogIndex) -> io::Result<u64> {
         if index == self.end() {
             return Ok(self.snapshot.dat_len);
@@ -132,7 +137,8 @@ impl Committed {
         Ok(idx.row_before_end(self.end().0 - index.0)?.offset.as_bytes())
     }
 
-    /// None if no record can end at this offset.
+    /// The checksum of the bytes just before `offset`, which identifies the record that ends there.
+    /// `None` if no record can end at this offset.
     fn ending_at(&self, offset: u64) -> io::Result<Option<u32>> {
         let mut bytes = [0; ENDING_BYTES];
         if !(ENDING_BYTES as u64..=self.snapshot.dat_len).contains(&offset) {
@@ -143,7 +149,7 @@ impl Committed {
     }
 }
 
-/// Whether both are known, and differ.
+/// Whether both values are known, and differ.
 fn contradicts<T: PartialEq>(one: Option<T>, other: Option<T>) -> bool {
     one.zip(other).is_some_and(|(one, other)| one != other)
 }

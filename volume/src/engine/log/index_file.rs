@@ -19,16 +19,16 @@ use crate::{
     format::{CURRENT_VERSION, IndexRow, OffsetWidth},
 };
 
-/// Rows are loaded in pieces of this many, so that a large index needs no buffer of its size.
+/// The number of index rows loaded by one read, so that a large index needs no buffer of its size.
 const ROWS_PER_READ: usize = 1 << 16;
 
 /// An index file, with the length and the checksum of its rows.
 #[derive(Debug)]
 pub struct IndexFile {
-    /// Closed from a checkpoint until the next append: file descriptors are limited, and most
-    /// volumes are idle.
+    /// The open file. `None` from a checkpoint until the next append, because file descriptors are
+    /// limited and most volumes are idle.
     file: Option<Arc<dyn VolumeFile>>,
-    /// The file as it was closed.
+    /// The file's inode and length when it was closed, to detect that it was replaced since.
     closed_as: Option<FileStamp>,
     width: OffsetWidth,
     len: u64,
@@ -36,8 +36,8 @@ pub struct IndexFile {
 }
 
 impl IndexFile {
-    /// The index in the first `len` bytes of `file`, whose CRC-32C is `crc`. Later bytes are
-    /// overwritten by appends, or removed by [`IndexFile::trim`].
+    /// Wraps the index rows in the first `len` bytes of `file`, whose CRC-32C is `crc`. Later bytes
+    /// are overwritten by appends, or removed by [`IndexFile::trim`].
     pub fn over(file: Arc<dyn VolumeFile>, width: OffsetWidth, len: u64, crc: u32) -> Self {
         Self { file: Some(file), closed_as: None, width, len, crc }
     }
@@ -62,7 +62,7 @@ impl IndexFile {
         Ok(())
     }
 
-    /// Whether the path of the index of `volume` no longer names this file.
+    /// Whether the `.idx` file of `volume` was removed, moved or replaced.
     pub(in crate::engine) fn is_displaced(&self, volume: &Volume) -> bool {
         let disk = &**volume.dir.files();
         let path = volume.name.idx(volume.dir.path());
@@ -124,12 +124,12 @@ impl IndexFile {
         self.file.as_ref().map_or(Ok(()), |file| file.sync_data())
     }
 
-    /// Length in bytes.
+    /// The length of the index in bytes.
     pub fn len(&self) -> u64 {
         self.len
     }
 
-    /// Whether it has no row.
+    /// Whether the index has no rows.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }

@@ -57,7 +57,7 @@ pub(in crate::engine) use self::{
 };
 pub(crate) use self::{increment::Committed, progress::report_receiving};
 
-// Released names.
+// Former names, kept because they were released.
 pub use self::{
     outbox::{Job as Errand, Outgoing as Parcel, SendQueue as Line},
     queue::Incoming as Heard,

@@ -21,11 +21,11 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{disk::VolumeFile, replica::Message};
 
-/// The limit of one send queue. A catch-up queues one message for each epoch that the other replica
-/// missed.
+/// The maximum number of messages in one send queue. A catch-up queues one message for each epoch
+/// that the other replica missed.
 const MAX_QUEUED_MESSAGES: usize = 64 << 10;
-/// The limit of suspect needles awaiting verification. Others are reported again by their next read
-/// or scrub.
+/// The maximum number of possibly corrupt needles that await verification. Further ones are
+/// reported again by their next read or scrub.
 const MAX_SUSPECTS: usize = 1_024;
 
 /// A replication message to send, and the location of its records if it has any.
@@ -42,8 +42,8 @@ pub struct Records {
     pub range: Range<u64>,
 }
 
-/// The ordered messages of one volume to one server. Dropping it loses them, and the volume then
-/// needs a new epoch.
+/// The ordered replication messages of one volume to one server. Dropping the queue loses them, and
+/// the volume then needs a new epoch.
 #[derive(Debug)]
 pub struct SendQueue {
     pub volume: VolumeId,
@@ -74,7 +74,7 @@ struct QueueSender {
     backlog: Arc<Backlog>,
 }
 
-/// Work that involves another server.
+/// Network work that a volume hands to the replication layer.
 #[derive(Debug)]
 pub enum Job {
     /// Send the messages of this queue.
@@ -86,8 +86,8 @@ pub enum Job {
     Mend { volume: VolumeId, suspect: Option<NeedleKey> },
 }
 
-/// Accepts jobs from all volumes. It never blocks, and holds little memory: messages refer to
-/// records by their file range.
+/// Accepts network jobs from all volumes. It never blocks, and holds little memory: messages refer
+/// to records by their file range.
 #[derive(Debug)]
 pub struct Outbox {
     queues: Mutex<HashMap<(VolumeId, ServerId), QueueSender>>,

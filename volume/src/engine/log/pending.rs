@@ -20,16 +20,17 @@ use crate::format::{IndexRow, Offset};
 
 #[derive(Debug, Default)]
 pub(in crate::engine) struct Pending {
-    /// In log order.
+    /// The appended but uncommitted records, in log order.
     records: VecDeque<NewRecord>,
     load: Load,
-    /// The count of the volume's progress, and when it was first seen while records waited.
+    /// The last seen value of the volume's progress counter, and when that value was first seen
+    /// while records were waiting.
     since: Option<(u64, BootTime)>,
     waiters: VecDeque<Waiter>,
     buffers: Vec<KeptBuffers>,
 }
 
-/// How much is uncommitted.
+/// The amount of uncommitted data, with large and small records counted separately.
 #[derive(Clone, Copy, Debug, Default)]
 struct Load {
     large_records: usize,
@@ -52,7 +53,8 @@ impl Load {
     }
 }
 
-/// The buffers from which a batch is sent to another member.
+/// Keeps a batch's upload buffers alive, so that the batch can be sent to other members from
+/// memory.
 #[derive(Debug)]
 struct KeptBuffers {
     /// The log index after the batch.
@@ -61,7 +63,7 @@ struct KeptBuffers {
     _records: Arc<BufferedRecords>,
 }
 
-/// An appended record.
+/// A record that is appended but not yet committed.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct NewRecord {
     pub(super) row: IndexRow,
@@ -90,13 +92,13 @@ impl Pending {
         self.records.extend(records.into_iter().inspect(|record| self.load.add(record)));
     }
 
-    /// Which writes may be appended after these records.
+    /// Which kinds of writes may be appended now, given how much is uncommitted.
     pub(super) fn window(&self) -> Window {
         Window::after(self.load.large_records, self.load.small_bytes)
     }
 
-    /// How long records have waited while `progress` stayed the same, counted from the first call
-    /// that saw it.
+    /// How long uncommitted records have waited without a change of the counter `progress`,
+    /// measured from the first call that saw its value.
     pub(super) fn stalled_for(&mut self, progress: u64, now: BootTime) -> Duration {
         if self.records.is_empty() {
             self.since = None;
@@ -121,7 +123,8 @@ impl Pending {
         self.buffers.push(KeptBuffers { until, since: now, _records: records });
     }
 
-    /// Frees the buffers that were kept for `limit`. Their records are then sent from the file.
+    /// Frees the upload buffers that have been kept for `limit` or longer. Their records are then
+    /// sent from the file.
     pub(super) fn expire_buffers(&mut self, now: BootTime, limit: Duration) {
         self.buffers.retain(|kept| now.since(kept.since) < limit);
     }

@@ -1,8 +1,8 @@
-//! Decides how long a replicated write is waited for.
+//! Decides how long a client waits for a replicated write.
 //!
 //! Only the lack of progress counts, never the time in a queue: on a slow link, a write may wait
-//! for minutes behind others. Progress is a commit, or a follower's report that a long message
-//! is still arriving. What the primary has sent proves nothing, because socket buffers accept
+//! for minutes behind others. Progress is a commit, or a follower's report that a long message is
+//! still arriving. What the primary has sent proves nothing, because socket buffers accept
 //! megabytes for a frozen server, and hide them on a slow link.
 
 use std::{
@@ -20,15 +20,18 @@ use crate::{
 
 /// The interval at which a waiting client checks for progress.
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// The limit once the masters have excluded a member. It covers a quick restart of that member.
+/// How long a write waits without progress once the masters have excluded a member. It covers a
+/// quick restart of that member.
 const LIMIT_WITHOUT_MEMBER: Duration = Duration::from_secs(3);
-/// The limit while the volume waits for a new epoch with the same members.
+/// How long a write waits without progress while the volume awaits a new epoch with the same
+/// members.
 const LIMIT_BETWEEN_EPOCHS: Duration = Duration::from_secs(10);
-/// The limit while the volume seems to work. Its writer thread detects a stalled member sooner,
-/// unless that thread hangs itself.
+/// How long a write waits without progress while the volume seems to work. The writer thread
+/// detects a stalled member sooner, unless that thread hangs itself.
 const LIMIT: Duration = Duration::from_secs(30);
 
-/// Counts a volume's steps towards its next commit.
+/// A counter that rises whenever a volume makes progress on its writes, so that waiting clients can
+/// detect a stall.
 #[derive(Debug, Default)]
 pub(in crate::engine) struct Progress(AtomicU64);
 
@@ -42,7 +45,8 @@ impl Progress {
     }
 }
 
-/// An acknowledgement of no record. The protocol ignores it, and so do earlier releases.
+/// The message with which a follower reports that a long message is still arriving. It acknowledges
+/// no record, so the protocol ignores it, and so do earlier releases.
 const STILL_RECEIVING: MessageBody = MessageBody::Stored { end: LogIndex(0) };
 
 /// Tells server `to` that more bytes of its current message have arrived.
@@ -51,14 +55,15 @@ pub(crate) fn report_receiving(volume: &Volume, to: ServerId) {
     volume.shared.outbox.send(volume.id(), to, Outgoing { message, records: None });
 }
 
-/// Counts such a report from another member as progress.
+/// Counts `message` as progress if it reports that another member is still receiving a long
+/// message.
 pub(super) fn note_message(volume: &Volume, message: &Message) {
     if message.word == STILL_RECEIVING {
         volume.progress.advance();
     }
 }
 
-/// The timeout of one waiting client.
+/// Times out one client's write when its volume has made no progress for too long.
 pub(super) struct StallTimer<'a> {
     volume: &'a Volume,
     seen: u64,
@@ -70,7 +75,7 @@ impl<'a> StallTimer<'a> {
         Self { volume, seen: volume.progress.count(), stalled_for: Duration::ZERO }
     }
 
-    /// Whether to give up, after waiting for a further `waited`.
+    /// Adds `waited` to the time without progress, and returns whether the client should give up.
     pub(super) fn has_expired(&mut self, waited: Duration) -> bool {
         let seen = std::mem::replace(&mut self.seen, self.volume.progress.count());
         self.stalled_for =

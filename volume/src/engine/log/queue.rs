@@ -12,11 +12,13 @@ use super::{
 };
 use crate::replica::Message;
 
-/// The queue limit, in writes. Their bytes are limited by the upload budget.
+/// The maximum number of queued writes for one volume. Their bytes are limited by the upload
+/// budget.
 const MAX_QUEUED: usize = 16 << 10;
-/// The limit of queued replication messages: enough for those that arrive during one sync.
+/// The maximum number of queued replication messages: enough for those that arrive during one sync.
 const MAX_INCOMING: usize = 32;
-/// Only the batches of a slow disk wait longer than this for their writes.
+/// The batching delay above which the disk counts as slow. The writer thread then also waits for a
+/// full batch after it has been idle.
 const LONG_DELAY: Duration = Duration::from_millis(6);
 
 /// The result of one write.
@@ -32,7 +34,8 @@ pub struct Queue {
 struct QueueState {
     waiting: Waiting,
     incoming: Vec<Incoming>,
-    /// While the thread sleeps: the number of queued writes at which to wake it.
+    /// The number of queued writes at which to wake the writer thread. `None` while the thread is
+    /// not asleep.
     wakes_at: Option<usize>,
     has_thread: bool,
     is_closed: bool,
@@ -117,14 +120,15 @@ impl Queue {
         self.state.lock().is_closed
     }
 
-    /// The receiver checks this before it queues a message, which gives the sender backpressure.
+    /// Whether the queue has space for another replication message. The receiver checks this first,
+    /// which gives the sender backpressure.
     pub(in crate::engine) fn can_take_incoming(&self) -> bool {
         self.state.lock().incoming.len() < MAX_INCOMING
     }
 
-    /// Waits up to `delay` for `expected` writes, and if nothing is queued then, up to `idle` for
-    /// anything. Replication messages go before writes. Writes outside `window` stay queued, unless
-    /// the queue is closed.
+    /// Returns the writer thread's next work. Waits up to `delay` for `expected` writes, and if
+    /// nothing is queued then, up to `idle` for anything. Replication messages go before writes.
+    /// Writes that `window` does not admit stay queued, unless the queue is closed.
     pub(super) fn next(
         &self,
         window: Window,
@@ -137,7 +141,8 @@ impl Queue {
         self.sleep(&mut state, window, expected, delay);
         if state.waiting.admitted(window) == 0 && state.incoming.is_empty() {
             self.sleep(&mut state, window, 1, idle);
-            // S3's writers return late, but together. The first must not make the others wait for a slow sync.
+            // S3 clients send their next writes late, but together. Wait for them all, or the first
+            // would make the others wait for a slow sync.
             if delay > LONG_DELAY && state.waiting.admitted(window) > 0 {
                 self.sleep(&mut state, window, expected, delay);
             }
@@ -186,7 +191,8 @@ impl Queue {
         self.state.lock().waiting.len()
     }
 
-    /// Lets the thread exit, unless something was queued meanwhile. Returns whether it may.
+    /// Lets the writer thread exit, unless something was queued meanwhile. Returns whether it may
+    /// exit.
     pub(super) fn try_end(&self) -> bool {
         let mut state = self.state.lock();
         let may_end = state.waiting.is_empty() && state.incoming.is_empty();

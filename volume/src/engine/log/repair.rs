@@ -22,12 +22,13 @@ use dulse_shared::{
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BadRecord {
     pub key: NeedleKey,
-    /// Its length in bytes.
+    /// The record's length in bytes.
     pub len: u64,
-    /// Its timestamp, if still readable, which identifies the version.
+    /// The record's timestamp, which identifies the needle's version. `None` if it is no longer
+    /// readable.
     pub ts: Option<Ts>,
-    /// The epoch of its replica. Without a timestamp, only members of the same epoch know which
-    /// version is meant.
+    /// The current epoch of the replica that has the corrupt record. Without a timestamp, only
+    /// members of the same epoch know which version is meant.
     pub epoch: Epoch,
 }
 
@@ -42,7 +43,8 @@ pub fn bad_record(volume: &Volume, key: NeedleKey) -> Option<BadRecord> {
     is_bad.then_some(BadRecord { key, len, ts, epoch })
 }
 
-/// Locates the same version of the record in this replica, if it is intact here.
+/// Locates this replica's copy of another replica's corrupt record `bad`. `None` unless the copy is
+/// intact and the same version.
 pub fn intact_record(volume: &Volume, bad: &BadRecord) -> io::Result<Option<Records>> {
     let BadRecord { key, len, ts, epoch } = *bad;
     let Some(found) = volume.locate(key) else { return Ok(None) };

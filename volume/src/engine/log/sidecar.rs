@@ -2,8 +2,9 @@
 //!
 //! `<base>.dulse` is one line of JSON and one line with its CRC-32C, and is replaced atomically. It
 //! records the cluster, the last accepted configuration (whose epoch is the fence), the epoch
-//! history of the log, and the checkpoint. From feature level 5 on, it also has the replica's
-//! standing. An invalid sidecar counts as absent.
+//! history of the log, and the checkpoint. From feature level 5 on, it also records how far the log
+//! is known to be committed, and whether the replica was stale. An invalid sidecar counts as
+//! absent.
 
 use std::{io, path::Path};
 
@@ -20,8 +21,8 @@ use crate::{
     replica::{EpochHistory, StoredStanding},
 };
 
-/// The format that is written. Format 1 lacks the fields that have defaults. A higher format comes
-/// from a newer release, and the volume is then not opened.
+/// The sidecar format that this program writes. Format 1 lacks the fields that have defaults. A
+/// higher format comes from a newer release, and the volume is then not opened.
 const SIDECAR_VERSION: u32 = 2;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -36,7 +37,8 @@ pub struct Sidecar {
     pub has_expired: bool,
     #[serde(flatten)]
     pub file: FileFacts,
-    /// Replaces `file` once a compaction's output has been swapped in.
+    /// The entry for the output of a running compaction. It replaces `file` once the new files have
+    /// been swapped in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<FileFacts>,
 }
@@ -46,9 +48,9 @@ pub struct Sidecar {
 pub struct FileFacts {
     #[serde(rename = "generation")]
     pub revision: u16,
-    /// Records from this offset on were written by dulse, and have checksums in their padding.
+    /// The offset from which records were written by dulse, and so have checksums in their padding.
     pub own_from: u64,
-    /// Where the log begins. The records before it are those that a compaction kept.
+    /// Where the log begins in the file. The records before it are those that a compaction kept.
     #[serde(default)]
     pub log: LogStart,
     pub checkpoint: Checkpoint,
@@ -73,27 +75,29 @@ pub struct LogStart {
 /// A point up to which `.dat` and `.idx` are known to agree and to be durable.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Checkpoint {
-    /// Bytes of `.dat` covered.
+    /// The length of `.dat` that the checkpoint covers, in bytes.
     pub dat_len: u64,
     /// The log index of the record at `dat_len`.
     #[serde(default)]
     pub index: LogIndex,
-    /// Bytes of `.idx` covered.
+    /// The length of `.idx` that the checkpoint covers, in bytes.
     pub idx_len: u64,
-    /// CRC-32C of those bytes of `.idx`.
+    /// The CRC-32C of the first `idx_len` bytes of `.idx`.
     pub idx_crc32c: u32,
     pub live_needles: u64,
     /// Total length of the live records.
     pub live_bytes: u64,
-    /// Needles overwritten or deleted.
+    /// The number of needle versions that were overwritten or deleted.
     pub garbage_needles: u64,
-    /// The highest timestamp covered.
+    /// The highest timestamp of the records that the checkpoint covers.
     pub max_ts: Ts,
-    /// Seconds since 1970 of the last write covered; 0 if there was none.
+    /// The time of the last write before the checkpoint, in seconds since 1970; 0 if there was
+    /// none.
     pub modified_at_secs: u64,
 }
 
-/// A sidecar with the field that the released type lacks.
+/// A sidecar as it is serialized, with the `standing` field that cannot be added to the released
+/// `Sidecar` type.
 #[derive(Serialize)]
 struct Extended<'a> {
     #[serde(flatten)]
@@ -108,7 +112,7 @@ pub enum Found {
     Sidecar(Box<Sidecar>),
     /// There is no valid sidecar. Holds the reason if a file exists.
     Absent(Option<String>),
-    /// The sidecar has this newer format.
+    /// The sidecar was written by a newer release, in this format version.
     Newer(u32),
 }
 
@@ -147,7 +151,7 @@ impl Checkpoint {
 }
 
 impl Sidecar {
-    /// A sidecar with no epoch history and no compaction in progress.
+    /// Creates a sidecar with no epoch history and no compaction in progress.
     pub fn new(cluster: ClusterId, config: VolumeConfig, file: FileFacts) -> Self {
         let history = EpochHistory::default();
         let version = SIDECAR_VERSION;
@@ -220,7 +224,7 @@ impl Sidecar {
         self.config.id == name.id && self.config.collection == name.collection
     }
 
-    /// Replaces the file, durably.
+    /// Durably and atomically replaces the volume's sidecar file.
     pub fn write(&self, disk: &dyn Disk, dir: &Path, name: &VolumeName) -> io::Result<()> {
         self.write_with(None, disk, dir, name)
     }
@@ -236,7 +240,8 @@ impl Sidecar {
     }
 }
 
-/// The standing in a volume's sidecar, if that is valid and has one.
+/// Reads from a volume's sidecar how far its log is known to be committed, and whether the replica
+/// was stale. `None` if the sidecar is missing or invalid, or lacks that field.
 pub(crate) fn read_standing(
     disk: &dyn Disk,
     dir: &Path,

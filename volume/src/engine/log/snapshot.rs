@@ -16,10 +16,11 @@ use crate::{
     replica::LogExtent,
 };
 
-/// The metadata that accompanies the transferred files.
+/// The metadata that accompanies a volume's files when they are transferred to another replica or a
+/// backup.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Snapshot {
-    /// Lengths of the files, in bytes.
+    /// The length of `.dat` in bytes. `idx_len` is that of `.idx`.
     pub dat_len: u64,
     pub idx_len: u64,
     /// Whether the index has 5-byte offsets.
@@ -33,8 +34,9 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
-    /// Like [`Volume::snapshot`], with index rows for the uncommitted records too. Without its row, the
-    /// receiver cannot tell the key and the length of a record whose header is corrupt.
+    /// Takes a snapshot like [`Volume::snapshot`], but with index rows for the uncommitted records
+    /// too. Without its row, the receiver cannot tell the key and the length of a record whose
+    /// header is corrupt.
     pub fn with_pending_rows(volume: &Volume) -> io::Result<(Self, [Arc<dyn VolumeFile>; 2])> {
         let log = volume.log();
         let (mut snapshot, [dat, file]) = Self::of(volume, &log)?;
@@ -70,8 +72,8 @@ impl Snapshot {
 }
 
 impl Volume {
-    /// A snapshot, and the `.dat` and `.idx` files. Appends do not change their bytes up to the
-    /// snapshot's lengths.
+    /// Takes a snapshot of the volume, and returns it with the `.dat` and `.idx` files. Appends do
+    /// not change their bytes up to the snapshot's lengths.
     pub fn snapshot(&self) -> io::Result<(Snapshot, [Arc<dyn VolumeFile>; 2])> {
         Snapshot::of(self, &self.log())
     }

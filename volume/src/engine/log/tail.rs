@@ -26,7 +26,8 @@ use crate::{
     replica::{Message, MessageBody},
 };
 
-/// Shorter records cost less to read back together.
+/// The minimum record length for sending a batch from its upload buffers. Shorter records cost less
+/// to read back from the file together.
 const SENT_FROM_BUFFER_BYTES: u64 = 64 << 10;
 
 impl Log {
@@ -79,8 +80,8 @@ impl Log {
         Ok(())
     }
 
-    /// Tells readers which needles have an uncommitted version, starting at position `number` in
-    /// `pending`.
+    /// Tells readers which needles have an uncommitted version, for the records from position
+    /// `number` in `pending` on.
     fn publish_uncommitted(&self, volume: &Volume, number: usize) {
         let first = self.indexed.0 + number as u64;
         let newer = self.pending.records().skip(number).zip(first..).map(|(record, index)| {
@@ -88,7 +89,8 @@ impl Log {
         });
         let mut published = volume.published.write();
         published.newer.extend(newer);
-        // These may be committed elsewhere, so the masters must not take the replica for empty or older.
+        // These records may be committed elsewhere, so update the time of the last write: the
+        // masters must not take this replica for empty or older.
         self.pending
             .records()
             .skip(number)
@@ -105,13 +107,15 @@ impl Log {
         let start = self.end;
         let dat = volume.published().dat.clone();
         if self.fill.is_beyond(start) && records.iter().any(|record| record.is_direct()) {
-            // A write bypasses the page cache only at the end of the file.
+            // Drop the preallocated zeros, because a write bypasses the page cache only at the end
+            // of the file.
             if let Err(error) = dat.truncate(start) {
                 return Err(self.roll_back(volume, AppendError::Volume(error)));
             }
             self.fill = FillAhead::at_rest(start);
         }
-        // A repair has claimed only its records, and the next repair may need the rest of the disk.
+        // A replica under repair has claimed space only for its records, and the next repair may
+        // need the rest of the disk.
         let may_preallocate = !volume.dir.is_low() && self.repair_claim.is_none();
         let zeros = if may_preallocate { self.fill.zeros_after(start, end) } else { 0 };
         volume.dir.take_room(zeros);
@@ -145,8 +149,8 @@ impl Log {
         failure
     }
 
-    /// Verifies `count` replicated records, which will be appended: the sender may have read them
-    /// from a corrupt file.
+    /// Verifies that `records` holds exactly `count` valid records before they are appended,
+    /// because the sender may have read them from a corrupt file.
     fn verify_replicated(
         &self,
         volume: &Volume,
@@ -175,7 +179,7 @@ impl Log {
         )))
     }
 
-    /// Makes all appended records durable. A failure fails the volume.
+    /// Makes all appended records durable. If the sync fails, the volume is marked as failed.
     pub(super) fn sync(&self, volume: &Volume) -> Result<(), Failure> {
         let before_sync = volume.clock().boot();
         let dat = volume.published().dat.clone();
@@ -202,7 +206,7 @@ impl Log {
         if !self.idx_is_broken {
             let rows = self.pending.records().take(count).map(|record| record.row);
             if let Err(error) = self.idx.reopen(volume).and_then(|()| self.idx.append(rows)) {
-                // Restoring a displaced index adds the missing rows.
+                // If the index file was removed or replaced, its restore adds the missing rows.
                 if !self.probe_files(volume) {
                     volume.fail("writing the index file", &error);
                 }
@@ -257,8 +261,8 @@ impl Log {
         Ok(())
     }
 
-    /// The volume file, overlaid with the payload's buffers if the page cache lacks its records, or if they are
-    /// long enough to be sent one by one.
+    /// The source from which to send a batch: the volume file, overlaid with the upload buffers if
+    /// the records bypassed the page cache or are all long enough to be sent one by one.
     fn file_to_send(&mut self, volume: &Volume, payload: &Payload<'_>) -> Arc<dyn VolumeFile> {
         let dat = volume.published().dat.clone();
         let Payload::Writes(batch) = payload else { return dat };
@@ -286,8 +290,8 @@ impl Log {
         Ok(row.offset.as_bytes())
     }
 
-    /// Truncates the log at `end`. The first member lacks the later records, so none was committed,
-    /// unless that member restarted on an old copy of its disk.
+    /// Truncates the log at `end` to match the epoch's first member. That member lacks the later
+    /// records, so none of them was committed, unless it restarted on an old copy of its disk.
     pub(super) fn truncate(&mut self, volume: &Volume, end: LogIndex) -> Result<(), Failure> {
         self.truncate_files(volume, end).map_err(|error| {
             volume.fail("truncating unreplicated records", &error);
@@ -317,8 +321,8 @@ impl Log {
         Ok(())
     }
 
-    /// Saves the truncated bytes to the trash. If no replica kept running, the one that is
-    /// truncated may have had the newest data.
+    /// Saves the bytes from offset `len` on to the trash before they are truncated. If no replica
+    /// kept running, this one may have had the newest data.
     fn save_truncated(&self, volume: &Volume, len: u64) -> io::Result<()> {
         let dat = volume.published().dat.clone();
         let mut bytes = FileRange::new(&*dat, len..self.end);
@@ -345,7 +349,8 @@ impl Log {
         (published.map, published.counters) = (map, counters);
         (published.end, published.log_end) = (len, end);
         drop(published);
-        // Before the file is truncated, so that no checkpoint covers missing records.
+        // Write the checkpoint before the file is truncated, so that no checkpoint covers missing
+        // records.
         self.write_sidecar(volume)
     }
 }

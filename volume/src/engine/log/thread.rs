@@ -34,29 +34,35 @@ use super::{
 };
 use crate::engine::volume::Volume;
 
-/// The sync of a batch this large is dominated by its bytes, so adding more writes saves little.
+/// The size from which a batch counts as full. Its sync time is dominated by its bytes, so waiting
+/// for more writes saves little.
 const FULL_BATCH_BYTES: u64 = 1 << 20;
-/// The longest that unreplicated writes are delayed to share a sync.
+/// The maximum time for which unreplicated writes are delayed to share a sync, unless the disk is
+/// slow.
 const MAX_BATCH_DELAY: Duration = Duration::from_millis(2);
-/// On a slow disk, any write may be delayed by a quarter of a commit, up to this.
+/// The maximum batching delay on a slow disk, where a write may be delayed by a quarter of a
+/// commit's duration.
 const MAX_SLOW_BATCH_DELAY: Duration = Duration::from_millis(20);
-/// A replicated commit takes about this many times as long as its local part: a sync on each side, and the
-/// messages between them.
+/// The ratio of a replicated commit's duration to that of its local part. It includes a sync on
+/// each side, and the messages between them.
 const REPLICATED_COMMIT_FACTOR: u32 = 3;
-/// After a longer one, the next batch waits for the acknowledgements.
+/// The duration above which a commit counts as slow. The next batch then waits for the other
+/// members' acknowledgements.
 const SLOW_COMMIT: Duration = Duration::from_millis(5);
-/// A follower is considered stalled after this time without progress. One that waits for a slow disk says so.
+/// The time without progress after which a follower counts as stalled. A follower that waits for a
+/// slow disk reports that as progress.
 const REPLICA_TIMEOUT: Duration = Duration::from_secs(5);
-/// Extends `REPLICA_TIMEOUT` by one second for this many uncommitted bytes, which the follower has
-/// to write and sync.
+/// The slowest rate at which a follower is expected to write and sync. `REPLICA_TIMEOUT` grows by
+/// one second for this many uncommitted bytes.
 const SLOWEST_BYTES_A_SECOND: u64 = 16 << 20;
 /// How often the thread checks for a stalled follower while records are uncommitted.
 const IDLE_WITH_PENDING: Duration = Duration::from_millis(250);
-/// After this time, uncommitted records are sent from the file and no longer from memory.
+/// How long uncommitted records are kept in their upload buffers. After that they are sent from the
+/// file.
 const BUFFERS_KEPT_FOR: Duration = Duration::from_secs(10);
 /// The polling interval of `enqueue_all`.
 const PAUSE: Duration = Duration::from_millis(1);
-/// After this long without work, the thread trims and checkpoints the files, and exits.
+/// The idle time after which the writer thread trims and checkpoints the volume's files, and exits.
 const IDLE: Duration = Duration::from_secs(10);
 
 /// Queues a write for the volume's writer thread, and waits for its outcome.
@@ -116,7 +122,8 @@ fn commit_inline(
     Ok(receiver)
 }
 
-/// Like [`enqueue`] for several writes. Blocks, so it must not run on a runtime thread.
+/// Queues several writes like [`enqueue`], and returns their outcomes. Blocks, so it must not run
+/// on a runtime thread.
 pub(in crate::engine) fn enqueue_all(
     volume: &Arc<Volume>,
     writes: Vec<Write>,
@@ -173,7 +180,8 @@ pub fn close(volume: &Volume) {
 /// other's sync, which doubles the number of syncs.
 #[derive(Debug, Default)]
 struct Pace {
-    /// The writes that were unacknowledged or queued when the last batch ended. 0 means no wait.
+    /// The number of writes to wait for: those that were unacknowledged or queued when the last
+    /// batch ended. 0 means no wait.
     expected: usize,
     /// The duration of the last commit.
     commit: Duration,
@@ -191,7 +199,7 @@ impl Pace {
     fn delay(&self, is_replicated: bool) -> Duration {
         let factor = if is_replicated { REPLICATED_COMMIT_FACTOR } else { 1 };
         let delay = self.commit.min(MAX_BATCH_DELAY) * factor;
-        // A write that just misses a slow sync waits for two.
+        // Wait longer on a slow disk, where a write that just misses one sync has to wait for two.
         delay.max((self.commit / 4).min(MAX_SLOW_BATCH_DELAY))
     }
 }
@@ -253,8 +261,9 @@ fn run(volume: &Volume) {
     }
 }
 
-/// The other members sync at the same time, so their acknowledgements are about to arrive. Once the next sync had
-/// begun, they would wait for all of it.
+/// Processes replication messages until no record is uncommitted, for at most `limit`. The other
+/// members sync at the same time, so their acknowledgements are about to arrive, and would
+/// otherwise wait for the whole next sync.
 fn await_acknowledgements(volume: &Volume, limit: Duration) {
     let start = volume.clock().boot();
     while volume.log().pending.len() > 0 {

@@ -26,7 +26,7 @@ use crate::{
 
 /// The accepted writes of a batch, in log order.
 pub(super) struct Batch {
-    /// The file offset at which their records will end.
+    /// The file offset at which the batch's records will end.
     pub(super) end: u64,
     pub(super) records: Vec<Accepted>,
     /// The newest version of each key in the batch.
@@ -160,8 +160,9 @@ fn delete(
     Ok((RecordBytes::Tombstone(record), RowSize::Tombstone, cookie, written))
 }
 
-/// The size that a delete reports. An empty needle written by another program has no body, but
-/// reports its record length, because some clients read a size of 0 as "not found".
+/// Checks that `existing` can be deleted with `cookie`, and returns the size that the delete
+/// reports. An empty needle written by another program reports its record length, because some
+/// clients read a size of 0 as "not found".
 fn deletable(existing: Option<Existing>, cookie: Cookie) -> Result<u64, WriteError> {
     match existing {
         None | Some(Existing { size: RowSize::Tombstone, .. }) => Err(WriteError::NotFound),

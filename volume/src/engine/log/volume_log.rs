@@ -35,15 +35,16 @@ pub(in crate::engine) struct Log {
     pub(in crate::engine) last_ts: Ts,
     /// The file offset after the last record, committed or not.
     pub(in crate::engine) end: u64,
-    /// Records before this index are in the index file and the map.
+    /// The log index before which all records are in the index file and the map.
     pub(in crate::engine) indexed: LogIndex,
     pub(in crate::engine) pending: Pending,
-    /// Responses to send once the lock is released.
+    /// The responses to clients, which are sent once the log's lock is released.
     pub(in crate::engine) responses: Vec<(Client, Outcome)>,
     /// Whether records were appended since the last sync.
     pub(in crate::engine) is_sync_due: bool,
     pub(in crate::engine) idx: IndexFile,
-    /// Set after a failed write or sync of the index. The next start rebuilds what is missing.
+    /// Whether a write or sync of the index file has failed. The next start rebuilds what is
+    /// missing.
     pub(in crate::engine) idx_is_broken: bool,
     /// The preallocated zeros after the last record.
     pub(in crate::engine) fill: FillAhead,
@@ -52,9 +53,9 @@ pub(in crate::engine) struct Log {
     /// Whether the sidecar needs rewriting. After a failed replacement, either version may be on
     /// disk.
     pub(in crate::engine) sidecar_is_unknown: bool,
-    /// The sidecar as it was last written or read.
+    /// The sidecar file's inode, length and modification time when it was last written or read.
     pub(in crate::engine) sidecar_stamp: Option<FileStamp>,
-    /// When the volume's paths were last compared with its files.
+    /// When the volume last checked that its files are still in place.
     pub(in crate::engine) probed_at: BootTime,
     pub(in crate::engine) checkpointed_at: BootTime,
     /// When a master last sent the configuration.

@@ -9,7 +9,8 @@ use crate::{
     format::{DataLen, EncodeError, NewNeedle, TOMBSTONE_LEN},
 };
 
-/// About a millisecond of a disk's time.
+/// The size above which a write counts as large, and gets a batch of its own. It takes about a
+/// millisecond of a disk's time.
 pub(super) const LARGE_ABOVE_BYTES: u64 = 1 << 20;
 
 /// One client write.
@@ -20,20 +21,20 @@ pub enum Write {
     /// A needle to delete.
     Delete {
         key: NeedleKey,
-        /// The caller's proof that it was told the fid.
+        /// The fid's cookie, which proves that the caller knows the fid.
         cookie: Cookie,
     },
     /// Deletes one expired version of a needle. A newer version is left alone.
     Expire {
         key: NeedleKey,
         cookie: Cookie,
-        /// The timestamp of that version.
+        /// The timestamp of the expired version.
         written: Ts,
     },
 }
 
 impl Write {
-    /// The approximate number of bytes that it appends.
+    /// The approximate number of bytes that this write appends.
     pub fn weight(&self) -> u64 {
         match self {
             Self::Put(needle) => needle.data.data_len(),
@@ -41,12 +42,12 @@ impl Write {
         }
     }
 
-    /// Whether its data is in a spool file.
+    /// Whether the write's data is in a spool file instead of memory.
     pub fn is_spooled(&self) -> bool {
         matches!(self, Self::Put(needle) if needle.data.is_spooled())
     }
 
-    /// Whether writing and syncing it takes long enough to delay others.
+    /// Whether this write takes long enough to delay others: it is spooled, or above 1 MiB.
     pub(super) fn is_large(&self) -> bool {
         self.is_spooled() || self.weight() > LARGE_ABOVE_BYTES
     }
@@ -90,7 +91,7 @@ pub enum WriteError {
     /// The needle exceeds a limit of the file format.
     #[error(transparent)]
     Invalid(#[from] EncodeError),
-    /// The version that it would replace cannot be read.
+    /// The existing version of the needle, which the write would replace, cannot be read.
     #[error(
         "cannot read the existing needle from disk: {0}; try again, or run `dulse volume scrub`, \
          after which unreadable needles can be overwritten or deleted"
@@ -113,7 +114,8 @@ pub enum WriteError {
         "the write queue of volume {0} is full: try again, or request a new fid from the master"
     )]
     Overloaded(VolumeId),
-    /// The disk failed, or another replica did not acknowledge.
+    /// The write may or may not have taken effect: the disk failed, or another replica did not
+    /// acknowledge.
     #[error(
         "the outcome of the write to volume {0} is unknown: not every replica confirmed that it \
          was stored; repeat the request, or upload to a new fid"

@@ -3,30 +3,31 @@
 //! Number *n* of a run that starts at bit *s* is at bit *s + n × width*, lowest bit first, and may
 //! straddle two words. The width is 0 to 64. A run of width 0 takes no space, and reads as zeros.
 
-/// The bits that `value` needs.
+/// The number of bits needed to represent `value`.
 pub(super) fn width_of(value: u64) -> u8 {
     #[expect(clippy::cast_possible_truncation, reason = "at most 64")]
     let width = (u64::BITS - value.leading_zeros()) as u8;
     width
 }
 
-/// The highest number of a width.
+/// The largest number that fits in `width` bits.
 pub(super) fn highest(width: u8) -> u64 {
     u64::MAX.checked_shr(u64::BITS - u32::from(width)).unwrap_or(0)
 }
 
-/// The number at `bit`. Bits past the last word read as 0.
+/// Reads the `width`-bit number at bit offset `bit`. Bits past the last word read as 0.
 #[inline]
 pub(super) fn read(words: &[u64], bit: usize, width: u8) -> u64 {
     let word = bit / 64;
     let shift = bit % 64;
     let low = words.get(word).copied().unwrap_or(0) >> shift;
-    // In two steps, because a shift by 64 overflows.
+    // Shift in two steps, because a shift by 64 overflows.
     let high = (words.get(word + 1).copied().unwrap_or(0) << 1) << (63 - shift);
     (low | high) & highest(width)
 }
 
-/// Writes over the number at `bit`, which lies within `words`; `value` fits into the width.
+/// Overwrites the `width`-bit number at bit offset `bit`. The position must lie within `words`, and
+/// `value` must fit the width.
 pub(super) fn overwrite(words: &mut [u64], bit: usize, width: u8, value: u64) {
     if width == 0 {
         return;
@@ -41,22 +42,22 @@ pub(super) fn overwrite(words: &mut [u64], bit: usize, width: u8, value: u64) {
     }
 }
 
-/// Packs numbers consecutively.
+/// Packs numbers of given bit widths consecutively into 64-bit words.
 #[derive(Debug)]
 pub(super) struct Packer {
     words: Vec<u64>,
-    /// The word being filled, and the number of its bits in use.
+    /// The word being filled. `filled` is the number of its bits in use.
     open: u64,
     filled: usize,
 }
 
 impl Packer {
-    /// A packer of `bits` bits in all.
+    /// Creates a packer with capacity for `bits` bits.
     pub(super) fn new(bits: usize) -> Self {
         Self { words: Vec::with_capacity(bits.div_ceil(64)), open: 0, filled: 0 }
     }
 
-    /// Adds a number, which fits into the width.
+    /// Appends `value`, which must fit in `width` bits.
     #[inline]
     pub(super) fn push(&mut self, value: u64, width: u8) {
         let width = usize::from(width);
@@ -71,7 +72,7 @@ impl Packer {
         }
     }
 
-    /// Adds the `count` bits of `words` from `bit` on.
+    /// Appends `count` bits of `words`, starting at bit offset `bit`.
     pub(super) fn copy(&mut self, words: &[u64], mut bit: usize, count: usize) {
         let end = bit + count;
         if self.filled == 0 && bit.is_multiple_of(64) {
@@ -87,7 +88,7 @@ impl Packer {
         self.push(read(words, bit, left), left);
     }
 
-    /// The words, without spare capacity.
+    /// Returns the packed words, without spare capacity.
     pub(super) fn finish(mut self) -> Box<[u64]> {
         if self.filled > 0 {
             self.words.push(self.open);

@@ -11,19 +11,20 @@ use super::{
     search::{Slope, last_at_most},
 };
 
-/// Rows of a block at most. The fixed part then costs a third of a byte a needle; packing takes a
-/// microsecond.
+/// The maximum number of rows in a block. The block's fixed overhead is then a third of a byte per
+/// needle, and packing takes a microsecond.
 pub(super) const BLOCK_LEN: usize = 256;
 
-/// Packed rows. The first key is stored in the directory instead, which halves this struct, so that
-/// a volume's many randomly accessed blocks fit in the CPU cache.
+/// Up to 256 bit-packed rows of the needle map. The first key is stored in the directory instead,
+/// which halves this struct, so that a volume's many randomly accessed blocks fit in the CPU cache.
 #[derive(Clone, Debug)]
 pub(super) struct Block {
     words: Box<[u64]>,
     units_base: u64,
-    /// One less than the lowest coded size of a live needle, so that 0 stays the tombstone's.
+    /// The value that stored sizes are relative to: one less than the lowest coded size of a live
+    /// needle, so that 0 still means a tombstone.
     size_base: u32,
-    /// The number of the last row.
+    /// The index of the last row: the number of rows minus one.
     last: u8,
     key_width: u8,
     units_width: u8,
@@ -34,7 +35,7 @@ const _: () = assert!(size_of::<Block>() == 32);
 const _: () = assert!(BLOCK_LEN == u8::MAX as usize + 1);
 
 impl Block {
-    /// Packs rows, at least one and at most [`BLOCK_LEN`], in rising order of distinct keys.
+    /// Packs 1 to [`BLOCK_LEN`] rows, which must have distinct keys in ascending order.
     pub(super) fn pack(rows: &[Row]) -> Self {
         let first_key = rows.first().map_or(0, |row| row.key);
         let last_key = rows.last().map_or(0, |row| row.key);
@@ -73,7 +74,7 @@ impl Block {
         usize::from(self.last) + 1
     }
 
-    /// Row number `index`, below the length.
+    /// Unpacks the row at `index`, which must be less than the block's length.
     #[inline]
     pub(super) fn row(&self, first_key: u64, index: usize) -> Row {
         let (key, units, size) = self.distances(index);
@@ -107,8 +108,8 @@ impl Block {
         (0..self.len()).map(move |index| self.row(first_key, index))
     }
 
-    /// The row of `key`, which is not below the first: its number, or the one it would get.
-    /// `end_key` is where the next block begins, if there is one.
+    /// Searches for `key`, which must be at least `first_key`. Returns its index, or as the error
+    /// the index at which to insert it. `end_key` is the next block's first key, if any.
     #[inline]
     pub(super) fn position(
         &self,
@@ -125,7 +126,8 @@ impl Block {
         if at(found) == distance { Ok(found) } else { Err(found + 1) }
     }
 
-    /// Puts another offset and size at row number `index`, if they fit.
+    /// Overwrites the offset and size of the row at `index`. Returns `false` if they do not fit the
+    /// block's column widths.
     pub(super) fn replace(&mut self, first_key: u64, index: usize, row: Row) -> bool {
         if !self.fits(first_key, row) {
             return false;
@@ -138,7 +140,8 @@ impl Block {
         true
     }
 
-    /// Puts a new row before row number `index`, if it fits.
+    /// Inserts `row` at `index`. Returns `false` if the block is full, or the row does not fit its
+    /// column widths.
     pub(super) fn insert(&mut self, first_key: u64, index: usize, row: Row) -> bool {
         if self.len() == BLOCK_LEN || !self.fits(first_key, row) {
             return false;
@@ -192,12 +195,12 @@ impl Block {
             && self.size_distance(row) <= bits::highest(self.size_width)
     }
 
-    /// 0 for a tombstone.
+    /// The row's size as the block stores it, relative to `size_base`; 0 for a tombstone.
     fn size_distance(&self, row: Row) -> u64 {
         u64::from(row.coded_size.saturating_sub(self.size_base))
     }
 
-    /// Packs a row that fits.
+    /// Appends `row` to `packer`. The row must fit the block's column widths.
     #[inline]
     fn push_row(&self, packer: &mut Packer, first_key: u64, row: Row) {
         let key = row.key - first_key;
@@ -216,13 +219,13 @@ impl Block {
         packer.push(row, key_width + units_width + self.size_width);
     }
 
-    /// Bits of a row.
+    /// The width of one packed row, in bits.
     #[inline]
     fn stride(&self) -> usize {
         usize::from(self.key_width) + usize::from(self.units_width) + usize::from(self.size_width)
     }
 
-    /// Where offset and size of the row at `bit` are.
+    /// The bit positions of the offset and the size in the row that starts at `bit`.
     #[inline]
     fn columns(&self, bit: usize) -> (usize, usize) {
         let units_bit = bit + usize::from(self.key_width);

@@ -10,10 +10,10 @@ use super::{
     first_keys::FirstKeys,
 };
 
-/// Blocks of a leaf at most. Ten million needles then have some 200 leaves.
+/// The maximum number of blocks in a leaf. Ten million needles then take about 200 leaves.
 pub(super) const LEAF_LEN: usize = 256;
 
-/// The packed blocks of a map.
+/// The packed blocks of a needle map, in a two-level index by key.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Directory {
     /// The lowest key of each leaf.
@@ -35,17 +35,17 @@ pub(super) struct Place {
     block: usize,
     /// The block's lowest key.
     pub(super) first_key: u64,
-    /// The lowest key that belongs into the next block; `None` at the last.
+    /// The first key of the next block; `None` for the last block.
     pub(super) end_key: Option<u64>,
 }
 
 impl Directory {
-    /// Whether there is no block.
+    /// Whether the directory has no blocks.
     pub(super) fn is_empty(&self) -> bool {
         self.leaves.is_empty()
     }
 
-    /// The row of `key`.
+    /// Looks up the row of `key`.
     pub(super) fn lookup(&self, key: u64) -> Option<Row> {
         let place = self.place_of(key).filter(|place| place.first_key <= key)?;
         let block = self.block(place);
@@ -63,7 +63,8 @@ impl Directory {
         Some(block.row(place.first_key, index).key)
     }
 
-    /// The block that holds `key` or would; `None` while there is no block.
+    /// The position of the block that holds `key`, or would receive it. `None` if there are no
+    /// blocks.
     pub(super) fn place_of(&self, key: u64) -> Option<Place> {
         let leaf = self.first_keys.part_of(key);
         let first_keys = &self.leaves.get(leaf)?.first_keys;
@@ -79,7 +80,7 @@ impl Directory {
         &self.leaves[place.leaf].blocks[place.block]
     }
 
-    /// The same, to replace entries in it.
+    /// The block at `place`, for changing its rows in place.
     pub(super) fn block_mut(&mut self, place: Place) -> &mut Block {
         &mut self.leaves[place.leaf].blocks[place.block]
     }
@@ -99,8 +100,8 @@ impl Directory {
         }
     }
 
-    /// Puts `rows` in the place of a block: in one block if they fit, else in several of about
-    /// equal length.
+    /// Replaces the block at `place` by `rows`: one block if they fit, and otherwise several of
+    /// about equal length.
     pub(super) fn replace(&mut self, place: Place, rows: &[Row]) {
         let leaf = &mut self.leaves[place.leaf];
         let count = rows.len().div_ceil(BLOCK_LEN).max(1);
@@ -134,7 +135,7 @@ impl Directory {
 }
 
 impl Leaf {
-    /// The lowest key; 0 if there is none.
+    /// The leaf's lowest key; 0 if the leaf is empty.
     pub(super) fn first_key(&self) -> u64 {
         self.first_keys.as_slice().first().copied().unwrap_or(0)
     }
@@ -148,7 +149,7 @@ impl Leaf {
         blocks.flat_map(|(first_key, block)| block.rows(*first_key))
     }
 
-    /// Splits off the upper half, and frees its capacity.
+    /// Splits off and returns the upper half of the leaf's blocks, and frees the spare capacity.
     fn split(&mut self) -> Self {
         let middle = self.blocks.len() / 2;
         let upper = Self {

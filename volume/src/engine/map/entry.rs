@@ -4,27 +4,27 @@ use dulse_shared::id::NeedleKey;
 
 use crate::format::{Offset, RowSize};
 
-/// Where a needle is.
+/// A needle's location in the volume file: the offset and size of its newest record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Entry {
-    /// Of its record (of a deleted needle: of the tombstone's).
+    /// The offset of the needle's record, or of its tombstone if it was deleted.
     pub offset: Offset,
-    /// The size in its record's header, or that it was deleted.
+    /// The body size in the record's header, or a tombstone if the needle was deleted.
     pub size: RowSize,
 }
 
-/// A key and its entry as numbers.
+/// A needle's key and map entry as plain integers, the form that blocks pack.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Row {
     pub(super) key: u64,
     /// The offset in units of 8 bytes.
     pub(super) units: u64,
-    /// [`TOMBSTONE`], or one more than the size.
+    /// The body size plus one, or [`TOMBSTONE`] for a deleted needle.
     pub(super) coded_size: u32,
 }
 
-/// The coded size of a deleted needle. That it is the lowest lets a block keep its few deleted
-/// needles beside the others without a wider column.
+/// The coded size of a deleted needle. It is the lowest value, so a block can hold deleted needles
+/// without a wider size column.
 pub(super) const TOMBSTONE: u32 = 0;
 
 impl Row {

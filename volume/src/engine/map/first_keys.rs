@@ -17,7 +17,7 @@ impl FirstKeys {
         &self.keys
     }
 
-    /// The number of the last key that is at most `key`; 0 if there is none.
+    /// The index of the last key that is at most `key`; 0 if there is none.
     #[inline]
     pub(super) fn part_of(&self, key: u64) -> usize {
         let Some(first) = self.keys.first() else {
@@ -33,13 +33,13 @@ impl FirstKeys {
         self.set_slope();
     }
 
-    /// Puts a key before that of number `index`.
+    /// Inserts `key` at position `index`.
     pub(super) fn insert(&mut self, index: usize, key: u64) {
         self.keys.insert(index, key);
         self.set_slope();
     }
 
-    /// Puts keys in the place of others.
+    /// Replaces the keys at the positions `replaced` by `keys`.
     pub(super) fn replace(
         &mut self,
         replaced: RangeInclusive<usize>,

@@ -12,17 +12,18 @@ use super::{
     needle_map::NeedleMap,
 };
 
-/// Late rows are buffered up to this fraction of the map's length: enough for a merge to pay, at a
-/// temporary 3 bytes per needle, which is less than the map uses.
+/// Out-of-order rows are merged once they number the map's length divided by this. That is enough
+/// for a merge to pay, at a temporary 3 bytes per needle, which is less than the map uses.
 const LATE_PART: usize = 8;
-/// At least as many, so that a small map is not merged all the time (400 KB).
+/// The minimum number of out-of-order rows (400 KB) that triggers a merge, so that a small map is
+/// not merged all the time.
 const MIN_LATE: usize = 1 << 14;
 
 /// Builds a map from index rows.
 #[derive(Debug, Default)]
 pub struct Loader {
     map: NeedleMap,
-    /// Rows that belong below the map's tail, in the order they came.
+    /// The buffered rows whose keys are below the map's tail, in order of arrival.
     late: Vec<Row>,
 }
 
@@ -35,7 +36,7 @@ impl Loader {
         entry: Entry,
         mut moved: impl FnMut(NeedleKey, Option<Entry>, Entry),
     ) {
-        // The tail's first key only rises: once a key is late, all later rows of it are.
+        // The tail's first key only rises, so once a key is buffered, all its later rows are too.
         if self.map.is_of_tail(key.as_u64()) {
             moved(key, self.map.insert(key, entry), entry);
             return;
@@ -46,14 +47,14 @@ impl Loader {
         }
     }
 
-    /// The complete map. `moved` is called for the changes that are still unreported.
+    /// Returns the complete map. `moved` is called for the changes that are still unreported.
     pub fn finish(mut self, moved: impl FnMut(NeedleKey, Option<Entry>, Entry)) -> NeedleMap {
         self.merge_late(moved);
         self.map
     }
 
     fn merge_late(&mut self, mut moved: impl FnMut(NeedleKey, Option<Entry>, Entry)) {
-        // Stable: rows of one key stay in the order they came.
+        // The sort must be stable, so that the rows of one key keep their order.
         self.late.sort_by_key(|row| row.key);
         self.map.merge(&self.late, |before, after| {
             if let Some(key) = NeedleKey::new(after.key) {

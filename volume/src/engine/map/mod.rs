@@ -1,8 +1,9 @@
-//! Where each needle of a volume is, in memory: key → offset and size, four to ten bytes a needle.
+//! The in-memory map from a needle's key to its offset and size, at four to ten bytes per needle.
 //!
-//! - [`NeedleMap`]: lookups and single inserts. [`Loader`]: a map from the rows of an index.
-//! - Below them `directory`, the sorted blocks, and `block`, 256 packed rows; `bits` packs numbers,
-//!   `search` finds them.
+//! - [`NeedleMap`] does lookups and single inserts. [`Loader`] builds a map from the rows of an
+//!   index.
+//! - `directory` holds the sorted blocks, and a `block` up to 256 packed rows. `bits` packs
+//!   numbers, and `search` finds them.
 
 mod bits;
 mod block;

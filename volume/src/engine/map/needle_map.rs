@@ -13,17 +13,18 @@ use super::{
     entry::{Entry, Row},
 };
 
-/// Rows of the tail at most: two blocks' worth.
+/// The maximum number of unpacked rows in the map's tail: two blocks' worth.
 pub(super) const TAIL_LEN: usize = 2 * BLOCK_LEN;
 
-/// Rows that are merged into a block at once: the result is at most two blocks.
+/// The maximum number of rows merged into a block at once, so that the result is at most two
+/// blocks.
 const MERGE_LEN: usize = BLOCK_LEN;
 
 /// The sorted map of a volume's needles.
 #[derive(Clone, Debug, Default)]
 pub struct NeedleMap {
     pub(super) packed: Directory,
-    /// The highest keys, in order; empty only while the map is.
+    /// The unpacked rows with the highest keys, in key order. Empty only if the whole map is.
     pub(super) tail: Vec<Row>,
     pub(super) len: usize,
     /// A scratch buffer for merges.
@@ -31,12 +32,12 @@ pub struct NeedleMap {
 }
 
 impl NeedleMap {
-    /// Keys in the map, tombstones included.
+    /// The number of keys in the map, tombstones included.
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// Whether there is none.
+    /// Whether the map has no keys, not even tombstones.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
@@ -48,7 +49,7 @@ impl NeedleMap {
         last.map(|row| row.key).or_else(|| self.packed.last_below(bound)).unwrap_or(0)
     }
 
-    /// Where `key` is; a tombstone says that it was deleted.
+    /// Looks up the location of `key`. A deleted needle has an entry whose size is a tombstone.
     pub fn lookup(&self, key: NeedleKey) -> Option<Entry> {
         let key = key.as_u64();
         let row = if self.is_of_tail(key) {
@@ -83,13 +84,13 @@ impl NeedleMap {
         rows.filter_map(|row| Some((NeedleKey::new(row.key)?, row.entry())))
     }
 
-    /// Whether `key` belongs into the tail, which has no upper end.
+    /// Whether `key` belongs in the unpacked tail, which covers all keys from its first one upward.
     pub(super) fn is_of_tail(&self, key: u64) -> bool {
         self.packed.is_empty() || self.tail.first().is_none_or(|first| key >= first.key)
     }
 
-    /// Merges rows that belong below the tail, in key order. Of equal keys the last wins, and
-    /// `replaced` is called for each.
+    /// Merges `rows`, which are sorted by key and belong below the tail, into the packed blocks. Of
+    /// equal keys the last wins. `replaced` is called with the old and the new row of each change.
     pub(super) fn merge(&mut self, rows: &[Row], mut replaced: impl FnMut(Option<Row>, Row)) {
         let mut left = rows;
         while let Some(first) = left.first()

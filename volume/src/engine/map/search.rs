@@ -4,26 +4,29 @@
 //! interpolated position, then a window around a second guess, and only then all keys. For any keys
 //! it takes at most a few steps more than a binary search.
 
-/// Members on either side of the second guess, which is off by little more than one.
+/// The number of keys searched on either side of the second guess, which is usually off by little
+/// more than one.
 const REACH: usize = 4;
 
-/// Added to a guess, so that what rounding takes does not make it the member before.
+/// A bias added to each guess, so that a rounding error does not select the previous position.
 const BIAS: f64 = 1.0 / 64.0;
 
-/// How many members there are to a distance of 1. Only speed depends on it.
+/// The average number of positions per unit of key distance, for interpolation. Only speed depends
+/// on its accuracy.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Slope(f64);
 
 impl Slope {
-    /// `len` members over a distance of `span`.
+    /// The slope of `len` keys that are spread over a key range of `span`.
     #[inline]
     #[expect(clippy::cast_precision_loss, reason = "a guess that is a little off is as good")]
     pub(super) fn new(len: usize, span: u64) -> Self {
-        // In this order a search need not know the length to begin with the division.
+        // In this order, the division can start before the length is loaded.
         Self(1.0 / number(span) * len as f64)
     }
 
-    /// The member at a distance from another, if members were spread evenly.
+    /// Estimates the position of the key that is `distance` above the one at position `from`,
+    /// assuming evenly spread keys. The result is at most `last`.
     #[inline]
     #[expect(clippy::cast_precision_loss, reason = "a guess that is a little off is as good")]
     fn guess(self, from: usize, distance: f64, last: usize) -> usize {
@@ -33,7 +36,8 @@ impl Slope {
     }
 }
 
-/// The last of `len` rising numbers that is at most `wanted`; 0 if there is none. `at` names them.
+/// The index of the last of `len` ascending numbers that is at most `wanted`; 0 if there is none.
+/// `at` returns the number at an index.
 #[inline]
 pub(super) fn last_at_most(
     wanted: u64,
@@ -59,15 +63,16 @@ pub(super) fn last_at_most(
     }
 }
 
-/// Roughly `value`; one above 2⁶³ is taken for a negative one, which costs a search its guess and
-/// spares all others the conversion that has no instruction.
+/// Converts `value` to a float as if it were signed, because the CPU has no instruction for the
+/// unsigned conversion. A value from 2⁶³ up turns negative, which only spoils a search's guess.
 #[inline]
 #[expect(clippy::cast_precision_loss, reason = "a guess that is a little off is as good")]
 fn number(value: u64) -> f64 {
     value.cast_signed() as f64
 }
 
-/// The same from `low`, where the number is at most `wanted` or all are above, to before `high`.
+/// Binary search in `low..high` for the last number that is at most `wanted`. Returns `low` if all
+/// are greater.
 #[inline]
 fn bisect(wanted: u64, mut low: usize, high: usize, at: impl Fn(usize) -> u64) -> usize {
     let mut count = high - low;

@@ -1,7 +1,7 @@
 //! Opens a volume's files, without trusting their contents yet.
 //!
-//! It determines only how to read them: the superblock's version, and the width of the index's
-//! offsets. Their contents are left to [`super::recover`].
+//! This module determines only how to read them: the superblock's version, and the width of the
+//! index's offsets. Their contents are left to [`super::recover`].
 
 use std::{
     fmt::Display,
@@ -34,7 +34,7 @@ pub struct OpenError {
 }
 
 impl OpenError {
-    /// Converts an error into one about `path`.
+    /// Returns a function that converts any error into an `OpenError` about `path`.
     pub fn at<E: Display>(path: &Path) -> impl FnOnce(E) -> Self {
         let path = path.to_owned();
         move |reason| Self { path, reason: reason.to_string() }
@@ -47,14 +47,15 @@ pub struct Files {
     pub name: VolumeName,
     pub dat: Arc<dyn VolumeFile>,
     pub dat_len: u64,
-    /// The index. If it is missing it is created, or is [`NoFile`] in read-only mode.
+    /// The index file. A missing one is created, or replaced by [`NoFile`] in read-only mode.
     pub idx: Arc<dyn VolumeFile>,
     pub superblock: Superblock,
     /// The width of the index's offsets.
     pub width: OffsetWidth,
     pub(super) disk: Arc<dyn Disk>,
     pub(super) dir: PathBuf,
-    /// Why the files of a volume that is to be served are open only for reading, and the remedy.
+    /// The message for the operator if the files were opened read-only because this process may not
+    /// write them.
     pub(super) write_denial: Option<String>,
 }
 
@@ -89,7 +90,8 @@ impl Files {
         })
     }
 
-    /// A `.dat` and an `.idx` that are already open, such as a backup's. `dat_path` is for errors.
+    /// Wraps a `.dat` and an `.idx` that are already open, such as a backup's. `dat_path` is only
+    /// for error messages.
     #[doc(hidden)]
     pub fn read_only(
         dat_path: &Path,
@@ -157,7 +159,8 @@ impl Files {
         })
     }
 
-    /// The width that `.vif` names, or else the only one with which `.idx` is plausible.
+    /// Determines the index's offset width: the one that `.vif` names, or else the only one with
+    /// which `.idx` is plausible.
     fn find_width(&self, default: OffsetWidth) -> Result<OffsetWidth, OpenError> {
         let vif_path = self.name.vif(&self.dir);
         let text = read_small_file(&*self.disk, &vif_path).map_err(OpenError::at(&vif_path))?;
@@ -210,8 +213,8 @@ impl Files {
         Ok(end_of_data(&*self.dat, end, self.dat_len)? == end)
     }
 
-    /// The end of the last record that the index names. 0 if that record is absent, in which case
-    /// the index belongs to another file.
+    /// The end offset of the last record that the index names. 0 if that record is absent, in which
+    /// case the index belongs to another file.
     pub(super) fn indexed_end(&self) -> io::Result<u64> {
         match self.extent_of_rows(self.width)? {
             Some(Extent { end, last: Some(last), .. })
@@ -223,7 +226,8 @@ impl Files {
         }
     }
 
-    /// The range that the index covers, or `None` if a row does not parse.
+    /// The range of the volume file that the index covers when read with `width`. `None` if a row
+    /// does not parse.
     fn extent_of_rows(&self, width: OffsetWidth) -> io::Result<Option<Extent>> {
         let idx_len = self.idx.len()?;
         let first = self.superblock.first_needle_offset().as_bytes();

@@ -11,20 +11,20 @@ use crate::disk::{Disk, VolumeName};
 /// The suffixes of staged files, in the order of their removal. The swap marker is first, because
 /// the others mean nothing without it.
 const STAGED: [&str; 7] = ["cpc", "cpd", "cpx", "idx.new", "dulse.new", "vif.new", STAGED_DAT];
-/// The volume file of an unfinished creation.
+/// The suffix of the volume file while its creation is unfinished.
 const STAGED_DAT: &str = "dat.new";
-/// The files that imply that needles existed. A `.vif` alone does not: other programs leave those
-/// behind.
+/// The suffixes of the files which prove that a volume once had a `.dat`. A `.vif` alone does not:
+/// other programs leave those behind.
 const COMPANIONS: [&str; 2] = ["dulse", "idx"];
-/// What an erasure-coded volume has instead of a `.dat`.
+/// The suffix of the index that SeaweedFS's erasure-coded volumes have instead of a `.dat`.
 const ERASURE_CODED: &str = "ecx";
 
 /// Why a volume has no `.dat`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Leftovers {
-    /// Its creation was interrupted, and these files hold no data.
+    /// The volume's creation was interrupted. The listed files hold no data.
     Unmade(Vec<String>),
-    /// Its `.dat` is missing, as these files show.
+    /// The volume's `.dat` was lost. The listed files show that it existed.
     Lost(Vec<String>),
 }
 

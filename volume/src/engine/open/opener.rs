@@ -42,7 +42,8 @@ use crate::{
     replica::{Event, LogExtent, Replica},
 };
 
-/// The first log index of a file that another program wrote.
+/// The index at which the log begins in a file that another program wrote. The existing records
+/// together count as index 0.
 pub(super) const AFTER_FOREIGN: LogIndex = LogIndex(1);
 
 /// Opens and creates the volumes of one server.
@@ -54,7 +55,8 @@ pub struct Opener {
 }
 
 impl Opener {
-    /// Opens the volume `name`. Without a sidecar it is foreign until the masters admit it.
+    /// Opens and recovers the volume `name`. Without a sidecar it is *foreign*, and is not served
+    /// until the masters adopt it.
     pub fn open(&self, dir: &Arc<DataDir>, name: &VolumeName) -> Result<Arc<Volume>, OpenError> {
         let sidecar = read_sidecar(&**dir.files(), dir.path(), name)?;
         let ours = dir.identity().cluster;
@@ -91,7 +93,8 @@ impl Opener {
         let volume = self.assemble(dir, &files, sidecar, facts, recovered);
         let stored = read_standing(&**dir.files(), dir.path(), name);
         let stored = stored.map_err(OpenError::at(&name.sidecar(dir.path())))?;
-        // A directory with a new identity does not know its level yet.
+        // A directory with a new identity does not know the feature level yet, so a stored standing
+        // counts too.
         if stored.is_some() || FeatureLevel(dir.identity().version) >= FeatureLevel::MARKS {
             recover_standing(&volume, stored.unwrap_or_default());
         }
@@ -125,7 +128,8 @@ impl Opener {
         }
         let volume = self.open(dir, &name)?;
         if volume.log().replica.awaits_mark() {
-            // A new volume has no mark yet, and the target of a repair is sent its volume's next.
+            // Start with an empty mark. A new volume has none yet, and the target of a repair is
+            // sent the real one next.
             let epoch = volume.config().epoch;
             let mark = Mark::default();
             learn_mark(&volume, VolumeMark { volume: name.id, epoch, mark })
@@ -161,7 +165,8 @@ impl Opener {
             .inspect_err(|_| remove_created(disk, path, &name))
     }
 
-    /// The `.dat` is renamed into place last, so a volume that has one is complete.
+    /// Writes the files of an empty volume. The `.dat` is renamed into place last, so a volume that
+    /// has one is complete.
     fn write_new_files(
         &self,
         disk: &dyn Disk,
@@ -180,7 +185,7 @@ impl Opener {
         let dat = name.dat(dir);
         let first = superblock.first_needle_offset().as_bytes();
         write_file(disk, &staged_path(&dat), &superblock.encode())?;
-        // Before any file that would imply that needles existed.
+        // Make `.dat.new` durable before any file that would imply that needles existed.
         disk.sync_dir(dir)?;
         let checkpoint = Checkpoint { dat_len: first, ..Checkpoint::default() };
         let log = LogStart { offset: first, index: LogIndex::default() };
@@ -279,7 +284,8 @@ fn remove_created(disk: &dyn Disk, dir: &Path, name: &VolumeName) {
     }
 }
 
-/// A replica that cannot be written can join no epoch, and without one only a sole member may serve reads.
+/// Fails if the files are read-only and the volume has other members. Such a replica can join no
+/// epoch, and without one only a sole member may serve reads.
 fn require_writable_if_shared(files: &Files, sidecar: Option<&Sidecar>) -> Result<(), OpenError> {
     let is_replicated = files.superblock.placement.copies() > 1;
     let is_shared = sidecar.map_or(is_replicated, |sidecar| sidecar.config.is_shared());
@@ -293,7 +299,7 @@ fn note_write_denial(volume: &Volume, files: &Files) {
     let Some(denial) = &files.write_denial else { return };
     tracing::error!(volume = %volume.id(), "{denial}");
     volume.log().replica.step(Event::DiskFailed, &mut Vec::new());
-    // A failure would hide that the volume is damaged or has expired.
+    // `Failed` would hide that the volume is damaged or has expired.
     if volume.obstacle.condition().is_none() {
         volume.obstacle.set(Condition::Failed, Some(denial));
     }

@@ -15,8 +15,9 @@ use crate::{
 };
 
 impl Files {
-    /// Reads the index, and the records after its last row. Fails unless the index has the checksum
-    /// `idx_crc32c`: a lost row would bring back an earlier version of its needle.
+    /// Builds the needle map from the index, and from the records after its last row. If
+    /// `idx_crc32c` is given, the index must match it, because a lost row would bring back an
+    /// earlier version of its needle.
     pub(crate) fn load_map(
         &self,
         facts: Option<FileFacts>,

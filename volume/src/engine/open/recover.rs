@@ -31,7 +31,7 @@ use crate::{
     format::{HEADER_LEN, IndexRow, Version},
 };
 
-/// Rows per write during a rebuild: few system calls, and little memory.
+/// The number of index rows in one write during a rebuild: few system calls, and little memory.
 const ROWS_PER_WRITE: usize = 1 << 14;
 
 /// A volume's recovered in-memory state.
@@ -39,15 +39,15 @@ const ROWS_PER_WRITE: usize = 1 << 14;
 pub struct Recovered {
     pub map: NeedleMap,
     pub counters: Counters,
-    /// Ready to append to.
+    /// The index file, ready to append to.
     pub idx: IndexFile,
-    /// The file offset and the log index of the next record.
+    /// The file offset of the next record. `next_index` is its log index.
     pub end: u64,
     pub next_index: LogIndex,
     pub last_ts: Ts,
     /// Records that were durable but are corrupt.
     pub bad: Vec<BadRecord>,
-    /// The reason, if the volume is too damaged to append to.
+    /// Why the volume is too damaged to append to, if it is.
     pub damage: Option<String>,
 }
 
@@ -110,7 +110,7 @@ impl Files {
         Ok((walked, len, crc))
     }
 
-    /// Trusts the index, and reads no record.
+    /// Recovers the volume's state from the index alone, without reading any record.
     fn as_indexed(&self) -> Result<Recovered, OpenError> {
         let idx_path = self.name.idx(&self.dir);
         self.sync_and_evict(self.subject(None).first())
@@ -159,8 +159,8 @@ impl Files {
         walked.bad.extend(self.lost_last_records(facts).map_err(OpenError::at(&dat_path))?);
         let next_index = index.after(walked.log_records);
         let damage = self.truncate_tail(subject, &walked, trash, now_ns)?;
-        // Overwritten before it is trimmed, so that after an interruption the next start finds the
-        // same rows.
+        // Overwrite the index before trimming it, so that after an interruption the next start
+        // finds the same rows.
         let mut idx = IndexFile::over(self.idx.clone(), self.width, idx_len, idx_crc32c);
         let is_covered = rows.is_empty();
         let kept = if walked.has_lost_its_end {
@@ -175,8 +175,8 @@ impl Files {
         Ok(Recovered::new(walked, self.superblock.version, idx, next_index, damage))
     }
 
-    /// The last records of the checkpoint, as far as the file has no header for them. An older copy of the file may
-    /// be long enough, and have its preallocated zeros there.
+    /// Finds records at the end of the checkpoint whose headers read as zeros. An older copy of the
+    /// file may be long enough to pass for complete, and have its preallocated zeros there.
     fn lost_last_records(&self, facts: FileFacts) -> io::Result<Vec<BadRecord>> {
         let Checkpoint { dat_len, idx_len, idx_crc32c, index, .. } = facts.checkpoint;
         let idx = IndexFile::over(self.idx.clone(), self.width, idx_len, idx_crc32c);

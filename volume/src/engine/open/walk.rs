@@ -26,36 +26,36 @@ use crate::{
 /// A record that was durable but is corrupt.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BadRecord {
-    /// Its key, offset and size, from its index row or its header.
+    /// The record's key, offset and size, from its index row or its header.
     pub row: IndexRow,
     pub reason: DecodeError,
 }
 
-/// The files to scan, and what is known about them.
+/// The volume files that a scan reads, and what is known about them.
 #[derive(Clone, Copy, Debug)]
 pub struct Subject<'a> {
     pub dat: &'a dyn VolumeFile,
-    /// The scan ends here.
+    /// The offset in `dat` at which the scan ends.
     pub dat_len: u64,
     pub idx: &'a dyn VolumeFile,
     pub superblock: Superblock,
     pub width: OffsetWidth,
-    /// The sidecar's entry, if there is a sidecar.
+    /// The sidecar's entry for this volume file, if there is a sidecar.
     pub facts: Option<FileFacts>,
 }
 
-/// The result of a scan.
+/// The result of a scan of a volume's records.
 #[derive(Debug, Default)]
 pub struct Walked {
     loader: Loader,
     pub counters: Counters,
-    /// Where the last record ends.
+    /// The offset at which the last record ends.
     pub end: u64,
-    /// The number of records from the log's start on.
+    /// The number of scanned records in the log, which follows the compacted part of the file.
     pub log_records: u64,
     pub last_ts: Ts,
     pub bad: Vec<BadRecord>,
-    /// The index names a record at `end`, but the file no longer has one there.
+    /// Whether the index names a record at `end` that the file no longer has.
     pub has_lost_its_end: bool,
 }
 
@@ -64,12 +64,12 @@ impl Subject<'_> {
         self.superblock.version
     }
 
-    /// Where the first record begins.
+    /// The offset of the first record, after the superblock.
     pub fn first(&self) -> u64 {
         self.superblock.first_needle_offset().as_bytes()
     }
 
-    /// The checkpoint, or an empty one without a sidecar.
+    /// The sidecar's checkpoint, or an empty one if there is no sidecar.
     pub(super) fn covered(&self) -> Checkpoint {
         self.facts.map_or_else(Checkpoint::default, |facts| facts.checkpoint)
     }
@@ -82,7 +82,7 @@ impl Subject<'_> {
 /// The index rows that describe the scanned records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct IndexRows {
-    /// Their offset in the index.
+    /// The byte offset of the first such row in the index file.
     pub from: u64,
     /// Whether the index certainly belongs to this file: it matches the checkpoint, or was
     /// transferred with the file.
@@ -210,8 +210,8 @@ impl RowsByOffset<'_> {
 }
 
 impl Walked {
-    /// Enters the records of a base from the stub's rows, without reading a shard. Returns their
-    /// end offset.
+    /// Adds the erasure-coded records to the map from the stub's rows, without reading a shard.
+    /// Returns their end offset.
     fn enter_base(
         &mut self,
         stub: &Stub,

@@ -10,10 +10,11 @@ use dulse_shared::id::NeedleKey;
 
 use crate::{engine::volume::Volume, format::RowSize};
 
-/// The most entries of one pass. At times twice as many are in memory, at 24 bytes each.
+/// The maximum number of entries that one pass over the map returns. At times twice as many are in
+/// memory, at 24 bytes each.
 const MAX_ENTRIES: usize = 1 << 18;
 
-/// A live needle according to the map.
+/// The key and location of a live needle, according to the map.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(in crate::engine) struct LiveEntry {
     pub(in crate::engine) offset: u64,
@@ -21,8 +22,8 @@ pub(in crate::engine) struct LiveEntry {
     pub(in crate::engine) size: u32,
 }
 
-/// The first live needles in a range, and the offset up to which that list is complete. `None` if
-/// the file of `revision` has been replaced.
+/// Lists the first live needles in the offset `range`, in file order, and returns the offset up to
+/// which the list is complete. `None` if a compaction has replaced the file of `revision`.
 pub(in crate::engine) fn live_entries(
     volume: &Volume,
     revision: u16,
@@ -62,7 +63,8 @@ impl Picked {
         }
     }
 
-    /// Keeps those that come first, and everything at the offset of the last of them.
+    /// Keeps only the `limit` entries with the lowest offsets, and any ties with the last, and
+    /// narrows the range to them.
     fn shorten(&mut self) {
         if self.entries.len() > self.limit {
             let at_limit = self.limit - 1;

@@ -1,6 +1,6 @@
 //! Scans a volume file record by record, and verifies each.
 //!
-//! It accepts exactly what a read would: the structure, the data checksum and, in dulse's own
+//! A scan checks exactly what a read would: the structure, the data checksum and, in dulse's own
 //! records, the checksums in the padding. Memory is bounded whatever sizes the file claims.
 
 use std::io;
@@ -13,27 +13,27 @@ use crate::{
     format::{DecodeError, HEAD_LEN, Head, NeedleHeader, Tail, Version, append_crc},
 };
 
-/// The read size. With the read-ahead, it is enough for a disk to stream.
+/// The size of a scan's reads. With the read-ahead, it is enough for a disk to stream.
 const WINDOW_BYTES: usize = 2 << 20;
 
-/// The read-ahead, in windows.
+/// How far a scan reads ahead, in multiples of its read size.
 const WINDOWS_AHEAD: u64 = 4;
 
-/// The read size of a scan in small steps: a fraction of a millisecond.
+/// The read size of a background scan, which occupies the disk for a fraction of a millisecond.
 const SMALL_WINDOW_BYTES: usize = 256 << 10;
 
-/// A record that verifies.
+/// A record that a scan has read and verified.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Scanned {
     pub offset: u64,
-    /// Its length in bytes.
+    /// The length of the whole record in bytes.
     pub len: u64,
     pub key: NeedleKey,
     pub cookie: Cookie,
-    /// The length of its body. 0 is a tombstone, or another program's empty needle.
+    /// The length of the record's body. 0 means a tombstone, or another program's empty needle.
     pub size: u32,
     pub ts: Ts,
-    /// When it expires, in seconds since 1970.
+    /// When the needle expires, in seconds since 1970. `None` without a TTL.
     pub expires_at_secs: Option<u64>,
     /// A checksum of the whole record: the CRC-32C of its head, its tail and its data's CRC-32C.
     /// Records with the same one count as identical.
@@ -41,7 +41,7 @@ pub struct Scanned {
 }
 
 impl Scanned {
-    /// A verified record. `tail_bytes` are the bytes that `tail` was parsed from.
+    /// Describes a verified record. `tail_bytes` are the bytes that `tail` was parsed from.
     pub(super) fn new(
         offset: u64,
         head: &Head,
@@ -66,7 +66,7 @@ impl Scanned {
 
 const PAST_END: DecodeError = DecodeError("the record extends past the end of the volume file");
 
-/// A sequential reader of records.
+/// Reads and verifies the records of a volume file in order.
 #[derive(Debug)]
 pub struct Scanner<'a> {
     file: &'a dyn VolumeFile,
@@ -79,8 +79,8 @@ pub struct Scanner<'a> {
     window_bytes: usize,
     /// The offset up to which the page cache has been evicted; `None` if the scan does not evict.
     cached_from: Option<u64>,
-    /// The read of a window that ends here failed. Before this offset only the requested bytes are
-    /// read.
+    /// The end offset of the last window whose read failed. Before this offset only the requested
+    /// bytes are read, to isolate a bad sector.
     alone_to: u64,
 }
 
@@ -119,12 +119,12 @@ impl<'a> Scanner<'a> {
         Self { cached_from: Some(self.position), ..self }
     }
 
-    /// Where the next record starts.
+    /// The offset of the next record.
     pub fn position(&self) -> u64 {
         self.position
     }
 
-    /// Continues at `position`.
+    /// Moves the scan to the record at offset `position`.
     pub fn seek(&mut self, position: u64) {
         self.position = position;
     }
@@ -178,7 +178,7 @@ impl<'a> Scanner<'a> {
     }
 
     fn verify(&mut self, offset: u64, head: &Head) -> io::Result<Result<Scanned, DecodeError>> {
-        // The tail first: it is small, and in random bytes it hardly ever parses.
+        // Check the tail first: it is small, and random bytes hardly ever parse as one.
         let tail_len = usize::try_from(head.tail_len()).map_err(io::Error::other)?;
         let bytes = self.tail_bytes(offset + head.tail_start(), tail_len)?;
         let tail = match head.parse_tail(bytes.clone(), offset >= self.own_from) {
@@ -235,7 +235,8 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// `len` bytes at `offset`. The caller ensures that they fit in a window and precede the end.
+    /// Returns `len` bytes at `offset`, loading a new window if needed. They must fit in a window,
+    /// and precede the scan's end.
     fn bytes(&mut self, offset: u64, len: usize) -> io::Result<&[u8]> {
         if !self.holds(offset, len) {
             self.load(offset, len)?;

@@ -21,7 +21,8 @@ use crate::{
     format::{CURRENT_VERSION, IndexRow, OffsetWidth, Version, vif},
 };
 
-/// A volume file, and where it has the versions of some needles.
+/// A local volume file from which intact records are taken for a repair, with the locations of the
+/// wanted needles' versions.
 pub(super) struct Donor {
     pub(super) dat: Arc<dyn VolumeFile>,
     /// The body length of each version, by key and offset.
@@ -29,7 +30,8 @@ pub(super) struct Donor {
 }
 
 impl Donor {
-    /// An open replica. Its uncommitted records count: the primary may have acknowledged them.
+    /// Uses an open replica as the source for the needles `keys`. Its uncommitted records count,
+    /// because the primary may have acknowledged them.
     pub(super) fn of_replica(volume: &Volume, keys: &HashSet<NeedleKey>) -> Self {
         let log = volume.log();
         let published = volume.published();
@@ -99,7 +101,8 @@ impl Donor {
         versions.map(|((_, offset), size)| (*offset, *size))
     }
 
-    /// The record at `offset`, if it is readable and verifies. `is_own` includes its padding checksums.
+    /// The record at `offset`, if it is readable and verifies. With `is_own`, the checksums in its
+    /// padding are verified too.
     pub(super) fn intact(&self, offset: u64, version: Version, is_own: bool) -> Option<Scanned> {
         let own_from = if is_own { 0 } else { u64::MAX };
         let scanner = Scanner::new(&*self.dat, version, own_from, offset, self.dat.len().ok()?);
@@ -124,8 +127,8 @@ pub(super) fn trashed_replicas(
     found
 }
 
-/// An intact copy of another replica's corrupt record, from the trash. Only the timestamp identifies a
-/// version there.
+/// Searches the trash of `dirs` for an intact copy of another replica's corrupt record. `bad` must
+/// have a timestamp, because nothing else identifies a version there.
 pub fn trashed_record(dirs: &[Arc<DataDir>], id: VolumeId, bad: &BadRecord) -> Option<Records> {
     let wanted = (bad.key, bad.len, bad.ts?);
     let keys = HashSet::from([bad.key]);

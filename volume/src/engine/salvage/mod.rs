@@ -1,4 +1,5 @@
-//! Intact records of a replica that is being replaced, or is in the trash, repair the one that succeeds it.
+//! Repairs a new replica with intact records from the one that it replaces, or from one in the
+//! trash.
 //!
 //! - `staged`: verifies and repairs a received file before it is installed.
 //! - `donor`: a replica that records are taken from.

@@ -29,7 +29,7 @@ use crate::{
     format::{HEADER_LEN, IndexRow, record_len},
 };
 
-/// Bytes of a record that are in memory at a time.
+/// The size of the chunks in which a record is copied or compared.
 const PIECE_BYTES: u64 = 256 << 10;
 
 /// A record of the received file that does not verify.
@@ -38,14 +38,17 @@ struct Corrupt {
     body_len: u32,
     range: Range<u64>,
     is_live: bool,
-    /// Whether the logs of both replicas have it.
+    /// Whether the record lies in the part of the log that the local and the received replica
+    /// share.
     is_shared: bool,
-    /// The next record that verifies. A replica that has that one had all records before it.
+    /// The next intact record in the received file. A replica that has the successor also had all
+    /// records before it.
     successor: Option<Scanned>,
 }
 
-/// Repairs the staged files of `snapshot` from `old`, and from the volume's replicas in the trash of `dirs`.
-/// Records without an intact local copy stay corrupt. After an error the files must not replace `old`.
+/// Verifies the received files of `snapshot`, and repairs their corrupt records from the local
+/// replica `old` and from the trash of `dirs`. Records without an intact local copy stay corrupt.
+/// After an error the files must not replace `old`.
 pub fn repair_staged(old: &Volume, dirs: &[Arc<DataDir>], snapshot: &Snapshot) -> io::Result<()> {
     let id = old.id();
     let (sidecar, is_empty, shared) = {
@@ -69,7 +72,7 @@ pub fn repair_staged(old: &Volume, dirs: &[Arc<DataDir>], snapshot: &Snapshot) -
     let successors = corrupt.iter().filter_map(|record| record.successor).map(|next| next.key);
     let keys: HashSet<NeedleKey> = corrupt.iter().map(|r| r.key).chain(successors).collect();
     let donor = Donor::of_replica(old, &keys);
-    // A vacuum moves records.
+    // The offset is useless if a vacuum has moved the records since.
     let is_unmoved = |(_, place): &(LogIndex, Place)| place.revision == old.published().revision;
     let shared_end = shared.filter(is_unmoved).map(|(_, place)| place.offset);
     corrupt = staged.repair(corrupt, &donor, shared_end)?;
@@ -84,14 +87,15 @@ pub fn repair_staged(old: &Volume, dirs: &[Arc<DataDir>], snapshot: &Snapshot) -
     Ok(())
 }
 
-/// The received files.
+/// The files received from another server, which are not installed yet.
 struct Staged<'a> {
     subject: Subject<'a>,
     own_from: u64,
 }
 
 impl Staged<'_> {
-    /// Reads all records from the disk, as opening the files will. The logs are equal before `shared`.
+    /// Reads all received records from the disk, and returns the corrupt ones. The local and the
+    /// received log are equal before index `shared`.
     fn verify(&self, snapshot: &Snapshot, shared: Option<LogIndex>) -> io::Result<Vec<Corrupt>> {
         let subject = &self.subject;
         let start = snapshot.file.log;
@@ -136,8 +140,9 @@ impl Staged<'_> {
         Ok(corrupt)
     }
 
-    /// Overwrites the records that `donor` has intact, verifies them on the disk, and returns the others.
-    /// The shared part of the log ends at `shared_end` in the donor.
+    /// Overwrites the corrupt records that `donor` has intact, verifies them on the disk, and
+    /// returns those still corrupt. `shared_end` is the donor's offset at which the shared part of
+    /// the log ends.
     fn repair(
         &self,
         corrupt: Vec<Corrupt>,
@@ -170,7 +175,8 @@ impl Staged<'_> {
         Ok(left)
     }
 
-    /// The donor's intact copy of a record, by the rules of this module in their order.
+    /// Finds the donor's intact copy of the same version as `record`, by equal trailers, by log
+    /// position or by equal contents.
     fn same_version(
         &self,
         record: &Corrupt,
@@ -205,7 +211,7 @@ impl Staged<'_> {
         }
     }
 
-    /// Where the donor has this intact record of the received file.
+    /// The offset at which the donor has `record`, an intact record of the received file.
     fn find(&self, donor: &Donor, record: &Scanned) -> Option<u64> {
         donor.versions(record.key).map(|(offset, _)| offset).find(|offset| {
             let found = self.intact(donor, *offset, record.offset);
@@ -213,7 +219,8 @@ impl Staged<'_> {
         })
     }
 
-    /// The donor's record at `offset`, if it would verify at `place` in the received file.
+    /// The donor's record at `offset`, if it would verify when written at offset `place` of the
+    /// received file.
     fn intact(&self, donor: &Donor, offset: u64, place: u64) -> Option<Scanned> {
         donor.intact(offset, self.subject.superblock.version, place >= self.own_from)
     }
@@ -228,7 +235,8 @@ impl Staged<'_> {
         Scanner::new(dat, superblock.version, self.own_from, 0, dat_len).in_small_steps()
     }
 
-    /// Makes the next reads come from the disk.
+    /// Syncs the received file and evicts it from the page cache, so that the next reads come from
+    /// the disk.
     fn flush(&self) -> io::Result<()> {
         self.subject.dat.sync_data()?;
         self.subject.dat.forget_cached(0..self.subject.dat_len)
@@ -255,7 +263,7 @@ fn pieces(range: Range<u64>) -> impl Iterator<Item = Range<u64>> {
     starts.map(move |start| start..range.end.min(start + PIECE_BYTES))
 }
 
-/// A piece of the record at `offset`.
+/// Reads the byte range `piece`, relative to the record at `offset`.
 fn read(file: &dyn VolumeFile, offset: u64, piece: &Range<u64>) -> io::Result<Vec<u8>> {
     let mut bytes = vec![0; usize::try_from(piece.end - piece.start).map_err(io::Error::other)?];
     read_exact_at(file, &mut bytes, offset + piece.start)?;

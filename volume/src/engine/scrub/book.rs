@@ -1,9 +1,9 @@
 //! The corrupt needles of a volume, and the result of its last complete scrub.
 //!
-//! Every read checks here before it trusts the page cache, so an empty book costs only one atomic
-//! load. An entry is removed when its needle is overwritten or deleted, or verifies again.
+//! Every read checks this list before it trusts the page cache, so an empty list costs only one
+//! atomic load. An entry is removed when its needle is overwritten or deleted, or verifies again.
 //!
-//! Lock order: `Published` first, then the book.
+//! Lock order: `Published` first, then `ScrubBook`.
 
 use std::{
     collections::BTreeMap,
@@ -19,15 +19,15 @@ use crate::engine::{findings::Findings, verified::Place};
 /// A scrub's findings, in file order. If it was aborted, a finding says so.
 pub type ScrubFindings = Findings<ScrubFinding>;
 
-/// The most bad needles that are tracked. Reads detect further ones by their checksums. It exceeds
-/// the limit on findings, which are for people to read.
+/// The maximum number of corrupt or unreadable needles tracked per volume. Reads detect further
+/// ones by their checksums. It exceeds the limit on findings, which are for people to read.
 const MAX_BAD: usize = 10_000;
 
-/// Bad needles, and the last scrub.
+/// A volume's known corrupt or unreadable needles, and the result of its last scrub.
 #[derive(Debug, Default)]
 pub struct ScrubBook {
     bad_count: AtomicUsize,
-    /// A bad needle was left out because the book was full.
+    /// Whether a bad needle was left out because the list was full.
     has_overflowed: AtomicBool,
     state: Mutex<State>,
 }
@@ -43,12 +43,12 @@ struct State {
 pub struct ScrubSummary {
     /// The number of scrubs completed since the volume was opened.
     pub completed: u64,
-    /// When the last one was complete, in seconds since 1970; 0 if none ever was.
+    /// When the last scrub completed, in seconds since 1970; 0 if none has.
     pub completed_at_secs: u64,
     pub findings: ScrubFindings,
 }
 
-/// How a live needle is bad.
+/// Whether a live needle is corrupt or unreadable, and why.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Badness {
     /// The record does not verify.
@@ -65,17 +65,19 @@ impl fmt::Display for Badness {
 }
 
 impl ScrubBook {
-    /// Whether some live needle is known to be bad.
+    /// Whether some live needle is known to be corrupt or unreadable.
     pub fn has_bad_needles(&self) -> bool {
         self.bad_count.load(Ordering::Acquire) > 0
     }
 
-    /// Also true if the book has overflowed, and no scrub has listed all bad needles since.
+    /// Whether some live needle is known to be corrupt or unreadable, or the list of those has
+    /// overflowed and no scrub has completed it since.
     pub(in crate::engine) fn may_have_bad_needles(&self) -> bool {
         self.has_bad_needles() || self.has_overflowed.load(Ordering::Acquire)
     }
 
-    /// Records that a scrub has read every live needle, and found `bad` of them bad.
+    /// Records that a scrub has read every live needle, and found `bad` of them corrupt or
+    /// unreadable.
     pub(in crate::engine) fn note_all_read(&self, bad: u64) {
         self.has_overflowed.store(bad > MAX_BAD as u64, Ordering::Release);
     }
@@ -96,12 +98,12 @@ impl ScrubBook {
         self.has_bad_needles() && self.state.lock().bad.contains_key(&place)
     }
 
-    /// The needles that are known to be bad.
+    /// The keys of the needles that are known to be corrupt or unreadable.
     pub fn bad_keys(&self) -> Vec<NeedleKey> {
         self.state.lock().bad.values().map(|(key, _)| *key).collect()
     }
 
-    /// The first `limit` needles that are known to be bad.
+    /// The first `limit` needles that are known to be corrupt or unreadable, in file order.
     pub(crate) fn bad_needles(&self, limit: usize) -> Vec<ScrubFinding> {
         let finding = |(place, (key, badness)): (&Place, &(NeedleKey, Badness))| ScrubFinding {
             offset: place.offset,
@@ -136,7 +138,7 @@ impl ScrubBook {
         state.last = ScrubSummary { completed, completed_at_secs: now_secs, findings };
     }
 
-    /// Drops the entries of all other file revisions.
+    /// Forgets the bad needles of every compaction revision but `revision`.
     pub(in crate::engine) fn keep_revision(&self, revision: u16) {
         if self.has_bad_needles() {
             let mut state = self.state.lock();
@@ -149,7 +151,8 @@ impl ScrubBook {
         self.mark_bad(place, key, Badness::Corrupt(reason));
     }
 
-    /// The caller has checked that the needle at `place` is live.
+    /// Records the needle at `place` as corrupt or unreadable. The caller must have checked that it
+    /// is still live.
     pub(super) fn mark_bad(&self, place: Place, key: NeedleKey, badness: Badness) {
         let mut state = self.state.lock();
         if state.bad.len() < MAX_BAD || state.bad.contains_key(&place) {

@@ -1,5 +1,6 @@
-//! The scrub of a coded volume. Every member verifies its stub, and the first one has the holders verify
-//! their shards. A holder that finds corruption tells the masters, which have the shard rebuilt.
+//! The scrub of an erasure-coded volume. Every member verifies its stub, and the first member has
+//! the holders verify their shards. A holder that finds corruption tells the masters, which have
+//! the shard rebuilt.
 
 use std::{collections::BTreeSet, io, ops::Range};
 
@@ -12,10 +13,11 @@ use crate::{
     erasure::{BaseReader, MAX_LOST_PAGES, PAGE_BYTES},
 };
 
-/// Pages that a holder verifies for one request.
+/// The number of pages that a shard's holder verifies for one request.
 const PAGES_AT_ONCE: u64 = 1024;
 
-/// The bytes that a scrub of this replica verifies: its file, and the shards if they are its duty.
+/// The number of bytes that a scrub of this replica verifies: its file, and also the shards if it
+/// is the first member of an erasure-coded volume.
 pub(crate) fn bytes_to_scrub(volume: &Volume) -> u64 {
     let file = stub_file(volume);
     let base = file.as_ref().and_then(|file| shards_to_verify(volume, file.stub()?));
@@ -57,12 +59,13 @@ struct CodedScrub<'a> {
     volume: &'a Volume,
     stub: &'a Stub,
     findings: ScrubFindings,
-    /// Page numbers that are corrupt in some shard.
+    /// The numbers of the pages that are corrupt in at least one shard.
     corrupt: BTreeSet<u64>,
 }
 
 impl CodedScrub<'_> {
-    /// `false` if the scrub is to stop.
+    /// Has the holder of shard `number` verify it, and records the findings. Returns `false` if
+    /// `pace` stopped the scrub.
     fn shard(&mut self, base: &BaseReader, number: usize, pace: &Pace<'_>) -> bool {
         let end = base.descriptor.shard_pages();
         let mut count = 0;

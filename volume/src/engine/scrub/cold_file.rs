@@ -1,4 +1,4 @@
-//! Reads a volume file past the page cache, in paced blocks.
+//! Reads a volume file from the disk instead of the page cache, in throttled blocks.
 //!
 //! A block is evicted before it is read, so its bytes come from the disk. If it was not cached
 //! before, it is evicted again afterwards, so a scrub neither displaces hot data for long nor fills
@@ -15,13 +15,14 @@ use parking_lot::Mutex;
 
 use crate::disk::{CACHED_AS_ONE_BYTES, VolumeFile};
 
-/// Bytes that are read at once.
+/// The size of the blocks that a scrub evicts and reads: one unit of the page cache.
 const BLOCK_BYTES: u64 = CACHED_AS_ONE_BYTES;
 
-/// Called with the number of bytes about to be read. It may sleep, or return `false` to stop.
+/// A throttle that is called with the number of bytes about to be read. It may sleep, or return
+/// `false` to stop the scrub.
 pub type Pace<'a> = dyn Fn(u64) -> bool + Sync + 'a;
 
-/// A prefix of a file as the disk has it.
+/// A throttled view of the start of a file, whose reads come from the disk and not the page cache.
 pub(super) struct ColdFile<'a> {
     file: &'a dyn VolumeFile,
     end: u64,
@@ -36,13 +37,14 @@ impl std::fmt::Debug for ColdFile<'_> {
     }
 }
 
-/// The last two blocks, because a record that spans both is not read sequentially.
+/// The last two blocks that were read. Both are kept, because a record that spans them is not read
+/// sequentially.
 #[derive(Default)]
 struct Held {
     block: Block,
     other: Block,
-    /// The next block, and whether it was cached before this one was read. Read-ahead caches part
-    /// of it afterwards.
+    /// The offset of the next block, and whether it was cached before the current one was read.
+    /// That cannot be probed later, because read-ahead caches part of it.
     next: Option<(u64, bool)>,
 }
 
@@ -50,7 +52,7 @@ struct Held {
 struct Block {
     start: u64,
     bytes: Vec<u8>,
-    /// A read error ended the block after `bytes`.
+    /// Whether a read error cut the block short after `bytes`.
     is_cut: bool,
 }
 
@@ -61,14 +63,14 @@ impl Block {
 }
 
 impl<'a> ColdFile<'a> {
-    /// The first `end` bytes of `file`.
+    /// Wraps the first `end` bytes of `file`, with `pace` as the throttle.
     pub(super) fn new(file: &'a dyn VolumeFile, end: u64, pace: &'a Pace<'a>) -> Self {
         let held = Mutex::default();
         let is_halted = AtomicBool::new(false);
         Self { file, end, pace, held, is_halted }
     }
 
-    /// Whether an error came from the pace callback, and not from the disk.
+    /// Whether the throttle has stopped the scan, so that read errors are not the disk's fault.
     pub(super) fn is_halted(&self) -> bool {
         self.is_halted.load(Ordering::Relaxed)
     }
@@ -86,7 +88,7 @@ impl<'a> ColdFile<'a> {
         let known = next.take().filter(|(next, _)| *next == start);
         let was_cached = known.map_or_else(|| self.is_cached(start), |(_, was_cached)| was_cached);
         *next = Some((range.end, self.is_cached(range.end)));
-        // The whole block: the kernel would keep the page in which a shorter range ends.
+        // Evict the whole block: the kernel would keep the page in which a shorter range ends.
         let whole = start..start + BLOCK_BYTES;
         self.file.forget_cached(whole.clone())?;
         block.bytes.resize(usize::try_from(len).map_err(io::Error::other)?, 0);

@@ -30,8 +30,7 @@ use crate::{
 
 /// How many findings of a scrub are logged individually. A dead disk has millions.
 const MAX_LOGGED: u64 = 20;
-/// A scrub is aborted after this many consecutive read errors, each of which can take half a
-/// minute.
+/// The number of consecutive read errors that aborts a scrub. Each can take half a minute.
 const MAX_UNREADABLE: u32 = 100;
 
 /// How a scrub ended.
@@ -40,7 +39,7 @@ pub enum ScrubEnd {
     /// Everything was read, or the scrub was aborted after read errors, which is then its last
     /// finding.
     Complete(ScrubFindings),
-    /// The pace callback stopped it.
+    /// The throttle callback stopped the scrub.
     Stopped,
     /// A compaction replaced the file, so the scrub must start again.
     Replaced,
@@ -73,7 +72,7 @@ impl Volume {
         if let Some(reason) = self.displacement.message() {
             findings.push(ScrubFinding { offset: 0, key: None, fid: None, reason });
         } else if !Arc::ptr_eq(&subject.dat, &self.published().dat) {
-            // It has read a file that is no longer the one on disk.
+            // The scrub has read a file that was replaced meanwhile.
             return ScrubEnd::Replaced;
         }
         self.scrubbed.complete(findings.clone(), self.clock().wall_secs());
@@ -95,7 +94,7 @@ impl Volume {
     }
 }
 
-/// The file that is read.
+/// The volume file that a scrub reads, as it was when the scrub began.
 struct Subject {
     dat: Arc<dyn VolumeFile>,
     revision: u16,
@@ -252,7 +251,8 @@ impl Walk<'_> {
         lives
     }
 
-    /// The needle's fid, whose cookie only its record has.
+    /// Reads the needle's fid from its record, because the map lacks the cookie. `None` if the
+    /// header is corrupt.
     fn fid(&mut self, entry: LiveEntry) -> Option<String> {
         let head = self.scanner.head_at(entry.offset).ok()?.ok()?;
         let header = Some(head.header()).filter(|header| header.key == entry.key)?;
