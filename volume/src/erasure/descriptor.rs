@@ -1,4 +1,5 @@
-//! What identifies a base, and where each of its bytes lies in the shards.
+//! The descriptor of a base (a volume's erasure-coded data): what identifies it, and where each of
+//! its bytes lies in the shards.
 
 use std::{io, ops::Range};
 
@@ -11,11 +12,13 @@ use serde::{Deserialize, Serialize};
 use super::{PAYLOAD_BYTES, ROW_BYTES};
 use crate::format::{OffsetWidth, SUPERBLOCK_LEN};
 
-/// Pages of a block. Few needles cross blocks, and a stripe still fits in memory.
+/// The number of pages in a block, which is one shard's part of a stripe. At this size few needles
+/// cross blocks, and a stripe still fits in memory.
 pub(crate) const BLOCK_PAGES: u64 = 256;
 const PAYLOAD: u64 = PAYLOAD_BYTES as u64;
 
-/// Every shard and stub of a generation stores the same one.
+/// The identity and layout of a volume's erasure-coded data. Every shard and stub of a shard
+/// generation stores the same descriptor.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Descriptor {
     pub(crate) version: u32,
@@ -24,27 +27,27 @@ pub(crate) struct Descriptor {
     pub(crate) collection: Collection,
     pub(crate) generation: GenerationId,
     pub(crate) code: ErasureCode,
-    /// The epoch in which it was encoded, and the latest stamp of its records. A replica with anything newer
-    /// does not switch to it.
+    /// The epoch in which the volume was encoded. A replica with a later encoding, or a record
+    /// after `newest_stamp`, does not switch to these shards.
     pub(crate) encoded_in: Epoch,
     pub(crate) newest_stamp: Ts,
-    /// Where the first record begins, and where the last one ends and the rows begin.
+    /// The offset of the first record. The records end at `records_end`, where the rows begin.
     pub(crate) records_start: u64,
     pub(crate) records_end: u64,
-    /// Records from this offset on have checksums in their padding.
+    /// The offset from which records have checksums in their padding.
     pub(crate) own_from: u64,
     pub(crate) rows: u64,
     pub(crate) rows_crc32c: u32,
-    /// By shard number. See [`super::ShardChecksum`].
+    /// The [`super::ShardChecksum`] of each shard, by shard number.
     pub(crate) shard_checksums: Vec<u32>,
 }
 
-/// Consecutive bytes of a base that lie in one block.
+/// A contiguous range of a volume's erasure-coded data that lies in one block of one shard.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Extent {
     pub(crate) shard: usize,
     pub(crate) pages: Range<u64>,
-    /// Payload bytes of the first page that come before the extent.
+    /// The number of payload bytes in the first page that precede the extent.
     pub(crate) skip: usize,
     pub(crate) len: usize,
 }
@@ -52,7 +55,8 @@ pub(crate) struct Extent {
 impl Descriptor {
     pub(crate) const VERSION: u32 = 1;
 
-    /// Refuses values from disk or network with which the other methods could overflow.
+    /// Rejects a descriptor from disk or network that has an unknown version, or values with which
+    /// the other methods could overflow.
     pub(crate) fn validate(&self) -> io::Result<()> {
         if self.version != Self::VERSION {
             let message =
@@ -75,7 +79,7 @@ impl Descriptor {
         self.rows * ROW_BYTES as u64
     }
 
-    /// The length of the base: superblock, records and rows.
+    /// The length of the erasure-coded data in bytes: superblock, records and rows.
     pub(crate) fn base_bytes(&self) -> u64 {
         self.records_end + self.rows_bytes()
     }
@@ -85,14 +89,16 @@ impl Descriptor {
         self.base_bytes().div_ceil(self.data_shards() * PAYLOAD)
     }
 
-    /// The pages of each stripe. The blocks of the last one are shorter, so that it is hardly padded.
+    /// The page range of each stripe. The last stripe's blocks are shorter, so that it needs little
+    /// padding.
     pub(crate) fn stripes(&self) -> impl Iterator<Item = Range<u64>> + use<> {
         let pages = self.shard_pages();
         let firsts = (0..pages.div_ceil(BLOCK_PAGES)).map(|stripe| stripe * BLOCK_PAGES);
         firsts.map(move |first| first..pages.min(first + BLOCK_PAGES))
     }
 
-    /// Where a range of the base lies. It must not extend past [`Descriptor::base_bytes`].
+    /// Maps a byte range of the erasure-coded data to pages of the data shards. It must not extend
+    /// past [`Descriptor::base_bytes`].
     pub(crate) fn extents(&self, mut range: Range<u64>) -> Vec<Extent> {
         let stripe_bytes = self.data_shards() * BLOCK_PAGES * PAYLOAD;
         let mut extents = Vec::new();
@@ -115,7 +121,8 @@ impl Descriptor {
         extents
     }
 
-    /// The bytes of the base in one page of a data shard. Empty if the page is padding.
+    /// The byte range of the erasure-coded data that one page of a data shard holds. Empty if the
+    /// page is padding.
     pub(crate) fn range_in_page(&self, shard: usize, page: u64) -> Range<u64> {
         let stripe = page / BLOCK_PAGES;
         let before =

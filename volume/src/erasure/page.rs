@@ -1,11 +1,12 @@
-//! The pages of a shard. A page's checksum covers its place, so a misplaced page is as invalid as a corrupt one.
+//! The pages of a shard. A page's checksum also covers its shard and page number, so a misplaced
+//! page is as invalid as a corrupt one.
 
 use dulse_shared::wire::ShardId;
 
 use crate::format::append_crc;
 
 pub(crate) const PAGE_BYTES: usize = 4096;
-/// What precedes the checksum.
+/// The number of data bytes in a shard's page, before its 4-byte checksum.
 pub(crate) const PAYLOAD_BYTES: usize = PAGE_BYTES - 4;
 
 fn checksum(shard: ShardId, page: u64, payload: &[u8]) -> [u8; 4] {
@@ -24,7 +25,7 @@ pub(crate) fn seal(shard: ShardId, first: u64, pages: &mut [u8]) {
     }
 }
 
-/// Fills one page with bytes that certainly do not verify.
+/// Fills one page with zeros and a checksum that is certain to be invalid.
 pub(crate) fn mark_lost(shard: ShardId, page: u64, bytes: &mut [u8]) {
     bytes.fill(0);
     seal(shard, page, bytes);
@@ -41,7 +42,8 @@ pub(crate) fn corrupt_pages(shard: ShardId, first: u64, pages: &[u8]) -> Vec<u64
     pages.filter(is_corrupt).map(|(page, _)| page).collect()
 }
 
-/// The CRC-32C of the checksums of all pages. It detects a reconstruction that produced valid but wrong pages.
+/// A shard's checksum: the CRC-32C of the checksums of all its pages. It detects a reconstruction
+/// that produced valid but wrong pages.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct ShardChecksum(pub(crate) u32);
 

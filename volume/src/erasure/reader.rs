@@ -1,7 +1,8 @@
-//! Reads a base from its shards.
+//! Reads a volume's erasure-coded data (its *base*) from the shards.
 //!
-//! A page comes from the shard that holds it. After an error or a delay it is reconstructed from the same page
-//! of k others. Only pages that verify are used, so too many losses give an error and never wrong bytes.
+//! A page comes from the shard that holds it. After an error or a delay it is reconstructed from
+//! the same page of k others. Only pages that verify are used, so too many losses give an error and
+//! never wrong bytes.
 
 use std::{fmt::Debug, io, ops::Range, sync::Arc, time::Duration};
 
@@ -21,26 +22,29 @@ use super::{
     Descriptor, PAGE_BYTES, PAYLOAD_BYTES, Trailer, codec_of, corrupt_pages, mark_lost, page::seal,
 };
 
-/// The kind of error when too few shards can be read. It says nothing about the needle.
+/// The error kind for a read that reached too few shards. It does not mean that the needle is
+/// corrupt.
 pub(crate) const UNAVAILABLE: io::ErrorKind = io::ErrorKind::HostUnreachable;
-/// The kind of error when all shards were read, and a page is corrupt in too many of them.
+/// The error kind for a read that reached all shards, and found a page corrupt in too many of them.
 pub(crate) const LOST: io::ErrorKind = io::ErrorKind::InvalidData;
-/// How long a holder has before others are asked as well.
+/// How long to wait for a shard's holder before other shards are requested as well.
+/// `PATIENCE_PER_PAGE` is added for each page.
 const PATIENCE: Duration = Duration::from_millis(200);
 const PATIENCE_PER_PAGE: Duration = Duration::from_millis(4);
 
-/// How readily a shard is read.
+/// How cheaply a shard can be read. Reads prefer the lower values.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Distance {
     Local,
     Remote,
-    /// Its holder has just failed or been slow.
+    /// The shard's holder has recently failed or been slow.
     Suspect,
 }
 
-/// Where shards are read from. A local file is preferred to the holder: a shard's name identifies its content.
+/// Reads shards from local files or from their holders. A local file is preferred, because a
+/// shard's name identifies its content.
 pub(crate) trait ShardAccess: Send + Sync + Debug {
-    /// Pages of a shard, unverified.
+    /// Reads pages of a shard, without verifying them.
     fn fetch(
         &self,
         holder: ServerId,
@@ -48,7 +52,8 @@ pub(crate) trait ShardAccess: Send + Sync + Debug {
         pages: Range<u64>,
     ) -> BoxFuture<'_, io::Result<Bytes>>;
 
-    /// The trailer of a shard, if the holder has it now. Pages that it has since found corrupt count as lost.
+    /// Fetches a shard's trailer, and fails unless the holder has the shard now. Pages that the
+    /// holder has since found corrupt are listed as lost.
     fn describe(&self, holder: ServerId, shard: ShardId) -> BoxFuture<'_, io::Result<Trailer>>;
 
     /// Has the holder verify pages from its disk, and returns the corrupt ones.
@@ -63,16 +68,17 @@ pub(crate) trait ShardAccess: Send + Sync + Debug {
 
     fn note_slow(&self, holder: ServerId);
 
-    /// What operators call a holder.
+    /// The name of a shard's holder, for messages to operators.
     fn name_of(&self, holder: ServerId) -> String {
         format!("server {holder}")
     }
 
-    /// Where the futures of blocking callers run.
+    /// The Tokio runtime that performs the reads of blocking callers.
     fn runtime(&self) -> &Handle;
 }
 
-/// The descriptor of a generation, once every holder has confirmed an intact shard with it.
+/// Has every holder confirm that its shard of `generation` is intact, and returns their common
+/// descriptor.
 pub(crate) async fn confirm_shards(
     access: &dyn ShardAccess,
     volume: VolumeId,
@@ -94,7 +100,8 @@ pub(crate) async fn confirm_shards(
     found.ok_or_else(|| io::Error::other("the generation has no shards"))
 }
 
-/// The intact shards of a generation beyond the k that are needed; negative if it cannot be read.
+/// The number of intact shards in `generation` beyond the k that a read needs; negative if there
+/// are too few.
 pub(crate) async fn spare_shards(
     access: &dyn ShardAccess,
     volume: VolumeId,
@@ -114,7 +121,7 @@ fn describe_all<'a>(
     (0..).zip(&generation.holders).map(|(n, holder)| access.describe(*holder, shard(n))).collect()
 }
 
-/// The descriptor of a generation, from whichever holder responds first.
+/// Fetches the descriptor of a shard generation from whichever holder responds first.
 pub(crate) async fn find_descriptor(
     access: &dyn ShardAccess,
     volume: VolumeId,
@@ -130,7 +137,8 @@ pub(crate) async fn find_descriptor(
     Err(io::Error::new(UNAVAILABLE, "no shard is reachable"))
 }
 
-/// One base and where its shards are. Cheap to clone.
+/// Reads a volume's erasure-coded data from its shards, and reconstructs missing pages. Cheap to
+/// clone.
 #[derive(Clone, Debug)]
 pub(crate) struct BaseReader {
     pub(crate) descriptor: Arc<Descriptor>,
@@ -143,9 +151,10 @@ pub(crate) struct BaseReader {
 pub(crate) struct Pages {
     number: usize,
     pub(crate) bytes: Bytes,
-    /// Those that do not verify, in ascending order.
+    /// The numbers of the pages that do not verify, in ascending order.
     pub(crate) corrupt: Vec<u64>,
-    /// Whether every shard was read, so that no returning server can make up for the corrupt pages.
+    /// Whether every shard was read, so that the corrupt pages are lost for good and not just
+    /// unavailable.
     is_final: bool,
 }
 
@@ -156,7 +165,8 @@ impl Pages {
 }
 
 impl BaseReader {
-    /// Fills `buffer` with the bytes of the base at `offset`.
+    /// Fills `buffer` with the erasure-coded data at `offset`. Fails if a page cannot be read or
+    /// reconstructed.
     pub(crate) async fn read(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
         match self.read_remains(buffer, offset).await? {
             Some(page) => {
@@ -166,7 +176,8 @@ impl BaseReader {
         }
     }
 
-    /// The same with zeros for the pages that are lost for good. Returns one of those.
+    /// Fills `buffer` like `read`, but with zeros for permanently lost pages. Returns the number of
+    /// one such page, if any.
     pub(crate) async fn read_remains(
         &self,
         buffer: &mut [u8],
@@ -198,7 +209,7 @@ impl BaseReader {
         Ok(lost)
     }
 
-    /// [`BaseReader::read`] for a thread that may block.
+    /// Reads `range` like [`BaseReader::read`], blocking the calling thread.
     pub(crate) fn read_blocking(&self, range: Range<u64>) -> io::Result<Vec<u8>> {
         self.wait_for(async move |reader| {
             let mut bytes = vec![0; (range.end - range.start) as usize];
@@ -218,7 +229,7 @@ impl BaseReader {
         result.recv().map_err(|_| io::Error::other("the server is shutting down"))?
     }
 
-    /// Pages of one shard as it stores them.
+    /// Fetches and verifies pages of shard `number`, without reconstructing corrupt ones.
     pub(crate) async fn fetch(&self, number: usize, pages: Range<u64>) -> io::Result<Pages> {
         let shard = self.descriptor.shard_id(number);
         let bytes = self.access.fetch(self.holder(number), shard, pages.clone()).await?;
@@ -233,8 +244,8 @@ impl BaseReader {
         })
     }
 
-    /// Pages of one shard, reconstructed where necessary. Those that k reachable shards do not determine
-    /// remain corrupt.
+    /// Reads pages of shard `target`, and reconstructs them where necessary. Pages that k reachable
+    /// shards do not determine are listed as corrupt.
     pub(crate) async fn pages(&self, target: usize, pages: Range<u64>) -> io::Result<Pages> {
         let patience = PATIENCE + PATIENCE_PER_PAGE * (pages.end - pages.start) as u32;
         let mut candidates = self.candidates(target).into_iter();
@@ -277,7 +288,8 @@ impl BaseReader {
         self.reconstruct(target, pages.clone(), &found)
     }
 
-    /// The shards in the order in which they are asked.
+    /// The shard numbers in the order in which to request them: `target`, then local and remote
+    /// shards, with suspect holders last.
     fn candidates(&self, target: usize) -> Vec<usize> {
         let mut numbers: Vec<usize> = (0..self.descriptor.code.total_shards()).collect();
         let distance = |n| self.access.distance(self.holder(n), self.descriptor.shard_id(n));
@@ -288,7 +300,7 @@ impl BaseReader {
         numbers
     }
 
-    /// How many more shards the least complete page needs.
+    /// The largest number of further shards that any of `pages` needs for its reconstruction.
     fn shortfall(&self, target: usize, pages: &Range<u64>, found: &[Pages]) -> usize {
         let of_page = |page| {
             let having = || found.iter().filter(move |shard| shard.has(page));
@@ -332,7 +344,8 @@ impl BaseReader {
         Ok(Pages { number: target, bytes: bytes.into(), corrupt, is_final })
     }
 
-    /// Nobody's id if the holders are unknown. A local shard is read all the same.
+    /// The server that holds shard `number`, or the placeholder id 0 if that is unknown. A local
+    /// shard can be read either way.
     pub(crate) fn holder(&self, number: usize) -> ServerId {
         self.holders.get(number).copied().unwrap_or(ServerId::from(0))
     }

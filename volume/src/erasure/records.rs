@@ -6,17 +6,19 @@ use dulse_shared::id::Ts;
 use super::BaseRow;
 use crate::format::{CURRENT_VERSION, DecodeError, HEAD_LEN, Head, Offset, append_crc};
 
-/// Takes the bytes of records in pieces of any length. It keeps only a record's head and tail in memory.
+/// Verifies a stream of records that arrives in pieces of any length. It keeps only a record's head
+/// and tail in memory.
 #[derive(Debug)]
 pub(crate) struct RecordStream {
-    /// Records from this offset on have checksums in their padding.
+    /// The offset from which records have checksums in their padding.
     pub(crate) own_from: u64,
     pub(crate) newest_stamp: Ts,
-    /// Where the current record begins, and how much of it has passed.
+    /// The offset of the current record. `taken` is the number of its bytes consumed so far.
     offset: u64,
     taken: u64,
     head: Option<Head>,
-    /// The head until it is complete, and then the tail.
+    /// The buffered bytes of the current record: its head until that is complete, and then its
+    /// tail.
     kept: Vec<u8>,
     data_crc: u32,
 }
@@ -34,12 +36,13 @@ impl RecordStream {
         }
     }
 
-    /// Where the last complete record ends.
+    /// The offset at which the last complete record ends.
     pub(crate) fn end(&self) -> u64 {
         self.offset
     }
 
-    /// Appends the row of each record that `bytes` complete.
+    /// Consumes `bytes`, and appends to `rows` the row of each record that they complete. Fails if
+    /// a record is corrupt.
     pub(crate) fn push(
         &mut self,
         mut bytes: &[u8],
@@ -77,7 +80,7 @@ impl RecordStream {
         Ok(())
     }
 
-    /// The next bytes, up to the position `until` in the record.
+    /// Splits the next bytes off `bytes`, up to position `until` in the current record.
     fn take<'a>(&mut self, bytes: &mut &'a [u8], until: u64) -> &'a [u8] {
         let wanted = usize::try_from(until - self.taken).unwrap_or(usize::MAX);
         let (piece, rest) = bytes.split_at(wanted.min(bytes.len()));

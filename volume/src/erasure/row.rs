@@ -1,12 +1,12 @@
-//! The rows of a base: one for each record, in their order. With the cookie in it, a delete needs no shard
-//! while it holds the log.
+//! The rows that list an erasure-coded volume's records, one for each in file order. A row includes
+//! the cookie, so a delete reads no shard while it holds the log's lock.
 
 use dulse_shared::id::{Cookie, NeedleKey};
 
 use crate::format::{CURRENT_VERSION, IndexRow, Offset, RowSize, record_len};
 
 pub(crate) const ROW_BYTES: usize = 24;
-/// What the row's own checksum covers.
+/// The length of a row's fields, which its 3-byte checksum covers.
 const FIELDS_BYTES: usize = 21;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -30,7 +30,7 @@ impl BaseRow {
         bytes
     }
 
-    /// `None` if the row is corrupt.
+    /// Parses a row. `None` if it is corrupt.
     pub(crate) fn parse(bytes: &[u8; ROW_BYTES]) -> Option<Self> {
         let number = |field: &[u8]| field.iter().fold(0, |high, low| high << 8 | u64::from(*low));
         let row = Self {
@@ -42,7 +42,7 @@ impl BaseRow {
         (row.encode() == *bytes).then_some(row)
     }
 
-    /// Where the record ends.
+    /// The offset at which this row's record ends.
     pub(crate) fn end(&self) -> u64 {
         self.offset.as_bytes() + record_len(self.size, CURRENT_VERSION)
     }

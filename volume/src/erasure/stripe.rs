@@ -1,4 +1,4 @@
-//! Turns the bytes of a base into stripes: one block of sealed pages for each shard.
+//! Encodes a volume's data into stripes, each with one block of checksummed pages for every shard.
 
 use std::io;
 
@@ -12,9 +12,9 @@ pub(crate) fn codec_of(code: ErasureCode) -> io::Result<Code> {
     Code::new(code.data_shards(), code.parity_shards()).map_err(io::Error::other)
 }
 
-/// Holds at most one stripe.
+/// Erasure-codes a stream of bytes stripe by stripe, with at most one stripe in memory.
 pub(crate) struct StripeEncoder<S> {
-    /// Shard 0.
+    /// The id of shard 0, from which the other shards' ids are derived.
     first_shard: ShardId,
     code: ErasureCode,
     coder: Coder,
@@ -26,7 +26,7 @@ pub(crate) struct StripeEncoder<S> {
 }
 
 impl<S: FnMut(Vec<Bytes>) -> io::Result<()>> StripeEncoder<S> {
-    /// `sink` gets the blocks of each stripe, by shard number.
+    /// Creates an encoder that passes each stripe's blocks to `sink`, ordered by shard number.
     pub(crate) fn new(first_shard: ShardId, code: ErasureCode, sink: S) -> io::Result<Self> {
         Ok(Self {
             first_shard,
@@ -72,7 +72,7 @@ impl<S: FnMut(Vec<Bytes>) -> io::Result<()>> StripeEncoder<S> {
         let pages = stripe.len().div_ceil(data_shards * PAGE_BYTES);
         stripe.resize(self.code.total_shards() * pages * PAGE_BYTES, 0);
         let mut blocks: Vec<&mut [u8]> = stripe.chunks_exact_mut(pages * PAGE_BYTES).collect();
-        // The places of the checksums are coded too, and overwritten afterwards.
+        // The checksum fields are coded too, and overwritten afterwards.
         let (data, parity) = blocks.split_at_mut(data_shards);
         self.coder.apply(data, parity).map_err(io::Error::other)?;
         for ((number, block), checksum) in (0..).zip(blocks).zip(&mut self.checksums) {

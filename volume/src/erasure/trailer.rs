@@ -7,14 +7,16 @@ use serde::{Deserialize, Serialize};
 
 use super::Descriptor;
 
-/// A shard with more unrecoverable pages is not written: too many others are failing for a repair to help.
+/// The maximum number of unrecoverable pages in a rebuilt shard. With more it is not written,
+/// because too many other shards are failing for a repair to help.
 pub(crate) const MAX_LOST_PAGES: usize = 16_384;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Trailer {
     pub(crate) descriptor: Arc<Descriptor>,
     pub(crate) number: u8,
-    /// See [`dulse_shared::wire::ShardReport::assigned_in`].
+    /// The epoch in which the masters ordered this shard. Only a decision of a later epoch deletes
+    /// it: see [`dulse_shared::wire::ShardReport::assigned_in`].
     pub(crate) assigned_in: Epoch,
     /// Pages that could not be reconstructed, in ascending order. They do not verify.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -1,7 +1,9 @@
-//! The checksums with which a part of a large needle is verified alone, and their place in its pairs.
+//! Block checksums, with which a range of a large needle is verified alone, and their encoding in
+//! the needle's pairs (its JSON metadata).
 //!
 //! Each is the CRC-32C of all data up to the end of a block. They are thus intermediate results of
-//! the needle's own checksum, and a run of blocks is verified from the one before it to its last.
+//! the needle's own checksum. A run of blocks is verified by continuing the CRC from the checksum
+//! before its first block, and comparing the result with that of its last.
 
 use std::ops::Range;
 
@@ -10,21 +12,22 @@ use bytes::Bytes;
 
 use super::{MAX_PAIRS_LEN, append_crc};
 
-/// A shorter needle is read whole.
+/// The minimum needle size for which block checksums are stored. A shorter needle is read whole.
 const STORED_FROM_BYTES: u64 = 1 << 20;
 const MIN_BLOCK_BYTES: u64 = 32 << 10;
-/// The block size doubles until this many suffice. Their checksums take 22 KB, which every read of
-/// the needle loads.
+/// The maximum number of blocks in a needle; the block size doubles until this many suffice. Their
+/// checksums take 22 KB, which every read of the needle loads.
 const MAX_BLOCKS: u64 = 4_096;
-/// How the pairs begin. The name is no valid header name, so an upload cannot set it, and other
-/// programs do not send it.
+/// The start of a needle's pairs if they hold block checksums. The name is not a valid header name,
+/// so an upload cannot set it, and other programs do not send it.
 const PREFIX: &[u8] = br#"{"dulse:blocks":""#;
 
-/// The checksums of some data.
+/// The running CRC-32C of a needle's data at the end of each block, with which a range is verified
+/// alone.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct BlockChecksums {
     len: u64,
-    /// One for each block but the last.
+    /// The running checksum at the end of each block but the last.
     inner: Vec<u32>,
     whole: u32,
 }
@@ -43,13 +46,14 @@ impl BlockChecksums {
         size_of_val(self.inner.as_slice())
     }
 
-    /// The blocks that hold `range`.
+    /// Widens the byte range `range` to whole blocks.
     pub(crate) fn cover(&self, range: Range<u64>) -> Range<u64> {
         let block = block_bytes(self.len);
         range.start & block.wrapping_neg()..range.end.next_multiple_of(block).min(self.len)
     }
 
-    /// Whether `bytes` are the whole blocks from `start` on.
+    /// Whether `bytes` match the checksums at offset `start`. They must be whole blocks, or the
+    /// result is `false`.
     pub(crate) fn verify(&self, start: u64, bytes: &[u8]) -> bool {
         match (self.up_to(start), self.up_to(start.saturating_add(bytes.len() as u64))) {
             (Some(before), Some(after)) => append_crc(before, bytes) == after,
@@ -68,8 +72,8 @@ impl BlockChecksums {
         }
     }
 
-    /// Stores them as the first of `pairs`, which are empty or a JSON object with members. Does
-    /// nothing if the data is short or they do not fit.
+    /// Inserts the checksums as the first member of `pairs`, which is empty or a non-empty JSON
+    /// object. Does nothing if the data is under 1 MiB, or the pairs would exceed their limit.
     pub(crate) fn add_to(&self, pairs: &mut Bytes) {
         if self.len < STORED_FROM_BYTES {
             return;
@@ -98,7 +102,8 @@ impl BlockChecksums {
         Some(text)
     }
 
-    /// `None` unless `text` has the right number of checksums for `len` bytes.
+    /// Parses the stored block checksums of `len` bytes of data whose CRC-32C is `whole`. `None`
+    /// unless `text` has the right number of them.
     pub(crate) fn decode(text: &[u8], len: u64, whole: u32) -> Option<Self> {
         let bytes = BASE64.decode(text).ok()?;
         let (inner, []) = bytes.as_chunks() else { return None };
@@ -112,7 +117,7 @@ impl BlockChecksums {
 #[derive(Debug, Default)]
 pub(crate) struct BlockHasher {
     len: u64,
-    /// For the smallest block size.
+    /// The running checksum at each block boundary, for the smallest block size.
     inner: Vec<u32>,
     crc: u32,
 }

@@ -2,11 +2,11 @@
 
 use crc_fast::{CrcAlgorithm, Digest};
 
-/// From this length on, carry-less multiplication is faster than the CRC instruction alone. It includes the
-/// pages of shards.
+/// The length from which carry-less multiplication is used, because it is faster than the CRC
+/// instruction alone. The threshold is low enough to include a shard's page.
 const FOLDED_FROM_BYTES: usize = 4_000;
 
-/// The checksum of the data whose checksum is `crc`, followed by `bytes`. That of no data is 0.
+/// Continues the CRC-32C `crc` over `bytes`. Pass 0 to start a new checksum.
 pub(crate) fn append_crc(crc: u32, bytes: &[u8]) -> u32 {
     if bytes.len() < FOLDED_FROM_BYTES {
         return crc32c::crc32c_append(crc, bytes);

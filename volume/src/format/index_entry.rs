@@ -7,30 +7,30 @@ use dulse_shared::id::NeedleKey;
 
 use super::{MAX_BODY_LEN, Offset, OffsetWidth};
 
-/// The size of a row that says "deleted".
+/// The value of an index row's size field for a deleted needle.
 const TOMBSTONE_SIZE: u32 = 0xffff_ffff;
 
-/// What an index says of a needle at the time the row was appended.
+/// One row of an index file: a needle's location, or its deletion, when the row was appended.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct IndexRow {
     pub key: NeedleKey,
-    /// Where its record starts; of a tombstone, where the tombstone's record starts.
+    /// The offset of the needle's record, or of its tombstone.
     pub offset: Offset,
-    /// Body length, or that it was deleted.
+    /// The record's body length, or a tombstone if the needle was deleted.
     pub size: RowSize,
 }
 
-/// The size field of a row.
+/// The size field of an index row: a live needle's body length, or a deletion.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum RowSize {
-    /// The needle lives and its record's size field is this. 0 is an empty needle.
+    /// A live needle with this body length in bytes. 0 is another program's empty needle.
     Live(u32),
     /// The needle was deleted.
     Tombstone,
 }
 
 impl RowSize {
-    /// That of a record in our own log, where none but a tombstone is without a body.
+    /// The row size of a record that dulse wrote, where only a tombstone has an empty body.
     pub const fn of_log(body_len: u32) -> Self {
         if body_len == 0 { Self::Tombstone } else { Self::Live(body_len) }
     }
@@ -45,7 +45,7 @@ impl RowSize {
 }
 
 impl IndexRow {
-    /// Reads the row that fills `bytes` exactly; `None` if it is none.
+    /// Parses an index row. `None` unless `bytes` is exactly one valid row.
     pub fn parse(bytes: &[u8], width: OffsetWidth) -> Option<Self> {
         let (key, rest) = bytes.split_first_chunk()?;
         let (lower, rest) = rest.split_first_chunk()?;

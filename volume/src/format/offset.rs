@@ -2,7 +2,7 @@
 //!
 //! Every record starts on an 8-byte boundary, so the index counts in units of 8 bytes.
 
-/// Bytes in a unit.
+/// The unit of an index offset in bytes, which is also the alignment of records.
 const UNIT: u64 = 8;
 
 /// The position of a record in its volume file: a multiple of 8 bytes.
@@ -10,13 +10,13 @@ const UNIT: u64 = 8;
 pub struct Offset(u64);
 
 impl Offset {
-    /// From units of 8 bytes. The highest five-byte offset is far below the limit of 2⁶¹ units, at
-    /// which this saturates.
+    /// Converts a position in units of 8 bytes. It saturates at 2⁶¹ units, far above the highest
+    /// five-byte offset.
     pub const fn from_units(units: u64) -> Self {
         Self(units.saturating_mul(UNIT))
     }
 
-    /// From a byte position; `None` off an 8-byte boundary.
+    /// Converts a position in bytes. `None` unless it is a multiple of 8.
     pub const fn from_bytes(bytes: u64) -> Option<Self> {
         if bytes.is_multiple_of(UNIT) { Some(Self(bytes)) } else { None }
     }
@@ -35,10 +35,10 @@ impl Offset {
 /// How many bytes an offset takes in a volume's index.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub enum OffsetWidth {
-    /// Volumes up to 32 GiB.
+    /// 4-byte offsets, for volumes up to 32 GiB.
     #[default]
     Four,
-    /// Volumes up to 8 TiB.
+    /// 5-byte offsets, for volumes up to 8 TiB.
     Five,
 }
 
@@ -64,7 +64,7 @@ impl OffsetWidth {
         }
     }
 
-    /// The number of bytes, as `bytesOffset` in the `.vif` has it.
+    /// The width in bytes, as the field `bytesOffset` of the `.vif` file stores it.
     pub const fn as_number(self) -> u32 {
         match self {
             Self::Four => 4,
@@ -72,7 +72,7 @@ impl OffsetWidth {
         }
     }
 
-    /// From `bytesOffset`; `None` for another number.
+    /// Parses the `.vif` file's `bytesOffset`. `None` unless it is 4 or 5.
     pub const fn from_number(number: u64) -> Option<Self> {
         match number {
             4 => Some(Self::Four),

@@ -12,18 +12,19 @@ pub const SUPERBLOCK_LEN: usize = 8;
 
 const _: () = assert!(SUPERBLOCK_LEN == 1 + 1 + 2 + 2 + 2);
 
-/// What a volume file says about itself.
+/// The header of a volume file: its first eight bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Superblock {
     /// The version of every needle record in the file.
     pub version: Version,
-    /// The replica placement that the volume was made with.
+    /// The replication setting that the volume had when this file was created or compacted.
     pub placement: ReplicaPlacement,
-    /// The ttl of the whole volume.
+    /// The volume's TTL, which is the default for its needles.
     pub ttl: Ttl,
-    /// How often the volume was compacted; wraps around.
+    /// The number of times that the volume was compacted. It wraps around.
     pub compaction_revision: u16,
-    /// Bytes between the superblock and the first needle; 0 in files we make.
+    /// The number of bytes between the superblock and the first needle; 0 in volumes that dulse
+    /// creates.
     pub extra_len: u16,
 }
 
@@ -47,7 +48,7 @@ impl Superblock {
         })
     }
 
-    /// The eight bytes.
+    /// Encodes the superblock as its eight bytes on disk.
     pub fn encode(&self) -> [u8; SUPERBLOCK_LEN] {
         let [count, unit] = self.ttl.as_bytes();
         let [rev_high, rev_low] = self.compaction_revision.to_be_bytes();
@@ -64,7 +65,7 @@ impl Superblock {
         ]
     }
 
-    /// Where the first needle starts.
+    /// The offset of the first record, after the superblock and its extra bytes.
     pub fn first_needle_offset(&self) -> Offset {
         // The sum is a multiple of 8: `parse` refuses other lengths.
         Offset::from_units(u64::from(self.extra_len / 8).saturating_add(1))

@@ -1,14 +1,14 @@
-//! The volume information file: JSON beside each volume file.
+//! The volume information file, `.vif`: JSON beside each volume file.
 //!
-//! Read leniently: only what decides how the other files are read counts. Written only for new volumes,
-//! in one fixed shape.
+//! It is parsed leniently, because only the index's offset width matters. It is always written in
+//! one fixed layout.
 
 use serde_json::Value;
 
 use super::{CURRENT_VERSION, OffsetWidth};
 
-/// How wide the offsets of the index are; `None` if the text does not say, as in files from before it
-/// was written down, or says nothing that is known.
+/// Reads the index's offset width from the text of a `.vif` file. `None` if the width is invalid,
+/// or absent as in old files.
 pub fn offset_width(text: &[u8]) -> Option<OffsetWidth> {
     let vif: Value = serde_json::from_slice(text).ok()?;
     // Numbers may be strings.
@@ -19,8 +19,8 @@ pub fn offset_width(text: &[u8]) -> Option<OffsetWidth> {
     OffsetWidth::from_number(width)
 }
 
-/// The text for a new volume, which expires as a whole at `expire_at_secs` since 1970; 0 is never. Order
-/// and spaces are fixed, so that files can be compared byte by byte.
+/// The `.vif` text for a new volume that expires at `expire_at_secs` since 1970, or never if that
+/// is 0. Order and spaces are fixed, so that files can be compared byte by byte.
 pub fn encode(width: OffsetWidth, expire_at_secs: u64) -> String {
     let version = CURRENT_VERSION.as_byte();
     let width = width.as_number();

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::history::{LogExtent, Segment};
 
-/// An input of the state machine.
+/// An input of a replica's state machine.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Event {
     /// Clients have submitted `count` records, which passed validation.
@@ -20,8 +20,8 @@ pub enum Event {
     /// A sync failed, or a failed write could not be rolled back. This replica takes no further
     /// part.
     DiskFailed,
-    /// The masters committed a configuration. After a restart the stored one is stepped too, once
-    /// the masters have confirmed that there is no newer one.
+    /// The masters committed a configuration. After a restart the stored one is delivered as this
+    /// event too, once the masters have confirmed that there is no newer one.
     Configured(Box<VolumeConfig>),
     /// A message from another member. The caller holds back a message of a newer epoch until its
     /// configuration has arrived.
@@ -67,14 +67,15 @@ pub struct Message {
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[serde(tag = "is", rename_all = "snake_case")]
 pub enum MessageBody {
-    /// From the first member: its next records and its commit index, like Raft's `AppendEntries`.
+    /// The first member sends its next records and its commit index, like Raft's `AppendEntries`.
     /// An empty batch only announces the commit index.
     Batch { run: Segment, committed: LogIndex },
-    /// To the first member: all records before `end` are durable here.
+    /// A follower tells the first member that all records before `end` are durable on its disk.
     Stored { end: LogIndex },
-    /// From a joiner to the first member: a request to catch up from this log.
+    /// A replica that has to catch up sends its log's extent to the first member, to request the
+    /// records that it lacks.
     Follow { log: LogExtent },
-    /// The response to a joiner whose log ends at `log`: the logs diverge at `at`, and batches with
-    /// the rest follow. `None` means that it needs a file transfer.
+    /// The response to `Follow` from a replica whose log ends at `log`: the logs diverge at `at`,
+    /// and batches with the rest follow. If `at` is `None`, the replica needs a file transfer.
     Parted { log: LogTip, at: Option<LogIndex> },
 }

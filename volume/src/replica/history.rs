@@ -11,8 +11,8 @@ use dulse_shared::{
 };
 use serde::{Deserialize, Serialize};
 
-/// The length of the history, which grows by one for each epoch that has a write, such as after a
-/// restart. Replicas that diverged earlier need a file transfer.
+/// The maximum number of epochs in a log's history, which grows by one for each epoch that has a
+/// write, such as after a restart. Replicas that diverged earlier need a file transfer.
 const MAX_EPOCHS: usize = 1_000;
 
 /// The epochs of a log's records, oldest first, each with the index of its first record.
@@ -20,8 +20,8 @@ const MAX_EPOCHS: usize = 1_000;
 #[serde(transparent)]
 pub struct EpochHistory(Vec<Entry>);
 
-/// An epoch, the index of its first record, and the run of its primary. That is recorded from feature level 5 on, by
-/// the epoch's members.
+/// An epoch, the index of its first record, and the run of its primary. The run is recorded from
+/// feature level 5 on, by the epoch's members.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 struct Entry(
     Epoch,
@@ -46,7 +46,8 @@ impl EpochHistory {
         }
     }
 
-    /// Leaves the form that backups store, and that released programs read.
+    /// Removes the primaries' runs, which leaves the format that backups store and that released
+    /// programs read.
     pub(crate) fn forget_writers(&mut self) {
         self.0.iter_mut().for_each(|Entry(_, _, writer)| *writer = None);
     }
@@ -76,10 +77,10 @@ impl EpochHistory {
 /// The range of log records that a volume file holds.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct LogExtent {
-    /// The epochs of its records.
+    /// The epochs in which the log's records were written.
     pub history: EpochHistory,
-    /// The first index. Earlier records were compacted: their live needles remain, but not as a
-    /// log.
+    /// The index of the log's first record. Earlier records were compacted: their live needles
+    /// remain, but not as a log.
     pub begin: LogIndex,
     /// The index of the next record.
     pub end: LogIndex,
@@ -88,7 +89,7 @@ pub struct LogExtent {
 /// Consecutive records of one epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Segment {
-    /// The epoch in which they were written.
+    /// The epoch in which the segment's records were written.
     pub written: Epoch,
     /// The log index of the first record.
     pub first: LogIndex,
@@ -102,7 +103,8 @@ impl LogExtent {
         LogTip { epoch, end: self.end }
     }
 
-    /// The position after the record before `end`. Imported records have epoch 0.
+    /// The position at log index `end`, with the epoch and the primary's run of the record before
+    /// it. Imported records have epoch 0.
     #[doc(hidden)]
     pub fn position_at(&self, end: LogIndex) -> Position {
         let entry = self.history.segment_before(end);
@@ -129,7 +131,7 @@ impl LogExtent {
         self.common_prefix_end(other).max(imported.unwrap_or_default())
     }
 
-    /// The epoch of the records from `first` on, if it is the same for all.
+    /// The epoch of the records from `first` on. `None` if they span several epochs.
     pub(super) fn sole_epoch_from(&self, first: LogIndex) -> Option<Epoch> {
         let Entry(epoch, begun, _) = self.history.segment_before(self.end)?;
         (begun <= first).then_some(epoch)

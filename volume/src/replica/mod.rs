@@ -41,5 +41,5 @@ pub use history::{EpochHistory, LogExtent, Segment};
 pub use standing::{Disposal, StoredStanding};
 pub use state::{Reads, Replica};
 
-// Released names.
+// Former names, kept because they were released.
 pub use self::{event::MessageBody as Word, history::Segment as Stretch};

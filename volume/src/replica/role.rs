@@ -1,18 +1,18 @@
-//! What a configuration makes of one replica: its role, and whether it may serve reads.
+//! Derives from a volume's configuration a replica's role, and whether it may serve reads.
 
 use dulse_shared::wire::{Member, VolumeConfig, VolumeState};
 
 /// A member's role in its epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) enum Role {
-    /// Orders the writes. It is the first member of a writable epoch.
+    /// The first member of a writable epoch, which orders the writes.
     Primary,
-    /// Appends what the first member sends.
+    /// A replica that appends the records that the first member sends.
     Follower,
-    /// Catching up in a repair epoch. It becomes a follower once its log is truncated where it
-    /// diverges from the first member's.
+    /// A replica that is catching up in a repair epoch. It becomes a follower once its log is
+    /// truncated where it diverges from the first member's.
     Joiner,
-    /// Does not change its log.
+    /// A replica that does not change its log in this epoch.
     Idle,
 }
 
@@ -21,8 +21,9 @@ pub(super) enum Role {
 pub(super) enum Access {
     Nobody,
     WithLease,
-    /// There never was another replica, so no lease is needed. (An old directory that is restored
-    /// after its volume was moved also believes this, until a master corrects it.)
+    /// The member may serve reads without a lease, because there never was another replica. (An old
+    /// directory that is restored after its volume was moved also believes this, until a master
+    /// corrects it.)
     Always,
 }
 
@@ -45,8 +46,8 @@ pub(super) fn role(me: Member, config: &VolumeConfig) -> Role {
     }
 }
 
-/// Only a run that was a member of the last writable epoch may serve reads: any other may have an
-/// outdated replica.
+/// Decides whether `me` may serve reads under `config`. Only a run that was a member of the last
+/// writable epoch may, because any other may have an outdated replica.
 pub(super) fn access(me: Member, config: &VolumeConfig) -> Access {
     let last = config.last_writable.as_ref();
     let is_alone = matches!(config.members.as_slice(), [only] if only.server == me.server);

@@ -13,16 +13,17 @@ use super::{
     standing::{Disposal, Standing, StoredStanding},
 };
 
-/// What a read may return.
+/// Which version of a needle a replica may return to a read, if any.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Reads {
-    /// Nothing: the client must ask another member.
+    /// The replica may not serve reads, so the client must ask another member.
     Refused,
-    /// The committed version, even if the log has a newer one. No other member can know of a later
-    /// commit.
+    /// A read returns the committed version, even if the log has a newer one. No other member can
+    /// know of a later commit.
     Committed,
-    /// The committed version, unless the log has a newer record of the needle. Another member may
-    /// already have returned that one, so the read waits until it is committed here.
+    /// A read returns the committed version, unless the log has a newer record of the needle.
+    /// Another member may already have returned that one, so the read waits until it is committed
+    /// here.
     UnlessNewer,
 }
 
@@ -30,7 +31,7 @@ pub enum Reads {
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Replica {
     me: Member,
-    /// The newest accepted epoch, and its members.
+    /// The newest epoch that this replica has accepted.
     epoch: Epoch,
     members: Vec<Member>,
     role: Role,
@@ -41,19 +42,21 @@ pub struct Replica {
     log: LogExtent,
     /// The first index of the last append, to which a failed append rolls back.
     appended: LogIndex,
-    /// Records before this index are durable here.
+    /// The index before which all records are durable on this replica.
     synced: LogIndex,
-    /// Records before this index are committed.
+    /// The commit index: all records before it are committed.
     committed: LogIndex,
-    /// On the primary: the `synced` index that each other member has acknowledged, like Raft's
+    /// The `synced` index that each other member has acknowledged to this primary, like Raft's
     /// `matchIndex`.
     stored: Vec<LogIndex>,
     standing: Option<Standing>,
 }
 
-/// Marks. These methods are public only for the model checker.
+/// The rules for marks, which detect stale replicas. These methods are public only for the model
+/// checker.
 impl Replica {
-    /// Completes [`Replica::recovered`] from feature level 5 on.
+    /// Restores the stored staleness and commit index after [`Replica::recovered`]. Called from
+    /// feature level 5 on.
     #[doc(hidden)]
     pub fn recover_standing(&mut self, stored: StoredStanding) {
         let committed = stored.committed.max(self.committed).min(self.log.end);
@@ -61,13 +64,15 @@ impl Replica {
             Some(Standing { stored: StoredStanding { committed, ..stored }, mark: None });
     }
 
-    /// What [`Action::Fence`] and checkpoints store.
+    /// The staleness and commit index that [`Action::Fence`] and checkpoints must store. `None`
+    /// below feature level 5.
     #[doc(hidden)]
     pub fn stored_standing(&self) -> Option<StoredStanding> {
         self.standing.map(|standing| standing.stored)
     }
 
-    /// Takes the volume's mark. Call it before the configuration that came with it is stepped.
+    /// Records the volume's mark: its last position known to be acknowledged. Call this before
+    /// stepping the configuration that came with the mark.
     #[doc(hidden)]
     pub fn learn_mark(&mut self, mark: VolumeMark) {
         let stored = StoredStanding { was_stale: false, committed: self.committed };
@@ -88,19 +93,23 @@ impl Replica {
         self.standing.is_some_and(|standing| standing.is_missing_in(&self.log))
     }
 
-    /// Whether it cannot tell yet if it is stale.
+    /// Whether the replica has not received its volume's mark yet, and so cannot tell if it is
+    /// stale.
     pub(crate) fn awaits_mark(&self) -> bool {
         self.standing.is_some_and(|standing| standing.mark.is_none())
     }
 
-    /// What it reports to raise the mark. Only the first member does.
+    /// The committed position that this replica reports to the masters, to raise the mark. `None`
+    /// unless it is the first member and is not stale.
     #[doc(hidden)]
     pub fn committed_position(&self) -> Option<Position> {
         let is_first = self.members.first() == Some(&self.me) && !self.is_stale();
         is_first.then(|| self.log.position_at(self.committed))
     }
 
-    /// What becomes of this replica if `member`, a member's log, takes its place. `None` if that is stale.
+    /// Decides whether this replica's files may be discarded, or must be set aside, if a member
+    /// with the log `member` replaces it. `None` if that member is stale, or the mark is not known
+    /// yet.
     #[doc(hidden)]
     pub fn disposal(&self, member: &LogExtent) -> Option<Disposal> {
         let Some(standing) = self.standing else { return Some(Disposal::Trash) };
@@ -108,8 +117,9 @@ impl Replica {
         is_current.then(|| standing.disposal(&self.log, self.log.shared_end(member)))
     }
 
-    /// Whether `member`, a member's log, has all of this log. If only this one knows who wrote its last record, that
-    /// is unproven: restored masters reuse epochs.
+    /// Whether the log `member` is known to contain all of this replica's log. If only this log
+    /// records which run wrote its last record, the result is `false`, because restored masters
+    /// reuse epoch numbers.
     #[doc(hidden)]
     pub fn is_prefix_of(&self, member: &LogExtent) -> bool {
         let last = self.log.position_at(self.log.end);
@@ -117,7 +127,8 @@ impl Replica {
             && (last.writer.is_none() || member.position_at(self.log.end).writer == last.writer)
     }
 
-    /// A repair sends records without their writer. The mark of the epoch that follows has that of the last ones.
+    /// Copies from the mark which run wrote the log's last records. A repair sends records without
+    /// that, and the mark of the following epoch supplies it.
     fn adopt_writer_of_mark(&mut self) {
         if let Some(Position { tip, writer: Some(writer) }) = self.mark().map(|it| it.mark.position)
             && self.log.history.newest() == Some(tip.epoch)
@@ -126,8 +137,9 @@ impl Replica {
         }
     }
 
-    /// Whether an epoch after the accepted one has made it a member for its log, even if a restart missed that epoch.
-    /// A seal does not count: it may name a replica before its staleness is known.
+    /// Whether an epoch after the accepted one has made this replica a member for its log, even if
+    /// a restart missed that epoch. A sealed epoch does not count: it may name a replica before its
+    /// staleness is known.
     fn is_chosen_by(&self, config: &VolumeConfig) -> bool {
         let opened = config.last_writable.iter().filter(|last| last.epoch > self.epoch);
         let is_repairing = matches!(config.state, VolumeState::Repairing { .. });
@@ -135,14 +147,17 @@ impl Replica {
             || (is_repairing && config.members.contains(&self.me))
     }
 
-    /// An epoch opens with its mark at the members' common tip. A longer log has regained truncated records, by a
-    /// revert, and a later batch could seem to continue it. If it takes none, the primary asks for a new epoch.
+    /// Whether the log extends past the mark with which this epoch opened, which is the members'
+    /// common end. Such a log has regained truncated records through a revert, and a later batch
+    /// could seem to continue it. So the replica takes no batch, and the primary asks for a new
+    /// epoch.
     fn exceeds_opening_mark(&self) -> bool {
         let mark = self.mark().filter(|known| known.epoch == self.epoch);
         mark.is_some_and(|known| known.mark.position.tip.end < self.log.end)
     }
 
-    /// A change takes a fence.
+    /// Sets the stored flag `was_stale`. If that changes it, the sidecar must be written again by a
+    /// fence.
     fn set_was_stale(&mut self, was_stale: bool) {
         if let Some(Standing { stored, .. }) = &mut self.standing {
             self.is_fenced &= stored.was_stale == was_stale;
@@ -152,9 +167,9 @@ impl Replica {
 }
 
 impl Replica {
-    /// The state after a restart, from the `config` and `log` on disk. A volume's only member
-    /// treats its whole log as committed, since there is no other replica to compare with. It
-    /// becomes primary once a configuration names this run of its server.
+    /// Creates a replica's state after a restart, from the `config` and `log` on disk. A volume's
+    /// only member treats its whole log as committed, since there is no other replica to compare
+    /// with. It becomes primary once a configuration names this run of its server.
     pub fn recovered(me: Member, config: &VolumeConfig, log: LogExtent) -> Self {
         let mut replica = Self {
             me,
@@ -172,7 +187,7 @@ impl Replica {
             log,
         };
         replica.adopt(config);
-        // That also holds for such a member's files under another server's identity.
+        // A sole member's log is also fully committed if its files now belong to another server.
         let was_written_alone =
             config.members.len() == 1 && replica.log.history.newest() == Some(config.epoch);
         if replica.access == Access::Always || (was_written_alone && !config.has_member(me.server))
@@ -182,27 +197,27 @@ impl Replica {
         replica
     }
 
-    /// The extent and the epoch history of its log.
+    /// The extent and the epoch history of the replica's log.
     pub fn log(&self) -> &LogExtent {
         &self.log
     }
 
-    /// Records before this index are committed.
+    /// The commit index: all records before it are committed.
     pub fn committed(&self) -> LogIndex {
         self.committed
     }
 
-    /// Whether it is the primary of the current epoch, and is neither failed nor stale.
+    /// Whether this replica is the primary of the current epoch, and is neither failed nor stale.
     pub fn is_primary(&self) -> bool {
         self.role == Role::Primary && !self.has_failed && !self.is_stale()
     }
 
-    /// The released name of [`Replica::is_primary`].
+    /// The former name of [`Replica::is_primary`], kept because it was released.
     pub fn is_sequencer(&self) -> bool {
         self.is_primary()
     }
 
-    /// Whether it is the primary and the only member, so that a local sync commits.
+    /// Whether this replica is the primary and the only member, so that a local sync commits.
     pub fn is_alone(&self) -> bool {
         self.role == Role::Primary && self.members.len() == 1
     }
@@ -218,8 +233,8 @@ impl Replica {
         }
     }
 
-    /// The report to the masters. It includes the log position only if all of the log and the fence
-    /// are durable, and the log contains the mark.
+    /// The replica's report to the masters. It includes the log position only if all of the log and
+    /// the accepted epoch are durable, and the log contains the mark.
     pub fn report(&self) -> LogReport {
         let is_durable = self.is_fenced && self.synced == self.log.end && !self.has_failed;
         let tip = (is_durable && !self.lacks_mark()).then(|| self.log.tip());
@@ -317,8 +332,9 @@ impl Replica {
         }
     }
 
-    /// Masters that are restored may not know this epoch, and its records must not pass for an uncommitted tail.
-    /// `before` is the previous commit index.
+    /// Stores the commit index when the first record of this epoch commits. Restored masters may
+    /// not know the epoch, and its records must not pass for an uncommitted tail. `before` is the
+    /// previous commit index.
     fn store_first_commit(&self, before: LogIndex, actions: &mut Vec<Action>) {
         let is_own = |end| self.log.history.epoch_before(end) == Some(self.epoch);
         let is_first = !is_own(before) && is_own(self.committed);
@@ -343,7 +359,7 @@ impl Replica {
     fn configure(&mut self, config: &VolumeConfig, actions: &mut Vec<Action>) {
         // A joiner that is sent its epoch again repeats its request for the log.
         let is_active = matches!(self.role, Role::Primary | Role::Follower);
-        // Masters that were restored reuse epochs.
+        // Compare the members too, because restored masters reuse epoch numbers.
         let is_same = config.epoch == self.epoch && config.members == self.members;
         if config.epoch < self.epoch || (is_same && is_active) {
             return;
@@ -417,7 +433,8 @@ impl Replica {
         }
     }
 
-    /// A follower appends a batch only if it continues its log exactly.
+    /// Appends a batch from the first member, if this replica is a follower and the batch continues
+    /// its log exactly.
     fn append_batch(&mut self, segment: Segment, committed: LogIndex, actions: &mut Vec<Action>) {
         if self.role != Role::Follower || segment.first != self.log.end {
             return;
@@ -435,7 +452,8 @@ impl Replica {
         self.store_first_commit(before, actions);
     }
 
-    /// Tells a joiner where their logs diverge, and sends it all records from there on.
+    /// Tells a replica that is catching up where its log diverges from this one, and sends it all
+    /// records from there on.
     fn serve_catch_up(&self, to: ServerId, log: &LogExtent, actions: &mut Vec<Action>) {
         let at = self.log.parting(log);
         self.send(to, MessageBody::Parted { log: log.tip(), at }, actions);

@@ -13,7 +13,7 @@ pub(super) const MAX_PADDING_LEN: usize = 8;
 const CRC8_POLYNOMIAL: u8 = 0x2f;
 const CRC8_TABLE: [u8; 256] = crc8_table();
 
-/// Old files store the checksum rotated, with this constant added.
+/// The constant that legacy files add to the rotated CRC-32C to get the stored checksum.
 const LEGACY_SUM: u32 = 0xa282_ead8;
 const LEGACY_ROTATION: u32 = 15;
 
@@ -48,15 +48,15 @@ fn crc8(first: &[u8], second: &[u8]) -> u8 {
     !second.iter().fold(first.iter().fold(0xff, step), step)
 }
 
-/// The padding of a record of ours; the first bytes of it, as many as the padding is long, are
-/// what belongs there. `before` and `after` are the record's bytes around the data.
+/// Computes the checksum bytes for a record's padding, of which the record stores as many as fit.
+/// `before` and `after` are the record's bytes before and after its data.
 pub(super) fn padding(before: &[u8], after: &[u8]) -> [u8; MAX_PADDING_LEN] {
     let sum = crc32c::crc32c_append(crc32c::crc32c(before), after);
     let [b0, b1, b2, b3] = sum.to_le_bytes();
     [crc8(before, after), b0, b1, b2, b3, 0, 0, 0]
 }
 
-/// What old files hold in place of the CRC-32C `crc`.
+/// Converts the CRC-32C `crc` to the form that legacy files store.
 pub(super) const fn legacy(crc: u32) -> u32 {
     crc.rotate_right(LEGACY_ROTATION).wrapping_add(LEGACY_SUM)
 }

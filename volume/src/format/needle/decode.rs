@@ -11,7 +11,8 @@ use super::{
     HEAD_LEN, HEADER_LEN, MAX_TAIL_BYTES, NeedleHeader, NeedleMeta, Version, checksum, layout,
 };
 
-/// Why bytes are not a valid record or superblock. Only people distinguish the reasons.
+/// Why bytes are not a valid record or superblock. The reason is a message for people, not a code
+/// to match on.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct DecodeError(pub &'static str);
@@ -31,8 +32,8 @@ pub struct Head {
 }
 
 impl Head {
-    /// Reads the first 20 bytes of a record. What it says of the tail is within [`MAX_TAIL_BYTES`],
-    /// so that a tail can be read as a whole.
+    /// Parses the first 20 bytes of a record. Fails if the tail would exceed [`MAX_TAIL_BYTES`], so
+    /// that a tail can always be read whole.
     pub fn parse(bytes: &[u8; HEAD_LEN], version: Version) -> Result<Self, DecodeError> {
         let [header @ .., d0, d1, d2, d3] = bytes;
         let header = NeedleHeader::parse(header)?;
@@ -40,7 +41,7 @@ impl Head {
             (0, _) | (_, Version::V1) => header.size,
             (size, Version::V2 | Version::V3) => {
                 let data_len = u32::from_be_bytes([*d0, *d1, *d2, *d3]);
-                // The body has this field and the flags besides.
+                // Besides the data, the body has this 4-byte length and a byte of flags.
                 if u64::from(data_len).saturating_add(5) > u64::from(size) {
                     return Err(DecodeError("the record's data length exceeds its body size"));
                 }
@@ -54,12 +55,12 @@ impl Head {
         Ok(head)
     }
 
-    /// The bytes it was read from.
+    /// The raw bytes that this head was parsed from.
     pub fn as_bytes(&self) -> &[u8; HEAD_LEN] {
         &self.bytes
     }
 
-    /// Cookie, key and size.
+    /// The record's cookie, key and body size.
     pub fn header(&self) -> &NeedleHeader {
         &self.header
     }
@@ -69,7 +70,7 @@ impl Head {
         self.data_len
     }
 
-    /// Whether there is no body: a tombstone, or an empty needle in foreign files.
+    /// Whether the record has no body: it is a tombstone, or another program's empty needle.
     pub fn is_without_body(&self) -> bool {
         self.header.size == 0
     }
@@ -104,8 +105,8 @@ impl Head {
         self.header.size > 0 && self.version > Version::V1
     }
 
-    /// Parses what follows the data: [`Head::tail_len`] bytes. With `own`, the checksums in the
-    /// padding are verified. The fields share the memory of `tail`.
+    /// Parses what follows the data: [`Head::tail_len`] bytes. `own` says that dulse wrote the
+    /// record, so the checksums in its padding are verified. The fields share the memory of `tail`.
     pub fn parse_tail(&self, mut tail: Bytes, own: bool) -> Result<Tail, DecodeError> {
         if tail.len() as u64 != self.tail_len() {
             return Err(DecodeError("the record's length does not match its header"));
@@ -138,14 +139,14 @@ fn parse_trailer(trailer: &[u8]) -> Result<(u32, Ts), DecodeError> {
     Ok((u32::from_be_bytes(*checksum), Ts(u64::from_be_bytes(stamp))))
 }
 
-/// The end of a record.
+/// The part of a record after its data: metadata, checksum and timestamp.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Tail {
-    /// Metadata; empty where the record has none.
+    /// The needle's metadata; empty if the record has none.
     pub meta: NeedleMeta,
-    /// The stored checksum field: raw, or in the legacy form of old files.
+    /// The stored checksum of the data: a plain CRC-32C, or its legacy form in old files.
     pub stored_checksum: u32,
-    /// The timestamp; 0 before version 3.
+    /// The write time in Unix nanoseconds; 0 before format version 3.
     pub ts: Ts,
     own: bool,
     is_without_body: bool,
@@ -174,13 +175,13 @@ pub struct Needle {
     /// CRC-32C of `data`.
     pub checksum: u32,
     pub meta: NeedleMeta,
-    /// The timestamp; 0 before version 3.
+    /// The write time in Unix nanoseconds; 0 before format version 3.
     pub ts: Ts,
 }
 
 impl Needle {
-    /// Reads and verifies a whole record. With `own` header and metadata are verified too, and
-    /// only a raw checksum is accepted.
+    /// Parses and verifies a whole record. `own` says that dulse wrote it: header and metadata are
+    /// then verified too, and a legacy checksum is rejected.
     pub fn decode(record: Bytes, version: Version, own: bool) -> Result<Self, DecodeError> {
         let bytes = record.first_chunk::<HEAD_LEN>().ok_or(DecodeError::TOO_SHORT)?;
         let head = Head::parse(bytes, version)?;

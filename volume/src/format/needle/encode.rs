@@ -13,7 +13,7 @@ use super::{
 
 /// The data of a record. Encoding needs only its length, so it may be stored anywhere.
 pub trait DataLen {
-    /// Length in bytes.
+    /// The length of the data in bytes.
     fn data_len(&self) -> u64;
 }
 
@@ -38,7 +38,7 @@ pub struct NewNeedle<D = Bytes> {
 /// A record in three pieces that are written one after the other.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Record<D = Bytes> {
-    /// Header and length of the data.
+    /// The record's header, followed by the length of its data.
     pub head: [u8; HEAD_LEN],
     pub data: D,
     /// Metadata, checksum, timestamp and padding.
@@ -46,7 +46,7 @@ pub struct Record<D = Bytes> {
 }
 
 impl<D: DataLen> Record<D> {
-    /// Length in bytes, a multiple of 8.
+    /// The length of the whole record in bytes, a multiple of 8.
     #[expect(clippy::len_without_is_empty, reason = "a record is never empty")]
     pub fn len(&self) -> u64 {
         let around = self.head.len().saturating_add(self.tail.len());
@@ -58,11 +58,11 @@ impl<D: DataLen> Record<D> {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{what} is {found}, which exceeds the needle format's limit of {limit}")]
 pub struct EncodeError {
-    /// What is too large.
+    /// The name of the quantity that exceeds its limit, such as "the file name length".
     pub what: &'static str,
-    /// How large it is.
+    /// The actual value of the quantity.
     pub found: u64,
-    /// How large it may be.
+    /// The largest value that the format allows.
     pub limit: u64,
 }
 
@@ -74,7 +74,8 @@ pub(super) fn check_len(what: &'static str, found: u64, limit: u64) -> Result<()
 }
 
 impl<D: DataLen + Clone> NewNeedle<D> {
-    /// The size field: bytes of data and metadata. Never 0: an empty needle has flags.
+    /// The record's size field: the bytes of data and metadata. It is never 0, because even an
+    /// empty needle has flags.
     pub fn body_size(&self) -> Result<u32, EncodeError> {
         self.meta.check()?;
         let around = 4_u64.saturating_add(self.meta.encoded_len() as u64);
@@ -114,8 +115,8 @@ pub fn encode_tombstone(key: NeedleKey, cookie: Cookie, ts: Ts) -> [u8; TOMBSTON
     encode_without_body(key, cookie, 0, ts)
 }
 
-/// A record of size 0. Its checksum covers nothing: other programs store that of the deleted
-/// needle.
+/// Encodes a record without a body. `checksum` covers nothing: other programs store that of the
+/// deleted needle.
 pub(in crate::format) fn encode_without_body(
     key: NeedleKey,
     cookie: Cookie,

@@ -12,19 +12,19 @@ use super::DecodeError;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 #[repr(u8)]
 pub enum Version {
-    /// The body is the data, nothing else.
+    /// A record's body is only its data, without metadata.
     V1 = 1,
-    /// The body has metadata.
+    /// A record's body has metadata after its data.
     V2 = 2,
-    /// A timestamp follows the checksum.
+    /// Like version 2, with a timestamp after each record's checksum.
     V3 = 3,
 }
 
-/// The version of new volumes.
+/// The record format version of new volumes.
 pub const CURRENT_VERSION: Version = Version::V3;
 
 impl Version {
-    /// From the superblock's byte; `None` for a version nobody knows.
+    /// Parses the superblock's version byte. `None` for an unknown version.
     pub const fn from_byte(byte: u8) -> Option<Self> {
         match byte {
             1 => Some(Self::V1),
@@ -38,7 +38,7 @@ impl Version {
         self as u8
     }
 
-    /// Bytes between body and padding.
+    /// The length of a record's checksum and timestamp, which lie between its body and its padding.
     pub(super) const fn trailer_len(self) -> u64 {
         match self {
             Self::V1 | Self::V2 => CHECKSUM_LEN,
@@ -49,18 +49,18 @@ impl Version {
 
 /// Length of a header in bytes: cookie, key, size.
 pub const HEADER_LEN: usize = 4 + 8 + 4;
-/// Length of a header and the length of the data: what must be read to find the record's end and
-/// that of its data. No record is shorter.
+/// The length of a record's head: its header and the data length field, which together locate the
+/// end of the data and of the record. No record is shorter.
 pub const HEAD_LEN: usize = HEADER_LEN + 4;
-/// Length of a record without body, in bytes.
+/// The length of a tombstone, which is a record without a body, in bytes.
 pub const TOMBSTONE_LEN: usize = 32;
-/// The longest body: the size is kept as a signed number by other programs.
+/// The maximum length of a record's body, because other programs treat the size as signed.
 pub const MAX_BODY_LEN: u32 = i32::MAX as u32;
-/// The longest name, in bytes.
+/// The maximum length of a needle's file name, in bytes.
 pub const MAX_NAME_LEN: usize = 255;
-/// The longest mime type, in bytes.
+/// The maximum length of a needle's MIME type, in bytes.
 pub const MAX_MIME_LEN: usize = 255;
-/// The longest JSON of pairs, in bytes.
+/// The maximum length of a needle's pairs (its custom headers as JSON), in bytes.
 pub const MAX_PAIRS_LEN: usize = 65_535;
 
 /// The longest tail of a record, which is all that follows its data: the fields at their longest,
@@ -91,7 +91,7 @@ pub const fn record_len(size: u32, version: Version) -> u64 {
     unpadded.saturating_add(ALIGNMENT.saturating_sub(unpadded % ALIGNMENT))
 }
 
-/// The same without padding.
+/// The length of a record with a body of `size` bytes, without its padding.
 pub(super) const fn unpadded_len(size: u32, version: Version) -> u64 {
     (HEADER_LEN as u64).saturating_add(size as u64).saturating_add(version.trailer_len())
 }
@@ -122,7 +122,7 @@ impl NeedleHeader {
         })
     }
 
-    /// The 16 bytes.
+    /// Encodes the header as its 16 bytes on disk.
     pub fn encode(&self) -> [u8; HEADER_LEN] {
         let [c0, c1, c2, c3] = self.cookie.0.to_be_bytes();
         let [k0, k1, k2, k3, k4, k5, k6, k7] = self.key.as_u64().to_be_bytes();

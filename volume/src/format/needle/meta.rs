@@ -19,26 +19,27 @@ const HAS_TTL: u8 = 0x10;
 const HAS_PAIRS: u8 = 0x20;
 const IS_CHUNK_MANIFEST: u8 = 0x80;
 
-/// Bytes of the last-modified field.
+/// The length of the last-modified field in bytes.
 const LAST_MODIFIED_LEN: usize = 5;
 const TTL_LEN: usize = 2;
 const MAX_LAST_MODIFIED: u64 = (1 << (8 * LAST_MODIFIED_LEN)) - 1;
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct NeedleMeta {
-    /// The data is gzipped; readers that cannot take it get it decompressed.
+    /// Whether the data is gzipped. Clients that do not accept gzip get it decompressed.
     pub is_gzipped: bool,
-    /// The data is the JSON manifest of a file in chunks.
+    /// Whether the data is the JSON manifest of a file that is stored in chunks.
     pub is_chunk_manifest: bool,
-    /// The file name, at most 255 bytes, UTF-8 by custom only. Present and empty is possible.
+    /// The file name: at most 255 bytes, usually but not necessarily UTF-8. It may be present and
+    /// empty.
     pub name: Option<Bytes>,
-    /// The mime type, at most 255 bytes. Present and empty is possible.
+    /// The MIME type: at most 255 bytes. It may be present and empty.
     pub mime: Option<Bytes>,
-    /// Seconds since 1970, below 2⁴⁰.
+    /// The modification time in seconds since 1970, below 2⁴⁰.
     pub last_modified_secs: Option<u64>,
-    /// How long after its last modification the needle is gone.
+    /// How long after it was written the needle expires.
     pub ttl: Ttl,
-    /// JSON object of names and values that are sent as headers, at most 65,535 bytes; or empty.
+    /// The custom headers as a JSON object of at most 65,535 bytes; empty if there are none.
     pub pairs: Bytes,
 }
 
@@ -55,7 +56,7 @@ impl NeedleMeta {
         written_secs.map(|written| written.saturating_add(ttl.as_secs()))
     }
 
-    /// Bytes of flags and fields.
+    /// The encoded length of the flags and fields, in bytes.
     pub(super) fn encoded_len(&self) -> usize {
         let short = |field: &Option<Bytes>| match field {
             Some(field) => field.len().saturating_add(1),
@@ -75,7 +76,7 @@ impl NeedleMeta {
         lens.iter().sum()
     }
 
-    /// Every limit of the fields.
+    /// Fails if a field exceeds its limit in the format.
     pub(super) fn check(&self) -> Result<(), EncodeError> {
         let len = |field: &Option<Bytes>| field.as_ref().map_or(0, Bytes::len) as u64;
         check_len("the file name length", len(&self.name), MAX_NAME_LEN as u64)?;
@@ -100,7 +101,8 @@ impl NeedleMeta {
             | flag(self.is_chunk_manifest, IS_CHUNK_MANIFEST)
     }
 
-    /// Appends flags and fields. The limits were checked: what is beyond them would be cut.
+    /// Appends the encoded flags and fields to `out`. Call `check` first, because a value over its
+    /// limit would be encoded wrongly.
     pub(super) fn write_to(&self, out: &mut Vec<u8>) {
         out.push(self.flags());
         for field in [&self.name, &self.mime].into_iter().flatten() {

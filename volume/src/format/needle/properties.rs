@@ -1,4 +1,4 @@
-//! Properties of records: what is written is read back, and damage is found.
+//! Property tests of records: what is written is read back, and corruption is detected.
 
 use bytes::Bytes;
 use dulse_shared::id::{Cookie, NeedleKey, Ts, Ttl};
@@ -76,8 +76,8 @@ proptest! {
         prop_assert_eq!((read.size, read.data.len()), (0, 0));
     }
 
-    /// Every bit of the record. All are found with certainty but those of the data length, which
-    /// move the border between data and metadata: they pass with a chance of 2⁻³² each.
+    /// Flips every bit of the record. Detection is certain except in the data length, which moves
+    /// the border between data and metadata: such a flip escapes with a probability of 2⁻³².
     #[test]
     #[ignore = "exhaustive"]
     fn exhaustive_a_flipped_bit_is_found(needle in new_needle(), ts: u64) {
@@ -186,7 +186,7 @@ fn what_the_format_cannot_hold_is_refused() {
     );
 }
 
-/// A record as older programs left it, of any version.
+/// Builds a record of any version as other programs write it, with arbitrary padding.
 fn foreign(version: Version, size: u32, body: &[u8], checksum: u32) -> Vec<u8> {
     let header = NeedleHeader { cookie: Cookie(7), key: NeedleKey::new(9).unwrap(), size };
     let mut record = header.encode().to_vec();
