@@ -2,8 +2,8 @@
 //! [`dulse_master_raft::catalog`].
 //!
 //! - `service`: the calls. `routes`: their routes on the cluster port.
-//! - `forwarder`: batches a follower's calls to the leader. `commit_queue`: batches commits into
-//!   log entries.
+//! - `forwarder`: sends a follower's calls to the leader.
+//! - `commit_queue`: batches commits into log entries.
 //! - `lineage`: detects a catalog that was rolled back or cloned.
 
 mod commit_queue;
