@@ -1,5 +1,6 @@
 //! The sources of an import: a running S3 store, or MinIO's data directory. The rest of the import
-//! treats them alike, except for the settings that only the directory has.
+//! treats them alike, except for how checksums are verified and for the settings that only the
+//! directory has.
 
 mod directory;
 mod directory_keys;
