@@ -159,8 +159,9 @@ fn target<'a>(
     let volume = store.volume(id).ok_or_else(|| volume_not_here(store, id))?;
     let options = Options::parse(query)?;
     options.refuse_to_outlive(&volume)?;
-    // Only public callers may use a volume's margin. A gateway takes fids by the thousand and would
-    // use it up, so it retries in another volume instead.
+    // Only public callers may write past a volume's size limit, with fids that were assigned before
+    // it filled. A gateway takes fids by the thousand and would use up that margin, so it retries
+    // in another volume instead.
     let is_promised = || state.caller == Caller::Public && is_within_margin(&volume);
     // A volume that refuses uploads still returns 204 for an identical needle.
     if let Err(refusal) = volume.check_takes_uploads()
