@@ -1,7 +1,8 @@
 //! The catalog in PostgreSQL, and the choice between it and the embedded one.
 //!
-//! [`PostgresCatalog`] stores rows. [`SelectedCatalog`] is what gateways and commands use: it refuses a back
-//! end that is not the cluster's current one. [`Migration`] changes which one that is.
+//! [`PostgresCatalog`] stores rows. Gateways and commands use [`SelectedCatalog`], which refuses a
+//! back end that is not the cluster's current one. [`Migration`] moves the catalog to the other
+//! back end.
 
 #![deny(missing_docs)]
 

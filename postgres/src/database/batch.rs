@@ -1,4 +1,5 @@
-//! Evaluates a batch of commits in order, against the rows that one transaction has read. Pure.
+//! Evaluates a batch of commits in order, against the rows that one transaction has read. This file
+//! does no I/O.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -15,22 +16,22 @@ use super::stored::{self, shard_key, stored_bound, stored_keys};
 #[derive(Default)]
 pub(super) struct Reads {
     pub(super) keys: BTreeSet<String>,
-    /// Each commit's `expect_none`, in order.
+    /// The key ranges that the commits expect to be empty (`expect_none`), in commit order.
     pub(super) ranges: Vec<(String, String)>,
 }
 
-/// The result of those reads.
+/// What a batch's reads found in the database.
 pub(super) struct Found {
     pub(super) rows: HashMap<Arc<str>, Row>,
     /// Whether each of [`Reads::ranges`] contains a row.
     pub(super) occupied: Vec<bool>,
 }
 
-/// One transaction's commits.
+/// The commits that are applied in one database transaction.
 #[derive(Clone, Copy)]
 pub(super) struct Batch<'a> {
     pub(super) commits: &'a [Commit],
-    /// The shard to which counters are added.
+    /// The counter shard that this batch adds to.
     pub(super) shard: u8,
     /// The revision of every row that the batch writes.
     pub(super) revision: u64,
@@ -38,10 +39,11 @@ pub(super) struct Batch<'a> {
     pub(super) logs_changes: bool,
 }
 
-/// The new value of each stored row, in key order, so that transactions rarely deadlock.
+/// The new value of each stored row, or `None` to delete it. Sorted by key, so that transactions
+/// rarely deadlock.
 pub(super) type Writes = BTreeMap<String, Option<Arc<str>>>;
 
-/// Writes as the parameters of statements.
+/// A batch's writes as parallel arrays, for use as SQL parameters.
 #[derive(Default)]
 pub(super) struct Columns<'a> {
     pub(super) revision: i64,
@@ -56,7 +58,8 @@ impl Batch<'_> {
         self.reads_of(self.commits.iter())
     }
 
-    /// The reads to revalidate at write time. Conflicting commits are excluded: they are ordered at the read.
+    /// Returns the reads to revalidate at write time: those of the commits whose conditions hold. A
+    /// conflicting commit needs no revalidation, because it takes effect at the time of the read.
     pub(super) fn dependencies(self, holds: &[bool]) -> Reads {
         self.reads_of(self.commits.iter().zip(holds).filter(|(_, holds)| **holds).map(|it| it.0))
     }
@@ -91,10 +94,10 @@ impl Batch<'_> {
         reads
     }
 
-    /// Whether each commit's conditions hold, and the writes of those that do.
+    /// Returns whether each commit's conditions hold, and the writes of the commits that succeed.
     ///
-    /// A range that an earlier commit of the batch emptied still counts as occupied. The commits are
-    /// concurrent, so the conflict is ordered before that one.
+    /// A range that an earlier commit of the batch emptied still counts as occupied. That is
+    /// correct because the commits are concurrent: the conflicting commit can be ordered first.
     pub(super) fn decide(self, reads: &Reads, found: &Found) -> (Vec<bool>, Writes) {
         let mut outcomes = Vec::new();
         let mut writes = Writes::new();
@@ -129,7 +132,8 @@ impl Batch<'_> {
         (outcomes, writes)
     }
 
-    /// Changes whenever one of the counter shards does to which the batch adds.
+    /// Returns the combined revision of the counter shards that this batch adds to. It changes
+    /// whenever one of them does.
     pub(super) fn shard_revision(self, found: &Found) -> u64 {
         let suffix = shard_key("", self.shard);
         let shards =

@@ -1,4 +1,5 @@
-//! The back end's entry points. Concurrent lookups share a transaction, and so do concurrent commits.
+//! The entry points of the database back end. Concurrent lookups share a transaction, and so do
+//! concurrent commits.
 
 use std::{sync::Arc, time::Duration};
 
@@ -29,19 +30,22 @@ use super::{
     url::DatabaseUrl,
 };
 
-/// Gateways below this level would ignore the catalog's placement.
+/// The minimum feature level for using a database. Older gateways would ignore the row that says
+/// which back end is current.
 pub(crate) const FEATURE_LEVEL: FeatureLevel = FeatureLevel::PROTECTED_S3;
 
 /// The timeout for a call, including queueing and retries.
 const CALL_LIMIT: Duration = Duration::from_secs(15);
-/// While a dump holds the table, each attempt blocks all gateways for a moment.
+/// The delay between repeatedly failing schema upgrades. While a dump holds the table, each attempt
+/// briefly blocks all gateways.
 const UPGRADE_RETRY_INTERVAL: Duration = Duration::from_secs(if cfg!(test) { 0 } else { 15 });
 /// The size limit of a commit's keys and values. It equals the masters' limit, so that every row can be migrated.
 const MAX_COMMIT_BYTES: usize = 128 << 10;
-/// The weight is the number of keys.
+/// The limits for batching lookups. A lookup's weight is its number of keys.
 const LOOKUP_LIMITS: Limits =
     Limits { queued: 8_192, batch_weight: 1_024, in_flight: 3, patience: Duration::from_millis(1) };
-/// The weight is bytes. A gateway's own transactions would conflict with each other, so it has one at a time.
+/// The limits for batching commits. A commit's weight is its size in bytes. Only one batch is in
+/// flight, because a gateway's own transactions would conflict with each other.
 const COMMIT_LIMITS: Limits = Limits {
     queued: 4_096,
     batch_weight: 512 << 10,
@@ -49,13 +53,14 @@ const COMMIT_LIMITS: Limits = Limits {
     patience: Duration::from_millis(2),
 };
 
-/// A back end whose storage has to be created.
+/// A catalog back end whose schema must be created before use.
 pub trait Database: Catalog {
     /// Creates the schema unless it exists. Until then, calls fail with [`Code::NotFound`].
     fn create_schema(&self) -> BoxFuture<'_, Result<(), Problem>>;
 
-    /// Changes to the newest schema that the feature level of `masters` permits, which older gateways then
-    /// cannot use. Only for a database that is known to be theirs. A failure is logged, and changes nothing.
+    /// Upgrades to the newest schema that the feature level of `masters` permits. Older gateways
+    /// cannot use the database afterwards, so call this only if it is known to belong to their
+    /// cluster. A failure is logged, and changes nothing.
     fn upgrade_schema<'a>(&'a self, _masters: &'a dyn Catalog) -> BoxFuture<'a, ()> {
         Box::pin(async {})
     }
@@ -67,19 +72,21 @@ pub trait Database: Catalog {
     }
 }
 
-/// The catalog in a table, with no check of which cluster owns it. Gateways use it through [`crate::SelectedCatalog`].
+/// The catalog in a PostgreSQL table. This type does not check which cluster owns the table, so
+/// gateways use it through [`crate::SelectedCatalog`].
 pub struct PostgresCatalog {
     pool: Pool,
     lookups: Batcher<Vec<String>, Result<Vec<Option<Row>>, Problem>>,
     commits: Batcher<Commit, Outcome>,
-    /// When the schema may be upgraded next. It is held during an upgrade.
+    /// The earliest time for the next schema upgrade. The lock is held during an upgrade.
     next_upgrade: tokio::sync::Mutex<Instant>,
     /// The last upgrade error, so that a repeated one is logged only once.
     upgrade_error: Mutex<Option<Problem>>,
 }
 
 impl PostgresCatalog {
-    /// Connects on first use, and again after every failure. Fails if a certificate cannot be read.
+    /// Creates a catalog that connects on first use, and reconnects after every failure. Fails if a
+    /// certificate cannot be read.
     pub fn new(url: DatabaseUrl) -> Result<Self, String> {
         Self::open(url, None)
     }
@@ -165,7 +172,8 @@ impl PostgresCatalog {
     }
 }
 
-/// So that a corrupt row fails only the lookups that name it.
+/// Runs each lookup in its own transaction, so that a corrupt row fails only the lookups that ask
+/// for it.
 async fn one_by_one(
     pool: &Pool,
     lookups: Vec<Vec<String>>,
@@ -245,7 +253,8 @@ impl Catalog for PostgresCatalog {
         Box::pin(export(&self.pool, since))
     }
 
-    /// The minimum level for using a database. Only the masters know the actual one.
+    /// Returns the minimum feature level for using a database. Only the masters know the cluster's
+    /// actual level.
     fn feature_level(&self) -> BoxFuture<'_, Result<FeatureLevel, Problem>> {
         Box::pin(async { Ok(FEATURE_LEVEL) })
     }

@@ -21,7 +21,8 @@ use super::{
     stored::{self, SHARDS},
 };
 
-/// A commit that is acknowledged must survive a crash, whatever the server's default.
+/// Turns `synchronous_commit` on if it is off. An acknowledged commit must survive a crash,
+/// whatever the server's default.
 const BE_DURABLE: &str = "SELECT set_config('synchronous_commit', 'on', true)
     WHERE current_setting('synchronous_commit') = 'off'";
 const PUT: &str = "INSERT INTO dulse_rows (key, revision, checksum, value)
@@ -34,7 +35,8 @@ pub(super) type Outcome = Result<CommitOutcome, Problem>;
 
 pub(super) struct Committer {
     pool: Pool,
-    /// The counter shard. It changes when another gateway uses it too, so that each settles on its own.
+    /// The counter shard that this gateway adds to. A new one is picked after a collision with
+    /// another gateway, so that each ends up with its own.
     shard: AtomicU8,
 }
 
@@ -43,9 +45,10 @@ pub(super) struct Committer {
 struct Decision {
     /// Whether each commit's conditions held.
     holds: Vec<bool>,
-    /// The shard, and [`Batch::shard_revision`].
+    /// The counter shard that the attempt used, and its [`Batch::shard_revision`].
     shard: Option<(u8, u64)>,
-    /// Whether that shard had changed since the attempt before.
+    /// Whether the counter shard changed between the last two attempts, which means that another
+    /// gateway uses it too.
     is_shard_shared: bool,
 }
 
@@ -65,7 +68,8 @@ impl Committer {
         Self { pool, shard: AtomicU8::new(rand::random_range(0..SHARDS)) }
     }
 
-    /// The outcome of each commit. A corrupt row fails only those that depend on it.
+    /// Applies the commits, and returns the outcome of each. A corrupt row fails only the commits
+    /// that depend on it.
     pub(super) async fn apply(&self, commits: &[Commit]) -> Vec<Outcome> {
         let outcomes = self.apply_together(commits).await;
         if commits.len() == 1
@@ -96,7 +100,8 @@ impl Committer {
         if problem.code != Code::WriteUnknown {
             return vec![Err(problem); commits.len()];
         }
-        // A conflict may have been with a commit that was not applied after all.
+        // Conflicts are not reported as such: the winning commit of this batch may not have been
+        // applied after all.
         let outcome = |holds| {
             if holds {
                 Ok(CommitOutcome::Unknown(problem.clone()))
@@ -128,7 +133,8 @@ impl Committer {
     }
 }
 
-/// The read and the write are separate transactions.
+/// Makes one attempt at a batch under a locking protocol, which reads and writes in separate
+/// transactions.
 async fn attempt_locking(
     session: &Session,
     batch: Batch<'_>,
@@ -164,7 +170,8 @@ fn begin(session: &Session) -> String {
     session.begin(session.protocol.write_mode()) + BE_DURABLE
 }
 
-/// Reports an unknown outcome if `commit` times out, or if its wait for the synchronous standby is cancelled.
+/// Runs `commit`, and reports an unknown outcome if it times out or if its wait for the synchronous
+/// standby is cancelled.
 async fn durably(
     session: &Session,
     commit: impl Future<Output = Result<(), Failure>>,
@@ -195,7 +202,8 @@ async fn begin_and_find(session: &Session, reads: &Reads) -> Result<Found, Failu
     found
 }
 
-/// COMMIT is pipelined after the writes. If a write fails, COMMIT rolls back without returning an error.
+/// Sends the writes with COMMIT pipelined after them. If a write fails, COMMIT rolls back without
+/// returning an error.
 async fn write_and_commit(session: &Session, columns: &Columns<'_>) -> Result<(), Failure> {
     let client = &session.client;
     let values = Unlogged(&columns.values);

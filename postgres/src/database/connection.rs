@@ -17,14 +17,15 @@ use tokio::sync::oneshot;
 use tokio_postgres::{AsyncMessage, Client, Config, Error, SimpleQueryMessage};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
-/// If its wait for the synchronous standby is cancelled, COMMIT succeeds with a warning from this
-/// server source file. The warning has no specific SQLSTATE, and its text is localized.
+/// The server source file that emits the warning when a COMMIT succeeds although its wait for the
+/// synchronous standby was cancelled. Only the file identifies that warning: it has no specific
+/// SQLSTATE, and its text is localized.
 const STANDBY_WAIT_SOURCE: &str = "syncrep.c";
 
-/// Dropping it closes the connection, even while a statement is running.
+/// A connection to the database. Dropping it closes the socket, even while a statement is running.
 pub(crate) struct Connection {
     pub(crate) client: Client,
-    /// The statements that follow each BEGIN, each with its semicolon.
+    /// The `SET LOCAL` statements that follow each BEGIN, each terminated by a semicolon.
     pub(super) settings: String,
     keeps_open: Option<oneshot::Sender<()>>,
     skipped_standby: Arc<AtomicBool>,
@@ -60,10 +61,12 @@ impl Connection {
         Ok(Self { client, settings, keeps_open: Some(keeps_open), skipped_standby })
     }
 
-    /// The statements that begin a transaction at an isolation level, each with its semicolon.
+    /// Returns the SQL that begins a transaction at the isolation level `mode`. It ends with a
+    /// semicolon.
     ///
-    /// BEGIN stands alone so that it cannot fail: statements that are already sent would run outside a
-    /// transaction, and a pooler could pass their results to another client.
+    /// BEGIN is a separate statement so that it cannot fail. If it did, the statements pipelined
+    /// after it would run outside a transaction, and a pooler could pass their results to another
+    /// client.
     pub(crate) fn begin(&self, mode: &str) -> String {
         format!("BEGIN; SET TRANSACTION ISOLATION LEVEL {mode}; {}", self.settings)
     }
@@ -83,7 +86,8 @@ impl Connection {
         self.keeps_open = None;
     }
 
-    /// Whether a COMMIT on this connection has succeeded without its standby.
+    /// Whether a COMMIT on this connection has succeeded without waiting for the synchronous
+    /// standby.
     pub(super) fn has_skipped_standby(&self) -> bool {
         self.skipped_standby.load(Ordering::SeqCst)
     }

@@ -18,15 +18,15 @@ use super::{
     url::{self, DatabaseUrl},
 };
 
-/// Reloads the connection URL.
+/// A callback that reloads the connection URL.
 pub(super) type Reload = dyn Fn() -> Result<DatabaseUrl, String> + Send + Sync;
 
 pub(super) struct Connector {
     url: Mutex<Arc<DatabaseUrl>>,
     reload: Option<Box<Reload>>,
-    /// Why the last reload was not used.
+    /// Why the most recently reloaded URL was not used.
     reload_error: Mutex<Option<String>>,
-    /// The host that accepted the last connection.
+    /// The index of the host that accepted the last connection.
     primary: AtomicUsize,
 }
 
@@ -95,7 +95,8 @@ impl Connector {
     }
 }
 
-/// PgBouncer uses one SQLSTATE for all its errors, so its message must be matched.
+/// Whether the error means that the server or pooler accepts no more connections. PgBouncer uses
+/// one SQLSTATE for all its errors, so its message must be matched.
 fn is_at_connection_limit(error: &tokio_postgres::Error) -> bool {
     error.as_db_error().is_some_and(|reported| {
         *reported.code() == SqlState::TOO_MANY_CONNECTIONS

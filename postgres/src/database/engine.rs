@@ -1,4 +1,4 @@
-//! Which engine a server runs, for the places where portable SQL is not enough.
+//! Detects which database engine a server runs, for the places where portable SQL is not enough.
 
 use tokio_postgres::{Client, Error};
 

@@ -1,4 +1,4 @@
-//! Streams all rows, or those that the change log names, from one snapshot.
+//! Streams all rows, or only the changed rows that the change log lists, from one snapshot.
 
 use dulse_catalog::{Export, Problem};
 use dulse_catalog_changes::{Step, Walk, log};
@@ -14,16 +14,18 @@ use super::{
     stored,
 };
 
-/// Waits for a snapshot that no transaction can invalidate, and then needs no predicate locks.
+/// The transaction mode of an export under schema 1. It waits for a snapshot that no transaction
+/// can invalidate, and then needs no predicate locks.
 const DEFERRED_MODE: &str = "SERIALIZABLE, READ ONLY, DEFERRABLE";
-/// An export may be idle in its transaction while it waits for its consumer. The database ends the snapshot of one
-/// that has stalled, such as a backup onto a disk that hangs, because it holds back vacuum.
+/// Raises the idle timeout, because an export waits for its consumer inside its transaction. The
+/// timeout still ends a stalled export, such as a backup to a hung disk, whose snapshot would hold
+/// back PostgreSQL's VACUUM.
 const ALLOW_PAUSES: &str = "SET LOCAL idle_in_transaction_session_timeout = '10min'";
-/// Sorts after every key that S3 writes.
+/// A key that sorts after every key that S3 writes.
 const END: &str = "\u{10ffff}\u{10ffff}";
 const EXPORT_ROWS: usize = 500;
 
-/// What is left to read.
+/// The part of an export that has not been read yet.
 enum Remainder {
     RowsFrom(String),
     Changes(Walk),
@@ -84,7 +86,7 @@ pub(super) async fn export(pool: &Pool, since: Option<u64>) -> Result<Export, Pr
     Ok(chunks.map_ok(|rows| stream::iter(rows).map(Ok)).try_flatten().boxed())
 }
 
-/// The first read fixes the snapshot.
+/// Begins the export's transaction and reads the first rows, which fixes the snapshot.
 async fn begin(
     pool: &Pool,
     since: Option<u64>,
@@ -92,7 +94,7 @@ async fn begin(
     let mut lease = pool.lease().await?;
     lease.release_permit();
     let mode = match (lease.protocol, lease.engine) {
-        // CockroachDB's reads never fail a writer, and need no such wait.
+        // CockroachDB's reads never abort a writer, so it need not wait for a safe snapshot.
         (Protocol::Serializable, Engine::Postgres | Engine::Yugabyte) => DEFERRED_MODE,
         (protocol, _) => protocol.read_mode(),
     };

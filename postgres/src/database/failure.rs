@@ -8,16 +8,19 @@ use tokio_postgres::error::{Severity, SqlState};
 
 use super::tls;
 
-/// One of the competing transactions commits in each round, so a batch rarely needs more than a few.
+/// How often a transaction is retried after a serialization failure. One of the competing
+/// transactions commits in each round, so a few retries usually suffice.
 const MAX_SERIALIZATION_FAILURES: u32 = 30;
-/// The first retry already uses a new connection.
+/// How often a transaction is retried after a lost connection. The first retry already uses a new
+/// connection.
 const MAX_LOST_CONNECTIONS: u32 = 2;
-/// Sessions that were in use during a schema change return to the pool, and each may fail one attempt.
+/// How often a transaction is retried after a schema change. Sessions that were in use during the
+/// change return to the pool, and each may fail one attempt.
 const MAX_SCHEMA_CHANGES: u32 = 10;
-/// The backoff is random, and its upper bound doubles at most this many times.
+/// How many times the upper bound of the random backoff may double.
 const MAX_DOUBLINGS: u32 = 7;
 
-/// Except for [`Self::Unknown`], the transaction was not applied.
+/// Why a transaction failed. It was not applied, unless the failure is [`Self::Unknown`].
 #[derive(Debug)]
 pub(super) enum Failure {
     /// A serialization failure or deadlock. The transaction was rolled back.
@@ -26,11 +29,11 @@ pub(super) enum Failure {
     Connection(String),
     /// The server is at a connection limit.
     ConnectionLimit(String),
-    /// The database has changed to another protocol since the connection was opened.
+    /// The schema, and with it the isolation protocol, has changed since the connection was opened.
     SchemaChanged(String),
-    /// Not retryable.
+    /// An error that a retry would not fix.
     Final(Problem),
-    /// COMMIT may have been executed.
+    /// The outcome is unknown: COMMIT may have been executed.
     Unknown(String),
 }
 
@@ -73,7 +76,7 @@ impl From<Failure> for Problem {
     }
 }
 
-/// The failed attempts at one transaction.
+/// Counts the failed attempts at one transaction, by cause.
 #[derive(Default)]
 pub(super) struct Retries {
     serialization_failures: u32,
@@ -82,7 +85,8 @@ pub(super) struct Retries {
 }
 
 impl Retries {
-    /// Waits for the backoff, or returns the error if it is not retryable or the retries are exhausted.
+    /// Waits until the transaction may be retried. Returns the failure as an error if it is not
+    /// retryable or the retries are exhausted.
     pub(super) async fn after(&mut self, failure: Failure) -> Result<(), Problem> {
         match failure {
             Failure::Serialization if self.serialization_failures < MAX_SERIALIZATION_FAILURES => {

@@ -1,9 +1,10 @@
-//! The write of [`Protocol::Locking`]: under the locks of its keys, it verifies that what a batch has read is
-//! unchanged, writes, and commits.
+//! The write transaction of [`Protocol::Locking`]. It locks the batch's keys, verifies that what
+//! the batch has read is unchanged, writes, and commits.
 //!
-//! Invariant: the server never waits for the client while it holds a lock, so a stalled or partitioned
-//! gateway blocks no other. Everything from LOCK to COMMIT is therefore one simple query. That takes no
-//! parameters, and its text may be logged, so the data is first staged in transaction-local settings.
+//! Invariant: the server never waits for the client while it holds a lock, so a stalled or
+//! partitioned gateway blocks no other. Everything from LOCK to COMMIT is therefore one simple
+//! query. A simple query takes no parameters, and its text may be logged, so the data is first
+//! staged in transaction-local settings.
 //!
 //! [`Protocol::Locking`]: super::protocol::Protocol::Locking
 
@@ -30,10 +31,11 @@ const STAGE: &str = "SELECT
     set_config('dulse.lock_ids', $10::text, true) IS NULL,
     set_config('dulse.are_exclusive', $11::text, true) IS NULL";
 
-/// Excludes every other commit. A lock on `dulse_schema` blocks neither readers nor VACUUM.
+/// Takes a table lock that excludes every other commit. It is on `dulse_schema`, so it blocks
+/// neither readers nor VACUUM.
 const LOCK_ALL: &str = "LOCK TABLE dulse_schema IN EXCLUSIVE MODE";
-/// The table lock conflicts only with [`LOCK_ALL`]. Its oid sets the advisory locks apart from those of other users
-/// of the database.
+/// Takes the batch's advisory locks, and a table lock that conflicts only with [`LOCK_ALL`]. Each
+/// advisory lock includes the table's oid, to set it apart from those of other applications.
 const LOCK_KEYS: &str = "LOCK TABLE dulse_schema IN ROW EXCLUSIVE MODE;
     SELECT count(CASE WHEN is_exclusive
         THEN pg_advisory_xact_lock('dulse_schema'::regclass::oid::int4, id)
@@ -42,7 +44,8 @@ const LOCK_KEYS: &str = "LOCK TABLE dulse_schema IN ROW EXCLUSIVE MODE;
         (SELECT current_setting('dulse.lock_ids')::int4[]),
         (SELECT current_setting('dulse.are_exclusive')::bool[])) AS l (id, is_exclusive)";
 
-/// Each statement takes a new snapshot, so this one sees the commits that held the locks before. The subqueries keep
+/// Verifies that the batch's reads are unchanged, writes if so, and commits. Each statement takes a
+/// new snapshot, so this one sees the commits of the locks' previous holders. The subqueries keep
 /// the planner from parsing the settings.
 const APPLY: &str = "WITH verified AS (
         SELECT NOT EXISTS (
@@ -73,8 +76,9 @@ const APPLY: &str = "WITH verified AS (
     ) SELECT is_unchanged FROM verified;
     COMMIT";
 
-/// Fails with [`Failure::Serialization`] unless the keys of `reads` are as they were `found`, and its ranges
-/// are empty. `begin` starts the transaction.
+/// Writes `columns` and commits. Fails with [`Failure::Serialization`] unless the keys of `reads`
+/// are still as they were `found`, and its ranges are empty. `begin` is the SQL that starts the
+/// transaction.
 pub(super) async fn write(
     session: &Session,
     begin: &str,
@@ -122,7 +126,8 @@ pub(super) async fn write(
     }
 }
 
-/// Sets `is_unchanged` from the result of the statement before COMMIT.
+/// Sends everything from `lock` to COMMIT as one query, and stores the result of the verification
+/// in `is_unchanged`.
 async fn apply(
     session: &Session,
     lock: &str,
@@ -140,7 +145,8 @@ async fn apply(
     Ok(())
 }
 
-/// Whether the server has aborted the transaction. A pooler reports a lost server in class 08.
+/// Whether the error proves that the server aborted the transaction. SQLSTATE class 08 does not: a
+/// pooler uses it for a lost server.
 fn has_aborted(error: &Error) -> bool {
     error.as_db_error().is_some_and(|reported| {
         reported.parsed_severity() == Some(Severity::Error)

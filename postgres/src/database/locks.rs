@@ -1,4 +1,5 @@
-//! Which advisory locks a batch takes. Part of the format: all gateways must agree on it. Pure.
+//! Decides which advisory locks a batch takes. This is part of the stored format, because all
+//! gateways must agree on it.
 
 use std::collections::BTreeMap;
 
@@ -9,12 +10,13 @@ use super::{
     protocol::Protocol,
 };
 
-/// By default the server has space for 64 locks per connection, and a gateway has several connections for its one
-/// writing transaction.
+/// The maximum number of advisory locks that one batch takes. By default the server has space for
+/// 64 locks per connection, and a gateway has several connections but only one writing transaction.
 const MAX_KEY_LOCKS: usize = 256;
 
-/// Whether each advisory lock is exclusive, in an order that rules out deadlocks. `None` if the batch must exclude
-/// all others: no such lock covers one of its ranges, or they are too many.
+/// Returns the ids of a batch's advisory locks, each with whether it is exclusive, sorted to rule
+/// out deadlocks. `None` means that the batch must lock the whole table: it needs too many locks,
+/// or none covers one of its ranges.
 pub(super) fn key_locks(
     protocol: Protocol,
     reads: &Reads,
@@ -36,13 +38,15 @@ pub(super) fn key_locks(
     (locks.len() <= MAX_KEY_LOCKS).then_some(locks)
 }
 
-/// What precedes a key's second NUL. All versions of an object have it in common, and share its lock.
+/// Returns the part of a key before its second NUL, if the protocol locks by prefix. All versions
+/// of an object share that prefix, and so share a lock.
 fn common_prefix(protocol: Protocol, key: &[u8]) -> Option<&[u8]> {
     let (end, _) = key.iter().enumerate().filter(|(_, byte)| **byte == 0).nth(1)?;
     key.get(..end).filter(|_| protocol == Protocol::PrefixLocking)
 }
 
-/// Keys that share an id merely wait for each other.
+/// Hashes a key to the id of its advisory lock. A collision only makes two commits wait for each
+/// other.
 fn lock_id(key: &[u8]) -> i32 {
     row_checksum(key, 0, &[]).cast_signed()
 }

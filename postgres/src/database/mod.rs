@@ -1,7 +1,8 @@
-//! The catalog contract on any engine that speaks PostgreSQL's protocol.
+//! Implements the catalog contract on any engine that speaks PostgreSQL's protocol.
 //!
-//! Once a reader has seen a commit, no commit whose conditions it invalidated may be applied. Otherwise fences such as
-//! the seal of a fid batch would not hold. Each [`protocol::Protocol`] guarantees this in its own way.
+//! Once a reader has seen a commit, no other commit whose conditions that one invalidated may be
+//! applied. Otherwise fences, such as the sealing of a fid batch, would not hold. Each
+//! [`protocol::Protocol`] guarantees this in its own way.
 
 mod batch;
 mod catalog;

@@ -1,7 +1,8 @@
-//! The connection pool. A connection is reused only if it has no open transaction.
+//! The pool of database connections. A connection is reused only if it has no open transaction.
 //!
-//! The pool adapts to the server's connection limits. After a refused connection, callers share the existing
-//! ones. At the limit of the role or the database, it closes one, so that another process can connect.
+//! The pool adapts to the server's connection limits. After a connection is refused, callers share
+//! the existing ones. When the role or the database is at its limit, the pool closes a connection,
+//! so that another process can connect.
 
 use std::{
     ops::Deref,
@@ -28,30 +29,32 @@ use super::{
     url::DatabaseUrl,
 };
 
-/// The timeout for one round trip. A wait for the standby is indistinguishable from a network partition.
+/// The timeout for one round trip. It also limits a wait for the standby, which is
+/// indistinguishable from a network partition.
 pub(super) const RESPONSE_LIMIT: Duration = Duration::from_secs(10);
 pub(super) const NO_RESPONSE: &str = "it did not respond in time";
 /// The retry delay while the server is at a connection limit.
 const REFUSAL_PAUSE: Duration = Duration::from_millis(100);
-/// A pool in use grows or shrinks by at most one connection per interval.
+/// The minimum time between resizes of the pool, each of which adds or removes at most one
+/// connection.
 const RESIZE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Cheap to clone.
+/// A handle to the connection pool, which is cheap to clone.
 #[derive(Clone)]
 pub(super) struct Pool(Arc<Shared>);
 
 struct Shared {
     sessions: managed::Pool<Connector>,
-    /// One for each session that may be in use.
+    /// Limits how many sessions are in use at once.
     permits: Arc<Semaphore>,
-    /// The number of permits, at least 1.
+    /// The current number of permits, which is at least 1.
     size: AtomicUsize,
-    /// None while a resize runs.
+    /// When the next resize is due, or `None` while one is running.
     next_resize: Mutex<Option<Instant>>,
 }
 
 impl Pool {
-    /// Connects when a connection is first needed.
+    /// Creates a pool that opens connections on demand.
     pub(super) fn new(url: DatabaseUrl, reload: Option<Box<Reload>>) -> Result<Self, String> {
         url.tls.connector()?;
         let size = url.pool_size;
@@ -92,7 +95,8 @@ impl Pool {
         }
     }
 
-    /// A connection outside the pool, which needs no tables.
+    /// Opens a connection outside the pool. Unlike a pooled session, it works before the tables
+    /// exist.
     pub(super) async fn connect(&self) -> Result<Connection, Failure> {
         let deadline = Instant::now() + RESPONSE_LIMIT;
         loop {
@@ -110,7 +114,8 @@ impl Pool {
         drop(self.0.sessions.retain(|_, _| false));
     }
 
-    /// Withdraws a permit, unless it is the last.
+    /// Shrinks the pool by discarding `permit`. Returns the permit as the error if it is the last
+    /// one.
     fn shrink(&self, permit: OwnedSemaphorePermit) -> Result<(), OwnedSemaphorePermit> {
         let smaller = |size: usize| (size > 1).then(|| size - 1);
         match self.0.size.fetch_update(Ordering::Relaxed, Ordering::Relaxed, smaller) {
@@ -145,11 +150,12 @@ impl Pool {
     }
 }
 
-/// Schedules the next resize on drop.
+/// A running resize of the pool. Dropping it schedules the next one.
 struct Resize(Pool);
 
 impl Resize {
-    /// Tries to leave one connection slot free for other processes.
+    /// Grows or shrinks the pool by at most one connection, aiming to leave one of the server's
+    /// connection slots free for other processes.
     async fn run(&self) -> Result<(), Failure> {
         let pool = &self.0;
         let mut lease = pool.wait_for_session().await?;
@@ -178,7 +184,8 @@ impl Drop for Resize {
     }
 }
 
-/// A checked-out session. If it is dropped unfinished, as when its request is cancelled, its connection is closed.
+/// A session that is checked out of the pool. If it is dropped without `finish`, as when its
+/// request is cancelled, its connection is closed.
 pub(super) struct Lease {
     session: Object<Connector>,
     permit: Option<OwnedSemaphorePermit>,
@@ -186,7 +193,8 @@ pub(super) struct Lease {
 }
 
 impl Lease {
-    /// For long-running use, so that other callers do not queue behind this session.
+    /// Stops counting this session against the pool's permits, so that other callers do not queue
+    /// behind a long-running one.
     pub(super) fn release_permit(&mut self) {
         self.permit = None;
     }
@@ -221,7 +229,8 @@ impl Deref for Lease {
     }
 }
 
-/// Applies [`RESPONSE_LIMIT`]. Only for statements that are safe to retry, because a timeout is reported as retryable.
+/// Runs `work` with a timeout of [`RESPONSE_LIMIT`]. Use it only for statements that are safe to
+/// retry, because a timeout is reported as retryable.
 pub(super) async fn with_timeout<T>(
     work: impl Future<Output = Result<T, Failure>>,
 ) -> Result<T, Failure> {

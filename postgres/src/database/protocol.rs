@@ -1,7 +1,8 @@
-//! How transactions are isolated from each other.
+//! The protocols by which transactions are isolated from each other.
 //!
-//! The protocols are unsafe together. So the name of a column says which one a database uses, and the
-//! statements of the others fail, even on connections that were open before the column was renamed.
+//! Mixing protocols is unsafe. The name of the checksum column therefore says which one a database
+//! uses. The statements of the other protocols fail, even on connections that were opened before
+//! the column was renamed.
 
 use dulse_catalog::FeatureLevel;
 
@@ -14,7 +15,8 @@ pub(super) enum Protocol {
     /// On PostgreSQL, that takes predicate locks from a small table that all databases of the server share.
     /// Any serializable transaction that stays open keeps them from being released.
     Serializable,
-    /// Schema 2, for PostgreSQL only. Locks order the commits that conflict, so reads need only a plain snapshot.
+    /// Schema 2, for PostgreSQL only. Conflicting commits are ordered by locks, so reads need only
+    /// a plain snapshot.
     Locking,
     /// Schema 3. One lock covers all versions of a key, counters have more shards, and batches keep the change log.
     PrefixLocking,
@@ -24,7 +26,7 @@ impl Protocol {
     pub(super) const ALL: [Self; 3] = [Self::Serializable, Self::Locking, Self::PrefixLocking];
     pub(super) const NEWEST: Self = Self::PrefixLocking;
 
-    /// The newest that all gateways of a cluster support.
+    /// Returns the newest protocol that every gateway supports at this feature level.
     pub(super) fn for_level(level: FeatureLevel) -> Self {
         match level {
             _ if level >= FeatureLevel::CHANGE_LOG => Self::PrefixLocking,
@@ -41,7 +43,8 @@ impl Protocol {
         }
     }
 
-    /// How many shards of a counter every gateway reads.
+    /// The number of counter shards that every gateway of this schema reads, and that may therefore
+    /// be written.
     pub(super) fn shards(self) -> u8 {
         if self == Self::PrefixLocking { SHARDS } else { 16 }
     }
@@ -58,7 +61,8 @@ impl Protocol {
         }
     }
 
-    /// A standby refuses both modes, which matters where a pooler chooses the server.
+    /// The transaction mode for reads. A standby refuses each of these modes, so a pooler cannot
+    /// route a read to a stale server.
     pub(super) fn read_mode(self) -> &'static str {
         match self {
             Self::Serializable => "SERIALIZABLE, READ ONLY",

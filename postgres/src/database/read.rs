@@ -16,7 +16,7 @@ use super::{
     stored::{self, SHARDS},
 };
 
-/// A full listing and one more row.
+/// The maximum number of rows in a page: a full S3 listing, plus one.
 const MAX_PAGE_ROWS: usize = 1_001;
 
 /// Consecutive rows of a range.
@@ -25,8 +25,9 @@ pub(super) struct Chunk {
     pub(super) is_last: bool,
 }
 
-/// The driver sends statements in the order in which they are first polled, so `read` must send all of its
-/// own in its first poll.
+/// Runs `read` in a transaction, pipelined between BEGIN and COMMIT. The driver sends statements in
+/// the order in which they are first polled, so `read` must send all of its statements in its first
+/// poll.
 pub(super) async fn in_transaction<T>(
     session: &Session,
     read: impl Future<Output = Result<T, Failure>>,
@@ -43,7 +44,7 @@ pub(super) async fn in_transaction<T>(
     .await
 }
 
-/// The results of several lookups, from one snapshot.
+/// Runs several lookups against one snapshot, and returns the rows of each.
 pub(super) async fn lookups(
     pool: &Pool,
     lookups: &[Vec<String>],
@@ -101,7 +102,8 @@ async fn fetch_chunk(
     lease.finish(result)
 }
 
-/// Returns where the scan continues.
+/// Appends a chunk's rows to `items`, collapsing common prefixes. Returns the key at which the scan
+/// continues, or `None` at its end.
 fn fold_into(items: &mut Vec<Item>, chunk: Chunk, scan: &Scan) -> Option<String> {
     for (key, row) in chunk.rows {
         match scan.fold.as_ref().and_then(|fold| fold.prefix_of(&key)) {
@@ -116,7 +118,8 @@ fn fold_into(items: &mut Vec<Item>, chunk: Chunk, scan: &Scan) -> Option<String>
     }
 }
 
-/// At most `wanted` rows, and at least one unless the range is empty. Rows that `fold` hides may be left out.
+/// Reads at most `wanted` rows from the start of a range, and at least one unless the range is
+/// empty. With `fold`, further rows under the same common prefix may be omitted.
 pub(super) async fn chunk(
     session: &Session,
     (from, to): (&str, &str),

@@ -1,4 +1,4 @@
-//! The tables, and their versions. Each statement that creates them can be repeated, because several
+//! Creates and upgrades the tables. Each statement that creates them is idempotent, because several
 //! gateways may run it, and because distributed engines change schemas outside of transactions.
 
 use dulse_catalog::Problem;
@@ -23,7 +23,8 @@ const READ_COLUMNS: &str = "SELECT * FROM dulse_rows LIMIT 0";
 const HAS_CITUS: &str = "SELECT count(to_regclass('pg_dist_partition'))";
 const COUNT_DISTRIBUTED: &str = "SELECT count(*) FROM pg_dist_partition
     WHERE logicalrelid IN ('dulse_rows'::regclass, 'dulse_schema'::regclass)";
-/// YugabyteDB would otherwise hash the key, and could not scan a range. PostgreSQL has no such syntax.
+/// A text replacement that makes YugabyteDB shard the table by range. By default it hashes the key,
+/// which prevents range scans. PostgreSQL has no such syntax.
 const RANGE_SHARDED: (&str, &str) = ("PRIMARY KEY (key)", "PRIMARY KEY (key ASC)");
 
 /// Creates the tables unless they exist.
@@ -46,7 +47,8 @@ pub(super) async fn create(connection: &Connection) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The protocol of existing tables. It creates none: a restore may be about to do that.
+/// Detects the isolation protocol from the existing tables. Missing tables are not created, because
+/// a restore may be about to do that.
 pub(super) async fn protocol(connection: &Connection) -> Result<Protocol, Failure> {
     let messages = connection.execute(&format!("{READ_VERSION}; {READ_COLUMNS}")).await?;
     supported_version(&messages)?;
@@ -62,9 +64,10 @@ pub(super) async fn protocol(connection: &Connection) -> Result<Protocol, Failur
     Ok(found.unwrap_or(Protocol::Serializable))
 }
 
-/// Changes to a newer protocol, which older gateways cannot use.
+/// Upgrades the schema to a newer protocol, which older gateways cannot use.
 ///
-/// The rename waits for transactions that use the table and blocks new ones meanwhile, hence the short lock timeout.
+/// Renaming the column waits for transactions that use the table and blocks new ones meanwhile,
+/// hence the short lock timeout.
 pub(super) async fn upgrade(
     connection: &Connection,
     from: Protocol,
@@ -73,7 +76,7 @@ pub(super) async fn upgrade(
     let old = from.checksum_column();
     let new = to.checksum_column();
     let version = to.schema_version();
-    // Commits lock the tables in this order.
+    // Lock the tables in the same order as commits do.
     let statements = format!(
         "SET LOCAL lock_timeout = '250ms';
         INSERT INTO dulse_schema (version) SELECT generate_series(2, {version}) ON CONFLICT DO NOTHING;
@@ -93,7 +96,8 @@ pub(super) async fn refuse_citus(connection: &Connection) -> Result<(), Failure>
     Err(Failure::Final(Problem::new(Code::Conflict, message)))
 }
 
-/// The first value of the first row, unless it is NULL.
+/// Returns the first column of the first result row as a number, or `None` if it is missing or
+/// NULL.
 pub(super) fn first_number(messages: &[SimpleQueryMessage]) -> Option<i64> {
     let row = messages.iter().find_map(|message| match message {
         SimpleQueryMessage::Row(row) => Some(row),
@@ -122,7 +126,9 @@ pub(super) fn needs_postgres() -> Problem {
     Problem::new(Code::Conflict, message)
 }
 
-/// `IF NOT EXISTS` can race with a concurrent creation. YugabyteDB reports that as an internal error.
+/// Converts an error from creating the tables, treating a race with a concurrent creation as
+/// retryable. `IF NOT EXISTS` does not prevent that race, and YugabyteDB reports it as an internal
+/// error.
 fn as_race(error: tokio_postgres::Error) -> Failure {
     let races = [
         SqlState::UNIQUE_VIOLATION,

@@ -1,10 +1,10 @@
-//! Takes `search_path` out of libpq's `options`, so that each transaction can set it. A pooler refuses or
-//! ignores settings that a connection starts with.
+//! Extracts `search_path` from libpq's `options` parameter, so that each transaction can set it. A
+//! pooler refuses or ignores settings in a connection's startup message.
 
-/// The parameter `options`, in two parts.
+/// libpq's `options` parameter, split into `search_path` and everything else.
 #[derive(Default, PartialEq, Eq, Debug)]
 pub(super) struct Options {
-    /// A terminated `SET LOCAL search_path` statement, or an empty string.
+    /// A `SET LOCAL search_path` statement with its semicolon, or an empty string.
     pub(super) settings: String,
     /// The remaining options, which are sent in the startup message.
     pub(super) others: String,
@@ -49,13 +49,15 @@ fn words(text: &str) -> Vec<String> {
     words.into_iter().chain([word]).filter(|word| !word.is_empty()).collect()
 }
 
-/// Some proxies accept `-c` only as a separate argument.
+/// Escapes one option for the startup message. `-c` becomes a separate argument, because some
+/// proxies accept no other form.
 fn escaped(word: &str) -> String {
     let word = word.replace('\\', r"\\").replace(' ', r"\ ");
     word.strip_prefix("-c").map_or(word.clone(), |setting| format!("-c {setting}"))
 }
 
-/// A list of schemas as the server reads it from a setting, with every name quoted for SQL.
+/// Parses a `search_path` value as the server does, and returns the list with every schema name
+/// quoted for SQL.
 fn identifiers(path: &str) -> Result<String, String> {
     let mut is_quoted = false;
     let names = path.split(|char| {

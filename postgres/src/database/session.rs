@@ -1,5 +1,5 @@
-//! A connection to a database that has the tables, and the statements that it runs. Transactions are the
-//! callers' concern.
+//! A connection to a database whose tables exist, and the queries that it runs. Callers begin and
+//! end the transactions.
 
 use std::{collections::HashMap, fmt, ops::Deref, sync::Arc};
 
@@ -12,12 +12,13 @@ use super::{
     connection::Connection, engine::Engine, failure::Failure, protocol::Protocol, schema, stored,
 };
 
-// `{checksum}` stands for the protocol's name of that column.
+// `{checksum}` is replaced with the protocol's name for the checksum column.
 const GET: &str = "SELECT key, revision, {checksum}, value FROM dulse_rows WHERE key = ANY ($1)";
 const RANGE: &str = "SELECT key, revision, {checksum}, value FROM dulse_rows
     WHERE key >= $1 AND key < $2 ORDER BY key LIMIT $3";
-/// Like [`RANGE`], but skips the rest of each common prefix, as `Fold::prefix_of` defines it: $4 is the
-/// delimiter, and $5 the position of the name in the key. No text has the byte FF, or begins with 80 to BF.
+/// Like [`RANGE`], but returns only the first row of each common prefix, as `Fold::prefix_of`
+/// defines it. $4 is the delimiter, and $5 is where the search for it starts in the key. The query
+/// relies on UTF-8: no text contains the byte FF, or begins with a byte from 80 to BF.
 const FOLDED_RANGE: &str = r"WITH RECURSIVE walk (key, revision, checksum, value, number) AS (
         (SELECT key, revision, {checksum}, value, 1::int8 FROM dulse_rows
             WHERE key >= $1 AND key < $2 ORDER BY key LIMIT 1)
@@ -38,7 +39,8 @@ const FIRST_OF_EACH: &str = "SELECT first.*, number
     FROM unnest($1, $2) WITH ORDINALITY AS bounds (low, high, number),
         LATERAL (SELECT key, revision, {checksum}, value FROM dulse_rows
             WHERE key >= low AND key < high ORDER BY key LIMIT 1) AS first";
-/// The number of further connections that the limits of the role and the database permit, or NULL.
+/// Selects how many more connections the limits of the role and the database permit, or NULL if
+/// neither applies.
 const FREE_CONNECTIONS: &str = "SELECT least(
         CASE WHEN rolconnlimit >= 0
             THEN rolconnlimit - (SELECT count(*) FROM pg_stat_activity WHERE usesysid = r.oid) END,
@@ -47,7 +49,7 @@ const FREE_CONNECTIONS: &str = "SELECT least(
     FROM pg_roles AS r, pg_database AS d
     WHERE rolname = session_user AND NOT rolsuper AND datname = current_database()";
 
-/// Per-transaction settings. Those that an engine lacks are skipped.
+/// The settings that each transaction applies. A setting that the engine lacks is skipped.
 const TUNING: [(&str, &str); 7] = [
     // Stale statistics from when the table was small must not cause a sequential scan once it is large.
     ("enable_seqscan", "off"),
@@ -60,7 +62,8 @@ const TUNING: [(&str, &str); 7] = [
     // Avoids estimating the selectivity of each key in an array.
     (PLAN_MODE, "force_generic_plan"),
 ];
-/// CockroachDB's generic plans could not use a limit or an array of keys.
+/// The name of the setting that forces generic plans. It is not set on CockroachDB, whose generic
+/// plans cannot use a limit or an array of keys.
 const PLAN_MODE: &str = "plan_cache_mode";
 
 pub(super) type Rows = Vec<(Arc<str>, Row)>;
@@ -103,7 +106,7 @@ impl Session {
         Ok(Self { connection, engine, protocol, may_be_in_transaction: false })
     }
 
-    /// Sends a statement when it is first polled.
+    /// Runs a query and decodes its rows. The statement is sent when the future is first polled.
     async fn select(
         &self,
         sql: &str,
@@ -124,12 +127,13 @@ impl Session {
         sql.replace("{checksum}", self.protocol.checksum_column())
     }
 
-    /// The stored rows with these keys.
+    /// Fetches the stored rows with these keys.
     pub(super) async fn rows(&self, keys: &[&[u8]]) -> Result<HashMap<Arc<str>, Row>, Failure> {
         Ok(self.select(GET, &[(&keys, Type::BYTEA_ARRAY)], false).await?.into_iter().collect())
     }
 
-    /// The first stored rows of a range. With a `fold`, only the first of each common prefix.
+    /// Fetches the first `limit` stored rows of a range. With `fold`, only the first row of each
+    /// common prefix is returned.
     pub(super) async fn range(
         &self,
         (from, to): (&str, &str),
@@ -149,10 +153,11 @@ impl Session {
         self.select(FOLDED_RANGE, &[&bounds[..], &folding[..]].concat(), only_heads).await
     }
 
-    /// Whether each range of stored keys has a row.
+    /// Returns, for each range of stored keys, whether it contains a row.
     pub(super) async fn occupied(&self, ranges: &[(String, String)]) -> Result<Vec<bool>, Failure> {
         if self.engine != Engine::Postgres || ranges.is_empty() {
-            // One statement each: as a join, some engines would scan the whole table.
+            // Use one statement per range, because some engines would execute the join as a full
+            // table scan.
             let first_rows = ranges.iter().map(|(from, to)| self.range((from, to), 1, None, true));
             let first_rows = join_all(first_rows).await;
             return first_rows.into_iter().map(|rows| Ok(!rows?.is_empty())).collect();
@@ -169,7 +174,8 @@ impl Session {
         Ok((1..).zip(ranges).map(|(number, _)| numbers.binary_search(&number).is_ok()).collect())
     }
 
-    /// How many more connections the role may open to this database. None if neither has a limit.
+    /// Returns how many more connections the role may open to this database, or `None` if no limit
+    /// is known.
     pub(super) async fn free_connections(&self) -> Result<Option<i64>, Failure> {
         if self.engine != Engine::Postgres {
             return Ok(None);
@@ -179,12 +185,13 @@ impl Session {
     }
 }
 
-/// The lower and the upper bounds.
+/// Splits ranges into a list of lower bounds and a list of upper bounds.
 pub(super) fn bounds_of(ranges: &[(String, String)]) -> (Vec<&[u8]>, Vec<&[u8]>) {
     ranges.iter().map(|(from, to)| (from.as_bytes(), to.as_bytes())).unzip()
 }
 
-/// The driver logs parameters at debug level, and values contain secret keys.
+/// Hides an SQL parameter from `Debug` output. The driver logs parameters at debug level, and row
+/// values contain secret keys.
 pub(super) struct Unlogged<T>(pub(super) T);
 
 impl<T> fmt::Debug for Unlogged<T> {

@@ -10,14 +10,16 @@ use dulse_shared::wire::Code;
 
 use super::failure::Failure;
 
-/// Part of the format: a read of a counter asks for all of them.
+/// The maximum number of shards per counter. This is part of the stored format, because reading a
+/// counter fetches every shard.
 pub(super) const SHARDS: u8 = 64;
 
 pub(super) fn shard_key(key: &str, shard: u8) -> String {
     format!("{key}\0{shard:x}")
 }
 
-/// The keys of the stored rows that make up a row.
+/// Returns the table keys that hold a catalog row: every shard's key for a counter, and otherwise
+/// the key itself.
 pub(super) fn stored_keys(key: &str) -> Vec<String> {
     if counter::is_counter(key) {
         (0..SHARDS).map(|shard| shard_key(key, shard)).collect()
@@ -26,7 +28,8 @@ pub(super) fn stored_keys(key: &str) -> Vec<String> {
     }
 }
 
-/// The key of the row that a stored row belongs to.
+/// Returns the catalog key that a table row belongs to. For a counter's shard, that is the
+/// counter's key.
 pub(super) fn owner_key(stored: &str) -> &str {
     if counter::is_counter(stored) {
         stored.split_once('\0').map_or(stored, |(key, _)| key)
@@ -35,7 +38,8 @@ pub(super) fn owner_key(stored: &str) -> &str {
     }
 }
 
-/// The bound of stored keys that corresponds to a bound of keys. No counter's key contains NUL.
+/// Converts a range bound on catalog keys to the equivalent bound on table keys. This relies on no
+/// counter's key containing NUL.
 pub(super) fn stored_bound(bound: &str) -> String {
     match owner_key(bound) {
         counter if counter.len() < bound.len() => format!("{counter}\u{1}"),
@@ -57,7 +61,8 @@ pub(super) fn add_shard(sum: Row, shard: Row) -> Row {
     }
 }
 
-/// The row with `key`, from a lookup of stored rows.
+/// Builds the catalog row for `key` from the table rows that `stored` looks up, summing the shards
+/// of a counter.
 pub(super) fn assemble(key: &str, stored: impl Fn(&str) -> Option<Row>) -> Option<Row> {
     if counter::is_counter(key) {
         stored_keys(key).iter().filter_map(|key| stored(key)).reduce(add_shard)
@@ -66,7 +71,8 @@ pub(super) fn assemble(key: &str, stored: impl Fn(&str) -> Option<Row>) -> Optio
     }
 }
 
-/// Random, because a sequence would be a hot row. Positive as `int8`.
+/// Returns a new revision, which is positive as an `int8`. It is random because a sequence would be
+/// a hot row.
 pub(super) fn new_revision() -> u64 {
     rand::random_range(1..=i64::MAX.cast_unsigned())
 }
@@ -75,7 +81,8 @@ pub(super) fn checksum(key: &str, revision: u64, value: &str) -> i64 {
     row_checksum(key.as_bytes(), revision, value.as_bytes()).into()
 }
 
-/// Verifies the checksum of a result row (key, revision, checksum, value). `only_head` keeps only the first line.
+/// Decodes a result row (key, revision, checksum, value) and verifies its checksum. `only_head`
+/// keeps only the value's first line.
 pub(super) fn decode(
     row: &tokio_postgres::Row,
     only_head: bool,

@@ -21,14 +21,15 @@ const SYSTEM_ROOTS: &str = "system";
 pub(super) struct TlsSettings {
     pub(super) mode: SslMode,
     pub(super) verification: Verification,
-    /// `None` uses the operating system's trust store.
+    /// The file of trusted CA certificates. `None` means the operating system's trust store.
     pub(super) root_certificates: Option<PathBuf>,
     pub(super) certificate: Option<PathBuf>,
     pub(super) key: Option<PathBuf>,
 }
 
 impl TlsSettings {
-    /// Setting `sslrootcert` implies TLS and certificate verification.
+    /// Rejects contradictory settings, and applies implied ones: `sslrootcert` implies TLS and
+    /// certificate verification.
     pub(super) fn validated(mut self) -> Result<Self, String> {
         if self.certificate.is_some() != self.key.is_some() {
             return Err("sslcert and sslkey must be given together".to_owned());
@@ -48,7 +49,8 @@ impl TlsSettings {
         Ok(self)
     }
 
-    /// Reads the files, so that a new connection uses renewed certificates.
+    /// Builds a TLS connector. Each call reads the files again, so that a new connection uses
+    /// renewed certificates.
     pub(super) fn connector(&self) -> Result<MakeRustlsConnect, String> {
         let provider = Arc::new(crypto::ring::default_provider());
         let trusted = match (&self.root_certificates, self.verification) {

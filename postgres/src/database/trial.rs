@@ -11,7 +11,8 @@ use super::{
     url::DatabaseUrl,
 };
 
-/// Reports each check's name and result, until `stop` resolves. A violation also passes through the panic hook.
+/// Runs the conformance checks in a temporary schema, and passes each check's name and result to
+/// `report`. Stops early if `stop` resolves. A failed assertion also reaches the panic hook.
 ///
 /// An error means that the database cannot be tested, or that gateways would refuse its tables.
 #[doc(hidden)]
@@ -28,7 +29,7 @@ pub async fn test_database(
     let admin = open(url)?;
     let clients = [open(temporary.clone())?, open(temporary)?];
     match admin.get(&[]).await {
-        // Gateways will create their tables in the URL's own schema.
+        // Check that gateways will be allowed to create their tables in the URL's own schema.
         Err(problem) if problem.code == Code::NotFound => {
             admin.execute(&format!("CREATE TABLE {schema} (id int8); DROP TABLE {schema}")).await?
         }
@@ -52,7 +53,7 @@ async fn run_checks(
     report: &mut dyn FnMut(&str, Result<(), String>),
 ) -> Result<(), Problem> {
     one.create_schema().await?;
-    // It stands in for masters at the highest feature level.
+    // The in-memory catalog stands in for masters at the highest feature level.
     one.upgrade_schema(&MemoryCatalog::default()).await;
     let mut checks = vec![("reads and commits of one client", conformance::check(&one).boxed())];
     checks.extend(conformance::two_client_checks([&one, &other]));

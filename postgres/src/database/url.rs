@@ -16,7 +16,8 @@ use crate::database::failure::describe;
 
 const MAX_URL_BYTES: usize = 4_096;
 const DEFAULT_POOL_SIZE: usize = 8;
-/// An export holds one connection, and must leave some for reads and commits.
+/// The valid pool sizes. An export holds one connection for a long time, and must leave some for
+/// reads and commits.
 const POOL_SIZES: std::ops::RangeInclusive<usize> = 4..=256;
 const DEFAULT_CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const DEFAULT_PORT: u16 = 5432;
@@ -25,7 +26,7 @@ const RENAMED: [(&str, &str); 2] =
     [("keepalives_count", "keepalives_retries"), ("fallback_application_name", "application_name")];
 /// libpq parameters that are not configurable here, with the values that every connection satisfies.
 const FIXED: [(&str, &[&str]); 5] = [
-    // A standby may be out of date.
+    // Only the primary is used, because a standby may be out of date.
     ("target_session_attrs", &["read-write", "primary", "any"]),
     ("client_encoding", &["UTF8", "UTF-8", "auto"]),
     ("gssencmode", &["disable", "prefer"]),
@@ -40,7 +41,7 @@ pub struct DatabaseUrl {
     pub(super) hosts: Vec<Config>,
     pub(super) tls: TlsSettings,
     pub(super) pool_size: usize,
-    /// The statements that each transaction begins with.
+    /// The `SET LOCAL` statements that each transaction begins with.
     pub(super) settings: String,
 }
 
@@ -73,7 +74,8 @@ impl DatabaseUrl {
         Ok(Self { hosts, tls, pool_size, settings })
     }
 
-    /// Whether the two differ only in credentials and connection settings.
+    /// Whether the two URLs name the same hosts, database, options and pool size. Credentials and
+    /// other connection settings may differ.
     pub(super) fn has_same_target(&self, other: &Self) -> bool {
         let target = |url: &Self| {
             let hosts = url.hosts.iter().map(|it| {
@@ -93,7 +95,7 @@ impl fmt::Debug for DatabaseUrl {
     }
 }
 
-/// `HOST:PORT`, or the directory of a Unix socket.
+/// Formats a host's address as `HOST:PORT`, or as the directory of its Unix socket.
 pub(super) fn address(config: &Config) -> String {
     let port = config.get_ports().first().unwrap_or(&DEFAULT_PORT);
     match (config.get_hosts().first(), config.get_hostaddrs().first()) {
@@ -126,10 +128,10 @@ fn complete(mut config: Config, tls: &TlsSettings) -> Config {
 }
 
 struct Parts<'a> {
-    /// With the final `@`.
+    /// The user and password, including the final `@`.
     credentials: &'a str,
     hosts: &'a str,
-    /// With the leading `/`.
+    /// The database name, including the leading `/`.
     path: &'a str,
     query: &'a str,
 }
@@ -153,7 +155,8 @@ impl<'a> Parts<'a> {
     }
 }
 
-/// The decoded query parameters. Those that the driver lacks or interprets differently from libpq are extracted.
+/// The decoded query parameters of a URL. Any that the driver lacks, or interprets differently from
+/// libpq, are removed before the driver gets the rest.
 struct Parameters(BTreeMap<String, Vec<u8>>);
 
 impl Parameters {
@@ -161,7 +164,7 @@ impl Parameters {
         let mut parameters = BTreeMap::new();
         for parameter in query.split('&').filter(|it| !it.is_empty()) {
             let (name, value) = match parameter.split_once('=') {
-                // As in JDBC.
+                // JDBC's way to require TLS.
                 Some(("ssl", "true")) => ("sslmode", "require"),
                 pair => pair.ok_or("a parameter has no value")?,
             };
@@ -193,7 +196,8 @@ impl Parameters {
         TlsSettings { mode, verification, root_certificates, certificate, key }.validated()
     }
 
-    /// The connection parameters of each host. Query parameters override `authority`.
+    /// Removes `host`, `hostaddr` and `port` from the parameters, and returns their values for each
+    /// host. They override the URL's `authority`.
     fn take_targets(
         &mut self,
         authority: &str,

@@ -1,7 +1,9 @@
-//! Compares a target with its source, a key range at a time, and writes to it.
+//! Compares a migration's target with its source, one key range at a time, and writes to the
+//! target.
 //!
-//! Every write depends on the target's placement and cursor, and can be repeated. So one that is late or whose outcome
-//! is unknown does no harm, provided that the cursor is saved between two different writes of a key.
+//! Every write is idempotent, and is conditional on the target's placement row and cursor row. A
+//! write that arrives late or has an unknown outcome therefore does no harm, provided that the
+//! cursor is saved between two different writes of a key.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -16,41 +18,43 @@ use futures_util::{
 use crate::selection::{CURSOR_KEY, Recorded, is_local};
 
 pub(super) const PAGE_ROWS: usize = 1_000;
-/// Three quarters of the commit size limit.
+/// The maximum size of one commit of the copy: three quarters of the catalog's limit.
 const COMMIT_BYTES: usize = 96 << 10;
 const CONCURRENT_PAGES: usize = 4;
-/// Enough attempts to outlast a leader election.
+/// The retry schedule for transient errors, which is long enough to outlast a leader election.
 pub(super) const BACKOFF: Backoff = Backoff::constant(9, Duration::from_millis(500));
 pub(super) const END: &str = "\u{10ffff}";
 
 type Write = (String, Option<Arc<str>>);
 
-/// The source's rows from one key up to another.
+/// A key range, with the source's rows in it.
 struct Range {
     from: String,
     to: String,
     rows: Rows,
 }
 
-/// A range that was compared.
+/// The result of comparing one key range of the source and the target.
 #[derive(Default)]
 pub(super) struct Compared {
-    /// Where the next range begins.
+    /// The key at which the next range begins.
     pub(super) next: String,
     pub(super) rows: u64,
     pub(super) bytes: u64,
-    /// The rows that differed, and were left so.
+    /// The keys of the rows that differ. Only a verification pass lists them; a copy pass
+    /// overwrites them instead.
     pub(super) differing: Vec<Arc<str>>,
 }
 
-/// What to do about rows that differ.
+/// Whether a pass overwrites the target's differing rows, or only reports them.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Pass {
     Copy,
     Verify,
 }
 
-/// A back end that may be written while its placement row is unchanged.
+/// A back end of a migration, either source or target. Writes to it succeed only while its
+/// placement row is unchanged.
 #[derive(Clone, Copy)]
 pub(super) struct Target<'a> {
     pub(super) catalog: &'a dyn Catalog,
@@ -67,12 +71,14 @@ impl<'a> Target<'a> {
         (self.catalog, self.placement)
     }
 
-    /// Replaces the placement row and writes `rows`, unless that row has changed.
+    /// Replaces the placement row and writes `rows` in one commit. Fails if the placement row has
+    /// changed since it was read.
     pub(super) async fn change(self, to: Placement, rows: Vec<Write>) -> Result<Self, Problem> {
         Ok(Self { placement: self.placement.change(self.catalog, to, rows).await?, ..self })
     }
 
-    /// Compares ranges from a key on, and yields them in order. It begins none but the first after `duration`.
+    /// Compares this back end with `source` range by range, starting at `from`, and yields the
+    /// results in key order. No further range is started once `duration` has elapsed.
     pub(super) fn compare_from(
         self,
         source: &'a dyn Catalog,
@@ -99,7 +105,8 @@ impl<'a> Target<'a> {
         Ok((rows.len() as u64, next))
     }
 
-    /// The target may have rows from an earlier attempt, or from when it was last current.
+    /// Compares one range with the target, which may still have rows from an earlier attempt or
+    /// from when it was last current. A copy pass also overwrites the differences.
     async fn compare(
         self,
         Range { from, to, mut rows }: Range,
@@ -132,7 +139,7 @@ impl<'a> Target<'a> {
         let mut batch = Vec::new();
         let mut bytes = 0;
         for (key, value) in changes {
-            // A write to a counter would be added to it.
+            // Delete a counter first, because a write would be added to its old value.
             let reset = counter::is_counter(key).then(|| (key.to_string(), None));
             let size = key.len() * (1 + usize::from(reset.is_some()))
                 + value.as_deref().map_or(0, str::len);
@@ -181,7 +188,8 @@ pub(super) fn is_transient(problem: &Problem) -> bool {
 
 type Rows = BTreeMap<Arc<str>, Arc<str>>;
 
-/// One page of a range without its local rows, and the key at which to continue.
+/// Reads one page of a range, omitting the rows that describe the back end itself. Also returns the
+/// key at which to continue.
 async fn page(
     catalog: &dyn Catalog,
     from: &str,

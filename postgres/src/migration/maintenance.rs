@@ -19,41 +19,44 @@ use crate::selection::{
     EPOCH_KEY, Recorded, is_marked, is_online, require_feature_level, resumable,
 };
 
-/// Where a cluster's catalog is.
+/// Which back end holds a cluster's catalog, and the state of any migration.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct CatalogStatus {
-    /// The back end that the masters name.
+    /// The back end that is current according to the masters.
     pub current: Backend,
     /// The target of an unfinished migration.
     pub migrating_to: Option<Backend>,
-    /// Whether that migration pauses writes. None if only the database could tell, and none was given.
+    /// Whether an unfinished migration is pausing writes. `None` if only the database can tell, and
+    /// no database was given.
     pub is_paused: Option<bool>,
-    /// What the given database has. None if none was given.
+    /// What the database contains, or `None` if no database was given.
     pub database: Option<DatabaseContent>,
-    /// Whether that database saw a history that the masters lack: they are a clone, or were rolled back.
+    /// Whether the database has seen a history that the masters lack, which means that they are a
+    /// clone or were rolled back.
     pub has_diverged: bool,
 }
 
-/// What a database of this cluster has.
+/// What a database contains, relative to the cluster's current catalog.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DatabaseContent {
-    /// The current catalog.
+    /// The database holds the current catalog.
     Current,
-    /// The current catalog, which has lost commits and awaits a rebuild.
+    /// The database holds the current catalog, but has lost commits and needs a rebuild.
     Outdated,
-    /// The copy of an unfinished or aborted migration.
+    /// The database holds a partial copy from an unfinished or aborted migration.
     PartialCopy,
-    /// A catalog that was current earlier.
+    /// The database holds a catalog that is no longer current.
     StaleCopy,
-    /// No catalog.
+    /// The database holds no catalog.
     Empty,
 }
 
 impl Migration {
-    /// Where the catalog is. It needs no database.
+    /// Reports which back end holds the catalog, and any unfinished migration. This works without a
+    /// database.
     pub async fn status(&self) -> Result<CatalogStatus, Problem> {
         let masters = Recorded::read(&*self.masters).await?;
         let mut status = CatalogStatus {
@@ -123,13 +126,15 @@ impl Migration {
         }
         self.backends(now)?.require_owner().await?;
         let (masters, database) = self.targets(now)?;
-        // Even if it is not frozen yet, so that a migration that is about to do that fails.
+        // Rewrite the placement even if the database is not frozen yet, so that a migration that is
+        // about to freeze it fails.
         set_state(database, State::Current).await?;
         set_state(masters, State::Retired).await.map(|_| true)
     }
 
-    /// Makes a back end current as it is, and marks it as outdated: a rebuild then adds what it lacks. A
-    /// database gets a new id, so that any other masters that used it are refused.
+    /// Makes a back end current without copying anything, and marks it as outdated, so that a
+    /// rebuild adds what it lacks. A database gets a new id, so that any other masters that used it
+    /// are refused.
     pub async fn replace(&self, with: Backend) -> Result<(), Problem> {
         let masters = &*self.masters;
         let is_current = || refused("that is the cluster's current catalog already");
@@ -168,7 +173,8 @@ impl Migration {
             .map(drop)
     }
 
-    /// The back end whose stale copy [`Self::prune`] deletes. Refuses while that copy could be needed.
+    /// Returns the back end whose stale copy [`Self::prune`] would delete. Fails while that copy
+    /// could still be needed.
     pub async fn retired(&self) -> Result<Backend, Problem> {
         Ok(self.find_retired().await?.0)
     }
@@ -212,7 +218,7 @@ impl Migration {
         if retired.placement.state() == Some(State::Receiving) {
             retired = set_state(retired, State::Retired).await?;
         }
-        // No migration may copy from it any more.
+        // Delete the marker first, so that no migration copies from this back end any more.
         retired.write(vec![(MIGRATION_KEY.to_owned(), None)]).await?;
         let mut deleted = 0;
         let mut next = Some(String::new());
@@ -231,7 +237,7 @@ impl Migration {
     }
 }
 
-/// Also ends the back end's part in a migration, whose later commits then conflict.
+/// Sets a back end's state, and detaches it from any migration, whose later commits then conflict.
 async fn set_state(target: Target<'_>, state: State) -> Result<Target<'_>, Problem> {
     let placement = Placement { migration: 0, ..target.placement.in_state(state)? };
     let target = target.change(placement, vec![(MIGRATION_KEY.to_owned(), None)]).await?;

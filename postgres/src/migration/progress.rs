@@ -1,4 +1,4 @@
-//! What a migration reports.
+//! The progress and the result that a migration reports.
 
 use std::{fmt, time::Duration};
 
@@ -7,29 +7,29 @@ use serde::{Deserialize, Serialize};
 /// The interval for reporting progress and saving the cursor.
 pub(super) const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How far a command is.
+/// A progress event of a migration or a prune.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Progress {
-    /// Rows that an earlier run copied.
+    /// The migration resumes after this many rows, which an earlier run copied.
     Resumed(u64),
-    /// Rows copied to the target so far.
+    /// The number of rows copied to the target so far.
     Copied(u64),
-    /// Rows compared with the target's so far.
+    /// The number of rows verified against the target so far.
     Verified(u64),
-    /// Rows deleted from the retired back end so far.
+    /// The number of rows deleted from the retired back end so far.
     Deleted(u64),
-    /// About how many rows there are to copy.
+    /// The estimated number of rows to copy.
     Estimated(u64),
-    /// Rows that had changed during the copy, and were copied again.
+    /// The number of rows that were copied again because they changed during the copy.
     CaughtUp(u64),
-    /// The change log lacks some of those, so the copy begins again.
+    /// The copy restarts, because the change log no longer has every change since it began.
     Restarted,
-    /// Writes wait from now on.
+    /// Writes are now paused.
     Paused,
-    /// The source no longer serves.
+    /// The source is retired, and no longer serves requests.
     Retired,
-    /// The target serves.
+    /// The target is now current, and serves requests.
     Switched,
 }
 
@@ -52,12 +52,13 @@ impl fmt::Display for Progress {
     }
 }
 
-/// The source's rows at the time of the switch. Each was compared with the target's.
+/// A summary of the source's rows at the time of the switch. Each row was verified against the
+/// target.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Migrated {
     /// The number of rows.
     pub rows: u64,
-    /// The SHA-256 of their keys and values, in hexadecimal.
+    /// The SHA-256 digest of the rows' keys and values, in hexadecimal.
     pub digest: String,
 }

@@ -24,7 +24,8 @@ use crate::{
     },
 };
 
-/// Each may hold up writes for several seconds.
+/// How often a migration may pause writes to attempt the switch. Each pause may last several
+/// seconds.
 const MAX_PAUSES: usize = 3;
 const OTHER_DIRECTION: &str =
     "a migration in the other direction is unfinished: finish or --abort it";
@@ -33,9 +34,9 @@ const OTHER_DIRECTION: &str =
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Backend {
-    /// In the masters.
+    /// The catalog is stored in the masters.
     Embedded,
-    /// In a database.
+    /// The catalog is stored in a database.
     Postgres,
 }
 
@@ -48,13 +49,13 @@ impl fmt::Display for Backend {
     }
 }
 
-/// Changes which back end has a cluster's catalog. Every method can be interrupted and repeated.
+/// Moves a cluster's catalog between back ends. Every method can be interrupted and repeated.
 pub struct Migration {
     pub(super) masters: Arc<dyn Catalog>,
     pub(super) database: Option<Arc<dyn Database>>,
 }
 
-/// Both placement rows.
+/// The placement rows of the masters and the database.
 #[derive(Clone, Copy)]
 pub(super) struct Placements {
     pub(super) cluster: ClusterId,
@@ -63,7 +64,8 @@ pub(super) struct Placements {
 }
 
 impl Placements {
-    /// The database's state, if it is the one that the masters name.
+    /// Returns the database's state, or `None` unless the masters name this database as the one in
+    /// use.
     pub(super) fn database_in_use(self) -> Option<State> {
         let named = self.masters.database_in_use()?;
         self.database.placement.filter(|found| found.database == named).map(|found| found.state)
@@ -75,7 +77,7 @@ pub(super) fn refused(message: &str) -> Problem {
 }
 
 impl Migration {
-    /// Without a `database`, operations that need one fail.
+    /// Creates a handle for migrations. Without a `database`, operations that need one fail.
     pub fn new(masters: Arc<dyn Catalog>, database: Option<Arc<dyn Database>>) -> Self {
         Self { masters, database }
     }
@@ -86,7 +88,8 @@ impl Migration {
         self.database.as_deref().ok_or_else(missing)
     }
 
-    /// Refuses a database of another cluster.
+    /// Reads the placement rows of both back ends. Fails if the database belongs to another
+    /// cluster.
     pub(super) async fn placements(&self) -> Result<Placements, Problem> {
         require_feature_level(&*self.masters).await?;
         let cluster = self.masters.cluster_id().await?;
@@ -103,12 +106,12 @@ impl Migration {
         Ok(Backends { masters, database: (self.database()?, now.database) })
     }
 
-    /// The masters and the database.
+    /// Returns writable handles for the masters and the database, in that order.
     pub(super) fn targets(&self, now: Placements) -> Result<(Target<'_>, Target<'_>), Problem> {
         Ok((Target::new(&*self.masters, now.masters), Target::new(self.database()?, now.database)))
     }
 
-    /// Moves the catalog. Returns None if it is there already.
+    /// Moves the catalog to the back end `to`. Returns `None` if it is already there.
     pub async fn migrate(
         &self,
         to: Backend,
@@ -130,8 +133,9 @@ impl Migration {
             && complete_at(source.catalog, target.catalog).await?
                 != Some(transfer.cursor_revision())
         {
-            // The target was restored to an earlier time. No back end serves meanwhile. A source that was pruned
-            // no longer counts as online.
+            // The target was restored to an earlier time, so check it again. No back end serves
+            // meanwhile. It is also copied again unless the source was pruned, which `is_online`
+            // tells.
             transfer.restore(is_online(source.catalog).await?).await?;
         }
         progress(Progress::Retired);
@@ -153,7 +157,8 @@ impl Migration {
         }
     }
 
-    /// The source and the target of a new or an interrupted migration. None if the catalog is at `to` already.
+    /// Begins or resumes a migration, and returns its source and target. Returns `None` if the
+    /// catalog is already at `to`.
     async fn begin(&self, to: Backend) -> Result<Option<(Target<'_>, Target<'_>)>, Problem> {
         let now = self.placements().await?;
         let (masters, database) = self.targets(now)?;
@@ -170,7 +175,8 @@ impl Migration {
             };
             let stale = [CURSOR_KEY, MIGRATION_KEY].map(|key| (key.to_owned(), None));
             target = target.change(receiving, [&stale[..], &log::ending()].concat()).await?;
-            // Its next log numbers its segments from 1 again.
+            // Delete the target's old change log, because its next one numbers its segments from 1
+            // again.
             trim(target.catalog).await?;
             self.database()?.upgrade_schema(&*self.masters).await;
             let (state, marker) = if source.catalog.logs_changes().await? {
@@ -186,8 +192,8 @@ impl Migration {
         Ok(Some((source, target)))
     }
 
-    /// None if the catalog is at `to` already. Refuses unless the source is current and the target may be
-    /// overwritten.
+    /// Returns the target's placement for a new migration, or `None` if the catalog is already at
+    /// `to`. Fails unless the source is current and the target may be overwritten.
     async fn new_target_placement(
         &self,
         to: Backend,
@@ -272,13 +278,15 @@ async fn copy_and_retire(transfer: &mut Transfer<'_>, to: Backend) -> Result<(),
     Err(Problem::new(Code::Overloaded, message))
 }
 
-/// Returns false if the copy needs more than the last changes.
+/// Pauses writes, copies the last changes, and retires the source. Returns false, without retiring
+/// it, if those changes do not complete the copy.
 async fn pause_and_retire(transfer: &mut Transfer<'_>, to: Backend) -> Result<bool, Problem> {
     let frozen = transfer.source.placement.in_state(State::Frozen)?;
     transfer.source = transfer.source.change(frozen, Vec::new()).await?;
     (transfer.progress)(Progress::Paused);
     if to == Backend::Embedded {
-        // The database may have been rolled back since the migration began. After the switch, nothing would tell.
+        // The database may have been rolled back since the migration began. That could not be
+        // detected after the switch.
         let masters = transfer.target.admitted();
         let database = transfer.source.admitted();
         Backends { masters, database }.verify().await?;
@@ -287,7 +295,7 @@ async fn pause_and_retire(transfer: &mut Transfer<'_>, to: Backend) -> Result<bo
     retire(transfer, to, Some(proof)).await.map(|()| true)
 }
 
-/// Fails unless the source has been frozen ever since the transfer read its placement.
+/// Retires the source. Fails unless it has been frozen ever since the transfer read its placement.
 async fn retire(
     transfer: &Transfer<'_>,
     to: Backend,
@@ -301,7 +309,7 @@ async fn retire(
         ));
     }
     rows.push((MIGRATION_KEY.to_owned(), proof));
-    // The masters' epoch is that of an earlier database.
+    // The masters' rollback counter belongs to an earlier database.
     rows.extend((to == Backend::Postgres).then(|| (EPOCH_KEY.to_owned(), None)));
     source.change(source.placement.in_state(State::Retired)?, rows).await.map(drop)
 }

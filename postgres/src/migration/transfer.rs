@@ -1,7 +1,8 @@
-//! Makes the target equal to a source that goes on changing.
+//! Makes a migration's target equal to a source that keeps changing.
 //!
-//! One pass copies all rows, and a second compares them. Neither holds a snapshot. About once a second, the rows that
-//! the change log names are copied again. A row that differs although the log does not name it fails the migration.
+//! One pass copies all rows, and a second compares them. Neither holds a snapshot. About once a
+//! second, the rows that the change log lists are copied again. The migration fails if a row
+//! differs although the log does not list it.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -17,20 +18,23 @@ use super::{
 };
 use crate::selection::{CURSOR_KEY, Recorded, is_local, resumable};
 
-/// Writes are paused once a round has at most this many changes, or after the maximum number of rounds.
+/// The number of changes in a catch-up round that is small enough to pause writes. They are also
+/// paused after `MAX_ROUNDS`.
 const FEW_CHANGES: u64 = 200;
 const MAX_ROUNDS: usize = 10;
-/// A log that overflows so often grows faster than it is read.
+/// How often the copy may restart because the change log overflowed. Beyond that, the log grows
+/// faster than it is read.
 const MAX_RESTARTS: usize = 3;
 
 type Keys = BTreeSet<Arc<str>>;
 
-/// A source has one migration at a time. The owners of backups are random.
+/// Returns the migration's reader of the source's change log. The fixed owner id 0 suffices,
+/// because a source has one migration at a time and backups use random ids.
 pub(super) fn log_reader(source: &dyn Catalog) -> Reader<'_> {
     Reader { catalog: source, owner: 0, random: &rand::random::<u64> }
 }
 
-/// How far a pass is.
+/// The progress of a copy or verification pass.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Extent {
@@ -44,11 +48,11 @@ struct Extent {
 struct Cursor {
     #[serde(flatten)]
     copied: Extent,
-    /// The result, if the source was frozen throughout.
+    /// The migration's result, which is stored only if the source was frozen throughout.
     verified: Option<Migrated>,
-    /// The copied rows are at least as new as this.
+    /// The position in the change log up to which the copied rows are up to date.
     position: Option<Position>,
-    /// Makes each saved value unique.
+    /// A random number that makes each saved cursor unique.
     nonce: u64,
 }
 
@@ -58,9 +62,11 @@ pub(super) struct Transfer<'a> {
     pub(super) progress: &'a (dyn Fn(Progress) + Sync),
     follows_log: bool,
     cursor: Cursor,
-    /// It is not saved: either back end may be rolled back before the next run.
+    /// The progress of the verification pass. It is not saved, because either back end may be
+    /// rolled back before the next run.
     compared: Extent,
-    /// Rows that the log has yet to name.
+    /// The keys of rows that may differ between source and target, until a change from the log
+    /// resolves them.
     differing: Keys,
     restarts: usize,
 }
@@ -88,7 +94,8 @@ impl<'a> Transfer<'a> {
         self.cursor.verified.clone()
     }
 
-    /// Afterwards every row is verified, and few changes are left.
+    /// Copies and verifies every row, then applies the change log until few changes remain or
+    /// `MAX_ROUNDS` is reached.
     pub(super) async fn synchronize(&mut self) -> Result<(), Problem> {
         let mut rounds = 0;
         loop {
@@ -113,7 +120,8 @@ impl<'a> Transfer<'a> {
         self.target.cursor_revision.unwrap_or(0)
     }
 
-    /// Compares the target with a source that is retired, after copying that again if it is intact.
+    /// Verifies the target against a retired source. If the source `is_intact`, its rows are copied
+    /// again first.
     pub(super) async fn restore(&mut self, is_intact: bool) -> Result<(), Problem> {
         self.begin_again(None);
         if !is_intact {
@@ -122,7 +130,8 @@ impl<'a> Transfer<'a> {
         self.synchronize().await
     }
 
-    /// Applies the last changes of a frozen source. Returns the cursor's value, if the target is then complete.
+    /// Applies the last changes of a frozen source. Returns the saved cursor if the target is then
+    /// complete, and `None` otherwise.
     pub(super) async fn finish(&mut self) -> Result<Option<Arc<str>>, Problem> {
         self.catch_up().await?;
         let proof = self.save().await?;
@@ -134,7 +143,7 @@ impl<'a> Transfer<'a> {
         self.save().await.map(drop)
     }
 
-    /// Fails if the migration was aborted.
+    /// Reads the source's placement row again. Fails if the migration was aborted.
     pub(super) async fn refresh_source(&mut self) -> Result<(), Problem> {
         let source = self.source.catalog;
         self.source.placement = with_retries(|| Recorded::read(source)).await?;
@@ -161,7 +170,7 @@ impl<'a> Transfer<'a> {
         self.save().await.map(|_| (self.progress)(event))
     }
 
-    /// Applies the log, and returns the number of changes.
+    /// Applies the change log to the target, saves the cursor, and returns the number of changes.
     async fn checkpoint(&mut self) -> Result<u64, Problem> {
         let mut pauses = BACKOFF;
         let changes = loop {
@@ -170,7 +179,8 @@ impl<'a> Transfer<'a> {
                 // Another command is at its last step, and its cursor must stay as it is.
                 return Err(superseded());
             }
-            // This voids the writes of an earlier command or attempt that are still on their way.
+            // Saving the cursor fences off any writes of an earlier command or attempt that are
+            // still in flight.
             self.save().await?;
             match (self.catch_up().await, pauses.next()) {
                 (Err(problem), Some(pause)) if is_transient(&problem) => {
@@ -212,13 +222,14 @@ impl<'a> Transfer<'a> {
         Ok(0)
     }
 
-    /// Returns the number of changes, and those of the compared rows that now equal the snapshot's.
+    /// Applies a snapshot's changes to the target. Returns their number, and the already verified
+    /// keys whose rows now equal the snapshot's.
     async fn apply(&mut self, snapshot: &mut Snapshot) -> Result<(u64, Keys), Problem> {
         let mut page = Vec::new();
         let mut count = 0;
         let mut equal = Keys::new();
         while let Some((key, value)) = snapshot.next_change().await? {
-            // The copy has yet to reach the others.
+            // Skip the keys that the copy has not reached yet.
             if !is_local(&key) && *key < *self.cursor.copied.next {
                 page.push((key, value));
                 count += 1;
@@ -230,7 +241,9 @@ impl<'a> Transfer<'a> {
         self.apply_page(&page, &mut equal).await.map(|()| (count, equal))
     }
 
-    /// The rows are read back after the cursor is saved, so a rollback that loses them loses that too.
+    /// Writes `changes` to the target, and adds the already verified keys that read back correctly
+    /// to `equal`. The read follows the saving of the cursor, so a rollback that loses the rows
+    /// also loses the cursor.
     async fn apply_page(&mut self, changes: &[Change], equal: &mut Keys) -> Result<(), Problem> {
         if changes.is_empty() {
             return Ok(());
@@ -242,7 +255,7 @@ impl<'a> Transfer<'a> {
         self.target.apply(changes).await?;
         self.save().await?;
         let target = self.target.catalog;
-        // Long keys must fit into one request.
+        // Read in small chunks, so that even long keys fit into one request.
         for changes in compared.chunks(PAGE_ROWS / 10) {
             let keys: Vec<String> = changes.iter().map(|(key, _)| key.to_string()).collect();
             for ((key, value), row) in changes.iter().zip(with_retries(|| target.get(&keys)).await?)
@@ -271,7 +284,8 @@ impl<'a> Transfer<'a> {
         (self.compared, self.differing) = Default::default();
     }
 
-    /// Writes the cursor, on which later writes then depend. Returns its value.
+    /// Saves the cursor in the target, and makes later writes conditional on it. Returns the saved
+    /// value.
     async fn save(&mut self) -> Result<Arc<str>, Problem> {
         self.cursor.nonce = rand::random();
         let value: Arc<str> = serde_json::to_string(&self.cursor)
@@ -279,7 +293,8 @@ impl<'a> Transfer<'a> {
             .into();
         let target = self.target;
         let keys = [CURSOR_KEY.to_owned()];
-        // A repeated write conflicts with its own first attempt, so the row decides.
+        // A retried write conflicts with its own first attempt, so read the row back to learn the
+        // outcome.
         let written = target.write(vec![(CURSOR_KEY.to_owned(), Some(value.clone()))]).await;
         let row = with_retries(|| target.catalog.get(&keys)).await?.pop().flatten();
         let row =
@@ -289,7 +304,8 @@ impl<'a> Transfer<'a> {
     }
 }
 
-/// Most rows are versions of objects, which each bucket counts in the second field of its counter.
+/// Estimates the catalog's row count from the buckets' usage counters. Most rows are object
+/// versions, which the second field of each counter counts.
 async fn estimate_rows(catalog: &dyn Catalog) -> Result<u64, Problem> {
     let mut rows = 0;
     let mut next = Some("+".to_owned());

@@ -16,18 +16,18 @@ use super::{
 };
 use crate::{Database, database::FEATURE_LEVEL};
 
-/// The database that the masters name.
+/// The identity of the database that the masters say holds the catalog.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Binding {
     pub(super) cluster: ClusterId,
     pub(super) database: u64,
-    /// The masters' row that names it.
+    /// The masters' placement row, which names the database.
     pub(super) masters: Recorded,
 }
 
 impl Binding {
-    /// Reads the masters' current binding: None if their own catalog is current. If that was never used, `database` is
-    /// claimed for the cluster.
+    /// Reads which database the masters name, or `None` if the embedded catalog is current. If the
+    /// embedded catalog was never used, `database` is first claimed for the cluster.
     pub(super) async fn read(
         masters: &dyn Catalog,
         database: &dyn Database,
@@ -45,7 +45,8 @@ impl Binding {
         }))
     }
 
-    /// The state of a database whose row is `found`, if it is this one.
+    /// Checks that the placement row `found` belongs to this database and that it holds the current
+    /// catalog. Returns its state.
     pub(super) fn admit(self, found: Recorded) -> Result<State, Problem> {
         match found.placement {
             None => Err(refusal::is_empty()),
@@ -58,7 +59,8 @@ impl Binding {
     }
 }
 
-/// Beside a current embedded catalog, a database may only be the target or the source of a migration.
+/// Checks a database that is configured while the embedded catalog is current. It must be blank, or
+/// the target or retired source of one of this cluster's migrations.
 pub(super) async fn require_unused(
     masters: &dyn Catalog,
     database: &dyn Database,
@@ -88,8 +90,10 @@ pub(crate) async fn require_feature_level(masters: &dyn Catalog) -> Result<(), P
     }
 }
 
-/// The database is marked first, and is not used until the masters name it. Gateways that start together
-/// agree on the first mark. Masters that were recovered from the volumes find their database again.
+/// Claims a database for a cluster whose embedded catalog is unused. The database gets its
+/// placement row first, and is not used until the masters name it. Gateways that start together
+/// thus agree on the first row written, and masters that were recovered from the volumes find their
+/// database again.
 async fn claim(masters: &dyn Catalog, database: &dyn Database) -> Result<(), Problem> {
     require_feature_level(masters).await?;
     let cluster = masters.cluster_id().await?;

@@ -27,17 +27,18 @@ use super::{
 };
 use crate::Database;
 
-/// A row that is written only to wait for the standby.
+/// The key of a row that is written only to wait for the database's standby.
 const BARRIER_KEY: &str = "#barrier";
 
 /// The embedded catalog or a database, whichever is the cluster's current one.
 ///
-/// While a database is, the masters keep only the placement and the status that they show.
+/// While a database is current, the masters keep only the placement row and the S3 status that they
+/// show.
 pub struct SelectedCatalog {
     pub(crate) selector: Selector,
-    /// Whether a commit was sent since the last anchor.
+    /// Whether a commit was sent since the catalog was last anchored for rollback detection.
     has_written: AtomicBool,
-    /// Whether the cluster is known to be at a level that has lineages.
+    /// Whether the cluster's feature level is known to support lineages, which detect rollbacks.
     has_lineages: AtomicBool,
     deletion_anchors: SharedRounds,
     commit_anchors: SharedRounds,
@@ -46,7 +47,8 @@ pub struct SelectedCatalog {
 }
 
 impl SelectedCatalog {
-    /// Without a `database`, only the masters' embedded catalog can be selected. Nothing is called yet.
+    /// Creates the catalog without contacting either back end. Without a `database`, only the
+    /// masters' embedded catalog can be selected.
     pub fn new(masters: Arc<dyn Catalog>, database: Option<Arc<dyn Database>>) -> Self {
         Self {
             selector: Selector::new(masters, database),
@@ -59,16 +61,18 @@ impl SelectedCatalog {
         }
     }
 
-    /// Fails after a migration instead of following it. That changes every revision, so work that compares the
-    /// revisions of two passes would take every row for changed.
+    /// Makes calls fail after a migration, instead of following it to the new back end. A migration
+    /// changes every revision, so work that compares the revisions of two passes would see every
+    /// row as changed.
     #[doc(hidden)]
     pub fn pinned(mut self) -> Self {
         self.selector.pinned = Some(OnceLock::new());
         self
     }
 
-    /// Asks the masters again whether the back end is current, and looks for a rollback. If this catalog
-    /// has sent commits, a later loss of them will be detected.
+    /// Asks the masters again whether the back end is current, and checks for a rollback.
+    /// Afterwards, a rollback that loses any commit already sent through this catalog will be
+    /// detected.
     pub async fn verify(&self) -> Result<(), Problem> {
         let has_written = self.has_written.swap(false, Ordering::Relaxed);
         let verified = self.selector.following(|| self.selector.verify(has_written)).await;
@@ -76,12 +80,14 @@ impl SelectedCatalog {
         verified.map(drop)
     }
 
-    /// Makes the next verification anchor a database.
+    /// Makes the next `verify` anchor the database, so that a rollback to an earlier time is
+    /// detected.
     pub(super) fn request_anchor(&self) {
         self.has_written.store(true, Ordering::Relaxed);
     }
 
-    /// The selected back end, for its own rows.
+    /// Returns the selected back end, for direct access to the rows that describe the back end
+    /// itself.
     pub(super) async fn backend(&self) -> Result<&dyn Catalog, Problem> {
         Ok(self.selector.backend(self.selector.selected().await?))
     }
@@ -90,12 +96,14 @@ impl SelectedCatalog {
         Ok(Box::pin(self.selector.read(selection, &[])).await?.1)
     }
 
-    /// This read makes the masters check for a rollback against the volume servers, or fail.
+    /// Makes the masters check for a rollback against the volume servers, or fails. Reading the
+    /// outdated marker triggers that check.
     async fn anchor_masters(&self) -> Result<(), Problem> {
         self.selector.masters.get(&[OUTDATED_KEY.to_owned()]).await.map(drop)
     }
 
-    /// Workers read the marker of an outdated catalog before each round of deletions.
+    /// Anchors the catalog for rollback detection, and fails while writes are paused. This runs
+    /// when the outdated marker is read, which workers do before each round of deletions.
     async fn prepare_deletions(&self) -> Result<(), Problem> {
         let round = async {
             if self.selector.database.is_some() {
@@ -107,7 +115,8 @@ impl SelectedCatalog {
         self.deletion_anchors.run(round).await
     }
 
-    /// Afterwards, a rollback that loses an earlier commit is detected.
+    /// Anchors the database and the masters, so that a rollback that loses any earlier commit is
+    /// detected.
     async fn anchor_commits(&self) -> Result<(), Problem> {
         let round = async {
             match self.selector.backends(self.selector.selected().await?) {
@@ -119,7 +128,8 @@ impl SelectedCatalog {
         self.anchor_masters().await
     }
 
-    /// A clone and its original are the same until one of them anchors, so that must precede any write.
+    /// Anchors the database if this process has not done so yet. That must precede any write,
+    /// because a cloned cluster is indistinguishable from its original until one of them anchors.
     async fn anchor_before_first_write(&self, selection: Selection) -> Result<(), Problem> {
         if selection.binding.is_none() || self.selector.has_anchored() {
             return Ok(());
@@ -128,7 +138,8 @@ impl SelectedCatalog {
         Box::pin(self.first_anchors.run(round)).await
     }
 
-    /// A conflict is reported only if the caller's own conditions failed.
+    /// Commits to the selected back end, conditional on its placement row. A conflict is reported
+    /// only if the caller's own conditions failed.
     async fn commit_guarded(&self, commit: &Commit) -> Result<CommitOutcome, Problem> {
         let mut selection = self.selector.selected().await?;
         loop {
@@ -150,7 +161,8 @@ impl SelectedCatalog {
         }
     }
 
-    /// An export of a back end that was current throughout its start.
+    /// Starts an export, and retries unless the same back end was current both before and after the
+    /// start.
     async fn export_guarded<'a>(
         &'a self,
         start: &(dyn Fn(&'a dyn Catalog) -> BoxFuture<'a, Result<Export, Problem>> + Sync),
@@ -167,7 +179,8 @@ impl SelectedCatalog {
         self.selector.following(attempt).await
     }
 
-    /// The masters show the status, so they keep it even while a database has the other rows.
+    /// Whether a call concerns only the S3 status row. The masters show the status, so they keep
+    /// that row even while a database has the others.
     fn is_for_masters<'a>(&self, mut keys: impl ExactSizeIterator<Item = &'a String>) -> bool {
         self.selector.database.is_some() && keys.len() == 1 && keys.all(|key| key == S3Status::KEY)
     }
@@ -199,7 +212,8 @@ impl Catalog for SelectedCatalog {
             let page = self.selector.backend(selection).scan(scan).await;
             let mut page = page.map_err(|problem| explain(selection, problem))?;
             self.refresh(selection).await?;
-            // The back end's own rows, such as its change log, show only in a scan of nothing else.
+            // Hide the back end's own rows, such as its change log, unless the scan covers only
+            // those.
             if !(is_placement_row(&scan.from) && is_placement_row(&scan.to)) {
                 page.items
                     .retain(|item| !matches!(item, Item::Row(key, _) if is_placement_row(key)));
@@ -232,7 +246,8 @@ impl Catalog for SelectedCatalog {
             let before = self.selector.following(|| self.selector.selected()).await?.database();
             let spent = Some(&self.spent_receipts);
             let outcome = commit_anchored_lazily(self, commit, token, anchor, spent).await?;
-            // A migration leaves the receipt behind, which would pass for a rollback.
+            // A migration does not copy the commit's receipt row, whose absence would look like a
+            // rollback.
             let has_moved = self.selector.known().is_some_and(|now| now.database() != before);
             Ok(match outcome {
                 CommitOutcome::Unknown(_) if has_moved => {
@@ -266,7 +281,8 @@ impl Catalog for SelectedCatalog {
         self.selector.masters.cluster_id()
     }
 
-    /// The standby receives the WAL in order, so a commit that waits for it makes all earlier ones durable too.
+    /// Commits a barrier row and returns whether that succeeded. The standby receives the WAL in
+    /// order, so a commit that waits for it makes all earlier ones durable too.
     fn confirm_durable(&self, expect: Vec<(String, u64)>) -> BoxFuture<'_, bool> {
         let rows = vec![(BARRIER_KEY.to_owned(), Some("".into()))];
         let barrier = Commit { expect, rows, ..Commit::default() };

@@ -1,8 +1,9 @@
-//! Notices a database that was rolled back, below feature level 3.
+//! Detects a rollback of the database below feature level 3.
 //!
-//! A counter, the epoch, advances in the database and then in the masters. It is read in the opposite order,
-//! so a database that is behind has lost commits. It is then marked as outdated, in the same commit that
-//! removes the evidence, and lifecycle rules and garbage collection stop until a rebuild.
+//! A rollback counter (the row `#epoch`) advances in the database and then in the masters. It is
+//! read in the opposite order, so a database with the lower value has lost commits. The commit that
+//! raises its counter again also marks it as outdated, which stops lifecycle rules and garbage
+//! collection until a rebuild.
 
 use std::sync::Arc;
 
@@ -20,10 +21,10 @@ use super::{
 };
 
 pub(crate) const EPOCH_KEY: &str = "#epoch";
-/// Attempts while other gateways change the epoch.
+/// The maximum number of attempts while other gateways keep changing the rollback counter.
 const MAX_ATTEMPTS: usize = 20;
 
-/// The epoch of one back end.
+/// One back end's rollback counter, with the revision of its row.
 #[derive(Clone, Copy)]
 struct Epoch {
     value: u64,
@@ -46,7 +47,8 @@ impl Epoch {
         Ok(Self { value, revision: *revision })
     }
 
-    /// A compare-and-swap. Returns whether it succeeded.
+    /// Sets the counter to `value` and writes `other_rows`, unless the counter has changed since it
+    /// was read. Returns whether the commit succeeded.
     async fn replace(
         self,
         (catalog, admitted): Admitted<'_>,
@@ -63,7 +65,8 @@ impl Epoch {
     }
 }
 
-/// Marks the database as outdated if it is behind the masters, or if they have lost their own history.
+/// Marks the database as outdated if its rollback counter is lower than the masters', or if the
+/// masters are marked as outdated themselves.
 pub(super) async fn detect_rollback(
     masters: Admitted<'_>,
     database: Admitted<'_>,
@@ -71,7 +74,8 @@ pub(super) async fn detect_rollback(
     compare(masters, database).await.map(drop)
 }
 
-/// Returns the database's epoch, which is no longer behind.
+/// Compares the two rollback counters, and records any rollback. Returns the database's counter,
+/// which is then at least the masters'.
 async fn compare(masters: Admitted<'_>, database: Admitted<'_>) -> Result<Epoch, Problem> {
     for _ in 0..MAX_ATTEMPTS {
         let witnessed = Epoch::read(masters).await?;
@@ -87,7 +91,7 @@ async fn compare(masters: Admitted<'_>, database: Admitted<'_>) -> Result<Epoch,
             if let Some(revision) = masters_marker {
                 let mut handed_over = masters.1.guarding(vec![(OUTDATED_KEY.to_owned(), None)]);
                 handed_over.expect.push((OUTDATED_KEY.to_owned(), revision));
-                // Unless it is committed, the next round repeats it.
+                // If this commit fails, the next iteration repeats it.
                 drop(masters.0.commit(&handed_over).await?);
             }
         }
@@ -95,7 +99,8 @@ async fn compare(masters: Admitted<'_>, database: Admitted<'_>) -> Result<Epoch,
     Err(contended())
 }
 
-/// Afterwards, a rollback to any time before the call is detected.
+/// Advances the rollback counter in both back ends. Afterwards, a rollback to any time before the
+/// call is detected.
 pub(super) async fn advance(masters: Admitted<'_>, database: Admitted<'_>) -> Result<(), Problem> {
     let before = compare(masters, database).await?;
     if before.replace(database, before.value + 1, None).await? {
@@ -108,7 +113,7 @@ pub(super) async fn advance(masters: Admitted<'_>, database: Admitted<'_>) -> Re
     }
 }
 
-/// Raises the masters' epoch to one that the database has committed.
+/// Raises the masters' rollback counter to a value that the database has committed.
 async fn witness(masters: Admitted<'_>, epoch: u64) -> Result<(), Problem> {
     for _ in 0..MAX_ATTEMPTS {
         let witnessed = Epoch::read(masters).await?;

@@ -1,4 +1,5 @@
-//! Compares the masters with their database: by their [`Link`], or by the epoch counter until they have one.
+//! Compares the masters with their database, to detect rollbacks and clones. It uses their
+//! [`Link`], or the rollback counter until they have one.
 
 use dulse_catalog::{
     Catalog, FeatureLevel, Problem,
@@ -8,7 +9,7 @@ use dulse_shared::wire::Lineage;
 
 use super::{epoch_counter, placement::Recorded, refusal::REFUSED};
 
-/// A back end, with the placement row that was admitted for it.
+/// A back end, together with its placement row as the caller last read it.
 pub(crate) type Admitted<'a> = (&'a dyn Catalog, Recorded);
 
 /// The two back ends of a cluster.
@@ -25,14 +26,15 @@ impl<'a> Backends<'a> {
         Link::new(end(self.masters), end(self.database), id, &Lineage::random_token)
     }
 
-    /// Refuses masters that have diverged from the database. It writes nothing.
+    /// Fails if the masters' history has diverged from the database's. Nothing is written.
     pub(crate) async fn require_owner(self) -> Result<(), Problem> {
         if self.database.1.placement.is_none() {
             return Ok(());
         }
         let is_in_use = self.masters.1.database_in_use().is_some();
         self.link().require_owner().await.map_err(|problem| match problem.code {
-            // Taking it back would give up the masters' own catalog for a stale one.
+            // The usual advice, to take the database back, would replace the masters' own catalog
+            // with a stale one.
             REFUSED if !is_in_use => Problem::new(
                 REFUSED,
                 "the database has diverged from the masters, whose own catalog is the current one: use \
@@ -49,7 +51,8 @@ impl<'a> Backends<'a> {
         }
     }
 
-    /// Refuses masters that have diverged, and makes every existing clone of them diverge.
+    /// Fails if the masters' history has diverged from the database's. Otherwise makes every
+    /// existing clone of the masters diverge, if the feature level supports lineages.
     pub(crate) async fn exclude_clones(self) -> Result<(), Problem> {
         if has_lineages(self.masters.0).await? {
             self.link().exclude_clones().await
@@ -58,8 +61,8 @@ impl<'a> Backends<'a> {
         }
     }
 
-    /// For a database that is current: also marks it as outdated if it has lost commits, or if the masters
-    /// have that marker.
+    /// Checks the current database against the masters, and fails if they have diverged. Marks the
+    /// database as outdated if it has lost commits, or if the masters are marked as outdated.
     pub(crate) async fn verify(self) -> Result<(), Problem> {
         if self.compare_counters().await? && self.link().verify().await? {
             log_rollback();
@@ -67,7 +70,8 @@ impl<'a> Backends<'a> {
         Ok(())
     }
 
-    /// Like [`Self::verify`]. Afterwards, a rollback to any time before the call is detected.
+    /// Like [`Self::verify`], but also guarantees that a later rollback to any time before the call
+    /// is detected.
     pub(super) async fn anchor(self) -> Result<(), Problem> {
         if !self.compare_counters().await? {
             return epoch_counter::advance(self.masters, self.database).await;
@@ -78,7 +82,7 @@ impl<'a> Backends<'a> {
         Ok(())
     }
 
-    /// Like [`Self::anchor`], for the database alone.
+    /// Like [`Self::anchor`], but the guarantee covers only a rollback of the database.
     pub(super) async fn anchor_database(self) -> Result<(), Problem> {
         if !self.link().is_established().await? {
             return self.anchor().await;
@@ -89,7 +93,8 @@ impl<'a> Backends<'a> {
         Ok(())
     }
 
-    /// The epoch counters apply until the link has its first epoch. Returns whether to use the link.
+    /// Compares the rollback counters, unless the lineage link between the back ends is already
+    /// established. Returns whether the caller should use the link.
     async fn compare_counters(self) -> Result<bool, Problem> {
         if self.link().is_established().await? {
             return Ok(true);

@@ -1,7 +1,8 @@
-//! Which back end a gateway may use.
+//! Decides which back end a gateway may use.
 //!
-//! Each back end has a [placement row](dulse_catalog::placement). Every read verifies it and every commit
-//! depends on it, so none gets past a migration. The masters' row also names the database that is in use.
+//! Each back end has a [placement row](dulse_catalog::placement). Every read verifies it and every
+//! commit is conditional on it, so no call can reach a back end that a migration has retired. The
+//! masters' row also names the database that is in use.
 
 mod binding;
 mod catalog;

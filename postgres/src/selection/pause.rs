@@ -1,4 +1,5 @@
-//! The last step of a migration, in which writes wait. If its command dies there, a gateway ends it.
+//! The last step of a migration, during which writes are paused. If the migrating command dies in
+//! that step, a gateway ends the pause.
 
 use std::time::Duration;
 
@@ -15,16 +16,17 @@ use super::{
     placement::{Recorded, resumable},
 };
 
-/// The row in the target that records the progress of the copy. The source retires with a copy of it in
-/// [`MIGRATION_KEY`], which proves that a target with the same value is complete.
+/// The key of the target's row that records the progress of the copy. When the source retires, it
+/// stores a copy of the value under [`MIGRATION_KEY`], which proves that a target with the same
+/// value is complete.
 pub(crate) const CURSOR_KEY: &str = "#cursor";
 
-/// For how long this process has seen writes paused.
+/// Tracks how long this process has seen a migration pause writes.
 pub(crate) struct Pause {
     since: Mutex<Option<BootTime>>,
-    /// After this time the command counts as dead.
+    /// How long writes may be paused before the migrating command is presumed dead.
     pub(crate) takeover: Duration,
-    /// After this time calls fail instead of waiting.
+    /// How long writes may be paused before calls fail instead of waiting.
     pub(crate) limit: Duration,
 }
 
@@ -37,7 +39,8 @@ impl Pause {
         }
     }
 
-    /// Notes that writes are paused, and returns whether to take over.
+    /// Records that writes are paused. Returns whether the pause has lasted long enough for this
+    /// process to end it.
     pub(super) fn observe(&self) -> bool {
         let since = *self.since.lock().get_or_insert_with(|| Clock::System.boot());
         Clock::System.since(since) >= self.takeover
@@ -52,7 +55,8 @@ impl Pause {
     }
 }
 
-/// Lets a frozen source accept writes again, unless its migration needs the pause. Returns its new placement.
+/// Lets a frozen source accept writes again, unless its migration has no change log and so needs it
+/// frozen throughout. Returns the resulting placement row.
 pub(crate) async fn thaw((source, recorded): Admitted<'_>) -> Result<Recorded, Problem> {
     match recorded.placement.filter(|it| it.state == State::Frozen) {
         Some(frozen) if is_online(source).await? => {
@@ -62,12 +66,13 @@ pub(crate) async fn thaw((source, recorded): Admitted<'_>) -> Result<Recorded, P
     }
 }
 
-/// Whether a back end is the source of a migration that lets writes go on.
+/// Whether a back end is the source of an online migration, which allows writes during the copy.
 pub(crate) async fn is_online(source: &dyn Catalog) -> Result<bool, Problem> {
     Ok(row_of(source, MIGRATION_KEY).await?.is_some())
 }
 
-/// The revision of the target's cursor, if the target is as it was when its source retired.
+/// Returns the revision of the target's cursor row if the target is complete, which means that its
+/// cursor equals the one that the source saved when it retired.
 pub(crate) async fn complete_at(
     source: &dyn Catalog,
     target: &dyn Catalog,
@@ -78,8 +83,8 @@ pub(crate) async fn complete_at(
         .map(|(_, cursor)| cursor.revision))
 }
 
-/// Makes the target of a retired source current, unless it was rolled back since its cursor was read.
-/// An outdated source makes it outdated.
+/// Makes the target of a retired source current. Fails if the target was rolled back since its
+/// cursor was read. If the source is marked as outdated, so is the target.
 pub(crate) async fn activate(
     source: &dyn Catalog,
     (target, recorded): Admitted<'_>,
@@ -89,7 +94,8 @@ pub(crate) async fn activate(
     let mut rows = vec![(CURSOR_KEY.to_owned(), None)];
     match is_marked(source).await? {
         true => rows.push(marker_row()),
-        // The masters' own marker still holds, but a database's is from when it was last current.
+        // The masters' own outdated marker still applies. A database's marker dates from when it
+        // was last current, so delete it.
         false => rows.extend(is_database.then(|| (marker_row().0, None))),
     }
     let commit = Commit {
@@ -100,13 +106,14 @@ pub(crate) async fn activate(
     recorded.change_with(target, recorded.in_state(State::Current)?, commit).await.map(drop)
 }
 
-/// Ends a pause in place of its command, and returns whether it could. If the command still runs, that is safe.
+/// Ends a migration's pause on behalf of its command, and returns whether it did. This is safe even
+/// if the command is still running.
 pub(super) async fn take_over(
     masters: &dyn Catalog,
     database: Option<&dyn Catalog>,
 ) -> Result<bool, Problem> {
     let masters = (masters, Recorded::read(masters).await?);
-    // The database's failure may be the reason for the pause.
+    // Avoid the database if possible: its failure may be the reason for the pause.
     let Some(database) = database.filter(|_| masters.1.database_in_use().is_some()) else {
         return Ok(thaw(masters).await? != masters.1);
     };

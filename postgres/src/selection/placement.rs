@@ -1,4 +1,4 @@
-//! Reads and changes of a back end's placement row.
+//! Reads and changes a back end's placement row, which says whether that back end is current.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use dulse_catalog::{
 };
 use dulse_shared::wire::{Code, OUTDATED_KEY, S3Status};
 
-/// A placement row as it was read.
+/// A back end's placement row and its revision, as last read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Recorded {
     pub(crate) revision: u64,
@@ -27,7 +27,7 @@ impl Recorded {
         Ok(Self { revision: row.revision, placement: Some(placement) })
     }
 
-    /// A database without tables has none.
+    /// Reads a back end's placement row. In a database without tables, the row counts as absent.
     pub(crate) async fn read(catalog: &dyn Catalog) -> Result<Self, Problem> {
         match catalog.get(&[PLACEMENT_KEY.to_owned()]).await {
             Ok(mut rows) => Self::of(rows.pop().flatten().as_ref()),
@@ -40,28 +40,30 @@ impl Recorded {
         self.placement.map(|placement| placement.state)
     }
 
-    /// The same placement in another state.
+    /// Returns a copy of the placement with its state set to `state`. Fails if the row is absent.
     pub(crate) fn in_state(self, state: State) -> Result<Placement, Problem> {
         let missing = || Problem::new(Code::Conflict, "the catalog has no placement");
         Ok(Placement { state, ..self.placement.ok_or_else(missing)? })
     }
 
-    /// For the masters' row: the id of the database that holds the catalog; `None` if it is embedded.
+    /// Returns the id of the database that holds the catalog, or `None` if it is embedded. Call
+    /// this only on the masters' row.
     pub(crate) fn database_in_use(self) -> Option<u64> {
         self.placement.filter(|it| !it.state.is_authoritative()).map(|it| it.database)
     }
 
-    /// The condition that the row is unchanged.
+    /// Returns the commit condition that the placement row is unchanged.
     pub(crate) fn condition(self) -> (String, u64) {
         (PLACEMENT_KEY.to_owned(), self.revision)
     }
 
-    /// A commit of `rows` that depends on this one.
+    /// Builds a commit that writes `rows` only if the placement row is unchanged.
     pub(crate) fn guarding(self, rows: Vec<(String, Option<Arc<str>>)>) -> Commit {
         Commit { expect: vec![self.condition()], rows, ..Commit::default() }
     }
 
-    /// Replaces the row and writes `rows`, unless it has changed. Returns it as it is afterwards.
+    /// Replaces the placement row and writes `rows`, unless the placement row has changed. Returns
+    /// the new placement row.
     pub(crate) async fn change(
         self,
         catalog: &dyn Catalog,
@@ -71,7 +73,7 @@ impl Recorded {
         self.change_with(catalog, placement, Commit { rows, ..Commit::default() }).await
     }
 
-    /// Like [`Self::change`], with more conditions.
+    /// Like [`Self::change`], but takes a whole commit, which may have further conditions.
     pub(super) async fn change_with(
         self,
         catalog: &dyn Catalog,
@@ -93,7 +95,7 @@ impl Recorded {
     }
 }
 
-/// Whether the two rows are those of one unfinished migration.
+/// Whether the two placement rows are the source and the target of the same unfinished migration.
 pub(crate) fn resumable(source: Recorded, target: Recorded) -> bool {
     source.placement.zip(target.placement).is_some_and(|(source, target)| {
         source.migration == target.migration
@@ -108,19 +110,20 @@ pub(super) fn placement_row(placement: Placement) -> Result<(String, Option<Arc<
     Ok((PLACEMENT_KEY.to_owned(), Some(value.into())))
 }
 
-/// Whether a row describes its back end rather than the data: the placement, the status that the masters
-/// show, and the marker of an outdated catalog.
+/// Whether a row describes its back end rather than the data. Such rows are those that begin with
+/// `#`, the S3 status, and the outdated marker.
 pub(crate) fn is_local(key: &str) -> bool {
     key.starts_with(placement::PREFIX) || key == S3Status::KEY || key == OUTDATED_KEY
 }
 
-/// The key ranges of all other rows.
+/// Returns the key ranges of all rows that hold data, which are the keys for which `is_local` is
+/// false.
 pub(super) fn data_ranges() -> Vec<(String, String)> {
     let ranges = [("", "#"), ("$", "m"), ("m\0", "s"), ("s\0", "\u{10ffff}")];
     ranges.map(|(from, to)| (from.to_owned(), to.to_owned())).into()
 }
 
-/// Whether a back end has only local rows.
+/// Whether a back end holds no data, only rows that describe the back end itself.
 pub(crate) async fn is_empty(catalog: &dyn Catalog) -> Result<bool, Problem> {
     for (from, to) in data_ranges() {
         let mut next = Some(from);

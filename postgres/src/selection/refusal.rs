@@ -1,9 +1,11 @@
-//! Why a back end is refused, and what to do. Health shows these without authentication.
+//! The errors that say why a back end is refused, and what to do. The health report shows them
+//! without authentication.
 
 use dulse_catalog::Problem;
 use dulse_shared::wire::Code;
 
-/// Only refusals have this code.
+/// The error code for a refused back end. Other failures of a selection, such as an outage, have
+/// other codes.
 pub(super) const REFUSED: Code = Code::Conflict;
 
 pub(super) fn needs_url() -> Problem {

@@ -27,19 +27,19 @@ use super::{
 use crate::Database;
 
 const PAUSE_POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// A migration changes a placement at most so often during one call.
+/// How many migration pauses one call waits out before it fails.
 const MAX_PAUSES: usize = 4;
 
-/// A back end that was current when it was last read.
+/// A back end that was current when its placement row was last read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Selection {
-    /// None for the embedded catalog.
+    /// The identity of the database, or `None` for the embedded catalog.
     pub(super) binding: Option<Binding>,
     pub(super) placement: Recorded,
 }
 
 impl Selection {
-    /// The id of the database. None for the embedded catalog.
+    /// Returns the id of the database, or `None` for the embedded catalog.
     pub(super) fn database(self) -> Option<u64> {
         self.binding.map(|binding| binding.database)
     }
@@ -55,11 +55,12 @@ impl Selection {
 pub(crate) struct Selector {
     pub(super) masters: Arc<dyn Catalog>,
     pub(super) database: Option<Arc<dyn Database>>,
-    /// None until a back end was verified, and after it was refused.
+    /// The last verified back end. `None` before the first verification, and after a refusal.
     known: RwLock<Option<Selection>>,
-    /// Whether the database was anchored since it was selected.
+    /// Whether the database was anchored for rollback detection since it was selected.
     has_anchored: AtomicBool,
-    /// If present, only the back end that was selected first is admitted. This has the id of its database.
+    /// If `Some`, only the first selected back end is accepted. The cell holds that back end's
+    /// database id, which is `None` for the embedded catalog.
     pub(super) pinned: Option<OnceLock<Option<u64>>>,
     pub(crate) pause: Pause,
     pauses: SharedRounds,
@@ -90,7 +91,7 @@ impl Selector {
         self.has_anchored.load(Ordering::Relaxed)
     }
 
-    /// A back end is verified before its first use.
+    /// Returns the selected back end, verifying it first if this is its first use.
     pub(super) async fn selected(&self) -> Result<Selection, Problem> {
         match self.known() {
             Some(known) => Ok(known),
@@ -105,13 +106,15 @@ impl Selector {
         }
     }
 
-    /// None for the embedded catalog.
+    /// Returns the masters together with the selected database, or `None` if the embedded catalog
+    /// is selected.
     pub(super) fn backends(&self, selection: Selection) -> Option<Backends<'_>> {
         let masters = (&*self.masters, selection.binding?.masters);
         Some(Backends { masters, database: (self.backend(selection), selection.placement) })
     }
 
-    /// Asks the masters which back end is current, and looks for a rollback.
+    /// Asks the masters which back end is current, and checks for a rollback. With `anchors`, a
+    /// later rollback of the database to before this call is detected too.
     pub(super) fn verify(&self, anchors: bool) -> BoxFuture<'_, Result<Selection, Problem>> {
         Box::pin(async move {
             let selected = self.select(anchors).await.and_then(|found| self.require_pinned(found));
@@ -160,7 +163,7 @@ impl Selector {
             Some(binding) => self.verify_database(database, binding, anchors).await,
             None if is_new => {
                 let is_unused = require_unused(&*self.masters, database).await;
-                // This comes second, because a migration may just have ended.
+                // Read the masters' placement second, because a migration may just have ended.
                 let selection = embedded.await?;
                 is_unused.map(|()| selection)
             }
@@ -195,7 +198,8 @@ impl Selector {
         Ok(Selection { binding: Some(binding), placement })
     }
 
-    /// Reads rows together with the placement, and admits it.
+    /// Reads rows together with the placement row, and fails unless the back end is still current.
+    /// Returns the rows and the updated selection.
     pub(super) async fn read(
         &self,
         from: Selection,
@@ -225,7 +229,8 @@ impl Selector {
         }
     }
 
-    /// Repeats a call that a migration has refused, once a back end accepts writes again.
+    /// Runs `call`. If a migration has paused writes, waits until a back end accepts them again,
+    /// and retries.
     pub(super) async fn following<T, F>(&self, call: impl Fn() -> F) -> Result<T, Problem>
     where
         F: Future<Output = Result<T, Problem>>,
@@ -268,7 +273,8 @@ impl Selector {
     }
 }
 
-/// The error of a call to a back end, in an operator's terms.
+/// Rewords a back end's error for an operator: missing tables mean that the database has no
+/// catalog.
 pub(super) fn explain(selection: Selection, problem: Problem) -> Problem {
     match problem.code {
         Code::NotFound if selection.binding.is_some() => refusal::is_empty(),

@@ -1,4 +1,5 @@
-//! A gateway's regular verification of its catalog. Faults go to the log, and to the masters' health.
+//! A gateway's periodic verification of its catalog. Faults are logged, and sent to the masters for
+//! their health report.
 
 use std::{sync::Arc, time::Duration};
 
@@ -16,32 +17,39 @@ use super::{
     selector::is_pause,
 };
 
-/// A rollback that loses only the unanchored commits of the last interval is not detected.
+/// The time between verifications of a database. A rollback goes undetected if it loses only the
+/// unanchored commits of the last interval.
 const DATABASE_INTERVAL: Duration = Duration::from_secs(1);
-/// An idle cluster anchors its database too, so that a clone of its masters is the one that is refused.
+/// The number of verifications after which even an idle cluster anchors its database, so that a
+/// clone of its masters is refused, and not the original.
 const CHECKS_PER_ANCHOR: u64 = 5;
-/// For the embedded catalog, verification is needed only for health reporting.
+/// The time between verifications of the embedded catalog, which serve only for health reporting.
 const EMBEDDED_INTERVAL: Duration = Duration::from_secs(5);
 /// The timeout for the final verification, which covers the commits made just before shutdown.
 const STOP_LIMIT: Duration = Duration::from_secs(1);
-/// Far longer than a request keeps its receipt.
+/// The time between sweeps for abandoned commit receipts. It is far longer than any request needs
+/// its receipt.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(600);
-/// The change log can exceed its limits by the writes of this interval. Gateways vary it, so that they take turns.
+/// The maximum time between trims of the change log, which can exceed its limits by the writes of
+/// one interval. Gateways randomize the interval, so that they take turns.
 const TRIM_INTERVAL: Duration = Duration::from_secs(30);
 
 struct Watcher {
     catalog: Arc<SelectedCatalog>,
     gateway: String,
-    /// The fault that was logged last.
+    /// The most recently logged fault.
     fault: Option<Problem>,
-    /// Whether the masters may have a report under this gateway's name, even from an earlier run.
+    /// Whether the masters may hold a fault report under this gateway's name, even from an earlier
+    /// run.
     may_be_reported: bool,
-    /// Whether the selected back end was the database when that was last logged.
+    /// Whether the database was the selected back end at the last check, so that only a change is
+    /// logged.
     uses_database: bool,
 }
 
 impl SelectedCatalog {
-    /// Verifies the catalog of the gateway with this `host:port` until `tasks` stop.
+    /// Starts the background tasks that verify and tidy a gateway's catalog until `tasks` stop.
+    /// `gateway` is the `host:port` under which faults are reported.
     pub fn spawn_watcher(self: Arc<Self>, gateway: String, tasks: &Tasks) {
         self.clone().spawn_sweeper(tasks);
         self.clone().spawn_trimmer(tasks);
@@ -140,7 +148,8 @@ impl Watcher {
             return Ok(());
         }
         if !is_refusal && self.fault.is_none() {
-            // An election fails a verification too, and the masters report their own faults.
+            // A leader election also fails a verification, and the masters report their own faults.
+            // So check them, and retry once.
             self.catalog.selector.masters.scan(&Scan::default()).await?;
             if self.catalog.verify().await.is_ok() {
                 return Ok(());
