@@ -1,4 +1,5 @@
-//! One change, as the access log lists it. The serialized names are a public interface.
+//! One change to the catalog, as the access log lists it. The serialized names are a public
+//! interface.
 
 use std::{collections::BTreeMap, fmt};
 
@@ -17,13 +18,13 @@ pub struct Change {
     pub version_id: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub upload_id: Option<String>,
-    /// Of an identity or a target.
+    /// The name of the identity or the event or replication target that changed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// The settings that were set, changed or removed.
+    /// The names of the settings that were set, changed or removed.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub fields: Vec<String>,
-    /// The new values of those settings that can hold no secret.
+    /// The new values of the changed settings, except for any that could contain a secret.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub values: BTreeMap<String, Value>,
     pub outcome: Outcome,
@@ -33,7 +34,7 @@ pub struct Change {
 #[serde(rename_all = "snake_case")]
 pub enum Action {
     Create,
-    /// A null version took the place of another.
+    /// An object's null version was overwritten by a new one.
     Replace,
     Update,
     Delete,
@@ -48,7 +49,7 @@ pub enum Kind {
     Bucket,
     User,
     AccessKey,
-    /// The key of `--s3-access-key`, when a gateway first starts with it.
+    /// The root access key (`--s3-access-key`), recorded when a gateway first starts with it.
     RootKey,
     Group,
     Role,
@@ -57,7 +58,7 @@ pub enum Kind {
     Target,
     MasterKeys,
     Dialect,
-    /// The catalog as a whole, as in a restore.
+    /// The catalog as a whole, which a restore changes, for example.
     Catalog,
 }
 
@@ -65,12 +66,12 @@ pub enum Kind {
 #[serde(rename_all = "snake_case")]
 pub enum Outcome {
     Committed,
-    /// The change may have been applied, or may still be.
+    /// The commit's outcome is unknown: the change may have been applied, or may still be.
     Unknown,
 }
 
 impl Change {
-    /// A change without a subject, whose outcome is not known yet.
+    /// Creates a change with an unknown outcome, and with no bucket, key or name yet.
     pub fn new(action: Action, kind: Kind) -> Self {
         Self {
             action,
@@ -87,7 +88,7 @@ impl Change {
     }
 }
 
-/// For messages, as in `update user "wiki" (rights)`.
+/// Formats the change for messages, as in `update user "wiki" (rights)`.
 impl fmt::Display for Change {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let words = serde_json::json!([self.action, self.kind]);

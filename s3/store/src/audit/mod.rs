@@ -1,7 +1,8 @@
-//! The audit trail: what a commit has changed, and who is told of it.
+//! The audit trail: what each commit has changed, and the recorder that receives those changes.
 //!
-//! `Transaction::commit` derives the changes from the rows that it writes, so no operation reports its own. They go to
-//! the recorder of the running task, and are not derived at all if it has none.
+//! `Transaction::commit` derives the changes from the rows that it writes, so no operation has to
+//! report its own. They go to the recorder of the running task. If the task has no recorder, they
+//! are not derived at all.
 
 mod change;
 mod scope;

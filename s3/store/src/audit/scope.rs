@@ -1,7 +1,7 @@
-//! Ties a recorder to a piece of work, and so to every commit that the work makes.
+//! Attaches an audit recorder to a future, and so to every commit that the future makes.
 //!
-//! The recorder is a task-local value, because many commits are made with nothing but a catalog. Work that moves to
-//! another task keeps its recorder only through [`inherited`].
+//! The recorder is a task-local value, because much of the code that commits has access to nothing
+//! but a catalog. Work that moves to another task keeps its recorder only through [`inherited`].
 
 use std::{mem, sync::Arc};
 
@@ -10,23 +10,23 @@ use serde::Serialize;
 
 use super::change::{Change, Outcome};
 
-/// What made a change.
+/// The kind of activity that made an audited change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Source {
     Request,
     Command,
-    /// A declaration that a gateway applies at its start.
+    /// A declarative configuration that a gateway applies at startup.
     Declaration,
     Lifecycle,
-    /// The import of MinIO's directory at a server's start.
+    /// The import of a MinIO data directory at startup.
     Import,
     /// Other work of a gateway, such as creating the first access key.
     Gateway,
 }
 
 pub trait Recorder: Send + Sync {
-    /// Takes the changes of one commit. It must not block.
+    /// Records the changes of one commit. This method must not block.
     fn record(&self, source: Source, changes: Vec<Change>);
 }
 
@@ -51,7 +51,7 @@ fn within<F: Future>(scope: Option<Scope>, work: F) -> impl Future<Output = F::O
     }
 }
 
-/// Gives the changes of `work` to `recorder`, if there is one.
+/// Runs `work` so that the changes of its commits go to `recorder`, if there is one.
 pub fn recorded<F: Future>(
     recorder: Option<Arc<dyn Recorder>>,
     source: Source,
@@ -60,12 +60,12 @@ pub fn recorded<F: Future>(
     within(recorder.map(|recorder| Scope { recorder, source }), work)
 }
 
-/// Gives the changes of `work` to the caller's recorder, under another source.
+/// Runs `work` with the caller's recorder, but attributes its changes to `source`.
 pub fn attributed<F: Future>(source: Source, work: F) -> impl Future<Output = F::Output> {
     within(current().map(|scope| Scope { source, ..scope }), work)
 }
 
-/// Gives the changes of `work` to the caller's recorder, in whichever task it runs.
+/// Wraps `work` so that its changes go to the caller's recorder, even if it runs in another task.
 pub fn inherited<F: Future>(work: F) -> impl Future<Output = F::Output> {
     within(current(), work)
 }
@@ -74,8 +74,8 @@ pub(crate) fn is_recorded() -> bool {
     SCOPE.try_with(|_| ()).is_ok()
 }
 
-/// The changes of a commit that is being sent. They are recorded when this is dropped, so a commit that is abandoned,
-/// as when its client disconnects, is recorded as unknown.
+/// The changes of a commit that is in flight. They are recorded when this value is dropped, so an
+/// abandoned commit, as when its client disconnects, is recorded with an unknown outcome.
 pub(crate) struct InFlight {
     scope: Option<Scope>,
     changes: Vec<Change>,

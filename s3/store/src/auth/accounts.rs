@@ -60,7 +60,7 @@ pub async fn create_user(store: &Store, name: &str, user: &Entity) -> Result<()>
     }
 }
 
-/// Fails unless a new user can have this name.
+/// Fails unless the name is valid for a new user and is not in use.
 pub async fn check_new_user(store: &Store, txn: &mut Transaction<'_>, name: &str) -> Result<()> {
     check_name(User, name)?;
     check_unused(store, txn, name).await
@@ -83,7 +83,8 @@ pub(super) async fn check_unused(
     }
 }
 
-/// Without generations, a new user would inherit the buckets of a deleted one.
+/// Fails if an existing bucket's owner has this name. Below feature level 5, which adds principal
+/// generations, a new user would inherit the buckets of a deleted one.
 async fn refuse_former_owner(store: &Store, name: &str) -> Result<()> {
     let mut buckets = store.walk(Table::Buckets.prefix());
     while let Some(bucket) = buckets.next::<Bucket>().await? {
@@ -98,7 +99,7 @@ async fn refuse_former_owner(store: &Store, name: &str) -> Result<()> {
     Ok(())
 }
 
-/// Its buckets remain.
+/// Deletes a user and its access keys. The user's buckets remain.
 pub async fn delete_user(store: &Store, name: &str, dependents: Dependents) -> Result<()> {
     let mut txn = store.begin();
     loop {
@@ -129,18 +130,18 @@ pub async fn keys_of(store: &Store, user: &str) -> Result<Vec<(String, AccessKey
     Ok(keys)
 }
 
-/// Whose key a new one is.
+/// Who a new access key belongs to.
 #[derive(Clone, Copy)]
 pub enum Holder<'a> {
     User(&'a str),
-    /// The key is its own user.
+    /// The key is its own user, with these built-in permissions.
     Itself(&'a Rights),
-    /// The user of this key, which then expires after the grace period, unless it does sooner. Its policy applies
-    /// to the new key too.
+    /// The new key replaces the named key, and inherits its user and its policy. The old key
+    /// expires after the given grace period, unless it expires sooner anyway.
     SuccessorOf(&'a str, Duration),
 }
 
-/// Returns the new access key and its row, with the secret in plaintext.
+/// Creates an access key. Returns its id and its row, with the secret in plaintext.
 pub async fn create_key(
     store: &Store,
     holder: Holder<'_>,
@@ -172,7 +173,8 @@ pub async fn create_key(
     }
 }
 
-/// Makes room for one more key of a user, by deleting its expired keys if need be. Returns its name.
+/// Prepares a user for one more access key, and returns the user's name. At the limit on keys, it
+/// deletes an expired one, or fails if there is none.
 pub async fn stage_member(store: &Store, txn: &mut Transaction<'_>, name: &str) -> Result<String> {
     let user = read_user(store, txn, name).await?;
     txn.writes.put(Table::Users.key(name), &user)?;
@@ -224,7 +226,7 @@ pub enum KeyChange {
     Delete,
 }
 
-/// Changes a key, provided that it is this user's.
+/// Activates, deactivates or deletes an access key, provided that it belongs to `user`.
 pub async fn change_key(
     store: &Store,
     user: &str,

@@ -1,4 +1,4 @@
-//! Accepts or refuses a new policy, whatever it will be attached to.
+//! Parses and validates a new policy before it is stored, whatever it will be attached to.
 
 use dulse_catalog::FeatureLevel;
 
@@ -14,17 +14,17 @@ use crate::{
     },
 };
 
-/// An inline policy, or that of a session.
+/// Parses and validates a new inline policy or session policy.
 pub async fn for_identity(store: &Store, text: &str) -> Result<Policy> {
     in_dialect(store, text, Dialect::Aws).await
 }
 
-/// A managed policy, or that of an access key.
+/// Parses and validates a new managed policy or access key policy, written in `dialect`.
 pub(crate) async fn in_dialect(store: &Store, text: &str, dialect: Dialect) -> Result<Policy> {
     admit(store, Policy::in_dialect(text, dialect).map_err(Error::MalformedPolicy)?).await
 }
 
-/// Reads a bucket policy in the store's dialect. Also returns the row to store.
+/// Parses and validates a new bucket policy in the store's dialect. Also returns the row to store.
 pub async fn for_bucket(store: &Store, text: &str, bucket: &str) -> Result<(Policy, PolicyRow)> {
     let policy = Policy::for_bucket_in(text, bucket, dialect::read(store).await?);
     let policy = admit(store, policy.map_err(Error::MalformedPolicy)?).await?;

@@ -1,4 +1,5 @@
-//! Finds the role that a caller asks for, and asks its trust policy. The gateway and `can-i` both do so here.
+//! Finds the role that a caller wants to assume, and evaluates its trust policy. The gateway and
+//! `can-i` share this code.
 
 use std::{borrow::Cow, collections::BTreeMap};
 
@@ -29,16 +30,19 @@ use crate::{
     },
 };
 
-/// What a `RoleArn` means.
+/// What the `RoleArn` of an STS request refers to.
 pub enum Requested {
     Role(String, Box<Entity>),
-    /// As on MinIO, applications send any ARN for a session with their own permissions.
+    /// The ARN is only a placeholder. As on MinIO, applications send an arbitrary ARN to get a
+    /// session with their own permissions.
     Placeholder,
-    /// The caller wants a role's permissions, which may be far fewer than its own.
+    /// The ARN names a role that is missing or ambiguous, with a message that says so. It must not
+    /// count as a placeholder, because the role's permissions may be far fewer than the caller's
+    /// own.
     Missing(String),
 }
 
-/// As on AWS, neither the case of a name nor a path before it matters.
+/// Resolves a `RoleArn`. As on AWS, the case of the role's name and any path before it are ignored.
 pub async fn find_role(store: &Store, arn: &str) -> Result<Requested> {
     let lowercase = arn.to_ascii_lowercase();
     let Some((before, _)) = lowercase.split_once("role/") else {
@@ -87,7 +91,8 @@ pub fn trust_in_key(
     Ok(trust_policy(name, role)?.decide(&query, &BTreeMap::new()))
 }
 
-/// Why the role does not admit the token. None if it does.
+/// Returns why the role's trust policy refuses the identity token, or `None` if it admits the
+/// token.
 pub fn refusal_of_token(
     name: &str,
     role: &Entity,

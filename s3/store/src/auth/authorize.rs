@@ -1,4 +1,5 @@
-//! The one access decision, by AWS's rules: an explicit deny wins, then any allow, else it is denied. Pure.
+//! The one place where access is decided. It follows AWS's rules: an explicit deny wins, then any
+//! allow, and otherwise the request is denied. This file does no I/O.
 
 use super::{
     bucket_rules::BucketRules,
@@ -21,20 +22,20 @@ use crate::metadata::{
     rows::{Bucket, ObjectMetadata},
 };
 
-/// What a request acts on.
+/// The resource that a request acts on, with the stored state that the access decision needs.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Resource<'a> {
-    /// Empty for the service, an identity and the cluster.
+    /// The bucket's name. It is empty if the resource is the service, an identity or the cluster.
     pub bucket: &'a str,
     pub key: Option<&'a str>,
-    /// The target of an `iam` action.
+    /// The kind and name of the identity that an `iam` action acts on.
     pub identity: Option<(IdentityKind, &'a str)>,
     pub is_cluster: bool,
-    /// None if the bucket does not exist.
+    /// The bucket's row and policy, or `None` if the bucket does not exist.
     pub rules: Option<&'a BucketRules>,
     /// The existing version that the request reads or changes.
     pub object: Option<&'a ObjectMetadata>,
-    /// Replaces what the action usually needs of an ACL.
+    /// Overrides the ACL permission that the action usually requires.
     pub acl_need: Option<AclNeed>,
     pub on_minio: OnMinio<'a>,
 }
@@ -68,7 +69,8 @@ impl<'a> Resource<'a> {
         Self { on_minio: OnMinio::Asks(action), ..self }
     }
 
-    /// For the permission to set an ACL that grants something to others than the owners.
+    /// Marks this as a check of the permission to set an ACL that grants access to non-owners,
+    /// which MinIO never does.
     pub fn to_be_shared(self) -> Self {
         Self { on_minio: OnMinio::Never, ..self }
     }
@@ -95,7 +97,8 @@ pub fn authorize<'a>(
     if is_derived && (action.changes_identities() || action == Action::ManageCluster) {
         return Decision::NotForSessions;
     }
-    // Without a policy, such a key has all that MinIO can grant.
+    // A service account of the root key that has no policy gets only what MinIO can grant, and
+    // MinIO never shares by ACL.
     if resource.on_minio == OnMinio::Never
         && principal.root_service_account().is_some()
         && principal.key_policy().is_none()
@@ -138,7 +141,8 @@ pub fn authorize<'a>(
         .map_or(Decision::NotAllowed, Decision::Allowed)
 }
 
-/// So that no policy can lock everyone out of a bucket for good.
+/// Whether the principal may perform the action regardless of the bucket policy. The bucket's owner
+/// and administrators can always manage that policy, so that it cannot lock everyone out for good.
 pub fn is_exempt_from_bucket_policy(
     principal: &Principal,
     action: Action,
@@ -207,7 +211,8 @@ fn by_ownership_or_acl(
     }
     let grants = |acl: &Acl, needed, writer: Option<&str>| {
         let includes = |grantee: &Grantee| match grantee.user() {
-            // Every ACL that a client reads has a grant to the owner, and is written back with it.
+            // Ignore grants to an owner: every ACL that a client reads contains one, and the client
+            // writes it back.
             Some((name, _)) if name == bucket.owner || Some(name) == writer => false,
             Some(named) => caller.is_some_and(|user| named == (&*user.name, user.generation)),
             None if bucket.blocks().ignore_public_acls => false,

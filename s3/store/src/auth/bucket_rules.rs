@@ -1,5 +1,5 @@
-//! A bucket together with its parsed policy. Policies are cached by their digest, so only the dialect in which one
-//! was parsed can be stale.
+//! A bucket together with its parsed policy. Policies are cached by their digest, so a cached
+//! policy is stale only if the store's dialect has changed.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -24,7 +24,8 @@ pub struct BucketRules {
 }
 
 impl BucketRules {
-    /// Of a bucket that the principal is about to create.
+    /// Returns the rules of a bucket that `creator` is about to create: it is the owner, and there
+    /// is no policy.
     pub fn of_new_bucket(creator: &Principal) -> Self {
         let owner = creator.user_name().unwrap_or_default().to_owned();
         Self {
@@ -33,7 +34,8 @@ impl BucketRules {
         }
     }
 
-    /// Whether a policy in MinIO's dialect judges the principal's requests.
+    /// Whether the bucket has a policy in MinIO's dialect that applies to this principal, which
+    /// must be anonymous.
     pub fn has_minio_policy_for(&self, principal: &Principal) -> bool {
         principal.credential().is_none()
             && self.policy.as_ref().is_some_and(|policy| policy.dialect == Dialect::Minio)
@@ -50,7 +52,8 @@ struct Cached {
 pub struct PolicyCache(Mutex<HashMap<String, Cached>>);
 
 impl PolicyCache {
-    /// If the policy has to be read, the result may have a later state of the same bucket.
+    /// Returns the bucket together with its parsed policy. On a cache miss, the result may contain
+    /// a later state of the same bucket.
     pub async fn rules(&self, store: &Store, name: &str, bucket: Bucket) -> Result<BucketRules> {
         let Some(digest) = &bucket.policy_digest else {
             return Ok(BucketRules { bucket, policy: None });

@@ -1,15 +1,16 @@
 //! The managed policies that every cluster has, under the names that AWS and MinIO give them.
 //!
-//! They have no rows, so a change here would change the permissions of existing users.
+//! They are not stored in the catalog, so a change here would change the permissions of existing
+//! users.
 
 use crate::metadata::identity::{Dialect, ManagedPolicy};
 
 const S3: &str = "arn:aws:s3:::*";
 
-/// The actions that a statement allows, and its resource.
+/// One Allow statement: its space-separated actions, and its resource.
 type Allow = (&'static str, &'static str);
 
-/// In the order of their names.
+/// The built-in policies, sorted by name.
 const POLICIES: [(&str, Dialect, &[Allow]); 8] = [
     ("AdministratorAccess", Dialect::Aws, &[("*", "*")]),
     ("AmazonS3FullAccess", Dialect::Aws, &[("s3:*", "*")]),
@@ -28,7 +29,8 @@ pub fn find(name: &str) -> Option<ManagedPolicy> {
         .map(|(_, dialect, allows)| policy(*dialect, allows))
 }
 
-/// What an import calls a policy that differs from the built-in one of its name.
+/// Returns the name under which an import stores a MinIO policy that differs from the built-in
+/// policy of the same name.
 pub fn name_of_edited(name: &str) -> String {
     format!("minio-{name}")
 }

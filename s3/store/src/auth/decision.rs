@@ -12,13 +12,14 @@ pub const NO_SHARING: &str = "as on MinIO, its permissions let no ACL share anyt
 #[derive(Clone, Copy, Debug)]
 pub enum Decision<'a> {
     Allowed(Grant<'a>),
-    /// By a statement with the effect Deny.
+    /// Denied by an explicit Deny statement.
     Denied(Source<'a>, &'a Statement),
-    /// The session policy does not allow it, whatever the user may do.
+    /// Denied because the session policy does not allow the request, whatever the user may do.
     OutsideSession,
-    /// The same for the policy of an access key.
+    /// Denied because the access key's policy does not allow the request, whatever the user may do.
     OutsideKey,
-    /// A user's session or a narrowed key that changed identities could give itself lasting or wider access.
+    /// Denied because a user's session, or a key with its own policy, may not change identities or
+    /// manage the cluster. It could otherwise give itself lasting or wider access.
     NotForSessions,
     Aborted(Abort),
     NotAllowed,
@@ -35,7 +36,8 @@ pub enum Grant<'a> {
     ObjectAcl,
 }
 
-/// What a policy is attached to. A user's has a label.
+/// What the policy behind a decision is attached to. `User` carries the policy's label for
+/// messages.
 #[derive(Clone, Copy, Debug)]
 pub enum Source<'a> {
     User(&'a str),

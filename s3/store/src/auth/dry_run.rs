@@ -1,4 +1,5 @@
-//! Decides a request that is described by an action, a resource and condition keys, for `can-i`.
+//! Decides a hypothetical request for the `can-i` command, given its action, resource and condition
+//! keys.
 
 use std::{borrow::Cow, collections::BTreeSet, time::Duration};
 
@@ -31,18 +32,19 @@ use crate::{
     },
 };
 
-/// Every request has them, and they have no likely value.
+/// The condition keys that every real request has but that have no sensible default, each with an
+/// example of how to pass it.
 const CONNECTION_KEYS: [(Key, &str); 2] =
     [(Key::SourceIp, "aws:SourceIp=ADDRESS"), (Key::SecureTransport, "aws:SecureTransport=BOOL")];
 
-/// The condition keys of a request. The first value of each counts.
+/// The condition keys of a hypothetical request. If a key is given twice, its first value counts.
 #[derive(Default)]
 pub struct Described {
     values: Vec<(Key, String)>,
     request_tags: Vec<(String, String)>,
-    /// For an object that does not exist.
+    /// The tags to assume for the object if it does not exist.
     existing_tags: Tags,
-    /// The connection's keys that a policy has tested, although they were not given.
+    /// Usage examples for the connection keys that a policy tested but that were not given.
     lacking: Mutex<BTreeSet<&'static str>>,
     work: Work,
 }
@@ -65,7 +67,8 @@ impl Described {
         Ok(described)
     }
 
-    /// Those of a request that an SDK sends now.
+    /// Adds the condition keys that a typical SDK request would have at `now_secs`. Keys that were
+    /// given take precedence.
     pub fn assume_usual_keys(&mut self, principal: &Principal, now_secs: u64) -> Result<()> {
         let now = OffsetDateTime::UNIX_EPOCH + Duration::from_secs(now_secs);
         let values = &mut self.values;
@@ -104,13 +107,14 @@ impl Context for Described {
 
 pub struct DryRun<'a> {
     action: Action,
-    /// The names in the resource.
+    /// The resource that the request names, without its stored state.
     target: Resource<'a>,
     keys: Described,
 }
 
 impl<'a> DryRun<'a> {
-    /// The key of a listing's resource is its prefix.
+    /// Parses a hypothetical request from an action's name and a resource. For a listing, the key
+    /// in `BUCKET/KEY` is the prefix.
     pub fn parse(name: &str, target: &'a str, mut keys: Described) -> Result<Self, String> {
         let action = Action::named(name).or_else(|| Action::named(&format!("s3:{name}")));
         let action =
@@ -149,7 +153,7 @@ impl<'a> DryRun<'a> {
         Ok(Self { action: action.on_version(keys.given(&Key::VersionId)), target, keys })
     }
 
-    /// Whether it is allowed, and why.
+    /// Returns whether the request would be allowed, and the reason.
     pub async fn decide(mut self, store: &Store, principal: &Principal) -> Result<(bool, String)> {
         self.keys.assume_usual_keys(principal, store.clock.wall_secs())?;
         if self.action == Action::PutObject {
@@ -171,7 +175,7 @@ impl<'a> DryRun<'a> {
         let mut needed = vec![(action, resource)];
         if let Some(source) = source.map(|source| stored_source.complete(source)) {
             needed.push((Action::GetObject, source));
-            // A copy takes the tags of its source, unless it has its own.
+            // A copy inherits the tags of its source, unless the request sets its own.
             if let Some(object) = source.object.filter(|object| !object.tags.is_empty())
                 && self.keys.request_tags.is_empty()
             {
@@ -202,7 +206,7 @@ impl<'a> DryRun<'a> {
         Ok((is_allowed, reason))
     }
 
-    /// Continues the reason for a request that is allowed.
+    /// Returns any caveats to append to the reason why a request is allowed.
     fn caveats(&self, principal: &Principal, resource: Resource<'_>) -> String {
         let mut text = String::new();
         if let Some((action, resource)) = for_sharing(self.action, resource, &self.keys)
@@ -218,7 +222,8 @@ impl<'a> DryRun<'a> {
         text
     }
 
-    /// A bucket that does not exist is judged by the caller's own permissions.
+    /// Reads the bucket and the object that a resource names. A missing bucket is no error: the
+    /// request is then judged by the caller's own permissions.
     async fn read(
         &self,
         store: &Store,
@@ -248,7 +253,8 @@ impl<'a> DryRun<'a> {
         Ok(Stored { rules, object })
     }
 
-    /// By the first requirement that is denied, or else by the first.
+    /// Checks all required permissions. Returns whether all are granted, with the reason for the
+    /// first denial, or else for the first permission.
     fn explain(&self, principal: &Principal, needed: Vec<Requirement<'_>>) -> (bool, String) {
         let verdicts = needed.into_iter().map(|(action, resource)| {
             let decision = authorize(principal, action, resource, &self.keys);
@@ -268,7 +274,7 @@ impl<'a> DryRun<'a> {
     }
 }
 
-/// What the catalog has of a resource.
+/// The stored state of a resource: its bucket's rules and its object's metadata.
 struct Stored {
     rules: Option<BucketRules>,
     object: Option<ObjectMetadata>,

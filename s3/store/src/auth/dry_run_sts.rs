@@ -1,4 +1,5 @@
-//! Decides whether a key or a token could assume a role, for `can-i`. Each result is whether it could, and why.
+//! Decides for `can-i` whether an access key or an identity token could assume a role. Each
+//! function returns the answer and its reason.
 
 use serde_json::{Map, Value};
 
@@ -28,7 +29,7 @@ use crate::{
     },
 };
 
-/// `target` is an ARN, `role/NAME` or a name.
+/// Resolves the role that `target` names, which is an ARN, `role/NAME` or a plain name.
 async fn requested(store: &Store, target: &str) -> Result<Requested> {
     if target.starts_with("arn:") {
         find_role(store, target).await
@@ -70,7 +71,8 @@ pub async fn by_key(
     Ok((is_allowed, format!("sts:AssumeRole on {} is {reason}", resource.arn())))
 }
 
-/// For an authentic token of `issuer` that has not expired. Its claims are the keys `jwt:NAME` of `context`.
+/// Returns whether an authentic, unexpired token from `issuer` could assume the role `target`, and
+/// why. The token's claims are the `jwt:NAME` entries of `context`.
 pub async fn by_token(
     store: &Store,
     issuer: &str,
@@ -103,7 +105,8 @@ pub async fn by_token(
     }
 }
 
-/// A value is text, unless it is a list or an object in JSON.
+/// Builds a token's claims from the `jwt:NAME` entries of `context`. Each value is a string, unless
+/// it is a JSON list or object.
 fn claims(context: &[(String, String)], provider: &Provider) -> Result<Map<String, Value>> {
     let mut claims = Map::new();
     for (key, text) in context {

@@ -1,4 +1,5 @@
-//! The changes that users, groups and roles share: inline policies, attachments, tags, and their deletion.
+//! The operations that users, groups and roles have in common: inline policies, attached policies,
+//! tags, and deletion.
 
 use super::{
     admission, built_in_policies, group_mapping,
@@ -20,12 +21,14 @@ use crate::{
 };
 
 const MAX_INLINE_POLICIES: usize = 20;
-/// Of all inline policies together, so that the row fits a commit.
+/// The maximum total size of an identity's inline policies, so that its row fits in a commit.
 const MAX_INLINE_BYTES: usize = 40 << 10;
-/// MinIO has no limit on policies and groups. Here their names share one row, which must fit a commit.
+/// The maximum number of managed policies attached to one identity. MinIO has no limit on policies
+/// or groups, but here their names share one row, which must fit in a commit.
 pub const MAX_ATTACHMENTS: usize = 100;
 pub const MAX_GROUPS: usize = 64;
-/// Gateways below feature level 6 refuse to edit a row that has more.
+/// The limit on attached policies below feature level 6. Older gateways refuse to edit a row that
+/// has more.
 const EARLIER_MAX_ATTACHMENTS: usize = 20;
 const EARLIER_MAX_GROUPS: usize = 32;
 
@@ -39,15 +42,17 @@ pub(super) fn not_a_user(name: &str) -> Error {
     ))
 }
 
-/// What deleting an identity does about its keys, policies and memberships.
+/// Whether deleting an identity is refused while it has keys, policies or memberships, or deletes
+/// them too.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Dependents {
     Refuse,
     Delete,
 }
 
-/// A user's row. An access key that was its own user gets one in this transaction, with the same name, so
-/// it keeps its buckets and grants.
+/// Reads a user's row. If the name belongs to an access key that is its own user, this transaction
+/// converts it into a key of a new user with the same name, so that it keeps its buckets and
+/// grants.
 pub(super) async fn read_user(
     store: &Store,
     txn: &mut Transaction<'_>,
@@ -68,7 +73,7 @@ pub(super) async fn read_user(
     Ok(Entity { created_ms: registry::now_ms(store), rights, ..Entity::default() })
 }
 
-/// With a new id, and nothing else.
+/// Returns an empty user, group or role with a new random id.
 pub fn blank(store: &Store) -> Entity {
     Entity { created_ms: registry::now_ms(store), id: store.random().max(1), ..Entity::default() }
 }
@@ -88,7 +93,8 @@ pub fn check_limits(kind: IdentityKind, entity: &Entity) -> Result<()> {
     Err(over_limit(format!("a {kind} can have at most {limit}")))
 }
 
-/// Adds a row to a commit, provided that all that it newly refers to exists.
+/// Adds a user's, group's or role's row to the transaction, after checking its limits and that
+/// every newly referenced policy and group exists.
 pub(crate) async fn stage(
     txn: &mut Transaction<'_>,
     (kind, name): (IdentityKind, &str),
@@ -115,7 +121,8 @@ pub(crate) async fn stage(
     }
     let mut entity = entity.clone();
     group_mapping::stage(txn, before, &mut entity).await?;
-    // A key that gets a user's row stays the same principal.
+    // An access key that is converted into a user (id 0) stays the same principal, and so keeps its
+    // principal generation.
     if kind != IdentityKind::Group
         && entity.id != 0
         && txn.get::<Entity>(kind.key(name)).await?.is_none()
@@ -125,7 +132,7 @@ pub(crate) async fn stage(
     txn.writes.put(kind.key(name), &entity)
 }
 
-/// Accepts MinIO's names.
+/// Creates a group. Its name may follow MinIO's looser rules.
 pub async fn create_group(store: &Store, name: &str, group: &Entity) -> Result<()> {
     registry::admit_minio_name(store.catalog(), IdentityKind::Group, name).await?;
     let mut txn = store.begin();
@@ -220,7 +227,7 @@ pub async fn set_member(store: &Store, group: &str, user: &str, is_member: bool)
     edit(store, IdentityKind::User, user, change).await.map(drop)
 }
 
-/// Of a user or a group.
+/// Disables or enables a user or a group.
 pub async fn set_disabled(
     store: &Store,
     kind: IdentityKind,
@@ -240,7 +247,8 @@ pub async fn members(store: &Store, group: &str) -> Result<Vec<(String, Entity)>
     Ok(users)
 }
 
-/// A group or a role. A group's members are never removed with it: they would lose its Deny statements.
+/// Deletes a group or a role. A group that still has members is refused, because they would lose
+/// its Deny statements.
 pub async fn delete(
     store: &Store,
     kind: IdentityKind,

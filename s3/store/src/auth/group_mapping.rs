@@ -1,4 +1,5 @@
-//! Which groups the sessions of a role join, for the groups that their provider names. The role's tags say so.
+//! Maps the groups in an identity token to the local groups that a role's session joins. The
+//! mapping is stored in the role's tags.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +21,7 @@ use crate::{
 
 const DEFAULT_CLAIM: &str = "groups";
 
-/// From the provider's names to ours.
+/// Returns a role's group mapping, from the provider's group names to local group names.
 pub fn of(role: &Entity) -> BTreeMap<&str, &str> {
     role.tags
         .iter()
@@ -37,12 +38,14 @@ pub fn replace(role: &mut Entity, mapping: &BTreeMap<String, String>) {
     role.role.iter_mut().for_each(|settings| settings.maps_groups |= has_claim);
 }
 
-/// A role from before feature level 5 does, until it gets a mapping.
+/// Whether the role's sessions join every local group that has the same name as a group in the
+/// token. A role from before feature level 5 does so until it gets a mapping.
 fn joins_namesakes(role: &Entity) -> bool {
     role.tags.contains_key(GROUPS_CLAIM_TAG) && role.role.as_ref().is_some_and(|it| !it.maps_groups)
 }
 
-/// None if the role makes no use of groups.
+/// Returns the name of the token claim that lists groups, or `None` if the role does not use
+/// groups.
 pub(crate) fn claim(role: &Entity) -> Option<&str> {
     let named = role.tags.get(GROUPS_CLAIM_TAG).map(String::as_str);
     named.or_else(|| (!of(role).is_empty()).then_some(DEFAULT_CLAIM))
@@ -53,7 +56,7 @@ pub(crate) fn joined<'a>(
     claimed: impl Iterator<Item = &'a str>,
 ) -> BTreeSet<&'a str> {
     if joins_namesakes(role) {
-        // Keycloak sends paths by default.
+        // Keycloak sends groups as paths by default, with a leading slash.
         let names = claimed.map(|name| name.strip_prefix('/').unwrap_or(name));
         return names.filter(|name| check_name(Group, name).is_ok()).collect();
     }
@@ -65,12 +68,13 @@ fn maps_to(role: &Entity, group: &str) -> bool {
     of(role).into_values().any(|ours| ours == group)
 }
 
-/// Whether its sessions can join this group.
+/// Whether the role's sessions can join this group.
 pub(super) fn reaches(role: &Entity, group: &str) -> bool {
     joins_namesakes(role) || maps_to(role, group)
 }
 
-/// Before a group is deleted: sessions would lose its Deny statements, and join a later group of its name.
+/// Fails if any role maps to the group. Call this before deleting a group: otherwise sessions would
+/// lose its Deny statements, and could join a later group of the same name.
 pub(super) async fn refuse_mapped(store: &Store, group: &str) -> Result<()> {
     let roles = registry::all::<Entity>(store, Role).await?;
     match roles.iter().find(|(_, role)| maps_to(role, group)) {
@@ -102,7 +106,8 @@ pub async fn require_level(catalog: &dyn Catalog) -> Result<()> {
     }
 }
 
-/// Completes a role that is about to be stored. A misspelled group is refused: its Deny statements would not apply.
+/// Checks and completes the group mapping of a role that is about to be stored. A group that does
+/// not exist is refused, because a misspelled name would skip the intended group's Deny statements.
 pub(super) async fn stage(
     txn: &mut Transaction<'_>,
     before: &Entity,

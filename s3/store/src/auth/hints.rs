@@ -1,4 +1,5 @@
-//! What `can-i` adds to a denial: why a policy, an ACL or ownership does not apply. Pure.
+//! The hints that `can-i` adds to a denial, which explain why a policy, an ACL or ownership does
+//! not apply.
 
 use super::{
     authorize::Resource,
@@ -46,7 +47,8 @@ Some(_) => {}
     hints
 }
 
-/// Whether the other requests of an upload that is allowed may be denied.
+/// Returns a warning if an upload is allowed, but its other requests, such as UploadPart, might be
+/// denied.
 pub(super) fn for_upload(principal: &Principal) -> Option<&'static str> {
     let held = principal.user()?.policies.iter().map(|held| &held.policy);
     let mut for_minio =

@@ -23,21 +23,25 @@ use crate::{
     },
 };
 
-/// A changed or deleted key, identity or policy keeps its effect for this long.
+/// How long a credential is cached. A changed or deleted key, identity or policy keeps its old
+/// effect for up to this long.
 const CACHE_TTL: Duration = Duration::from_secs(5);
 const MAX_CACHED: usize = 1_000;
 
-/// With the time before their rows were read.
+/// Cached credentials by access key or session token, each with the time just before its rows were
+/// read.
 type Cache = Mutex<HashMap<String, (BootTime, Arc<Credential>)>>;
 
 pub struct Identities {
-    /// A key with every permission from this gateway's own configuration.
+    /// The root key from this gateway's own configuration, which has every permission.
     configured: Option<Arc<Credential>>,
-    /// Whether the catalog's keys and sessions are refused.
+    /// Whether only the configured root key is valid, and the keys and sessions in the catalog are
+    /// refused.
     is_exclusive: bool,
     by_access_key: Cache,
     by_token: Cache,
-    /// Entries that were read before this are not used.
+    /// When this gateway last changed an identity. Cache entries that were read earlier are
+    /// ignored.
     changed_at: Mutex<BootTime>,
 }
 
@@ -46,7 +50,8 @@ impl Identities {
         Self::with(configured, false)
     }
 
-    /// For a served backup: no other credential is valid, and no bucket policy restricts this one.
+    /// Creates a resolver for serving a backup. It accepts only `keys`, which no bucket policy
+    /// restricts.
     pub fn exclusive(keys: Keys) -> Self {
         Self::with(Some(keys), true)
     }
@@ -82,7 +87,8 @@ impl Identities {
         Ok(self.is_configured(name) || find_user(store, name).await?.is_some())
     }
 
-    /// For a name that a new policy denies: a misspelled one would deny nobody.
+    /// Fails unless a user that a new policy denies exists, because a misspelled name would deny
+    /// nobody.
     pub async fn require_denied_user(&self, store: &Store, name: &str) -> Result<()> {
         if self.user_exists(store, name).await? {
             Ok(())
@@ -91,7 +97,8 @@ impl Identities {
         }
     }
 
-    /// The configured key, or else the first user with every permission, preferably not a named one.
+    /// Returns the name of an administrator: the configured root key, or else the first user with
+    /// every permission, preferring an access key that is its own user.
     pub async fn administrator(&self, store: &Store) -> Result<String> {
         if let Some(root) = &self.configured {
             return Ok(root.access_key.clone());
@@ -101,7 +108,8 @@ impl Identities {
         users.retain(|(_, user)| user.rights.is_some());
         let mut administrators = Vec::new();
         for (access_key, row) in access_keys::all(store.catalog()).await? {
-            // Loading a user takes several reads, and an import asks for each bucket.
+            // Filter first, because loading a user takes several reads, and an import calls this
+            // for each bucket.
             let has_rights = |name: &String| users.iter().any(|(known, _)| known == name);
             if row.user.as_ref().is_none_or(has_rights)
                 && let Some(user) = user_of(store, &access_key, &row).await?
@@ -118,12 +126,14 @@ impl Identities {
         first.map(|user| user.name).ok_or(none)
     }
 
-    /// Makes a change of users or keys take effect on this gateway at once.
+    /// Invalidates the cache, so that a change to users or keys takes effect on this gateway at
+    /// once.
     pub fn forget(&self, store: &Store) {
         *self.changed_at.lock() = store.clock.boot();
     }
 
-    /// None for a key that is unknown or inactive. The caller checks its expiry.
+    /// Returns the credential of an access key, or `None` if the key is unknown or inactive. The
+    /// caller must check its expiry.
     pub async fn find(&self, store: &Store, access_key: &str) -> Result<Option<Arc<Credential>>> {
         Ok(self.find_with_age(store, access_key).await?.map(|(_, credential)| credential))
     }
@@ -177,7 +187,8 @@ impl Identities {
         Ok(Some(insert(&self.by_access_key, access_key, now, credential)))
     }
 
-    /// None if the token is invalid, or its key, role or provider is gone.
+    /// Returns the credential of a session token, or `None` if the token is invalid or its key,
+    /// role or provider no longer exists.
     pub async fn find_session(
         &self,
         store: &Store,
@@ -253,20 +264,22 @@ fn insert(
     entry
 }
 
-/// None if the key's user does not exist.
+/// Loads the user that an access key acts as, or returns `None` if that user does not exist.
 pub async fn user_of(store: &Store, access_key: &str, row: &AccessKey) -> Result<Option<User>> {
     let user = match &row.user {
         Some(name) => load(store, IdentityKind::User, name, &Acquired::default()).await?,
         None => Some(User::of_key(access_key, row.rights.clone())),
     };
-    // What denies the root key also denies its service accounts.
+    // A service account takes the root key's name, so that whatever denies the root key denies it
+    // too.
     Ok(user.map(|user| match &row.root {
         Some(root) => User { name: root.clone(), service_account: Some(user.name), ..user },
         None => user,
     }))
 }
 
-/// A policy that cannot be read is an error: the key would have all of its user's permissions.
+/// Parses an access key's own policy, if it has one. An invalid policy is an error, because
+/// ignoring it would give the key all of its user's permissions.
 pub fn policy_of(access_key: &str, row: &AccessKey) -> Result<Option<Arc<Policy>>> {
     let policy =
         row.policy.as_deref().map(|text| Policy::in_dialect(text, Dialect::Minio).map(Arc::new));
@@ -275,7 +288,8 @@ pub fn policy_of(access_key: &str, row: &AccessKey) -> Result<Option<Arc<Policy>
     })
 }
 
-/// The principal with this name: a user, an access key that is its own user, or `role/NAME`.
+/// Loads the principal with this name, which is a user, an access key that is its own user, or
+/// `role/NAME`.
 pub async fn find_user(store: &Store, name: &str) -> Result<Option<User>> {
     let (kind, plain_name) = split_principal(name);
     if kind != IdentityKind::Provider

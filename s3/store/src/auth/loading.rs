@@ -1,7 +1,7 @@
 //! Loads a user or a role with all the policies that apply to it.
 //!
-//! All rows come from one read, so no mixture of two states can grant what neither does. A policy that is missing
-//! or cannot be parsed is an error, because it may deny.
+//! All rows come from one read, so a mixture of two catalog states cannot grant what neither state
+//! does. A policy that is missing or cannot be parsed is an error, because it might contain a Deny.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,20 +20,23 @@ use crate::{
     },
 };
 
-/// Three reads suffice, unless the rows change in between.
+/// The maximum number of catalog reads for one principal. Three suffice, unless the rows change in
+/// between.
 const MAX_READS: usize = 10;
 
-/// The groups that a session has joined, with the ids that they had.
+/// The groups that a session has joined, each with the id that it had when the session was issued.
 pub type Memberships = BTreeMap<String, u64>;
 
-/// What a session has besides the policies of its role.
+/// The groups and managed policies that a session got from its identity token, in addition to its
+/// role's policies.
 #[derive(Default)]
 pub(crate) struct Acquired {
     pub(crate) groups: Memberships,
     pub(crate) policies: SelectedPolicies,
 }
 
-/// None if it does not exist, or if a policy that it has acquired was deleted.
+/// Loads a user or a role with its policies. Returns `None` if it does not exist, or if a policy in
+/// `acquired` was deleted.
 pub(crate) async fn load(
     store: &Store,
     kind: IdentityKind,
@@ -60,14 +63,14 @@ pub(crate) async fn load(
 
 struct Snapshot {
     rows: BTreeMap<String, Option<std::sync::Arc<str>>>,
-    /// The keys that were asked for, but were not part of the read.
+    /// The row keys that were needed but were not part of this read.
     unread: BTreeSet<String>,
 }
 
-/// A user whose policies are still text.
+/// A user with all its policies collected, but not yet parsed.
 struct Flattened {
     user: User,
-    /// Each with its label, and whether it may grant.
+    /// Each policy's label, text and dialect, and whether it may grant access.
     documents: Vec<(String, String, Dialect, bool)>,
 }
 
@@ -82,7 +85,8 @@ impl Snapshot {
         }
     }
 
-    /// For a row that another refers to.
+    /// Like `get`, for a row that another row refers to: its absence means that the catalog is
+    /// corrupt.
     fn referenced<T: RowValue>(&mut self, kind: IdentityKind, name: &str) -> Result<Option<T>> {
         match self.rows.get(&kind.key(name)) {
             Some(None) => {
@@ -92,7 +96,8 @@ impl Snapshot {
         }
     }
 
-    /// It asks for every row, so that one further read has them all.
+    /// Whether all these policies still exist with the same ids. It looks up every one, even after
+    /// a miss, so that one more read fetches them all.
     fn has_all(&mut self, policies: &SelectedPolicies) -> Result<bool> {
         let mut has_all = true;
         for (name, id) in policies {
@@ -105,7 +110,8 @@ impl Snapshot {
         Ok(has_all)
     }
 
-    /// Incomplete if keys are left unread.
+    /// Collects the policies of a user or role and of its groups. The result is incomplete if
+    /// `unread` is not empty afterwards.
     fn flatten(
         &mut self,
         kind: IdentityKind,

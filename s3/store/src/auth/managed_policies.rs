@@ -1,4 +1,5 @@
-//! Creating, changing and deleting managed policies. One that is attached is never deleted: it may deny.
+//! Creating, changing and deleting managed policies. An attached policy is never deleted, because
+//! it might contain a Deny.
 
 use super::{
     admission, built_in_policies,
@@ -16,7 +17,7 @@ use crate::{
     },
 };
 
-/// A stored or a built-in one.
+/// Returns the managed policy with this name, whether stored or built in.
 pub async fn find(store: &Store, name: &str) -> Result<Option<ManagedPolicy>> {
     match built_in_policies::find(name) {
         None => identity::find(store.catalog(), Policy, name).await,
@@ -28,7 +29,7 @@ pub async fn require(store: &Store, name: &str) -> Result<ManagedPolicy> {
     find(store, name).await?.ok_or_else(|| registry::missing(Policy, name))
 }
 
-/// The stored and the built-in ones, in order.
+/// Returns all managed policies, stored and built in, sorted by name.
 pub async fn all(store: &Store) -> Result<Vec<(String, ManagedPolicy)>> {
     let mut policies = registry::all(store, Policy).await?;
     policies.extend(built_in_policies::all());
@@ -36,7 +37,7 @@ pub async fn all(store: &Store) -> Result<Vec<(String, ManagedPolicy)>> {
     Ok(policies)
 }
 
-/// A policy that is not stored yet.
+/// Builds a new managed policy without storing it.
 pub fn draft(store: &Store, document: &str, dialect: Dialect) -> ManagedPolicy {
     let now_ms = registry::now_ms(store);
     let document = document.to_owned();
@@ -84,7 +85,7 @@ pub async fn create(store: &Store, name: &str, policy: &ManagedPolicy) -> Result
     }
 }
 
-/// Returns the changed policy.
+/// Applies `change` to a stored managed policy, and returns the changed policy.
 pub async fn edit(
     store: &Store,
     name: &str,
@@ -103,8 +104,9 @@ pub async fn edit(
     }
 }
 
-/// Replaces the document of an existing policy. Without a dialect, that stays the same, so that a client can edit
-/// what it has read: MinIO's Deny statements cover more than AWS's.
+/// Replaces the document of an existing policy. If `dialect` is `None`, the policy keeps its
+/// dialect, so that a client can edit what it has read without changing its meaning: a Deny covers
+/// more in MinIO's dialect than in AWS's.
 pub async fn replace(
     store: &Store,
     name: &str,
@@ -142,14 +144,15 @@ pub async fn put(
     }
 }
 
-/// A user, a group or a role that has managed policies.
+/// A user, group or role that has managed policies attached.
 pub struct Holder {
     pub kind: IdentityKind,
     pub name: String,
     pub entity: Entity,
 }
 
-/// Users, then groups, then roles, each in order.
+/// Returns every identity that has a managed policy attached: users, then groups, then roles, each
+/// sorted by name.
 pub async fn holders(store: &Store) -> Result<Vec<Holder>> {
     let mut holders = Vec::new();
     for kind in IdentityKind::ENTITIES {

@@ -1,4 +1,4 @@
-//! Who is calling, and whether they may do what they ask.
+//! Identities and access control: who is calling, and whether they may do what they ask.
 
 pub mod accounts;
 pub mod admission;

@@ -1,6 +1,8 @@
-//! Sessions whose identity token names their managed policies, as on MinIO.
+//! Sessions whose managed policies are named by a claim in the identity token, as on MinIO.
 //!
-//! A token selects nothing that it would not select there. Its session ends with anything that it was selected by.
+//! A token selects no policy that it would not select on MinIO. The session ends if one of its
+//! policies is deleted, or if the provider no longer has the claim setting or the audience that
+//! selected them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,15 +17,17 @@ use crate::{
     },
 };
 
-/// Each takes a read. The claim may be a person's groups, of which providers send up to this many.
+/// The maximum number of names in a policy claim, each of which costs a catalog read. The claim may
+/// list a person's groups, of which providers send up to this many.
 const MAX_NAMES: usize = 200;
-/// As many as a user can have attached.
+/// The maximum number of existing policies that one token may select.
 const MAX_POLICIES: usize = 20;
 
-/// Managed policies, with the ids that they had.
+/// The managed policies that a token selected, each with the id that it had at that time.
 pub type SelectedPolicies = BTreeMap<String, u64>;
 
-/// A part of a session's token, and so a stored format.
+/// The managed policies that an identity token selected, with the claim and audience that did so.
+/// This is part of the session token, and so a stored format.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Selection {
@@ -33,19 +37,20 @@ pub struct Selection {
 }
 
 impl Selection {
-    /// Whether the provider would still admit the session.
+    /// Whether the provider still has the audience and the policy claim under which the session was
+    /// issued.
     pub(super) fn holds(&self, provider: &Provider, role: &Entity) -> bool {
         provider.audiences.contains(&self.audience)
             && for_role(provider, role).is_some_and(|claim| claim.name == self.claim)
     }
 }
 
-/// The provider's setting, if it is for this role.
+/// Returns the provider's policy claim setting, if it applies to this role.
 pub fn for_role<'a>(provider: &'a Provider, role: &Entity) -> Option<&'a PolicyClaim> {
     provider.policy_claim.as_ref().filter(|claim| claim.role_id == role.id)
 }
 
-/// Those of the named policies that exist, of which there must be one.
+/// Returns the policies among `names` that exist. Fails if there are none, or too many.
 pub async fn select(
     store: &Store,
     claim: &str,
@@ -57,7 +62,8 @@ pub async fn select(
     let mut policies = SelectedPolicies::new();
     for name in names {
         match built_in_policies::find(name).map(|policy| policy.dialect) {
-            // On MinIO, a group that is called AdministratorAccess gives nothing.
+            // Skip AWS's built-in policies: on MinIO, a group called AdministratorAccess grants
+            // nothing.
             Some(Dialect::Aws) => continue,
             Some(Dialect::Minio) => refuse_edited(store, name).await?,
             None => {}
@@ -73,7 +79,8 @@ pub async fn select(
     Ok(policies)
 }
 
-/// The imported MinIO may have had a narrower policy under this name.
+/// Fails if an import stored an edited version of this built-in policy. The name is then ambiguous,
+/// and the edited version may be narrower.
 async fn refuse_edited(store: &Store, name: &str) -> Result<()> {
     let edited = built_in_policies::name_of_edited(name);
     match managed_policies::find(store, &edited).await? {

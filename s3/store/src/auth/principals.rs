@@ -1,4 +1,4 @@
-//! The caller of a request, with everything that its permissions depend on. Pure.
+//! The caller of a request, with everything that its permissions depend on. This file does no I/O.
 
 use std::{fmt, sync::Arc};
 
@@ -20,45 +20,49 @@ pub enum Principal {
 pub struct Credential {
     pub access_key: String,
     pub secret_key: String,
-    /// Of a stored key, if it is known.
+    /// When a stored access key was created, if that is known.
     pub created_ms: Option<u64>,
     pub expires_ms: Option<u64>,
     pub user: Arc<User>,
-    /// Limits the user's permissions. A session has that of the key that asked for it.
+    /// The access key's own policy, which limits the user's permissions. A user's session inherits
+    /// it from the key that requested the session.
     pub key_policy: Option<Arc<Policy>>,
     pub session: Option<Session>,
 }
 
 #[derive(Debug)]
 pub struct Session {
-    /// Limits the user's permissions.
+    /// The session policy, which limits the user's permissions.
     pub policy: Option<Policy>,
     pub role: Option<RoleSession>,
 }
 
-/// A user, or a role with the name `role/NAME`.
+/// A user or a role, loaded with all its permissions. A role has the name `role/NAME`.
 #[derive(Debug, Default)]
 pub struct User {
     pub name: String,
-    /// As in its row.
+    /// The random id from the user's or role's row. It is 0 for an access key that is, or once was,
+    /// its own user.
     pub id: u64,
     pub generation: u64,
-    /// For the root key: its service account that is calling, if one is.
+    /// The access key of the calling service account, if this is the root key acting through one.
     pub service_account: Option<String>,
     pub rights: Option<Rights>,
-    /// Its own and those of its groups, inline and managed.
+    /// All inline and managed policies of the user and of its groups.
     pub policies: Vec<HeldPolicy>,
     pub is_disabled: bool,
-    /// Only for the reader of a served backup, whom no bucket policy may deny its data.
+    /// Whether bucket policies are ignored. This is set only for the reader of a served backup, who
+    /// must not be locked out of its data.
     pub ignores_bucket_policies: bool,
 }
 
 #[derive(Debug)]
 pub struct HeldPolicy {
-    /// Such as `the user policy NAME`.
+    /// Names the policy in messages, as in `the user policy NAME`.
     pub(crate) label: String,
     pub policy: Policy,
-    /// False if it comes from a disabled group.
+    /// Whether the policy's Allow statements count. This is false for a policy from a disabled
+    /// group, which can only deny.
     pub may_grant: bool,
 }
 
@@ -86,12 +90,14 @@ impl Principal {
         self.user().map_or(0, |user| user.generation)
     }
 
-    /// The access key, if it is a service account of the root key or a session of one.
+    /// Returns the service account's access key, if the caller is a service account of the root key
+    /// or a session of one.
     pub fn root_service_account(&self) -> Option<&str> {
         self.user()?.service_account.as_deref()
     }
 
-    /// Whether it expects MinIO's responses. That grants nothing.
+    /// Whether the caller appears to come from MinIO, and so expects MinIO's responses. This grants
+    /// no permission.
     pub fn is_from_minio(&self) -> bool {
         let mut policies = self.user().into_iter().flat_map(|user| &user.policies);
         self.root_service_account().is_some()
@@ -115,7 +121,7 @@ impl Principal {
         self.credential()?.session.as_ref()?.role.as_ref()
     }
 
-    /// Whether a policy of its key or its session limits what its user may do.
+    /// Whether an access key policy or a session policy limits the user's permissions.
     pub fn is_narrowed(&self) -> bool {
         self.session_policy().is_some() || self.key_policy().is_some()
     }
@@ -141,7 +147,7 @@ impl fmt::Display for Principal {
 }
 
 impl User {
-    /// An access key that is its own user.
+    /// Builds the user for an access key that is its own user.
     pub(crate) fn of_key(access_key: &str, rights: Rights) -> Self {
         let name = access_key.to_owned();
         Self { name, rights: Some(rights), ..Self::default() }
@@ -151,8 +157,9 @@ impl User {
         split_principal(&self.name).0 == IdentityKind::Role
     }
 
-    /// Whether owning an object gives it access. Many people share a role, MinIO has no owners, and whoever has lost
-    /// every permission must keep none.
+    /// Whether owning an object gives this principal access to it. It does not for a role, which
+    /// many people share, for a user with only MinIO policies, because MinIO has no owners, or for
+    /// a user who has lost every permission.
     pub fn may_own_objects(&self) -> bool {
         let allows = |held: &HeldPolicy| {
             held.may_grant && held.policy.dialect == Dialect::Aws && held.policy.has_allow()
@@ -166,13 +173,15 @@ impl User {
         self.name == bucket.owner && self.generation == bucket.owner_generation
     }
 
-    /// The built-in permission that includes `needed` on a bucket, with the bucket that it names.
+    /// Finds a built-in permission of the user that includes `needed` on `bucket`. Returns it with
+    /// the bucket name that it was granted on.
     pub(crate) fn right(&self, bucket: &str, needed: Permission) -> Option<&(String, Permission)> {
         let mut rights = self.rights.iter().flatten();
         rights.find(|(name, granted)| (name == ALL_BUCKETS || name == bucket) && *granted >= needed)
     }
 
-    /// Whether it may create buckets, and do everything in those. Owning a bucket gives other users nothing.
+    /// Whether the user may create buckets and has full access to those that it owns. Other users
+    /// gain nothing from owning a bucket.
     pub fn has_own_buckets(&self) -> bool {
         self.rights.as_ref().is_some_and(Vec::is_empty)
     }

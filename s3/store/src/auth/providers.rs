@@ -16,13 +16,15 @@ use crate::{
 };
 
 const KIND: IdentityKind = IdentityKind::Provider;
-/// AWS's.
+/// The maximum number of audiences per provider, as on AWS.
 const MAX_AUDIENCES: usize = 100;
 const MAX_THUMBPRINTS: usize = 5;
-/// Of the certificates and of the keys, so that the row fits a commit.
+/// The maximum size of a provider's CA certificates, and of its pinned keys, so that the row fits
+/// in a commit.
 const MAX_FILE_BYTES: usize = 16 << 10;
 
-/// The name of the provider that has this issuer, if that can be one.
+/// Returns the provider name for an issuer URL, which is the URL without its scheme. Fails if the
+/// URL is not a valid issuer.
 pub fn name_of(url: &str) -> Result<&str> {
     let name = url.strip_prefix("https://").or(url.strip_prefix("http://"));
     let is_plain = |name: &&str| {
@@ -37,7 +39,7 @@ pub fn name_of(url: &str) -> Result<&str> {
     })
 }
 
-/// A provider that is not stored yet.
+/// Builds a new provider without storing it.
 pub fn draft(store: &Store, url: &str) -> Provider {
     let created_ms = registry::now_ms(store);
     let id = store.random().max(1);
@@ -82,8 +84,9 @@ pub fn check(provider: &Provider) -> Result<()> {
         .map_or(Ok(()), |keys| KeySet::parse(keys.as_bytes()).map(drop).map_err(invalid))
 }
 
-/// Kubernetes clusters have the same issuer by default. A second one's keys would lock the first out, and give its
-/// roles to the second.
+/// Fails if the new pinned keys have none in common with the old ones. Kubernetes clusters share
+/// the same issuer by default, so a second cluster's keys would lock the first out and take over
+/// its roles.
 pub fn check_rotation(before: &Provider, provider: &Provider) -> Result<()> {
     let keys = |it: &Provider| KeySet::parse(it.keys.as_ref()?.as_bytes()).ok();
     match keys(before).zip(keys(provider)) {
@@ -120,7 +123,8 @@ pub async fn edit(store: &Store, name: &str, change: impl Fn(&mut Provider)) -> 
     }
 }
 
-/// That ends its sessions. Trust policies that name it stay, and admit no successor.
+/// Deletes a provider, which ends its sessions. Trust policies that name it remain, but do not
+/// admit a later provider of the same name.
 pub async fn delete(store: &Store, name: &str) -> Result<()> {
     let mut txn = store.begin();
     loop {

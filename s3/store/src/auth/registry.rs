@@ -1,7 +1,8 @@
-//! What the rows of all identities share: names, tags, limits, and one order of changes.
+//! What the rows of all identities have in common: names, tags, limits, and a single order of
+//! changes.
 //!
-//! A change that can add a reference or a row depends on the row `I`, and rewrites it. So a deletion can scan for
-//! references, and a creation can count, without an index.
+//! Any change that can add a row or a reference is conditional on the row `I`, and rewrites it. A
+//! deletion can therefore scan for references, and a creation can count rows, without an index.
 
 use dulse_catalog::{Catalog, FeatureLevel};
 
@@ -18,16 +19,18 @@ use crate::{
     },
 };
 
-/// The claim that lists a token's groups.
+/// The role tag whose value names the token claim that lists groups.
 pub const GROUPS_CLAIM_TAG: &str = "dulse:groups-claim";
-/// Followed by one of the provider's groups. The value is the group that its members join here.
+/// The prefix of the role tags that map groups. The rest of the tag's key is a provider's group,
+/// and its value is the local group that members of it join.
 pub(crate) const MAPPING_TAG: &str = "dulse:group:";
-/// The console offers to sign in with a provider that has both.
+/// The provider tags that configure console sign-in. The console offers a provider only if it has
+/// both.
 pub const CONSOLE_TAGS: [&str; 2] = ["dulse:console-client-id", "dulse:console-role"];
-/// Of groups, of roles and of managed policies.
+/// The maximum number of groups in a cluster. Roles and managed policies each have the same limit.
 const MAX_OF_A_KIND: usize = 5_000;
 const MAX_TAGS: usize = 20;
-/// Besides the other tags.
+/// The maximum number of group mappings per role. They do not count toward the limit on tags.
 const MAX_MAPPINGS: usize = 50;
 const MAX_TAG_KEY_BYTES: usize = 128;
 const MAX_TAG_VALUE_BYTES: usize = 256;
@@ -57,7 +60,7 @@ pub fn now_ms(store: &Store) -> u64 {
     store.clock.wall_ns() / 1_000_000
 }
 
-/// With AWS's limits.
+/// Fails unless the name is valid under AWS's rules for this kind of identity.
 pub fn check_name(kind: IdentityKind, name: &str) -> Result<()> {
     let max_chars = if matches!(kind, IdentityKind::User | IdentityKind::Role) { 64 } else { 128 };
     let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || b"+=,.@_-".contains(&byte);
@@ -68,7 +71,8 @@ pub fn check_name(kind: IdentityKind, name: &str) -> Result<()> {
     Err(invalid(format!("invalid {kind} name {name:?}: {rule}")))
 }
 
-/// With MinIO's limits, for the names that `mc admin` and an import bring.
+/// Fails unless the name is valid under the looser rules for names that come from `mc admin` or a
+/// MinIO import.
 pub(crate) fn check_minio_name(what: &str, name: &str) -> Result<()> {
     let is_unprintable = |char: char| char.is_control() || "\u{fffe}\u{ffff}".contains(char);
     let is_valid = (1..=identity::MAX_NAME_BYTES).contains(&name.len())
@@ -83,7 +87,7 @@ pub(crate) fn check_minio_name(what: &str, name: &str) -> Result<()> {
     )))
 }
 
-/// Accepts AWS's names, and from feature level 6 MinIO's.
+/// Fails unless the name is valid under AWS's rules or, from feature level 6, under MinIO's.
 pub(crate) async fn admit_minio_name(
     catalog: &dyn Catalog,
     kind: IdentityKind,
@@ -94,7 +98,8 @@ pub(crate) async fn admit_minio_name(
     require_minio_limits(catalog, refusal).await
 }
 
-/// Below feature level 6, returns `refusal`, which names an earlier limit, with the advice to finalize.
+/// Succeeds from feature level 6, which has MinIO's looser limits. Below it, fails with `refusal`
+/// and the advice to finalize the upgrade.
 pub(crate) async fn require_minio_limits(catalog: &dyn Catalog, refusal: Error) -> Result<()> {
     if catalog.feature_level().await? >= FeatureLevel::GENERATIONS {
         return Ok(());
@@ -152,19 +157,21 @@ pub fn check_tags(kind: IdentityKind, tags: &Tags) -> Result<()> {
     Ok(())
 }
 
-/// Makes a commit conflict with every other that calls this. Call it before scanning.
+/// Makes the transaction conflict with every other one that calls this function. Call it before
+/// scanning identities.
 pub(crate) async fn serialize(txn: &mut Transaction<'_>) -> Result<()> {
     require_identities(txn.catalog).await?;
     txn.get::<LastChange>(Table::IdentityChanges.prefix()).await?;
     txn.writes.put(Table::IdentityChanges.prefix(), &LastChange { nonce: rand::random() })
 }
 
-/// Remembers the name, which AssumeRole would otherwise take for a placeholder.
+/// Records that a role with this name was deleted. AssumeRole would otherwise treat its ARN as a
+/// placeholder, and issue a session with the caller's own permissions.
 pub(crate) fn mark_role_deleted(txn: &mut Transaction<'_>, name: &str) -> Result<()> {
     txn.writes.put(Table::IdentityChanges.key(name), &LastChange { nonce: 0 })
 }
 
-/// The names of all rows of a table, in order.
+/// Returns the names of all rows of a table, in order.
 pub(super) async fn names(store: &Store, table: Table) -> Result<Vec<String>> {
     let mut walk = store.walk(table.prefix()).heads_only().page_size(MAX_OF_A_KIND);
     let mut names = Vec::new();
@@ -174,7 +181,8 @@ pub(super) async fn names(store: &Store, table: Table) -> Result<Vec<String>> {
     Ok(names)
 }
 
-/// Fails unless there is room for a group, role, policy or provider of this name.
+/// Fails if a group, role, policy or provider of this name exists, or if the cluster has reached
+/// its limit for that kind.
 pub(crate) async fn reserve(
     store: &Store,
     txn: &mut Transaction<'_>,
@@ -198,7 +206,7 @@ pub async fn require<T: RowValue>(store: &Store, kind: IdentityKind, name: &str)
     identity::find(store.catalog(), kind, name).await?.ok_or_else(|| missing(kind, name))
 }
 
-/// Like [`require`], and makes a commit depend on the row.
+/// Like [`require`], but also makes the transaction conditional on the row.
 pub(crate) async fn read<T: RowValue>(
     txn: &mut Transaction<'_>,
     kind: IdentityKind,
@@ -209,7 +217,7 @@ pub(crate) async fn read<T: RowValue>(
     row.map(|row| row.value).ok_or_else(|| missing(kind, name))
 }
 
-/// Up to `count` rows, in order, from the name `first` on.
+/// Returns up to `count` identities of one kind in name order, starting at the name `first`.
 pub async fn list<T: RowValue>(
     store: &Store,
     kind: IdentityKind,

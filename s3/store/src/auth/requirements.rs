@@ -1,6 +1,5 @@
-//! The permissions that a request needs besides that of its operation. Pure.
-//!
-//! The gateway and `can-i` both ask here.
+//! The permissions that a request needs in addition to its operation's own action. The gateway and
+//! `can-i` share this code, which does no I/O.
 
 use super::{
     authorize::Resource,
@@ -13,7 +12,8 @@ use crate::metadata::acl::AclPermission;
 
 pub type Requirement<'a> = (Action, Resource<'a>);
 
-/// For what a request sets on the bucket or the object that it creates, or reads along with its own result.
+/// Returns the additional permissions that a request needs: for the settings that it applies to a
+/// new bucket or object, and for anything else that its response reveals.
 pub fn implied<'a>(
     action: Action,
     resource: Resource<'a>,
@@ -31,7 +31,7 @@ pub fn implied<'a>(
             (has(Key::LockMode), Action::PutObjectRetention),
             (has(Key::LegalHold), Action::PutObjectLegalHold),
         ],
-        // Events show what a listing does.
+        // Events reveal the same information as a listing.
         Action::ListenBucketNotification => vec![(true, Action::ListBucket)],
         Action::GetObjectAttributes => vec![(true, Action::GetObject)],
         Action::GetObjectVersionAttributes => vec![(true, Action::GetObjectVersion)],
@@ -39,7 +39,7 @@ pub fn implied<'a>(
     };
     let requirement = |(_, further)| match further {
         Action::PutObjectAcl => (further, of_new_object(resource).where_minio_asks(action)),
-        // MinIO asks for these under their own names, and for none of the others.
+        // MinIO checks these actions under their own names, and does not check the others at all.
         Action::PutObjectRetention
         | Action::PutObjectLegalHold
         | Action::GetObject
@@ -49,8 +49,9 @@ pub fn implied<'a>(
     needed.into_iter().filter(|(is_needed, _)| *is_needed).map(requirement).collect()
 }
 
-/// What a request needs for its ACL to take effect, if that shares what it creates. Whoever has only the [`implied`]
-/// permissions has them from a policy for MinIO, where such a request succeeds and shares nothing.
+/// Returns the permission that a request needs for its ACL to take effect, if the ACL shares the
+/// new bucket or object. A caller with only the [`implied`] permissions has them from a MinIO
+/// policy, so, as on MinIO, the request succeeds but shares nothing.
 pub fn for_sharing<'a>(
     action: Action,
     resource: Resource<'a>,
@@ -64,18 +65,19 @@ pub fn for_sharing<'a>(
     }
 }
 
-/// As on AWS, whoever uploads by a bucket's ACL chooses the ACL of that object.
+/// Adapts the resource for the check of a new object's ACL. As on AWS, whoever may upload through a
+/// bucket's ACL may choose the ACL of the object.
 fn of_new_object(resource: Resource<'_>) -> Resource<'_> {
     Resource { acl_need: Some(AclNeed::Bucket(AclPermission::Write)), ..resource }
 }
 
-/// Whether a conditional header of a write compares an ETag. That reveals whether the object has a guessed
-/// content, so it needs the permission to read the object.
+/// Whether the conditional header of a write compares an ETag. Such a write can confirm a guess at
+/// the object's content, so it needs the permission to read the object.
 pub fn compares_etag(condition: &str) -> bool {
     !["*", "\"*\""].contains(&condition)
 }
 
-/// Whether its headers grant anything to others than the owners.
+/// Whether the request's ACL headers grant anything to non-owners.
 fn shares_access(request: &dyn Context) -> bool {
     let is_private = |name: &str| name == "private" || name.starts_with("bucket-owner-");
     let mut grants = HEADERS.iter().filter(|name| name.starts_with("x-amz-grant-"));

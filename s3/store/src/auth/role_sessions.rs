@@ -1,7 +1,9 @@
-//! The sessions of roles. Like those of [users](super::sessions), they have no rows.
+//! The sessions of roles. Like the sessions of [users](super::sessions), they are not stored in the
+//! catalog.
 //!
-//! The role's secret joins the parent's, if any. The token names the role, the provider and the groups with
-//! their ids, so that none of them is revived by creating another of the same name.
+//! A session's secret is derived from the role's secret, and from that of the access key that
+//! requested it, if any. The token names the role, the provider and the groups together with their
+//! ids, so that creating another one of the same name cannot revive a session.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -26,7 +28,8 @@ use crate::{
     },
 };
 
-/// The serialized names are a stored format, for as long as a session lasts.
+/// The contents of a role's session token. The serialized names are a stored format for as long as
+/// a session lasts.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RoleClaims {
@@ -38,30 +41,31 @@ pub struct RoleClaims {
     pub expires_ms: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub policy: Option<String>,
-    /// The access key that asked for the session, if one did.
+    /// The access key that requested the session, if a key did.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub parent: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub parent_id: Option<ParentId>,
-    /// Otherwise the name and the id of the provider whose token did.
+    /// The name and id of the provider, if the session was requested with an identity token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub provider: Option<(String, u64)>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub groups: Memberships,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub claims: BTreeMap<String, String>,
-    /// From feature level 5 on.
+    /// The managed policies that the identity token's policy claim selected. Written from feature
+    /// level 5 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub selection: Option<Selection>,
 }
 
-/// As IAM shows it.
+/// Formats a role's id as IAM shows it.
 pub fn role_id(id: u64) -> String {
     format!("AROA{id:016X}")
 }
 
 impl RoleClaims {
-    /// Gives the session its access key, and returns it with its token.
+    /// Issues the session with a new access key. Returns its credential and its session token.
     pub async fn issue(
         mut self,
         store: &Store,
@@ -79,14 +83,15 @@ impl RoleClaims {
         Ok((self.into_credential(store, &token, parent).await?.ok_or(gone)?, token))
     }
 
-    /// None if the role or the provider is gone. The caller finds the parent, if the token names one.
+    /// Builds the session's credential, or returns `None` if its role or provider no longer exists.
+    /// If the token names a parent key, the caller must look it up and pass it as `parent`.
     pub(crate) async fn into_credential(
         self,
         store: &Store,
         token: &str,
         parent: Option<&Credential>,
     ) -> Result<Option<Credential>> {
-        // The id is no secret of the session, but a stranger's token ends here.
+        // The role's id is not a secret, but checking it first rejects a stranger's token early.
         let role =
             identity::find::<Entity>(store.catalog(), IdentityKind::Role, &self.role).await?;
         let Some(role) = role.filter(|role| role.id == self.role_id) else { return Ok(None) };
@@ -112,7 +117,8 @@ impl RoleClaims {
         let Ok(policy) = sessions::parse_policy(self.policy.as_deref()) else { return Ok(None) };
         let secret =
             settings_of(&self.role, &role)?.secret.open(&store.keyring, Owner::Role(&self.role))?;
-        // So a new secret of the parent, or another key of its name, revokes the session.
+        // Including the parent's secret revokes the session when that secret changes, or when
+        // another key takes its name.
         let secret = secret + parent.map_or("", |parent| &parent.secret_key);
         let session = RoleSession {
             user_id: format!("{}:{}", role_id(role.id), self.session_name),

@@ -1,4 +1,4 @@
-//! Creating roles, and changing the settings that only they have.
+//! Creating roles, and changing the settings that are specific to roles.
 
 use std::ops::RangeInclusive;
 
@@ -17,10 +17,12 @@ use crate::{
     },
 };
 
-/// AWS's. The first is the default.
+/// The allowed range for a role's maximum session duration, as on AWS. The lower bound is the
+/// default.
 pub const MAX_SESSION_SECS: RangeInclusive<u64> = 3_600..=43_200;
 
-/// A setting that is `None` stays as it is, or has its default in a new role.
+/// The settings to apply to a role. A setting that is `None` stays unchanged, or gets its default
+/// in a new role.
 #[derive(Clone, Copy, Default)]
 pub struct RoleChange<'a> {
     pub trust: Option<&'a str>,
@@ -39,7 +41,7 @@ impl RoleChange<'_> {
         check_description(self.description.unwrap_or_default())
     }
 
-    /// Of the new trust policy.
+    /// Binds the principal names in the new trust policy to their current principal generations.
     pub async fn bindings(self, store: &Store) -> Result<Bindings> {
         let trust =
             self.trust.map(TrustPolicy::parse).transpose().map_err(Error::MalformedPolicy)?;
@@ -69,14 +71,14 @@ pub(crate) fn trust_policy(name: &str, role: &Entity) -> Result<TrustPolicy> {
     policy.map_err(|cause| Error::Corrupt(format!("invalid trust policy of role {name}: {cause}")))
 }
 
-/// What an administrator should change about a stored role.
+/// Returns warnings about a stored role, each saying what an administrator should change.
 pub fn notices(role: &Entity) -> Vec<String> {
     let fault = role.role.as_ref().and_then(|it| TrustPolicy::parse_new(&it.trust).err());
     let of_trust = fault.map(|cause| format!("replace its trust policy: {cause}"));
     of_trust.into_iter().chain(group_mapping::notice(role).map(str::to_owned)).collect()
 }
 
-/// Completes `role` with its settings, and returns it.
+/// Creates a role from `role` and `settings`, and returns it as stored.
 pub async fn create(
     store: &Store,
     name: &str,
@@ -107,7 +109,7 @@ pub async fn create(
     }
 }
 
-/// Returns the changed role.
+/// Changes a role's settings, and returns the changed role.
 pub async fn update(store: &Store, name: &str, change: RoleChange<'_>) -> Result<Entity> {
     change.check()?;
     let bindings = change.bindings(store).await?;

@@ -1,6 +1,8 @@
-//! Access keys as MinIO has them: with a chosen name and secret, and optionally with a policy that narrows them.
+//! Access keys in MinIO's style: with a chosen name and secret, and optionally with a policy that
+//! limits them.
 //!
-//! A MinIO user is a user here together with the key of the same name. Its other keys are its service accounts.
+//! A MinIO user corresponds to a user here together with the access key of the same name. The
+//! user's other keys are its service accounts.
 
 use std::ops::RangeInclusive;
 
@@ -25,7 +27,7 @@ use crate::{
 
 const MIN_ACCESS_KEY_BYTES: usize = 3;
 const SECRET_KEY_BYTES: RangeInclusive<usize> = 8..=1_024;
-/// These are MinIO's limits.
+/// The maximum size of a key's policy. This limit and the next two are MinIO's.
 const MAX_POLICY_BYTES: usize = 4 << 10;
 const MAX_NAME_BYTES: usize = 32;
 const MAX_DESCRIPTION_BYTES: usize = 256;
@@ -46,7 +48,8 @@ pub fn check_access_key(access_key: &str) -> Result<()> {
     Err(invalid(format!("the access key {flaw}")))
 }
 
-/// For a declaration, which also applies below feature level 6.
+/// Checks an access key's name against the stricter rules for declarations, which must also work
+/// below feature level 6.
 pub fn check_plain_access_key(access_key: &str) -> Result<()> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-@+".contains(&byte);
     if !(MIN_ACCESS_KEY_BYTES..=64).contains(&access_key.len()) || !access_key.bytes().all(is_plain)
@@ -85,7 +88,7 @@ async fn check_settings(store: &Store, key: &AccessKey) -> Result<()> {
     }
 }
 
-/// Whether a policy is MinIO's way to say that a key has none.
+/// Whether a policy is the empty document by which MinIO says that a key has no policy.
 pub fn is_empty_policy(policy: &serde_json::Value) -> bool {
     let has_no_statement = |members: &serde_json::Map<_, _>| {
         let statements = members.get("Statement").unwrap_or(&serde_json::Value::Null);
@@ -97,7 +100,8 @@ pub fn is_empty_policy(policy: &serde_json::Value) -> bool {
     policy.is_null() || policy.as_object().is_some_and(has_no_statement)
 }
 
-/// In milliseconds. MinIO writes a time up to the start of 1970 for a key that never expires.
+/// Parses a key's expiration to milliseconds since 1970. Returns `None` for a time at or before the
+/// start of 1970, which MinIO writes for a key that never expires.
 pub fn parse_expiration(text: &str) -> Result<Option<u64>> {
     let time = OffsetDateTime::parse(text, &Rfc3339);
     let time = time.map_err(|_| {
@@ -106,7 +110,8 @@ pub fn parse_expiration(text: &str) -> Result<Option<u64>> {
     Ok(u64::try_from(time.unix_timestamp()).ok().filter(|secs| *secs > 0).map(|secs| secs * 1_000))
 }
 
-/// A key that is not stored yet, of a user or of the gateways' root key.
+/// Builds an access key without storing it. It belongs to the user `holder`, or with `is_root` to
+/// the root key of that name.
 pub fn draft(store: &Store, holder: &str, is_root: bool, secret_key: String) -> AccessKey {
     let holder = Some(holder.to_owned());
     let created_ms = Some(registry::now_ms(store));
@@ -146,7 +151,8 @@ pub async fn create(store: &Store, access_key: &str, key: &AccessKey) -> Result<
     }
 }
 
-/// Changes a key, or with `None` deletes it, provided that it still is this holder's.
+/// Applies `change` to an access key, and deletes the key if `change` returns `None`. Fails unless
+/// the key still belongs to `holder`.
 pub async fn edit(
     store: &Store,
     (holder, access_key): (&str, &str),
@@ -182,18 +188,19 @@ pub async fn edit(
     }
 }
 
-/// What [`put_user`] does about a user that exists.
+/// What [`put_user`] does if the user already exists.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Existing {
     Refuse,
     Update,
 }
 
-/// A new secret makes a working key. The same one must not undo a revocation, because set-up scripts are repeated.
+/// Sets a key's secret. A new secret reactivates an expired or deactivated key. The same secret
+/// must not, because setup scripts are often run again.
 fn with_secret(store: &Store, name: &str, key: AccessKey, secret_key: &str) -> Result<AccessKey> {
     let is_revoked = key.is_inactive || key.has_expired(registry::now_ms(store));
     let is_new = match key.secret(&store.keyring, name) {
-        // It may be the same.
+        // The old secret cannot be read, so the new one may be the same.
         Err(error) if is_revoked => return Err(error),
         old => !old.is_ok_and(|old| old == secret_key),
     };

@@ -1,8 +1,8 @@
-//! Temporary credentials. They have no rows. Pure.
+//! Temporary credentials, which are not stored in the catalog. This file does no I/O.
 //!
-//! The token describes the session, and the session's secret is an HMAC of the token under the cluster's salt
-//! and the secret of the access key that asked for it.
-//! So an altered token verifies no signature, and a session ends with its key.
+//! The token describes the session. The session's secret is an HMAC of the token, keyed with the
+//! cluster's salt and the secret of the access key that requested it. An altered token therefore
+//! verifies no signature, and a session ends when its key does.
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD as BASE64};
 use ring::hmac;
@@ -14,17 +14,18 @@ use super::{
 };
 use crate::error::{Error, Result};
 
-/// No generated access key begins with it.
+/// The prefix of every temporary access key. No generated permanent key begins with it.
 const ACCESS_KEY_PREFIX: &str = "DULSETMP";
-/// As on AWS. The policy travels with every request.
+/// The maximum size of a session policy, as on AWS. The policy travels with every request.
 const MAX_POLICY_BYTES: usize = 2_048;
-/// The longest policy, escaped and encoded, with the other claims.
+/// The maximum size of a session token. It fits the longest session policy, escaped and encoded,
+/// together with the other claims.
 pub(super) const MAX_TOKEN_BYTES: usize = 8 << 10;
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Claims {
-    /// The access key that asked for the session.
+    /// The access key that requested the session.
     pub(crate) parent: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) parent_id: Option<ParentId>,
@@ -34,8 +35,8 @@ pub(crate) struct Claims {
     policy: Option<String>,
 }
 
-/// Tells a key from a later one with the same name and secret: its user's id, and when it was created. Tokens have it
-/// from feature level 5 on.
+/// Distinguishes a session's parent key from a later key with the same name and secret, by its
+/// user's id and its creation time. Session tokens include it from feature level 5 on.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ParentId(u64, Option<u64>);
 
@@ -45,7 +46,7 @@ impl ParentId {
     }
 }
 
-/// Whether this is the key that asked for a session.
+/// Whether `key` is the access key that requested the session whose token contains `claimed`.
 pub(super) fn is_parent(claimed: Option<ParentId>, key: &Credential) -> bool {
     claimed.map_or(key.user.generation == 0, |id| id == ParentId::of(key))
 }
@@ -54,7 +55,8 @@ pub fn is_temporary(access_key: &str) -> bool {
     access_key.starts_with(ACCESS_KEY_PREFIX)
 }
 
-/// A new session and its token. It ends no later than its parent does.
+/// Issues a user's session, and returns its credential and its token. The session expires no later
+/// than its parent key.
 pub fn issue(
     parent: &Credential,
     parent_id: Option<ParentId>,
@@ -78,7 +80,8 @@ pub(super) fn access_key(random: u64) -> String {
     format!("{ACCESS_KEY_PREFIX}{:012X}", random >> 16)
 }
 
-/// `policy` is the one that the claims have.
+/// Encodes claims as a session token. `policy` must be the session policy in `claims`, and is
+/// checked against the size limit.
 pub(super) fn encode(claims: &impl Serialize, policy: Option<&str>) -> Result<String> {
     if policy.is_some_and(|text| text.len() > MAX_POLICY_BYTES) {
         let cause = format!("a session policy must not exceed {MAX_POLICY_BYTES} bytes");
@@ -87,7 +90,8 @@ pub(super) fn encode(claims: &impl Serialize, policy: Option<&str>) -> Result<St
     Ok(BASE64.encode(serde_json::to_vec(claims).map_err(Error::internal)?))
 }
 
-/// Claims are not authentic until a signature was verified with their credential.
+/// Decodes a session token. The claims cannot be trusted until a request's signature has been
+/// verified with the credential derived from them.
 pub(super) fn decode<T: DeserializeOwned>(token: &str) -> Option<T> {
     let json = BASE64.decode(Some(token).filter(|token| token.len() <= MAX_TOKEN_BYTES)?).ok()?;
     serde_json::from_slice(&json).ok()

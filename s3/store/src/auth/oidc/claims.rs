@@ -1,4 +1,5 @@
-//! What an authentic token says about its holder, and which of that can be relied on. Pure.
+//! The claims of an authentic identity token, and which of them can be relied on. This file does no
+//! I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,14 +15,16 @@ const ELSEWHERE: &str = "is not in the token, as when a person has too many grou
 
 pub struct Verified {
     pub subject: String,
-    /// The first one that is registered.
+    /// The first of the token's audiences that is registered for the provider.
     pub audience: String,
-    /// As text, with an entry for each item of a list. A nested one is named `OUTER.INNER`. `aud` has only the
-    /// registered audiences.
+    /// The token's claims as name and text pairs, with one pair for each item of a list. A nested
+    /// claim is named `OUTER.INNER`. For `aud`, only the registered audiences are kept.
     pub claims: Vec<(String, String)>,
-    /// The claims that are neither absent nor known, each with the reason.
+    /// The claims whose values are unknown or cannot be trusted, each with the reason. They must
+    /// not be treated as absent.
     pub(crate) unusable: BTreeMap<String, &'static str>,
-    /// The names in the provider's policy claim, if it has one.
+    /// The policy names that the token lists in the provider's policy claim, if the provider has
+    /// one.
     pub policies: BTreeSet<String>,
 }
 
@@ -29,7 +32,7 @@ pub(crate) fn invalid(rule: impl std::fmt::Display) -> Error {
     Error::WebIdentity(TokenFault::Invalid, format!("invalid identity token: {rule}"))
 }
 
-/// Of a text or a list of texts, in which commas separate names.
+/// Returns the comma-separated names in a claim, which is a string or a list of strings.
 fn listed_names(claim: &Value) -> BTreeSet<String> {
     let items = claim.as_array().map_or(std::slice::from_ref(claim), Vec::as_slice);
     let names = items.iter().filter_map(Value::as_str).flat_map(|text| text.split(','));
@@ -62,7 +65,7 @@ impl Verified {
             ));
         }
         token.mark_ambiguous_claims(claims);
-        // Many providers let their users enter any address.
+        // Many providers let their users enter any email address.
         if token.values("email_verified").any(|value| value != "true") {
             token.unusable.insert("email".to_owned(), "is not verified");
         }
@@ -70,15 +73,16 @@ impl Verified {
         token
             .unusable
             .extend(distributed.into_iter().flatten().map(|(name, _)| (name.clone(), ELSEWHERE)));
-        // Entra ID's other way to say so.
+        // Entra ID's other way to say that the groups did not fit in the token.
         if token.values("hasgroups").any(|value| value == "true") {
             token.unusable.insert("groups".to_owned(), ELSEWHERE);
         }
         Ok(token)
     }
 
-    /// Policies ignore the case of a claim's name. So a custom `Groups`, which its holder may be able to set, must not
-    /// pass for the `groups` beside it.
+    /// Marks claims as unusable if their names differ only in case and their values differ.
+    /// Policies ignore the case of a claim's name, so a custom `Groups`, which a user may be able
+    /// to set, could pass for the real `groups`.
     fn mark_ambiguous_claims(&mut self, top_level: &Map<String, Value>) {
         let mut by_name = BTreeMap::<String, BTreeMap<&str, BTreeSet<&str>>>::new();
         // A null or an empty list has no entry in `claims`.

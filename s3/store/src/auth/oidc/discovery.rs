@@ -1,4 +1,4 @@
-//! Fetches a provider's keys, from where its discovery document says that they are.
+//! Fetches an identity provider's signing keys from the URL in its discovery document.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use crate::{
     protocol::connection::{describe, http_client, parse_url},
 };
 
-/// For both requests together.
+/// The timeout for fetching the discovery document and the keys together.
 const LIMIT: Duration = Duration::from_secs(5);
 const MAX_DOCUMENT_BYTES: usize = 256 << 10;
 
@@ -27,7 +27,8 @@ struct Configuration {
     jwks_uri: String,
 }
 
-/// Whoever could change a response could issue tokens.
+/// Parses a URL, and requires HTTPS except on loopback. Anyone who could alter a provider's
+/// response could forge tokens.
 pub(crate) fn secure_url(text: &str) -> Result<Url, String> {
     let url = parse_url(text, ["http", "https"])?;
     if url.scheme() == "https" || url.host_str().is_some_and(is_loopback) {
@@ -60,7 +61,8 @@ async fn discover(provider: &Provider) -> Result<KeySet, String> {
     }
     let json = get(provider, &keys_url).await?;
     KeySet::parse(&json).or_else(|cause| {
-        // Anything else may be a proxy's error page, which withdraws no key.
+        // A response that is not a key set may be a proxy's error page, which must not revoke any
+        // key.
         if !serde_json::from_slice::<Value>(&json).is_ok_and(|it| it.get("keys").is_some()) {
             return Err(cause);
         }
@@ -72,7 +74,7 @@ async fn discover(provider: &Provider) -> Result<KeySet, String> {
     })
 }
 
-/// It follows no redirect.
+/// Fetches a document from the provider, without following redirects.
 async fn get(provider: &Provider, url: &Url) -> Result<Bytes, String> {
     let certificates = provider.certificates.as_deref().filter(|_| url.scheme() == "https");
     let request = Request::get(url.as_str())

@@ -1,4 +1,5 @@
-//! A gateway's copy of each provider's keys. It follows their rotation, and outlasts an outage.
+//! A gateway's cache of each identity provider's signing keys. It follows key rotation, and keeps
+//! working while a provider is down.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -12,19 +13,20 @@ use crate::{
     metadata::identity::Provider,
 };
 
-/// A withdrawn key is accepted for this long.
+/// The age at which cached keys are fetched again. A key that the provider has withdrawn is
+/// accepted for up to this long.
 const REFRESH_AFTER: Duration = Duration::from_secs(10 * 60);
-/// Anyone can send a token with an unknown key id.
+/// The minimum time between fetches, because anyone can send a token with an unknown key id.
 const MIN_INTERVAL: Duration = Duration::from_secs(10);
-/// While the provider is unreachable.
+/// How long cached keys stay in use while the provider is unreachable.
 const KEEP_FOR: Duration = Duration::from_secs(24 * 3_600);
 
-/// By the issuer's URL.
+/// The cached signing keys of identity providers, by issuer URL.
 #[derive(Default)]
 pub struct KeyCache(Mutex<HashMap<String, Arc<Entry>>>);
 
 struct Entry {
-    /// The provider's id and certificates. What was fetched under others does not count.
+    /// The provider's id and CA certificates. If either changes, the cached keys are discarded.
     trust: (u64, Option<String>),
     fetching: Semaphore,
     state: Mutex<State>,
@@ -34,12 +36,12 @@ struct Entry {
 struct State {
     keys: Option<(BootTime, Arc<KeySet>)>,
     attempted_at: Option<BootTime>,
-    /// Of the last attempt.
+    /// Why the last fetch failed.
     failure: Option<String>,
 }
 
 impl State {
-    /// The keys, if they include this one and are no older than `max_age`.
+    /// Returns the cached keys if they include `key_id` and are younger than `max_age`.
     fn with_key(
         &self,
         key_id: Option<&str>,
@@ -52,7 +54,8 @@ impl State {
 }
 
 impl KeyCache {
-    /// The keys for a token. They lack its key only if the provider does too.
+    /// Returns the provider's keys for verifying `token`, fetching them if necessary. They lack the
+    /// token's key only if the last fetch did not return it either.
     pub async fn keys(
         &self,
         provider: &Provider,
@@ -65,9 +68,10 @@ impl KeyCache {
         let entry = self.entry(provider);
         let key_id = token.key_id.as_deref();
         let cached = |max_age| entry.state.lock().with_key(key_id, clock.boot(), max_age);
-        // A provider that hangs delays one request, and those that have no other way.
+        // While a fetch is running, use older keys, so that a provider that hangs delays only that
+        // request and those whose key is not cached.
         let is_busy = entry.fetching.available_permits() == 0;
-        // Some providers give a new key the id of the old one.
+        // Check the signature too, because some providers give a new key the id of the old one.
         if let Some(keys) = cached(if is_busy { KEEP_FOR } else { REFRESH_AFTER })
             && token.is_signed_by(&keys)
         {
@@ -109,7 +113,7 @@ impl Entry {
             if state.attempted_at.is_some_and(|at| now.since(at) < MIN_INTERVAL) {
                 return Ok(());
             }
-            // That stays if the client leaves meanwhile.
+            // This failure stays in place if the client disconnects during the fetch.
             (state.attempted_at, state.failure) =
                 (Some(now), Some("the last attempt was cancelled".to_owned()));
         }

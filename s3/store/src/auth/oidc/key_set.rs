@@ -1,4 +1,5 @@
-//! A provider's public keys, from a JWK set (RFC 7517), and the signatures that they verify. Pure.
+//! Parses a provider's public keys from a JWK set (RFC 7517), and verifies signatures with them.
+//! This file does no I/O.
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD as BASE64};
 use p521::ecdsa::{self, signature::Verifier};
@@ -6,7 +7,8 @@ use ring::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey};
 use serde::Deserialize;
 use serde_json::Value;
 
-/// A token without a key id is tried with each.
+/// The maximum number of keys in a set, because a token without a key id is tried against each of
+/// them.
 const MAX_KEYS: usize = 100;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Deserialize)]
@@ -26,7 +28,7 @@ pub struct KeySet(Vec<Key>);
 #[derive(Debug)]
 struct Key {
     id: Option<String>,
-    /// None if the provider does not say.
+    /// The algorithm that the key is restricted to, or `None` if the provider does not say.
     algorithm: Option<Algorithm>,
     material: Material,
 }
@@ -34,7 +36,7 @@ struct Key {
 #[derive(Debug)]
 enum Material {
     Rsa(RsaPublicKeyComponents<Vec<u8>>),
-    /// An uncompressed point, and the algorithm of its curve.
+    /// An elliptic curve key: its uncompressed point, and the algorithm for its curve.
     Ec(Vec<u8>, Algorithm),
 }
 
@@ -53,7 +55,8 @@ struct Jwk {
 }
 
 impl KeySet {
-    /// Skips the keys that are for encryption or for other algorithms, as the RFC demands.
+    /// Parses a JWK set. Keys for encryption or for unsupported algorithms are skipped, as the RFC
+    /// demands.
     pub fn parse(json: &[u8]) -> Result<Self, String> {
         let document: Value = serde_json::from_slice(json).unwrap_or_default();
         let keys = document.get("keys").and_then(Value::as_array);
@@ -101,7 +104,7 @@ impl KeySet {
 impl Jwk {
     fn into_key(self) -> Option<Key> {
         let bytes = |text: Option<String>| BASE64.decode(text?.trim_end_matches('=')).ok();
-        // Some providers keep the zero that makes a number positive.
+        // Some providers keep the leading zero byte of a signed big integer.
         let number = |text| Some(bytes(text)?.into_iter().skip_while(|byte| *byte == 0).collect());
         let point = || Some([vec![4], bytes(self.x)?, bytes(self.y)?].concat());
         let material = match (&*self.kty, self.crv.as_deref()) {
@@ -118,14 +121,14 @@ impl Jwk {
     }
 }
 
-/// `ring` lacks this curve.
+/// Verifies an ES512 signature with another crate, because `ring` lacks the curve P-521.
 fn verify_p521(point: &[u8], message: &[u8], signed: &[u8]) -> Result<(), ecdsa::Error> {
     ecdsa::VerifyingKey::from_sec1_bytes(point)?
         .verify(message, &ecdsa::Signature::from_slice(signed)?)
 }
 
 impl Material {
-    /// The modulus or the point.
+    /// Returns the bytes that identify the key: its RSA modulus or its curve point.
     fn bytes(&self) -> &[u8] {
         match self {
             Self::Rsa(key) => &key.n,

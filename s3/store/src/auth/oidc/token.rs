@@ -1,4 +1,5 @@
-//! An identity token (RFC 7519): its signature and its lifetime. Pure.
+//! Parses an identity token (a JWT, RFC 7519), and verifies its signature and lifetime. This file
+//! does no I/O.
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD as BASE64};
 use serde::Deserialize;
@@ -13,12 +14,13 @@ use crate::{
     metadata::identity::Provider,
 };
 
-/// As on AWS.
+/// The maximum size of an identity token, as on AWS.
 const MAX_BYTES: usize = 20_000;
-/// For clocks that differ.
+/// The clock skew that is tolerated when a token's lifetime is checked.
 const LEEWAY_SECS: f64 = 60.0;
 
-/// Nothing in it is authentic yet. Keys and URLs in its header are never used.
+/// A parsed identity token that has not been verified, so nothing in it can be trusted yet. Keys
+/// and URLs in its header are never used.
 pub struct Token<'a> {
     algorithm: Algorithm,
     pub key_id: Option<String>,
@@ -84,7 +86,8 @@ impl<'a> Token<'a> {
         self.claims.get(claim).map(secs).transpose()
     }
 
-    /// `provider` is that of the issuer, and `keys` are its keys.
+    /// Verifies the token's signature, lifetime and audience. `provider` must be the token's
+    /// issuer, and `keys` that provider's keys.
     pub fn verify(self, provider: &Provider, keys: &KeySet, now_secs: u64) -> Result<Verified> {
         let key_id = self.key_id.as_deref();
         if !keys.has(key_id) {

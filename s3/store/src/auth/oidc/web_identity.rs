@@ -1,4 +1,5 @@
-//! From an identity token to what a role's session keeps of it.
+//! Verifies an identity token, and derives the claims and groups that a role's session keeps from
+//! it.
 
 use std::collections::BTreeMap;
 
@@ -17,9 +18,10 @@ use crate::{
     },
 };
 
-/// A session's token lists its groups.
+/// The maximum number of groups that a session can join, because its session token lists them.
 const MAX_GROUPS: usize = 32;
-/// OpenID Connect's limit for `sub`. These claims travel with every request.
+/// The maximum size of a claim that a session keeps, because those travel with every request. It is
+/// OpenID Connect's limit for `sub`.
 const MAX_CLAIM_BYTES: usize = 255;
 const GROUPS_PER_READ: usize = 200;
 
@@ -48,7 +50,8 @@ impl WebIdentity {
         Ok(Self { provider_name, provider, token })
     }
 
-    /// The values of the condition keys `jwt:NAME`.
+    /// Returns the claims that a session keeps, which are the values of the condition keys
+    /// `jwt:NAME`.
     pub fn session_claims(&self) -> Result<BTreeMap<String, String>> {
         let mut claims = BTreeMap::new();
         for name in
@@ -64,7 +67,8 @@ impl WebIdentity {
                 );
                 return Err(invalid(rule));
             }
-            // As a variable in a resource, `alice/x` would reach into the prefix of `alice`.
+            // Drop values with a slash: as a variable in a resource, `alice/x` would reach into the
+            // prefix of `alice`.
             if name == "sub" || !value.contains('/') {
                 claims.insert(name.to_owned(), value.to_owned());
             }
@@ -72,7 +76,8 @@ impl WebIdentity {
         Ok(claims)
     }
 
-    /// Those that the token has, but that [`Self::session_claims`] leaves out.
+    /// Returns the names of the session claims that the token has, but that
+    /// [`Self::session_claims`] omits.
     pub fn withheld_claims(&self) -> Result<Vec<&'static str>> {
         let kept = self.session_claims()?;
         let is_sent = |name: &str| {
@@ -85,7 +90,8 @@ impl WebIdentity {
             .collect())
     }
 
-    /// For the log, where an administrator finds the names to map. Empty if the role makes no use of groups.
+    /// Describes the token's groups and the local groups that it joins, so that an administrator
+    /// can find the names to map in the log. The text is empty if the role does not use groups.
     pub fn describe_groups(&self, role: &Entity, joined: &Memberships) -> String {
         let Some(claim) = group_mapping::claim(role) else { return String::new() };
         let theirs = Vec::from_iter(self.token.values(claim));
@@ -93,10 +99,10 @@ impl WebIdentity {
         format!("; its claim {claim:?} has {theirs:?}, so it joins the groups {ours:?}")
     }
 
-    /// The existing groups that the role maps the token's to.
+    /// Returns the existing local groups to which the role maps the token's groups.
     pub async fn groups(&self, store: &Store, role: &Entity) -> Result<Memberships> {
         let Some(claim) = group_mapping::claim(role) else { return Ok(Memberships::new()) };
-        // One of them may deny.
+        // Refuse the token if its groups are unknown, because one of them might have a Deny.
         if let Some(cause) = self.token.unusable.get(claim) {
             return Err(invalid(format_args!("the claim {claim:?} {cause}")));
         }

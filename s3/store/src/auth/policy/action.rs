@@ -8,7 +8,7 @@ use crate::metadata::{
     permissions::Permission::{self, All, Read, Write},
 };
 
-/// The ACL that can grant an action, and the permission that it must have.
+/// Which ACL can grant an action, and the permission that the ACL must contain.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AclNeed {
     Never,
@@ -16,7 +16,7 @@ pub enum AclNeed {
     Object(AclPermission),
 }
 
-/// The kind of resource that an action takes.
+/// The kind of resource that an action applies to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Target {
     Service,
@@ -27,7 +27,7 @@ pub enum Target {
     Role,
     Policy,
     Provider,
-    /// Only the resource `*` names it.
+    /// The cluster itself, which only the resource `*` matches.
     Cluster,
 }
 
@@ -66,7 +66,7 @@ macro_rules! actions {
                 }
             }
 
-            /// The weakest built-in permission that allows it.
+            /// The weakest built-in permission that allows this action.
             pub fn permission(self) -> Permission {
                 match self {
                     $($(Self::$action => $permission,)*)*
@@ -172,7 +172,7 @@ actions! {
     "sts" User {
         AssumeRole All Never,
     }
-    // These and all that follow need feature level 4.
+    // This action and all that follow need feature level 4.
     "sts" Role {
         AssumeRoleWithWebIdentity All Never,
     }
@@ -254,28 +254,28 @@ actions! {
 }
 
 impl Action {
-    /// Names are not case-sensitive.
+    /// Finds the action with this name, such as `s3:GetObject`, ignoring case.
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.iter().copied().find(|action| action.name().eq_ignore_ascii_case(name))
     }
 
-    /// Whether a bucket's owner and policy have a say in it.
+    /// Whether this is an `s3:` action. Only those are subject to a bucket's ownership and policy.
     pub fn is_s3(self) -> bool {
         self.name().starts_with("s3:")
     }
 
-    /// Whether it changes nothing.
+    /// Whether the action is read-only.
     pub fn is_read(self) -> bool {
         let starts = ["s3:Get", "s3:List", "iam:Get", "iam:List", "admin:ServerInfo"];
         starts.iter().any(|start| self.name().starts_with(start))
     }
 
-    /// Whether it changes identities, keys or their policies.
+    /// Whether the action changes identities, access keys or their policies.
     pub fn changes_identities(self) -> bool {
         self.name().starts_with("iam:") && !self.is_read()
     }
 
-    /// Whether it lists all of a kind, so that its resource is `KIND/*`.
+    /// Whether the action lists all identities of one kind, so that its resource is `KIND/*`.
     pub fn lists_identities(self) -> bool {
         matches!(
             self,
@@ -301,7 +301,8 @@ impl Action {
         )
     }
 
-    /// Whether its decision sees the tags and the ACL of the version that it acts on.
+    /// Whether the access decision for this action sees the tags and the ACL of the existing object
+    /// version.
     pub(crate) fn has_existing_object(self) -> bool {
         self.target() == Target::Object
             && !matches!(
@@ -315,7 +316,8 @@ impl Action {
             )
     }
 
-    /// The action that applies instead when a request names a version.
+    /// Returns the variant of this action for a specific version, such as GetObjectVersion, if the
+    /// request has a version id. Otherwise returns the action itself.
     pub fn on_version(self, version_id: Option<&str>) -> Self {
         match self {
             _ if version_id.is_none() => self,

@@ -15,12 +15,13 @@ const WORD_BITS: usize = u64::BITS as usize;
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct ActionSet([u64; Action::ALL.len().div_ceil(WORD_BITS)]);
 
-/// The names in one policy, so that each is expanded once.
+/// A cache of the action names in one policy, so that the wildcards of each are expanded only once.
 #[derive(Default)]
 pub(super) struct Expansions(HashMap<String, ActionSet>);
 
 impl Expansions {
-    /// The actions that a name with wildcards means. Names are not case-sensitive.
+    /// Returns the actions that a name matches. The name may contain wildcards, and its case is
+    /// ignored.
     pub(super) fn expand(&mut self, name: &str) -> ActionSet {
         *self.0.entry(name.to_ascii_lowercase()).or_insert_with_key(|name| {
             let pattern = Pattern::wildcards(name);
@@ -35,7 +36,8 @@ impl Expansions {
     }
 }
 
-/// A bit for each byte that is no wildcard. A pattern matches only names that have all of its bits.
+/// Returns a bit set of the bytes in `name`, excluding wildcards. This is a quick filter: a pattern
+/// can match only names that have all of its bits.
 fn alphabet(name: &str) -> u128 {
     let literal = name.bytes().filter(|byte| !matches!(byte, b'*' | b'?'));
     literal.fold(0, |bits, byte| bits | 1 << byte.min(127))

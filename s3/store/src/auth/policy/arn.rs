@@ -1,6 +1,8 @@
-//! The names of resources. A cluster is one account, so the account in a policy's ARNs is not compared.
+//! Formats and parses ARNs. A cluster is one account, so the account id in a policy's ARNs is
+//! ignored.
 //!
-//! As a principal, a user has its plain name, and a role or a provider has the resource of its ARN: `role/NAME`.
+//! A user's principal name is its plain name. That of a role or a provider is the resource part of
+//! its ARN, such as `role/NAME`.
 
 use crate::metadata::identity::IdentityKind;
 
@@ -26,7 +28,7 @@ pub fn user_arn(name: &str) -> String {
     iam_arn(IdentityKind::User, name)
 }
 
-/// None unless it is an ARN of this kind.
+/// Returns the name in an IAM ARN, or `None` unless the ARN is of this kind.
 pub fn name_in_arn(kind: IdentityKind, arn: &str) -> Option<&str> {
     split_iam(arn)?.1.strip_prefix(resource_prefix(kind))
 }
@@ -38,7 +40,7 @@ pub(crate) fn principal_name(kind: IdentityKind, name: &str) -> String {
     }
 }
 
-/// The kind and the plain name of a principal.
+/// Splits a principal name, such as `role/NAME`, into its kind and its plain name.
 pub fn split_principal(name: &str) -> (IdentityKind, &str) {
     let split = |kind| Some((kind, name.strip_prefix(resource_prefix(kind))?));
     split(IdentityKind::Role)
@@ -46,12 +48,13 @@ pub fn split_principal(name: &str) -> (IdentityKind, &str) {
         .unwrap_or((IdentityKind::User, name))
 }
 
-/// The account and the resource of an IAM ARN.
+/// Splits an IAM ARN into its account and its resource.
 pub(super) fn split_iam(text: &str) -> Option<(&str, &str)> {
     text.strip_prefix(IAM_ARN)?.split_once(':')
 }
 
-/// None unless it is the ARN of identities.
+/// Rewrites an IAM ARN to use this cluster's account id. Returns `None` unless it is the ARN of an
+/// identity, or a pattern for identities.
 pub(super) fn in_own_account(text: &str) -> Option<String> {
     let (_, resource) = split_iam(text)?;
     let is_known =

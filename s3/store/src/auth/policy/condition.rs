@@ -16,22 +16,25 @@ use super::{
 };
 use crate::protocol::sha256::Sha256;
 
-/// A number with more digits may need arbitrary precision to be parsed.
+/// The most digits of a number that is cheap to parse. A longer one may need arbitrary precision,
+/// and is charged more work.
 const MAX_FAST_DIGITS: usize = 19;
 
-/// One key under one operator. It holds if any of its operands matches, or for a negated operator none.
+/// One condition key tested by one operator. The condition holds if any operand matches, or, for a
+/// negated operator, if none does.
 #[derive(Debug)]
 pub(super) struct Condition {
     pub(super) key: Key,
-    /// As it was written.
+    /// The condition key as the policy spells it.
     pub(super) key_name: String,
     test: Test,
     is_negated: bool,
     /// The result if the request lacks the key.
     pub(super) if_absent: bool,
-    /// For a key with several values: whether all must pass, instead of any.
+    /// Whether all values of a multivalued key must pass the test, instead of at least one.
     needs_all: bool,
-    /// Identifies it, if its result is the same in all decisions of a request.
+    /// The key under which the result is cached. It is set only if the result is the same in every
+    /// decision of a request.
     digest: Option<u128>,
 }
 
@@ -40,18 +43,19 @@ enum Test {
     Like(Vec<Pattern>),
     EqualsIgnoringCase(Vec<Pattern>),
     Number(Comparison, Vec<f64>),
-    /// In seconds since 1970.
+    /// A comparison of dates, whose operands are in seconds since 1970.
     Date(Comparison, Vec<f64>),
     Address(Vec<IpNet>),
-    /// Every value has this result.
+    /// The `Null` operator, with its result for any key that is present.
     Present(bool),
 }
 
 type Comparison = fn(Ordering) -> bool;
 
 impl Condition {
-    /// Of a tag that has several values, all must pass for a statement to allow, and any for it to deny.
-    /// The keys that begin with `issuer` are claims.
+    /// Parses one condition. If a tag has several values and there is no quantifier, all of them
+    /// must pass in an Allow statement, and any one in a Deny. A key that begins with `issuer`
+    /// names a token claim.
     pub(super) fn parse(
         operator: &str,
         key: &str,
@@ -67,7 +71,7 @@ impl Condition {
         let claim = issuer.and_then(|issuer| claim_in(key, issuer));
         let parsed_key =
             claim.map_or_else(|| Key::parse(key), |it| Ok(Key::Claim(it.to_owned())))?;
-        // A token is meant for each of its audiences.
+        // One matching audience suffices, because a token is valid for each of its audiences.
         let is_audience = claim.is_some_and(|claim| claim.eq_ignore_ascii_case("aud"));
         let needs_all_by_default = is_in_allow && (!is_audience || name.contains("Not"));
         let is_constant =
@@ -105,7 +109,7 @@ impl Condition {
     }
 
     pub(super) fn holds(&self, query: &Query<'_>) -> bool {
-        // A service account of the root key is tested under two names.
+        // Do not cache for a service account of the root key, which is tested under two names.
         query.work.spend(10)
             && match self.digest.filter(|_| query.service_account.is_none()) {
                 Some(digest) => query.work.cached(digest, || self.evaluate(query)),
@@ -140,7 +144,7 @@ impl Condition {
         }
     }
 
-    /// Whether an empty value may have another result than none.
+    /// Whether the condition may give different results for an empty value and for an absent key.
     pub(super) fn tells_empty_from_absent(&self) -> bool {
         let is_empty = |it: &Pattern| !it.has_literal();
         matches!(self.test, Test::Present(_))
@@ -148,7 +152,7 @@ impl Condition {
             || self.patterns().iter().any(is_empty)
     }
 
-    /// Its key, and those of its variables.
+    /// Returns the condition's key, and the keys of the variables in its operands.
     pub(super) fn keys(&self) -> impl Iterator<Item = &Key> {
         self.patterns().iter().flat_map(Pattern::variables).chain([&self.key])
     }
@@ -160,7 +164,8 @@ impl Condition {
         }
     }
 
-    /// Whether it holds only if the key is present, and has a text that it names at least in part.
+    /// Whether the condition holds only if the key is present and contains some literal text that
+    /// the condition specifies.
     pub(super) fn requires_text(&self) -> bool {
         let patterns = self.patterns();
         !self.is_negated
@@ -169,7 +174,8 @@ impl Condition {
             && patterns.iter().all(Pattern::has_literal)
     }
 
-    /// Whether only fixed users or a limited network can meet it, which makes a statement not public.
+    /// Whether only specific users or a limited network can meet the condition, which keeps its
+    /// statement from counting as public.
     pub(super) fn limits_callers(&self) -> bool {
         let is_limited = |net: &IpNet| net.prefix_len() >= net.max_prefix_len() / 4;
         let is_fixed = match (&self.key, &self.test) {
@@ -214,7 +220,7 @@ impl Test {
     }
 }
 
-/// The claim that a key `ISSUER:CLAIM` names.
+/// Returns the claim that a condition key of the form `ISSUER:CLAIM` names.
 fn claim_in<'a>(key: &'a str, issuer: &str) -> Option<&'a str> {
     let (start, rest) = key.split_at_checked(issuer.len())?;
     rest.strip_prefix(':').filter(|_| start.eq_ignore_ascii_case(issuer))
@@ -226,7 +232,8 @@ fn digest(text: &str) -> u128 {
         .fold(0, |number, byte| number << 8 | u128::from(*byte))
 }
 
-/// None for an unknown operator. A negated operator gets the test of its positive form.
+/// Parses an operator and its operands, or returns `None` for an unknown operator. A negated
+/// operator gets the test of its positive form.
 fn parse_test(operator: &str, operands: &[String]) -> Result<Option<Test>, String> {
     let patterns = |wildcards| {
         operands.iter().map(|text| Pattern::parse(text, wildcards)).collect::<Result<_, _>>()
@@ -287,7 +294,8 @@ fn parse_number(text: &str) -> Option<f64> {
     text.parse().ok().filter(|number: &f64| number.is_finite())
 }
 
-/// Seconds since 1970, a time with its offset, or a day.
+/// Parses a date to seconds since 1970. The text is such a number, a timestamp with its offset, or
+/// a calendar day.
 fn parse_date(text: &str) -> Option<f64> {
     let as_time = || {
         let time = OffsetDateTime::parse(text, &Rfc3339);

@@ -1,6 +1,7 @@
-//! A whole policy, and the rules that depend on what it is attached to.
+//! A whole policy document, and the rules that depend on what it is attached to.
 //!
-//! Stored policies are parsed here, so whatever a release has accepted must parse. See `validation` for new ones.
+//! Stored policies are parsed here, so whatever any release has accepted must still parse. Stricter
+//! rules for new policies belong in `validation`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,31 +19,33 @@ use super::{
 };
 use crate::metadata::{generations::Bindings, identity::Dialect};
 
-/// As for a bucket policy on AWS.
+/// The maximum size of a policy document, which is AWS's limit for a bucket policy.
 pub const MAX_POLICY_BYTES: usize = 20 << 10;
 const VERSION: &str = "2012-10-17";
-/// It has no variables.
+/// The older version of the policy language, which has no variables.
 const OLD_VERSION: &str = "2008-10-17";
 
 #[derive(Debug)]
 pub struct Policy {
     pub(super) statements: Vec<Statement>,
-    /// The position of each statement with that of its resource, by the resource's literal start.
+    /// An index of the statements' resource patterns by literal prefix. Each entry is the position
+    /// of a statement, and that of the resource within it.
     resources: PrefixIndex<(usize, usize)>,
-    /// Those that any statement covers.
+    /// The actions that at least one statement covers.
     actions: ActionSet,
     pub dialect: Dialect,
-    /// Of its principals.
+    /// The principal generation that each principal name in the policy refers to.
     bindings: Bindings,
 }
 
 impl Policy {
-    /// The policy of a user, a group, a role or a session.
+    /// Parses the inline policy of a user, group or role, or a session policy.
     pub(crate) fn for_identity(text: &str) -> Result<Self, String> {
         Self::in_dialect(text, Dialect::Aws)
     }
 
-    /// The same for a managed policy, or that of an access key.
+    /// Parses an identity policy written in `dialect`, such as a managed policy or an access key's
+    /// policy.
     pub fn in_dialect(text: &str, dialect: Dialect) -> Result<Self, String> {
         Self::parse(text, dialect, |members, position, expansions| {
             let members = match dialect {
@@ -60,7 +63,7 @@ impl Policy {
         Self::for_bucket_in(text, bucket, Dialect::Aws)
     }
 
-    /// `dialect` is the store's.
+    /// Parses a bucket policy. `dialect` must be the store's dialect.
     pub fn for_bucket_in(text: &str, bucket: &str, dialect: Dialect) -> Result<Self, String> {
         let arn = format!("{S3_ARN}{bucket}");
         let is_in_bucket = |pattern: &Pattern| match pattern.literal_start().strip_prefix(&arn) {
@@ -85,7 +88,8 @@ impl Policy {
         })
     }
 
-    /// `parse_statement` gets each statement with its position, and may find that it has no effect.
+    /// Parses a policy document. `parse_statement` gets each statement with its position, and
+    /// returns `None` for a statement that has no effect.
     pub(super) fn parse(
         text: &str,
         dialect: Dialect,
@@ -148,9 +152,11 @@ impl Policy {
         }
     }
 
-    /// The first Deny statement that applies, or else the first Allow statement that does and may grant.
+    /// Returns the statement that decides the query: the first applicable Deny, or else the first
+    /// applicable Allow for which `may_grant` is true.
     ///
-    /// The result means nothing if the query's work is aborted afterwards.
+    /// The result is meaningless if `query.work` reports afterwards that the evaluation was
+    /// aborted.
     pub(crate) fn deciding(
         &self,
         query: &Query<'_>,
@@ -168,7 +174,8 @@ impl Policy {
         query: &Query<'_>,
         may_decide: &dyn Fn(&Statement) -> bool,
     ) -> Option<&Statement> {
-        // MinIO changes an existing object's retention only for a signed request, whatever the bucket's policy.
+        // MinIO changes an existing object's retention only for a signed request, whatever the
+        // bucket's policy says.
         if query.user.is_none()
             && query.action == Action::PutObjectRetention
             && query.on_minio == OnMinio::Usual
@@ -188,7 +195,7 @@ impl Policy {
         let ask = |action: Action, counts: &dyn Fn(&Statement) -> bool| {
             query.work.spend(20 + query.arn.len() / 8);
             let arn = query.on_minio.arn_for(action, query.arn);
-            // Each action there has the condition keys of its variant for versions.
+            // On MinIO, each action also has the condition keys of its variant for versions.
             let keys_of = action.on_version(Some(""));
             let counts = |it: &Statement| counts(it) && may_decide(it);
             self.first_applying(action, &Query { action: keys_of, arn: &arn, ..*query }, counts)
@@ -202,7 +209,8 @@ impl Policy {
         let by_own_name = match action {
             Action::ListBucketVersions => ask(action, &|_| true),
             Action::DeleteObjectVersion => ask(action, &denies),
-            // MinIO refuses a policy that spells such an action out, so it was written for this store.
+            // MinIO refuses a policy that names such an action explicitly, so a policy that does
+            // was written for this store.
             _ if minio_actions::substitute(action).is_some() => {
                 ask(action, &|it| it.spells_out(action))
             }
@@ -211,7 +219,8 @@ impl Policy {
         by_counterpart.into_iter().chain(by_own_name).min_by_key(|statement| statement.effect)
     }
 
-    /// Among the statements that cover `action` and count, with Deny statements first.
+    /// Returns the first applicable statement that covers `action` and for which `counts` is true.
+    /// Deny statements take precedence.
     fn first_applying(
         &self,
         action: Action,
@@ -241,19 +250,20 @@ impl Policy {
         found.map(|(_, position)| &self.statements[position])
     }
 
-    /// The users, roles and providers that it names.
+    /// Returns the users, roles and providers that the policy names as principals.
     pub(crate) fn principals(&self) -> Vec<&str> {
         let names = self.statements.iter().flat_map(Statement::principal_names);
         let names: BTreeSet<_> = names.filter(|name| *name != "*").collect();
         names.into_iter().collect()
     }
 
-    /// Whether it names a deleted principal whose name this one has now.
+    /// Whether the policy names an earlier, deleted principal that had the same name as this one.
     pub(crate) fn names_predecessor(&self, name: &str, generation: u64) -> bool {
         self.bindings.is_successor(name, generation) && self.principals().contains(&name)
     }
 
-    /// For an edit of `old`. A name whose statements stay as they were keeps meaning the same principal.
+    /// Adjusts `bindings` for this policy, which is an edit of `old`. A name that gains no new or
+    /// changed statement keeps referring to the same principal as in `old`.
     pub fn keep_bindings_of(&self, old: &Self, bindings: &mut Bindings) {
         let about = |policy: &Self, name: &str| {
             let names_it = |it: &&Statement| it.principal_names().any(|it| it == name);
@@ -271,18 +281,19 @@ impl Policy {
         self.statements.iter().any(|it| it.effect == Effect::Allow)
     }
 
-    /// Whether an Allow statement covers the action, on whatever resource.
+    /// Whether any Allow statement covers the action, on any resource.
     pub fn may_allow(&self, action: Action) -> bool {
         self.statements.iter().any(|it| it.effect == Effect::Allow && it.actions.contains(action))
     }
 
-    /// The users and roles that its Deny statements name.
+    /// Returns the users and roles that the policy's Deny statements name.
     pub fn denied_users(&self) -> BTreeSet<&str> {
         let denying = self.statements.iter().filter(|it| it.effect == Effect::Deny);
         denying.flat_map(Statement::principal_names).filter(|name| *name != "*").collect()
     }
 
-    /// Whether both have the same statements, in whatever order and spelling.
+    /// Whether both policies have the same dialect and statements, ignoring order, spelling and
+    /// principals.
     pub fn is_equivalent(&self, other: &Self) -> bool {
         let meanings = |policy: &Self| {
             policy.statements.iter().map(Statement::meaning).collect::<BTreeSet<_>>()

@@ -1,10 +1,12 @@
-//! The actions of AWS and MinIO that no request needs here. Published policies name them.
+//! The actions of AWS and MinIO that no request to this store needs. They are recognized because
+//! published policies name them.
 
 use std::sync::LazyLock;
 
 use super::{action::Action, pattern::Pattern};
 
-/// Gateways of feature level 2 cannot load a policy with any other, so this list never grows.
+/// The unimplemented actions that gateways at feature level 2 accept. They cannot load a policy
+/// with any other, so this list must never grow.
 const SINCE_LEVEL_2: &str = "
     ForceDeleteBucket GetAccelerateConfiguration GetAnalyticsConfiguration
     GetBucketLogging GetBucketRequestPayment
@@ -16,7 +18,8 @@ const SINCE_LEVEL_2: &str = "
     PutInventoryConfiguration PutMetricsConfiguration ReplicateDelete
     ReplicateObject ReplicateTags RestoreObject";
 
-/// The rest of AWS's service authorization reference, and of MinIO's list.
+/// The remaining unimplemented actions from AWS's service authorization reference and from MinIO's
+/// list. They need feature level 3.
 const SINCE_LEVEL_3: &str = "
     AllowVendedLogDeliveryForResource AssociateAccessGrantsIdentityCenter CreateAccessGrant
     CreateAccessGrantsInstance CreateAccessGrantsLocation CreateAccessPoint
@@ -53,10 +56,11 @@ const SINCE_LEVEL_3: &str = "
     UpdateBucketMetadataJournalTableConfiguration UpdateJobPriority UpdateJobStatus
     UpdateObjectEncryption UpdateStorageLensGroup";
 
-/// AWS's managed policies for S3 name this service too.
+/// The prefix of Object Lambda's actions, which AWS's managed policies for S3 also name.
 const OBJECT_LAMBDA: &str = "s3-object-lambda:";
 
-/// These are named after an implemented operation, which needs another action.
+/// Actions that are named after an implemented operation but do not control it, each with the
+/// action that does.
 pub(super) const MISLEADING: [(&str, Action); 3] = [
     ("s3:DeleteBucketCors", Action::PutBucketCORS),
     ("s3:DeleteBucketOwnershipControls", Action::PutBucketOwnershipControls),
@@ -77,7 +81,8 @@ static LOWERCASE_NAMES: LazyLock<Vec<(String, Listed)>> = LazyLock::new(|| {
     earlier.chain(entries(SINCE_LEVEL_3, Listed::SinceLevel3)).collect()
 });
 
-/// The earliest list with an action that a name with wildcards means.
+/// Returns the earliest list of unimplemented actions that has a match for `name`, which may
+/// contain wildcards.
 pub(super) fn find(name: &str) -> Option<Listed> {
     let name = name.to_ascii_lowercase();
     if name.starts_with(OBJECT_LAMBDA) {

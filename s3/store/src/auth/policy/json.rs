@@ -1,10 +1,11 @@
-//! Reads a policy's JSON strictly: nothing in it may be dropped unseen.
+//! Parses a policy's JSON strictly, so that no element is silently ignored.
 
 use std::{collections::BTreeMap, fmt};
 
 use serde::de::{self, Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 
-/// Numbers and booleans mean the same as their text.
+/// A JSON value in a policy. Numbers and booleans are converted to text, which means the same in a
+/// policy.
 pub(super) enum Json {
     Text(String),
     List(Vec<Json>),
@@ -28,7 +29,7 @@ impl Json {
         }
     }
 
-    /// A single value stands for a list of one.
+    /// Converts the value to a non-empty list. A single value counts as a list of one.
     pub(super) fn into_list(self, name: &str) -> Result<Vec<Self>, String> {
         match self {
             Self::List(items) if items.is_empty() => Err(format!("{name} must not be empty")),
@@ -42,7 +43,7 @@ impl Json {
     }
 }
 
-/// Refuses the members that a parser has left.
+/// Fails if any member is left after a parser has removed those that it knows.
 pub(super) fn refuse_remaining(members: &Members) -> Result<(), String> {
     members.keys().next().map_or(Ok(()), |name| Err(format!("the element {name:?} is unknown")))
 }

@@ -11,7 +11,7 @@ use crate::metadata::rows::Tags;
 /// The `aws:userid` of an unsigned request.
 pub(super) const ANONYMOUS_USER_ID: &str = "anonymous";
 
-/// The headers that are condition keys, as `s3:NAME`.
+/// The request headers that policies can test, as the condition keys `s3:NAME`.
 pub const HEADERS: &[&str] = &[
     "if-match",
     "if-none-match",
@@ -41,10 +41,11 @@ pub enum Key {
     UserId,
     PrincipalArn,
     PrincipalType,
-    /// Of a role's session.
+    /// The time at which a role's session was issued.
     TokenIssueTime,
     SessionClaim(&'static str),
-    /// In a trust policy, a claim of the identity token, as the policy spells it. Its case is ignored.
+    /// A claim of the identity token, for use in a trust policy. The name is as the policy spells
+    /// it, and its case is ignored.
     Claim(String),
     SourceIp,
     SecureTransport,
@@ -55,10 +56,11 @@ pub enum Key {
     AuthType,
     SignatureVersion,
     VersionId,
-    /// A parameter of a listing.
+    /// A query parameter of a listing, such as `prefix`.
     Parameter(&'static str),
     Header(&'static str),
-    /// Whether the request makes an object exist, unlike the earlier requests of a multipart upload.
+    /// Whether the request creates an object, which the earlier requests of a multipart upload do
+    /// not.
     CreatesObject,
     ExistingTag(String),
     RequestTag(String),
@@ -70,7 +72,8 @@ pub enum Key {
 }
 
 impl Key {
-    /// Names are not case-sensitive, and neither is that of a tag when it is looked up.
+    /// Parses the name of a condition key, ignoring case. A tag's name keeps its case here, but is
+    /// also matched without regard to case.
     pub fn parse(text: &str) -> Result<Self, String> {
         let (name, tag) =
             text.split_once('/').map_or((text, None), |(name, tag)| (name, Some(tag)));
@@ -114,8 +117,9 @@ impl Key {
         })
     }
 
-    /// A request may need several actions. Each has only the keys that describe it, so that the headers of a
-    /// copy's target do not decide about reading its source.
+    /// Whether this condition key exists in the decision for `action`. A request may need several
+    /// actions, and each sees only the keys that describe it, so that the headers for a copy's
+    /// destination do not affect reading its source.
     pub(super) fn exists_for(&self, action: Action) -> bool {
         match self {
             Self::Parameter(_) => action.is_listing(),
@@ -128,13 +132,14 @@ impl Key {
                 "x-amz-content-sha256" | "x-amz-server-side-encryption-customer-algorithm",
             ) => action.is_s3(),
             _ if self.describes_caller() => true,
-            // It is judged by the headers of its upload.
+            // ListParts is judged by the headers of its upload.
             _ if action == Action::ListMultipartUploadParts => true,
             _ => action.is_s3() && !action.is_read(),
         }
     }
 
-    /// Whether it has the same value in all decisions of a request.
+    /// Whether the key describes the caller or the connection, and so has the same value in all
+    /// decisions of a request.
     pub(super) fn describes_caller(&self) -> bool {
         matches!(
             self,
@@ -155,7 +160,8 @@ impl Key {
         )
     }
 
-    /// An object may have tags whose names differ only in case, and a claim may be a list.
+    /// Whether the key can have several values. An object may have tags whose names differ only in
+    /// case, and a claim may be a list.
     pub(super) fn has_several_values(&self) -> bool {
         matches!(
             self,
@@ -168,24 +174,28 @@ impl Key {
     }
 }
 
-/// One request, as far as policies see it. Its principal and its object supply the other keys.
+/// A request as policies see it: the source of the condition keys that do not come from the
+/// principal or the stored object.
 pub trait Context {
-    /// None if the request does not have the key. A lookup spends the work that it takes.
+    /// Returns a condition key's value, or `None` if the request lacks it. The lookup charges its
+    /// cost to the request's work limit.
     fn value(&self, key: &Key) -> Option<Cow<'_, str>>;
 
-    /// The names and values of the tags that it sets.
+    /// Returns the names and values of the tags that the request sets.
     fn request_tags(&self) -> &[(String, String)];
 
-    /// The names and values of the claims of its identity token. A list has an entry for each item.
+    /// Returns the names and values of the claims in the request's identity token, with one entry
+    /// for each item of a list.
     fn claims(&self) -> &[(String, String)] {
         &[]
     }
 
-    /// The values that MinIO would give a key, on an object with these tags. None if they are the same as here.
+    /// Returns the values that MinIO would give a condition key, for an object with the given
+    /// existing tags. `None` means that they are the same as here.
     fn values_on_minio(&self, _: &Key, _existing: Option<&Tags>) -> Option<Vec<String>> {
         None
     }
 
-    /// Shared by all its decisions.
+    /// Returns the work counter that all access decisions of this request share.
     fn work(&self) -> &Work;
 }

@@ -1,5 +1,5 @@
-//! What MinIO's handlers ask a policy for: which action, on which resource. A policy that is written for MinIO is
-//! asked the same here.
+//! The action and the resource that MinIO's handlers check for each request. A policy in MinIO's
+//! dialect is evaluated against the same ones here.
 
 use std::borrow::Cow;
 
@@ -11,24 +11,24 @@ use super::{
     arn::S3_ARN,
 };
 
-/// What MinIO asks for in place of an action that a request needs here.
+/// The permission that MinIO checks in place of the action that a request needs here.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum OnMinio<'a> {
-    /// The action's own counterpart.
+    /// MinIO checks the action's usual counterpart.
     #[default]
     Usual,
-    /// Another action.
+    /// MinIO checks this other action.
     Asks(Action),
-    /// An action on this key of the bucket.
+    /// MinIO checks this action on this key of the bucket.
     AsksOnKey(Action, &'a str),
-    /// An action that no request needs here, by its name in lower case.
+    /// MinIO checks an action that no request needs here, given by its lowercase name.
     AsksForeign(&'a str),
-    /// It never does this: no ACL shares anything there.
+    /// MinIO has no such permission, because its ACLs never share anything.
     Never,
 }
 
-/// For the actions that MinIO's language lacks. Its ACL handlers ask for those of the bucket's policy, and the other
-/// settings also decide who has access.
+/// Returns the action to check in place of one that MinIO's policy language lacks. MinIO's ACL
+/// handlers check the bucket policy actions, and so do the other settings that control access here.
 pub(super) fn substitute(action: Action) -> Option<Action> {
     match action {
         GetBucketAcl
@@ -62,7 +62,8 @@ fn counterpart(action: Action) -> Action {
 }
 
 impl OnMinio<'_> {
-    /// The action of MinIO's that allows it, if one does and exists here.
+    /// Returns the action that a MinIO policy must allow in order to grant `action`, or `None` if
+    /// there is none or it does not exist here.
     pub(crate) fn action_for(self, action: Action) -> Option<Action> {
         match self {
             Self::Usual => Some(counterpart(action)),
@@ -73,7 +74,7 @@ impl OnMinio<'_> {
         }
     }
 
-    /// MinIO calls a bucket `BUCKET/`, and the service `/`.
+    /// Returns the ARN that MinIO would check. MinIO calls a bucket `BUCKET/`, and the service `/`.
     pub(super) fn arn_for(self, action: Action, arn: &str) -> Cow<'_, str> {
         let bucket = arn.split('/').next().unwrap_or_default();
         match (action.target(), self) {

@@ -1,4 +1,4 @@
-//! What an import keeps of MinIO's bucket policy, which never allows more than the original.
+//! Converts a MinIO bucket policy for an import. The result never allows more than the original.
 
 use serde_json::Value;
 
@@ -7,21 +7,24 @@ use super::{
 };
 use crate::metadata::identity::Dialect;
 
-/// The operations that MinIO's policy can allow to anonymous callers, and that need a signature here.
+/// The operations that a MinIO policy can allow to anonymous callers, but that always need a
+/// signature here.
 const ONLY_SIGNED: [(Action, &str); 2] = [
     (Action::CreateBucket, "CreateBucket"),
     (Action::ListenBucketNotification, "ListenBucketNotification"),
 ];
 
-/// What an import stores of a bucket's policy. It never allows more than the original.
+/// A MinIO bucket policy as an import stores it. It never allows more than the original.
 #[derive(PartialEq, Eq, Debug)]
 pub struct Adopted {
-    /// The original, unless a statement had to change. None if no statement is left.
+    /// The policy's text, which is the original unless a statement had to change. `None` if no
+    /// statement is left.
     pub text: Option<String>,
     pub warnings: Vec<String>,
 }
 
-/// Omits the smallest part of MinIO's policy that cannot be evaluated. The error says why the bucket stays private.
+/// Converts a MinIO bucket policy, omitting as little as possible of what cannot be evaluated here.
+/// An error says why the bucket must stay private.
 pub fn adopt(text: &str, bucket: &str) -> Result<Adopted, String> {
     if text.to_ascii_lowercase().contains("aws:sourceip") {
         return Err(

@@ -1,14 +1,16 @@
-//! A bucket policy as MinIO reads it: for anonymous requests only, and with MinIO's meaning of actions.
+//! Interprets a bucket policy as MinIO does: for anonymous requests only, and with MinIO's meaning
+//! of each action.
 
 use super::{
     json::{Json, Members},
     minio_dialect,
 };
 
-/// MinIO leaves these in a pattern as they are, because an anonymous caller has no name.
+/// The policy variables that MinIO treats as literal text, because an anonymous caller has no name.
 const UNRESOLVED_VARIABLES: [&str; 2] = ["{aws:userid}", "{aws:username}"];
 
-/// None if the statement does not concern anonymous callers.
+/// Rewrites a statement of a MinIO bucket policy into AWS's grammar. Returns `None` if it has no
+/// effect on anonymous callers.
 pub(super) fn translate(mut members: Members) -> Result<Option<Members>, String> {
     if let Some(principal) = members.get_mut("Principal") {
         if !names_everyone(principal) {

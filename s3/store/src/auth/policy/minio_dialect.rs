@@ -1,7 +1,7 @@
-//! Rewrites a statement that is written for MinIO, so that AWS's grammar can read it: its administrative actions
-//! become IAM's.
+//! Rewrites a statement in MinIO's dialect into AWS's grammar, replacing MinIO's administrative
+//! actions with IAM's.
 //!
-//! Where that is not possible, the result allows less or denies more.
+//! Where no exact translation exists, the result allows less or denies more.
 
 use super::{
     action::Action::{self, *},
@@ -9,7 +9,7 @@ use super::{
     pattern::Pattern,
 };
 
-/// MinIO's administrative actions that have a counterpart, in lower case.
+/// MinIO's administrative actions, in lowercase, and the actions that they correspond to here.
 const ADMINISTRATION: [(&str, &[Action]); 18] = [
     ("admin:serverinfo", &[ServerInfo]),
     ("admin:setbucketquota", &[SetBucketQuota]),
@@ -17,12 +17,12 @@ const ADMINISTRATION: [(&str, &[Action]); 18] = [
     ("admin:getuser", &[GetUser, ListAttachedUserPolicies, ListGroupsForUser, ListUserTags]),
     ("admin:createuser", &[CreateUser]),
     ("admin:deleteuser", &[DeleteUser]),
-    // MinIO asks for these two also to disable.
+    // MinIO also checks these two actions to disable a user or group.
     ("admin:enableuser", &[UpdateUser]),
     ("admin:enablegroup", &[UpdateGroup]),
     ("admin:listgroups", &[ListGroups]),
     ("admin:getgroup", &[GetGroup]),
-    // MinIO asks for the first of these also to remove.
+    // MinIO also checks the first of these two actions to remove a member.
     ("admin:addusertogroup", &[AddUserToGroup, CreateGroup, RemoveUserFromGroup, DeleteGroup]),
     (ONLY_RESTRICTS, &[RemoveUserFromGroup, DeleteGroup]),
     ("admin:listuserpolicies", &[ListPolicies, ListEntitiesForPolicy]),
@@ -32,13 +32,15 @@ const ADMINISTRATION: [(&str, &[Action]); 18] = [
     ("admin:updatepolicyassociation", ASSOCIATION),
     ("admin:attachuserorgrouppolicy", ASSOCIATION),
 ];
-/// MinIO never asks for it, so allowing it grants nothing.
+/// An action that MinIO never checks, so that allowing it grants nothing. Denying it has an effect
+/// here.
 const ONLY_RESTRICTS: &str = "admin:removeuserfromgroup";
 const ASSOCIATION: &[Action] =
     &[AttachUserPolicy, DetachUserPolicy, AttachGroupPolicy, DetachGroupPolicy];
 const ALL_ADMINISTRATION: [&str; 2] = ["admin:*", "iam:*"];
 
-/// None if the statement has no effect here.
+/// Rewrites a statement from MinIO's dialect into AWS's grammar. Returns `None` if the statement
+/// has no effect here.
 pub(super) fn translate(mut members: Members) -> Result<Option<Members>, String> {
     let is_deny = matches!(members.get("Effect"), Some(Json::Text(effect)) if effect == "Deny");
     let mut needs_resource = true;
@@ -66,7 +68,8 @@ fn list(texts: Vec<String>) -> Json {
     Json::List(texts.into_iter().map(Json::Text).collect())
 }
 
-/// `restricts` is whether naming an action takes a permission away.
+/// Translates one MinIO action name into the names of the actions here. `restricts` says whether
+/// naming the action takes a permission away, as in a Deny.
 fn actions_for(name: &str, restricts: bool) -> Vec<String> {
     let lower = name.to_ascii_lowercase();
     if lower.starts_with("kms:") {
@@ -94,8 +97,8 @@ fn actions_for(name: &str, restricts: bool) -> Vec<String> {
     }
 }
 
-/// The changes that MinIO's language cannot name, such as those of inline policies and roles. They could undo any limit
-/// on administration.
+/// Returns the identity changes that MinIO's policy language cannot name, such as those to inline
+/// policies and roles. They could be used to get around any restriction on administration.
 fn other_ways_to_grant() -> impl Iterator<Item = Action> {
     Action::ALL.iter().copied().filter(|action| {
         action.changes_identities()

@@ -1,4 +1,5 @@
-//! Finds where a policy that is written for MinIO may refuse a request here that it allows there.
+//! Finds the operations for which a policy in MinIO's dialect may deny a request here that MinIO
+//! would allow.
 
 use std::collections::BTreeSet;
 
@@ -10,8 +11,9 @@ use super::{
     statement::{Effect, Statement},
 };
 
-/// Whatever the policy. Earlier releases of MinIO do not ask for the first two, and none for the last unless a lock is
-/// in the way.
+/// Describes the requests that are checked more strictly than on MinIO under any policy. Earlier
+/// MinIO releases do not require the permissions for the first two, and no release requires the
+/// last unless a lock is in the way.
 pub const ALWAYS_STRICTER: &str = "uploads with a legal hold, which need s3:PutObjectLegalHold, the lock headers of a read, which need s3:GetObjectRetention and s3:GetObjectLegalHold, and deletes of versions that ask to bypass governance, which need s3:BypassGovernanceRetention";
 
 const UPLOADS: &[&str] = &[
@@ -43,7 +45,8 @@ const ON_VERSIONS: &[&str] = &[
     "UploadPartCopy",
 ];
 
-/// By the names of the route table.
+/// Returns the operations, named as in the route table, for which this policy may be stricter here
+/// than on MinIO.
 pub fn stricter_operations(policy: &Policy) -> BTreeSet<&'static str> {
     let conditions = policy.statements.iter().flat_map(|statement| &statement.conditions);
     policy
@@ -54,7 +57,7 @@ pub fn stricter_operations(policy: &Policy) -> BTreeSet<&'static str> {
         .collect()
 }
 
-/// Those in which its key may have another value there.
+/// Returns the operations in which the condition's key may have a different value on MinIO.
 fn of_condition(condition: &Condition) -> Vec<&'static str> {
     match condition.key {
         Key::Parameter(_) => vec!["GetObjectAttributes", "ListObjectVersions", "ListObjectsV2"],
@@ -78,7 +81,7 @@ fn of_condition(condition: &Condition) -> Vec<&'static str> {
 fn of_statement(statement: &Statement) -> Vec<&'static str> {
     let covers = |action| statement.actions.contains(action);
     let is_deny = statement.effect == Effect::Deny;
-    // Where either of two actions suffices there, only the first does here.
+    // Where MinIO accepts either of two actions, only the first is accepted here.
     let relies_on_other = |first: bool, other: bool| first != other && first == is_deny;
     let cases: [(bool, &[&str]); 3] = [
         (is_deny && covers(ListBucket) != covers(ListBucketVersions), &["ListObjectVersions"]),

@@ -1,4 +1,5 @@
-//! AWS's policy language: parsing a document, and matching its statements against a request. Pure.
+//! AWS's policy language: parsing a document, and matching its statements against a request. This
+//! module does no I/O.
 //!
 //! A document is accepted only if every element of it is implemented.
 

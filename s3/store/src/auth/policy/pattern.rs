@@ -1,10 +1,12 @@
-//! Text with the wildcards `*` and `?` and with `${variables}`. A variable's value is never a wildcard.
+//! String patterns with the wildcards `*` and `?` and with `${variables}`. A variable's value never
+//! acts as a wildcard.
 
 use std::borrow::Cow;
 
 use super::{key::Key, query::Query, work::Work};
 
-/// Matching tries each of them at every position of the text.
+/// The maximum number of wildcards and variables in a pattern, because matching may try each of
+/// them at every position of the text.
 const MAX_SPECIAL_TOKENS: usize = 16;
 
 #[derive(Clone, Debug, Default)]
@@ -25,7 +27,7 @@ pub(super) enum Wildcards {
 }
 
 impl Pattern {
-    /// A pattern without variables.
+    /// Parses a pattern that has wildcards but no variables.
     pub(super) fn wildcards(text: &str) -> Self {
         let mut pattern = Self::default();
         pattern.push_text(text, Wildcards::Special);
@@ -67,12 +69,12 @@ impl Pattern {
         }
     }
 
-    /// Whether it matches exactly one text.
+    /// Whether the pattern has no wildcards or variables, and so matches exactly one string.
     pub(super) fn is_fixed(&self) -> bool {
         matches!(self.0[..], [] | [Token::Literal(_)])
     }
 
-    /// What precedes its first wildcard or variable.
+    /// Returns the literal text before the pattern's first wildcard or variable.
     pub(super) fn literal_start(&self) -> &str {
         match self.0.first() {
             Some(Token::Literal(literal)) => literal,
@@ -95,17 +97,18 @@ impl Pattern {
         })
     }
 
-    /// Whether it matches only texts that have a certain part.
+    /// Whether the pattern contains any literal text, besides wildcards and variables.
     pub(super) fn has_literal(&self) -> bool {
         self.0.iter().any(|token| matches!(token, Token::Literal(_)))
     }
 
-    /// Whether every text that it matches has this character.
+    /// Whether every string that the pattern matches must contain this character.
     pub(super) fn requires(&self, char: char) -> bool {
         self.0.iter().any(|token| matches!(token, Token::Literal(text) if text.contains(char)))
     }
 
-    /// The text of a pattern without wildcards. None if a variable has no value.
+    /// Substitutes the variables in a pattern that has no wildcards. Returns `None` if a variable
+    /// has no value.
     pub(super) fn expand<'a>(&'a self, query: &Query<'a>) -> Option<Cow<'a, str>> {
         query.work.spend(10);
         match &self.0[..] {
@@ -118,7 +121,8 @@ impl Pattern {
         }
     }
 
-    /// For short texts that no request supplies.
+    /// Whether the pattern matches `text`, without variables and without charging a request's work
+    /// limit. Use this only for short strings that do not come from a request.
     pub(super) fn matches_plain(&self, text: &str) -> bool {
         if self.is_fixed() {
             self.literal_start() == text
@@ -127,13 +131,14 @@ impl Pattern {
         }
     }
 
-    /// A pattern with a variable that has no value matches nothing.
+    /// Whether the pattern matches `text`, with the query's values for its variables. If a variable
+    /// has no value, nothing matches.
     pub(super) fn matches(&self, text: &str, query: &Query<'_>) -> bool {
         self.run(text, Some(query), query.work)
     }
 
     fn run(&self, text: &str, query: Option<&Query<'_>>, work: &Work) -> bool {
-        // Checking the end first spares the search for `*/*.pdf`.
+        // Check the literal suffix first, which avoids a search for patterns such as `*/*.pdf`.
         let (mut tokens, mut rest) = match &self.0[..] {
             [before @ .., Token::Literal(end)] => {
                 work.spend_comparing(end.len());
@@ -142,7 +147,7 @@ impl Pattern {
             }
             tokens => (tokens, text),
         };
-        // After a mismatch, the latest `*` takes one more character.
+        // After a mismatch, the most recent `*` consumes one more character.
         let mut retry: Option<(&[Token], &str)> = None;
         while work.spend(4) {
             let step = match tokens {
@@ -183,7 +188,8 @@ impl Token {
     }
 }
 
-/// The first position from which `tokens` may match: where the first and the last byte of their literal do.
+/// Skips to the first position in `text` at which `tokens` could match, judging by the first and
+/// last byte of their leading literal.
 fn skip_to_candidate<'a>(text: &'a str, tokens: &[Token], work: &Work) -> Option<&'a str> {
     let [Token::Literal(literal), ..] = tokens else { return Some(text) };
     let bytes = text.as_bytes();
@@ -199,7 +205,7 @@ fn skip_char(text: &str) -> Option<&str> {
     chars.next().map(|_| chars.as_str())
 }
 
-/// `KEY`, or `KEY, 'DEFAULT'`.
+/// Parses the inside of a `${…}` variable, which is `KEY` or `KEY, 'DEFAULT'`.
 fn parse_variable(text: &str) -> Result<Token, String> {
     let (name, default) = match text.split_once(',') {
         None => (text, None),

@@ -1,17 +1,18 @@
-//! Finds the items whose prefix begins a text, so that a decision does not visit every resource of a policy.
+//! Finds the items that are filed under any prefix of a string, so that a decision need not visit
+//! every resource of a policy.
 
 use std::{collections::BTreeMap, iter::successors};
 
 use super::work::Work;
 
-/// Sorted by prefix.
+/// An index from prefixes to items, stored as a list that is sorted by prefix.
 #[derive(Debug)]
 pub(super) struct PrefixIndex<T>(Vec<Entry<T>>);
 
 #[derive(Debug)]
 struct Entry<T> {
     prefix: String,
-    /// The longest other prefix that begins this one.
+    /// The position of the entry with the longest proper prefix of this entry's prefix.
     parent: Option<usize>,
     items: Vec<T>,
 }
@@ -27,8 +28,9 @@ impl<T> PrefixIndex<T> {
         index
     }
 
-    /// Whatever sorts between a text and a prefix of it has that prefix too. So all of them are among the
-    /// ancestors of the last entry that does not sort after the text.
+    /// Returns the items of every entry that is a prefix of `text`. Any string that sorts between
+    /// `text` and one of its prefixes has that prefix too, so all such entries are ancestors of the
+    /// last entry that does not sort after `text`.
     pub(super) fn candidates(&self, text: &str, work: &Work) -> impl Iterator<Item = &T> {
         let end = self.0.partition_point(|entry| {
             work.spend_comparing(entry.prefix.len());

@@ -11,12 +11,12 @@ use super::{
 };
 use crate::metadata::{identity::IdentityKind, rows::Tags};
 
-/// What policies can test of a role's session.
+/// The facts about a role's session that policies can test.
 #[derive(Debug)]
 pub struct RoleSession {
-    /// The caller chooses it.
+    /// The session's name, which the caller chooses.
     pub name: String,
-    /// The role's id, a colon and the name.
+    /// The value of `aws:userid`: the role's id, a colon, and the session's name.
     pub user_id: String,
     pub issued_secs: u64,
     pub claims: BTreeMap<String, String>,
@@ -24,10 +24,10 @@ pub struct RoleSession {
 
 #[derive(Clone, Copy)]
 pub struct Query<'a> {
-    /// The principal's name. None for an anonymous request.
+    /// The principal's name, or `None` for an anonymous request.
     pub user: Option<&'a str>,
     pub generation: u64,
-    /// The service account through which the root key calls.
+    /// The access key of the calling service account, if it is one of the root key's.
     pub service_account: Option<&'a str>,
     pub is_session: bool,
     pub role_session: Option<&'a RoleSession>,
@@ -36,7 +36,7 @@ pub struct Query<'a> {
     pub arn: &'a str,
     pub existing_tags: Option<&'a Tags>,
     pub request: &'a dyn Context,
-    /// The request's.
+    /// The request's work counter, which limits the cost of evaluating policies.
     pub work: &'a Work,
 }
 
@@ -57,11 +57,12 @@ impl<'a> Query<'a> {
         }
     }
 
-    /// None if the key is absent.
+    /// Returns the value of a condition key, or `None` if the key is absent.
     pub(super) fn value(&self, key: &Key) -> Option<Cow<'a, str>> {
         self.work.spend(10);
         let value = match key {
-            // All sessions of a role would share whatever is named after it.
+            // A role has no `aws:username`, because all its sessions would share any resource that
+            // is named after it.
             Key::UserName => {
                 self.user.filter(|name| split_principal(name).0 == IdentityKind::User)?.into()
             }
@@ -100,7 +101,7 @@ impl<'a> Query<'a> {
         self.is_short(&value).then_some(value)
     }
 
-    /// Of a key that [has several](Key::has_several_values).
+    /// Returns all values of a [multivalued key](Key::has_several_values).
     pub(super) fn values(&self, key: &Key) -> impl Iterator<Item = &'a str> {
         self.work.spend(20);
         let (existing, requested) = match key {

@@ -13,10 +13,10 @@ use super::{
 };
 use crate::metadata::identity::{Dialect, IdentityKind};
 
-/// Turns the value of `Principal` into sorted names, where `*` is everyone.
+/// A function that parses the value of `Principal` into sorted names, where `*` means everyone.
 pub(super) type PrincipalParser = fn(Json) -> Result<Vec<String>, String>;
 
-/// In the order of precedence.
+/// A statement's effect. Deny sorts first, because it takes precedence.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Effect {
     Deny,
@@ -25,17 +25,19 @@ pub enum Effect {
 
 #[derive(Debug)]
 pub struct Statement {
-    /// Its position, from 1, and its `Sid` if it has one.
+    /// Identifies the statement in messages: its position, counted from 1, and its `Sid` if it has
+    /// one.
     pub label: String,
     pub effect: Effect,
-    /// Sorted. None in the policy of a user or a session.
+    /// The sorted names in `Principal` or `NotPrincipal`. `None` in an identity policy or a session
+    /// policy.
     pub(super) principals: Option<Selection<String>>,
-    /// As they were written, with the actions that each means.
+    /// The action names as the policy spells them, each with the actions that it matches.
     pub(super) action_names: Selection<(String, ActionSet)>,
     pub(super) actions: ActionSet,
     pub(super) resources: Selection<Pattern>,
     pub(super) conditions: Vec<Condition>,
-    /// Whether it allows something to callers that it does not name.
+    /// Whether the statement allows access to everyone, with no condition that limits the callers.
     pub is_public: bool,
     pub dialect: Dialect,
 }
@@ -63,7 +65,7 @@ impl<T> Selection<T> {
 }
 
 impl Selection<String> {
-    /// The identity provider, if that is the only principal.
+    /// Returns the name of the identity provider, if that is the only principal.
     pub(super) fn provider(&self) -> Option<&str> {
         match self.items.first().map(|name| split_principal(name)) {
             Some((IdentityKind::Provider, name)) if self.items.len() == 1 => Some(name),
@@ -119,8 +121,9 @@ impl Statement {
         })
     }
 
-    /// For a query whose action it covers: whether it applies by its resource at this position. `NotResource`
-    /// applies only as a whole.
+    /// Whether the resource pattern at index `resource` matches the query, and the conditions hold.
+    /// The caller has already checked the action. For `NotResource`, the index is ignored and the
+    /// whole list is tested.
     pub(super) fn applies_by(&self, resource: usize, query: &Query<'_>) -> bool {
         // On MinIO, a name without wildcards matches with or without the final slash.
         let trimmed = query.arn.strip_suffix('/').filter(|_| self.dialect == Dialect::Minio);
@@ -136,7 +139,8 @@ impl Statement {
         has_resource && self.conditions_hold(query)
     }
 
-    /// A service account of the root key has that key's `aws:username`, but is also denied by its own.
+    /// Whether this is a Deny that applies to a root key's service account under the account's own
+    /// name. Otherwise such an account has the root key's `aws:username`.
     pub(super) fn denies_service_account(&self, resource: usize, query: &Query<'_>) -> bool {
         query.service_account.is_some()
             && (self.effect, self.dialect) == (Effect::Deny, Dialect::Aws)
@@ -148,15 +152,17 @@ impl Statement {
         self.principals.iter().flat_map(|names| &names.items).map(String::as_str)
     }
 
-    /// Equal for statements that differ only in spelling and in their principals.
+    /// Returns a canonical form of the statement, which is equal for statements that differ only in
+    /// spelling or in their principals.
     pub(super) fn meaning(&self) -> String {
         let Self { effect, actions, resources, conditions, .. } = self;
         let patterns: BTreeSet<_> = resources.items.iter().map(|it| format!("{it:?}")).collect();
         format!("{effect:?} {actions:?} {} {patterns:?} {conditions:?}", resources.is_negated)
     }
 
-    /// MinIO gives some keys of a request other values, through which it could evade a condition. So a statement that
-    /// is written for MinIO allows only by both readings, and denies by either.
+    /// Whether all of the statement's conditions hold. MinIO gives some condition keys other
+    /// values, through which a request could evade a condition. So a statement in MinIO's dialect
+    /// allows only if both interpretations hold, and denies if either does.
     fn conditions_hold(&self, query: &Query<'_>) -> bool {
         if self.dialect == Dialect::Aws {
             return self.conditions.iter().all(|condition| condition.holds(query));
@@ -175,7 +181,7 @@ impl Statement {
         }
     }
 
-    /// For an action that no request needs here.
+    /// Whether the statement covers an action that no request needs here, such as `s3:headbucket`.
     pub(super) fn covers_foreign(&self, lowercase_name: &str) -> bool {
         let Selection { items, is_negated } = &self.action_names;
         let mut patterns =
@@ -183,13 +189,15 @@ impl Statement {
         patterns.any(|pattern| pattern.matches_plain(lowercase_name)) != *is_negated
     }
 
-    /// Whether `Action` has this name, without a wildcard.
+    /// Whether the statement's `Action` element names this action explicitly, without a wildcard.
     pub(super) fn spells_out(&self, action: Action) -> bool {
         let Selection { items, is_negated } = &self.action_names;
         !is_negated && items.iter().any(|(name, _)| name.eq_ignore_ascii_case(action.name()))
     }
 
-    /// The successor to a name gets what is denied to that name, but nothing that it is allowed or exempt from.
+    /// Whether the statement's principals include the caller. `is_successor` means that the caller
+    /// has the name of a deleted principal that the policy refers to. Such a caller inherits that
+    /// name's denials, but none of its grants or exemptions.
     pub(super) fn names_caller(&self, query: &Query<'_>, is_successor: bool) -> bool {
         let Some(Selection { items, is_negated }) = &self.principals else { return true };
         let is_named = |wanted: &str| {
@@ -209,8 +217,9 @@ impl Statement {
     }
 }
 
-/// A quota limits those who may do everything in a bucket. So only an administrator's statement, which has
-/// the resource `*`, allows changing one without naming the `admin` service.
+/// Returns the actions that a statement covers. A quota must bind even those who may do everything
+/// in a bucket, so an Allow covers SetBucketQuota only if it names the `admin` service or has the
+/// resource `*`.
 fn covered_actions(
     effect: Effect,
     names: &Selection<(String, ActionSet)>,
@@ -226,7 +235,8 @@ fn covered_actions(
     } else {
         covered.without(Action::SetBucketQuota)
     };
-    // A wildcard allows managing the cluster only to whoever could make itself an administrator.
+    // A wildcard allows managing the cluster only if the statement also lets its holder become an
+    // administrator.
     let is_manage = |name: &str| name.eq_ignore_ascii_case(&Action::ManageCluster.to_string());
     let names_manage = !names.is_negated && names.items.iter().any(|(name, _)| is_manage(name));
     if effect == Effect::Deny || names_manage || covered.contains(Action::PutUserPolicy) {
@@ -247,7 +257,7 @@ fn parse_actions(
     Ok(json.into_texts("Action")?.into_iter().map(expand).collect())
 }
 
-/// The users and roles of a bucket policy.
+/// Parses the `Principal` of a bucket policy into the sorted names of users and roles.
 pub(super) fn parse_principals(json: Json) -> Result<Vec<String>, String> {
     if matches!(&json, Json::Text(text) if text == "*") {
         return Ok(vec!["*".to_owned()]);
@@ -267,13 +277,13 @@ pub(super) fn parse_principals(json: Json) -> Result<Vec<String>, String> {
 
 pub(super) fn parse_principal(text: &str) -> Result<&str, String> {
     let name = match split_iam(text) {
-        // As in Ceph, where an account is a user.
+        // As in Ceph, an account's root means the user with the account's name.
         Some((account, "root")) => Some(account),
         Some((_, resource)) if resource.starts_with("role/") => Some(resource),
         Some((_, resource)) => resource.strip_prefix("user/"),
         None => Some(text),
     };
-    // An account would stand for users that the statement does not name.
+    // Refuse account ids, which would stand for users that the statement does not name.
     let is_user = |name: &&str| {
         text == "*" || !(name.is_empty() || name.contains(['*', '?', ':']) || is_account(name))
     };

@@ -18,9 +18,11 @@ use crate::metadata::{
 };
 
 const MAX_BYTES: usize = 4 << 10;
-/// Published trust policies have them. Requests that would need them are refused.
+/// Unimplemented STS actions that are accepted because published trust policies name them. Requests
+/// that would need them are refused.
 const FOREIGN_ACTIONS: [&str; 2] = ["sts:TagSession", "sts:SetSourceIdentity"];
-/// A provider gives these to everyone who asks it for a token.
+/// The claims that do not identify a caller, because a provider gives the same values to everyone
+/// who asks for a token.
 const PUBLIC_CLAIMS: [&str; 2] = ["aud", "iss"];
 
 #[derive(Debug)]
@@ -28,11 +30,11 @@ pub struct TrustPolicy(Policy);
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Trust {
-    /// With the cause, which only administrators may see.
+    /// The trust policy refuses the caller, for a reason that only administrators may see.
     Refused(String),
-    /// It names the caller.
+    /// The trust policy admits the caller by name.
     Named,
-    /// It leaves the decision to the caller's own policies.
+    /// The trust policy trusts the whole account, so the caller's own policies decide.
     Account,
 }
 
@@ -59,7 +61,7 @@ impl TrustPolicy {
         policy.map(Self)
     }
 
-    /// Stricter than for a stored one.
+    /// Parses a new trust policy, with stricter rules than for a stored one.
     pub(crate) fn parse_new(text: &str) -> Result<Self, String> {
         let policy = Self::parse(text)?;
         for statement in &policy.0.statements {
@@ -81,7 +83,8 @@ impl TrustPolicy {
         Self(self.0.bound_to(bindings))
     }
 
-    /// `unusable` has the claims of the caller's token that nothing may rely on, each with the reason.
+    /// Decides whether the policy trusts the caller. `unusable` lists the claims of the caller's
+    /// token that must not be relied on, each with the reason.
     pub fn decide(&self, query: &Query<'_>, unusable: &BTreeMap<String, &str>) -> Trust {
         let caller = query.user.unwrap_or_default();
         let is_successor = self.0.names_predecessor(caller, query.generation);
@@ -111,7 +114,8 @@ impl TrustPolicy {
         query.work.aborted().map_or(trust, |cause| Trust::Refused(cause.to_string()))
     }
 
-    /// For a caller that needs no Allow: why a Deny refuses it, if one does.
+    /// Returns why a Deny statement refuses the caller, or `None` if none does. This is for callers
+    /// that need no Allow statement.
     pub(crate) fn denial(
         &self,
         query: &Query<'_>,
@@ -125,7 +129,8 @@ impl TrustPolicy {
             .or(query.work.aborted().map(|cause| cause.to_string()))
     }
 
-    /// What a token has for each claim that it tests, to explain a refusal to an administrator.
+    /// Formats the token's values for each claim that the policy tests, to explain a refusal to an
+    /// administrator.
     pub(crate) fn tested_claims(&self, claims: &[(String, String)]) -> String {
         let conditions = self.0.statements.iter().flat_map(|statement| &statement.conditions);
         let names = conditions.filter_map(|condition| match &condition.key {
@@ -141,7 +146,7 @@ impl TrustPolicy {
         format!("{{{}}}", Vec::from_iter(described).join(", "))
     }
 
-    /// The users that its Deny statements name.
+    /// Returns the users that the policy's Deny statements name.
     pub fn denied_users(&self) -> impl Iterator<Item = &str> {
         self.0
             .denied_users()
@@ -154,7 +159,8 @@ fn is_same_claim(one: &str, other: &str) -> bool {
     one.to_lowercase() == other.to_lowercase()
 }
 
-/// Why a statement cannot be relied on.
+/// Returns why a statement cannot be relied on: it tests an unusable claim, or it would admit
+/// strangers. `None` means that it is sound.
 fn flaw_of(statement: &Statement, unusable: &BTreeMap<String, &str>) -> Option<String> {
     let of_claim = statement.conditions.iter().find_map(|condition| match &condition.key {
         Key::Claim(name) => {
@@ -179,7 +185,8 @@ fn on_any_resource(mut members: Members) -> Result<Members, String> {
     Ok(members)
 }
 
-/// Users and `*`, or one provider.
+/// Parses the `Principal` of a trust policy, which is either users and `*`, or a single identity
+/// provider.
 fn parse_trusted(json: Json) -> Result<Vec<String>, String> {
     if matches!(&json, Json::Text(text) if text == "*") {
         return Ok(vec!["*".to_owned()]);
@@ -239,11 +246,13 @@ fn check_actions(statement: &Statement) -> Result<(), String> {
     Ok(())
 }
 
-/// Only a statement that names a provider and tests a claim admits its tokens.
+/// Enforces that only a statement that names a provider and tests a claim can admit identity
+/// tokens.
 fn restricted(mut statement: Statement) -> Result<Statement, String> {
     let provider = statement.principals.as_ref().and_then(|names| names.provider());
     let admits_tokens = statement.actions.contains(Action::AssumeRoleWithWebIdentity);
-    // A stored policy may have `Aud`, and must still parse. `check_callers` lets that admit nobody.
+    // A stored policy may test `Aud` in another case, and must still parse. `check_callers` makes
+    // such a statement admit nobody.
     let limits_callers = statement.conditions.iter().any(|condition| {
         matches!(&condition.key, Key::Claim(name) if !PUBLIC_CLAIMS.contains(&&**name))
             && condition.requires_text()

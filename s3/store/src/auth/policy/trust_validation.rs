@@ -8,7 +8,8 @@ use super::{
     statement::{Effect, Statement},
 };
 
-/// Anyone can get a token from these. Each has the claims that name its customer.
+/// The issuers from which anyone can get a token, each with the claims that identify one of its
+/// customers.
 const SHARED_ISSUERS: [(&str, &[&str]); 4] = [
     (
         "token.actions.githubusercontent.com",
@@ -37,7 +38,8 @@ const SHARED_ISSUERS: [(&str, &[&str]); 4] = [
     ),
     ("agent.buildkite.com", &["sub", "organization_id", "organization_slug", "pipeline_id"]),
 ];
-/// At any CI service, these are the same for the jobs of different projects.
+/// The claims that do not identify a project at any CI service, because the jobs of different
+/// projects share their values.
 const COMMON_CLAIMS: [&str; 10] = [
     "aud",
     "iss",
@@ -60,7 +62,8 @@ fn provider(statement: &Statement) -> Option<&str> {
     statement.principals.as_ref()?.provider()
 }
 
-/// A stored statement that fails this admits nobody.
+/// Fails if an Allow statement for a provider would admit the jobs of anyone's project. A stored
+/// statement that fails this check admits nobody.
 pub(super) fn check_callers(statement: &Statement) -> Result<(), String> {
     let (Effect::Allow, Some(provider)) = (statement.effect, provider(statement)) else {
         return Ok(());
@@ -86,7 +89,8 @@ pub(super) fn check_callers(statement: &Statement) -> Result<(), String> {
     }
 }
 
-/// As `repo:acme/*` does, and neither `repo:*` nor `repo:acme*`.
+/// Whether a pattern spells out a customer's whole name before any wildcard. `repo:acme/*` does,
+/// but `repo:*` and `repo:acme*` do not.
 fn names_customer(pattern: &Pattern) -> bool {
     let start = pattern.literal_start();
     let after_label = start.split_once(':').map_or(start, |(_, rest)| rest);

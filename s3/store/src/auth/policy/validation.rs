@@ -1,6 +1,7 @@
-//! The rules for a new policy beyond its grammar. They keep a mistake in a Deny statement from going unnoticed.
+//! The rules that a new policy must meet beyond its grammar. They keep a mistake in a Deny
+//! statement from going unnoticed.
 //!
-//! A stored policy is not held to them, so they can become stricter.
+//! Stored policies are not checked against these rules, so the rules can become stricter.
 
 use std::collections::BTreeSet;
 
@@ -15,10 +16,12 @@ use super::{
 };
 use crate::metadata::identity::{Dialect, IdentityKind};
 
-/// Each is matched against every known action when the policy is loaded.
+/// The maximum number of distinct action patterns in a policy, because each is matched against
+/// every known action when the policy is loaded.
 const MAX_WILDCARD_ACTIONS: usize = 100;
 
-/// Returns an action of the policy that gateways of feature level 2 refuse to load, if there is one.
+/// Checks a new policy. On success, returns an action in it that gateways at feature level 2 cannot
+/// load, if there is one.
 pub(crate) fn validate(policy: &Policy) -> Result<Option<&str>, String> {
     let names = policy.statements.iter().flat_map(|statement| &statement.action_names.items);
     let wildcards = names.map(|(name, _)| name).filter(|name| name.contains(['*', '?']));
@@ -33,7 +36,8 @@ pub(crate) fn validate(policy: &Policy) -> Result<Option<&str>, String> {
         let located = |cause| format!("statement {position}: {cause}");
         let unknown = check_names(statement, &mut checked).map_err(located)?;
         unknown_at_level_2 = unknown_at_level_2.or(unknown);
-        // MinIO accepts a Deny without effect, and its holders must go on working.
+        // Check only AWS's dialect: MinIO accepts a Deny that has no effect, and such policies must
+        // keep working.
         if statement.effect == Effect::Deny
             && !statement.action_names.is_negated
             && policy.dialect == Dialect::Aws
@@ -47,7 +51,7 @@ pub(crate) fn validate(policy: &Policy) -> Result<Option<&str>, String> {
     Ok(unknown_at_level_2)
 }
 
-/// Whether a gateway of feature level 3 would refuse to load it, or would misread it.
+/// Whether a gateway at feature level 3 would refuse or misread the policy.
 pub(crate) fn needs_level_4(policy: &Policy) -> bool {
     let is_new_resource = |pattern: &Pattern| {
         let resource = split_iam(pattern.literal_start()).map(|(_, resource)| resource);
@@ -132,8 +136,9 @@ fn check_resources(statement: &Statement) -> Result<(), String> {
     Ok(())
 }
 
-/// Earlier releases accepted any Deny of these. A declaration is validated at each start, so refusing one would stop an
-/// upgraded server.
+/// Removes the website actions, whose Deny statements are exempt from validation. Earlier releases
+/// accepted any such Deny, and declarations are validated at each start, so refusing one would stop
+/// an upgraded server.
 fn without_websites(actions: ActionSet) -> ActionSet {
     [Action::GetBucketWebsite, Action::PutBucketWebsite, Action::DeleteBucketWebsite]
         .into_iter()

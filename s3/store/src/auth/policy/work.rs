@@ -1,8 +1,8 @@
-//! The limit on the work of all decisions of one request.
+//! Limits the total work that the access decisions of one request may take.
 //!
-//! Every loop that a policy or a request can lengthen spends steps here. The weights aim at a nanosecond
-//! per step at most, which `scripts/check s3-policy-limit` measures. Once the evaluation is aborted, matches
-//! return anything, so every decision must be a denial.
+//! Every loop whose length a policy or a request can control spends steps here. The weights aim at
+//! no more than a nanosecond per step, which `scripts/check s3-policy-limit` measures. Once an
+//! evaluation is aborted, match results are arbitrary, so every decision must be a denial.
 
 use std::{
     collections::BTreeMap,
@@ -15,15 +15,17 @@ use std::{
 
 use parking_lot::Mutex;
 
-/// A few milliseconds, and over twice what deleting 1,000 keys takes under the largest ordinary policies.
+/// The work limit of one request, which amounts to a few milliseconds. It is over twice the cost of
+/// deleting 1,000 keys under the largest ordinary policies.
 pub(crate) const MAX_STEPS: usize = 5_000_000;
-/// Of a header or a parameter that a policy tests.
+/// The maximum size of a header or parameter that a policy tests.
 pub const MAX_VALUE_BYTES: usize = 4 << 10;
-/// A request with one ordinary decision ends sooner, and would only pay for the cache.
+/// The number of steps after which condition results are cached. A request with one ordinary
+/// decision ends sooner, and would gain nothing from the cache.
 const STEPS_BEFORE_CACHING: usize = 20_000;
 const CACHE_STEPS: usize = 30;
 
-/// Why the policies were not evaluated to the end.
+/// Why the evaluation of a request's policies was aborted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Abort {
     OverLimit,
@@ -35,20 +37,22 @@ pub enum Abort {
 pub struct Work {
     steps: AtomicUsize,
     cause: OnceLock<Abort>,
-    /// Of the conditions that hold or fail for the whole request, by their digest.
+    /// The cached results of conditions that are constant for the whole request, by digest.
     results: Mutex<BTreeMap<u128, bool>>,
 }
 
 impl Work {
-    /// Returns whether the evaluation may go on.
+    /// Charges `steps` to the request. Returns false once the limit is exceeded and the evaluation
+    /// must stop.
     pub fn spend(&self, steps: usize) -> bool {
-        // One task decides a request, so this need not be one atomic operation.
+        // Only one task evaluates a request, so the load and the store need not be one atomic
+        // operation.
         let total = self.steps().saturating_add(steps);
         self.steps.store(total, Relaxed);
         total <= MAX_STEPS
     }
 
-    /// For comparing these many bytes for equality or order.
+    /// Charges the cost of comparing this many bytes. Returns false once the limit is exceeded.
     pub(super) fn spend_comparing(&self, bytes: usize) -> bool {
         self.spend(6 + bytes / 16)
     }
