@@ -1,6 +1,7 @@
-//! The access keys that the catalog holds, with their secrets.
+//! The access keys in the catalog, with their secrets.
 //!
-//! A key belongs to a user. One that names none is its own user, and has the permissions in its own row.
+//! A key usually belongs to a user. A key that names no user acts as its own user, with the
+//! permissions in its own row.
 
 use std::mem;
 
@@ -21,25 +22,26 @@ use super::{
 };
 use crate::error::{Error, Result};
 
-/// Begins every access key that dulse generates.
+/// The prefix of every permanent access key that dulse generates.
 pub const GENERATED_PREFIX: &str = "DULSE";
 
 /// A client's credentials.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Keys {
-    /// Identifies the client.
+    /// The access key id, which identifies the client.
     pub access_key: String,
-    /// Signs its requests.
+    /// The secret with which the client signs its requests.
     pub secret_key: String,
 }
 
-/// What the catalog knows about an access key.
+/// An access key's secret and built-in permissions.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Identity {
-    /// Signs its requests.
+    /// The secret with which requests are signed.
     pub secret_key: String,
-    /// Permissions by bucket, where `*` is every bucket. A key without any may create its own buckets.
+    /// The permissions by bucket name, where `*` means every bucket. A key without any permission
+    /// may create its own buckets.
     #[serde(default)]
     pub rights: Vec<(String, Permission)>,
 }
@@ -48,12 +50,12 @@ pub struct Identity {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AccessKey {
-    /// Empty if it is sealed.
+    /// The secret in plaintext. It is empty if the secret is stored encrypted, in `sealed_secret`.
     pub secret_key: String,
-    /// Unused if it has a user.
+    /// The key's built-in permissions, which are used only if it has no user.
     #[serde(default)]
     pub rights: Rights,
-    /// Format 2, like the following fields.
+    /// The user that the key belongs to. This field and the following ones need row format 2.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -64,14 +66,16 @@ pub struct AccessKey {
     pub is_inactive: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sealed_secret: Option<SealedSecret>,
-    /// Limits its user's permissions, in MinIO's dialect. Format 4, like the following fields.
+    /// A policy in MinIO's dialect that limits the user's permissions. This field and the following
+    /// ones need row format 4.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub policy: Option<String>,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub name: String,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub description: String,
-    /// The root key for which it was created. Such a key has no user, and every permission.
+    /// For a service account of a root key: that root key's name. Such a key has no user, and has
+    /// every permission.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub root: Option<String>,
 }
@@ -110,13 +114,15 @@ impl AccessKey {
         }
     }
 
-    /// The user or the root key that it belongs to, or else the key itself.
+    /// Returns the name of the user or root key that this key belongs to, or else the key's own
+    /// name.
     pub fn holder<'a>(&'a self, access_key: &'a str) -> &'a str {
         self.user.as_deref().or(self.root.as_deref()).unwrap_or(access_key)
     }
 
-    /// Release 0.1.1 gave further keys to a service account of the root key, by making it a user with every
-    /// permission. Only the account's own row has its limits.
+    /// Applies the limits of `account`, a service account of the root key, to this additional key
+    /// of it. Release 0.1.1 created such keys by making the account a user with every permission,
+    /// so only the account's own row has its limits.
     fn limited_by(self, account: &Self) -> Self {
         Self {
             is_inactive: self.is_inactive || (account.is_inactive && self.policy.is_none()),
@@ -130,7 +136,8 @@ impl AccessKey {
         self.expires_ms.is_some_and(|expires_ms| expires_ms <= now_ms)
     }
 
-    /// The built-in permissions of its user, if that has any.
+    /// Returns the built-in permissions that apply to the key: its user's, or its own if it has no
+    /// user. `None` if its user has none.
     pub async fn effective_rights(&self, catalog: &dyn Catalog) -> Result<Option<Rights>> {
         match &self.user {
             Some(name) => {
@@ -142,7 +149,7 @@ impl AccessKey {
 }
 
 impl Keys {
-    /// New random credentials.
+    /// Generates random credentials.
     pub fn random() -> Self {
         let access_key = format!("{GENERATED_PREFIX}{:015X}", rand::random::<u64>() >> 4);
         let secret_key = format!("{:032x}{:08x}", rand::random::<u128>(), rand::random::<u32>());
@@ -161,7 +168,8 @@ pub async fn find(catalog: &dyn Catalog, access_key: &str) -> Result<Option<Acce
     Ok(codec::get(catalog, Table::AccessKeys.key(access_key)).await?.map(|row| row.value))
 }
 
-/// Like [`find`], with all the limits that apply to the key.
+/// Like [`find`], but also applies any limits that the key inherits from a service account of the
+/// root key.
 pub async fn find_effective(catalog: &dyn Catalog, access_key: &str) -> Result<Option<AccessKey>> {
     let Some(row) = find(catalog, access_key).await? else { return Ok(None) };
     let namesake = match &row.user {
@@ -174,7 +182,8 @@ pub async fn find_effective(catalog: &dyn Catalog, access_key: &str) -> Result<O
     }))
 }
 
-/// Adds a row whose `secret_key` is plaintext to a commit, and seals that if a master key is active.
+/// Adds an access key's row to the transaction. Its `secret_key` must be plaintext, and is
+/// encrypted if the default master key is active.
 pub async fn stage_with_secret(
     txn: &mut Transaction<'_>,
     keyring: &Keyring,
@@ -215,7 +224,7 @@ pub async fn ensure_first(catalog: &dyn Catalog, keyring: &Keyring) -> Result<()
         let Keys { access_key, secret_key } = Keys::random();
         let row = Identity::all(secret_key).into();
         match stage_with_secret(&mut txn, keyring, &access_key, row).await {
-            // That is left to a gateway with the master key.
+            // Leave the creation to a gateway that has the master key.
             Err(Error::MasterKeyUnavailable(_)) => break,
             staged => staged?,
         }
@@ -224,13 +233,14 @@ pub async fn ensure_first(catalog: &dyn Catalog, keyring: &Keyring) -> Result<()
     Ok(())
 }
 
-/// The rows of all access keys, in order.
+/// Returns all access keys with their rows, sorted by name.
 pub async fn all(catalog: &dyn Catalog) -> Result<Vec<(String, AccessKey)>> {
     let rows = Walk::new(catalog, Table::AccessKeys.prefix()).all().await?;
     Ok(rows.into_iter().map(|row| (keys::name_of(&row.key).to_owned(), row.value)).collect())
 }
 
-/// All access keys, in order, with the built-in permissions of their users. Policies are not shown.
+/// Returns all access keys, sorted by name, with the built-in permissions of their users. Policies
+/// are not included.
 ///
 /// A secret that is stored encrypted is empty here. `AccessAdmin` can decrypt it.
 pub async fn list_access_keys(catalog: &dyn Catalog) -> Result<Vec<(String, Identity)>, Problem> {
@@ -242,9 +252,9 @@ pub async fn list_access_keys(catalog: &dyn Catalog) -> Result<Vec<(String, Iden
     Ok(listed)
 }
 
-/// Creates or replaces an access key that is its own user.
+/// Creates or replaces an access key that acts as its own user.
 ///
-/// It fails once secrets are stored encrypted: use `AccessAdmin` with the key file then.
+/// This fails once secrets are stored encrypted. Use `AccessAdmin` with the key file then.
 pub async fn put_access_key(
     catalog: &dyn Catalog,
     access_key: &str,

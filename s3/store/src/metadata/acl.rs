@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// A canned ACL also gives the owner full control.
+/// A bucket's or object's ACL. Each canned ACL also gives the owner full control.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Acl {
@@ -11,7 +11,7 @@ pub enum Acl {
     AuthenticatedRead,
     PublicRead,
     PublicReadWrite,
-    /// Grants that no canned ACL has. Format 2.
+    /// A list of grants that matches no canned ACL. It needs row format 2.
     Grants(Vec<(Grantee, AclPermission)>),
 }
 
@@ -20,9 +20,10 @@ pub enum Acl {
 pub enum Grantee {
     Everyone,
     Authenticated,
-    /// One of generation 0.
+    /// A user whose principal generation is 0, by name.
     User(String),
-    /// With its generation. Format 5.
+    /// A user by name and principal generation, which distinguishes it from other users of that
+    /// name. It needs row format 5.
     BoundUser(String, u64),
 }
 
@@ -36,12 +37,12 @@ pub enum AclPermission {
     FullControl,
 }
 
-/// Who owns a new object. In a bucket without this setting, the bucket's owner does.
+/// A bucket's setting for who owns new objects. Without it, the bucket's owner does.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Ownership {
-    /// The bucket's owner, and no ACL has an effect.
+    /// The bucket's owner owns every object, and ACLs have no effect.
     BucketOwnerEnforced,
-    /// The uploader, unless it gives the bucket's owner full control.
+    /// The uploader owns an object, unless it gives the bucket's owner full control.
     BucketOwnerPreferred,
     ObjectWriter,
 }
@@ -56,7 +57,8 @@ pub struct PublicAccessBlock {
 }
 
 impl Acl {
-    /// A canned ACL if one has exactly these grants, so that the row keeps its format.
+    /// Builds an ACL from grants. It returns a canned ACL if one has exactly these grants, so that
+    /// the row needs no newer format.
     pub fn of_grants(mut grants: Vec<(Grantee, AclPermission)>, owner: &str) -> Self {
         grants.sort();
         grants.dedup();
@@ -66,13 +68,14 @@ impl Acl {
         found.unwrap_or(Self::Grants(grants))
     }
 
-    /// All grants in order, as responses show them.
+    /// Returns all grants, including a canned ACL's implied grant to the owner, as responses show
+    /// them.
     pub fn grants(&self, owner: &str) -> Vec<(Grantee, AclPermission)> {
         let implied = (Grantee::User(owner.to_owned()), AclPermission::FullControl);
         self.stated().iter().cloned().chain(self.is_canned().then_some(implied)).collect()
     }
 
-    /// Its grants, except a canned ACL's to the owner.
+    /// Returns the ACL's grants, without a canned ACL's implied grant to the owner.
     pub(crate) fn stated(&self) -> &[(Grantee, AclPermission)] {
         use AclPermission::{Read, Write};
         match self {
@@ -84,7 +87,7 @@ impl Acl {
         }
     }
 
-    /// Whether it has a grant to another than the owner that `other` lacks.
+    /// Whether this ACL grants a non-owner something that `other` does not.
     pub fn shares_more_than(&self, other: &Self, owner: &str) -> bool {
         let mut new = self.stated().iter().filter(|grant| !other.stated().contains(grant));
         new.any(|(grantee, _)| grantee.user().is_none_or(|(name, _)| name != owner))
@@ -108,7 +111,8 @@ impl Grantee {
         self.user().is_none()
     }
 
-    /// Its name and generation.
+    /// Returns the user's name and principal generation, or `None` if the grantee is a group such
+    /// as everyone.
     pub fn user(&self) -> Option<(&str, u64)> {
         match self {
             Self::User(name) => Some((name, 0)),
@@ -122,7 +126,7 @@ impl AclPermission {
     pub const ALL: [Self; 5] =
         [Self::Read, Self::Write, Self::ReadAcp, Self::WriteAcp, Self::FullControl];
 
-    /// As S3 spells it.
+    /// Returns the permission's name in the S3 API.
     pub fn name(self) -> &'static str {
         match self {
             Self::Read => "READ",

@@ -1,7 +1,8 @@
-//! Numbers the runs of each backup directory, so that a catalog which was rolled back is noticed.
+//! Numbers the runs of each backup directory, so that a rollback of the catalog is detected.
 //!
-//! A rebuild begins a new generation of numbers. Otherwise an older copy of a directory could count up to the run
-//! of one whose catalog was lost.
+//! A rebuild starts a new range of run numbers, whose upper 32 bits are the run generation.
+//! Otherwise an older copy of a directory could count up to the run number of a copy whose catalog
+//! was lost.
 
 use dulse_catalog::{Catalog, FeatureLevel};
 use serde::{Deserialize, Serialize};
@@ -15,10 +16,11 @@ use super::{
 use crate::error::Result;
 
 const RUNS_PER_GENERATION: u64 = 1 << 32;
-/// Precedes the generation in the key of one that has ended.
+/// The separator between the series and the run generation, in the row key of a run generation that
+/// has ended.
 const ENDED: char = '-';
 
-/// The number of the latest run.
+/// The row of a backup directory, which holds the number of its latest run.
 #[derive(Serialize, Deserialize)]
 struct Series {
     run: u64,
@@ -30,7 +32,8 @@ fn ended_key(series_key: &str, run: u64) -> String {
     format!("{series_key}{ENDED}{}", run / RUNS_PER_GENERATION)
 }
 
-/// None if the catalog does not descend from the one that `previous_run` exported.
+/// Allocates the next run number of a backup series. Returns `None` if the catalog does not descend
+/// from the one that `previous_run` exported.
 pub async fn next_run(
     catalog: &dyn Catalog,
     series: u64,
@@ -52,7 +55,9 @@ pub async fn next_run(
     }
 }
 
-/// Below feature level 4 every series ends instead: a backup by the previous release knows no generations.
+/// Starts a new range of run numbers for every backup series, as a rebuild must. Below feature
+/// level 4 the series are deleted instead, because the previous release's backups know no such
+/// ranges.
 pub async fn begin_generation(catalog: &dyn Catalog) -> Result<()> {
     let has_generations = catalog.feature_level().await? >= FeatureLevel::VERIFIED_COPIES;
     let mut all = Walk::new(catalog, Table::BackupSeries.prefix());

@@ -1,8 +1,8 @@
 //! The rows of fid batches, which fence uploads against the garbage collector.
 //!
-//! A batch's row exists before any of its needles does, and a commit that references new needles requires
-//! that row. Sealing deletes it for good, so afterwards a needle of the batch that is
-//! unreferenced stays so.
+//! A batch's row exists before any of its needles does, and a commit that references new needles
+//! requires that row. Sealing the batch deletes the row for good, so a needle that is unreferenced
+//! then stays unreferenced.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -26,7 +26,7 @@ pub struct Batch {
     pub count: u64,
     #[serde(rename = "taken_secs")]
     pub opened_secs: u64,
-    /// The gateway's name, and an id of its run.
+    /// The name of the gateway that opened the batch, and the id of that gateway process.
     #[serde(rename = "by")]
     pub owner: (String, u64),
 }
@@ -45,7 +45,8 @@ impl Batch {
     }
 }
 
-/// The row of an open batch. It is never rewritten, but a migration of the catalog changes its revision.
+/// The row of an open fid batch, which commits that use its needles require to be unchanged. The
+/// row is never rewritten, but a migration of the catalog changes its revision.
 pub(crate) struct Fence {
     pub(crate) key: String,
     pub(crate) batch: Batch,
@@ -58,7 +59,7 @@ impl Fence {
         txn.require(&Stored { key: self.key.clone(), revision, value: () });
     }
 
-    /// Takes the row as it is now, and returns whether the batch is still open.
+    /// Adopts the revision of the freshly read `row`, and returns whether the batch is still open.
     pub(crate) fn follow(&self, row: Option<Row>) -> bool {
         let is_own = |row: &Row| {
             codec::decode(&self.key, &row.value).is_ok_and(|it: Batch| it == self.batch)
@@ -69,7 +70,7 @@ impl Fence {
     }
 }
 
-/// Records a batch.
+/// Stores the row of a new fid batch, and returns the fence for commits that use its needles.
 pub(crate) async fn open(store: &Store, batch: &Batch) -> Result<Fence> {
     let key = Table::OpenBatches.key(batch.first);
     let mut txn = store.begin();
@@ -83,16 +84,17 @@ pub(crate) async fn open(store: &Store, batch: &Batch) -> Result<Fence> {
     Ok(Fence { key, batch: value, revision: AtomicU64::new(revision) })
 }
 
-/// Forgets a batch whose needles are all referenced or released.
+/// Deletes the row of a batch whose needles are all referenced or queued for deletion.
 pub(crate) async fn close(store: &Store, fence: &Fence) -> Result<()> {
     let mut txn = store.begin();
     fence.require(&mut txn);
     txn.writes.delete(fence.key.clone());
-    // On a conflict it was sealed, or will be as an abandoned one.
+    // A conflict is harmless: the batch was sealed, or will be sealed as abandoned.
     txn.commit().await.map(drop)
 }
 
-/// Revokes a batch and queues it for examination. Sealing it again has it examined again.
+/// Seals a batch, so that no commit can use its needles any more, and queues it to be examined for
+/// unreferenced needles. Sealing it again queues it again.
 pub async fn seal(store: &Store, batch: &Batch) -> Result<()> {
     // A fresh run id makes this write distinguishable from an earlier seal if its outcome is unknown.
     let sealed = Batch { owner: (batch.owner.0.clone(), store.random()), ..batch.clone() };

@@ -1,6 +1,7 @@
-//! The row of a bucket's policy.
+//! The row that stores a bucket's policy.
 //!
-//! Every request reads its bucket's row, so that has only the policy's digest. Both change in one commit.
+//! Every request reads its bucket's row, so that row holds only the policy's digest. Both rows
+//! change in one commit.
 
 use serde::{Deserialize, Serialize};
 
@@ -20,9 +21,9 @@ use crate::{
 #[derive(PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PolicyRow {
-    /// As it was sent.
+    /// The policy document as the client sent it.
     pub text: String,
-    /// Format 5.
+    /// The principal generation that each name in the policy refers to. It needs row format 5.
     #[serde(default, skip_serializing_if = "Bindings::is_empty")]
     pub bindings: Bindings,
 }
@@ -43,7 +44,8 @@ fn digest(row: &PolicyRow) -> String {
     hex_simd::encode_to_string(&hash.finish().as_ref()[..16], hex_simd::AsciiCase::Lower)
 }
 
-/// A bucket and its policy, from one state. A lost policy is an error: it may have denied requests.
+/// Reads a bucket and its policy from one catalog state. A lost policy is an error, because it may
+/// have denied requests.
 pub async fn find(store: &Store, name: &str) -> Result<(Bucket, Option<PolicyRow>)> {
     let keys = [keys::bucket(name), Table::BucketPolicies.key(name)];
     let [bucket, policy] = codec::lookup(store.catalog(), keys).await?;
@@ -57,13 +59,15 @@ pub async fn find(store: &Store, name: &str) -> Result<(Bucket, Option<PolicyRow
     }
 }
 
-/// The digest of a policy whose row has outlived its bucket's.
+/// Returns the digest of a bucket's policy row, if that exists, for restoring a bucket whose own
+/// row was lost.
 pub async fn surviving(txn: &mut Transaction<'_>, name: &str) -> Result<Option<String>> {
     let row = txn.get::<PolicyRow>(Table::BucketPolicies.key(name)).await?;
     Ok(row.map(|row| digest(&row.value)))
 }
 
-/// Replaces or deletes the policy, if `check` accepts the bucket.
+/// Replaces a bucket's policy, or deletes it if `policy` is `None`. Fails if `check` rejects the
+/// bucket.
 pub async fn set(
     store: &Store,
     name: &str,

@@ -1,8 +1,9 @@
 //! The catalog as one request sees it: confined to the bucket that the request was authorized for.
 //!
-//! A bucket can be deleted and its name reused while a request is in progress. Here, every commit that
-//! changes a bucket's rows depends on the authorized bucket's row, and no read returns rows of its
-//! successor. Both fail with [`Error::NoSuchBucket`] instead. Other rows, such as garbage, pass unchecked.
+//! A bucket can be deleted and its name reused while a request is in progress. Here, every commit
+//! that changes a bucket's rows is conditional on the authorized bucket's row, and no read returns
+//! rows of a later bucket with its name. Both fail with [`Error::NoSuchBucket`] instead. Other
+//! rows, such as garbage, are not checked.
 
 use std::sync::{
     Arc,
@@ -22,16 +23,16 @@ use super::{
 };
 use crate::error::{Error, bucket_gone};
 
-/// Attempts at one commit while the bucket's settings keep changing.
+/// The maximum number of attempts at one commit while the bucket's settings keep changing.
 const MAX_ATTEMPTS: usize = 100;
-/// No row has this revision.
+/// Stands for a revision that is not known yet. No existing row has this revision.
 const UNKNOWN: u64 = 0;
 
-/// One of the catalog's two ways to commit.
+/// A function that sends a commit to a catalog, either plain or anchored.
 type SendCommit =
     for<'a> fn(&'a dyn Catalog, &'a Commit) -> BoxFuture<'a, Result<CommitOutcome, Problem>>;
 
-/// Tells a bucket from others that had or will have its name.
+/// Distinguishes a bucket from earlier and later buckets of the same name.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct BucketId {
     created_ms: u64,
@@ -43,7 +44,7 @@ impl BucketId {
         Self { created_ms: bucket.created_ms, owner: bucket.owner.clone() }
     }
 
-    /// Fails for another bucket.
+    /// Fails with `NoSuchBucket` unless `bucket` is the bucket with this id.
     pub(crate) fn check(&self, bucket: &Bucket) -> Result<(), Error> {
         let is_same = self.created_ms == bucket.created_ms && self.owner == bucket.owner;
         if is_same { Ok(()) } else { Err(Error::NoSuchBucket) }
@@ -54,12 +55,12 @@ pub(crate) struct BucketScope {
     catalog: Arc<dyn Catalog>,
     row_key: String,
     id: BucketId,
-    /// A revision at which the row was the authorized bucket's.
+    /// The latest revision at which the bucket's row was verified to be the authorized bucket's.
     revision: AtomicU64,
 }
 
 impl BucketScope {
-    /// The `revision` of the bucket's row, if the caller has it, saves a read.
+    /// Confines `catalog` to `bucket`. Passing the `revision` of the bucket's row saves a read.
     pub(crate) fn new(
         catalog: Arc<dyn Catalog>,
         name: &str,
@@ -83,14 +84,15 @@ impl BucketScope {
         Ok(())
     }
 
-    /// The current revision of the authorized bucket's row.
+    /// Returns the current revision of the bucket's row. Fails if the authorized bucket no longer
+    /// exists.
     async fn read_revision(&self) -> Result<u64, Problem> {
         let [found] = codec::lookup(&*self.catalog, [self.row_key.clone()]).await?;
         let row = found.row.ok_or_else(bucket_gone)?;
         self.verify(&row).map(|()| row.revision)
     }
 
-    /// Reads the bucket's row from the same state as the others.
+    /// Reads rows together with the bucket's row, and fails if another bucket has taken its name.
     async fn verified_rows(&self, keys: &[String]) -> Result<Vec<Option<Row>>, Problem> {
         let position = keys.iter().position(|key| *key == self.row_key);
         let mut rows = match position {
@@ -104,7 +106,8 @@ impl BucketScope {
         Ok(rows)
     }
 
-    /// A bucket that exists before and after a scan has existed throughout.
+    /// Scans, and then verifies the bucket if the page has any of its rows. A bucket that exists
+    /// both before and after a scan has existed throughout.
     async fn verified_page(&self, scan: &Scan) -> Result<Page, Problem> {
         let page = self.catalog.scan(scan).await?;
         let is_contained = |item: &Item| match item {
@@ -126,7 +129,7 @@ impl BucketScope {
         if written.clone().any(|key| keys::bucket_of(key).is_some() && !self.contains(key)) {
             return refuse("change a bucket that it was not authorized for");
         }
-        // The key of a part names only its upload.
+        // A part's row key names only its upload, so any part may belong to the bucket.
         if written.any(|key| self.contains(key) || Table::Parts.contains(key)) {
             Box::pin(self.commit_verified(commit, send))
         } else {
@@ -134,7 +137,8 @@ impl BucketScope {
         }
     }
 
-    /// A conflict that is due only to the added condition is retried here, so the caller never sees one.
+    /// Commits on the added condition that the bucket's row is unchanged. A conflict that is due
+    /// only to that condition is retried here.
     async fn commit_verified(
         &self,
         commit: &Commit,
@@ -168,7 +172,7 @@ fn refuse<'a, T: 'a>(attempt: &'static str) -> BoxFuture<'a, Result<T, Problem>>
     Box::pin(async move { Err(Error::internal(format!("a request may not {attempt}")).into()) })
 }
 
-// A method that was left to its default would silently not reach the back end.
+// Every method must be forwarded: one left to its default would silently not reach the back end.
 #[deny(clippy::missing_trait_methods)]
 impl Catalog for BucketScope {
     fn get<'a>(&'a self, keys: &'a [String]) -> BoxFuture<'a, Result<Vec<Option<Row>>, Problem>> {

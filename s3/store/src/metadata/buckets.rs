@@ -13,14 +13,16 @@ use super::{
 };
 use crate::error::{Error, Result};
 
-/// Uploads that one commit can abort even if all have the longest key.
+/// The number of multipart uploads that one commit aborts. They fit even if all have the longest
+/// key.
 const ABORTED_PER_COMMIT: usize = 20;
 
 pub async fn find(store: &Store, name: &str) -> Result<Bucket> {
     Ok(codec::get(store.catalog(), keys::bucket(name)).await?.ok_or(Error::NoSuchBucket)?.value)
 }
 
-/// Returns whether the bucket is new. Succeeds too if the owner already has the bucket as requested.
+/// Creates a bucket, and returns true. Returns false if the same owner already has the bucket with
+/// the requested settings.
 pub async fn create(store: &Store, name: &str, bucket: &Bucket) -> Result<bool> {
     let mut txn = store.begin();
     let existing = loop {
@@ -98,7 +100,8 @@ pub async fn edit(
     edit_in(store.begin().anchored(), name, change).await
 }
 
-/// Like [`edit`], for a caller that decides whether the change needs an anchor.
+/// Like [`edit`], but in the caller's transaction, so that the caller decides whether the commit is
+/// anchored against a rollback.
 pub(crate) async fn edit_in(
     mut txn: Transaction<'_>,
     name: &str,
@@ -121,7 +124,8 @@ pub async fn set_versioning(store: &Store, name: &str, versioning: Versioning) -
     edit(store, name, |bucket| change_versioning(bucket, versioning)).await
 }
 
-/// Every change of an existing bucket's versioning goes through these rules.
+/// Sets a bucket's versioning state, unless object lock or replication forbids it. Every such
+/// change to an existing bucket must go through this function.
 pub fn change_versioning(bucket: &mut Bucket, versioning: Versioning) -> Result<()> {
     if versioning == Versioning::Suspended && object_lock::is_enabled(bucket) {
         return Err(Error::InvalidBucketState("object lock requires versioning to stay enabled"));
@@ -133,7 +137,7 @@ pub fn change_versioning(bucket: &mut Bucket, versioning: Versioning) -> Result<
     Ok(())
 }
 
-/// Stores or removes one XML configuration.
+/// Stores one of a bucket's XML configurations, or removes it if `xml` is `None`.
 pub async fn configure(store: &Store, name: &str, setting: &str, xml: Option<&str>) -> Result<()> {
     let change = |bucket: &mut Bucket| {
         if setting == object_lock::SETTING && bucket.versioning != Some(Versioning::Enabled) {

@@ -1,8 +1,9 @@
-//! Trusted time: a persisted time that advances no faster than the monotonic clock. Pure.
+//! Trusted time: a persisted time that advances no faster than the monotonic clock. This file does
+//! no I/O.
 //!
-//! Retention, lifecycle rules and garbage collection go by it, so that a wall clock which jumps ahead
-//! deletes nothing. It leaps in three cases only: over downtime of at most `MAX_DOWNTIME_MS`, when two
-//! machines' wall clocks agree, and when an operator confirms a clock.
+//! Retention, lifecycle rules and garbage collection use it, so that a wall clock that jumps ahead
+//! deletes nothing. It jumps in only three cases: over a downtime of at most `MAX_DOWNTIME_MS`,
+//! when two machines' wall clocks agree, and when an operator confirms a clock.
 
 use std::time::Duration;
 
@@ -12,31 +13,37 @@ use serde::{Deserialize, Serialize};
 use super::codec::RowValue;
 
 pub const DAY_MS: u64 = 24 * 3_600 * 1_000;
-/// A long weekend. Downtime cannot be told from a clock that was set ahead meanwhile.
+/// The longest downtime by which trusted time advances without confirmation: a long weekend.
+/// Downtime cannot be distinguished from a clock that was set ahead.
 const MAX_DOWNTIME_MS: u64 = 5 * DAY_MS;
-/// Clocks this close agree, and a restart this short needs no further evidence.
+/// The largest difference at which two clocks count as agreeing. A downtime this short is also
+/// accepted without further evidence.
 const TOLERANCE_MS: u64 = 60_000;
 const PERSIST_INTERVAL_MS: u64 = 15_000;
-/// If the row stays unchanged this long, no other gateway was keeping the time.
+/// How long a starting gateway watches the clock row. If the row stays unchanged, no other gateway
+/// was keeping the time, so the cluster was down.
 const QUIET_PERIOD: Duration = Duration::from_secs(45);
 
-/// The persisted time.
+/// The row that persists trusted time.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ClockRow {
     pub trusted_ms: u64,
-    /// The writer's wall clock at that moment.
+    /// The writer's wall clock when it wrote the row.
     pub(crate) wall_ms: u64,
-    /// Identifies the writer's clock; empty if unknown.
+    /// Identifies the machine whose clock wrote the row. Empty if unknown.
     pub(crate) machine: String,
-    /// Grows when an operator sets the time, which alone can move it back.
+    /// A counter that grows whenever an operator sets the time. Only then can trusted time move
+    /// back.
     pub(crate) epoch: u64,
 }
 
 impl RowValue for ClockRow {}
 
 impl ClockRow {
-    /// Whether a restart within `limit` would arrive at the same time from the `earlier` row, as downtime.
+    /// Whether this row is less than `limit` after the `earlier` row, and adds nothing to it: a
+    /// gateway that restarted from `earlier` would reach the same time by counting the gap as
+    /// downtime.
     pub(crate) fn follows_from(&self, earlier: &Self, limit: Duration) -> bool {
         let elapsed_ms = self.trusted_ms.saturating_sub(earlier.trusted_ms);
         Duration::from_millis(elapsed_ms) < limit
@@ -44,8 +51,9 @@ impl ClockRow {
             && self.wall_ms.abs_diff(earlier.wall_ms.saturating_add(elapsed_ms)) <= TOLERANCE_MS
     }
 
-    /// The row for a cluster that restores this one at `wall_ms`. The backup's age counts as downtime: if
-    /// that needs no confirmation, the cluster keeps its own row.
+    /// Returns the clock row to store when a backup with this row is restored at `wall_ms`. The
+    /// backup's age counts as downtime. `None` means that it is short enough to need no
+    /// confirmation, and the cluster keeps its own row.
     pub fn restored(self, wall_ms: u64) -> Option<Self> {
         let epoch = self.epoch.saturating_add(1).max(wall_ms);
         let needs_confirmation = wall_ms.saturating_sub(self.trusted_ms) > MAX_DOWNTIME_MS;
@@ -53,27 +61,29 @@ impl ClockRow {
     }
 }
 
-/// One moment, by both clocks.
+/// One moment in both trusted time and wall-clock time.
 #[derive(Clone, Copy, Debug)]
 pub struct Time {
     pub trusted_ms: u64,
     pub(crate) wall_ns: u64,
-    /// When a needle that is released now may be deleted, in trusted time.
+    /// The trusted time at which a needle that becomes garbage now may be deleted.
     pub garbage_due_ms: u64,
 }
 
 impl Time {
-    /// For deciding that a period has ended: both clocks must have passed its end.
+    /// Returns the earlier of trusted and wall-clock time. Use it to decide that a period has
+    /// ended, because both clocks must have passed its end.
     pub fn earliest_ms(self) -> u64 {
         self.trusted_ms.min(self.wall_ms())
     }
 
-    /// For starting a period, which a slow wall clock must not shorten.
+    /// Returns the later of trusted and wall-clock time. Use it to start a period, which a slow
+    /// wall clock must not shorten.
     pub fn latest_ms(self) -> u64 {
         self.trusted_ms.max(self.wall_ms())
     }
 
-    /// The stamp of a new version.
+    /// Returns the timestamp for a new version, in nanoseconds.
     pub fn stamp(self) -> u64 {
         self.latest_ms().saturating_mul(1_000_000).saturating_add(self.wall_ns % 1_000_000)
     }
@@ -90,12 +100,13 @@ pub(crate) struct TrustedClock {
     anchor_ms: u64,
     anchored_at: BootTime,
     last_seen: Option<ClockRow>,
-    /// When it started, until it has decided whether the cluster was down before.
+    /// When this gateway started. It becomes `None` once the gateway has decided whether the
+    /// cluster was down before.
     starting_since: Option<BootTime>,
 }
 
 impl TrustedClock {
-    /// Without a row it starts from the wall clock.
+    /// Starts from the persisted time in `row`, or from the wall clock if there is no row.
     pub(crate) fn new(machine: String, row: Option<&ClockRow>, now: Reading) -> Self {
         Self {
             machine,
@@ -106,7 +117,7 @@ impl TrustedClock {
         }
     }
 
-    /// Starts no later than another machine's clock.
+    /// Limits the starting time to `other_ms`, which is the time on another machine's clock.
     pub(crate) fn not_after(self, other_ms: Option<u64>) -> Self {
         Self { anchor_ms: self.anchor_ms.min(other_ms.unwrap_or(u64::MAX)), ..self }
     }
@@ -115,7 +126,8 @@ impl TrustedClock {
         self.anchor_ms.saturating_add(now.boot.since(self.anchored_at).as_millis() as u64)
     }
 
-    /// Takes in the row, which was read before `now`, and returns its successor if one is due.
+    /// Updates this clock from the clock row, which was read before `now`. Returns a new row to
+    /// store, if one is due.
     pub(crate) fn observe(&mut self, row: Option<&ClockRow>, now: Reading) -> Option<ClockRow> {
         match row {
             Some(row) if self.last_seen.as_ref() == Some(row) => self.credit_downtime(row, now),
@@ -133,7 +145,8 @@ impl TrustedClock {
         })
     }
 
-    /// Whether downtime may still be credited.
+    /// Whether the gateway has yet to decide if trusted time should advance by a preceding
+    /// downtime.
     pub(crate) fn is_starting(&self) -> bool {
         self.starting_since.is_some()
     }
@@ -151,7 +164,8 @@ impl TrustedClock {
         }
     }
 
-    /// The row was written during this run, so a different `machine` is not this one before a reboot.
+    /// Follows a clock row that has changed. The row was written while this process ran, so a
+    /// different `machine` is really another machine, and not this one before a reboot.
     fn follow(&mut self, row: &ClockRow, now: Reading) {
         self.starting_since = None;
         let previous = self.last_seen.replace(row.clone());

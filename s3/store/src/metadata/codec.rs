@@ -1,7 +1,7 @@
 //! How row values are encoded: an optional head line, the format version unless it is 1, then JSON.
 //!
-//! A row is written in the oldest format that can express it. One with a newer format or an unknown field
-//! is never decoded, so it can be neither misread nor rewritten without that field.
+//! A row is written in the oldest format that can express it. A row with a newer format or an
+//! unknown field is never decoded, so it can be neither misread nor rewritten without that field.
 
 use std::sync::Arc;
 
@@ -10,22 +10,23 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use crate::error::{Error, Result};
 
-/// The value of a row.
+/// A type that is stored as the value of a catalog row.
 pub trait RowValue: Serialize + DeserializeOwned {
     const NEWEST_FORMAT: u32 = 1;
 
-    /// A type with several formats must choose the oldest that can express the value.
+    /// Returns the format version to write. A type with several formats must choose the oldest that
+    /// can express the value.
     fn format(&self) -> u32 {
         Self::NEWEST_FORMAT
     }
 
-    /// A summary that scans can fetch without the rest.
+    /// Returns a one-line summary of the value, which scans can fetch without the rest.
     fn head(&self) -> Option<String> {
         None
     }
 }
 
-/// A row as it was read.
+/// A decoded row, with its key and the revision at which it was read.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Stored<T> {
     pub key: String,
@@ -51,7 +52,7 @@ impl Lookup {
     }
 }
 
-/// Reads several rows from one state.
+/// Reads several rows from one consistent state of the catalog.
 pub async fn lookup<const N: usize>(
     catalog: &dyn Catalog,
     keys: [String; N],
@@ -84,7 +85,7 @@ pub fn decode<T: RowValue>(key: &str, text: &str) -> Result<T> {
     if format > T::NEWEST_FORMAT {
         return Err(Error::NewerFormat { key: key.to_owned(), format });
     }
-    // The parser's own message may quote a secret key.
+    // Omit the parser's own message, which may quote a secret key.
     serde_json::from_str(json).map_err(|error| {
         Error::Corrupt(format!("catalog row {key:?} is invalid at column {}", error.column()))
     })

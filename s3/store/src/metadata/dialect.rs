@@ -1,8 +1,10 @@
-//! The record of whose behaviour a store follows where AWS and MinIO differ. A store without one follows AWS.
+//! The store's dialect: whether it follows AWS or MinIO where the two differ. A store without a
+//! dialect row follows AWS.
 //!
-//! MinIO's dialect drops the leading slash of a key, applies bucket policies only to anonymous requests, expires
-//! abandoned multipart uploads, counts a rule's days to midnight, and creates a bucket only once.
-//! The record is a row and not a flag, so that every gateway and every backup has it.
+//! MinIO's dialect drops the leading slash of a key, applies bucket policies only to anonymous
+//! requests, expires abandoned multipart uploads, counts a lifecycle rule's days to midnight, and
+//! refuses to create an existing bucket again. The dialect is a row and not a flag, so that every
+//! gateway and every backup has it.
 
 use std::{sync::atomic::Ordering, time::Duration};
 
@@ -20,14 +22,15 @@ use crate::error::{Error, Result};
 
 /// How long a gateway may apply a bucket policy in the dialect that it last read.
 pub const MAX_CACHE_AGE: Duration = Duration::from_secs(1);
-/// MinIO's default of `stale_uploads_expiry`.
+/// The default time after which an idle multipart upload expires. It is MinIO's default for
+/// `stale_uploads_expiry`.
 const UPLOAD_EXPIRY: Duration = Duration::from_secs(24 * 3_600);
 
 #[derive(Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Record {
     dialect: Dialect,
-    /// None for MinIO's default.
+    /// The time after which an idle multipart upload expires, or `None` for MinIO's default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     upload_expiry_secs: Option<u64>,
 }
@@ -54,12 +57,13 @@ pub async fn read(store: &Store) -> Result<Dialect> {
     Ok(find(store).await?.map(|row| row.value.dialect).unwrap_or_default())
 }
 
-/// Whether the store has a record, from its creation or from its operator.
+/// Whether the store's dialect was set explicitly, either at its creation or by an operator.
 pub async fn is_chosen(store: &Store) -> Result<bool> {
     Ok(find(store).await?.is_some())
 }
 
-/// Whether any request can name this key.
+/// Whether a request can name this object key in the given dialect. MinIO's dialect drops a leading
+/// slash.
 pub fn is_reachable(dialect: Dialect, key: &str) -> bool {
     dialect == Dialect::Aws || !key.starts_with('/')
 }
@@ -69,8 +73,9 @@ pub fn request_minio(store: &Store) {
     store.is_for_minio.store(true, Ordering::Relaxed);
 }
 
-/// Records the requested dialect if no gateway has run on the catalog. A gateway calls this before it first stores the
-/// time, so no crash leaves a new store looking like an earlier one.
+/// Stores the requested dialect if no gateway has run on the catalog yet. A gateway calls this
+/// before it first stores trusted time, so that a crash cannot leave a new store looking like an
+/// existing one.
 pub async fn record_if_new(store: &Store) -> Result<()> {
     if !store.is_for_minio.load(Ordering::Relaxed) {
         return Ok(());
@@ -92,13 +97,15 @@ pub async fn record_if_new(store: &Store) -> Result<()> {
     }
 }
 
-/// The dialect of a store whose gateway may not have finished its start.
+/// Returns the store's dialect, after first recording the requested one if the store is new. Use
+/// this while the gateway may still be starting.
 pub async fn settle(store: &Store) -> Result<Dialect> {
     record_if_new(store).await?;
     read(store).await
 }
 
-/// The caller checks that the store's keys and bucket policies fit the dialect.
+/// Sets the store's dialect. The caller must check that the existing object keys and bucket
+/// policies are valid in it.
 pub async fn set(store: &Store, dialect: Dialect) -> Result<()> {
     if !has_level(store).await? {
         return Err(Error::InvalidRequest(
@@ -109,13 +116,15 @@ pub async fn set(store: &Store, dialect: Dialect) -> Result<()> {
     edit(store, |record| Some(Record { dialect, ..record.unwrap_or_default() })).await
 }
 
-/// Does nothing in a store without a record. The expiry applies only in MinIO's dialect.
+/// Sets the time after which idle multipart uploads expire, which applies only in MinIO's dialect.
+/// Does nothing if the store has no dialect row.
 pub async fn set_upload_expiry(store: &Store, expiry: Duration) -> Result<()> {
     let upload_expiry_secs = Some(expiry.as_secs());
     edit(store, |record| Some(Record { upload_expiry_secs, ..record? })).await
 }
 
-/// Anchored, because either change can keep uploads longer.
+/// Applies `change` to the dialect row, unless it returns `None`. The commit is anchored against a
+/// rollback, because a new dialect or expiry can keep uploads longer.
 async fn edit(store: &Store, change: impl Fn(Option<Record>) -> Option<Record>) -> Result<()> {
     let mut txn = store.begin().anchored();
     loop {
@@ -130,7 +139,8 @@ async fn edit(store: &Store, change: impl Fn(Option<Record>) -> Option<Record>) 
     }
 }
 
-/// How long an upload that no lifecycle rule covers may get no part, with the row that says so. None in AWS's dialect.
+/// Returns how long a multipart upload that no lifecycle rule covers may go without a new part,
+/// together with the row that says so. `None` in AWS's dialect.
 pub async fn upload_expiry(store: &Store) -> Result<Option<Stored<Duration>>> {
     let row = find(store).await?.filter(|row| row.value.dialect == Dialect::Minio);
     Ok(row.map(|row| Stored {
@@ -140,7 +150,7 @@ pub async fn upload_expiry(store: &Store) -> Result<Option<Stored<Duration>>> {
     }))
 }
 
-/// The expiry that uploads have, or would have, in MinIO's dialect.
+/// Returns the expiry of idle multipart uploads that applies, or would apply, in MinIO's dialect.
 pub async fn configured_upload_expiry(store: &Store) -> Result<Duration> {
     Ok(find(store).await?.map(|row| row.value).unwrap_or_default().upload_expiry())
 }

@@ -1,4 +1,5 @@
-//! The record of what MinIO's environment variables have created, so that it can end with them.
+//! Records the providers, roles and targets that MinIO's environment variables have created, so
+//! that they can be retired when the variables are removed.
 
 use std::collections::BTreeSet;
 
@@ -14,11 +15,12 @@ use super::{
 };
 use crate::error::{Error, Result};
 
-/// The serialized names are a stored format.
+/// A provider, role or target that one of MinIO's environment variables created. The serialized
+/// names are a stored format.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Created {
-    /// By its URL.
+    /// An identity provider, named by its URL.
     Provider(String),
     Role(String),
     Target(String),
@@ -28,7 +30,7 @@ pub enum Created {
 #[serde(deny_unknown_fields)]
 pub struct FromVariables {
     pub created: BTreeSet<Created>,
-    /// The targets that were paused because their variables had gone.
+    /// The targets that were paused because their environment variables were removed.
     pub paused: BTreeSet<String>,
 }
 

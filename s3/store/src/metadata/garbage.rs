@@ -1,7 +1,8 @@
-//! The garbage queue. A needle is deleted only through an entry here, which is written by the same commit
-//! that removes its last reference.
+//! The garbage queues. A needle is deleted only through an entry here, which is written by the same
+//! commit that removes its last reference.
 //!
-//! A retained entry is never due. Its needles count as quarantined, but stay garbage to every rebuild.
+//! A *retained* entry is never due, and waits for a purge. Its needles count as quarantined, but no
+//! rebuild restores them.
 
 use dulse_shared::id::Fid;
 use serde::{Deserialize, Serialize};
@@ -15,7 +16,8 @@ use super::{
 };
 use crate::error::Result;
 
-/// Entries move forward in this order, unless one that failed before is retained.
+/// The garbage queues, in scan order. An entry only ever moves forward in this order, unless a
+/// rebuild retains one whose deletion has failed before.
 pub const QUEUES: [Table; 2] = [Table::Garbage, Table::GarbageRetries];
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -23,14 +25,14 @@ pub const QUEUES: [Table; 2] = [Table::Garbage, Table::GarbageRetries];
 pub struct Garbage {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub needles: Vec<Fid>,
-    /// All parts of this multipart upload.
+    /// The id of a multipart upload whose parts are all garbage.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub upload: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retry: Option<Retry>,
 }
 
-/// The history of an entry whose deletion failed.
+/// The retry state of a garbage entry whose deletion failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Retry {
@@ -63,21 +65,24 @@ impl Garbage {
         self.name().map_or(Ok(()), |name| writes.put(keys::garbage(queue, due_ms, &name), self))
     }
 
-    /// Enqueues it for a purge to delete. `sizes` are those of its needles, its parts' included.
+    /// Enqueues this garbage as retained, so that only a purge deletes it. `sizes` are the sizes of
+    /// its needles, including those of its parts.
     pub fn retain(self, writes: &mut Writes, sizes: &[u64]) -> Result<()> {
         let Some(name) = self.name() else { return Ok(()) };
         let key = keys::retained_entry(&name, sizes.len(), sizes.iter().sum());
         writes.put(key, &Self { retry: None, ..self })
     }
 
-    /// Enqueues what was retained. It joins the retries, because a scan would miss it if it moved back.
+    /// Makes retained garbage due at `due_ms`. It goes into the retry queue, because a concurrent
+    /// scan would miss an entry that moved backward.
     pub fn release(self, writes: &mut Writes, due_ms: u64) -> Result<()> {
         let retry = Some(Retry { failures: 0, first_due_ms: due_ms });
         Self { retry, ..self }.enqueue(writes, due_ms)
     }
 }
 
-/// Visits each entry at least once. This reads the whole queue, so callers ask about many needles at a time.
+/// Visits each garbage entry at least once. This reads all queues in full, so callers should check
+/// many needles in one call.
 pub async fn for_each(store: &Store, mut visit: impl FnMut(&Garbage)) -> Result<()> {
     let visit = |garbage: &Garbage| {
         visit(garbage);
@@ -92,7 +97,8 @@ pub async fn has_upload(store: &Store, upload_id: &str) -> Result<bool> {
 }
 
 async fn any(store: &Store, mut matches: impl FnMut(&Garbage) -> bool) -> Result<bool> {
-    // The retained entries again, for those that have left the retries meanwhile.
+    // Scan the retained entries again at the end, to find any that have moved there from the retry
+    // queue meanwhile.
     for prefix in QUEUES.map(Table::prefix).into_iter().chain([keys::retained_garbage()]) {
         let mut walk = store.walk(prefix);
         while let Some(entry) = walk.next().await? {

@@ -1,8 +1,10 @@
-//! Distinguishes principals that have had the same name. A principal's id is its name with its *generation*.
+//! Distinguishes principals that have had the same name. A principal is identified by its name and
+//! its *principal generation*.
 //!
-//! Deleting a principal begins the next generation of its name. A reference is stored with the name's current one,
-//! so it refers to the existing principal, or else to the next one created. Principals from before feature level 5,
-//! and keys that are their own users, have generation 0.
+//! Deleting a principal advances the principal generation of its name. A reference is stored with
+//! the name's current one, so it refers to the existing principal, or else to the next one created.
+//! Principals from before feature level 5, and keys that are their own users, have principal
+//! generation 0.
 
 use std::collections::BTreeMap;
 
@@ -17,11 +19,12 @@ use super::{
 };
 use crate::error::Result;
 
-/// The format of everything that feature level 5 has added.
+/// The row format of everything that feature level 5 has added.
 pub(crate) const FORMAT: u32 = 5;
-/// Of a name without a row.
+/// The principal generation of a name that has no row, because no principal with it was ever
+/// deleted.
 const FIRST: u64 = 1;
-/// No principal has a longer one, even with its kind before it.
+/// An upper bound on the size of a principal's name, including a prefix such as `role/`.
 const MAX_NAME_BYTES: usize = 512;
 const NAMES_PER_READ: usize = 200;
 
@@ -35,7 +38,8 @@ impl RowValue for NameRow {
     const NEWEST_FORMAT: u32 = FORMAT;
 }
 
-/// The generations that the names in a document had when it was stored, unless that was the first.
+/// The principal generation that each name in a document, such as a policy, had when the document
+/// was stored. Names in their first principal generation are omitted.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Bindings(pub(super) BTreeMap<String, u64>);
@@ -68,13 +72,14 @@ impl Bindings {
         self.0.is_empty()
     }
 
-    /// Whether the name has passed to this principal since the document was stored.
+    /// Whether this principal was created after the one that the document refers to by the same
+    /// name.
     pub fn is_successor(&self, name: &str, generation: u64) -> bool {
         generation > FIRST && self.0.get(name).is_none_or(|bound| generation > *bound)
     }
 }
 
-/// The generation of a principal that this commit creates.
+/// Returns the principal generation for a principal with this name that the transaction creates.
 pub(crate) async fn of_new(txn: &mut Transaction<'_>, name: &str) -> Result<u64> {
     Ok(match txn.get::<NameRow>(Table::Generations.key(name)).await? {
         Some(row) => row.value.generation,
@@ -83,7 +88,7 @@ pub(crate) async fn of_new(txn: &mut Transaction<'_>, name: &str) -> Result<u64>
     })
 }
 
-/// For the commit that deletes a principal.
+/// Advances a name's principal generation. Call this in the transaction that deletes the principal.
 pub(crate) async fn stage_next(txn: &mut Transaction<'_>, name: &str) -> Result<()> {
     match of_new(txn, name).await? {
         0 => Ok(()),

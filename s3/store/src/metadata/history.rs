@@ -1,7 +1,8 @@
-//! The versions of one key, and every transition between them. Pure.
+//! The versions of one object key, and every transition between them. This file does no I/O.
 //!
-//! The current version has a row in the objects table. Noncurrent versions and delete markers are in the
-//! versions table, newest first. There is a current version exactly if the newest is no delete marker.
+//! The current version has a row in the objects table. Noncurrent versions and delete markers are
+//! in the versions table, newest first. A key has a current version if and only if its newest
+//! version is not a delete marker.
 
 use super::{
     clock::Time,
@@ -18,15 +19,15 @@ use crate::error::{Error, Result};
 
 pub type StoredVersion = Stored<Object>;
 
-/// As much of a key's history as one transition depends on.
+/// The part of an object key's version history that one change depends on.
 #[derive(Clone, Debug)]
 pub struct History<'a> {
     pub path: ObjectPath<'a>,
     pub bucket: Bucket,
     pub current: Option<StoredVersion>,
-    /// The first rows of the versions table.
+    /// The key's newest noncurrent versions and delete markers, as many as were read.
     pub noncurrent: Vec<StoredVersion>,
-    /// The null version, if it was searched for.
+    /// The key's null version, if it was searched for and exists.
     pub null: Option<StoredVersion>,
 }
 
@@ -36,7 +37,7 @@ pub enum EtagPattern {
     OneOf(Vec<String>),
 }
 
-/// The conditions of a write or a delete.
+/// The If-Match and If-None-Match conditions of a write or a delete.
 #[derive(Clone, Debug, Default)]
 pub struct Preconditions {
     pub if_match: Option<EtagPattern>,
@@ -44,7 +45,8 @@ pub struct Preconditions {
 }
 
 impl EtagPattern {
-    /// An encrypted object also matches the opaque ETag that listings show without its master key.
+    /// Whether the version's ETag matches. An encrypted object also matches its opaque ETag, which
+    /// listings show while its master key is missing.
     fn matches(&self, version: &StoredVersion, keyring: &Keyring) -> Result<bool> {
         let Self::OneOf(etags) = self else { return Ok(true) };
         let path = ObjectPath::of_row(&version.key);
@@ -80,7 +82,7 @@ impl History<'_> {
         self.bucket.versioning == Some(Versioning::Enabled)
     }
 
-    /// `object` as [`Self::put`] would store it.
+    /// Returns `object` with the stamp and versioning state that [`Self::put`] would give it.
     pub fn next_version(&self, object: Object) -> Object {
         let stamp = match self.newest().map(|newest| newest.value.stamp) {
             // Adding just 1 would reuse the id of a version that was deleted from this position.
@@ -100,8 +102,8 @@ impl History<'_> {
         Ok(object)
     }
 
-    /// Replaces the null version by one with the same data and another amendment. Returns what that
-    /// leaves unreferenced.
+    /// Replaces the null version with one that has the same data and a new amendment. Returns the
+    /// previous amendment, if any, as garbage.
     pub fn amend(&self, writes: &mut Writes, object: &Object, now: Time) -> Result<Garbage> {
         let replaced = self.insert(writes, object)?.filter(|replaced| replaced.data == object.data);
         let replaced = replaced.ok_or_else(|| Error::internal("an amendment has no object"))?;
@@ -122,8 +124,8 @@ impl History<'_> {
         Ok(None)
     }
 
-    /// Deletes one version permanently. If it was the newest, the next one takes its place. Returns whether
-    /// the key still has a current version.
+    /// Deletes one version permanently. If it was the newest, the next one takes its place. Returns
+    /// whether the key still has a current version.
     pub fn remove(&self, writes: &mut Writes, version: &StoredVersion, now: Time) -> Result<bool> {
         writes.delete(version.key.clone());
         Garbage::of_object(&version.value).enqueue(writes, now.garbage_due_ms)?;
@@ -144,8 +146,9 @@ impl History<'_> {
         Ok(has_current)
     }
 
-    /// Adds a version at the position that its stamp gives it. A null version replaces the existing one,
-    /// which must be older, and is returned without being released.
+    /// Adds a version at the position that its stamp gives it. A null version replaces the existing
+    /// null version, which must be older. The replaced version is returned, and the caller must
+    /// release its needles.
     pub fn insert(&self, writes: &mut Writes, object: &Object) -> Result<Option<&Object>> {
         let replaced = self.null.as_ref().filter(|_| !object.is_versioned);
         if let Some(replaced) = replaced {
@@ -171,7 +174,7 @@ impl History<'_> {
         Ok(replaced.map(|replaced| &replaced.value))
     }
 
-    /// What inserting `object` adds to the bucket's versions and bytes.
+    /// Returns how inserting `object` would change the bucket's numbers of versions and bytes.
     pub fn growth(&self, object: &Object) -> Usage {
         let replaced = self.null.as_ref().filter(|_| !object.is_versioned);
         let freed = replaced.map(|replaced| Usage::of_version(&replaced.value));

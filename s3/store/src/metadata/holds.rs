@@ -1,7 +1,7 @@
-//! Holds on garbage collection, taken by backups and long downloads.
+//! Holds that keep garbage collection from deleting needles, which backups and long downloads take.
 //!
-//! A hold has no expiry date, so no wall clock can end it. The collector deletes one whose row it has seen
-//! unchanged for too long.
+//! A hold has no expiry time, so no wall clock can end it. The collector deletes a hold whose row
+//! it has seen unchanged for too long.
 
 use dulse_shared::id::Fid;
 use serde::{Deserialize, Serialize};
@@ -12,7 +12,7 @@ use super::{codec::RowValue, garbage::Garbage, keys::Table};
 #[serde(rename_all = "snake_case")]
 pub enum Hold {
     Everything,
-    /// Objects, each identified by its first needle.
+    /// A hold on specific objects, each identified by its first needle.
     Objects(Vec<Fid>),
 }
 

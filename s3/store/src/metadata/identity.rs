@@ -19,20 +19,20 @@ use super::{
 };
 use crate::error::Result;
 
-/// The format of everything that feature level 4 has added.
+/// The row format of everything that feature level 4 has added.
 pub(crate) const FORMAT: u32 = 4;
-/// No row has a longer name.
+/// The maximum size of the name of any stored identity.
 pub const MAX_NAME_BYTES: usize = 255;
 
 /// The kinds of things that IAM manages.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum IdentityKind {
-    /// It has access keys.
+    /// A user, which signs requests with its access keys.
     User,
-    /// Its members have its policies.
+    /// A group, whose policies apply to its members.
     Group,
-    /// It is assumed for a limited time.
+    /// A role, which callers assume for a limited time.
     Role,
     /// A managed policy.
     Policy,
@@ -43,7 +43,7 @@ pub enum IdentityKind {
 impl IdentityKind {
     #[doc(hidden)]
     pub const ALL: [Self; 5] = [Self::User, Self::Group, Self::Role, Self::Policy, Self::Provider];
-    /// Those whose rows are an [`Entity`].
+    /// The kinds of identities that are stored as an [`Entity`].
     #[doc(hidden)]
     pub const ENTITIES: [Self; 3] = [Self::User, Self::Group, Self::Role];
 
@@ -76,33 +76,36 @@ impl fmt::Display for IdentityKind {
     }
 }
 
-/// A user, a group or a role.
+/// The row of a user, a group or a role.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Entity {
     pub created_ms: u64,
-    /// Distinguishes those of the same name. 0 for a user that began as an access key.
+    /// A random id that distinguishes identities that have had the same name. It is 0 for a user
+    /// that began as an access key.
     pub id: u64,
     /// A user's built-in permissions, if it has any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rights: Option<Rights>,
-    /// Inline policies by name, as they were sent.
+    /// The inline policy documents by name, as the client sent them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub policies: BTreeMap<String, String>,
-    /// The names of managed policies. Format 4, like the following fields.
+    /// The names of the attached managed policies. This field and the following ones need row
+    /// format 4.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub attached: BTreeSet<String>,
-    /// Those of a user.
+    /// The names of the groups that a user belongs to.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub groups: BTreeSet<String>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub tags: Tags,
-    /// A disabled user's keys do not work. A disabled group's policies only deny.
+    /// Whether the user or group is disabled. A disabled user's keys do not work, and a disabled
+    /// group's policies can only deny.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_disabled: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<RoleSettings>,
-    /// Of a user or a role. Format 5.
+    /// The principal generation of a user or a role. This field needs row format 5.
     #[serde(default, skip_serializing_if = "is_default")]
     pub generation: u64,
 }
@@ -110,16 +113,18 @@ pub struct Entity {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RoleSettings {
-    /// The policy that says who may assume it.
+    /// The trust policy, which says who may assume the role.
     pub trust: String,
     pub max_session_secs: u64,
     pub description: String,
-    /// The secret keys of its sessions derive from it.
+    /// The secret from which the secret keys of the role's sessions are derived.
     pub secret: StoredSecret,
-    /// Of the trust policy. Format 5, like the following field.
+    /// The principal generation that each name in the trust policy refers to. This field and the
+    /// next need row format 5.
     #[serde(default, skip_serializing_if = "is_default")]
     pub bindings: Bindings,
-    /// Whether its sessions join only the groups that it maps. Otherwise they join every group that their claim names.
+    /// Whether the role's sessions join only the groups that it maps. Otherwise they join every
+    /// group that their token's claim names.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) maps_groups: bool,
 }
@@ -139,7 +144,7 @@ impl RowValue for Entity {
     }
 }
 
-/// Whose rules a policy was written for.
+/// Whether a policy, or a whole store, follows AWS's or MinIO's rules.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Dialect {
@@ -153,12 +158,13 @@ pub enum Dialect {
 pub struct ManagedPolicy {
     pub created_ms: u64,
     pub updated_ms: u64,
-    /// 0 for a built-in one.
+    /// A random id that distinguishes policies that have had the same name. It is 0 for a built-in
+    /// policy.
     pub id: u64,
-    /// As it was sent.
+    /// The policy document as the client sent it.
     pub document: String,
     pub dialect: Dialect,
-    /// Counts its documents. Only the last is kept.
+    /// The number of documents that the policy has had. Only the latest is kept.
     pub version: u64,
     pub description: String,
     pub tags: Tags,
@@ -173,29 +179,32 @@ impl RowValue for ManagedPolicy {
 pub struct Provider {
     pub created_ms: u64,
     pub id: u64,
-    /// The `iss` of its tokens.
+    /// The issuer URL, which is the `iss` claim of the provider's tokens.
     pub url: String,
     pub audiences: BTreeSet<String>,
-    /// Kept for the tools that compare them, and never trusted.
+    /// The certificate thumbprints. They are stored only for tools that compare them, and are never
+    /// trusted.
     pub thumbprints: Vec<String>,
-    /// In PEM. They replace the operating system's.
+    /// The CA certificates, in PEM, to trust instead of the operating system's.
     pub certificates: Option<String>,
-    /// A JWK set. With it, the provider is never contacted.
+    /// The provider's pinned signing keys, as a JWK set. If they are set, the provider is never
+    /// contacted.
     pub keys: Option<String>,
     pub tags: Tags,
-    /// Format 5, like the following field.
+    /// The provider's principal generation. This field and the next need row format 5.
     #[serde(default, skip_serializing_if = "is_default")]
     pub generation: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub policy_claim: Option<PolicyClaim>,
 }
 
-/// Lets a provider's tokens name managed policies. It is no tag, so that only an operator can set it.
+/// A provider's setting that lets a claim in its tokens name managed policies. It is not a tag, so
+/// that only an operator can set it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PolicyClaim {
     pub name: String,
-    /// The role of these sessions.
+    /// The name of the role that such sessions assume.
     pub role: String,
     pub role_id: u64,
 }
@@ -212,7 +221,8 @@ impl RowValue for Provider {
     }
 }
 
-/// The row that serializes the changes of these rows, and the marker of a deleted role. Its value has no meaning.
+/// The value of the row that serializes all identity changes, and of the marker of a deleted role.
+/// The value has no meaning.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct LastChange {
@@ -223,7 +233,7 @@ impl RowValue for LastChange {
     const NEWEST_FORMAT: u32 = FORMAT;
 }
 
-/// The row as it is stored, so never a built-in policy.
+/// Reads an identity's row. Built-in policies have no rows, and so are not found.
 pub async fn find<T: RowValue>(
     catalog: &dyn Catalog,
     kind: IdentityKind,

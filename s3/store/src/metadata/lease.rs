@@ -1,7 +1,9 @@
-//! The GC lease, which picks the gateway that begins each pass of shared work, and does the work that is not shared.
+//! The GC lease, which picks the gateway that begins each pass of shared background work, and that
+//! does the work that is not shared.
 //!
-//! It only avoids duplicate work: every worker is safe with any number of holders. The only gateway does not renew
-//! it, so a new one leaves it time to notice that it has company.
+//! The lease only avoids duplicate work: every worker is safe with any number of holders. A
+//! cluster's only gateway does not renew it, so a new gateway waits until the holder has had time
+//! to notice it.
 
 use std::time::Duration;
 
@@ -16,13 +18,15 @@ use super::{
 use crate::error::Result;
 
 pub(super) const LEASE_MS: u64 = 30_000;
-/// A lease that ends further ahead was written by a wrong clock.
+/// The longest plausible remaining time of a lease. One that ends later was written with a wrong
+/// clock, and counts as expired.
 pub(super) const MAX_REMAINING_MS: u64 = 4 * LEASE_MS;
 
-/// The holder notices a new gateway, and renews the lease, within this time.
+/// How long a new gateway waits before it takes the lease. Within this time the holder notices the
+/// new gateway, and renews.
 const NOTICE_PERIOD: Duration = Duration::from_secs(20);
 
-/// The holder's address, and when the lease ends.
+/// The row of the GC lease: the holder's address, and the trusted time at which the lease ends.
 #[derive(Default, Serialize, Deserialize)]
 struct Lease(String, u64);
 

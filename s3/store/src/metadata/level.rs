@@ -4,7 +4,7 @@ use dulse_catalog::{Catalog, FeatureLevel};
 
 use crate::error::{Error, Result};
 
-/// For policies, users, ACL grants and quotas.
+/// Fails unless the feature level supports policies, users, ACL grants and quotas.
 pub async fn require_access_control(catalog: &dyn Catalog) -> Result<()> {
     if catalog.feature_level().await? >= FeatureLevel::ACCESS_CONTROL {
         Ok(())
@@ -16,7 +16,7 @@ pub async fn require_access_control(catalog: &dyn Catalog) -> Result<()> {
     }
 }
 
-/// For targets, the rules that name them, and listeners.
+/// Fails unless the feature level supports targets, the rules that name them, and listeners.
 pub async fn require_events(catalog: &dyn Catalog) -> Result<()> {
     if catalog.feature_level().await? >= FeatureLevel::CONVERGENCE {
         Ok(())
@@ -28,7 +28,7 @@ pub async fn require_events(catalog: &dyn Catalog) -> Result<()> {
     }
 }
 
-/// For groups, roles, managed policies and providers, and whatever refers to them.
+/// Fails unless the feature level supports groups, roles, managed policies and providers.
 pub async fn require_identities(catalog: &dyn Catalog) -> Result<()> {
     if catalog.feature_level().await? >= FeatureLevel::IDENTITIES {
         Ok(())
@@ -40,7 +40,8 @@ pub async fn require_identities(catalog: &dyn Catalog) -> Result<()> {
     }
 }
 
-/// For generations, mappings of groups, and the record of root keys.
+/// Whether the feature level supports principal generations, group mappings, and the record of root
+/// keys.
 pub async fn has_bound_principals(catalog: &dyn Catalog) -> Result<bool> {
     Ok(catalog.feature_level().await? >= FeatureLevel::BOUND_PRINCIPALS)
 }

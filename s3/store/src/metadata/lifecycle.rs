@@ -16,10 +16,11 @@ use super::{
 use crate::error::{Error, Result};
 
 pub const SETTING: &str = "LifecycleConfiguration";
-/// Stored configurations are serialized by a gateway, so there is only one spelling.
+/// The XML that marks a rule as enabled. Gateways serialize the stored configurations, so there is
+/// only this one spelling.
 const ENABLED: &str = "<Status>Enabled</Status>";
 
-/// An enabled rule.
+/// An enabled lifecycle rule.
 #[derive(Debug, Default)]
 pub struct Rule {
     pub id: String,
@@ -31,10 +32,10 @@ pub struct Rule {
     expiration_date_ms: Option<u64>,
     pub removes_expired_markers: bool,
     noncurrent_days: Option<i32>,
-    /// This many noncurrent versions are kept whatever their age.
+    /// The number of newest noncurrent versions that are kept whatever their age.
     pub newer_noncurrent_versions: usize,
     abort_upload_days: Option<i32>,
-    /// Whether the days of a version end at the next midnight UTC, as in MinIO.
+    /// Whether a version's expiry is rounded up to the next midnight UTC, as in MinIO.
     pub ends_at_midnight: bool,
 }
 
@@ -47,26 +48,28 @@ pub fn rules(bucket: &Bucket) -> Result<Vec<Rule>> {
     parsed.map_err(|cause| Error::Corrupt(format!("invalid lifecycle configuration: {cause}")))
 }
 
-/// Whether any rule is enabled, even one that cannot be read.
+/// Whether the bucket has any enabled lifecycle rule, even one that cannot be parsed.
 pub fn has_enabled_rules(bucket: &Bucket) -> bool {
     bucket.settings.get(SETTING).is_some_and(|xml| xml.contains(ENABLED))
 }
 
-/// Disables every rule, and keeps it for the owner to review.
+/// Disables every lifecycle rule of the bucket, but keeps the rules for its owner to review.
 pub fn disable_rules(bucket: &mut Bucket) {
     if let Some(xml) = bucket.settings.get_mut(SETTING) {
         *xml = xml.replace(ENABLED, "<Status>Disabled</Status>");
     }
 }
 
-/// Parsed rules by their XML, because every response about an object shows its expiration.
+/// A cache of parsed lifecycle rules, keyed by their XML. It is needed because every response about
+/// an object shows its expiration.
 #[derive(Default)]
 pub struct RuleCache(Mutex<HashMap<String, Arc<[Rule]>>>);
 
 impl RuleCache {
     const CAPACITY: usize = 64;
 
-    /// Unreadable rules expire nothing, and the lifecycle worker reports them.
+    /// Returns a bucket's enabled rules, or `None` if it has no valid configuration. Invalid rules
+    /// expire nothing, and the lifecycle worker reports them.
     pub fn of(&self, bucket: &Bucket) -> Option<Arc<[Rule]>> {
         let xml = bucket.settings.get(SETTING)?;
         if let Some(cached) = self.0.lock().get(xml) {
@@ -121,7 +124,7 @@ impl Rule {
         Ok(())
     }
 
-    /// A prefix of every key that the rule matches.
+    /// Returns a prefix that every key that the rule matches begins with.
     pub fn prefix(&self) -> &str {
         self.prefixes.last().map_or("", String::as_str)
     }
@@ -154,7 +157,8 @@ impl Rule {
         self.expiration_ms(object).is_some_and(|at_ms| at_ms <= now_ms)
     }
 
-    /// When a current version that the rule matches expires.
+    /// Returns when a current version that the rule matches expires, or `None` if the rule does not
+    /// expire current versions.
     pub fn expiration_ms(&self, object: &Object) -> Option<u64> {
         self.expiration_date_ms
             .into_iter()
@@ -175,7 +179,8 @@ impl Rule {
         Some((end_ms - end_ms % DAY_MS).saturating_add(DAY_MS))
     }
 
-    /// When the rule aborts an upload, if it applies.
+    /// Returns when the rule aborts a multipart upload, or `None` if it does not apply to the
+    /// upload.
     pub fn abort_ms(&self, key: &str, initiated_ms: u64) -> Option<u64> {
         end_ms(self.abort_upload_days, initiated_ms)
             .filter(|_| self.matches_key(key) && self.tags.is_empty())

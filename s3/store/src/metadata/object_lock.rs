@@ -1,4 +1,5 @@
-//! The rules of object lock: retention periods, legal holds and bucket defaults. Pure.
+//! The rules of object lock: retention periods, legal holds and bucket defaults. This file does no
+//! I/O.
 
 use super::{
     clock::{DAY_MS, Time},
@@ -7,7 +8,7 @@ use super::{
 };
 use crate::error::{Error, Result};
 
-/// The bucket setting whose presence enables object lock.
+/// The name of the bucket setting whose presence enables object lock.
 pub const SETTING: &str = "ObjectLockConfiguration";
 
 /// Whether a request may override GOVERNANCE retention.
@@ -18,7 +19,7 @@ pub enum Governance {
 }
 
 impl Retention {
-    /// As S3 spells it.
+    /// Returns the retention mode's name in the S3 API.
     pub fn mode(self) -> &'static str {
         if self.is_compliance { "COMPLIANCE" } else { "GOVERNANCE" }
     }
@@ -34,7 +35,7 @@ pub fn enable(bucket: &mut Bucket) {
     bucket.settings.insert(SETTING.to_owned(), xml);
 }
 
-/// Whether a version has a legal hold or a retention period, ended or not.
+/// Whether a version has a legal hold or a retention period, even one that has ended.
 pub fn is_used_by(metadata: &ObjectMetadata) -> bool {
     metadata.retention.is_some() || metadata.has_legal_hold
 }
@@ -55,7 +56,8 @@ pub fn require_future(retention: Option<Retention>, now: Time) -> Result<()> {
     }
 }
 
-/// The metadata of a new version in this bucket: as requested, with the default retention if it has none.
+/// Returns the metadata for a new version in this bucket: as requested, plus the bucket's default
+/// retention if the request sets none.
 pub(crate) fn apply_default(
     bucket: &Bucket,
     requested: &ObjectMetadata,
@@ -92,7 +94,8 @@ pub fn check_deletable(metadata: &ObjectMetadata, governance: Governance, now: T
     }
 }
 
-/// Replaces a version's retention, unless one that binds the caller would be shortened or change its mode.
+/// Replaces a version's retention. Fails if that would shorten, or change the mode of, an active
+/// retention that the caller cannot bypass.
 pub fn set_retention(
     metadata: &mut ObjectMetadata,
     new: Option<Retention>,

@@ -22,7 +22,7 @@ use super::{
 };
 use crate::error::{Error, Result};
 
-/// The transition that a history is read for.
+/// The change for which a key's version history is read, which decides the rows that are needed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Purpose {
     /// Adding a version or a delete marker.
@@ -41,7 +41,7 @@ pub async fn read_history<'a>(
     history_from(txn, path, rows, purpose).await
 }
 
-/// The rows of a bucket and of a key's current version, from one state.
+/// The rows of a bucket and of an object key's current version, from one catalog read.
 pub type CurrentRows = [Lookup; 2];
 
 pub(crate) async fn look_up_current(
@@ -52,7 +52,7 @@ pub(crate) async fn look_up_current(
     codec::lookup(catalog, [keys::bucket(path.bucket), keys::object(path)]).await
 }
 
-/// Like [`read_history`], with rows that the same request has read before.
+/// Like [`read_history`], but reuses rows that the same request has already read.
 pub(crate) async fn history_from<'a>(
     txn: &mut Transaction<'_>,
     path: ObjectPath<'a>,
@@ -69,7 +69,7 @@ pub(crate) async fn history_from<'a>(
     Ok(history)
 }
 
-/// The bucket, and the newest `count` versions of a key.
+/// Builds a history from the bucket and the newest `count` versions of a key.
 async fn read_newest<'a>(
     txn: &mut Transaction<'_>,
     path: ObjectPath<'a>,
@@ -81,7 +81,7 @@ async fn read_newest<'a>(
     let bucket = bucket.decode::<Bucket>()?.ok_or(Error::NoSuchBucket)?.value;
     let current = current.decode()?;
     let noncurrent = match bucket.versioning {
-        // Boxed, or the future of every read would be as large.
+        // Boxed to keep the future of an unversioned read small.
         Some(_) => {
             Box::pin(txn.first(keys::versions(path), count - usize::from(current.is_some())))
                 .await?
@@ -97,8 +97,8 @@ fn is_null(object: &Object) -> bool {
     !object.is_versioned
 }
 
-/// A miss holds if the transaction commits: while the newest row is unchanged, no version is added or moves
-/// between the two tables.
+/// Finds the version for which `matches` is true. If the transaction commits, a miss was correct:
+/// while the newest row is unchanged, no version is added or moves between the two tables.
 async fn scan_history(
     txn: &mut Transaction<'_>,
     history: &History<'_>,
@@ -126,8 +126,8 @@ async fn scan_noncurrent(
     Ok(None)
 }
 
-/// The version that `matches`, probably the one with `stamp`. A miss is exact even while versions move, and
-/// even if the bucket's row is lost.
+/// Finds the version for which `matches` is true, trying the one with `stamp` first. `None` is
+/// reliable even while versions move between tables, and even if the bucket's row is lost.
 pub async fn search(
     store: &Store,
     path: ObjectPath<'_>,
@@ -152,7 +152,7 @@ pub async fn search(
     }
 }
 
-/// The version or delete marker with this id.
+/// Returns the version or delete marker with this version id, if it exists.
 pub async fn find_version(
     store: &Store,
     path: ObjectPath<'_>,
@@ -162,7 +162,7 @@ pub async fn find_version(
 }
 
 pub fn check_version_id(id: &str) -> Result<()> {
-    // A UUID may be the id that a version had in MinIO: it is well-formed, and does not exist.
+    // A UUID may be the id that a version had in MinIO, so treat it as well-formed but nonexistent.
     let is_valid = [16, 36].contains(&id.len())
         && id.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-');
     if !is_valid && id != NULL_VERSION {
@@ -187,7 +187,8 @@ async fn lookup_version(
     match candidates.find(|version| version.value.version() == id) {
         None if id == NULL_VERSION => {
             let found = search(store, path, 0, &is_null).await?;
-            // The search has read later states, and the version is authorized with this bucket.
+            // The search has read later catalog states, so check that the bucket, which will
+            // authorize the request, is still the same.
             if found.is_some() {
                 BucketId::of(&bucket).check(&buckets::find(store, path.bucket).await?)?;
             }
@@ -197,12 +198,13 @@ async fn lookup_version(
     }
 }
 
-/// The version with this id, or the current one. Never a delete marker.
+/// Returns the version with this id, or else the current version. A delete marker results in an
+/// error.
 pub async fn find(store: &Store, path: ObjectPath<'_>, id: Option<&str>) -> Result<StoredVersion> {
     Ok(find_with_bucket(store, path, id).await?.version)
 }
 
-/// A version and its bucket, from one read.
+/// An object version and its bucket, from one catalog read.
 pub struct Found {
     pub bucket: Bucket,
     pub version: StoredVersion,
@@ -233,7 +235,7 @@ pub async fn find_with_bucket(
     }
 }
 
-/// Whose deletion it is, which its event tells.
+/// Who deletes an object, which determines the kind of its event.
 #[derive(Clone, Copy)]
 pub enum Deleter {
     Client,
@@ -299,7 +301,8 @@ pub async fn delete_version(
     let mut turn = None;
     loop {
         let (bucket, version) = lookup_version(store, path, id).await?;
-        // An older version may become current, or one of those that a rule keeps.
+        // With lifecycle rules, this deletion can protect an older version, by making it current or
+        // one of those that a rule keeps.
         let needs_anchor =
             bucket.versioning.is_some() && bucket.settings.contains_key(lifecycle::SETTING);
         let Some(version) = version else {
@@ -334,13 +337,14 @@ pub async fn stage_removal(
     txn.require(version);
     let mut history = read_history(txn, ObjectPath::of_row(&version.key), Purpose::Remove).await?;
     if history.remove(&mut txn.writes, version, now)? {
-        // `mc mirror --watch --remove` would delete its copy of an object that still exists.
+        // Do not notify listeners, because `mc mirror --watch --remove` would delete its copy of an
+        // object that still exists.
         history.bucket.listeners.clear();
     }
     outbox::stage(store, txn, Change::new(deleter.kind(false), &history, &version.value)).await
 }
 
-/// Changes the metadata of a version, and returns the result.
+/// Changes the metadata of a version, and returns the changed version.
 pub async fn edit<E: From<Error>>(
     store: &Store,
     path: ObjectPath<'_>,
@@ -360,7 +364,7 @@ pub async fn edit<E: From<Error>>(
     edit_row(store, path, id, kind, change).await
 }
 
-/// Like [`edit`], for a change that depends on the rest of the version.
+/// Like [`edit`], but `change` gets the whole version and not only its metadata.
 pub async fn edit_row<E: From<Error>>(
     store: &Store,
     path: ObjectPath<'_>,

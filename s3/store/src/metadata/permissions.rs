@@ -7,15 +7,15 @@ use serde::{Deserialize, Serialize};
 /// The bucket name that stands for all buckets.
 pub const ALL_BUCKETS: &str = "*";
 
-/// What a key may do in a bucket. Each permission includes the preceding ones.
+/// A built-in permission on a bucket. Each permission includes the preceding ones.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Permission {
-    /// Read and list objects.
+    /// The permission to read and list objects.
     Read,
-    /// Store and delete objects.
+    /// The permission to also store and delete objects.
     Write,
-    /// Change the bucket, ACLs and locks.
+    /// The permission to also change the bucket, ACLs and object locks.
     All,
 }
 
@@ -29,5 +29,6 @@ impl fmt::Display for Permission {
     }
 }
 
-/// Built-in permissions by bucket. An empty list allows creating buckets.
+/// Built-in permissions by bucket name. An empty list lets its holder create and use its own
+/// buckets.
 pub type Rights = Vec<(String, Permission)>;

@@ -1,7 +1,8 @@
 //! Ranges of rows that await lifecycle rules or garbage collection, and the leases on them.
 //!
-//! They only avoid duplicate work. Ranges may overlap, and the next pass covers one that is lost. A holder knows
-//! its lease by the row's value, because a migration of the catalog changes every revision.
+//! The leases only avoid duplicate work. Ranges may overlap, and the next pass covers any that is
+//! lost. A holder recognizes its lease by the row's value, because a migration of the catalog
+//! changes every revision.
 
 use std::ops::Range;
 
@@ -17,7 +18,8 @@ use super::{
 };
 use crate::error::Result;
 
-/// While this many small ranges are free, no large one is taken and divided. This bounds the number of rows.
+/// The number of free small ranges at which no further large range is taken and divided. This
+/// bounds the number of lease rows.
 const ENOUGH_FREE_RANGES: usize = 32;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -35,15 +37,16 @@ impl Work {
     }
 }
 
-/// The serialized names are a stored format.
+/// A range of rows that awaits background work, and its lease. The serialized names are a stored
+/// format.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RangeLease {
-    /// Keys of one table.
+    /// The range of row keys, which lies within one table.
     pub keys: Range<String>,
-    /// Whether its rows were counted, and are too few to divide.
+    /// Whether the range's rows were counted, and are too few to divide it further.
     pub is_small: bool,
-    /// When the lease ends, in trusted time. 0 until a gateway takes it.
+    /// When the lease ends, in trusted time. It is 0 until a gateway takes the range.
     until_ms: u64,
 }
 
@@ -69,14 +72,14 @@ pub async fn all(store: &Store, work: Work) -> Result<Vec<Stored<RangeLease>>> {
     store.walk(work.prefix()).all().await
 }
 
-/// Whether a range waits for a gateway.
+/// Whether any range of this work is waiting for a gateway to take it.
 pub async fn has_free(store: &Store, work: Work) -> Result<bool> {
     let now_ms = store.now().await?.trusted_ms;
     Ok(store.has_level(FeatureLevel::SHARED_WORK)
         && all(store, work).await?.iter().any(|row| row.value.is_free(now_ms)))
 }
 
-/// The parts of `keys` that none of the rows covers.
+/// Returns the parts of `keys` that none of the stored ranges in `rows` covers.
 pub fn gaps(keys: Range<String>, rows: &[Stored<RangeLease>]) -> Vec<Range<String>> {
     let mut covered: Vec<_> = rows.iter().map(|row| row.value.keys.clone()).collect();
     covered.sort_by(|one, other| one.start.cmp(&other.start));
@@ -91,7 +94,7 @@ pub fn gaps(keys: Range<String>, rows: &[Stored<RangeLease>]) -> Vec<Range<Strin
     gaps
 }
 
-/// Offers ranges to all gateways.
+/// Stores new ranges, which any gateway may then take.
 pub async fn add(store: &Store, work: Work, ranges: &[RangeLease]) -> Result<()> {
     if ranges.is_empty() {
         return Ok(());
@@ -133,7 +136,8 @@ pub async fn take_next(
     }
 }
 
-/// Returns the new rows, with the revision of an absent one.
+/// Adds rows for new ranges to `writes`, and returns them with revision 0, which stands for an
+/// absent row.
 fn stage(
     store: &Store,
     work: Work,
@@ -149,7 +153,8 @@ fn stage(
     Ok(rows)
 }
 
-/// At random, so that gateways rarely want the same range, and none is passed over for long.
+/// Chooses a free range at random, so that gateways rarely want the same one, and none is passed
+/// over for long.
 fn choose(
     mut rows: Vec<Stored<RangeLease>>,
     now_ms: u64,

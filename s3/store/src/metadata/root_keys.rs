@@ -1,6 +1,8 @@
-//! The access keys that have been a gateway's root key. Their service accounts work only where they still do.
+//! Records the access keys that have been a gateway's root key. The service accounts of such a key
+//! work only on gateways where it still is the root key.
 //!
-//! An import can bring service accounts of another store's root key, which no gateway ever has.
+//! An import can also bring service accounts of another store's root key, which is never recorded
+//! here.
 
 use dulse_catalog::Catalog;
 use serde::{Deserialize, Serialize};
@@ -26,7 +28,7 @@ pub async fn is_recorded(catalog: &dyn Catalog, access_key: &str) -> Result<bool
     Ok(codec::get::<Marker>(catalog, Table::RootKeys.key(access_key)).await?.is_some())
 }
 
-/// Does nothing below feature level 5.
+/// Records that this access key is a gateway's root key. Does nothing below feature level 5.
 pub async fn record(catalog: &dyn Catalog, access_key: &str) -> Result<()> {
     let mut txn = Transaction::new(catalog);
     let key = Table::RootKeys.key(access_key);

@@ -18,13 +18,13 @@ use super::{
 };
 use crate::error::{Error, Result};
 
-/// The id of a version that was stored while versioning was not enabled.
+/// The version id of a version that was stored while versioning was not enabled.
 pub const NULL_VERSION: &str = "null";
-/// The format of the rows that need feature level 6.
+/// The row format of everything that feature level 6 has added.
 pub const FORMAT_6: u32 = 6;
-/// The name of a website's configuration among a bucket's settings.
+/// The name of the bucket setting that holds the website configuration.
 pub(super) const WEBSITE_SETTING: &str = "WebsiteConfiguration";
-/// Ends the head of an object whose ETag is in its sealed digests.
+/// The suffix of an object row's head line if its real ETag is stored encrypted.
 const SEALED: &str = " sealed";
 
 /// Base64 checksums by algorithm. A composite checksum ends with `-` and the number of parts.
@@ -36,20 +36,24 @@ pub type Tags = BTreeMap<String, String>;
 pub struct Bucket {
     #[serde(rename = "made_ms")]
     pub created_ms: u64,
-    /// The user who created it.
+    /// The name of the user who created the bucket.
     pub owner: String,
-    /// Format 5.
+    /// The owner's principal generation, which distinguishes it from other users of that name. This
+    /// field needs row format 5.
     #[serde(default, skip_serializing_if = "is_default")]
     pub owner_generation: u64,
     #[serde(default, skip_serializing_if = "is_default")]
     pub acl: Acl,
-    /// None if versioning was never enabled; the bucket then has no version rows.
+    /// The versioning state, or `None` if versioning was never enabled. The bucket then has no rows
+    /// in the versions table.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub versioning: Option<Versioning>,
-    /// Configurations in S3's XML, by the name of their root element. That of a website needs format 6.
+    /// The bucket's configurations as S3's XML, by the name of their root element. A website
+    /// configuration needs row format 6.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub settings: BTreeMap<String, String>,
-    /// Identifies the policy in its own row. Format 2, like the following fields.
+    /// The digest of the bucket's policy, which is stored in a separate row. This field and the
+    /// following ones need row format 2.
     #[serde(rename = "policy", default, skip_serializing_if = "Option::is_none")]
     pub policy_digest: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -60,15 +64,17 @@ pub struct Bucket {
     pub metering: Metering,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quota: Option<Quota>,
-    /// Its subscriptions to event targets. Format 3, like its listeners.
+    /// The bucket's notification rules for event targets. This field and `listeners` need row
+    /// format 3.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notifications: Vec<Rule>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub listeners: Vec<Rule>,
-    /// Format 3.
+    /// The bucket's replication configuration. This field needs row format 3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replication: Option<Box<Replication>>,
-    /// The creation date of an import's source, which an operator has accepted in place of an earlier one. Format 4.
+    /// The creation time of an import's source bucket, which an operator has accepted in place of
+    /// an earlier one. This field needs row format 4.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accepted_source_ms: Option<u64>,
 }
@@ -79,19 +85,19 @@ pub struct Bucket {
 pub enum Metering {
     #[default]
     Off,
-    /// Commits add to the counter, but it lacks what the bucket had before.
+    /// Commits add to the counter, but the bucket's earlier contents have not been counted yet.
     Counting,
     Exact,
 }
 
-/// The most that a bucket may hold, noncurrent versions included.
+/// The limits on what a bucket may hold, including noncurrent versions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Quota {
-    /// The total size of its objects.
+    /// The maximum total size of the bucket's object versions, in bytes.
     pub max_bytes: Option<u64>,
-    /// Their number.
+    /// The maximum number of object versions in the bucket.
     pub max_versions: Option<u64>,
 }
 
@@ -105,17 +111,21 @@ pub enum Versioning {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Object {
-    /// Nanoseconds since 1970, raised at commit if needed so that it orders the versions of a key.
+    /// The version's timestamp, in nanoseconds since 1970. The commit raises it if necessary, so
+    /// that it orders the versions of a key.
     pub stamp: u64,
-    /// The stamp in its needles' records, which never changes. Format 2.
+    /// The stamp that the object's needles have in their records, which never changes. This field
+    /// needs row format 2.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<u64>,
-    /// Whether the stamp gives its version id; otherwise it is the null version.
+    /// Whether the version has a version id, which is derived from its stamp. Otherwise it is the
+    /// null version.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_versioned: bool,
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_marker: bool,
-    /// Its needles in order. Those of a multipart object are manifests of the parts' needles.
+    /// The object's needles, in order. For a multipart object, they are manifests that list the
+    /// parts' needles.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub data: Vec<Piece>,
     pub size: u64,
@@ -126,42 +136,48 @@ pub struct Object {
     pub metadata: ObjectMetadata,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub upload: Option<CompletedUpload>,
-    /// Format 2. `size` is then that of the plaintext, and `data` holds the ciphertext.
+    /// How the object is encrypted, if it is. `size` then counts plaintext, and `data` holds
+    /// ciphertext. This field needs row format 2.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption: Option<Box<Envelope>>,
-    /// An empty needle whose record has the stamp and metadata that replaced its upload's. Format 3.
+    /// If the metadata was replaced in place: the empty needle whose record has the new stamp and
+    /// metadata, for a rebuild. This field needs row format 3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub amendment: Option<Fid>,
-    /// Format 3. Only rows have it, and no needle's record.
+    /// The version's identity in its source store, if it was imported. This field needs row format
+    /// 3, and needle records omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<Box<Origin>>,
-    /// Format 3. Only rows have it, and no needle's record.
+    /// The version's replication state. This field needs row format 3, and needle records omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replication: Option<Box<ReplicationState>>,
 }
 
-/// What an imported version or delete marker was in its source. Edits keep it, and copies do not inherit it.
+/// The identity that an imported version or delete marker had in its source store. A client's
+/// change of its tags or locks removes it, and copies do not inherit it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Origin {
-    /// When the source's bucket was created, which tells it from others with its name.
+    /// When the source bucket was created, which distinguishes it from other buckets of the same
+    /// name.
     pub bucket_created_ms: u64,
-    /// Its version id there, `null` included.
+    /// The version id in the source store, which may be `null`.
     pub version: String,
     pub modified_ms: u64,
-    /// Empty for a delete marker, and for an encrypted version.
+    /// The ETag in the source store. It is empty for a delete marker, and for an encrypted version.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub etag: String,
 }
 
-/// How far bucket replication has got with a version or delete marker.
+/// The progress of bucket replication for one version or delete marker.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ReplicationState {
-    /// The id of the target's destination. The state says nothing about any other.
+    /// The id of the destination that this state refers to. For any other destination, the version
+    /// has no state.
     pub destination: u64,
     pub status: ReplicationStatus,
-    /// The version id of its copy, once there is one.
+    /// The version id of the copy at the destination, once there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copy: Option<String>,
 }
@@ -169,21 +185,24 @@ pub struct ReplicationState {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ReplicationStatus {
-    /// It has no copy yet, or its tags or locks have changed since.
+    /// The version has no copy yet, or its tags or locks have changed since it was copied.
     Pending,
     Completed,
-    /// It can never be copied, or its copy lacks an attribute that the destination refused.
+    /// The version can never be copied, or its copy lacks an attribute that the destination
+    /// refused.
     Failed,
-    /// A delete marker of a lifecycle rule, or a version that is older than a copied one.
+    /// The version is deliberately not copied: it is a lifecycle rule's delete marker, or is older
+    /// than a copied version.
     Skipped,
 }
 
-/// What listings show of an object: the head of its row.
+/// The fields of an object that listings show, parsed from the head line of its row.
 pub struct ObjectSummary<'a> {
     pub stamp: u64,
     pub size: u64,
     pub etag: &'a str,
-    /// Whether clients see another ETag, which only the whole row has.
+    /// Whether `etag` is only an opaque stand-in. The ETag that clients see is then encrypted in
+    /// the whole row.
     pub has_sealed_etag: bool,
 }
 
@@ -203,7 +222,8 @@ pub struct ObjectMetadata {
     pub acl: Acl,
     #[serde(rename = "is_held", default, skip_serializing_if = "is_default")]
     pub has_legal_hold: bool,
-    /// The uploader's name and id, if the bucket's ownership controls made it the owner. Format 2.
+    /// The uploader's name and id, if the bucket's ownership controls made it the object's owner.
+    /// This field needs row format 2.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owner: Option<(String, u64)>,
 }
@@ -212,12 +232,13 @@ pub struct ObjectMetadata {
 #[serde(deny_unknown_fields)]
 pub struct Retention {
     pub until_ms: u64,
-    /// COMPLIANCE mode; otherwise GOVERNANCE, which can be bypassed.
+    /// Whether the mode is COMPLIANCE. Otherwise it is GOVERNANCE, which can be bypassed.
     #[serde(rename = "is_strict")]
     pub is_compliance: bool,
 }
 
-/// A needle, and how many of the object's bytes it serves.
+/// One of the needles of an object or part, with the number of stored bytes that it holds or, as a
+/// manifest, lists.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Piece {
@@ -241,7 +262,7 @@ pub struct Upload {
     pub initiated_ms: u64,
     #[serde(rename = "by")]
     pub initiator: String,
-    /// Format 5.
+    /// The initiator's principal generation. This field needs row format 5.
     #[serde(default, skip_serializing_if = "is_default")]
     pub initiator_generation: u64,
     #[serde(rename = "about")]
@@ -249,16 +270,18 @@ pub struct Upload {
     /// The checksum algorithm, and whether the object's checksum is composite.
     #[serde(rename = "sum", default, skip_serializing_if = "Option::is_none")]
     pub checksum: Option<(String, bool)>,
-    /// The attempt that is completing it. No part changes meanwhile.
+    /// The id of the attempt that is completing the upload, if any. No part can change meanwhile.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub closed_by: Option<u64>,
-    /// The headers of its first request that policies can test. They apply to its other requests too. Format 2.
+    /// The headers of CreateMultipartUpload that policies can test, which also apply to the
+    /// upload's later requests. This field needs row format 2.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub condition_headers: BTreeMap<String, String>,
-    /// Format 2.
+    /// How the upload is encrypted, if it is. This field needs row format 2.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption: Option<Box<Envelope>>,
-    /// Lets an SSE-C upload be completed without the customer's key. Format 2.
+    /// The HMAC key for the part table, which lets an SSE-C upload be completed without the
+    /// customer's key. This field needs row format 2.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub part_table_key: Option<Blob>,
 }
@@ -272,7 +295,7 @@ pub struct Part {
     pub etag: String,
     #[serde(rename = "sums", default, skip_serializing_if = "is_default")]
     pub checksums: Checksums,
-    /// Format 2.
+    /// How the part is encrypted, if it is. This field needs row format 2.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption: Option<PartEnvelope>,
 }
@@ -345,17 +368,19 @@ impl RowValue for Object {
 }
 
 impl Bucket {
-    /// The owner of one of its objects.
+    /// Returns the name of the owner of an object in this bucket.
     pub fn owner_of<'a>(&'a self, object: &'a ObjectMetadata) -> &'a str {
         self.writer_of(object).map_or(&self.owner, |(name, _)| name)
     }
 
-    /// The uploader of one of its objects, if that is its owner.
+    /// Returns the name and id of an object's uploader, if the bucket's ownership controls make it
+    /// the object's owner.
     pub(crate) fn writer_of<'a>(&self, object: &'a ObjectMetadata) -> Option<&'a (String, u64)> {
         object.owner.as_ref().filter(|_| self.lets_writers_own())
     }
 
-    /// Without ownership controls, that is shown as its initiator.
+    /// Returns the owner to show for a multipart upload. In a bucket without ownership controls,
+    /// that is its initiator.
     pub fn owner_of_upload<'a>(&'a self, upload: &'a Upload) -> &'a str {
         self.ownership.map_or(&upload.initiator, |_| self.owner_of(&upload.metadata))
     }
@@ -397,17 +422,18 @@ impl<'a> ObjectSummary<'a> {
 }
 
 impl Object {
-    /// Its version id, `null` included.
+    /// Returns the version id, which is `null` for the null version.
     pub fn version(&self) -> String {
         self.version_id().unwrap_or_else(|| NULL_VERSION.to_owned())
     }
 
-    /// Its version id, unless it is the null version.
+    /// Returns the version id, or `None` for the null version.
     pub fn version_id(&self) -> Option<String> {
         self.is_versioned.then(|| keys::version_id(self.stamp))
     }
 
-    /// Every needle that its row references. The first one identifies it in holds.
+    /// Returns every needle that the object's row references. Garbage collection holds identify the
+    /// object by the first one.
     pub fn needles(&self) -> impl Iterator<Item = Fid> {
         self.data.iter().map(|piece| piece.fid).chain(self.amendment)
     }

@@ -1,4 +1,5 @@
-//! The cluster's random salt for the secrets of sessions. No client learns it, so none can issue a session.
+//! The cluster's random salt for deriving session secrets. No client learns it, so no client can
+//! issue a session itself.
 
 use serde::{Deserialize, Serialize};
 
@@ -18,7 +19,7 @@ struct Salt {
 
 impl RowValue for Salt {}
 
-/// None before the first session.
+/// Returns the session salt, or `None` if no session has ever been issued.
 pub(crate) async fn find(store: &Store) -> Result<Option<String>> {
     let row = codec::get::<Salt>(store.catalog(), Table::SessionSalt.prefix()).await?;
     Ok(row.map(|row| row.value.salt))

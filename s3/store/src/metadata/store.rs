@@ -28,28 +28,31 @@ use super::{
 };
 use crate::error::{Error, Result};
 
-/// How rarely the only gateway may persist the time.
+/// The longest that a cluster's only gateway may go without persisting trusted time.
 const MAX_CLOCK_ROW_LAG: Duration = Duration::from_secs(5 * 60);
-/// From this level on only [`Store::refresh_level`] asks the masters for the level, so that their outage cannot delay
-/// the work on a database. Nothing may rely on how soon a gateway learns of a later one.
+/// The feature level from which only [`Store::refresh_level`] asks the masters for the level, so
+/// that their outage cannot delay work on a database. Nothing may rely on how soon a gateway learns
+/// of a later level.
 const LAST_AWAITED_LEVEL: FeatureLevel = FeatureLevel::SHARED_WORK;
-/// The highest feature level that a gateway's behaviour depends on. From there on it does not ask at all.
+/// The highest feature level that a gateway's behaviour depends on. Once it is reached, the gateway
+/// stops asking for the level.
 const LAST_RELEVANT_LEVEL: FeatureLevel = FeatureLevel::GENERATIONS;
 
 pub struct Store {
     catalog: Arc<dyn Catalog>,
     shared: Arc<Shared>,
-    /// The request that it is confined for, if that can change something.
+    /// The request that this handle serves, for its events to describe. It is set only if the
+    /// request can change something.
     pub requester: Option<Box<Requester>>,
 }
 
-/// What a gateway's store has in common with those that are confined to a bucket.
+/// The state that a gateway's store shares with all handles that are confined to a bucket.
 pub struct Shared {
     pub clock: Clock,
-    /// How long a released needle is kept.
+    /// The grace period of garbage collection: how long a needle is kept after it becomes garbage.
     pub gc_grace: Duration,
     machine: String,
-    /// None until the persisted time was read.
+    /// This gateway's trusted time, or `None` until the persisted time has been read.
     trusted: Mutex<Option<TrustedClock>>,
     feature_level: AtomicU32,
     is_only_gateway: AtomicBool,
@@ -72,7 +75,8 @@ impl Deref for Store {
 }
 
 impl Store {
-    /// Gateways that share a clock must have the same `machine`.
+    /// Creates a store. `machine` identifies the wall clock, and must be equal for gateways that
+    /// share one.
     pub fn new(
         catalog: Arc<dyn Catalog>,
         clock: Clock,
@@ -98,18 +102,19 @@ impl Store {
         Self { catalog, shared: Arc::new(shared), requester: None }
     }
 
-    /// The same store behind a `BucketScope`.
+    /// Returns a handle on this store that is confined to one bucket by a `BucketScope`.
     pub fn confined_to(&self, name: &str, bucket: &Bucket, revision: Option<u64>) -> Self {
         let catalog = Arc::new(BucketScope::new(self.catalog.clone(), name, bucket, revision));
         Self { catalog, shared: self.shared.clone(), requester: None }
     }
 
-    /// The kind of event for an object that is stored in one piece.
+    /// Returns the event kind for a single-part object that the current request creates.
     pub(crate) fn creation(&self) -> Kind {
         self.requester.as_ref().and_then(|requester| requester.creation).unwrap_or(Kind::Put)
     }
 
-    /// The cluster's id for events. Empty while the masters are unreachable, which must not delay those.
+    /// Returns the cluster's id for event messages. It is empty while the masters are unreachable,
+    /// so that their outage does not hold up events.
     pub async fn cluster_name(&self) -> String {
         self.catalog.cluster_id().await.map(|id| id.to_string()).unwrap_or_default()
     }
@@ -122,7 +127,8 @@ impl Store {
         Transaction::new(self.catalog())
     }
 
-    /// For a retry that finds its change made already: see [`Transaction::anchored`].
+    /// Anchors the catalog with an empty commit. A retried request that finds its change already
+    /// made must call this: see [`Transaction::anchored`].
     pub async fn anchor(&self) -> Result<()> {
         let mut txn = self.begin().anchored();
         while !txn.commit().await? {}
@@ -137,7 +143,7 @@ impl Store {
         self.random.lock().random()
     }
 
-    /// Whether the cluster was at `level` when it was last asked.
+    /// Whether the cluster had reached `level` when this gateway last asked.
     pub fn has_level(&self, level: FeatureLevel) -> bool {
         debug_assert!(level <= LAST_RELEVANT_LEVEL, "a gateway would never learn of level {level}");
         self.feature_level.load(Ordering::Relaxed) >= level.0
@@ -157,7 +163,8 @@ impl Store {
         Ok(())
     }
 
-    /// Whether no other gateway is registered. Rows that only show others that this one lives are then not renewed.
+    /// Whether no other gateway is registered. If so, the rows that only prove to other gateways
+    /// that this one is alive are not renewed.
     pub fn is_only_gateway(&self) -> bool {
         self.is_only_gateway.load(Ordering::Relaxed)
     }
@@ -166,12 +173,13 @@ impl Store {
         self.is_only_gateway.store(is_only, Ordering::Relaxed);
     }
 
-    /// The id for the row of an object whose needle records have `stamp`, if rows may have one yet.
+    /// Returns the `id` for the row of an object whose needle records have `stamp`, or `None` if
+    /// the feature level does not allow that field yet.
     pub fn object_id(&self, stamp: u64) -> Option<u64> {
         self.has_level(FeatureLevel::PROTECTED_S3).then_some(stamp)
     }
 
-    /// The time. Only the first call reads the catalog.
+    /// Returns the current time. Only the first call reads the catalog.
     pub async fn now(&self) -> Result<Time> {
         if self.trusted.lock().is_none() {
             Box::pin(self.observe(&mut self.begin())).await?;
@@ -183,12 +191,13 @@ impl Store {
         Ok(Time { trusted_ms, wall_ns: now.wall_ns, garbage_due_ms })
     }
 
-    /// Whether trusted time may still leap over the downtime before this run.
+    /// Whether trusted time may still jump forward by the downtime that preceded this process.
     pub fn is_clock_starting(&self) -> bool {
         self.trusted.lock().as_ref().is_none_or(TrustedClock::is_starting)
     }
 
-    /// Catches up with the persisted time, and advances it. Below feature level 5 it also refreshes the level.
+    /// Catches up with the persisted trusted time, and advances it. Below feature level 5 this also
+    /// refreshes the level.
     pub async fn synchronize(&self) -> Result<()> {
         let mut txn = self.begin();
         if let Some(next) = self.observe(&mut txn).await? {
@@ -203,7 +212,8 @@ impl Store {
         if !self.has_level(LAST_AWAITED_LEVEL) {
             match self.refresh_level().await {
                 Ok(()) => {}
-                // A database works without the masters, and time must go on meanwhile.
+                // A database works without the masters, and trusted time must keep advancing
+                // meanwhile.
                 Err(error) if self.has_level(FeatureLevel::PROTECTED_S3) => {
                     tracing::debug!("S3: cannot read the feature level: {error}");
                 }
@@ -217,13 +227,14 @@ impl Store {
         let start =
             || TrustedClock::new(self.machine.clone(), row.as_ref(), now).not_after(masters_ms);
         let next = trusted.get_or_insert_with(start).observe(row.as_ref(), now);
-        // A command or a new gateway starts from the row, so its lag shortens their grace period.
+        // A command or a new gateway starts its clock from the row, so the row's lag shortens their
+        // grace period.
         let max_lag = MAX_CLOCK_ROW_LAG.min(self.gc_grace / 3);
         let row = row.filter(|_| self.is_only_gateway());
         Ok(next.filter(|next| !row.is_some_and(|row| next.follows_from(&row, max_lag))))
     }
 
-    /// The wall clock of the catalog's server, if it reports one.
+    /// Returns the wall clock of the catalog's server, if it reports one.
     async fn masters_clock_ms(&self) -> Result<Option<u64>> {
         let page = self.catalog.scan(&Scan::default()).await?;
         Ok((page.now_ms > 0).then_some(page.now_ms))

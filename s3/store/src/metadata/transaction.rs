@@ -1,8 +1,9 @@
 //! The only path by which S3 changes the catalog.
 //!
-//! Whatever a transaction reads becomes a condition of its commit, absences included, so a decision is
-//! applied only to the state that it was made on. Only a conflict is retried, with fresh reads. A commit
-//! whose outcome is unknown is never sent again. Every commit passes the audit trail here.
+//! Whatever a transaction reads, including the absence of a row, becomes a condition of its commit.
+//! A decision is therefore applied only to the state that it was based on. Only a conflict is
+//! retried, with fresh reads; a commit whose outcome is unknown is never sent again. Every commit
+//! is passed to the audit trail here.
 
 mod changes;
 
@@ -22,10 +23,10 @@ use crate::{
     error::{Error, Result},
 };
 
-/// Attempts while other writers keep changing the same rows.
+/// The maximum number of attempts while other writers keep changing the same rows.
 const MAX_ATTEMPTS: usize = 100;
 
-/// Rows to write and delete. The last change of a key wins.
+/// The rows that a commit writes and deletes. If a key is changed twice, the last change wins.
 #[derive(Clone, Default, Debug)]
 pub struct Writes(BTreeMap<String, Option<Arc<str>>>);
 
@@ -35,7 +36,7 @@ impl Writes {
         Ok(())
     }
 
-    /// Adds to a counter.
+    /// Adds `fields` to the counter row with this key.
     pub fn add(&mut self, key: String, fields: &[i64]) {
         let added = counter::encode(fields);
         let slot = self.0.entry(key).or_default();
@@ -48,17 +49,17 @@ impl Writes {
         self.0.insert(key, None);
     }
 
-    /// The value that is to be written to a row.
+    /// Returns the value that this commit will write to a row, if any.
     pub(crate) fn staged<T: RowValue>(&self, key: &str) -> Result<Option<T>> {
         self.0.get(key).and_then(Option::as_ref).map(|text| codec::decode(key, text)).transpose()
     }
 
-    /// Whether a row is to be written or deleted.
+    /// Whether this commit writes or deletes the row.
     pub(crate) fn changes(&self, key: &str) -> bool {
         self.0.contains_key(key)
     }
 
-    /// Of all keys and values.
+    /// Returns the total size of all keys and values.
     pub fn bytes(&self) -> usize {
         self.0.iter().map(|(key, value)| key.len() + value.as_deref().map_or(0, str::len)).sum()
     }
@@ -72,11 +73,12 @@ impl Writes {
 pub struct Transaction<'a> {
     pub catalog: &'a dyn Catalog,
     pub writes: Writes,
-    /// A row that the request has read already, for the first [`Self::get`] of its key. If it has changed
-    /// since, the commit conflicts.
+    /// A row that the request has already read, which serves the first [`Self::get`] of its key. If
+    /// the row has changed since, the commit conflicts.
     pub(crate) prefetched: Option<Lookup>,
     conditions: Commit,
-    /// The values of the rows that were looked up, while changes are recorded. They save the commit a read.
+    /// The values of the rows that were looked up, kept only while the audit trail is recorded.
+    /// They save the commit from reading them again.
     seen: BTreeMap<String, Option<Arc<str>>>,
     conflicts: usize,
     is_anchored: bool,
@@ -95,9 +97,9 @@ impl<'a> Transaction<'a> {
         }
     }
 
-    /// For a change that can make deletion less eager: each commit succeeds only once a rollback that loses
-    /// it would be detected. A request that finds its change made already must still commit, since the
-    /// attempt that made it may have failed before that point.
+    /// Makes each commit succeed only once a rollback that loses it would be detected. Use this for
+    /// a change that protects data from deletion. A request that finds its change already made must
+    /// still commit, because the attempt that made it may have failed before anchoring.
     pub fn anchored(self) -> Self {
         Self { is_anchored: true, ..self }
     }
@@ -108,7 +110,7 @@ impl<'a> Transaction<'a> {
         Ok(found)
     }
 
-    /// Makes the commit depend on the result of a lookup, be it a row or an absence.
+    /// Makes the commit conditional on the result of a lookup, whether that found a row or not.
     pub(crate) fn require_unchanged(&mut self, Lookup { key, row }: &Lookup) {
         self.conditions.expect.push((key.clone(), row.as_ref().map_or(0, |row| row.revision)));
         if audit::is_recorded() {
@@ -125,7 +127,8 @@ impl<'a> Transaction<'a> {
         found.decode()
     }
 
-    /// The first `count` rows with a prefix. The gaps around them become conditions too.
+    /// Reads the first `count` rows with a prefix. The commit becomes conditional on them, and on
+    /// the gaps around them staying empty.
     pub async fn first<T: RowValue>(
         &mut self,
         prefix: String,
@@ -145,7 +148,7 @@ impl<'a> Transaction<'a> {
         Ok(rows)
     }
 
-    /// Makes the commit depend on a row that was read outside this transaction.
+    /// Makes the commit conditional on a row that was read outside this transaction.
     pub fn require<T>(&mut self, row: &Stored<T>) {
         let is_known =
             |(key, revision): &(String, u64)| *revision == row.revision && *key == row.key;
@@ -164,7 +167,8 @@ impl<'a> Transaction<'a> {
         self.writes.delete(row.key.clone());
     }
 
-    /// Like [`Self::claim`] for many different rows, without its search for an equal condition.
+    /// Like [`Self::claim`] for many distinct rows, but faster, because it does not check for
+    /// duplicate conditions.
     pub(crate) fn claim_all<T>(&mut self, rows: &[Stored<T>]) {
         for row in rows {
             self.conditions.expect.push((row.key.clone(), row.revision));
@@ -172,12 +176,13 @@ impl<'a> Transaction<'a> {
         }
     }
 
-    /// Returns whether the commit was applied, and leaves the transaction empty for the next attempt.
+    /// Commits, and returns true if the commit was applied or false on a conflict. The transaction
+    /// is left empty for the next attempt.
     pub async fn commit(&mut self) -> Result<bool> {
         let rows = mem::take(&mut self.writes).0.into_iter().collect();
         let commit = Commit { rows, ..mem::take(&mut self.conditions) };
         if audit::is_recorded() {
-            // Boxed, or the future of every write would be as large.
+            // Boxed to keep the future of an unaudited write small.
             return Box::pin(self.send_recorded(&commit)).await;
         }
         self.send(&commit).await
@@ -194,7 +199,8 @@ impl<'a> Transaction<'a> {
         result
     }
 
-    /// Reads the earlier values that no lookup has seen. If one changes meanwhile, the commit conflicts.
+    /// Describes a commit's changes for the audit trail, first reading the earlier values that no
+    /// lookup has seen. If one of them changes meanwhile, the commit conflicts.
     async fn changes_of(&mut self, commit: &Commit) -> Result<Vec<Change>> {
         let mut seen = mem::take(&mut self.seen);
         let audited: Vec<_> = commit.rows.iter().filter(|(key, _)| is_audited(key)).collect();
@@ -230,9 +236,11 @@ impl<'a> Transaction<'a> {
         }
     }
 
-    /// Whether the catalog shows every write of a commit. If not, the outcome is still unknown.
+    /// Whether the catalog durably shows every write of a commit whose outcome was unknown. If not,
+    /// the outcome is still unknown.
     async fn is_visible(&self, commit: &Commit) -> bool {
-        // Others change these at once, and the commit is atomic, so the remaining rows speak for them.
+        // Skip the rows that others may have changed already. The commit is atomic, so the
+        // remaining rows prove it.
         let is_shared = |key: &str| {
             counter::is_counter(key) || Table::Events.contains(key) || Table::Slots.contains(key)
         };
@@ -249,7 +257,8 @@ impl<'a> Transaction<'a> {
             && self.confirm(keys.into_iter().zip(revisions).collect()).await
     }
 
-    /// Whether rows that were read back are as safe as those of an acknowledged commit.
+    /// Whether the rows that were read back are as durable, and if necessary as well anchored, as
+    /// those of an acknowledged commit.
     async fn confirm(&self, expect: Vec<(String, u64)>) -> bool {
         if !self.catalog.confirm_durable(expect.clone()).await {
             return false;

@@ -1,4 +1,5 @@
-//! Queues a gateway's writers of one key after their first conflict, so that none of them starves.
+//! Queues a gateway's writers of one object key after their first conflict, so that none of them
+//! starves.
 //!
 //! Safety never depends on this: every commit still has its conditions.
 
@@ -8,7 +9,8 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::keys::ObjectPath;
 
-/// Keys share queues, which only delays writers that already conflicted.
+/// The number of queues. Object keys share them by hash, which delays only writers that have
+/// already had a conflict.
 const QUEUES: usize = 64;
 
 pub(crate) struct Turns([Semaphore; QUEUES]);
@@ -20,7 +22,8 @@ impl Default for Turns {
 }
 
 impl Turns {
-    /// Waits for the caller's turn, unless it already has it.
+    /// Waits for the caller's turn to write `path`, and stores the permit in `turn`. Returns at
+    /// once if `turn` already has one.
     pub(crate) async fn wait<'a>(
         &'a self,
         path: ObjectPath<'_>,

@@ -1,7 +1,8 @@
-//! The rows that an upload reads before it stores its body, in one round trip.
+//! The rows that an upload reads, in one round trip, before it stores its body.
 //!
-//! An event needs the key's slot, but only the bucket's row says whether there is one. So a gateway remembers
-//! that of each bucket's last upload. A wrong guess costs a row or a round trip, and changes no result.
+//! An event needs the object key's sequence slot, but only the bucket's row says whether there will
+//! be an event. A gateway therefore guesses from the bucket's last upload. A wrong guess costs an
+//! extra row or round trip, and changes no result.
 
 use super::{
     codec::{self, Lookup},
@@ -13,7 +14,8 @@ use crate::error::Result;
 
 pub struct UploadRows {
     pub current: CurrentRows,
-    /// The key's slot, if the upload is likely to have an event.
+    /// The object key's event sequence slot, which is prefetched if the upload is likely to have an
+    /// event.
     pub(crate) slot: Option<Lookup>,
 }
 

@@ -18,14 +18,14 @@ use super::{
 };
 use crate::error::{Error, Result};
 
-/// `closed_by` of an upload that a rebuild is assembling. Its parts belong to an object in quarantine, so
-/// no request releases them.
+/// The value of `closed_by` for an upload that a rebuild is assembling. Its parts belong to an
+/// object in quarantine, so no request may have them deleted.
 pub const CLOSED_BY_REBUILD: Option<u64> = Some(0);
 
-/// Parts by number.
+/// The parts of a multipart upload, by part number.
 pub type Parts = BTreeMap<u32, Part>;
 
-/// Starts an upload now, and returns its id and its row.
+/// Starts a multipart upload, and returns its id and its row.
 pub async fn create(
     store: &Store,
     path: ObjectPath<'_>,
@@ -77,7 +77,8 @@ pub async fn abort(store: &Store, path: ObjectPath<'_>, id: &str) -> Result<()> 
     }
 }
 
-/// Nobody can be reading the parts, so they get no grace period.
+/// Adds the abort of a multipart upload to the transaction. Its parts get no grace period, because
+/// nobody can be reading them.
 pub async fn stage_abort(
     store: &Store,
     txn: &mut Transaction<'_>,
@@ -94,7 +95,7 @@ pub async fn stage_abort(
     garbage.retain(&mut txn.writes, &pieces.map(|piece| piece.size).collect::<Vec<_>>())
 }
 
-/// Freezes the parts for one attempt at completion, which supersedes any earlier attempt.
+/// Freezes an upload's parts for one attempt to complete it, which supersedes any earlier attempt.
 pub(crate) async fn close(store: &Store, path: ObjectPath<'_>, id: &str) -> Result<Stored<Upload>> {
     let closed_by = Some(store.random().max(1));
     let mut txn = store.begin();
@@ -116,7 +117,8 @@ pub(crate) async fn close(store: &Store, path: ObjectPath<'_>, id: &str) -> Resu
     if closed.value.closed_by == closed_by { Ok(closed) } else { Err(Error::CompletionSuperseded) }
 }
 
-/// Accepts parts again, unless the upload was completed or closed by another attempt meanwhile.
+/// Lets an upload accept parts again after a failed completion, unless another attempt has
+/// completed or closed it meanwhile.
 pub(crate) async fn reopen(store: &Store, closed: Stored<Upload>) -> Result<()> {
     let mut txn = store.begin();
     if txn.get::<Upload>(closed.key.clone()).await?.is_none_or(|now| now.value != closed.value) {

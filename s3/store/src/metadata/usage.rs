@@ -1,7 +1,8 @@
 //! Each bucket's usage counter, and the quota that is checked against it.
 //!
-//! The commit that adds or removes a version also adds to the counter, which conflicts with nothing. It does
-//! so exactly if the bucket's row, on which it depends, says that the bucket is metered.
+//! The commit that adds or removes a version also adds to the counter, which never causes a
+//! conflict. It does so if and only if the bucket's row, on which the commit is conditional, says
+//! that the bucket is metered.
 
 use dulse_catalog::{FeatureLevel, Row, counter};
 
@@ -14,16 +15,18 @@ use super::{
 };
 use crate::error::{Error, Result};
 
-/// An upload that takes more than this fraction of what is left of a quota is large: it commits only if no
-/// other large one has since its check. Smaller ones wait for nothing.
+/// An upload counts as large if it takes more than the remaining quota divided by this. It then
+/// commits only if no other large upload has committed since its quota check. Smaller uploads have
+/// no such condition.
 const UNCHECKED_FRACTION: i64 = 1_024;
 
-/// A bucket's contents, or a change of them. Delete markers and unfinished uploads do not count.
+/// The amount that a bucket holds, or a change to it. Delete markers and unfinished uploads do not
+/// count.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Usage {
-    /// Current versions.
+    /// The number of current versions.
     pub objects: i64,
-    /// Current and noncurrent versions.
+    /// The number of current and noncurrent versions.
     pub versions: i64,
     pub bytes: i64,
 }
@@ -34,7 +37,8 @@ impl Usage {
         Self { objects, versions, bytes }
     }
 
-    /// What one version takes, whether it is current or not.
+    /// Returns the usage of one version, which does not depend on whether it is current: `objects`
+    /// is always 0.
     pub fn of_version(object: &Object) -> Self {
         Self { objects: 0, versions: (!object.is_marker).into(), bytes: object.size.cast_signed() }
     }
@@ -59,7 +63,7 @@ impl Usage {
     }
 }
 
-/// A bucket and its usage, unless that is still being counted.
+/// Reads a bucket and its usage. The usage is `None` until it has been counted in full.
 pub async fn find(store: &Store, name: &str) -> Result<(Bucket, Option<Usage>)> {
     let keys = [keys::bucket(name), Table::Usage.key(name)];
     let [bucket, counter] = codec::lookup(store.catalog(), keys).await?;
@@ -72,7 +76,8 @@ pub fn exact(bucket: &Bucket, counter: Option<&Row>) -> Option<Usage> {
     (bucket.metering == Metering::Exact).then(|| Usage::of_counter(counter))
 }
 
-/// Refuses a change that takes a bucket beyond its quota. One that frees space is always allowed.
+/// Fails if a change would take a bucket beyond its quota. A change that frees space is always
+/// allowed.
 pub async fn enforce_quota(
     store: &Store,
     txn: &mut Transaction<'_>,
@@ -108,7 +113,8 @@ pub async fn enforce_quota(
     Ok(())
 }
 
-/// Sets or removes a quota. One below the current usage stops growth, and deletes nothing.
+/// Sets or removes a bucket's quota. A quota below the current usage stops growth, but deletes
+/// nothing.
 pub async fn set_quota(store: &Store, name: &str, quota: Option<Quota>) -> Result<()> {
     super::level::require_access_control(store.catalog()).await?;
     let change = |bucket: &mut Bucket| {

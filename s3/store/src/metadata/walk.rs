@@ -8,9 +8,9 @@ use dulse_shared::wire::behind_all;
 use super::codec::{RowValue, Stored};
 use crate::error::Result;
 
-/// A full listing, and one more row to know whether it is truncated.
+/// The maximum page size: a full S3 listing, plus one row to tell whether it is truncated.
 const MAX_PAGE_ROWS: usize = 1_001;
-/// Whole rows can name hundreds of needles each.
+/// The default page size, which is small because a whole row can list hundreds of needles.
 const DEFAULT_PAGE_ROWS: usize = 200;
 
 pub struct Walk<'a> {
@@ -89,7 +89,7 @@ impl<'a> Walk<'a> {
         self.next_row().await?.map(|(key, row)| Stored::decode(&key, &row)).transpose()
     }
 
-    /// The next `count` rows, or all that remain.
+    /// Reads the next `count` rows, or all that remain if there are fewer.
     pub async fn take<T: RowValue>(&mut self, count: usize) -> Result<Vec<Stored<T>>> {
         let mut rows = Vec::new();
         while rows.len() < count {

@@ -5,10 +5,11 @@ use dulse_catalog::FeatureLevel;
 use super::{rows::WEBSITE_SETTING, store::Store};
 use crate::error::{Error, Result};
 
-/// The configuration's name among a bucket's settings.
+/// The name of the bucket setting that holds the website configuration.
 pub const SETTING: &str = WEBSITE_SETTING;
 
-/// An older gateway would report that the bucket has no website, and could not delete it.
+/// Fails unless the feature level supports websites. An older gateway would report that the bucket
+/// has no website, and could not delete it.
 pub fn require_level(store: &Store) -> Result<()> {
     if store.has_level(FeatureLevel::GENERATIONS) {
         return Ok(());

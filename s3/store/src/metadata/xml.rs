@@ -1,4 +1,5 @@
-//! XML documents as plain trees, in which no text is lost: bucket settings and request bodies.
+//! Parses XML, such as bucket settings and request bodies, into plain trees without losing any
+//! text.
 
 use quick_xml::{
     Reader,
@@ -6,17 +7,18 @@ use quick_xml::{
     events::{BytesRef, BytesStart, Event},
 };
 
-/// S3's deepest document has six levels.
+/// The maximum nesting depth of a document. S3's deepest document has six levels.
 const MAX_DEPTH: usize = 16;
-/// Enough for 10,000 parts with all their checksums.
+/// The maximum number of elements in a document, which is enough for 10,000 parts with all their
+/// checksums.
 const MAX_ELEMENTS: usize = 200_000;
 const MAX_NAME_BYTES: usize = 64;
 
-/// An element without its attributes.
+/// An XML element, without its attributes.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Element {
     pub name: String,
-    /// All text directly inside it, with references and CDATA sections resolved.
+    /// All text directly inside the element, with references and CDATA sections resolved.
     pub text: String,
     pub children: Vec<Element>,
 }
@@ -30,16 +32,17 @@ impl Element {
         Self { children: children.into_iter().collect(), ..Self::leaf(name, "") }
     }
 
-    /// The root element of a document that is stored, or that another server sent.
+    /// Parses a document that is stored or that another server sent, and returns its root element.
     pub fn parse(document: &[u8]) -> Result<Self, String> {
         Self::read(document, |_| Ok(()))
     }
 
-    /// The same for a client's document. It refuses whatever has a meaning that the tree would lack.
+    /// Parses a client's document, and returns its root element. Anything meaningful that the tree
+    /// would lose, such as most attributes, is an error.
     pub fn parse_request(document: &[u8]) -> Result<Self, String> {
         Self::read(document, |event| match event {
             Event::Start(start) => check_attributes(start),
-            // It can give attributes to elements.
+            // An inline document type definition can give attributes to elements.
             Event::DocType(definition) if definition.contains(&b'[') => {
                 Err("a document type definition is not supported".to_owned())
             }
@@ -101,7 +104,7 @@ impl Element {
         self.children.iter().filter(move |child| child.name == name)
     }
 
-    /// Whether it or any element in it has more than white space.
+    /// Whether this element or any descendant contains text other than white space.
     pub fn has_text(&self) -> bool {
         !self.text.trim().is_empty() || self.children.iter().any(Self::has_text)
     }
@@ -110,14 +113,14 @@ impl Element {
         self.child(name).map(|child| &*child.text)
     }
 
-    /// The parsed text of a child, if there is one.
+    /// Parses the text of the child element with this name, if there is one.
     pub fn value<T: std::str::FromStr>(&self, name: &str) -> Result<Option<T>, String> {
         self.text_of(name)
             .map(|text| text.parse().map_err(|_| format!("invalid {name}")))
             .transpose()
     }
 
-    /// Refuses text, and children that are repeated or not among `names`.
+    /// Fails if the element contains text, a repeated child, or a child that is not among `names`.
     pub fn check_children(&self, names: &[&str]) -> Result<(), String> {
         let known = names.iter().filter(|name| self.child(name).is_some()).count();
         if known == self.children.len() && self.text.trim().is_empty() {
@@ -131,7 +134,7 @@ impl Element {
         }
     }
 
-    /// The keys and values in a list of `Tag` elements.
+    /// Returns the keys and values of this element's children, which are `Tag` elements.
     pub fn tags(&self) -> Result<Vec<(&str, &str)>, String> {
         let pairs = self.children.iter().map(|tag| {
             tag.check_children(&["Key", "Value"])?;
@@ -140,27 +143,28 @@ impl Element {
         pairs.collect()
     }
 
-    /// The tags of a `Tagging` document.
+    /// Returns the keys and values of the tags in a `Tagging` document.
     pub fn tag_set(&self) -> Result<Vec<(&str, &str)>, String> {
         self.child("TagSet").map_or(Ok(Vec::new()), Self::tags)
     }
 
-    /// The element as a document with nothing but tags and escaped text.
+    /// Serializes the element as XML, with only tags and escaped text.
     pub fn to_xml(&self) -> String {
         let children: String = self.children.iter().map(Self::to_xml).collect();
         format!("<{0}>{1}{children}</{0}>", self.name, escape(&self.text))
     }
 }
 
-/// Whether XML 1.0 has all its characters.
+/// Whether XML 1.0 can represent every character of `text`.
 pub fn fits_xml(text: &str) -> bool {
     text.chars().all(|char| matches!(char, '\t' | '\n' | '\r' | ' '..='\u{fffd}' | '\u{10000}'..))
 }
 
-/// Accepts namespaces and their schemas, and what an element's content also shows: the type of a grantee, and that an
-/// option of DeleteObjects is unset.
+/// Fails if an element has an attribute that carries meaning. Namespaces and schema locations are
+/// accepted, and so are attributes that only repeat what the content shows: a grantee's type, and
+/// `nil` on an option of DeleteObjects.
 fn check_attributes(start: &BytesStart<'_>) -> Result<(), String> {
-    // The search for duplicates takes quadratic time.
+    // Skip the check for duplicate attributes, which takes quadratic time.
     for attribute in start.attributes().with_checks(false) {
         let key = attribute.map_err(|error| error.to_string())?.key;
         let is_descriptive = key.as_namespace_binding().is_some()

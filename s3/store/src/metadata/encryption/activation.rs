@@ -1,8 +1,10 @@
-//! Which version of each master key new writes use. The catalog holds fingerprints, never keys.
+//! Which version of each master key new writes use. The catalog holds only fingerprints, never
+//! keys.
 //!
-//! Each live gateway registers the versions that it has. A version becomes active once all have it, so that
-//! any gateway can read what another has written. While no gateway has an active version, their key file
-//! may be another cluster's, so nothing is activated until an operator confirms the loss.
+//! Each live gateway registers the versions that it has. A version becomes active once all gateways
+//! have it, so that any gateway can read what another has written. If no gateway has an active
+//! version, their key file may belong to another cluster, so nothing is activated until an operator
+//! confirms the loss.
 
 use dulse_catalog::{Catalog, Problem};
 use serde::{Deserialize, Serialize};
@@ -18,30 +20,31 @@ use crate::{
     },
 };
 
-/// The registrations that one commit can depend on.
+/// The maximum number of gateway registrations that one commit can be conditional on.
 pub const MAX_GATEWAYS: usize = 1_000;
 
-/// The row of one run of a gateway.
+/// The row in which a running gateway registers the master key versions that it has.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Registration {
-    /// Its `host:port`.
+    /// The gateway's `host:port`.
     pub gateway: String,
-    /// In the order of its key file.
+    /// The master key versions that the gateway has, in the order of its key file.
     pub versions: Vec<KeyVersion>,
-    /// Whether it can no longer read that file, and so would not start again.
+    /// Whether the gateway can no longer read its key file, and so would fail to restart.
     pub has_invalid_file: bool,
 }
 
-/// The row of the versions that data may be encrypted with.
+/// The row that lists the master key versions with which data may be encrypted.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Activations {
-    /// At most one for each name.
+    /// The versions that new writes use, at most one for each key name.
     pub active: Vec<KeyVersion>,
-    /// Those that were active before.
+    /// The versions that are no longer active, but that stored data may still need.
     pub retired: Vec<KeyVersion>,
-    /// In the order in which all gateways first had them, which a key file's order cannot undo.
+    /// The versions in the order in which all gateways first had them. Reordering a key file cannot
+    /// change this order.
     #[serde(default)]
     history: Vec<KeyVersion>,
 }
@@ -54,14 +57,15 @@ impl Activations {
         self.active.iter().find(|version| version.name == name)
     }
 
-    /// Its position in the history.
+    /// Returns the version's position in the order in which all gateways first had each version. A
+    /// higher rank is newer.
     pub fn rank(&self, version: &KeyVersion) -> Option<usize> {
         self.history.iter().position(|known| known == version)
     }
 
-    /// Activates the newest version of each key that all gateways have. Pure.
+    /// Activates the newest version of each master key that all gateways have. This does no I/O.
     ///
-    /// A gateway with an outdated file does not bring a retired version back.
+    /// A gateway with an outdated key file does not bring a retired version back.
     pub fn advance(&mut self, gateways: &[Registration]) {
         let Some(first) = gateways.first() else { return };
         if self.active.iter().any(|version| is_lost(version, gateways)) {
@@ -92,7 +96,8 @@ impl Activations {
         }
     }
 
-    /// Retires an active version that is lost, in favour of the newest of its name that all gateways have.
+    /// Retires an active version that is lost, and activates the newest version of the same key
+    /// that all gateways have.
     fn replace(&mut self, fingerprint: &str, gateways: &[Registration]) -> Result<()> {
         let active = self.active.iter().find(|version| version.fingerprint == fingerprint);
         let lost = active.cloned().ok_or(Error::InvalidRequest(
@@ -110,7 +115,7 @@ impl Activations {
         });
         match successor {
             Some(successor) => self.activate(successor),
-            // New secret keys would be stored in plaintext.
+            // Without an active default key, new secret keys would be stored in plaintext.
             None if lost.name == DEFAULT_MASTER_KEY => {
                 return Err(Error::InvalidRequest(
                     "the master key `default` needs a successor: add one with `dulse s3 \
@@ -140,7 +145,7 @@ impl Registration {
         position(one) > position(other)
     }
 
-    /// Under any name.
+    /// Whether the gateway has a key with this version's fingerprint, under any name.
     fn can_read(&self, version: &KeyVersion) -> bool {
         self.versions.iter().any(|known| known.fingerprint == version.fingerprint)
     }
@@ -151,11 +156,11 @@ impl Registration {
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum KeyState {
-    /// New writes use it.
+    /// New writes are encrypted with this version.
     Active,
-    /// Earlier writes have used it.
+    /// Earlier writes were encrypted with this version, but new ones are not.
     Retired,
-    /// The catalog knows of no write that has used it.
+    /// The catalog knows of no write that was encrypted with this version.
     Inactive,
 }
 
@@ -163,12 +168,12 @@ pub enum KeyState {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[non_exhaustive]
 pub struct KeyStatus {
-    /// Its name and fingerprint.
+    /// The version's key name and fingerprint.
     #[serde(flatten)]
     pub version: KeyVersion,
-    /// What it is used for.
+    /// Whether the version is active, retired or unused.
     pub state: KeyState,
-    /// The `host:port` of each live gateway that lacks it.
+    /// The `host:port` of each live gateway that lacks this version.
     pub missing_on: Vec<String>,
 }
 
@@ -179,13 +184,14 @@ pub async fn read(catalog: &dyn Catalog) -> Result<(Activations, Vec<Registratio
     Ok((activations, gateways.into_iter().map(|row| row.value).collect()))
 }
 
-/// The versions that new writes use.
+/// Returns the master key versions that new writes use.
 pub async fn active_versions(catalog: &dyn Catalog) -> Result<Vec<KeyVersion>> {
     let row = codec::get::<Activations>(catalog, Table::MasterKeys.prefix()).await?;
     Ok(row.map(|row| row.value.active).unwrap_or_default())
 }
 
-/// Records that stored data needs a version, so that a gateway without it is reported.
+/// Records that stored data needs this master key version, so that a gateway without it is
+/// reported.
 pub async fn note_needed(catalog: &dyn Catalog, version: &KeyVersion) -> Result<()> {
     let mut txn = Transaction::new(catalog);
     loop {
@@ -202,7 +208,7 @@ pub async fn note_needed(catalog: &dyn Catalog, version: &KeyVersion) -> Result<
     }
 }
 
-/// By name, then oldest first.
+/// Returns the status of every known master key version, sorted by name and then oldest first.
 pub fn statuses(activations: &Activations, gateways: &[Registration]) -> Vec<KeyStatus> {
     let retired = activations.retired.iter().map(|version| (version, KeyState::Retired));
     let active = activations.active.iter().map(|version| (version, KeyState::Active));
@@ -221,14 +227,15 @@ pub fn statuses(activations: &Activations, gateways: &[Registration]) -> Vec<Key
     statuses
 }
 
-/// Every version of a master key that was ever active, or that a live gateway has.
+/// Lists every master key version that was ever active, or that a live gateway has.
 pub async fn list_master_keys(catalog: &dyn Catalog) -> Result<Vec<KeyStatus>, Problem> {
     let (activations, gateways) = read(catalog).await?;
     Ok(statuses(&activations, &gateways))
 }
 
-/// Confirms that an active version is lost, and retires it. The newest version of the same name that every
-/// gateway has becomes active. Only the key `default` must have one.
+/// Confirms that an active master key version is lost, and retires it. The newest version of the
+/// same name that every gateway has becomes active. Only the key `default` must have such a
+/// successor.
 pub async fn replace_master_key(catalog: &dyn Catalog, fingerprint: &str) -> Result<(), Problem> {
     let mut txn = Transaction::new(catalog);
     loop {
@@ -248,7 +255,8 @@ pub async fn replace_master_key(catalog: &dyn Catalog, fingerprint: &str) -> Res
     }
 }
 
-/// Stops reporting a lost version as missing. It changes no object, and the version works again if it is found.
+/// Stops reporting a lost, retired master key version as missing. No object changes, and the
+/// version works again if it is found.
 pub async fn forget_master_key(catalog: &dyn Catalog, fingerprint: &str) -> Result<(), Problem> {
     let mut txn = Transaction::new(catalog);
     loop {

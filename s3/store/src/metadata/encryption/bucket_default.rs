@@ -11,13 +11,14 @@ use crate::{
     metadata::{keys::ObjectPath, rows::Bucket, store::Store, xml::Element},
 };
 
-/// The bucket setting that holds the default.
+/// The name of the bucket setting that holds the default encryption.
 pub const SETTING: &str = "ServerSideEncryptionConfiguration";
-/// The algorithm names of SSE-S3 and SSE-KMS.
+/// The algorithm name of SSE-S3. That of SSE-KMS follows.
 pub const AES256: &str = "AES256";
 pub const AWS_KMS: &str = "aws:kms";
 
-/// SSE-S3 or SSE-KMS, from the two values that headers and bucket settings have.
+/// Parses SSE-S3 or SSE-KMS from the algorithm and key id, as they appear in headers and in bucket
+/// settings.
 pub fn parse(algorithm: &str, key_id: Option<&str>) -> Result<Sse> {
     match (algorithm, key_id) {
         (AES256, None) => Ok(Sse::S3),
@@ -29,7 +30,8 @@ pub fn parse(algorithm: &str, key_id: Option<&str>) -> Result<Sse> {
     }
 }
 
-/// An unreadable setting is an error: it must not result in plaintext.
+/// Returns a bucket's default encryption, if it has one. An unreadable setting is an error, so that
+/// it cannot result in plaintext.
 pub fn of(bucket: &Bucket) -> Result<Option<Sse>> {
     let Some(xml) = bucket.settings.get(SETTING) else { return Ok(None) };
     let sse = Element::parse(xml.as_bytes()).ok().and_then(|root| {
@@ -41,7 +43,8 @@ pub fn of(bucket: &Bucket) -> Result<Option<Sse>> {
     sse.map(Some).ok_or_else(invalid)
 }
 
-/// The envelope and data key for a new object or upload. Both are None if it is not to be encrypted.
+/// Creates the envelope and data key for a new object or upload. Both are `None` if it is not to be
+/// encrypted.
 pub fn new_envelope(
     store: &Store,
     path: ObjectPath<'_>,
@@ -58,7 +61,8 @@ pub fn new_envelope(
     Ok((Some(Box::new(envelope)), Some(key)))
 }
 
-/// Refuses the commit of an object that follows an earlier default. Its client retries.
+/// Fails if the bucket's default encryption has changed during an upload, so that the client
+/// retries under the new default.
 pub(crate) fn require_unchanged(earlier: &Bucket, current: &Bucket) -> Result<()> {
     if of(earlier)? == of(current)? { Ok(()) } else { Err(Error::Contention) }
 }

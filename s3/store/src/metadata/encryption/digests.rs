@@ -1,8 +1,9 @@
-//! The ETags and checksums of encrypted objects and parts. They would confirm a guess at the plaintext, so
-//! rows hold them only sealed by the data key.
+//! The ETags and checksums of encrypted objects and parts. They would confirm a guess at the
+//! plaintext, so rows store them only encrypted with the data key.
 //!
-//! A row's own ETag is then opaque. Clients see that one for SSE-C, and in listings while a master key is
-//! missing. A revealed object or part is for responses, and must never be stored.
+//! The row's own ETag field is then an opaque value. Clients see that value for SSE-C, and in
+//! listings while a master key is missing. An object or part with decrypted digests is only for
+//! responses, and must never be stored.
 
 use std::mem;
 
@@ -25,27 +26,28 @@ use crate::{
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Digests {
-    /// None for SSE-C.
+    /// The real ETag. `None` for SSE-C, where clients see the opaque one.
     etag: Option<String>,
     #[serde(rename = "sums")]
     checksums: Checksums,
 }
 
-/// Replaces the digests of a new object by their sealed form.
+/// Encrypts the ETag and checksums of a new object, and gives it an opaque ETag instead.
 pub fn conceal_object(object: &mut Object, key: &DataKey) -> Result<()> {
     let envelope = object.encryption.as_mut();
     let envelope = envelope.ok_or_else(|| Error::internal("the object has no data key"))?;
     let opaque = opaque_object_etag(envelope, object.upload.as_ref().map(|upload| upload.count));
-    // The ETag of a multipart SSE-C object derives from opaque ones already.
+    // The ETag of a multipart SSE-C object is already derived from its parts' opaque ETags.
     let is_opaque = key.is_customers && object.upload.is_some();
     let etag = if is_opaque { String::new() } else { mem::replace(&mut object.etag, opaque) };
     envelope.digests = seal(key, &[], etag, mem::take(&mut object.checksums))?;
     Ok(())
 }
 
-/// Replaces the digests of a new part by their sealed form.
+/// Encrypts the ETag and checksums of a new part, and gives it an opaque ETag instead.
 ///
-/// Equal attempts get the same opaque ETag: one that timed out may still replace the client's retry.
+/// Identical uploads of a part get the same opaque ETag, because one that timed out may still
+/// replace the client's retry.
 pub(crate) fn conceal_part(part: &mut Part, key: &DataKey, number: u32, salt: &Salt) -> Result<()> {
     let keyed =
         key.secret.derive(Purpose::PartEtag, &number.to_be_bytes(), part.etag.as_bytes())?;
@@ -55,7 +57,7 @@ pub(crate) fn conceal_part(part: &mut Part, key: &DataKey, number: u32, salt: &S
     Ok(())
 }
 
-/// Gives an object the ETag and checksums that clients see.
+/// Decrypts an object's ETag and checksums in place, for a response. Does nothing without a key.
 pub fn reveal_object(object: &mut Object, key: Option<&DataKey>) -> Result<()> {
     let sealed = object.encryption.as_ref().and_then(|envelope| envelope.digests.as_ref());
     if let Some((key, sealed)) = key.zip(sealed) {
@@ -64,7 +66,7 @@ pub fn reveal_object(object: &mut Object, key: Option<&DataKey>) -> Result<()> {
     Ok(())
 }
 
-/// Gives a part the ETag and checksums that clients see.
+/// Decrypts a part's ETag and checksums in place, for a response. Does nothing without a key.
 pub fn reveal_part(part: &mut Part, key: Option<&DataKey>) -> Result<()> {
     if let (Some(key), Some(PartEnvelope { salt, digests: Some(sealed) })) = (key, &part.encryption)
     {
@@ -73,7 +75,7 @@ pub fn reveal_part(part: &mut Part, key: Option<&DataKey>) -> Result<()> {
     Ok(())
 }
 
-/// The ETag that clients see, which needs no customer's key.
+/// Returns the ETag that clients see for an object. This never needs an SSE-C key.
 pub(crate) fn visible_etag(
     keyring: &Keyring,
     path: ObjectPath<'_>,
@@ -86,13 +88,14 @@ pub(crate) fn visible_etag(
     Ok(digests.and_then(|digests| digests.etag).unwrap_or_else(|| object.etag.clone()))
 }
 
-/// Listings work without the key. A read of the object reports what is wrong.
+/// Returns an object's ETag for a listing. It falls back to the opaque ETag if decryption fails, so
+/// that listings work without the master key; a read of the object reports the error.
 pub fn listed_etag(keyring: &Keyring, path: ObjectPath<'_>, object: &Object) -> String {
     visible_etag(keyring, path, object).unwrap_or_else(|_| object.etag.clone())
 }
 
-/// A rebuild arrives at the same one. Outside SSE-C it has a part count, so that no client takes it for an
-/// MD5 digest.
+/// Returns the opaque ETag of an encrypted object, which a rebuild can derive again. Except for
+/// SSE-C it ends in a part count, so that no client mistakes it for an MD5 digest.
 pub fn opaque_object_etag(envelope: &Envelope, part_count: Option<u32>) -> String {
     let etag = opaque_etag(&envelope.data_key.0);
     match envelope.master_key() {

@@ -1,6 +1,8 @@
-//! The data key of an object or upload, which is stored only wrapped by a master key or the customer's key.
+//! The data key of an object or upload, which is stored only wrapped by a master key or the
+//! customer's key.
 //!
-//! The wrapping is bound to the bucket and key, so the data cannot be served under another name.
+//! The wrapping is bound to the bucket and the object key, so the data cannot be served under
+//! another name.
 
 use serde::{Deserialize, Serialize};
 
@@ -18,7 +20,7 @@ use crate::{
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Sse {
     S3,
-    /// With the name of a master key.
+    /// SSE-KMS, with the name of a master key.
     Kms(String),
     Customer(Secret),
 }
@@ -29,10 +31,10 @@ pub enum Sse {
 pub struct Envelope {
     pub wrapped_by: Wrapping,
     pub data_key: Blob,
-    /// The object's ETag and checksums, sealed by the data key.
+    /// The object's ETag and checksums, encrypted with the data key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digests: Option<Blob>,
-    /// Authenticates the part table of a multipart object.
+    /// The HMAC that authenticates the part table of a multipart object.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) part_table_tag: Option<Blob>,
 }
@@ -45,12 +47,12 @@ pub enum Wrapping {
     Customer,
 }
 
-/// How one attempt at a part is encrypted. The serialized names are a stored format.
+/// How one upload of a part is encrypted. The serialized names are a stored format.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PartEnvelope {
     pub salt: Blob,
-    /// The part's ETag and checksums, sealed by the upload's data key.
+    /// The part's ETag and checksums, encrypted with the upload's data key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digests: Option<Blob>,
 }
@@ -70,7 +72,7 @@ impl Sse {
         }
     }
 
-    /// The key that wraps new data keys.
+    /// Returns the key that wraps new data keys in this mode, and how the envelope identifies it.
     pub fn wrapping_key(&self, keyring: &Keyring) -> Result<(Wrapping, Secret)> {
         match self {
             Self::S3 => keyring
@@ -85,14 +87,14 @@ impl Sse {
 }
 
 impl DataKey {
-    /// Authenticates the part table of a multipart object, and decrypts nothing.
+    /// Derives the HMAC key for a multipart object's part table. That key can decrypt nothing.
     pub(crate) fn part_table_key(&self) -> Result<Blob> {
         Ok(Blob(self.secret.derive(Purpose::PartTable, &[], &[])?.0.to_vec()))
     }
 }
 
 impl Envelope {
-    /// With a new random data key.
+    /// Generates a random data key, and returns it with the envelope that stores it wrapped.
     pub(crate) fn new(
         keyring: &Keyring,
         path: ObjectPath<'_>,
@@ -105,7 +107,7 @@ impl Envelope {
         Ok((Self { wrapped_by, data_key, digests: None, part_table_tag: None }, key))
     }
 
-    /// None for SSE-C.
+    /// Returns the master key version that wraps the data key, or `None` for SSE-C.
     pub fn master_key(&self) -> Option<&KeyVersion> {
         match &self.wrapped_by {
             Wrapping::S3(version) | Wrapping::Kms(version) => Some(version),
@@ -113,7 +115,8 @@ impl Envelope {
         }
     }
 
-    /// The request that would encrypt another object in the same way. None for SSE-C.
+    /// Returns the encryption mode that would encrypt another object in the same way, or `None` for
+    /// SSE-C.
     pub fn managed_mode(&self) -> Option<Sse> {
         match &self.wrapped_by {
             Wrapping::S3(_) => Some(Sse::S3),
@@ -129,7 +132,8 @@ impl Envelope {
     }
 }
 
-/// The data key of what is encrypted. A customer's key must be given exactly if it wrapped the data key.
+/// Unwraps the data key of an object or upload, or returns `None` if it is not encrypted.
+/// `customer_key` must be given for SSE-C, and only then.
 pub fn unlock(
     keyring: &Keyring,
     path: ObjectPath<'_>,

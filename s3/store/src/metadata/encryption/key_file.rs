@@ -17,9 +17,10 @@ use serde::{Deserialize, Serialize};
 use super::secret::{Purpose, Secret, random_bytes};
 use crate::error::Error;
 
-/// The master key of SSE-S3, of SSE-KMS without a key id, and of stored secret keys.
+/// The name of the master key for SSE-S3, for SSE-KMS without a key id, and for stored secret keys.
 pub const DEFAULT_MASTER_KEY: &str = "default";
-/// A gateway lists all its versions in one catalog row.
+/// The maximum number of versions in a key file, because a gateway lists them all in one catalog
+/// row.
 const MAX_VERSIONS: usize = 1_000;
 const MAX_NAME_BYTES: usize = 64;
 const FINGERPRINT_BYTES: usize = 8;
@@ -28,7 +29,7 @@ const CANNOT_SYNC: [ErrorKind; 3] =
 const HEADING: &str = "# dulse master keys: NAME KEY FINGERPRINT, oldest first.\n\
                        # Keep a copy, and never remove a line: data is unreadable without its key.\n";
 
-/// Names one version of a master key, and reveals nothing about it.
+/// Identifies one version of a master key, without revealing anything about the key.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
@@ -39,18 +40,18 @@ pub struct KeyVersion {
     pub fingerprint: String,
 }
 
-/// The master keys that a file had when it was read.
+/// The master keys that a key file contained when it was read.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct KeyFile {
     #[doc(hidden)]
     pub path: PathBuf,
-    /// Oldest first.
+    /// The key versions with their secrets, oldest first.
     #[doc(hidden)]
     pub keys: Vec<(KeyVersion, Secret)>,
 }
 
 impl KeyFile {
-    /// Reads a file that has at least one key.
+    /// Reads a key file, which must contain at least one key.
     pub fn read(path: &Path) -> io::Result<Self> {
         if !path.metadata()?.is_file() {
             return Err(io::Error::other(
@@ -61,14 +62,16 @@ impl KeyFile {
         if keys.is_empty() {
             return Err(io::Error::other("it has no key: add one with `dulse s3 master-key add`"));
         }
-        // A key that is not yet durable must encrypt nothing. Read-only file systems refuse this.
+        // Sync the file, because a key that is not yet durable must encrypt nothing. Read-only file
+        // systems refuse the sync.
         match File::open(path)?.sync_all() {
             Err(error) if !CANNOT_SYNC.contains(&error.kind()) => Err(error),
             _ => Ok(Self { path: path.to_owned(), keys }),
         }
     }
 
-    /// The key of `MINIO_KMS_SECRET_KEY` as the default one, and under its own name if a master key can have that.
+    /// Builds the key set from `MINIO_KMS_SECRET_KEY`. Its key becomes the default master key, and
+    /// is also available under its own name if that is valid.
     #[doc(hidden)]
     pub fn of_variable(name: &str, secret: [u8; 32]) -> io::Result<Self> {
         let secret = Secret(secret);
@@ -80,7 +83,7 @@ impl KeyFile {
         Ok(Self { path: PathBuf::new(), keys })
     }
 
-    /// Whether the keys come from a variable, and there is no file to read again.
+    /// Whether the keys come from an environment variable, so that there is no file to read again.
     #[doc(hidden)]
     pub fn is_from_variable(&self) -> bool {
         self.path.as_os_str().is_empty()
@@ -89,7 +92,7 @@ impl KeyFile {
     /// Durably appends a new random version of a master key, and creates the file if necessary.
     pub fn add_version(path: &Path, name: &str) -> io::Result<KeyVersion> {
         check_name(name).map_err(io::Error::other)?;
-        // In place, so that the file keeps its owner, its links and its bind mounts.
+        // Append in place, so that the file keeps its owner, its links and its bind mounts.
         let mut file =
             OpenOptions::new().read(true).append(true).create(true).mode(0o600).open(path)?;
         file.lock()?;
@@ -108,7 +111,7 @@ impl KeyFile {
         Ok(version)
     }
 
-    /// Whether it has this version of a master key.
+    /// Whether the file contains this version of a master key.
     pub fn contains(&self, version: &KeyVersion) -> bool {
         self.keys.iter().any(|(own, _)| own == version)
     }
@@ -125,7 +128,7 @@ impl fmt::Display for KeyVersion {
     }
 }
 
-/// Writes in the file's own encoding, and leaves no partial line after a failure.
+/// Appends `text` in the file's own encoding, and syncs it. A failed write leaves no partial line.
 fn append(file: &mut File, text: &str) -> io::Result<()> {
     let len = file.metadata()?.len();
     let mut mark = Vec::new();
@@ -144,7 +147,7 @@ fn append(file: &mut File, text: &str) -> io::Result<()> {
 fn parse(text: &str) -> io::Result<Vec<(KeyVersion, Secret)>> {
     let mut keys = Vec::new();
     for (number, line) in (1..).zip(text.lines()) {
-        // Files that were concatenated have a byte order mark in the middle.
+        // Concatenated files may have a byte order mark in the middle.
         let content = line.trim_start_matches('\u{feff}').split('#').next().unwrap_or_default();
         let invalid = |cause| io::Error::other(format!("line {number} is invalid: {cause}"));
         let key = parse_line(content).map_err(invalid)?;

@@ -11,9 +11,10 @@ use crate::error::{Error, Result};
 #[derive(Default)]
 pub struct Keyring {
     file: RwLock<Option<KeyFile>>,
-    /// Keys that the file no longer has. This may be their last copy, so they still decrypt.
+    /// The keys that have been removed from the key file. This may be their last copy, so they are
+    /// still used to decrypt.
     removed: RwLock<Vec<(KeyVersion, Secret)>>,
-    /// At most one for each name.
+    /// The versions that new writes use, at most one for each key name.
     active: RwLock<Vec<KeyVersion>>,
 }
 
@@ -26,7 +27,7 @@ impl Keyring {
         *self.file.write() = file;
     }
 
-    /// Follows a change of the file.
+    /// Switches to a changed key file, and keeps any removed keys for decryption.
     pub fn replace_file(&self, file: KeyFile) {
         let mut current = self.file.write();
         let mut removed = self.removed.write();
@@ -39,7 +40,8 @@ impl Keyring {
         *self.active.write() = active;
     }
 
-    /// By fingerprint alone, so that data outlives the renaming of its key.
+    /// Returns a version's secret for decrypting, even if it was removed from the file. Only the
+    /// fingerprint is compared, so that data stays readable after its key is renamed.
     pub fn secret(&self, version: &KeyVersion) -> Result<Secret> {
         self.secret_in_file(version).or_else(|error| {
             let removed = self.removed.read();
@@ -48,7 +50,8 @@ impl Keyring {
         })
     }
 
-    /// For encrypting: a key that would not survive a restart must protect nothing new.
+    /// Returns a version's secret for encrypting. It must be in the key file, because a key that
+    /// would not survive a restart must not protect new data.
     pub fn secret_in_file(&self, version: &KeyVersion) -> Result<Secret> {
         let file = self.file.read();
         let mut keys = file.iter().flat_map(|file| &file.keys);
@@ -64,7 +67,7 @@ impl Keyring {
         })
     }
 
-    /// The version of a master key that new writes use.
+    /// Returns the version of a master key that new writes use, with its secret.
     pub fn active(&self, name: &str) -> Result<(KeyVersion, Secret)> {
         let active = self.active.read().iter().find(|version| version.name == name).cloned();
         if let Some(version) = active {
@@ -89,7 +92,8 @@ impl Keyring {
 
 #[allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 impl Keyring {
-    /// Installs keys for a test. Each repeats one byte. The first of each name is active, whatever the catalog says.
+    /// Installs keys for a test, each consisting of one repeated byte. The first of each name is
+    /// active, whatever the catalog says.
     #[doc(hidden)]
     pub fn use_keys(&self, keys: &[(&str, u8)]) {
         let key = |&(name, byte): &(&str, u8)| {

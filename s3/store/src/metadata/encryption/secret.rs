@@ -1,6 +1,7 @@
 //! 256-bit secrets, and the keys that are derived from them with HKDF-SHA-256.
 //!
-//! A secret never encrypts anything itself. Each message has a key of its own, so no nonce can repeat.
+//! A secret never encrypts anything directly. Each message gets its own derived key, so no key and
+//! nonce are ever reused together.
 
 use std::fmt;
 
@@ -16,7 +17,7 @@ use crate::error::{Error, Result};
 
 pub const SECRET_BYTES: usize = 32;
 
-/// Makes a derived key unique.
+/// The random value that makes a derived key unique.
 pub(crate) type Salt = [u8; 32];
 
 /// A master key, a customer's key or a data key.
@@ -80,7 +81,7 @@ impl Secret {
         Ok(LessSafeKey::new(key.map_err(Error::internal)?))
     }
 
-    /// Encrypts a short message: a random salt, the ciphertext, and its tag.
+    /// Encrypts a short message, and returns a random salt followed by the ciphertext and its tag.
     pub fn seal(&self, purpose: Purpose, context: &[u8], message: &[u8]) -> Result<Blob> {
         let salt = random_bytes()?;
         let mut sealed = message.to_vec();
@@ -90,7 +91,8 @@ impl Secret {
         Ok(Blob([&salt[..], &sealed].concat()))
     }
 
-    /// None unless the message is intact, and was sealed by this secret for this purpose and context.
+    /// Decrypts a message from `seal`. Returns `None` unless it is intact and was encrypted with
+    /// this secret, purpose and context.
     pub fn open(&self, purpose: Purpose, context: &[u8], sealed: &Blob) -> Option<Vec<u8>> {
         let (salt, ciphertext) = sealed.0.split_at_checked(size_of::<Salt>())?;
         let cipher = self.cipher(purpose, salt, context).ok()?;
@@ -101,7 +103,7 @@ impl Secret {
     }
 }
 
-/// For a key that encrypts one message.
+/// Returns the zero nonce, which is safe only for a key that encrypts a single message.
 fn only_nonce() -> Nonce {
     Nonce::assume_unique_for_key([0; NONCE_LEN])
 }

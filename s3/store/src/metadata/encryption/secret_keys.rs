@@ -1,6 +1,8 @@
-//! The stored secrets of access keys, targets and roles, which the master key `default` seals once it is active.
+//! The stored secrets of access keys, targets and roles, which are encrypted with the master key
+//! `default` once it is active.
 //!
-//! A commit that stores a secret depends on the active version, so none stores plaintext after that.
+//! A commit that stores a secret is conditional on the row of active versions, so none can store
+//! plaintext after the activation.
 
 use serde::{Deserialize, Serialize};
 
@@ -15,7 +17,7 @@ use crate::{
     metadata::{keys::Table, transaction::Transaction},
 };
 
-/// The serialized names are a stored format.
+/// A secret that is encrypted with a master key. The serialized names are a stored format.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SealedSecret {
@@ -55,7 +57,7 @@ pub enum StoredSecret {
     Sealed(SealedSecret),
 }
 
-/// Whose a [`StoredSecret`] is, by name.
+/// The name of the target or role that a [`StoredSecret`] belongs to.
 #[derive(Clone, Copy)]
 pub enum Owner<'a> {
     Target(&'a str),
@@ -63,7 +65,8 @@ pub enum Owner<'a> {
 }
 
 impl Owner<'_> {
-    /// No access key contains NUL, so one kind of secret cannot be passed off as another.
+    /// Returns the encryption context that binds a secret to its owner. It contains NUL, which no
+    /// access key does, so one kind of secret cannot be passed off as another.
     fn context(self) -> String {
         match self {
             Self::Target(name) => format!("target\0{name}"),
@@ -73,7 +76,8 @@ impl Owner<'_> {
 }
 
 impl StoredSecret {
-    /// Sealed if a master key is active, on which the commit then depends.
+    /// Prepares a secret for storage, encrypting it if the default master key is active. The
+    /// transaction becomes conditional on which version is active.
     pub async fn new(
         txn: &mut Transaction<'_>,
         keyring: &Keyring,
@@ -112,7 +116,8 @@ impl StoredSecret {
     }
 }
 
-/// The version that seals secrets, if there is one yet.
+/// Returns the master key version with which new secrets are encrypted, or `None` if the default
+/// key is not active yet.
 pub async fn sealing_version(txn: &mut Transaction<'_>) -> Result<Option<KeyVersion>> {
     let row = txn.get::<Activations>(Table::MasterKeys.prefix()).await?;
     Ok(row.and_then(|row| row.value.active_version(DEFAULT_MASTER_KEY).cloned()))

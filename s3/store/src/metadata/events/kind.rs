@@ -1,8 +1,9 @@
-//! The kinds of changes, and their names at AWS and MinIO. Pure.
+//! The kinds of object events, and their names in AWS's and MinIO's dialects.
 
 use serde::{Deserialize, Serialize};
 
-/// `mc` asks for these by default, so rules may name them. They are never sent.
+/// The event names that rules may contain but that are never sent. They are accepted because `mc`
+/// subscribes to them by default.
 const NEVER_SENT: &[&str] = &[
     "s3:BucketCreated:*",
     "s3:BucketRemoved:*",
@@ -13,7 +14,7 @@ const NEVER_SENT: &[&str] = &[
     "s3:ObjectAccessed:Head",
 ];
 
-/// Whose names and JSON a subscriber expects.
+/// Whether a subscriber expects AWS's or MinIO's event names and JSON.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Dialect {
@@ -21,7 +22,7 @@ pub enum Dialect {
     Minio,
 }
 
-/// The serialized names are a stored format.
+/// The kind of change to an object that an event reports. The serialized names are a stored format.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Kind {
@@ -80,7 +81,8 @@ impl Kind {
         }
     }
 
-    /// Whether a name in a rule selects it. A rule in MinIO's dialect can use AWS's names too.
+    /// Whether an event name in a rule, which may end in a wildcard, selects this kind. A rule in
+    /// MinIO's dialect can use AWS's names too.
     pub(crate) fn is_selected_by(self, pattern: &str, dialect: Dialect) -> bool {
         let is_minios = matches!(self, Self::Retention | Self::LegalHold);
         (!is_minios && selects(pattern, self.name(Dialect::Aws)))
@@ -100,7 +102,7 @@ impl Kind {
     }
 }
 
-/// Whether a rule may have this name.
+/// Whether a rule in this dialect may contain this event name.
 pub(crate) fn is_known(pattern: &str, dialect: Dialect) -> bool {
     Kind::ALL.iter().any(|kind| kind.is_selected_by(pattern, dialect))
         || NEVER_SENT.iter().any(|name| selects(pattern, name))

@@ -1,6 +1,8 @@
-//! Listeners: temporary queues, each of which the gateway of one connection drains and renews.
+//! Listeners: temporary event queues, each belonging to one client connection, whose gateway drains
+//! and renews it.
 //!
-//! A listener's row is written with its rule and deleted after its entries, so it leads to all that is left.
+//! A listener's row is written together with its rule, and deleted only after its entries. Whatever
+//! is left of a listener can therefore be found through that row.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -20,12 +22,13 @@ use crate::{
 };
 
 pub const MAX_BACKLOG: u64 = 10_000;
-/// Each adds an entry to a commit, which is limited to 128 KiB.
+/// The maximum number of listeners per bucket. Each adds an entry to a commit, which is limited to
+/// 128 KiB.
 const MAX_PER_BUCKET: usize = 4;
-/// A listener that is not renewed for this long has lost its gateway.
+/// How long a listener may go without renewal before its gateway is presumed dead.
 pub const LIFETIME: Duration = Duration::from_secs(40);
 
-/// The serialized names are a stored format.
+/// The row of a listener. The serialized names are a stored format.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Listener {
@@ -58,7 +61,7 @@ pub async fn register(store: &Store, name: &str, rule: &Rule) -> Result<()> {
     }
 }
 
-/// Returns whether the listener still exists.
+/// Renews a listener by rewriting its row. Returns false if the listener no longer exists.
 pub async fn renew(store: &Store, queue: &str) -> Result<bool> {
     let mut txn = store.begin();
     while let Some(Stored { key, value, .. }) =
@@ -81,12 +84,14 @@ pub async fn remove(store: &Store, bucket: &str, queue: &str) -> Result<()> {
     txn.commit().await.map(drop)
 }
 
-/// Since when each listener's row has had its revision. It compares no two machines' clocks.
+/// Detects abandoned listeners by remembering since when each one's row has been unchanged. It
+/// never compares the clocks of two machines.
 #[derive(Default)]
 pub struct Expiry(BTreeMap<(String, u64), BootTime>);
 
 impl Expiry {
-    /// An error starts the waiting anew: the gateways may have been unable to renew too.
+    /// Removes the listeners that have not been renewed for `LIFETIME`. An error restarts the wait,
+    /// because the gateways may have been unable to renew too.
     pub async fn remove_abandoned(&mut self, store: &Store) -> Result<()> {
         let earlier = std::mem::take(&mut self.0);
         let now = store.clock.boot();

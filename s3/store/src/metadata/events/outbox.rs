@@ -1,7 +1,8 @@
 //! Adds a change's events to the commit that makes the change.
 //!
-//! The commit depends on the bucket's row, which has the rules, and on the key's slot, which has the last
-//! sequence number. So each commit of a key gets a greater number than the one before, whatever the clocks say.
+//! The commit is conditional on the bucket's row, which has the rules, and on the object key's slot
+//! row, which has the last sequence number. So each commit for a key gets a greater number than the
+//! one before, whatever the clocks say.
 
 use serde::{Deserialize, Serialize};
 
@@ -26,10 +27,11 @@ use crate::{
     },
 };
 
-/// Eight entries must fit a commit, beside two rows of their object.
+/// The maximum size of the object metadata in an event. Eight entries must fit in a commit,
+/// together with two rows of their object.
 const MAX_METADATA_BYTES: usize = 4 << 10;
 
-/// The last sequence number of the keys that share it.
+/// The row that holds the last event sequence number for all object keys that hash to it.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Slot {
@@ -44,7 +46,7 @@ impl RowValue for Slot {
 pub struct Change<'a> {
     pub kind: Kind,
     pub path: ObjectPath<'a>,
-    /// As the commit requires it.
+    /// The bucket's row, in the state that the commit is conditional on.
     pub bucket: &'a Bucket,
     /// The version that is added, changed or removed, as it is stored.
     pub version: &'a Object,
@@ -59,7 +61,8 @@ impl<'a> Change<'a> {
         let rules = self.bucket.notifications.iter().chain(&self.bucket.listeners);
         let mut matching: Vec<&Rule> = Vec::new();
         for rule in rules.filter(|rule| rule.matches(self.kind, self.path.key)) {
-            // Rules of an earlier release can overlap once they are decoded.
+            // Add at most one entry per queue: rules from an earlier release can overlap once their
+            // filters are URL-decoded.
             if matching.iter().all(|earlier| earlier.queue != rule.queue) {
                 matching.push(rule);
             }
@@ -93,7 +96,8 @@ impl<'a> Change<'a> {
     }
 }
 
-/// Call it last before the commit, so that a slot that is read here rarely changes in between.
+/// Adds a change's events and replication entries to its transaction. Call it last before the
+/// commit, so that the sequence slot that it reads is unlikely to change in between.
 pub async fn stage(store: &Store, txn: &mut Transaction<'_>, change: Change<'_>) -> Result<()> {
     let Change { kind, path, bucket, version } = change;
     if bucket.replication.is_some() || version.replication.is_some() {
@@ -103,12 +107,12 @@ pub async fn stage(store: &Store, txn: &mut Transaction<'_>, change: Change<'_>)
     if rules.is_empty() {
         return Ok(());
     }
-    // Boxed, or the future of every write would be as large.
+    // Boxed to keep the future of a write without events small.
     Box::pin(enqueue(store, txn, change, rules)).await
 }
 
-/// Refuses an upload before its body is stored, if a full queue would refuse its commit. Also notes whether
-/// the bucket's next upload should read its slot early.
+/// Refuses an upload before its body is stored, if a full event queue would refuse its commit. Also
+/// notes whether the bucket's next upload should prefetch its sequence slot.
 pub(crate) async fn check_room(store: &Store, change: Change<'_>) -> Result<()> {
     let rules = change.rules();
     store.subscribed_buckets.observe(change.path.bucket, !rules.is_empty());
@@ -149,7 +153,8 @@ async fn enqueue(
     Ok(())
 }
 
-/// Returns whether a queue has room, of which the caller uses `entries`: none or one.
+/// Returns whether a queue has free capacity. If so, `entries` of it, which is 0 or 1, are counted
+/// as used.
 async fn take_room(store: &Store, queue: &str, entries: u64) -> Result<bool> {
     let now = store.clock.boot();
     if store.event_room.take(queue, entries, now) {

@@ -1,7 +1,7 @@
-//! Reading a queue and acknowledging its entries. Safe with any number of readers.
+//! Reading an event queue and acknowledging its entries, which is safe with any number of readers.
 //!
-//! A queue has no cursor, because a commit can arrive late with an early sequence number. An entry stays until
-//! the commit that takes it off the queue's counter.
+//! A queue has no cursor, because a commit can arrive late with an early sequence number. An entry
+//! is deleted by the same commit that subtracts it from the queue's counter.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -19,13 +19,13 @@ use crate::{
     },
 };
 
-/// One commit can acknowledge this many entries, even of the target with the longest name.
+/// The number of entries that one commit can acknowledge, even for a target with the longest name.
 pub const PAGE_ENTRIES: usize = 400;
 
-/// An entry that is not decoded yet, so that an invalid one fails alone.
+/// A queue entry that is not decoded yet, so that an invalid entry does not fail the others.
 pub type Queued = Stored<Arc<str>>;
 
-/// A queue's counter, or a change of it.
+/// The values of a queue's counter, or amounts to add to them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Counts {
     pub queued: i64,
@@ -59,11 +59,11 @@ impl Counts {
 #[derive(Default)]
 pub struct Page {
     pub entries: Vec<Queued>,
-    /// Where the next page begins, unless this is the last.
+    /// The key at which the next page begins, or `None` if this is the last page.
     pub next: Option<String>,
 }
 
-/// Up to `limit` entries, from a key or from the start.
+/// Reads up to `limit` entries of a queue, starting at the key `from` or at the beginning.
 pub async fn page(store: &Store, queue: &str, from: Option<String>, limit: usize) -> Result<Page> {
     let prefix = keys::events(queue);
     let to = behind_all(&prefix).unwrap_or_default();
@@ -78,7 +78,8 @@ pub async fn page(store: &Store, queue: &str, from: Option<String>, limit: usize
     Ok(Page { entries: page.items.into_iter().filter_map(entry).collect(), next: page.next })
 }
 
-/// Whether entries may be announced: a database can show a commit that a failover would still undo.
+/// Whether these entries are durable, and so may be sent. A database can show a commit that a
+/// failover would still undo.
 pub async fn confirm(store: &Store, entries: &[Queued]) -> bool {
     // Rows with the same revision were written by one transaction, so one stands for all.
     let mut seen = BTreeSet::new();
@@ -87,7 +88,8 @@ pub async fn confirm(store: &Store, entries: &[Queued]) -> bool {
     store.catalog().confirm_durable(revisions).await
 }
 
-/// Deletes delivered entries, except those that another reader has deleted. It can be repeated.
+/// Deletes delivered entries and updates the queue's counter, skipping any that another reader has
+/// deleted. It is safe to repeat.
 pub async fn acknowledge(store: &Store, queue: &str, entries: &[Queued]) -> Result<()> {
     for chunk in entries.chunks(PAGE_ENTRIES) {
         let mut txn = store.begin();
@@ -106,7 +108,8 @@ pub async fn acknowledge(store: &Store, queue: &str, entries: &[Queued]) -> Resu
     Ok(())
 }
 
-/// With their current revisions, which a migration of the catalog changes.
+/// Returns the entries that are still in the queue, with their current revisions, which a migration
+/// of the catalog changes.
 async fn still_queued(store: &Store, entries: Vec<Queued>) -> Result<Vec<Queued>> {
     let keys: Vec<String> = entries.iter().map(|entry| entry.key.clone()).collect();
     let rows = store.catalog().get(&keys).await?;
@@ -128,7 +131,7 @@ pub(crate) async fn discard(store: &Store, queue: &str) -> Result<()> {
     }
 }
 
-/// When the change of the first entry was made.
+/// Returns the time of the change behind a queue's first entry, or `None` if the queue is empty.
 pub async fn oldest_ms(store: &Store, queue: &str) -> Result<Option<u64>> {
     let first = store.walk(keys::events(queue)).page_size(1).next_row().await?;
     Ok(first.map(|(key, row)| match codec::decode::<Entry>(&key, &row.value) {
@@ -137,7 +140,8 @@ pub async fn oldest_ms(store: &Store, queue: &str) -> Result<Option<u64>> {
     }))
 }
 
-/// If a salvage of the catalog has lost entries or their counter, corrects it once the queue is empty.
+/// Resets the count of queued entries if the queue is empty but its counter says otherwise. That
+/// can happen when a salvage of the catalog has lost entries or the counter.
 pub async fn correct_count(store: &Store, queue: &str) -> Result<()> {
     let mut txn = store.begin();
     restore::require_finished(&mut txn).await?;

@@ -1,18 +1,21 @@
-//! How many more entries each queue took when this gateway last looked. Only a fresh look finds one full.
+//! This gateway's cache of each event queue's free capacity. A queue is treated as full only after
+//! a fresh read.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use dulse_shared::clock::BootTime;
 use parking_lot::Mutex;
 
-/// Other gateways use the same room meanwhile.
+/// How long a queue's cached free capacity is used. It is short because other gateways use the same
+/// capacity meanwhile.
 const LIFETIME: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 pub(crate) struct Room(Mutex<BTreeMap<String, (BootTime, u64)>>);
 
 impl Room {
-    /// Returns whether the queue is known to have room, of which the caller then uses `entries`.
+    /// Returns whether the queue is known to have free capacity, and if so subtracts `entries` from
+    /// it. False means that the caller must read the queue's counter.
     pub(super) fn take(&self, queue: &str, entries: u64, now: BootTime) -> bool {
         match self.0.lock().get_mut(queue) {
             Some((seen_at, room @ 1..)) if now.since(*seen_at) < LIFETIME => {

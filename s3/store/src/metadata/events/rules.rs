@@ -1,6 +1,8 @@
-//! The rules in a bucket's row that say which changes go into which queue. Pure.
+//! The notification rules in a bucket's row, which say which changes go into which queue. This file
+//! does no I/O.
 //!
-//! Two rules of a queue must not match one change, because a commit adds at most one entry to each.
+//! Two rules for the same queue must not match the same change, because a commit adds at most one
+//! entry to each queue.
 
 use std::{borrow::Cow, collections::BTreeSet};
 
@@ -9,28 +11,32 @@ use serde::{Deserialize, Serialize};
 
 use super::kind::{self, Dialect, Kind};
 
-/// Each adds an entry to a commit, which is limited to 128 KiB.
+/// The maximum number of targets per bucket. Each adds an entry to a commit, which is limited to
+/// 128 KiB.
 const MAX_TARGETS: usize = 4;
-/// `mc event add --ignore-existing` recognizes a duplicate by this exact text.
+/// MinIO's error message for a duplicate rule. `mc event add --ignore-existing` recognizes a
+/// duplicate by this exact text.
 const MINIO_DUPLICATE: &str = "An object key name filtering rule defined with overlapping prefixes, \
     overlapping suffixes, or overlapping combinations of prefixes and suffixes for the same event types";
-/// Every request decodes its bucket's row.
+/// The maximum number of notification rules per bucket. They are limited because every request
+/// decodes its bucket's row.
 const MAX_RULES: usize = 50;
 const MAX_RULES_BYTES: usize = 16 << 10;
-/// More than there are different names.
+/// The maximum number of event names in a rule, which is more than there are distinct names.
 const MAX_EVENT_NAMES: usize = 40;
 const MAX_ID_BYTES: usize = 255;
-/// The longest key.
+/// The maximum size of a prefix or suffix filter, which is that of the longest object key.
 const MAX_FILTER_BYTES: usize = 1_024;
 
-/// The serialized names are a stored format.
+/// A notification rule, which sends matching events to one queue. The serialized names are a stored
+/// format.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Rule {
     pub id: String,
     /// The name of a target or a listener.
     pub queue: String,
-    /// As the client wrote it. A listener has none.
+    /// The target's ARN as the client wrote it. It is empty for a listener.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub arn: String,
     pub dialect: Dialect,
@@ -48,7 +54,8 @@ impl Rule {
             && self.selects(kind)
     }
 
-    /// AWS's filters are URL-encoded. They match literally too, as stored rules may rely on that.
+    /// Returns the strings that a filter may mean. AWS's filters are URL-encoded, but they also
+    /// match literally, because stored rules may rely on that.
     fn readings<'a>(&self, filter: &'a str) -> impl Iterator<Item = Cow<'a, str>> {
         let is_encoded = self.dialect == Dialect::Aws && filter.contains(['%', '+']);
         let decode =
@@ -108,7 +115,7 @@ impl Rule {
     }
 }
 
-/// Checks a bucket's whole configuration.
+/// Checks all notification rules of a bucket, individually and against each other.
 pub(crate) fn validate(rules: &[Rule]) -> Result<(), String> {
     let is_small = || serde_json::to_vec(rules).is_ok_and(|json| json.len() <= MAX_RULES_BYTES);
     if rules.len() > MAX_RULES || !is_small() {

@@ -1,4 +1,5 @@
-//! The buckets whose last upload through this gateway matched a subscription.
+//! Remembers the buckets whose last upload through this gateway produced an event, so that the next
+//! one can prefetch its sequence slot.
 
 use std::collections::BTreeSet;
 

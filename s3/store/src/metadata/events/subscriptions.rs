@@ -23,7 +23,8 @@ use crate::{
     },
 };
 
-/// Replaces a bucket's rules. An administrator may use any target, and anybody may keep a rule as it is.
+/// Replaces a bucket's notification rules. A new rule's target must admit the bucket's owner,
+/// unless the caller is an administrator. Unchanged rules are always accepted.
 pub async fn configure(
     store: &Store,
     name: &str,
@@ -82,7 +83,8 @@ fn check_kind(rule: &Rule, target: &Target) -> Result<()> {
     Ok(())
 }
 
-/// Removes a target. Its rules and queued events are deleted if `is_forced`, and otherwise prevent it.
+/// Removes a target. If it still has rules or queued events, they are deleted if `is_forced`, and
+/// otherwise the removal fails.
 pub async fn remove_target(store: &Store, name: &str, is_forced: bool) -> Result<()> {
     let in_use = |cause: &str| {
         Error::EventSetting(format!(
@@ -124,7 +126,8 @@ pub async fn remove_target(store: &Store, name: &str, is_forced: bool) -> Result
     }
 }
 
-/// Afterwards no commit in the bucket adds to the queue.
+/// Removes all of a bucket's rules for a queue. Afterwards no commit in the bucket adds to that
+/// queue.
 pub(super) async fn unsubscribe(store: &Store, bucket: &str, queue: &str) -> Result<()> {
     let change = |bucket: &mut Bucket| {
         bucket.notifications.retain(|rule| rule.queue != queue);

@@ -1,7 +1,7 @@
-//! The lease on each target's queue, which picks the gateway that sends it.
+//! The lease on each target's queue, which decides the gateway that sends its entries.
 //!
-//! A lease expires once another gateway has seen it without a renewal for its lifetime, so no two clocks are
-//! compared. Until then it moves only on request, after its holder has stopped sending.
+//! A lease expires once another gateway has seen it go unrenewed for its lifetime, so no two clocks
+//! are compared. Until then it moves only on request, after its holder has stopped sending.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -22,17 +22,19 @@ use crate::{
 pub const LIFETIME: Duration = Duration::from_millis(LEASE_MS);
 const RENEW_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The serialized names are a stored format.
+/// The row of the lease on one target's queue. The serialized names are a stored format.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TargetLease {
-    /// A gateway's `host:port`, and its run if that is not unique.
+    /// The gateway that holds the lease: its `host:port`, and the id of its process if that address
+    /// is not unique.
     holder: String,
-    /// Changes with each renewal. The revision also changes with a request, or a migration of the catalog.
+    /// A random number that changes with each renewal. The row's revision cannot serve, because a
+    /// handover request or a migration of the catalog changes it too.
     nonce: u64,
     /// Whether the holder is unable to send, so that any other gateway may ask for the lease.
     is_offered: bool,
-    /// The gateway that has asked for it.
+    /// The gateway that has asked to take the lease over.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     successor: Option<String>,
 }
@@ -56,21 +58,23 @@ impl TargetLease {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Ability {
     Able,
-    /// It asks for no lease. It still takes one that nobody holds, so that the target's status shows the error.
+    /// The gateway cannot send, and so requests no lease. It still takes one that nobody holds, so
+    /// that the target's status shows the error.
     Unable,
 }
 
-/// All targets, by name.
+/// Whether this gateway can send to each target, by the target's name. It lists all targets.
 pub type Abilities = BTreeMap<String, Ability>;
-/// By the target's name.
+/// The lease rows, by the target's name.
 type Rows = BTreeMap<String, Stored<TargetLease>>;
 
-/// One gateway's view of the leases.
+/// One gateway's view of the leases on the targets' queues.
 pub struct TargetLeases {
     gateway: String,
-    /// The targets that it may send, and when it began to renew their leases.
+    /// The targets that this gateway may send to, each with the time at which the last renewal of
+    /// its lease began.
     held: BTreeMap<String, BootTime>,
-    /// The nonce of each target's lease, and since when it has been seen.
+    /// The nonce of each target's lease, and when this gateway first saw that nonce.
     seen: BTreeMap<String, (u64, BootTime)>,
     is_involved: bool,
 }
@@ -84,14 +88,15 @@ impl TargetLeases {
         self.held.get(target).is_some_and(|renewed_at| now.since(*renewed_at) < LIFETIME)
     }
 
-    /// Whether it holds or awaits a lease.
+    /// Whether this gateway holds a lease or is waiting for one.
     pub fn is_involved(&self) -> bool {
         self.is_involved || !self.held.is_empty()
     }
 
     /// Takes, renews, requests and hands over leases, with at most one commit.
     ///
-    /// Even after an error, the caller must stop sending what it no longer holds before it calls again.
+    /// Even after an error, the caller must stop sending to the targets that it no longer holds
+    /// before it calls this again.
     pub async fn refresh(
         &mut self,
         store: &Store,
@@ -151,7 +156,8 @@ impl TargetLeases {
         Ok(rows)
     }
 
-    /// Returns the leases to write, and stops holding those that are lost or requested.
+    /// Returns the lease rows to write. This gateway stops holding any lease that it has lost, or
+    /// that another gateway has requested.
     fn plan(
         &mut self,
         store: &Store,
@@ -159,14 +165,15 @@ impl TargetLeases {
         rows: &Rows,
         has_gc_lease: bool,
     ) -> Vec<(String, TargetLease)> {
-        // All are renewed together, so that many targets cost no more commits than one.
+        // All leases are renewed together, so that many targets cost no more commits than one.
         let is_renewing = self.held.values().any(|at| store.clock.since(*at) >= RENEW_INTERVAL);
         let is_alone = store.is_only_gateway();
         let mut changes = Vec::new();
         for (name, ability) in targets {
             let own = TargetLease::new(store, &self.gateway, *ability);
             let change = match rows.get(name).map(|row| &row.value) {
-                // The holder of the GC lease sends everything until it learns of the feature level.
+                // Only the holder of the GC lease creates a lease, because it sends to all targets
+                // until it learns of the feature level.
                 None => {
                     self.held.remove(name);
                     has_gc_lease.then_some(own)
@@ -175,7 +182,8 @@ impl TargetLeases {
                     self.held.remove(name);
                     (is_alone || self.is_expired(store, name)).then_some(own)
                 }
-                // It notices a new gateway, and renews, before that one has waited for a lifetime.
+                // The only gateway need not renew: it notices a new gateway, and renews, before
+                // that one has waited out a lease's lifetime.
                 Some(_) if is_alone => {
                     self.held.insert(name.clone(), store.clock.boot());
                     None
@@ -198,7 +206,8 @@ impl TargetLeases {
         self.seen.get(target).is_some_and(|(_, since)| store.clock.since(*since) >= LIFETIME)
     }
 
-    /// Asks for one lease that is offered, or whose holder has at least two more than this gateway.
+    /// Picks one lease to request: one that is offered, or whose holder has at least two more than
+    /// this gateway. Returns its changed row.
     fn request(
         &self,
         targets: &Abilities,

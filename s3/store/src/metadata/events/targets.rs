@@ -1,4 +1,5 @@
-//! The rows of targets, which only operators write. Their serialized names are a stored format.
+//! The rows of event and replication targets, which only operators create. Their serialized names
+//! are a stored format.
 
 use std::num::NonZeroU64;
 
@@ -20,26 +21,27 @@ use crate::{
 };
 
 pub const DEFAULT_MAX_BACKLOG: u64 = 1_000_000;
-/// Each is polled, and has a line in the published status.
+/// The maximum number of targets in a cluster, because each is polled and has a line in the
+/// published status.
 pub const MAX_TARGETS: usize = 64;
-/// The name is part of every entry's key.
+/// The maximum size of a target's name, which is part of the key of each of its queue entries.
 const MAX_NAME_BYTES: usize = 40;
 
-/// Where an event target is, who may use it, and how much it may fall behind.
+/// The settings of an event target: where it is, who may use it, and how far it may fall behind.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct TargetSettings {
-    /// How its events are sent.
+    /// Where and how the target's events are sent.
     pub endpoint: TargetEndpoint,
-    /// PEM certificates to trust instead of the operating system's.
+    /// The CA certificates, in PEM, to trust instead of the operating system's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificates: Option<String>,
-    /// The owners whose buckets may subscribe. `*` means all.
+    /// The users whose buckets may subscribe to the target. `*` means all users.
     pub users: Vec<String>,
-    /// The number of events at which its queue is full.
+    /// The maximum number of events in the target's queue.
     pub max_backlog: u64,
-    /// Whether a full queue refuses changes, instead of dropping their events.
+    /// Whether changes are refused while the queue is full. Otherwise their events are dropped.
     pub refuses_when_full: bool,
 }
 
@@ -50,66 +52,72 @@ pub struct TargetSettings {
 pub enum TargetEndpoint {
     /// An HTTP server.
     Webhook {
-        /// Gets a POST for each event.
+        /// The URL that receives a POST for each event.
         url: String,
     },
-    /// A stream of NATS JetStream.
+    /// A NATS JetStream stream.
     Nats {
-        /// The servers, separated by commas.
+        /// The URLs of the NATS servers, separated by commas.
         url: String,
-        /// One of the stream's subjects.
+        /// The subject to publish to, which must be one of the stream's.
         subject: String,
-        /// The user whose password the token is.
+        /// The NATS user name. If it is set, the target's token is that user's password.
         user: Option<String>,
     },
-    /// A bucket of an S3 store. It gets no events, but copies of one bucket's versions.
+    /// A bucket in another S3 store. Instead of events, it receives copies of the object versions
+    /// of one bucket.
     S3(S3Endpoint),
 }
 
-/// The two ends of a bucket's replication. The target's token is the secret key.
+/// The source and destination of a bucket's replication. The target's token is the destination's
+/// secret key.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct S3Endpoint {
     /// The only bucket of this cluster that may use the target.
     pub source_bucket: String,
-    /// The other store, without a path.
+    /// The URL of the destination store, without a path.
     pub url: String,
-    /// The bucket there.
+    /// The destination bucket.
     pub bucket: String,
-    /// Signs the requests.
+    /// The access key that signs the requests to the destination.
     pub access_key: String,
-    /// None for `us-east-1`.
+    /// The destination's region, or `None` for `us-east-1`.
     pub region: Option<String>,
-    /// Bytes of objects per second. None for no limit.
+    /// The rate limit for object data, in bytes per second, or `None` for no limit.
     pub rate: Option<NonZeroU64>,
 }
 
-/// What ties an S3 target to its source bucket.
+/// The replication state of an S3 target: its source bucket, its destination's id, and the progress
+/// of its scan of existing objects.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Link {
-    /// Random. Versions record it, so a new target starts with no copies, whatever its name.
+    /// A random id for the destination. Versions record it, so a new target starts with no copies
+    /// even if it reuses a name.
     pub destination: u64,
-    /// When the bucket was created. A later one of the same name may be another tenant's.
+    /// The creation time of the source bucket. A later bucket of the same name may belong to
+    /// another tenant.
     pub bucket_ms: u64,
-    /// The row at which the scan goes on. None once it has ended.
+    /// The row key at which the scan of the source bucket continues, or `None` once it has ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scan: Option<String>,
-    /// Format 4.
+    /// The results of the scans so far. This field needs row format 4.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scans: Option<Scans>,
 }
 
-/// What the scans have found since the last change that voids them.
+/// The results of a replication target's scans, since the last change that invalidated them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Scans {
-    /// When the last complete one ended.
+    /// When the last complete scan ended.
     pub ended_ms: Option<u64>,
-    /// The keys that the latest one was not allowed to read at the destination.
+    /// The number of keys that the latest scan was not allowed to read at the destination.
     pub unreadable: u64,
-    /// The keys that it found to lack what the destination has refused, or cannot be sent.
+    /// The number of keys that the latest scan found incomplete at the destination, because
+    /// something was refused there or cannot be sent.
     pub incomplete: u64,
 }
 
@@ -121,17 +129,19 @@ pub struct Target {
     pub token: Option<StoredSecret>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paused_by: Option<Pause>,
-    /// Changes whenever its sender has to start afresh.
+    /// A random number that changes whenever the target's sender has to restart.
     pub generation: u64,
-    /// Present while events are failing.
+    /// The last delivery error, which is present only while deliveries are failing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_error: Option<String>,
-    /// Changes with each new subscription, so that a concurrent removal conflicts.
+    /// A random number that changes with each new subscription, so that a concurrent removal of the
+    /// target conflicts.
     pub subscribed: u64,
-    /// Only S3 targets have it.
+    /// The replication state, which only S3 targets have.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub link: Option<Link>,
-    /// Of the users in its settings. Format 5.
+    /// The principal generation that each user name in the settings refers to. This field needs row
+    /// format 5.
     #[serde(default, skip_serializing_if = "Bindings::is_empty")]
     pub bindings: Bindings,
 }
@@ -166,7 +176,8 @@ impl Target {
         self.link.as_ref()?.scans
     }
 
-    /// A periodic scan does not count: nothing is known to be missing then.
+    /// Whether the initial scan of the source bucket is running. A periodic rescan does not count,
+    /// because nothing is known to be missing then.
     pub fn is_scanning(&self) -> bool {
         self.link.as_ref().is_some_and(|link| link.scan.is_some())
             && self.scans().is_none_or(|scans| scans.ended_ms.is_none())
@@ -174,7 +185,8 @@ impl Target {
 }
 
 impl TargetSettings {
-    /// The defaults: only administrators can subscribe buckets, and a million events are kept.
+    /// Creates the default settings: only administrators can subscribe buckets, and the queue holds
+    /// a million events.
     pub fn new(endpoint: TargetEndpoint) -> Self {
         Self {
             endpoint,
@@ -187,7 +199,7 @@ impl TargetSettings {
 }
 
 impl TargetEndpoint {
-    /// As operators are shown them.
+    /// Returns the endpoint's URL and its NATS subject, if any, for display to operators.
     #[doc(hidden)]
     pub fn into_url_and_subject(self) -> (String, Option<String>) {
         match self {
@@ -197,7 +209,7 @@ impl TargetEndpoint {
         }
     }
 
-    /// As in MinIO's ARNs.
+    /// Returns the name of the endpoint's kind, as in MinIO's ARNs.
     #[doc(hidden)]
     pub fn kind(&self) -> &'static str {
         match self {
@@ -240,7 +252,8 @@ pub async fn all(store: &Store) -> Result<Vec<Stored<Target>>> {
         .await
 }
 
-/// Adds a target. One that it replaces keeps its queue, its subscriptions and a pause.
+/// Adds a target, or with `may_replace` replaces one. A replaced target keeps its queue, its
+/// subscriptions and its paused state.
 pub async fn put(
     store: &Store,
     name: &str,
@@ -290,7 +303,8 @@ pub async fn put(
     }
 }
 
-/// Rules, entries and versions refer to what a target is for, so a replacement must keep that.
+/// Fails if the new settings would change which buckets a target replicates, because existing
+/// rules, queue entries and versions refer to those.
 pub fn check_replacement(settings: &TargetSettings, replaced: Option<&Target>) -> Result<()> {
     let buckets = |settings: &TargetSettings| {
         settings.endpoint.s3().map(|it| (it.source_bucket.clone(), it.bucket.clone()))
@@ -319,7 +333,7 @@ async fn link_for(
     }))
 }
 
-/// An earlier pause keeps its cause.
+/// Pauses a target. If it is already paused, the earlier cause is kept.
 pub async fn pause(store: &Store, name: &str, cause: Pause) -> Result<()> {
     let mut txn = store.begin();
     loop {
@@ -332,7 +346,8 @@ pub async fn pause(store: &Store, name: &str, cause: Pause) -> Result<()> {
     }
 }
 
-/// An outdated catalog may be a copy for a drill, or have targets and rules that were removed since.
+/// Pauses all targets because the catalog is outdated. Such a catalog may be a copy for a recovery
+/// drill, or have targets and rules that were removed since.
 pub async fn pause_outdated(store: &Store) -> Result<()> {
     for target in all(store).await? {
         if target.value.paused_by.is_none() {
@@ -342,7 +357,8 @@ pub async fn pause_outdated(store: &Store) -> Result<()> {
     Ok(())
 }
 
-/// For a change of the catalog that no entry announces.
+/// Restarts the scan of every replication target. Call this after changing the catalog without
+/// adding queue entries.
 pub async fn restart_scans(store: &Store) -> Result<()> {
     for target in all(store).await?.into_iter().filter(|target| target.value.link.is_some()) {
         let mut txn = store.begin();
@@ -359,7 +375,8 @@ pub async fn restart_scans(store: &Store) -> Result<()> {
     Ok(())
 }
 
-/// Ends a pause. Without one it forgets the drops so far, which must not vanish unnoticed with a pause.
+/// Resumes a paused target. If it is not paused, this resets its count of dropped events instead,
+/// so that ending a pause never hides drops.
 pub async fn resume(store: &Store, name: &str) -> Result<()> {
     if outdated::marker(store.catalog()).await?.is_some() {
         return Err(Error::InvalidRequest(outdated::MESSAGE));
@@ -368,7 +385,7 @@ pub async fn resume(store: &Store, name: &str) -> Result<()> {
     loop {
         restore::require_finished(&mut txn).await?;
         let Stored { key, mut value, .. } = find(&mut txn, name).await?;
-        // A rebuild or a salvage may have left versions without entries.
+        // A rebuild or a salvage may have left versions without queue entries.
         value.restart_scan();
         if value.paused_by.is_none() {
             let dropped = -Counts::read(store, name).await?.dropped;
@@ -381,7 +398,8 @@ pub async fn resume(store: &Store, name: &str) -> Result<()> {
     }
 }
 
-/// Whether the sender of this generation may go on. A restore writes queues before it pauses their targets.
+/// Whether a sender that started with this value of the target's `generation` may continue. It may
+/// not during a restore, which writes the queues before it pauses their targets.
 pub async fn is_active(store: &Store, name: &str, generation: u64) -> Result<bool> {
     let keys = [Table::Targets.key(name), restore::RESTORE_KEY.to_owned()];
     let [target, restore] = codec::lookup(store.catalog(), keys).await?;
@@ -390,7 +408,7 @@ pub async fn is_active(store: &Store, name: &str, generation: u64) -> Result<boo
         && target.is_some_and(|it| it.generation == generation && it.paused_by.is_none()))
 }
 
-/// Counts failed attempts, and sets or clears the last error.
+/// Adds `failures` to a target's count of failed attempts, and sets or clears its last error.
 pub async fn record_failures(
     store: &Store,
     name: &str,

@@ -14,12 +14,14 @@ use crate::{
     },
 };
 
-/// Replaces the configuration, whose `destination` comes from its target, and starts the scan again.
+/// Replaces a bucket's replication configuration, and restarts the scan of its existing objects.
+/// The `destination` id is taken from the target.
 pub async fn put(store: &Store, name: &str, mut replication: Replication) -> Result<()> {
     replication.validate().map_err(Error::EventSetting)?;
     targets::check_name(&replication.target)?;
     level::require_events(store.catalog()).await?;
-    // Lifecycle rules keep pending versions from now on.
+    // Anchor the commit, because from now on lifecycle rules must keep the versions that await
+    // replication.
     let mut txn = store.begin().anchored();
     loop {
         let bucket = txn.get::<Bucket>(keys::bucket(name)).await?.ok_or(Error::NoSuchBucket)?.value;
@@ -40,7 +42,8 @@ pub async fn put(store: &Store, name: &str, mut replication: Replication) -> Res
     }
 }
 
-/// Fails unless the target is for this very bucket, and for the destination that the rules name.
+/// Returns the target's destination id. Fails unless the target was defined for this very bucket,
+/// and for the destination bucket that the rules name.
 fn destination_of(
     target: &Target,
     name: &str,
@@ -68,7 +71,8 @@ fn unavailable(replication: &Replication) -> Error {
     ))
 }
 
-/// Versions keep their state, so that a later configuration for the same target copies none of them again.
+/// Deletes a bucket's replication configuration. Versions keep their replication state, so that a
+/// later configuration for the same target does not copy them again.
 pub async fn delete(store: &Store, name: &str) -> Result<()> {
     let change = |bucket: &mut Bucket| {
         bucket.replication = None;
@@ -77,7 +81,8 @@ pub async fn delete(store: &Store, name: &str) -> Result<()> {
     buckets::edit(store, name, change).await
 }
 
-/// A bucket's configuration, if the bucket exists and replicates to this target.
+/// Returns a bucket's replication configuration, if the bucket exists and replicates to this
+/// target.
 pub async fn find(store: &Store, bucket: &str, target: &str) -> Result<Option<Replication>> {
     let bucket = codec::get::<Bucket>(store.catalog(), keys::bucket(bucket)).await?;
     let replication = bucket.and_then(|bucket| bucket.value.replication);

@@ -1,4 +1,4 @@
-//! Finds the versions of one key that await a copy, and records what became of them.
+//! Finds the versions of one object key that await replication, and records the outcome for each.
 
 use super::{queueing::enqueue, rules::Replication};
 use crate::{
@@ -13,7 +13,7 @@ use crate::{
     },
 };
 
-/// One key of a replicated bucket.
+/// One object key in a replicated bucket.
 #[derive(Clone, Copy)]
 pub struct ReplicatedKey<'a> {
     pub store: &'a Store,
@@ -22,7 +22,7 @@ pub struct ReplicatedKey<'a> {
 }
 
 impl ReplicatedKey<'_> {
-    /// The version with this stamp, in whichever table it is.
+    /// Reads the version with this stamp, whether it is current or not.
     pub async fn version(self, stamp: u64) -> Result<Option<StoredVersion>> {
         let keys = [keys::object(self.path), keys::version(self.path, stamp)];
         let [current, noncurrent] = codec::lookup(self.store.catalog(), keys).await?;
@@ -30,14 +30,15 @@ impl ReplicatedKey<'_> {
         Ok(candidates.find(|version| version.value.stamp == stamp))
     }
 
-    /// The current version, or else the newest delete marker.
+    /// Reads the key's current version, or else its newest delete marker.
     pub async fn newest(self) -> Result<Option<StoredVersion>> {
         let current = || codec::get(self.store.catalog(), keys::object(self.path));
         if let Some(current) = current().await? {
             return Ok(Some(current));
         }
         let noncurrent = self.store.walk(keys::versions(self.path)).page_size(1).next().await?;
-        // Deleting the marker meanwhile has moved the newest version to the other table.
+        // Check again: if the marker was deleted meanwhile, the newest version has moved to the
+        // objects table.
         Ok(current().await?.or(noncurrent))
     }
 
@@ -46,10 +47,11 @@ impl ReplicatedKey<'_> {
             || (row.value.is_marker && self.newest().await?.is_some_and(|it| it.key == row.key)))
     }
 
-    /// The stamps of the pending versions that are newer than every copied one, oldest first, and the stamp of
-    /// the newest copied one.
+    /// Returns the stamps of the pending versions that are newer than every replicated one, oldest
+    /// first. Also returns the stamp of the newest replicated version, if any.
     pub async fn unsent(self) -> Result<(Vec<u64>, Option<u64>)> {
-        /// Usually the previous version has a copy.
+        /// The page size of the search. It is small because the previous version has usually been
+        /// replicated.
         const PAGE_ROWS: usize = 16;
         while let Some(newest) = self.newest().await? {
             let newest_stamp = newest.value.stamp;
@@ -64,7 +66,8 @@ impl ReplicatedKey<'_> {
                 }
                 next = older.next().await?;
             }
-            // Only once the newest is deleted can an older one move to the other table, unseen.
+            // Retry if the newest version was deleted: only then can an older one have moved to the
+            // objects table unseen.
             if self.version(newest_stamp).await?.is_some() {
                 stamps.reverse();
                 return Ok((stamps, next.map(|copied| copied.value.stamp)));
@@ -81,7 +84,8 @@ impl ReplicatedKey<'_> {
         self.replication.copy_of(&version.value)
     }
 
-    /// Records the outcome for a version as it was `sent`. If it was edited since, it stays pending.
+    /// Records the outcome of replicating a version, which was in the state `sent`. If it was
+    /// edited since, it stays pending.
     pub async fn record(
         self,
         sent: &StoredVersion,
@@ -96,7 +100,8 @@ impl ReplicatedKey<'_> {
         while let Some(version) = found.filter(is_open) {
             let is_edited = version.value.metadata != sent.value.metadata;
             let status = if is_edited { ReplicationStatus::Pending } else { status };
-            // An import, a rebuild or an edit can queue a version beneath one that was sent.
+            // An import, a rebuild or an edit can queue a version that is older than one already
+            // sent.
             let is_late = !version.value.is_marker && self.replication.has_state(&version.value);
             if status == ReplicationStatus::Failed
                 || (status == ReplicationStatus::Skipped && is_late)
@@ -107,7 +112,8 @@ impl ReplicatedKey<'_> {
             txn.require(&version);
             let state = self.replication.state(status, copy);
             txn.writes.put(version.key, &version.value.with_replication(state))?;
-            // It may have been sent for a newer version's entry, and have none of its own.
+            // Queue the version again: it may have been sent because of a newer version's entry,
+            // and have none of its own.
             if is_edited {
                 enqueue(self.store, &mut txn.writes, self.replication, self.path, &version.value)
                     .await?;
@@ -120,8 +126,9 @@ impl ReplicatedKey<'_> {
         Ok(())
     }
 
-    /// A pending version is queued: for the tags and locks of `copy`, or else for a new copy. Returns false if the
-    /// version has changed.
+    /// Sets a version's replication state. A pending version is also queued, either to update the
+    /// tags and locks of `copy` or for a new copy. Returns false if the version has changed since
+    /// it was read.
     pub async fn set_state(
         self,
         version: &StoredVersion,

@@ -1,9 +1,11 @@
-//! Marks versions as pending and queues them, in the commit that adds or edits them.
+//! Marks versions as pending replication and queues them, in the commit that adds or edits them.
 //!
-//! Every pending version has an entry in its target's queue, or lies ahead of the scan. An entry only names its
-//! version: the version's row says what is left to do. So a surplus entry is harmless, and entries need no order.
+//! Every pending version has an entry in its target's queue, or has not been reached by the scan
+//! yet. An entry only names its version, whose row says what is left to do. So a surplus entry is
+//! harmless, and entries need no order.
 //!
-//! A permanent deletion leaves no row to say so. Its entry asks for a comparison of the key with the destination.
+//! A permanent deletion leaves no row behind. Its entry asks for a comparison of the key with the
+//! destination.
 
 use dulse_catalog::FeatureLevel;
 
@@ -23,10 +25,12 @@ use crate::{
     },
 };
 
-/// The kind of an entry whose version does not matter. A sender of the previous release just acknowledges it.
+/// The event kind of a queue entry that asks to compare a whole key with the destination, whatever
+/// version it names. A sender of the previous release just acknowledges it.
 pub const COMPARISON: Kind = Kind::Delete;
 
-/// `writes` must have the change's own rows already.
+/// Adds a change's replication state and queue entry to `writes`, which must already contain the
+/// change's own rows.
 pub async fn stage(
     store: &Store,
     writes: &mut Writes,
@@ -38,11 +42,13 @@ pub async fn stage(
     let replication = bucket.replication.as_deref();
     if let Some(replication) = replication.filter(|it| it.rule_for(path.key).is_some())
         && kind == Kind::Delete
-        // The destination would never learn of a pending marker.
+        // Also if a pending delete marker is removed, which the destination would otherwise never
+        // learn of.
         && (writes.changes(&keys::object(path))
             || (version.is_marker && replication.is_pending(path.key, version)))
     {
-        // That release resends a version that is current again only if it is pending.
+        // Below feature level 4, a sender resends a version that has become current again only if
+        // it is pending.
         if !store.has_level(FeatureLevel::VERIFIED_COPIES)
             && let Some(promoted) = writes.staged::<Object>(&keys::object(path))?
         {
@@ -64,7 +70,8 @@ pub async fn stage(
     }
 }
 
-/// None if the change leaves the version's state as it is.
+/// Returns a version's replication state after a change of this kind, or `None` if the state stays
+/// as it is.
 fn next_state(
     replication: Option<&Replication>,
     kind: Kind,
@@ -78,7 +85,7 @@ fn next_state(
             replication.rule_of(key, version).map(|_| replication.state(Pending, None))
         }
         Kind::ExpiryMarker => Some(replication?.state(Skipped, None)),
-        // Even without a rule, so that a later one finds the edit.
+        // Mark the version as pending even without a rule, so that a later rule finds the edit.
         Kind::PutTags | Kind::DeleteTags | Kind::Retention | Kind::LegalHold => {
             let state = version.replication.as_deref().filter(|it| it.status != Pending);
             let state = state.filter(|it| it.status != Failed || it.copy.is_some())?;

@@ -1,15 +1,17 @@
-//! The replication configuration in a bucket's row. Pure. The serialized names are a stored format.
+//! The replication configuration in a bucket's row. The serialized names are a stored format.
 
 use serde::{Deserialize, Serialize};
 
-/// Marks the requests of replication. A bucket that is replicated itself refuses them, so no loop can form.
+/// The header that marks a request as coming from replication. A bucket that is itself replicated
+/// refuses such requests, so no loop can form.
 pub const REPLICA_HEADER: &str = "x-dulse-replica";
 
-/// Every request decodes its bucket's row.
+/// The maximum number of replication rules per bucket. They are limited because every request
+/// decodes its bucket's row.
 const MAX_RULES: usize = 50;
 const MAX_RULES_BYTES: usize = 8 << 10;
 const MAX_ID_BYTES: usize = 255;
-/// The longest key.
+/// The maximum size of a rule's prefix, which is that of the longest object key.
 const MAX_PREFIX_BYTES: usize = 1_024;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -18,20 +20,22 @@ pub struct Replication {
     pub target: String,
     /// The target's ARN, as the client wrote it.
     pub role: String,
-    /// The id of the target's destination, which versions record.
+    /// The random id of the target's destination, which versions record in their replication state.
     pub destination: u64,
     pub destination_bucket: String,
     pub rules: Vec<ReplicationRule>,
 }
 
-/// What the client omitted is None, so that it reads back what it wrote.
+/// One rule of a replication configuration. Settings that the client omitted are `None`, so that it
+/// reads back what it wrote.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ReplicationRule {
     pub id: String,
     pub is_enabled: bool,
     pub prefix: String,
-    /// Otherwise the rule has the first version of S3's schema.
+    /// Whether the rule has a `Filter` element. Without one, it follows the first version of S3's
+    /// schema.
     pub has_filter: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub priority: Option<u32>,
@@ -42,7 +46,8 @@ pub struct ReplicationRule {
 }
 
 impl ReplicationRule {
-    /// The default is AWS's for each schema.
+    /// Whether the rule replicates delete markers. As on AWS, the default is yes only for a rule
+    /// without a `Filter`.
     pub(crate) fn copies_markers(&self) -> bool {
         self.markers.unwrap_or(!self.has_filter)
     }
@@ -64,7 +69,7 @@ impl ReplicationRule {
 }
 
 impl Replication {
-    /// The enabled rule with the highest priority that matches a key.
+    /// Returns the enabled rule with the highest priority that matches an object key.
     pub fn rule_for(&self, key: &str) -> Option<&ReplicationRule> {
         let matching = self.rules.iter().filter(|it| it.is_enabled && key.starts_with(&it.prefix));
         matching.max_by_key(|rule| rule.rank())

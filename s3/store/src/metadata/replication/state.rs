@@ -1,15 +1,18 @@
-//! What a bucket's rules and a version's row together say about its replication. Pure.
+//! Derives a version's replication status from its row and its bucket's rules. This file does no
+//! I/O.
 
 use super::rules::{Replication, ReplicationRule};
 use crate::metadata::rows::{Bucket, Object, ReplicationState, ReplicationStatus};
 
 impl Replication {
-    /// The rule that asks for copies of such versions.
+    /// Returns the rule that replicates this version, if any. A delete marker needs a rule that
+    /// includes markers.
     pub fn rule_of(&self, key: &str, version: &Object) -> Option<&ReplicationRule> {
         self.rule_for(key).filter(|rule| !version.is_marker || rule.copies_markers())
     }
 
-    /// None if the version is not replicated. One from before its rule is pending without any state.
+    /// Returns a version's replication status, or `None` if it is not replicated. A version that
+    /// predates its rule has no stored state, and is pending if the rule includes existing objects.
     pub fn status(&self, key: &str, version: &Object) -> Option<ReplicationStatus> {
         let rule = self.rule_of(key, version);
         match self.state_of(version).map(|state| state.status) {
@@ -19,7 +22,7 @@ impl Replication {
         }
     }
 
-    /// Whether the destination should read as the source does while this version is the newest.
+    /// Whether the destination must match the source for this key while this version is the newest.
     pub fn covers(&self, key: &str, version: &Object) -> bool {
         self.rule_of(key, version).is_some()
             && self
@@ -35,7 +38,7 @@ impl Replication {
         self.status(key, version) == Some(ReplicationStatus::Pending)
     }
 
-    /// The version id of its copy at the destination.
+    /// Returns the version id of this version's copy at the destination, if it has one.
     pub fn copy_of<'a>(&self, version: &'a Object) -> Option<&'a str> {
         self.state_of(version)?.copy.as_deref()
     }
@@ -56,7 +59,8 @@ impl Bucket {
 }
 
 impl Object {
-    /// Only its customer can decrypt it, so it cannot be copied.
+    /// Whether the object is encrypted with SSE-C. Only the customer can decrypt it, so it cannot
+    /// be replicated.
     pub fn needs_customer_key(&self) -> bool {
         self.encryption.as_ref().is_some_and(|it| it.master_key().is_none())
     }

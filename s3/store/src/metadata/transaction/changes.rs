@@ -1,7 +1,8 @@
-//! Describes a commit for the audit trail, by comparing its rows with their earlier values. Pure.
+//! Describes a commit for the audit trail, by comparing its rows with their earlier values. This
+//! file does no I/O.
 //!
-//! Rows are compared as JSON, so a new setting is listed without any code here. Only the fields in [`SHOWN`] have their
-//! values listed, so a new secret is not.
+//! Rows are compared as JSON, so a new setting is listed without any code here. Only the fields in
+//! [`SHOWN`] have their values listed, so a new secret cannot leak.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +13,8 @@ use crate::{
     metadata::keys::{self, ObjectPath, Table},
 };
 
-/// The tables that hold what users see. A bucket's row has the digest of its policy, and so speaks for that.
+/// The tables whose changes are audited, which are those that users see. Bucket policies are
+/// covered by their digest in the bucket's row.
 const AUDITED: [(Table, Kind); 14] = [
     (Table::Objects, Kind::Object),
     (Table::Versions, Kind::Object),
@@ -29,9 +31,9 @@ const AUDITED: [(Table, Kind); 14] = [
     (Table::MasterKeys, Kind::MasterKeys),
     (Table::Dialect, Kind::Dialect),
 ];
-/// Stored fields whose members count as fields of the row.
+/// The stored fields whose members are listed as if they were fields of the row.
 const NESTED: [&str; 3] = ["about", "role", "settings"];
-/// Stored names, and what the commands call them.
+/// The stored field names that the log replaces with the names that the commands use.
 const RENAMED: [(&str, &str); 3] =
     [("attached", "managed_policies"), ("is_held", "legal_hold"), ("sealed_secret", "secret_key")];
 const SHOWN: [&str; 13] = [
@@ -51,7 +53,7 @@ const SHOWN: [&str; 13] = [
 ];
 
 type Fields = Map<String, Value>;
-/// The versions and delete markers among some rows, by bucket, key, kind and version id.
+/// The fields of the versions and delete markers in a commit, by bucket, key, kind and version id.
 type Versions<'a> = BTreeMap<(&'a str, &'a str, Kind, String), Fields>;
 
 /// A row's stored text before and after a commit.
@@ -67,11 +69,11 @@ pub(super) fn is_audited(key: &str) -> bool {
 
 fn kind_of(key: &str) -> Option<Kind> {
     let (_, kind) = AUDITED.into_iter().find(|(table, _)| table.contains(key))?;
-    // A listener has a row beside the targets, for as long as its request lasts.
+    // Skip listeners, which have a row in the targets table for as long as their request lasts.
     Some(kind).filter(|kind| *kind != Kind::Target || keys::is_target(key))
 }
 
-/// The stored fields that dulse maintains for itself.
+/// Returns the stored fields that dulse maintains for itself, which are not audited.
 fn bookkeeping(kind: Kind) -> &'static [&'static str] {
     match kind {
         Kind::Object | Kind::DeleteMarker => &["origin", "replication"],
@@ -106,7 +108,8 @@ pub(super) fn describe(rows: &[RowChange<'_>]) -> Vec<Change> {
     changes
 }
 
-/// A version moves between two tables as it stops or begins to be current, which is no change of it.
+/// Describes the changes to object versions. A version that only moves between tables, as it
+/// becomes or stops being current, has not changed.
 fn describe_versions(rows: &[RowChange<'_>]) -> Vec<Change> {
     let before = versions(rows.iter().filter_map(|row| Some((row.key, row.before?))));
     let after = versions(rows.iter().filter_map(|row| Some((row.key, row.after?))));
@@ -143,7 +146,8 @@ fn versions<'a>(rows: impl Iterator<Item = (&'a str, &'a str)>) -> Versions<'a> 
     versions
 }
 
-/// None if nothing differs.
+/// Describes the difference between a row's earlier and later fields, or returns `None` if there is
+/// none.
 fn compare(kind: Kind, before: Option<&Fields>, after: Option<&Fields>) -> Option<Change> {
     let Some(after) = after else { return before.map(|_| Change::new(Action::Delete, kind)) };
     let action = if before.is_some() { Action::Update } else { Action::Create };
@@ -159,7 +163,7 @@ fn compare(kind: Kind, before: Option<&Fields>, after: Option<&Fields>) -> Optio
             continue;
         }
         change.fields.push(name.clone());
-        // A bucket's row has only the digest of its policy.
+        // A bucket's policy can be shown, because its row has only the digest.
         if SHOWN.contains(&name.as_str()) || (kind == Kind::Bucket && name == "policy") {
             change.values.insert(name.clone(), value.cloned().unwrap_or_default());
         }
@@ -167,7 +171,8 @@ fn compare(kind: Kind, before: Option<&Fields>, after: Option<&Fields>) -> Optio
     Some(change).filter(|change| before.is_none() || !change.fields.is_empty())
 }
 
-/// The fields that are set, under the names that the log gives them. An invalid row has none.
+/// Returns the fields that are set in a row, under the names that the log uses. An invalid row has
+/// none.
 fn fields_of(kind: Kind, text: &str) -> Fields {
     let body = text.split_once('\n').map_or(text, |(_, body)| body);
     let json = body.trim_start_matches(|char: char| char.is_ascii_digit());
