@@ -1,10 +1,12 @@
-//! Why an operation failed. `api` maps these to S3's error codes; nothing else knows HTTP.
+//! The errors of S3 operations. They know nothing of HTTP: the gateway's `api` module maps them to
+//! S3's error codes.
 
 use dulse_shared::wire::{Code, Problem};
 
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// After any error but [`Error::OutcomeUnknown`], the failed commit was not applied and never will be.
+/// Why an S3 operation failed. After any error but [`Error::OutcomeUnknown`], the failed commit was
+/// not applied and never will be.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Error {
     #[error("the bucket does not exist")]
@@ -112,7 +114,8 @@ impl Error {
         matches!(self, Self::Corrupt(_) | Self::Cluster(Problem { code: Code::Corrupt, .. }))
     }
 
-    /// Whether a lookup found no version of an object.
+    /// Whether the error means that the requested object is absent: its bucket, key or version does
+    /// not exist, or it is a delete marker.
     pub fn is_absence(&self) -> bool {
         matches!(
             self,
@@ -128,7 +131,8 @@ impl Error {
     }
 }
 
-/// [`Error::NoSuchBucket`], in a form that a catalog can return.
+/// Returns [`Error::NoSuchBucket`] as a `Problem`, which is the error type that a catalog can
+/// return.
 pub(crate) fn bucket_gone() -> Problem {
     Problem::new(Code::Conflict, "the bucket that the request was authorized for was deleted")
 }

@@ -9,37 +9,42 @@ use std::cell::Cell;
 pub enum Flaw {
     /// A commit whose reply was lost is sent again.
     ResendUnknownCommits,
-    /// A commit does not depend on the noncurrent versions that it only read.
+    /// A commit is not conditional on the noncurrent versions that it only read.
     IncompleteConditions,
     /// A lifecycle filter for a tag without a value matches objects without the tag.
     EmptyTagMatchesAbsentTag,
-    /// A commit does not depend on its needles' batch.
+    /// A commit does not require its needles' fid batch to be still open.
     NoBatchFence,
-    /// The correction of a usage counter does not depend on the bucket's row.
+    /// The correction of a usage counter is not conditional on the bucket's row.
     UnfencedRecount,
-    /// A rebuild moves an outdated catalog's garbage among the needles that the next one restores.
+    /// A rebuild moves an outdated catalog's garbage into quarantine, from which the next rebuild
+    /// restores it.
     RestorableGarbage,
-    /// Only the catalog knows that an upload was rejected by its commit.
+    /// An upload that its commit rejects keeps all its needles, so a rebuild could restore it.
     RejectedUploadStaysWhole,
-    /// A database keeps no copy of the masters' lineage, so it serves a clone of them too.
+    /// A database keeps no copy of the masters' lineage, so it also serves a clone of them.
     DatabaseAdmitsClones,
-    /// No store notices that the volumes were rolled back, alone or with the masters.
+    /// A rollback of the volumes, alone or together with the masters, goes undetected.
     OnlyCatalogsRollBack,
-    /// A change that makes deletion less eager is acknowledged before another store knows of it.
+    /// A change that protects data from deletion is acknowledged before it is anchored against a
+    /// rollback.
     AcknowledgeBeforeAnchor,
-    /// Events are queued by a second commit, after that of their change.
+    /// Events are queued by a second commit, after the commit of their change.
     SeparateEnqueue,
-    /// A commit does not depend on the slot from which it took its sequence number.
+    /// A commit is not conditional on the slot row from which it took its event's sequence number.
     NoSlotCondition,
     /// Events are sent although the database's standby may lack their commits.
     UnconfirmedPage,
-    /// An acknowledgement does not depend on the entries that it deletes.
+    /// The acknowledgement of delivered events is not conditional on the queue entries that it
+    /// deletes.
     UnconditionalAcknowledgement,
-    /// Replication sends versions in the order of their entries, whatever their age.
+    /// Replication sends versions in the order of their queue entries, instead of oldest first.
     VersionsInQueueOrder,
-    /// A key whose last version is deleted for good gets no delete marker at the destination.
+    /// A key whose last version is permanently deleted gets no delete marker at the replication
+    /// destination.
     PurgedKeyStaysVisible,
-    /// A rebuild neither queues the versions that it restores, nor starts a scan.
+    /// A rebuild neither queues the versions that it restores for replication, nor starts a
+    /// replication scan.
     RebuildBypassesReplication,
 }
 
@@ -48,7 +53,7 @@ thread_local! {
 }
 
 impl Flaw {
-    /// For the rest of the calling thread's life.
+    /// Switches this defect on for the rest of the calling thread's life.
     pub fn activate(self) {
         ACTIVE.set(Some(self));
     }

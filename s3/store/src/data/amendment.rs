@@ -1,7 +1,8 @@
 //! Replacing an object's metadata without writing its bytes again.
 //!
-//! The row keeps its needles and gains an *amendment*: an empty needle whose record tells a rebuild the new
-//! stamp and metadata. Each attempt to commit writes its own, so their stamps are in the order of the commits.
+//! The row keeps its needles and gains an *amendment*: an empty needle whose record tells a rebuild
+//! the new stamp and metadata. Each commit attempt writes a new amendment, so the amendments'
+//! stamps are in commit order.
 
 use bytes::Bytes;
 use dulse_catalog::FeatureLevel;
@@ -38,20 +39,22 @@ use crate::{
 /// A copy of an object onto itself.
 pub struct SelfCopy<'a> {
     pub path: ObjectPath<'a>,
-    /// As the request has read it, with the digests that clients see.
+    /// The source object as the request read it, with the ETag and checksums that clients see.
     pub source: &'a Object,
     pub metadata: &'a ObjectMetadata,
     pub preconditions: Preconditions,
-    /// None for the bucket's default.
+    /// The requested encryption, or `None` for the bucket's default.
     pub sse: Option<&'a Sse>,
     pub on_version: VersionHook,
 }
 
-/// Returns the amended version, with the digests that clients see. None if the bytes have to be copied.
+/// Replaces an object's metadata in place, and returns the new version with the ETag and checksums
+/// that clients see. Returns `None` if the bytes have to be copied instead.
 pub async fn amend(storage: &Storage, copy: SelfCopy<'_>) -> Result<Option<Object>> {
     let store = &storage.store;
     let SelfCopy { path, source, .. } = &copy;
-    // If the earlier stamp or tags came back, a lifecycle rule could expire the only copy of the bytes.
+    // Anchor the commit: if a rollback brought back the earlier stamp or tags, a lifecycle rule
+    // could expire the only copy of the bytes.
     let mut txn = store.begin().anchored();
     let mut turn = None;
     loop {
@@ -76,7 +79,8 @@ pub async fn amend(storage: &Storage, copy: SelfCopy<'_>) -> Result<Option<Objec
             outbox::stage(store, &mut txn, Change::new(Kind::Copy, &history, &version)).await?;
             let is_committed = storage.fids.commit(store, &mut txn, &mut needles).await?;
             if !is_committed {
-                // The next attempt may reject the request, and then no rebuild must apply this one.
+                // The next attempt may reject the request, so no rebuild may apply this attempt's
+                // amendment.
                 make_incomplete(store, &*storage.needles, &mut needles).await?;
             }
             Ok(is_committed)
@@ -90,7 +94,8 @@ pub async fn amend(storage: &Storage, copy: SelfCopy<'_>) -> Result<Option<Objec
     }
 }
 
-/// The source as it is stored, if it is still current and a copy would gain nothing.
+/// Returns the stored source object if it is still current and its metadata can be replaced in
+/// place, without copying its bytes.
 async fn amendable(
     store: &Store,
     history: &History<'_>,
@@ -106,7 +111,8 @@ async fn amendable(
     Ok(is_amendable.then(|| current.clone()))
 }
 
-/// Whether a copy would get the same mode, and the same customer's key or version of a master key.
+/// Whether a copy would be encrypted exactly like `current`: with the same mode, and the same
+/// customer key or master key version.
 fn keeps_encryption(
     store: &Store,
     history: &History<'_>,
@@ -128,7 +134,8 @@ fn keeps_encryption(
     })
 }
 
-/// A copy repairs a lost part row, and the ETag of an object that was rebuilt without its master key.
+/// Whether the object has damage that a full copy would repair: a lost part row, or an ETag that is
+/// missing because the object was rebuilt without its master key.
 async fn needs_repair(store: &Store, object: &Object) -> Result<bool> {
     if let Some(upload) = &object.upload {
         return Ok(uploads::parts(store, &upload.id).await?.len() != upload.count as usize);

@@ -1,4 +1,5 @@
-//! How a new version enters its key's history: as a client's upload, or with what it had in another store.
+//! How a new version enters its key's history: as a client's upload, or as an import that keeps its
+//! time and locks from another store.
 
 use crate::{
     error::{Error, Result},
@@ -17,7 +18,8 @@ use crate::{
 
 #[derive(Clone, Copy)]
 pub enum Arrival<'a> {
-    /// It becomes the newest version, with the bucket's versioning state and default retention.
+    /// A client's upload, which becomes the newest version and follows the bucket's versioning
+    /// state and default retention.
     Upload {
         metadata: &'a ObjectMetadata,
         preconditions: &'a Preconditions,
@@ -25,12 +27,14 @@ pub enum Arrival<'a> {
     Import(&'a Imported),
 }
 
-/// A version or delete marker whose position and locks its source has decided.
+/// An imported version or delete marker, whose position in the history and whose locks come from
+/// the source store.
 pub struct Imported {
     pub stamp: u64,
     pub origin: Origin,
     pub metadata: ObjectMetadata,
-    /// The stamp of the key's newest version when the import last looked. Any other is a conflict.
+    /// The stamp of the key's newest version when the import last read it. If that has changed, the
+    /// commit conflicts.
     pub newest: Option<u64>,
 }
 
@@ -68,7 +72,7 @@ impl Imported {
         }
         let mut origin = Box::new(self.origin.clone());
         if object.encryption.is_some() {
-            // It would confirm a guess at the plaintext.
+            // Do not store the source's ETag, which would confirm a guess at the plaintext.
             origin.etag.clear();
         }
         let object = Object { origin: Some(origin), ..object };
@@ -89,8 +93,9 @@ impl Arrival<'_> {
         }
     }
 
-    /// Checks that the version may join `history`, and returns it without content. It runs before the body
-    /// is read, and again for the state that the commit depends on.
+    /// Checks that the new version may be added to `history`, and returns its row without any
+    /// content. This runs before the body is read, and again on the state that the commit depends
+    /// on.
     pub fn admit(self, store: &Store, history: &History<'_>, now: Time) -> Result<Object> {
         let (stamp, is_versioned, metadata) = match self {
             Self::Upload { metadata, preconditions } => {
@@ -106,7 +111,8 @@ impl Arrival<'_> {
         Ok(Object { stamp, is_versioned, metadata, ..Object::default() })
     }
 
-    /// Adds an admitted version to a transaction, and returns it as it is stored.
+    /// Adds a version that `admit` has accepted to the transaction, and returns it as it will be
+    /// stored.
     pub fn stage(
         self,
         txn: &mut Transaction<'_>,

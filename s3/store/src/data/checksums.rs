@@ -15,7 +15,7 @@ pub const ALGORITHMS: [&str; 5] = ["CRC32", "CRC32C", "CRC64NVME", "SHA1", "SHA2
 pub struct Hasher(Vec<(&'static str, State)>);
 
 enum State {
-    /// With its width in bytes.
+    /// A running CRC, with its width in bytes.
     Crc(Box<crc_fast::Digest>, usize),
     Sha1(sha1::Sha1),
     Sha256(Sha256),
@@ -84,7 +84,7 @@ pub fn verify_one(algorithm: &str, expected: &str, computed: &str) -> Result<()>
     Err(Error::BadDigest { algorithm, expected, computed })
 }
 
-/// The checksum of an object, from the checksums and sizes of its parts.
+/// Computes a multipart object's checksum from the checksums and sizes of its parts.
 pub(crate) fn of_parts(
     algorithm: &str,
     is_composite: bool,
@@ -110,7 +110,7 @@ pub(crate) fn of_parts(
     Some(Checksums::from([(algorithm.to_owned(), checksum)]))
 }
 
-/// An MD5 digest as an ETag.
+/// Formats an MD5 digest as an ETag.
 pub fn etag(md5: [u8; 16]) -> String {
     format!("{:032x}", u128::from_be_bytes(md5))
 }

@@ -1,7 +1,8 @@
 //! Completing a multipart upload.
 //!
-//! The upload is closed, which freezes its parts; manifests of their needles are stored; and one commit
-//! replaces the upload by the object. A repeated request finds that object, or supersedes the earlier attempt.
+//! The upload is first closed, which freezes its parts. Then manifests of their needles are stored,
+//! and one commit replaces the upload with the object. A repeated request either finds that object
+//! or supersedes the earlier attempt.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,7 +42,7 @@ use crate::{
     },
 };
 
-/// Needles of unlisted parts that one commit releases.
+/// The number of needles of unlisted parts after which they are released in a separate commit.
 const RELEASED_PER_COMMIT: usize = 500;
 
 pub struct Completion<'a> {
@@ -53,7 +54,8 @@ pub struct Completion<'a> {
     pub customer_key: Option<Secret>,
 }
 
-/// What the client says about the whole object.
+/// The checksums and size that the client declares for the whole object when it completes an
+/// upload.
 #[derive(Default)]
 pub struct Expected {
     pub checksums: Checksums,
@@ -62,7 +64,8 @@ pub struct Expected {
 }
 
 impl Expected {
-    /// The algorithms of the object's checksums, and whether each is composite.
+    /// Returns the algorithms of the object's checksums, each with whether the checksum is
+    /// composite.
     fn kinds<'a>(&'a self, upload: &'a Upload) -> Result<Vec<(&'a str, bool)>> {
         let Some((algorithm, is_composite)) = &upload.checksum else {
             let is_composite = |value: &str| self.is_composite.unwrap_or(value.contains('-'));
@@ -90,7 +93,7 @@ impl Expected {
             if let Some(expected) = self.is_composite {
                 checksums::verify_one("checksum type", name(expected), name(count_at.is_some()))?;
             }
-            // Clients may leave out a composite checksum's number of parts.
+            // Clients may omit the part count from a composite checksum.
             if self.checksums.get(algorithm).is_some_and(|expected| !expected.contains('-')) {
                 checksum.truncate(count_at.unwrap_or(usize::MAX));
             }
@@ -99,7 +102,7 @@ impl Expected {
     }
 }
 
-/// A part as the client names it.
+/// A part as the client lists it in CompleteMultipartUpload.
 #[derive(Default)]
 pub struct ListedPart {
     pub number: u32,
@@ -107,7 +110,7 @@ pub struct ListedPart {
     pub checksums: Checksums,
 }
 
-/// The needles of an object's parts, as volume servers read them.
+/// The list of the needles of a multipart object's parts, in the format that volume servers read.
 #[derive(Serialize)]
 struct Manifest {
     #[serde(flatten)]
@@ -116,12 +119,14 @@ struct Manifest {
     part_table: Option<PartTable>,
 }
 
-/// Returns the new version, with the digests that clients see.
+/// Completes a multipart upload, and returns the new version with the ETag and checksums that
+/// clients see.
 pub async fn complete(storage: &Storage, request: &Completion<'_>) -> Result<Object> {
     complete_as(storage, request, None).await
 }
 
-/// With `imported`, the upload's metadata and the request's preconditions do not count.
+/// Like `complete`, but can complete the upload as an imported version. With `imported`, the
+/// upload's metadata and the request's preconditions are ignored.
 pub async fn complete_as(
     storage: &Storage,
     request: &Completion<'_>,
@@ -173,7 +178,8 @@ async fn assemble(
 ) -> Result<Object> {
     let store = &storage.store;
     let Completion { path, upload_id, .. } = request;
-    // If the upload came back, its abort would delete the object's parts.
+    // Anchor the commit: if a rollback brought the upload back, aborting it would delete the
+    // object's parts.
     let mut txn = store.begin().anchored();
     let mut history = read_history(&mut txn, *path, arrival.purpose()).await?;
     let now = store.now().await?;
@@ -222,7 +228,8 @@ async fn assemble(
     }
 }
 
-/// Splits the uploaded parts into the listed ones and the others.
+/// Splits the uploaded parts into those that the client listed and the rest. Fails if the list is
+/// invalid.
 fn select(uploaded: Parts, listed: &[ListedPart], min_part_bytes: u64) -> Result<(Parts, Parts)> {
     if !listed.is_sorted_by_key(|part| part.number) {
         return Err(Error::InvalidPartOrder);
@@ -246,12 +253,13 @@ fn select(uploaded: Parts, listed: &[ListedPart], min_part_bytes: u64) -> Result
     Ok((parts, unlisted))
 }
 
-/// If a number is listed twice, the last entry counts.
+/// Indexes the listed parts by number. If a number is listed twice, the last entry counts.
 fn by_number(listed: &[ListedPart]) -> BTreeMap<u32, &ListedPart> {
     listed.iter().map(|part| (part.number, part)).collect()
 }
 
-/// Verifies the checksums that are listed for the selected parts, and returns those of the object.
+/// Verifies the checksums that the client listed for the parts, and returns the whole object's
+/// checksums.
 async fn checksums_of(
     storage: &Storage,
     request: &Completion<'_>,
@@ -291,7 +299,7 @@ async fn checksums_of(
     Ok(kinds.into_iter().filter_map(of_object).flatten().collect())
 }
 
-/// The size and ETag of the object that these parts form.
+/// Returns an object with the size, ETag and upload id that these parts give it, and nothing else.
 pub fn describe(upload_id: &str, parts: &Parts) -> Object {
     let mut etags = Md5::new();
     for md5 in parts.values().filter_map(|part| u128::from_str_radix(&part.etag, 16).ok()) {
@@ -314,7 +322,8 @@ async fn store_manifests(
     let pieces: Vec<Piece> = parts.values().flat_map(|part| &part.data).copied().collect();
     let mut data = Vec::new();
     let mut needles = Vec::new();
-    // The table of 10,000 parts takes more than half of the first manifest.
+    // Leave space for the part table, which at 10,000 parts takes more than half of the first
+    // manifest.
     let per_manifest = storage.sizes.manifest_needles;
     let in_first = per_manifest.div_ceil(if part_table.is_some() { 2 } else { 1 });
     let (first, rest) = pieces.split_at(in_first.min(pieces.len()));
@@ -336,7 +345,8 @@ async fn store_manifests(
     Ok((data, needles))
 }
 
-/// Releases ahead of time the unlisted parts that do not fit the final commit, and returns the rest.
+/// Releases, in separate commits, the unlisted parts that would not fit in the final commit.
+/// Returns the rest.
 async fn release_excess(store: &Store, closed: &Stored<Upload>, unlisted: Parts) -> Result<Parts> {
     let mut rest = Parts::new();
     let mut needles = 0;

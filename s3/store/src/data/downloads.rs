@@ -1,4 +1,5 @@
-//! The objects that this gateway is reading, so that a download can outlast the grace period.
+//! Tracks the objects that this gateway is sending, so that garbage collection spares a download
+//! that outlasts the grace period.
 
 use std::{
     collections::{BTreeMap, HashSet},
@@ -13,7 +14,8 @@ use crate::{
     metadata::{holds::Hold, store::Store},
 };
 
-/// More objects do not fit one row, so the hold then covers everything.
+/// The most objects that one hold row can list. With more slow downloads, the hold pauses all
+/// garbage collection.
 const MAX_HELD_OBJECTS: usize = 2_000;
 
 #[derive(Clone, Default)]
@@ -21,13 +23,13 @@ pub struct Downloads(Arc<Mutex<Registry>>);
 
 #[derive(Default)]
 struct Registry {
-    /// One entry per response in progress: the object's first needle, and when it began.
+    /// The responses in progress, by id, each with its object's first needle and its start time.
     active: BTreeMap<u64, (Fid, BootTime)>,
     last_id: u64,
     may_have_hold: bool,
 }
 
-/// Keeps an object registered until it is dropped.
+/// A guard that keeps a download registered until it is dropped.
 pub struct Download(Downloads, u64);
 
 impl Drop for Download {
@@ -45,7 +47,8 @@ impl Downloads {
         Download(self.clone(), id)
     }
 
-    /// Holds the objects of downloads that have used a quarter of the grace period. Shorter ones cost no commit.
+    /// Updates this gateway's garbage collection hold to cover the downloads that have lasted a
+    /// quarter of the grace period. Shorter downloads cost no commit.
     pub async fn renew_hold(&self, store: &Store, run: u64) -> Result<()> {
         let mut txn = store.begin();
         let is_needed = {
@@ -73,7 +76,8 @@ impl Downloads {
             }
             is_needed
         };
-        // Conditional, so that a delayed commit cannot replace a newer hold.
+        // Make the commit conditional on the row, so that a delayed commit cannot replace a newer
+        // hold.
         txn.lookup([Hold::key(run)]).await?;
         if txn.commit().await? {
             self.0.lock().may_have_hold = is_needed;

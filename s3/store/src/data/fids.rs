@@ -1,7 +1,8 @@
-//! Fids for new needles, and what becomes of each one.
+//! Allocates fids for new needles in batches, and tracks what becomes of each needle.
 //!
-//! A needle ends in one of three ways. A commit references it; or its upload fails for certain, and it is
-//! released; or nobody knows, and its batch is sealed and examined. A crash is the third case.
+//! There are three outcomes. A commit references the needle. Or its upload definitely fails, and it
+//! is queued for deletion. Or the outcome is unknown, as after a crash, and its batch is sealed and
+//! examined for unreferenced needles.
 
 #[cfg(test)]
 mod tests;
@@ -26,46 +27,54 @@ use crate::{
     },
 };
 
-/// One row per thousand needles costs nothing, and a sealed batch is examined in a second.
+/// The maximum number of fids in a batch. One catalog row per thousand needles costs almost
+/// nothing, and a sealed batch of this size is examined in a second.
 const MAX_BATCH_FIDS: u64 = 1_000;
-/// A batch for small needles has a few times as many fids as were used since the previous one, and at least these.
+/// The minimum number of fids in a batch for small needles. Such a batch gets a few times as many
+/// fids as were used since the previous one was opened.
 const MIN_BATCH_FIDS: u64 = 16;
-/// Batches that large needles use in turn.
+/// The number of open batches over which large needles are spread in rotation.
 const LARGE_BATCHES: usize = 4;
-/// Such a batch takes this fraction of what the gateway has stored, within these bounds. The masters balance the
-/// disks batch by batch, so each must be small beside the total.
+/// A batch for large needles is sized at the bytes that the gateway has stored in such needles,
+/// divided by this, within the bounds below. The masters balance the disks batch by batch, so each
+/// batch must be small relative to the total.
 const LARGE_BATCH_DIVISOR: u64 = 64;
 const MIN_LARGE_BATCH_BYTES: u64 = 16 << 20;
 const MAX_LARGE_BATCH_BYTES: u64 = 256 << 20;
-/// Small needles use one batch until it is spent. The next is opened when this fraction is left, so that
-/// no upload but one waits for it.
+/// The next batch for small needles is opened when the current one has only its size divided by
+/// this left, so that only one upload waits for the opening.
 const RESERVE_DIVISOR: u64 = 5;
-/// The oldest batch is replaced once this many needles and this time have passed without a new one. Only then can
-/// the masters choose a server that has joined.
+/// The number of needles after which the oldest batch is replaced, provided that no batch was
+/// opened for `RENEWAL_INTERVAL`. Only a new batch lets the masters choose a server that has joined
+/// since.
 const RENEWAL_NEEDLES: u64 = 8;
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(2);
-/// After a volume failed, the masters would prefer it again until they have noticed.
+/// How long the gateway stops asking for local volumes after a write failed. The masters would
+/// otherwise choose the failed volume again until they notice.
 const LOCALITY_PAUSE: Duration = Duration::from_secs(3);
-/// After a batch could not be opened, the open ones are used for this long without another attempt.
+/// How long the open batches are used without another attempt, after opening a new one failed.
 const OPENING_PAUSE: Duration = Duration::from_secs(5);
-/// Retired batches that await a commit. Beyond this they are abandoned, as by a crash.
+/// The maximum number of retired batches that wait to be closed. Any more are abandoned, as they
+/// would be by a crash.
 const MAX_RETIRED: usize = 1_000;
-/// A batch is retired long before the collector presumes its owner dead.
+/// The age at which a batch is retired, long before the garbage collector presumes its gateway
+/// dead.
 const MAX_BATCH_AGE_SECS: u64 = 3_600;
 
-/// Which batches a needle's fid comes from.
+/// The size class of a needle, which decides the batches that its fid comes from.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SizeClass {
-    /// One batch, so that small needles share the syncs of one volume.
+    /// Small needles all use one batch, so that they share the syncs of one volume.
     Small,
-    /// Several, so that large needles use many disks.
+    /// Large needles rotate over several batches, so that they use many disks.
     Large,
 }
 
 struct OpenBatch {
     fence: Fence,
     class: SizeClass,
-    /// What the masters were told to expect. A batch for large needles is replaced when it has taken this much.
+    /// The number of bytes that the masters were told to expect. A batch for large needles is
+    /// replaced once it has received this much.
     total_bytes: u64,
     opened_at: BootTime,
     usage: Mutex<Usage>,
@@ -75,7 +84,8 @@ struct OpenBatch {
 struct Usage {
     handed_out: u64,
     bytes: u64,
-    /// Needles to release, at most one entry per fid.
+    /// The needles of failed uploads that are yet to be queued for deletion, with at most one entry
+    /// per fid.
     rejected: Vec<(Fid, Stage)>,
     needs_examination: bool,
 }
@@ -85,19 +95,21 @@ enum Stage {
     /// The write is unacknowledged, and may still arrive.
     Writing,
     Written,
-    /// A commit that references it was sent, and its outcome is unknown.
+    /// A commit that references the needle was sent, and its outcome is unknown.
     Committing,
-    /// By an object, a part or a garbage entry.
+    /// A committed row references the needle: an object, a part or a garbage entry.
     Referenced,
 }
 
-/// A needle that no row references yet. Dropping it reports its fate to its batch.
+/// A needle that no row references yet. Dropping it tells its batch whether it was committed, must
+/// be deleted, or has an unknown outcome.
 pub struct NewNeedle {
     pub fid: Fid,
     batch: Arc<OpenBatch>,
     stage: Stage,
-    /// Earlier writes of the same bytes, which failed but may have left a needle. The commit that references
-    /// this one releases them: otherwise a rebuild could bring the object back after its deletion.
+    /// Earlier writes of the same bytes, which failed but may each have left a needle. The commit
+    /// that references this needle queues them for deletion, because a rebuild could otherwise
+    /// bring the object back after it is deleted.
     failed_attempts: Vec<NewNeedle>,
 }
 
@@ -112,7 +124,8 @@ impl NewNeedle {
     }
 }
 
-/// Deletes one needle of a complete upload, so that no rebuild can restore it, whatever becomes of the catalog.
+/// Deletes one needle of a rejected upload that was stored in full, so that no rebuild can restore
+/// the upload, whatever happens to the catalog.
 pub(crate) async fn make_incomplete(
     store: &Store,
     needles: &dyn NeedleStore,
@@ -121,7 +134,8 @@ pub(crate) async fn make_incomplete(
     if upload.first().is_none_or(|needle| needle.stage != Stage::Written) {
         return Ok(());
     }
-    // A failed write may still arrive, and take the deleted needle's place.
+    // Choose a needle without failed attempts: such a write may still arrive, and take the deleted
+    // needle's place.
     let Some(needle) = upload.iter_mut().find(|needle| needle.failed_attempts.is_empty()) else {
         let text = "a volume server failed during the upload: try again";
         return Err(Problem::new(Code::VolumeUnavailable, text).into());
@@ -152,13 +166,14 @@ impl Drop for NewNeedle {
     }
 }
 
-/// One gateway's batches.
+/// One gateway's fid batches, from which it allocates the fids of new needles.
 pub struct Fids {
     pub gateway: String,
-    /// Distinguishes this run from earlier ones of the same gateway.
+    /// A random id that distinguishes this process from earlier runs of the same gateway.
     pub run: u64,
     pool: Mutex<Pool>,
-    /// Lets one request open a batch. The others use what is left, or wait for it.
+    /// Allows only one request at a time to open a batch. The others use the remaining fids, or
+    /// wait.
     opening: tokio::sync::Semaphore,
 }
 
@@ -169,9 +184,9 @@ struct Pool {
     turn: usize,
     locality_paused_until: BootTime,
     opening_paused_until: BootTime,
-    /// By [`SizeClass`].
+    /// The most recent opening of a batch, indexed by [`SizeClass`].
     last_openings: [Opening; 2],
-    /// What all batches of this run have taken.
+    /// The total size of the large needles that this process has allocated fids for.
     large_bytes: u64,
 }
 
@@ -237,7 +252,7 @@ impl Pool {
         }
     }
 
-    /// The request for a batch that a needle of `size` bytes opens.
+    /// Builds the request to the masters for a new batch, whose first needle has `size` bytes.
     fn next_request(&self, class: SizeClass, size: u64, now: BootTime) -> FidRequest {
         let (count, total_bytes) = match class {
             SizeClass::Small => {
@@ -286,7 +301,8 @@ impl Fids {
         mut class: SizeClass,
         size: u64,
     ) -> Result<NewNeedle> {
-        // Or each retry during a migration would leave a needle that nothing can release.
+        // Fail early while a migration pauses writes. Otherwise each retry would leave a needle
+        // that nothing can release.
         store.catalog().check_writable()?;
         if store.clock.boot() < self.pool.lock().locality_paused_until {
             class = SizeClass::Large;
@@ -305,7 +321,7 @@ impl Fids {
             }
             let _permit = self.opening.acquire().await.map_err(Error::internal)?;
             if self.pool.lock().is_low(class, store.clock.boot()) {
-                // Boxed, or the future of every upload would be as large.
+                // Boxed to keep the future of every other upload small.
                 if let Err(error) = Box::pin(self.open(store, needles, class, size)).await {
                     let mut pool = self.pool.lock();
                     pool.opening_paused_until = store.clock.boot().plus(OPENING_PAUSE);
@@ -343,8 +359,9 @@ impl Fids {
         self.pool.lock().retire(|batch| batch.fence.batch.first.volume == needle.fid.volume);
     }
 
-    /// Stops using all batches, because others may be on the same stalled disk, and each would cost an attempt. Of
-    /// the uploads that leave that disk together, only the first does this.
+    /// Retires all batches after a disk has stalled, because others may be on the same disk, and
+    /// each would cost a failed attempt. If several uploads leave that disk at once, only the first
+    /// has an effect.
     pub(crate) fn avoid_stalled_disk(&self, now: BootTime) {
         let mut pool = self.pool.lock();
         if now >= pool.locality_paused_until {
@@ -352,12 +369,13 @@ impl Fids {
         }
     }
 
-    /// Takes the next fids from any volumes, because the local ones may all be failing.
+    /// Stops preferring local volumes for a while, because they may all be failing.
     pub(crate) fn pause_locality(&self, now: BootTime) {
         self.pool.lock().locality_paused_until = now.plus(LOCALITY_PAUSE);
     }
 
-    /// Commits a transaction that references new needles, fenced by their batches.
+    /// Commits a transaction that references new needles, on the condition that their batches are
+    /// still open. Returns false on a conflict, and fails if a batch was sealed.
     pub async fn commit(
         &self,
         store: &Store,
@@ -386,7 +404,8 @@ impl Fids {
         outcome
     }
 
-    /// If one batch was sealed the others probably were too, so all are retired.
+    /// Returns whether any of these batches was sealed. If so, all open batches are retired,
+    /// because they were probably sealed too.
     async fn retire_if_sealed(&self, store: &Store, batches: Vec<Arc<OpenBatch>>) -> Result<bool> {
         let keys: Vec<String> = batches.iter().map(|batch| batch.fence.key.clone()).collect();
         let rows = store.catalog().get(&keys).await?;
@@ -412,7 +431,7 @@ impl Fids {
         Ok(())
     }
 
-    /// Closes all batches, once no upload is running.
+    /// Closes all batches. Call this only when no upload is running.
     pub async fn close(&self, store: &Store) -> Result<()> {
         self.pool.lock().retire(|_| true);
         self.maintain(store).await
@@ -442,12 +461,15 @@ impl Fids {
 }
 
 impl OpenBatch {
-    /// Such a batch is used only until another can be opened, so that uploads outlast an outage of the masters.
+    /// Whether this batch for large needles has received all the bytes that it was opened for. It
+    /// is then used only until another can be opened, so that uploads continue through an outage of
+    /// the masters.
     fn is_overdrawn(&self) -> bool {
         self.class == SizeClass::Large && self.usage.lock().bytes >= self.total_bytes
     }
 
-    /// Fenced, because a rebuild may have adopted the needles of a sealed batch.
+    /// Queues this batch's rejected needles for deletion. The commit requires the batch to be open,
+    /// because a rebuild may have restored the needles of a sealed one.
     async fn release_rejected(&self, store: &Store) -> Result<()> {
         let rejected = self.usage.lock().rejected.clone();
         if rejected.is_empty() {

@@ -1,4 +1,5 @@
-//! The needle store of a real cluster: HTTP requests to a master and to a volume server, which forwards them.
+//! The needle store of a real cluster. It sends HTTP requests to a master and to a volume server,
+//! which forwards them as needed.
 
 use std::{ops::Range, sync::Arc, time::Duration};
 
@@ -31,20 +32,23 @@ use crate::error::{Error, Result};
 
 /// The collection of all S3 needles, whatever their bucket, so that uploads share syncs.
 pub const COLLECTION: &str = "s3";
-/// The longest manifest that volume servers read; other JSON responses are shorter.
+/// The maximum size of a JSON response. It is that of the largest manifest that volume servers
+/// read; other responses are shorter.
 const MAX_JSON_BYTES: usize = 1 << 20;
-/// For the response head of a request without a body, so that a frozen server blocks no worker.
+/// The timeout for the response head of a request without a body, so that a frozen server cannot
+/// block a worker.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
-/// How often an unfinished write asks whether it should leave a stalled disk.
+/// How often an unfinished write asks the masters whether its disk has stalled and it should move
+/// to another volume.
 const DETOUR_INTERVAL: Duration = Duration::from_millis(500);
 /// The header that is stored with a needle as its [`Record`].
 const RECORD: &str = "seaweed-s3";
-/// Addresses a manifest itself, instead of the needles that it lists.
+/// The query string that addresses a manifest itself, instead of the needles that it lists.
 const RAW: &str = "?cm=false";
 
 /// Sends requests to a server, in this process or another.
 pub trait HttpTransport: Send + Sync {
-    /// The server's response.
+    /// Sends the request, and returns the server's response.
     fn ask(&self, request: Request<Body>) -> BoxFuture<'_, Response>;
 }
 
@@ -102,7 +106,8 @@ impl NeedleStore for HttpNeedles {
             .header(header::CONTENT_TYPE, "application/octet-stream")
             .header(RECORD, record.encode()?);
         if size > BUFFERED_BYTES {
-            // A volume that refuses then leaves the body unread for another one.
+            // If the volume refuses the write, the body then stays unread, and can be sent to
+            // another volume.
             request = request.header(header::EXPECT, "100-continue");
         }
         successful(self.volumes.ask(request.body(body).map_err(Error::internal)?).await).await?;
@@ -113,7 +118,7 @@ impl NeedleStore for HttpNeedles {
         let volume = fid.volume;
         loop {
             tokio::time::sleep(DETOUR_INTERVAL).await;
-            // After an error, as from a master of an earlier release, the write goes on waiting.
+            // On an error, as from a master of an earlier release, the write keeps waiting.
             if may_leave() && self.has_detour(volume).await == Ok(true) && may_leave() {
                 let text =
                     format!("a disk of volume {volume} stalled during the upload: try again");
@@ -133,7 +138,7 @@ impl NeedleStore for HttpNeedles {
             response => response?,
         };
         let size = header_text(&response, "content-length").and_then(|size| size.parse().ok());
-        // Without a record it is a plain file.
+        // A needle without an S3 record is a plain file, and counts as absent.
         Ok(record_of(&response).map(|record| Needle { fid, size: size.unwrap_or(0), record }))
     }
 
@@ -205,7 +210,7 @@ async fn successful(response: Response) -> Result<Response, Problem> {
     if status.is_success() {
         return Ok(response);
     }
-    // A response from this process has no error body yet.
+    // A response from this process carries its error as an extension, and has no error body yet.
     if let Some(problem) = response.extensions().get::<Problem>() {
         return Err(problem.clone());
     }

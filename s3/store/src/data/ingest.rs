@@ -1,6 +1,7 @@
 //! Streams a request body into needles, several at a time, and verifies its length and checksums.
 //!
-//! The last bytes are held back until the body is verified, so a rebuild never finds all of an invalid one.
+//! The last bytes are held back until the body is verified, so a rebuild never finds a complete
+//! copy of an invalid body.
 
 use std::{
     future::poll_fn,
@@ -41,33 +42,37 @@ use crate::{
     },
 };
 
-/// Needles in flight: one receives bytes while the others are synced.
+/// The maximum number of needles in flight for one upload. One receives bytes while the others are
+/// being synced.
 const CONCURRENT_PIECES: usize = 4;
-/// Volumes that are tried for one needle.
+/// The maximum number of volumes that are tried for one needle.
 const MAX_ATTEMPTS: usize = 10;
-/// The pause before the second attempt. It doubles each time, to 2.6 s in total: the masters go on assigning the
-/// volumes of a dead server until they notice.
+/// The pause before a needle's second attempt. It doubles each time, to 2.6 s in total, because the
+/// masters keep assigning a dead server's volumes until they notice.
 const FIRST_PAUSE: Duration = Duration::from_millis(5);
 
-/// A body, and what the client declared about it.
+/// An upload's body, with the size, checksums and encryption that the client declared for it.
 pub struct Payload {
     pub body: BoxStream<'static, io::Result<Bytes>>,
     pub size: u64,
-    /// In base64.
+    /// The declared Content-MD5, in base64.
     pub md5: Option<String>,
     pub checksums: Checksums,
-    /// Further checksums to compute.
+    /// The checksum algorithms to compute in addition to those in `checksums`.
     pub algorithms: Vec<String>,
-    /// Returns the checksums that follow the body, once it was read.
+    /// Returns the checksums in the request's trailer. It is called after the body has been read.
     pub trailer: Option<Box<dyn FnOnce() -> Result<Checksums> + Send>>,
-    /// Sees the version that the body is to become: before it is read, and before each attempt to commit.
+    /// A callback that can inspect and reject the new version. It runs before the body is read, and
+    /// before each commit attempt.
     pub on_version: Option<VersionHook>,
-    /// The rows that the upload was authorized with. Reading them again would cost a round trip.
+    /// The rows that were read to authorize the upload, which saves a round trip to read them
+    /// again.
     pub authorized_rows: Option<Box<UploadRows>>,
     pub sse: Option<Sse>,
 }
 
-/// An error cancels the upload.
+/// A callback that inspects an upload's bucket and new version. Returning an error cancels the
+/// upload.
 pub type VersionHook = Box<dyn Fn(&Bucket, &Object) -> Result<()> + Send + Sync>;
 
 impl Payload {
@@ -87,7 +92,8 @@ impl Payload {
     }
 }
 
-/// A stored and verified body. Its needles are released unless they are committed.
+/// A body that has been stored and verified. Its needles are queued for deletion unless they are
+/// committed.
 pub(crate) struct Ingested {
     pub(crate) data: Vec<Piece>,
     pub(crate) needles: Vec<NewNeedle>,
@@ -95,27 +101,28 @@ pub(crate) struct Ingested {
     pub(crate) checksums: Checksums,
 }
 
-/// The body, which the pieces read in turn.
+/// An upload's body, encrypted if necessary, from which its needles read their bytes one after
+/// another.
 struct Source {
     plaintext: Plaintext,
     encryptor: Option<Box<Encryptor>>,
-    /// How many bytes the pieces have taken.
+    /// The number of bytes that the needles have read so far.
     position: u64,
-    /// How many they take in all.
+    /// The total number of bytes to store, which is the ciphertext's size if the body is encrypted.
     size: u64,
-    /// The last bytes, while they await the verification.
+    /// The body's last bytes, which are withheld until it has been verified.
     held_back: Option<Bytes>,
 }
 
 /// The body as the client sent it, and its digests so far.
 struct Plaintext {
     body: BoxStream<'static, io::Result<Bytes>>,
-    /// Received, but not yet taken.
+    /// Bytes that have been received but not yet passed on.
     pending: Bytes,
     md5: SharedMd5,
     hasher: Hasher,
     declared: Declared,
-    /// None until the body has ended.
+    /// The result of verifying the body, or `None` until the body has ended.
     verified: Option<Result<Digests>>,
 }
 
@@ -131,7 +138,7 @@ struct Digests {
     checksums: Checksums,
 }
 
-/// The next bytes of the source, as the body of one needle.
+/// The HTTP body of one needle, which reads the next `remaining` bytes of the upload.
 struct PieceBody {
     source: Arc<Mutex<Source>>,
     remaining: u64,
@@ -208,7 +215,8 @@ impl Plaintext {
         Poll::Ready(Ok(Some(bytes)))
     }
 
-    /// Waits for the end of a body whose declared length was taken, and verifies it.
+    /// Waits for the end of the body, and verifies its length and digests. Call this after reading
+    /// the declared number of bytes.
     fn poll_verified(&mut self, context: &mut Context<'_>) -> Poll<Result<()>> {
         let verified = match self.verified.take() {
             Some(verified) => verified,
@@ -260,13 +268,15 @@ pub(crate) async fn ingest(
     if size == 0 {
         poll_fn(|context| plaintext.poll_verified(context)).await?;
     }
-    // The tags come on top, so that encryption does not add a needle.
+    // Authentication tags do not count toward the needle size, so that encryption does not add a
+    // needle.
     let sizes = [size, storage.sizes.piece_bytes];
     let [size, piece_bytes] = if encryptor.is_some() { sizes.map(stored_size) } else { sizes };
     let source = Source { plaintext, encryptor, position: 0, size, held_back: None };
     let source = Arc::new(Mutex::new(source));
     let pieces = store_pieces(storage, &source, size, piece_bytes, record).await;
-    // A failed verification also fails the last piece, with an error that does not say why.
+    // Report a failed verification first: it also fails the last needle, with an error that does
+    // not say why.
     let digests = source.lock().plaintext.verified.take().transpose()?;
     let (data, needles) = pieces?.into_iter().unzip();
     let Digests { etag, checksums } =
@@ -274,7 +284,8 @@ pub(crate) async fn ingest(
     Ok(Ingested { data, needles, etag, checksums })
 }
 
-/// Even an empty body gets a needle, so that a rebuild finds the object.
+/// Stores the source as needles of `piece_bytes`, several at a time. Even an empty body gets a
+/// needle, so that a rebuild finds the object.
 async fn store_pieces(
     storage: &Storage,
     source: &Arc<Mutex<Source>>,
@@ -292,7 +303,7 @@ async fn store_pieces(
         in_flight.push_back(store_piece(storage, body, Record { offset, ..record.clone() }));
         offset += remaining;
         let may_remain = if offset == size { 0 } else { CONCURRENT_PIECES - 1 };
-        // The next piece begins where this one ends.
+        // The next needle can start only after this one has read all its bytes from the source.
         let mut is_consumed = false;
         while !is_consumed || in_flight.len() > may_remain {
             tokio::select! {
@@ -334,8 +345,9 @@ pub(crate) async fn store_bytes(
     store_needle(storage, record, bytes.len() as u64, || Some(bytes.clone().into()), || true).await
 }
 
-/// Tries one volume after another, each under a new fid, for as long as `next_body` can start again. `may_leave`
-/// tells whether an attempt may be cancelled for a stalled disk.
+/// Stores one needle, trying one volume after another, each with a new fid, for as long as
+/// `next_body` can restart the body. `may_leave` says whether an attempt may be cancelled because
+/// its disk has stalled.
 async fn store_needle(
     storage: &Storage,
     record: &Record,

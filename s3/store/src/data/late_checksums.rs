@@ -1,4 +1,5 @@
-//! Checksums that a client first names when it completes an upload. Only reading the parts can verify them.
+//! Computes checksums whose algorithm a client first names when it completes an upload. They can be
+//! verified only by reading the parts back.
 
 use std::collections::BTreeSet;
 
@@ -18,10 +19,12 @@ use crate::{
     },
 };
 
-/// As much as one copy reads. The client waits in silence meanwhile.
+/// The maximum size of an upload that is read back to compute checksums, which equals the limit for
+/// one copy. The client gets no response meanwhile.
 const MAX_READ_BYTES: u64 = 5 << 30;
 
-/// Adds these checksums to each part, and returns those of all their bytes.
+/// Reads the parts back, and adds a checksum for each of `algorithms` to each part. Returns the
+/// checksums of the whole object.
 pub(super) async fn compute(
     storage: &Storage,
     parts: &mut Parts,
@@ -56,7 +59,8 @@ pub(super) async fn compute(
     Ok(whole.finish())
 }
 
-/// None if the part is not encrypted.
+/// Returns the body id and the data key that decrypt a part, or `None` if the part is not
+/// encrypted.
 fn body_of<'a>(
     number: u32,
     part: &Part,

@@ -1,4 +1,5 @@
-//! Objects' bytes: fid batches, needle I/O and checksums, and the writes and reads made of them.
+//! The bytes of objects: fid batches, needle I/O, checksums, and the uploads and downloads that are
+//! built on them.
 
 pub mod amendment;
 pub mod arrival;

@@ -1,4 +1,4 @@
-//! What S3 needs from the volume servers.
+//! The interface through which S3 stores, reads and deletes needles.
 
 use std::{ops::Range, time::Duration};
 
@@ -14,10 +14,11 @@ use crate::{
     metadata::codec::RowValue,
 };
 
-/// A needle up to this size is received whole before it is sent. Larger ones are streamed.
+/// The largest needle that is received in full before it is sent to its volume. Larger ones are
+/// streamed.
 pub(super) const BUFFERED_BYTES: u64 = 64 << 10;
 
-/// A stored needle, without its bytes.
+/// The description of a stored needle, without its bytes.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Needle {
@@ -41,11 +42,11 @@ impl RowValue for Needle {
     }
 }
 
-/// The fids that a gateway asks for.
+/// A gateway's request to the masters for a batch of fids.
 #[derive(Clone, Copy, Debug)]
 pub struct FidRequest {
     pub count: u64,
-    /// What they are expected to receive in all.
+    /// The total number of bytes that the needles with these fids are expected to hold.
     pub(crate) total_bytes: u64,
     /// Whether the volume's primary should be in this process, so that writes are not forwarded.
     pub(crate) prefers_local: bool,
@@ -53,38 +54,42 @@ pub struct FidRequest {
 
 #[async_trait]
 pub trait NeedleStore: Send + Sync {
-    /// The first of some consecutive unused fids, and their number.
+    /// Allocates consecutive unused fids. Returns the first one, and how many there are.
     async fn assign(&self, request: FidRequest) -> Result<(Fid, u64)>;
 
-    /// Stores a needle durably. After an error it may exist, or appear later.
+    /// Stores a needle durably. After an error, the needle may still exist, or may appear later.
     async fn put(&self, fid: Fid, record: &Record, body: Body, size: u64) -> Result<()>;
 
-    /// Resolves once a write to `fid` should start again elsewhere, because a disk has stalled. The masters are
-    /// asked only while `may_leave`.
+    /// Resolves with an error once a write to `fid` should restart on another volume, because its
+    /// disk has stalled. The masters are polled only while `may_leave` returns true.
     async fn await_detour(&self, _fid: Fid, _may_leave: &(dyn Fn() -> bool + Sync)) -> Error {
         std::future::pending().await
     }
 
-    /// Gives the masters time to notice a failure. A simulation has no time to give.
+    /// Sleeps, to give the masters time to notice a failure. The default, for simulations, returns
+    /// at once.
     async fn pause(&self, _duration: Duration) {}
 
     async fn describe(&self, fid: Fid) -> Result<Option<Needle>>;
 
-    /// The bytes of a needle, or of the needles that a manifest lists.
+    /// Reads a needle's record and bytes. For a manifest, the bytes are those of the needles that
+    /// it lists.
     async fn read(&self, fid: Fid, range: Option<Range<u64>>) -> Result<(Record, Body)>;
 
-    /// A short cut for a small needle. `None` says nothing about the needle: `read` does.
+    /// Reads a whole small needle by a faster path. `None` means only that the caller must fall
+    /// back to `read`.
     async fn read_small(&self, _fid: Fid, _size: u64) -> Option<(Record, Bytes)> {
         None
     }
 
-    /// A manifest as it was stored.
+    /// Reads a manifest's own JSON, as it was stored.
     async fn manifest_json(&self, fid: Fid) -> Result<Bytes>;
 
     async fn manifest(&self, fid: Fid) -> Result<ChunkList> {
         serde_json::from_slice(&self.manifest_json(fid).await?).map_err(Error::internal)
     }
 
-    /// Deletes a needle if it exists, but not those that it lists.
+    /// Deletes a needle if it exists. Deleting a manifest does not delete the needles that it
+    /// lists.
     async fn delete(&self, fid: Fid) -> Result<()>;
 }

@@ -1,4 +1,5 @@
-//! Reading an object's bytes. A needle is served only if its own record says that it belongs there.
+//! Reading an object's bytes. A needle is served only if its own record confirms that it holds
+//! those bytes of that object.
 
 use std::{ops::Range, sync::Arc};
 
@@ -18,7 +19,8 @@ use crate::{
     },
 };
 
-/// Volume servers read a needle of this size whole, with its record.
+/// The largest needle for the small-read path, in which a volume server reads it whole, together
+/// with its record.
 const SMALL_BYTES: u64 = 960 << 10;
 
 /// The requested bytes of one needle.
@@ -29,7 +31,7 @@ struct Slice {
     range: Range<u64>,
 }
 
-/// A range of an object that is not encrypted.
+/// Reads a range of an unencrypted object.
 pub async fn read(
     storage: &Storage,
     path: ObjectPath<'_>,
@@ -42,8 +44,8 @@ pub async fn read(
     read_stored(storage, path, object, range).await
 }
 
-/// A range of the needles' bytes. The first needle is opened at once, so that its failure can still be the
-/// response.
+/// Reads a range of an object's stored bytes, which are ciphertext if it is encrypted. The first
+/// needle is opened before this returns, so that its failure can still become an error response.
 pub(super) async fn read_stored(
     storage: &Storage,
     path: ObjectPath<'_>,
@@ -53,11 +55,12 @@ pub(super) async fn read_stored(
     if let Some(data) = read_small(&*storage.needles, path, object, &range).await {
         return Ok(data.into());
     }
-    // Boxed, or the future of every read would be as large.
+    // Boxed to keep the future of a small read small.
     Box::pin(stream(storage, path, object, range)).await
 }
 
-/// A range of an object that is one small needle. Any failure is left to [`stream`] to report.
+/// Reads a range of an object that consists of one small needle. Returns `None` for other objects
+/// and on any failure, which [`stream`] then reports.
 async fn read_small(
     needles: &dyn NeedleStore,
     path: ObjectPath<'_>,
@@ -96,7 +99,7 @@ async fn stream(
         let rest = rest.map_err(axum::Error::new).map_ok(Body::into_data_stream).try_flatten();
         body = Body::from_stream(body.into_data_stream().chain(rest));
     }
-    // The closure owns the registration for as long as the body lives.
+    // The closure keeps the download registered for as long as the body lives.
     Ok(Body::new(body.map_err(move |error| {
         let _registered = &download;
         error
@@ -134,7 +137,7 @@ fn mismatch(path: ObjectPath<'_>) -> Error {
     ))
 }
 
-/// Where a part lies in an object, and its checksums.
+/// Returns the byte range of one part within an object, and the part's checksums.
 pub async fn locate_part(
     storage: &Storage,
     object: &Object,

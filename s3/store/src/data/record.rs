@@ -13,33 +13,38 @@ use crate::{
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Record {
     pub bucket: String,
-    /// Distinguishes buckets of the same name. None for parts, and in the records of earlier releases.
+    /// The bucket's creation time, which distinguishes buckets of the same name. `None` for parts,
+    /// and in records from earlier releases.
     #[serde(rename = "bucket_ms", default, skip_serializing_if = "Option::is_none")]
     pub bucket_created_ms: Option<u64>,
     pub key: String,
-    /// As far as it was known when the needle was written: all of it for a manifest.
+    /// The object, as far as it was known when the needle was written. For a manifest, all of it
+    /// was known.
     pub object: Object,
-    /// The part of an upload that the bytes belong to.
+    /// The upload id and part number, if the needle belongs to a part of a multipart upload.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub part: Option<(String, u32)>,
-    /// Where they begin in that, or in the object.
+    /// The offset of the needle's bytes within its part, or else within its object.
     #[serde(default)]
     pub offset: u64,
-    /// The id of the version whose stamp and metadata this record replaces. The needle is then empty.
+    /// For an amendment, which is an empty needle: the id of the version whose stamp and metadata
+    /// this record replaces.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub amends: Option<u64>,
 }
 
 impl Record {
     pub fn new(path: ObjectPath<'_>, mut object: Object) -> Self {
-        // A rebuild makes every object private, and grants could be large.
+        // Omit the ACL and owner: a rebuild makes every object private, and grants could be large.
         (object.metadata.acl, object.metadata.owner) = Default::default();
         let bucket = path.bucket.to_owned();
         let key = path.key.to_owned();
         Self { bucket, bucket_created_ms: None, key, object, part: None, offset: 0, amends: None }
     }
 
-    /// It has the size, so that a release without amendments sees an incomplete upload, not an empty object.
+    /// Builds the record of an amendment, which replaces a version's stamp and metadata. It
+    /// includes the object's size, so that a release without amendments sees an incomplete upload,
+    /// not an empty object.
     pub(crate) fn amending(path: ObjectPath<'_>, version: &Object) -> Self {
         let stamp = version.stamp;
         let size = version.size;
@@ -56,7 +61,7 @@ impl Record {
         Self { bucket_created_ms: Some(bucket.created_ms), ..self }
     }
 
-    /// Whether the object was uploaded to this bucket, and not to another with its name.
+    /// Whether the object was uploaded to this bucket, and not to another bucket of the same name.
     pub fn is_of(&self, bucket: &Bucket) -> bool {
         match self.bucket_created_ms {
             Some(created_ms) => created_ms == bucket.created_ms,
@@ -84,7 +89,8 @@ impl Record {
             && object.id.is_none_or(|id| id == self.object.stamp)
     }
 
-    /// From a needle's name-value pairs, as volume servers list them.
+    /// Parses the record from a needle's name-value pairs, in the JSON form that volume servers
+    /// return.
     pub fn from_pairs(pairs: &str) -> Option<Self> {
         #[derive(Deserialize)]
         struct Pairs {
@@ -94,7 +100,7 @@ impl Record {
         Self::decode(&serde_json::from_str::<Pairs>(pairs).ok()?.record)
     }
 
-    /// As a header: JSON in ASCII.
+    /// Encodes the record as an HTTP header value: JSON with only printable ASCII.
     pub fn encode(&self) -> Result<String> {
         let text = serde_json::to_string(self);
         let text = text.map_err(Error::internal)?;
@@ -119,7 +125,7 @@ impl Record {
     }
 }
 
-/// Whether a header may have it.
+/// Whether the character may appear unescaped in a header value.
 fn is_plain(char: char) -> bool {
     (' '..='~').contains(&char)
 }

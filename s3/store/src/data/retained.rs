@@ -1,7 +1,8 @@
-//! Keeps the bytes of a needle while they stream to its volume, so that a failed attempt can start again.
+//! Keeps the bytes of a needle in memory while they stream to its volume, so that a failed write
+//! can be retried.
 //!
-//! The chunks are shared with the connection, not copied. They are charged to [`Pool::Relay`] as they arrive, and
-//! nobody waits for that: a needle for which the pool has no memory is sent only once.
+//! The chunks are shared with the connection, not copied. They are charged to [`Pool::Relay`] as
+//! they arrive, without waiting: if the pool has no memory left, the needle is sent only once.
 
 use std::{
     io,
@@ -17,29 +18,33 @@ use hyper::body::{Frame, SizeHint};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Only a slow sender's chunks are shorter. They are copied, because each would keep a read buffer alive.
+/// The minimum size of a chunk that is kept without copying. Shorter chunks, which only slow
+/// clients send, are copied, because each would keep a whole read buffer alive.
 const SHARED_FROM_BYTES: usize = 4 << 10;
-/// What a copied chunk costs beside its bytes.
+/// The memory that is charged for a copied chunk in addition to its bytes.
 const CHUNK_OVERHEAD_BYTES: usize = 128;
-/// The pool divided by this stays free for the small bodies of `/submit`.
+/// The relay pool's size divided by this is left free for the small bodies of `/submit`.
 const SPARED_DIVISOR: u64 = 8;
 
-/// The body of one needle. Dropping it frees the memory, even if a connection still holds an attempt.
+/// The body of one needle, kept in memory so that it can be sent again. Dropping it frees the
+/// memory, even if a connection still holds an attempt's body.
 pub(super) struct RetainedBody(Arc<Mutex<Shared>>);
 
 struct Shared {
     source: Body,
     size: u64,
-    /// All chunks that the source has given. `None` once one could not be kept, or the source has failed.
+    /// All chunks read from the source so far. `None` once a chunk could not be kept, or the source
+    /// has failed.
     kept: Option<Vec<(Bytes, OwnedSemaphorePermit)>>,
     memory: Arc<Semaphore>,
     spared_bytes: usize,
-    /// The only attempt that may read.
+    /// The number of the current attempt, which is the only one that may read.
     current: u32,
     awaits_source: bool,
 }
 
-/// The kept chunks, and then the rest of the source.
+/// The body of one write attempt, which replays the kept chunks and then reads the rest of the
+/// source.
 struct Attempt {
     shared: Arc<Mutex<Shared>>,
     number: u32,
@@ -48,7 +53,7 @@ struct Attempt {
 }
 
 impl RetainedBody {
-    /// `source` has exactly `size` bytes.
+    /// Wraps `source`, which must have exactly `size` bytes.
     pub(super) fn new(source: Body, size: u64) -> Self {
         let spared_bytes = (Pool::Relay.bytes() / SPARED_DIVISOR) as usize;
         Self::within(source, size, Pool::relay_permits(), spared_bytes)
@@ -61,7 +66,8 @@ impl RetainedBody {
         Self(Arc::new(Mutex::new(shared)))
     }
 
-    /// Ends the previous attempt, and returns the body from its first byte, if that is still possible.
+    /// Cancels the previous attempt, and returns the body from its first byte. Returns `None` if
+    /// not all bytes read so far were kept.
     pub(super) fn next_attempt(&self) -> Option<Body> {
         let mut shared = self.0.lock();
         shared.current += 1;
@@ -75,7 +81,8 @@ impl RetainedBody {
         }))
     }
 
-    /// Whether the attempt waits for its volume, not for the client, and another could take its place.
+    /// Whether the current attempt may be abandoned for another volume: it is not waiting for the
+    /// client, and the body can be replayed.
     pub(super) fn may_leave(&self) -> bool {
         let shared = self.0.lock();
         shared.kept.is_some() && !shared.awaits_source
@@ -105,7 +112,8 @@ impl Shared {
         Poll::Ready(chunk)
     }
 
-    /// A shared chunk costs the read buffer that it came in, whose size is a power of two.
+    /// Keeps a chunk for a later attempt, or returns `None` if there is no memory for it. A shared
+    /// chunk is charged for the read buffer that it arrived in, whose size is a power of two.
     fn keep(&mut self, chunk: &Bytes) -> Option<()> {
         let kept = self.kept.as_mut()?;
         let is_shared = chunk.len() >= SHARED_FROM_BYTES;

@@ -1,8 +1,9 @@
-//! The MD5 of an upload, computed together with those of the other uploads on its thread.
+//! Computes the MD5 digest of an upload together with those of the other uploads on its thread.
 //!
-//! Several streams take little more time than one. So uploads that compete for a thread let a
-//! backlog build up, and the first whose backlog is full hashes all of them. No upload ever waits
-//! for another's data, and one that is alone on its thread is hashed as it arrives.
+//! Hashing several streams at once takes little more time than hashing one. Uploads that share a
+//! thread therefore build up backlogs, and the first whose backlog is full hashes all of them. No
+//! upload ever waits for another's data, and an upload that is alone on its thread is hashed as it
+//! arrives.
 
 use std::{
     cell::RefCell,
@@ -16,16 +17,21 @@ use dulse_shared::memory::Pool;
 use parking_lot::Mutex;
 
 const BLOCK_BYTES: usize = 64;
-/// A shorter body is complete before another can join it.
+/// The minimum size of a body that is hashed together with others. A shorter one ends before
+/// another can join it.
 const SHARED_FROM_BYTES: u64 = 256 << 10;
-/// Hashing a full backlog blocks the thread for a millisecond or two.
+/// The maximum size of one stream's unhashed backlog. Hashing a full backlog blocks the thread for
+/// a millisecond or two.
 const MAX_BACKLOG_BYTES: usize = 512 << 10;
-/// A slow sender's chunks are short, and each keeps a read buffer of its connection alive.
+/// The maximum number of chunks in a backlog. A slow client's chunks are short, and each keeps a
+/// read buffer of its connection alive.
 const MAX_BACKLOG_CHUNKS: usize = 32;
-/// The width of the widest kernel. It also bounds the backlogs of a thread.
+/// The maximum number of streams that are hashed together, which is the width of the widest SIMD
+/// kernel. It also limits the number of backlogs per thread.
 const MAX_GROUP: usize = 8;
 
-/// The backlogs of all connection threads fit their pool.
+/// The size at which a backlog is hashed, chosen so that the backlogs of all connection threads fit
+/// in their memory pool.
 static FULL_BACKLOG_BYTES: LazyLock<usize> = LazyLock::new(|| {
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     (Pool::S3Digests.bytes() as usize / threads / MAX_GROUP).min(MAX_BACKLOG_BYTES)
@@ -42,7 +48,7 @@ pub(super) enum SharedMd5 {
 }
 
 impl SharedMd5 {
-    /// For a body of about `size` bytes.
+    /// Creates a hasher for a body of about `size` bytes.
     pub(super) fn new(size: u64) -> Self {
         if size < SHARED_FROM_BYTES {
             Self::Short(Stream::new())
@@ -77,8 +83,8 @@ impl SharedMd5 {
     }
 }
 
-/// Adds the stream to this thread's group. Returns whether a backlog pays: not if it is alone there,
-/// or if the group is complete.
+/// Adds the stream to this thread's group. Returns whether hashing should be deferred, which is
+/// pointless if the stream is alone or the group is full.
 fn join_group(stream: &Arc<Mutex<Stream>>) -> bool {
     GROUP.with_borrow_mut(|group| {
         group.retain(|member| member.strong_count() > 0);
@@ -89,7 +95,8 @@ fn join_group(stream: &Arc<Mutex<Stream>>) -> bool {
     })
 }
 
-/// Hashes all of the backlog of `own`, and as much of the others' as goes with it.
+/// Hashes the whole backlog of `own`, and as much of the other streams' backlogs as can be hashed
+/// in parallel with it.
 fn hash_with_group(own: &mut Stream) {
     let members: Vec<_> = GROUP.take().iter().filter_map(Weak::upgrade).collect();
     // This skips `own`, and a stream whose task has moved to another thread and is running there.
@@ -100,14 +107,16 @@ fn hash_with_group(own: &mut Stream) {
         hash_first_chunks(&mut streams);
     }
     drop(others);
-    // Other streams without a backlog leave, so that a stalled upload takes nobody's place.
+    // Other streams without a backlog leave the group, so that a stalled upload does not occupy a
+    // place.
     let stays = |member: &&Arc<Mutex<Stream>>| {
         member.try_lock().is_none_or(|stream| !stream.backlog.is_empty())
     };
     GROUP.set(members.iter().filter(stays).map(Arc::downgrade).collect());
 }
 
-/// Hashes as many blocks as the first chunks of these aligned streams have in common.
+/// Hashes, in parallel, as many blocks of each stream's first chunk as the shortest of those chunks
+/// has. The streams must be aligned to a block.
 fn hash_first_chunks(streams: &mut [&mut Stream]) {
     let mut states: Vec<_> = streams.iter().map(|stream| stream.state).collect();
     let chunks = streams.iter().map(|stream| stream.backlog[0].as_chunks::<BLOCK_BYTES>().0);
@@ -124,11 +133,11 @@ fn hash_first_chunks(streams: &mut [&mut Stream]) {
 /// The state of one MD5 computation.
 pub(super) struct Stream {
     state: [u32; 4],
-    /// The bytes in `state` and `partial`.
+    /// The number of bytes that have been added to `state` and `partial`.
     len: u64,
-    /// The incomplete block.
+    /// The buffer for the current incomplete block.
     partial: [u8; BLOCK_BYTES],
-    /// What follows those bytes.
+    /// The chunks that have been received but not yet hashed.
     backlog: VecDeque<Bytes>,
 }
 
@@ -147,7 +156,7 @@ impl Stream {
         (self.len % BLOCK_BYTES as u64) as usize
     }
 
-    /// Hashes bytes that precede the backlog.
+    /// Hashes `bytes` at once. They must come before the backlog in the stream.
     fn hash(&mut self, mut bytes: &[u8]) {
         let held = self.partial_len();
         self.len += bytes.len() as u64;
@@ -166,8 +175,8 @@ impl Stream {
         self.partial[..rest.len()].copy_from_slice(rest);
     }
 
-    /// Hashes up to the next whole block that lies within one chunk. False if that empties the
-    /// backlog.
+    /// Hashes the backlog until it begins with a whole block that lies within one chunk. Returns
+    /// false if that empties the backlog.
     fn align(&mut self) -> bool {
         while let Some(mut chunk) = self.backlog.pop_front() {
             if self.partial_len() == 0 && chunk.len() >= BLOCK_BYTES {
@@ -182,7 +191,8 @@ impl Stream {
         false
     }
 
-    /// Pads a stream without a backlog, as in sections 3.1 and 3.2 of RFC 1321.
+    /// Pads the stream as in sections 3.1 and 3.2 of RFC 1321, and returns its digest. The backlog
+    /// must be empty.
     fn finish(&mut self) -> [u8; 16] {
         let bits = self.len.wrapping_mul(8).to_le_bytes();
         self.hash(&[0x80]);

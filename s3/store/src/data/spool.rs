@@ -1,8 +1,9 @@
-//! Holds a body until its length is known, which needle records and encryption keys depend on.
+//! Buffers a body of unknown length until it ends, because needle records and encryption keys
+//! depend on the length.
 //!
-//! One block stays in memory. Earlier ones go to an unnamed file, sealed with a key that only this
-//! spool has: no plaintext reaches the disk, and what the disk corrupts is not stored. If the disk stalls, the
-//! rest goes to the temporary directory.
+//! One block stays in memory. Earlier blocks go to an unnamed file, encrypted with a key that only
+//! this spool has, so no plaintext reaches the disk and corruption is detected. If the disk stalls,
+//! the remaining blocks go to the temporary directory.
 
 use std::{
     fs::File,
@@ -29,25 +30,26 @@ use crate::{
     metadata::encryption::secret::{Purpose, Secret, random_bytes},
 };
 
-/// As much as an encrypted upload buffers anyway.
+/// The size of a spool's blocks, which is as much as an encrypted upload buffers anyway.
 const BLOCK_BYTES: usize = 256 << 10;
 const SEALED_BYTES: usize = BLOCK_BYTES + MAX_TAG_LEN;
-/// The temporary directory's file system may hold other data, so a spool leaves a twentieth of it free, or
-/// this much.
+/// The most free space that a spool leaves to other users of the temporary directory's file system.
+/// It leaves a twentieth of that file system if that is less.
 const MAX_SPARED_BYTES: u64 = 1 << 30;
 
 pub struct Spool {
-    /// Where the next block goes. `None` after a failure.
+    /// The file and directory to which the next block is written. `None` after a failure.
     disk: Option<Disk>,
-    /// The file of each block, and its offset there.
+    /// The file and offset of each block that has been written to disk.
     blocks: Vec<(Arc<BlockFile>, u64)>,
-    /// Created with the first block.
+    /// The spool's encryption key, which is created when the first block is written.
     cipher: Option<Arc<LessSafeKey>>,
-    /// What follows the blocks.
+    /// The bytes after the last written block, which are still in memory.
     tail: Vec<u8>,
 }
 
-/// The blocking part of a spool.
+/// The file that a spool is appending to, with its disk space. It moves to a blocking thread for
+/// each write.
 struct Disk {
     file: Option<Arc<BlockFile>>,
     len: u64,
@@ -60,7 +62,8 @@ struct BlockFile {
 }
 
 impl Spool {
-    /// A spool in a data directory of `local`, or else in the temporary directory.
+    /// Creates a spool in a data directory of the local volume server, or else in the temporary
+    /// directory.
     pub fn new(local: Option<&dyn LocalVolumes>) -> Self {
         let space = local.and_then(LocalVolumes::spool_space);
         Self::in_space(space.unwrap_or_else(|| Box::new(TemporaryDirectory::find())))
@@ -99,7 +102,7 @@ impl Spool {
             let temporary = Disk::new(Box::new(TemporaryDirectory::find()));
             match temporary.write(block.clone()).await {
                 Ok(written) => written,
-                // The stalled disk is all there is.
+                // There is no other place, so keep waiting for the stalled disk.
                 Err(_) => pending().await,
             }
         };
@@ -115,7 +118,7 @@ impl Spool {
         Ok(())
     }
 
-    /// Encrypts the tail in place, and takes it.
+    /// Removes the in-memory block from the spool, and returns it encrypted.
     fn seal_tail(&mut self) -> Result<Bytes> {
         let cipher = match &mut self.cipher {
             Some(cipher) => cipher,
@@ -131,8 +134,9 @@ impl Spool {
         Ok(block.into())
     }
 
-    /// A file is gone once the stream has passed it, or is dropped. The space that was kept for the copy of its
-    /// data is released now, because the needles need it.
+    /// Converts the spool into a stream of its contents. Each file is deleted once it has been
+    /// read, or when the stream is dropped. The disk space that was reserved for storing the data
+    /// is released now, because the needles need it.
     pub fn into_stream(self) -> impl Stream<Item = Result<Bytes>> + Send {
         let Self { blocks, cipher, tail, .. } = self;
         let blocks =
@@ -154,7 +158,7 @@ impl Disk {
         Self { file: None, len: 0, space }
     }
 
-    /// Appends a sealed block, and returns the file that has it.
+    /// Appends an encrypted block, and returns `self` together with the file that holds the block.
     async fn write(mut self, block: Bytes) -> Result<(Self, Arc<BlockFile>)> {
         let write = move || {
             self.space.take(SEALED_BYTES as u64)?;
@@ -176,7 +180,7 @@ impl BlockFile {
         Ok(Self { file, dir: dir.to_owned() })
     }
 
-    /// `index` is the block's number in the spool.
+    /// Reads and decrypts the block at `offset`. `index` is the block's number in the spool.
     fn read(&self, offset: u64, index: u64, cipher: &LessSafeKey) -> io::Result<Bytes> {
         let mut block = vec![0; SEALED_BYTES];
         self.file.read_exact_at(&mut block, offset)?;
@@ -191,7 +195,8 @@ impl BlockFile {
 struct TemporaryDirectory(PathBuf);
 
 impl TemporaryDirectory {
-    /// `/tmp` is the last choice, because it is often in memory.
+    /// Chooses `TMPDIR`, `/var/tmp` or `/tmp`, in that order. `/tmp` comes last because it is often
+    /// in memory.
     fn find() -> Self {
         let named = std::env::var_os("TMPDIR").filter(|name| !name.is_empty()).map(PathBuf::from);
         let on_disk = || Some(PathBuf::from("/var/tmp")).filter(|path| path.is_dir());
@@ -218,8 +223,9 @@ impl SpoolSpace for TemporaryDirectory {
     }
 }
 
-/// Whether a gateway without a volume server in its process can receive large uploads of unknown length, which it
-/// buffers in the temporary directory. It blocks on the disk.
+/// Checks that the temporary directory is writable and has free space. A gateway without a volume
+/// server in its process buffers large uploads of unknown length there. This function blocks on the
+/// disk.
 pub fn check_spool_directory() -> Result<(), Problem> {
     let mut space = TemporaryDirectory::find();
     tempfile::tempfile_in(space.dir()).map_err(|cause| unavailable(space.dir(), &cause))?;

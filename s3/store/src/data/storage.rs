@@ -1,4 +1,4 @@
-//! Everything that requests and workers need to store objects, with no protocol attached.
+//! Everything that requests and workers need to store objects, independent of the HTTP protocol.
 
 use std::sync::Arc;
 
@@ -13,16 +13,18 @@ pub struct Storage {
     pub sizes: Sizes,
 }
 
-/// Sizes that the simulation shrinks.
+/// The size limits for needles, parts and manifests. They are variable so that the simulation can
+/// shrink them.
 #[derive(Clone, Copy)]
 pub struct Sizes {
-    /// The largest needle: a range is served without reading much more than this.
+    /// The maximum size of a needle, so that serving a range never reads much more than this.
     pub piece_bytes: u64,
-    /// The largest needle that shares a volume, and its syncs, with the other small ones.
+    /// The maximum size of a small needle. Small needles share one volume, and so share its syncs.
     pub small_bytes: u64,
-    /// The smallest part, unless it is the last.
+    /// The minimum size of every part but the last.
     pub min_part_bytes: u64,
-    /// Needles in one manifest: volume servers read manifests of up to 1 MiB.
+    /// The maximum number of needles in one manifest, because volume servers read manifests of up
+    /// to 1 MiB.
     pub manifest_needles: usize,
 }
 
@@ -41,7 +43,7 @@ impl Storage {
         Self { store, needles, fids, downloads: Downloads::default(), sizes }
     }
 
-    /// The same storage, through another handle on its catalog.
+    /// Returns a copy of this storage that reaches the catalog through `store`.
     pub fn with_store(&self, store: Store) -> Self {
         let needles = self.needles.clone();
         let fids = self.fids.clone();

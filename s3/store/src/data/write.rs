@@ -1,4 +1,5 @@
-//! Storing an object or a part: first its needles, then one fenced commit that makes it exist.
+//! Storing an object or a part: first its needles, and then the one commit that makes it exist.
+//! That commit requires the needles' fid batches to be still open.
 
 use super::{
     arrival::Arrival,
@@ -31,7 +32,7 @@ use crate::{
     },
 };
 
-/// Returns the new version, with the digests that clients see.
+/// Stores an upload, and returns the new version with the ETag and checksums that clients see.
 pub fn put_object<'a>(
     storage: &'a Storage,
     path: ObjectPath<'a>,
@@ -42,7 +43,7 @@ pub fn put_object<'a>(
     put_version(storage, path, payload, Arrival::Upload { metadata, preconditions })
 }
 
-/// Like [`put_object`], for any arrival.
+/// Like [`put_object`], but can also store an imported version.
 pub async fn put_version(
     storage: &Storage,
     path: ObjectPath<'_>,
@@ -98,7 +99,7 @@ pub async fn put_version(
             store.turns.wait(contended(&history), &mut turn).await;
             let earlier = history.bucket;
             history = read_history(&mut txn, path, arrival.purpose()).await?;
-            // The needles' records name the earlier bucket.
+            // Fail if the bucket was recreated, because the needles' records name the earlier one.
             BucketId::of(&earlier).check(&history.bucket)?;
             if follows_default {
                 bucket_default::require_unchanged(&earlier, &history.bucket)?;
@@ -119,13 +120,15 @@ pub(super) async fn check_quota(
     Box::pin(usage::enforce_quota(store, txn, history.path.bucket, quota, growth)).await
 }
 
-/// What writers queue for after a conflict. Near a quota, all writers of a bucket conflict.
+/// Returns the path for which a writer queues after a conflict. That is the object's, or the whole
+/// bucket's if it has a quota, because near a quota all of its writers conflict.
 pub(super) fn contended<'a>(history: &History<'a>) -> ObjectPath<'a> {
     let key = if history.bucket.quota.is_some() { "" } else { history.path.key };
     ObjectPath { key, ..history.path }
 }
 
-/// Returns the new part, with the digests that clients see.
+/// Stores a part of a multipart upload, and returns it with the ETag and checksums that clients
+/// see.
 pub async fn put_part(
     storage: &Storage,
     path: ObjectPath<'_>,
@@ -169,7 +172,8 @@ pub async fn put_part(
     release_on_error(storage, stored.await, Vec::new()).await
 }
 
-/// An upload that accepts parts, and the part that it has under this number.
+/// Reads an upload and its existing part with this number, if any. Fails unless the upload still
+/// accepts parts.
 async fn read_part(
     txn: &mut Transaction<'_>,
     path: ObjectPath<'_>,
@@ -182,10 +186,11 @@ async fn read_part(
     Ok((upload.ok_or(Error::NoSuchUpload)?.value, part.decode()?.map(|part| part.value)))
 }
 
-/// Releases a rejected upload. If the cluster itself failed, that is left to the background.
+/// Passes `result` through, and queues a rejected upload's needles for deletion. If the cluster
+/// itself failed, that is left to a background task.
 ///
-/// `object` has the needles of an object that was stored whole. The client hears of a rejection only once no
-/// rebuild can restore that; otherwise it is told to try again.
+/// `object` holds the needles of an object that was stored in full. The client is told of a
+/// rejection only once no rebuild can restore that object; otherwise it is told to try again.
 pub(super) async fn release_on_error<T>(
     storage: &Storage,
     result: Result<T>,

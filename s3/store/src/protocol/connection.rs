@@ -1,4 +1,5 @@
-//! What connections to targets and other stores share: URLs, TLS, the time limit and the text of errors.
+//! What outgoing connections to targets and other stores have in common: URLs, TLS, the timeout,
+//! and error messages.
 
 use std::{error::Error, sync::Arc, time::Duration};
 
@@ -17,12 +18,13 @@ use url::Url;
 
 pub const RESPONSE_LIMIT: Duration = Duration::from_secs(10);
 pub const MAX_URL_BYTES: usize = 2_048;
-/// An error can quote the peer, and is stored and printed.
+/// The maximum length of an error message, which can quote the peer and is stored and printed.
 const MAX_ERROR_CHARS: usize = 300;
 
 pub type HttpClient<B> = Client<HttpsConnector<HttpConnector>, B>;
 
-/// The messages do not quote the URL, which may hold a password.
+/// Parses a URL that has one of the two given schemes and no credentials. Error messages do not
+/// quote the URL, which may contain a password.
 pub fn parse_url(text: &str, [plain, secure]: [&str; 2]) -> Result<Url, String> {
     if text.len() > MAX_URL_BYTES || text.contains(|it: char| it.is_whitespace() || it.is_control())
     {
@@ -39,7 +41,8 @@ pub fn parse_url(text: &str, [plain, secure]: [&str; 2]) -> Result<Url, String> 
     Ok(url)
 }
 
-/// Trusts `certificates`, or else the operating system's if `needs_roots`.
+/// Builds a TLS configuration that trusts `certificates`. Without them it trusts the operating
+/// system's CAs if `needs_roots`, and otherwise none.
 pub fn tls_config(certificates: Option<&str>, needs_roots: bool) -> Result<ClientConfig, String> {
     let trusted = match certificates {
         Some(pem) => parse_certificates(pem)?,
@@ -67,7 +70,8 @@ fn parse_certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, String>
     Ok(certificates)
 }
 
-/// A client for `url` that keeps connections alive. It follows no redirect and uses no proxy.
+/// Builds an HTTP client for `url` that keeps connections alive. It follows no redirect and uses no
+/// proxy.
 pub fn http_client<B: HttpBody<Data: Send> + Send>(
     url: &Url,
     certificates: Option<&str>,
@@ -84,7 +88,7 @@ pub fn http_client<B: HttpBody<Data: Send> + Send>(
     Ok(Client::builder(TokioExecutor::new()).pool_timer(TokioTimer::new()).build(connector))
 }
 
-/// An error with its causes, on one line.
+/// Formats an error with its causes, on one line of limited length.
 pub fn describe(error: &dyn Error) -> String {
     let mut text = error.to_string();
     for cause in std::iter::successors(error.source(), |&cause| cause.source()) {

@@ -1,4 +1,4 @@
-//! The headers that carry an object's metadata, and how they spell text.
+//! The headers that carry an object's metadata, and how text is encoded in them.
 
 use std::borrow::Cow;
 
@@ -10,9 +10,9 @@ pub const TAGGING: &str = "x-amz-tagging";
 pub const LOCK_MODE: &str = "x-amz-object-lock-mode";
 pub const RETAIN_UNTIL: &str = "x-amz-object-lock-retain-until-date";
 pub const LEGAL_HOLD: &str = "x-amz-object-lock-legal-hold";
-/// Of an object that was stored without one.
+/// The content type of an object that was stored without one.
 pub const DEFAULT_CONTENT_TYPE: &str = "binary/octet-stream";
-/// Returned as they were sent.
+/// The headers that are stored with an object, and returned as they were sent.
 pub const STORED_HEADERS: [&str; 7] = [
     "cache-control",
     "content-disposition",
@@ -22,12 +22,12 @@ pub const STORED_HEADERS: [&str; 7] = [
     "expires",
     REDIRECT,
 ];
-/// RFC 2047 limits an encoded word to 75 characters.
+/// The number of bytes per encoded word, which keeps it within RFC 2047's limit of 75 characters.
 const WORD_BYTES: usize = 45;
-/// Up to this length a value is one word all the same, as in every release.
+/// The longest value that is still encoded as a single word, as every release has done.
 const SINGLE_WORD_BYTES: usize = 47;
 
-/// The header of a metadata name, as Go spells it.
+/// Returns the header name for a user metadata name, capitalized as Go does it.
 pub fn capitalized(name: &str) -> String {
     name.chars().fold("X-Amz-Meta-".to_owned(), |mut text, char| {
         text.push(if text.ends_with('-') { char.to_ascii_uppercase() } else { char });
@@ -35,13 +35,14 @@ pub fn capitalized(name: &str) -> String {
     })
 }
 
-/// UTF-8, or else Latin-1, in which Node.js and browsers send headers.
+/// Decodes a header value as UTF-8, or else as Latin-1, in which Node.js and browsers send headers.
 pub fn text_of(bytes: &[u8]) -> Cow<'_, str> {
     std::str::from_utf8(bytes)
         .map_or_else(|_| bytes.iter().copied().map(char::from).collect(), Cow::Borrowed)
 }
 
-/// Text that is not printable ASCII is sent as RFC 2047's encoded words, as AWS does.
+/// Encodes text for a header. As on AWS, anything other than printable ASCII is sent as RFC 2047
+/// encoded words.
 pub fn encoded_words(mut text: &str) -> Cow<'_, str> {
     if text.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
         return text.into();
@@ -56,12 +57,14 @@ pub fn encoded_words(mut text: &str) -> Cow<'_, str> {
     words.join(" ").into()
 }
 
-/// Reverses [`encoded_words`]. None unless the text consists of valid encoded words in UTF-8.
+/// Reverses [`encoded_words`]. Returns `None` unless the text consists of valid encoded words in
+/// UTF-8.
 pub(crate) fn decoded_words(text: &str) -> Option<String> {
     decoded_words_in(text, |charset| charset.eq_ignore_ascii_case("UTF-8"))
 }
 
-/// The bytes are read as UTF-8, whichever of the accepted charsets a word names.
+/// Decodes RFC 2047 encoded words whose charset `accepts` allows, or returns `None`. The bytes are
+/// always read as UTF-8, whichever charset a word names.
 pub fn decoded_words_in(text: &str, accepts: fn(&str) -> bool) -> Option<String> {
     let mut bytes = Vec::new();
     let mut rest = text.trim_ascii();

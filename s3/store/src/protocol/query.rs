@@ -4,20 +4,20 @@ use std::{borrow::Cow, cmp::Ordering};
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
-/// Everything but the unreserved characters of RFC 3986.
+/// The bytes to percent-encode in a URL component: all but the unreserved characters of RFC 3986.
 pub const COMPONENT: &AsciiSet =
     &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 pub const PATH: &AsciiSet = &COMPONENT.remove(b'/');
 
-/// Enough for a presigned URL.
+/// The initial capacity of a parameter list, which is enough for a presigned URL.
 const USUAL_PARAMETERS: usize = 8;
 
-/// Decoded names and values, in the order in which they were sent.
+/// The decoded names and values of a query string, in the order in which they were sent.
 #[derive(Clone, Debug, Default)]
 pub struct Query(pub Vec<(String, String)>);
 
 impl Query {
-    /// None unless it is percent-encoded UTF-8.
+    /// Parses a query string, or returns `None` unless it is percent-encoded UTF-8.
     pub fn parse(text: &str) -> Option<Self> {
         let decode = |text: &str| {
             if text.bytes().any(|byte| matches!(byte, b'%' | b'+')) {
@@ -47,12 +47,13 @@ impl Query {
     }
 }
 
-/// Encoded and sorted, as SigV4 signs a query.
+/// Returns the canonical query string that SigV4 signs: encoded, and sorted by name and value.
 pub fn canonical<'a>(pairs: impl Iterator<Item = (&'a str, &'a str)>) -> String {
     sorted(pairs, Ord::cmp)
 }
 
-/// The same, but with the values of a repeated name in their given order, as MinIO's clients sign it.
+/// Like `canonical`, but keeps the values of a repeated name in their given order, as MinIO's
+/// clients sign them.
 pub fn sorted_by_name<'a>(pairs: impl Iterator<Item = (&'a str, &'a str)>) -> String {
     sorted(pairs, |(one, _), (other, _)| one.cmp(other))
 }
@@ -77,7 +78,8 @@ fn sorted<'a>(
     text
 }
 
-/// Whether a parameter is one that S3 leaves to clients, or jQuery's against caches.
+/// Whether a query parameter is only for the client's own use: an `x-` parameter, which S3 ignores,
+/// or jQuery's cache buster `_`.
 pub fn is_tracking(name: &str) -> bool {
     name.starts_with("x-") || name.starts_with("X-") || name == "_"
 }

@@ -25,7 +25,7 @@ impl Sha256 {
         self.0.finish()
     }
 
-    /// The digest in lowercase hexadecimal.
+    /// Returns the digest in lowercase hexadecimal.
     pub fn hex(self) -> String {
         hex_simd::encode_to_string(self.finish(), hex_simd::AsciiCase::Lower)
     }

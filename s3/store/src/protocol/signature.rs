@@ -10,7 +10,7 @@ pub const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 pub const CONTENT_SHA256: &str = "x-amz-content-sha256";
 pub const UNSIGNED_PAYLOAD: &str = "UNSIGNED-PAYLOAD";
 
-/// What a signature covers, each field in its canonical form.
+/// The parts of a request that a SigV4 signature covers, each in its canonical form.
 pub struct CanonicalRequest<'a> {
     pub method: &'a str,
     pub path: &'a str,
@@ -21,7 +21,8 @@ pub struct CanonicalRequest<'a> {
 }
 
 impl CanonicalRequest<'_> {
-    /// `context` is the timestamp and the scope, on two lines.
+    /// Returns SigV4's string to sign. `context` is the timestamp and the credential scope, on two
+    /// lines.
     pub fn string_to_sign(&self, context: &str) -> String {
         let mut request = Sha256::default();
         let lines = [self.method, self.path, self.query].map(str::as_bytes);
@@ -43,14 +44,14 @@ pub fn append_values(lines: &mut Vec<u8>, headers: &HeaderMap, name: &str) {
     }
 }
 
-/// `scope` is `DATE/REGION/SERVICE/aws4_request`.
+/// Derives the SigV4 signing key. `scope` is `DATE/REGION/SERVICE/aws4_request`.
 pub fn derive_key(secret_key: &str, scope: &str) -> hmac::Key {
     let key = |bytes: &[u8]| hmac::Key::new(hmac::HMAC_SHA256, bytes);
     let first = key(format!("AWS4{secret_key}").as_bytes());
     scope.split('/').fold(first, |last, field| key(hmac::sign(&last, field.as_bytes()).as_ref()))
 }
 
-/// A time in UTC as `20300131T120000Z`.
+/// Formats a time in UTC as `20300131T120000Z`.
 pub fn basic_date(date: OffsetDateTime) -> String {
     let (year, month, day) = date.to_calendar_date();
     let (hour, minute, second) = date.to_hms();

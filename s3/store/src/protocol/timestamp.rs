@@ -1,10 +1,10 @@
-//! Times as S3's documents and events spell them.
+//! Timestamps in the format of S3's documents and events.
 
 use std::fmt::{self, Display};
 
 use time::{Duration, OffsetDateTime, UtcOffset, format_description::well_known::Rfc3339};
 
-/// Displayed in UTC, and always with three decimals, which some consumers require.
+/// A time that is displayed in UTC and always with three decimals, which some consumers require.
 #[derive(Clone, Copy)]
 pub struct Timestamp(OffsetDateTime);
 
@@ -18,19 +18,20 @@ impl Timestamp {
         Self::from_ms(ms - ms % 1_000)
     }
 
-    /// Reads RFC 3339. It rounds up to a millisecond, so that no lock ends before the time that was sent.
+    /// Parses an RFC 3339 time. It rounds up to a whole millisecond, so that no object lock ends
+    /// before the time that was sent.
     pub fn parse(text: &str) -> Option<Self> {
         let time = OffsetDateTime::parse(text, &Rfc3339).ok()?.checked_to_offset(UtcOffset::UTC)?;
         let late = time.saturating_add(Duration::MILLISECOND - Duration::NANOSECOND);
         late.replace_millisecond(late.millisecond()).ok().map(Self)
     }
 
-    /// None before 1970.
+    /// Returns the milliseconds since 1970, or `None` for an earlier time.
     pub fn unix_ms(self) -> Option<u64> {
         Some(self.unix_secs()? * 1_000 + u64::from(self.0.millisecond()))
     }
 
-    /// None before 1970.
+    /// Returns the seconds since 1970, or `None` for an earlier time.
     pub fn unix_secs(self) -> Option<u64> {
         self.0.unix_timestamp().try_into().ok()
     }

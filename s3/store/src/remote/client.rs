@@ -28,7 +28,7 @@ const DEFAULT_REGION: &str = "us-east-1";
 const MAX_REGION_BYTES: usize = 64;
 const MAX_KEY_BYTES: usize = 256;
 
-/// Another S3 store.
+/// A client of another S3 store.
 pub struct Remote {
     client: HttpClient<Body>,
     signer: Signer,
@@ -36,7 +36,8 @@ pub struct Remote {
 }
 
 impl Remote {
-    /// Validates the settings without connecting. `certificates` in PEM replace the operating system's.
+    /// Creates a client, validating the settings without connecting. `certificates` are CA
+    /// certificates in PEM, which replace the operating system's.
     pub fn new(
         url: &str,
         keys: Keys,
@@ -72,7 +73,7 @@ impl Remote {
         self.signer.scheme == "https"
     }
 
-    /// A status other than 2xx is an error.
+    /// Signs and sends a request. A status other than 2xx is an error.
     pub async fn send(&self, request: Request) -> RemoteResult<Response> {
         let now =
             OffsetDateTime::UNIX_EPOCH + std::time::Duration::from_nanos(self.clock.wall_ns());

@@ -1,4 +1,5 @@
-//! What a version is apart from its bytes, in a form that compares across stores. Pure.
+//! Describes an object version apart from its bytes, in a form that can be compared across stores.
+//! This file does no I/O.
 
 use std::borrow::Cow;
 
@@ -21,12 +22,12 @@ use crate::{
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Description {
     pub size: u64,
-    /// Without quotes.
+    /// The ETag, without quotes.
     pub etag: String,
     pub checksums: Checksums,
-    /// Without an ACL or an owner, which mean nothing in another store.
+    /// The version's metadata, without its ACL and owner, which mean nothing in another store.
     pub metadata: ObjectMetadata,
-    /// The ETag of an encrypted version need not follow from its bytes.
+    /// Whether the version is encrypted, in which case its ETag need not be derived from its bytes.
     pub is_encrypted: bool,
 }
 
@@ -62,7 +63,8 @@ impl Description {
         }
     }
 
-    /// From the response to a GET or HEAD of a whole version. Only some stores include the tags.
+    /// Builds a description from the response headers of a GET or HEAD of a whole version. Only
+    /// some stores include the tags.
     pub fn of_headers(headers: &HeaderMap) -> RemoteResult<Self> {
         let size = text(headers, "content-length").and_then(|size| size.parse().ok());
         let checksum = |algorithm: &str| {
@@ -77,7 +79,8 @@ impl Description {
         })
     }
 
-    /// Its metadata, tags and locks, for PutObject or CreateMultipartUpload.
+    /// Returns the headers that set this version's metadata, tags and locks in PutObject or
+    /// CreateMultipartUpload.
     pub fn to_headers(&self) -> RemoteResult<Vec<(String, String)>> {
         let metadata = &self.metadata;
         let mut headers: Vec<_> = metadata.headers.clone().into_iter().collect();
@@ -98,7 +101,8 @@ impl Description {
         Ok(headers)
     }
 
-    /// Digests count only where both have comparable ones, and retention in whole seconds, as in headers.
+    /// Returns the aspects in which two versions differ. ETags and checksums count only if both
+    /// versions have comparable ones. Retention is compared in whole seconds, as in headers.
     pub fn differences(&self, other: &Self) -> Vec<Difference> {
         let ours = &self.metadata;
         let theirs = &other.metadata;
@@ -128,12 +132,12 @@ impl Description {
     }
 }
 
-/// The number that ends a multipart ETag or a composite checksum.
+/// Returns the part count at the end of a multipart ETag or a composite checksum.
 pub fn part_count(digest: &str) -> Option<u32> {
     digest.split_once('-')?.1.parse().ok()
 }
 
-/// From RFC 3339 to milliseconds since 1970. An earlier time counts as 1970.
+/// Parses an RFC 3339 time to milliseconds since 1970. An earlier time gives 0.
 pub(crate) fn parse_time(text: &str) -> RemoteResult<u64> {
     let time = OffsetDateTime::parse(text, &Rfc3339);
     let time = time.map_err(|_| RemoteError::invalid_response(format!("the time {text:?}")))?;
@@ -154,7 +158,8 @@ fn with_content_type(mut metadata: ObjectMetadata) -> ObjectMetadata {
     metadata
 }
 
-/// The values of a repeated header are joined, as S3 does.
+/// Returns a header's value as text. The values of a repeated header are joined with commas, as S3
+/// does.
 fn text(headers: &HeaderMap, name: &str) -> Option<String> {
     let values: Vec<Cow<'_, str>> =
         headers.get_all(name).iter().map(|value| text_of(value.as_bytes())).collect();

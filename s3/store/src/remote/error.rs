@@ -4,12 +4,12 @@ use http::StatusCode;
 
 use crate::metadata::xml::Element;
 
-/// An error quotes the peer, and is stored and printed.
+/// The maximum length of the peer's text in an error, which is stored and printed.
 const MAX_QUOTED_CHARS: usize = 300;
-/// Passing conditions that do not come with a status of 500 or above.
+/// The S3 error codes that mean a transient failure, even with a status below 500.
 const TRANSIENT_CODES: [&str; 5] =
     ["IncompleteBody", "InternalError", "OperationAborted", "RequestTimeout", "SlowDown"];
-/// With which AWS and MinIO refuse a version's metadata, tags or headers.
+/// The S3 error codes with which AWS and MinIO refuse a version's metadata, tags or headers.
 const ATTRIBUTE_CODES: [&str; 7] = [
     "BadRequest",
     "InvalidArgument",
@@ -30,13 +30,13 @@ pub enum RemoteError {
     #[error("{text}")]
     Refused {
         status: StatusCode,
-        /// S3's. Empty if the response has no error document.
+        /// The S3 error code. It is empty if the response has no error document.
         code: String,
         text: String,
-        /// The version id of the delete marker that a read has met.
+        /// The version id of the delete marker that a read found in place of an object.
         delete_marker: Option<String>,
     },
-    /// The request cannot be expressed, or the response is not S3's.
+    /// The request cannot be encoded, or the response is not a valid S3 response.
     #[error("{0}")]
     Invalid(String),
 }
@@ -68,7 +68,8 @@ impl RemoteError {
         }
     }
 
-    /// Whether the request itself is at fault, so that others can still succeed.
+    /// Whether this particular request is at fault, so that other requests to the store can still
+    /// succeed.
     pub fn is_rejection(&self) -> bool {
         let status = self.status().map(|status| status.as_u16());
         matches!(self, Self::Invalid(_))
@@ -91,7 +92,8 @@ impl RemoteError {
         matches!(self, Self::Refused { code, .. } if code == expected)
     }
 
-    /// Whether an object, version or setting does not exist. HEAD cannot tell that from a missing bucket.
+    /// Whether the error means that an object, version or setting does not exist. For a HEAD, a
+    /// missing bucket looks the same.
     pub fn is_absence(&self) -> bool {
         self.status() == Some(StatusCode::NOT_FOUND) && !self.has_code("NoSuchBucket")
     }

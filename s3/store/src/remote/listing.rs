@@ -13,7 +13,7 @@ use super::{
 };
 use crate::metadata::{rows::NULL_VERSION, xml::Element};
 
-/// S3's limit for version ids. It applies to ETags too, because rows store both.
+/// The maximum size of a version id, as in S3. It also applies to ETags, because rows store both.
 const MAX_ID_BYTES: usize = 1_024;
 
 /// A version or a delete marker, as a listing shows it.
@@ -25,11 +25,11 @@ pub struct Listed {
     pub is_latest: bool,
     pub modified_ms: u64,
     pub size: u64,
-    /// Without quotes.
+    /// The ETag, without quotes.
     pub etag: String,
 }
 
-/// Where a listing continues. The default is its start.
+/// The position at which a listing of versions continues. The default is its start.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Cursor {
     key: String,
@@ -44,19 +44,20 @@ impl Cursor {
 }
 
 pub struct Page {
-    /// In the order of the document: for S3, by key and then newest first.
+    /// The versions in the order of the response, which for S3 is by key and then newest first.
     pub versions: Vec<Listed>,
     pub next: Option<Cursor>,
-    /// Whether a version has another than `STANDARD`.
+    /// Whether any version has a storage class other than `STANDARD`.
     pub has_storage_classes: bool,
-    /// MinIO does not list a key such as `a/b` while `a` has any version.
+    /// Whether the listing may omit keys, as MinIO's does: it does not list a key such as `a/b`
+    /// while `a` has any version.
     pub may_hide_keys: bool,
 }
 
-/// Keys that have a current version.
+/// One page of the keys that have a current version.
 pub struct KeyPage {
     pub keys: Vec<String>,
-    /// The token of the next page.
+    /// The continuation token for the next page, or `None` on the last page.
     pub next: Option<String>,
 }
 
@@ -87,7 +88,7 @@ impl Remote {
         Ok(KeyPage { keys: keys.collect::<RemoteResult<_>>()?, next: next.map(str::to_owned) })
     }
 
-    /// When each bucket was created, in milliseconds since 1970.
+    /// Lists the store's buckets, each with its creation time in milliseconds since 1970.
     pub async fn list_buckets(&self) -> RemoteResult<BTreeMap<String, u64>> {
         let response = self.send(Request::bucket(Method::GET, "")).await?;
         let document = response.document("ListAllMyBucketsResult").await?;

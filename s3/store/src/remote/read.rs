@@ -12,7 +12,8 @@ use super::{
 use crate::metadata::{keys::ObjectPath, rows::Tags, xml::Element};
 
 impl Remote {
-    /// GETs or HEADs a whole version, or the current one. The description includes the tags.
+    /// Sends a GET or HEAD for a whole version, or for the current one without `version_id`. The
+    /// returned description includes the tags.
     pub async fn read(
         &self,
         method: Method,
@@ -31,7 +32,7 @@ impl Remote {
         Ok((description, response))
     }
 
-    /// Those of a version, or of the current one.
+    /// Fetches the tags of a version, or of the current one without `version_id`.
     pub async fn tags(&self, path: ObjectPath<'_>, version_id: Option<&str>) -> RemoteResult<Tags> {
         let request = Request::object(Method::GET, path, version_id).query("tagging", "");
         let document = self.send(request).await?.document("Tagging").await?;
@@ -39,7 +40,8 @@ impl Remote {
         Ok(pairs.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect())
     }
 
-    /// A bucket's subresource, such as `policy`. None if it is not set, or if the store has no such feature.
+    /// Fetches a bucket's subresource, such as `policy`. Returns `None` if it is not set, or if the
+    /// store has no such feature.
     pub async fn subresource(&self, bucket: &str, name: &str) -> RemoteResult<Option<Response>> {
         match self.send(Request::bucket(Method::GET, bucket).query(name, "")).await {
             Err(error)
@@ -51,7 +53,8 @@ impl Remote {
         }
     }
 
-    /// A subresource that is an XML document with this root.
+    /// Fetches a bucket's subresource that is an XML document with this root element. Returns
+    /// `None` if it is not set or not supported.
     pub async fn setting(
         &self,
         bucket: &str,

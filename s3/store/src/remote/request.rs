@@ -23,7 +23,7 @@ use crate::{
     },
 };
 
-/// Where requests go, and who signs them.
+/// The endpoint that requests go to, and the credentials that sign them.
 pub(super) struct Signer {
     pub(super) scheme: String,
     pub(super) authority: String,
@@ -42,7 +42,7 @@ pub struct Request {
 }
 
 impl Request {
-    /// The empty name addresses the store itself.
+    /// Builds a request to a bucket. An empty name addresses the store itself.
     pub fn bucket(method: Method, name: &str) -> Self {
         Self {
             method,
@@ -67,7 +67,7 @@ impl Request {
         self
     }
 
-    /// Every header is signed.
+    /// Adds a header, which the signature will cover.
     pub fn header(self, name: &str, value: impl ToString) -> Self {
         self.headers([(name.to_owned(), value.to_string())])
     }
@@ -77,7 +77,7 @@ impl Request {
         self
     }
 
-    /// A body that the signature covers.
+    /// Sets a body whose hash the signature covers.
     pub fn bytes(self, bytes: impl Into<Bytes>) -> Self {
         let bytes: Bytes = bytes.into();
         let payload_hash = Sha256::of(&bytes).hex();
@@ -85,7 +85,7 @@ impl Request {
         Self { payload_hash, ..self }.stream(bytes.into(), size)
     }
 
-    /// A body that the signature does not cover.
+    /// Sets a streamed body, which the signature does not cover.
     pub(crate) fn stream(self, body: Body, size: u64) -> Self {
         Self { body, ..self }.header("content-length", size)
     }
@@ -136,7 +136,8 @@ impl Request {
     }
 }
 
-/// A request for `dulse benchmark`. Its payload is unsigned, so that hashing does not limit the throughput.
+/// Builds a signed request for `dulse benchmark`. Its payload is unsigned, so that hashing does not
+/// limit the throughput.
 #[doc(hidden)]
 pub fn signed_request(
     keys: &Keys,
@@ -153,7 +154,7 @@ pub fn signed_request(
     request.sign(&signer, OffsetDateTime::UNIX_EPOCH + now).map_err(|error| error.to_string())
 }
 
-/// The list of their names, and their lines.
+/// Returns SigV4's list of signed header names, and the canonical header lines.
 fn canonical_headers(headers: &HeaderMap) -> (String, Vec<u8>) {
     let mut names: Vec<&str> = headers.keys().map(HeaderName::as_str).collect();
     names.sort_unstable();

@@ -1,4 +1,4 @@
-//! A response of another store, whose body is read within limits of time and size.
+//! A response from another store, whose body is read within limits on time and size.
 
 use std::time::Duration;
 
@@ -15,9 +15,10 @@ use tokio::time::timeout;
 use super::error::{RemoteError, RemoteResult};
 use crate::{metadata::xml::Element, protocol::connection::describe};
 
-/// A transfer may take any time, but fails once it has made no progress for this long.
+/// How long a transfer may make no progress before it fails. Its total time is not limited.
 pub(super) const STALL_LIMIT: Duration = Duration::from_secs(60);
-/// A listing of 1,000 of the longest keys, percent-encoded, takes a quarter of this.
+/// The maximum size of a response document. A listing of 1,000 of the longest keys,
+/// percent-encoded, takes a quarter of this.
 const MAX_DOCUMENT_BYTES: usize = 16 << 20;
 
 pub struct Response {
@@ -27,7 +28,7 @@ pub struct Response {
 }
 
 impl Response {
-    /// Fails unless the status is one of success.
+    /// Wraps a successful response, and converts any other status into an error.
     pub(super) async fn accept(response: http::Response<Incoming>) -> RemoteResult<Self> {
         let (head, body) = response.into_parts();
         let response = Self { status: head.status, headers: head.headers, body };
@@ -65,7 +66,8 @@ impl Response {
         Ok(bytes)
     }
 
-    /// The XML body, whose root must be `root`. S3 can also send an error after the status 200.
+    /// Parses the XML body, whose root element must be `root`. An error document fails too, because
+    /// S3 can send one with the status 200.
     pub async fn document(self, root: &str) -> RemoteResult<Element> {
         let status = self.status;
         let document =

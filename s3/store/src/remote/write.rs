@@ -1,4 +1,5 @@
-//! Writing versions, delete markers, tags and locks to another store. Every request is marked as replication's.
+//! Writing versions, delete markers, tags and locks to another store. Every request is marked as
+//! coming from replication.
 
 use axum::body::Body;
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
@@ -20,7 +21,7 @@ use crate::metadata::{
     xml::Element,
 };
 
-/// S3's limit for version ids, which rows store.
+/// The maximum size of a version id, as in S3. It is enforced because rows store the id.
 const MAX_ID_BYTES: usize = 1_024;
 
 pub type Headers = Vec<(String, String)>;
@@ -29,11 +30,11 @@ pub type Headers = Vec<(String, String)>;
 pub struct Content {
     pub body: Body,
     pub size: u64,
-    /// For the store to verify.
+    /// The MD5 digest of the bytes, for the destination store to verify.
     pub md5: Option<[u8; 16]>,
 }
 
-/// One key of another store. The methods that add a version return its id.
+/// One object key in another store. The methods that add a version return its id.
 #[derive(Clone, Copy)]
 pub struct RemoteKey<'a> {
     pub remote: &'a Remote,
@@ -46,18 +47,20 @@ impl RemoteKey<'_> {
         version_id(&self.remote.send(request).await?)
     }
 
-    /// Unless the bucket is versioned, this deletes the object for good.
+    /// Adds a delete marker, and returns its version id. If the bucket is not versioned, this
+    /// deletes the object permanently.
     pub async fn add_marker(self) -> RemoteResult<String> {
         version_id(&self.remote.send(self.request(Method::DELETE, None)).await?)
     }
 
-    /// Returns the upload's id.
+    /// Starts a multipart upload, and returns its id.
     pub async fn begin_upload(self, headers: Headers) -> RemoteResult<String> {
         identifier("upload id", self.initiate(headers).await?.text_of("UploadId"))
     }
 
-    /// Fails if a write would reach another key: MinIO removes a leading slash. The response that begins an
-    /// upload shows how the store reads the key, and the upload changes no object.
+    /// Fails if the store would write this key under another name, as MinIO does by removing a
+    /// leading slash. The check starts and aborts a multipart upload, whose response shows the name
+    /// without changing any object.
     pub async fn check_name(self) -> RemoteResult<()> {
         if !self.path.key.starts_with('/') {
             return Ok(());
@@ -77,7 +80,7 @@ impl RemoteKey<'_> {
         response.document("InitiateMultipartUploadResult").await
     }
 
-    /// Returns the part's ETag.
+    /// Uploads one part, and returns its ETag.
     pub async fn put_part(
         self,
         upload: &str,
@@ -89,7 +92,8 @@ impl RemoteKey<'_> {
         identifier("ETag", self.remote.send(with_content(request, content)).await?.header("etag"))
     }
 
-    /// `parts` are numbers and ETags.
+    /// Completes a multipart upload from the numbers and ETags of its parts, and returns the new
+    /// version's id.
     pub async fn complete_upload(
         self,
         upload: &str,
@@ -155,12 +159,13 @@ impl RemoteKey<'_> {
 }
 
 impl Remote {
-    /// Whether a write to the bucket adds a version, and so destroys none.
+    /// Whether the bucket has versioning enabled for all keys, so that a write never destroys a
+    /// version.
     pub async fn keeps_versions(&self, bucket: &str) -> RemoteResult<bool> {
         let request = Request::bucket(Method::GET, bucket).query("versioning", "");
         let response = self.send(request.header(REPLICA_HEADER, true)).await?;
         let document = response.document("VersioningConfiguration").await?;
-        // MinIO can exempt prefixes.
+        // MinIO can exclude prefixes from versioning.
         Ok(document.text_of("Status") == Some("Enabled")
             && document.child("ExcludedPrefixes").is_none())
     }

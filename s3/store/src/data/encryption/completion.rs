@@ -18,7 +18,8 @@ use crate::{
     },
 };
 
-/// None also for an SSE-C upload whose key was not sent.
+/// Unwraps an upload's data key. Returns `None` if the upload is not encrypted, or if it uses SSE-C
+/// and the client sent no key.
 pub fn unlock(
     store: &Store,
     path: ObjectPath<'_>,
@@ -29,11 +30,13 @@ pub fn unlock(
     envelope::unlock(&store.keyring, path, envelope, customer_key)
 }
 
-/// The checksums are needed if the object's is computed from them, or if the request lists some.
+/// Decrypts the parts' ETags and checksums, and fails if that needs an SSE-C key that was not sent.
+/// `needs_checksums` is true if the object's checksum is computed from the parts', or if the
+/// request lists any.
 ///
-/// Ceph requires the key for every SSE-C upload, and AWS only for one with a checksum algorithm. Clients rely
-/// on the latter when they upload all parts or copy all. A mixture, in which only some parts have a checksum,
-/// needs the key as on Ceph, whose test suite expects that.
+/// Ceph requires the key for every SSE-C upload, and AWS only for one with a checksum algorithm.
+/// Clients rely on AWS's rule when they upload all parts or copy all parts. If only some parts have
+/// a checksum, the key is required as on Ceph, whose test suite expects that.
 pub(crate) fn reveal_parts(
     parts: &mut Parts,
     key: Option<&DataKey>,
@@ -53,7 +56,8 @@ pub(crate) fn reveal_parts(
     Ok(())
 }
 
-/// Gives the object its upload's data key, seals its digests, and returns the table for its first manifest.
+/// Gives the object its upload's data key and encrypts its ETag and checksums. Returns the part
+/// table for its first manifest, or `None` if the upload is not encrypted.
 pub(crate) fn conceal(
     object: &mut Object,
     upload: &Upload,

@@ -1,7 +1,8 @@
-//! The part table of an encrypted multipart object: the number, size and salt of each part, in order.
+//! The part table of an encrypted multipart object: the number, size and salt of each part, in
+//! order.
 //!
-//! It is too large for a row, so the object's first manifest holds it. The row holds its HMAC, so no part can
-//! be dropped, moved, or replaced by another attempt at it.
+//! The table is too large for a row, so the object's first manifest holds it. The row holds its
+//! HMAC, so no part can be dropped, moved, or replaced with another upload of the same part.
 
 use ring::hmac;
 use serde::{Deserialize, Serialize};
@@ -21,7 +22,8 @@ use crate::{
 
 const ENTRY_BYTES: usize = size_of::<u32>() + size_of::<u64>() + size_of::<Salt>();
 
-/// A member of the manifest's JSON, which volume servers ignore.
+/// The number, size and salt of each part of an encrypted object. It is stored as a member of the
+/// manifest's JSON, which volume servers ignore.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct PartTable {
     #[serde(rename = "part_table")]
@@ -42,7 +44,8 @@ impl PartTable {
         Ok(Self { entries: Blob(entries) })
     }
 
-    /// Without the data key, the upload's row must have the table's key.
+    /// Computes the table's HMAC. Without the data key, it uses the HMAC key in the upload's row,
+    /// and fails if there is none.
     pub(crate) fn tag(&self, upload: &Upload, key: Option<&DataKey>) -> Result<Blob> {
         let table_key = match (key, &upload.part_table_key) {
             (Some(key), _) => key.part_table_key()?,
@@ -57,7 +60,8 @@ impl PartTable {
         Ok(Blob(tag.as_ref().to_vec()))
     }
 
-    /// The parts that a manifest lists, if they are those that the upload was completed with.
+    /// Parses the part table in a manifest, and returns its parts. Returns `None` unless the table
+    /// matches the HMAC `tag`.
     pub(crate) fn verified(manifest: &[u8], key: &DataKey, tag: &Blob) -> Option<Vec<BodyId>> {
         let Self { entries } = serde_json::from_slice(manifest).ok()?;
         let table_key = hmac::Key::new(hmac::HMAC_SHA256, &key.part_table_key().ok()?.0);

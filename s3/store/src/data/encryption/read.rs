@@ -18,7 +18,7 @@ use crate::{
     metadata::{encryption::envelope::DataKey, keys::ObjectPath, rows::Object},
 };
 
-/// A range of an object's plaintext. `key` is None if it is not encrypted.
+/// Reads a range of an object's plaintext. `key` is `None` if the object is not encrypted.
 pub async fn read_plaintext(
     storage: &Storage,
     path: ObjectPath<'_>,
@@ -27,13 +27,14 @@ pub async fn read_plaintext(
     range: Range<u64>,
 ) -> Result<Body> {
     match key {
-        // Boxed, or the future of every read would be as large.
+        // Boxed to keep the future of an unencrypted read small.
         Some(key) => Box::pin(decrypt(storage, path, object, key, range)).await,
         None => read::read(storage, path, object, range).await,
     }
 }
 
-/// The first frame is decrypted at once, so that its failure can still be the response.
+/// Streams a decrypted range of an object. The first frame is decrypted before this returns, so
+/// that its failure can still become an error response.
 async fn decrypt(
     storage: &Storage,
     path: ObjectPath<'_>,
@@ -70,7 +71,8 @@ async fn decrypt(
     Ok(Body::from_stream(stream::iter([Ok(first)]).chain(rest)))
 }
 
-/// None if the part table is not authentic.
+/// Returns the separately encrypted bodies of an object: its parts, or a single one. Returns `None`
+/// if the part table fails authentication.
 async fn bodies_of(
     storage: &Storage,
     object: &Object,
@@ -85,15 +87,16 @@ async fn bodies_of(
     Ok(parts.filter(|parts| parts.iter().map(|part| part.size).sum::<u64>() == object.size))
 }
 
-/// What remains to be read of one body.
+/// The segments that remain to be read from one part, or from a single-part object.
 struct Span {
     body: BodyId,
     segments: Range<u64>,
-    /// Within the body's plaintext.
+    /// The requested bytes, as offsets into this body's plaintext.
     wanted: Range<u64>,
 }
 
-/// The spans of a range, and where their segments lie in the object's ciphertext.
+/// Maps a plaintext range to the segments to read from each body. Also returns where those segments
+/// lie in the object's ciphertext.
 fn plan(bodies: &[BodyId], range: &Range<u64>) -> (VecDeque<Span>, Range<u64>) {
     let mut spans = VecDeque::new();
     let mut stored = 0..0;
@@ -102,7 +105,8 @@ fn plan(bodies: &[BodyId], range: &Range<u64>) -> (VecDeque<Span>, Range<u64>) {
     for &body in bodies {
         let within = |position: u64| position.saturating_sub(offset).min(body.size);
         let wanted = within(range.start)..within(range.end);
-        // The segment of an empty object is read too: it proves that nothing is missing.
+        // The one segment of an empty object is read too, because it proves that nothing is
+        // missing.
         if !wanted.is_empty() || (body.size == 0 && range.end == offset) {
             let segments = wanted.start / SEGMENT_BYTES..segments::segment_count(wanted.end);
             let Range { start, end } = segments::stored_range(body.size, &segments);
@@ -120,10 +124,10 @@ fn plan(bodies: &[BodyId], range: &Range<u64>) -> (VecDeque<Span>, Range<u64>) {
 
 struct Reader {
     ciphertext: BodyDataStream,
-    /// Ciphertext that is not yet in a frame.
+    /// Ciphertext that has been received but not yet added to a frame.
     received: Bytes,
     key: DataKey,
-    /// That of the first span, once it is derived.
+    /// The cipher for the first remaining span, once it has been derived.
     cipher: Option<LessSafeKey>,
     spans: VecDeque<Span>,
     name: String,

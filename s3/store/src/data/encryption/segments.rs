@@ -1,7 +1,9 @@
-//! The ciphertext of one body: AES-256-GCM in segments of 64 KiB, each followed by its tag.
+//! The ciphertext format of one part or single-part object: AES-256-GCM in segments of 64 KiB, each
+//! followed by its tag.
 //!
-//! The key depends on the body's part number, salt and size, and the nonce is the segment's index. So a
-//! segment opens only at its own position, in a body of the right length. Pure.
+//! The key depends on the body's part number, salt and size, and the nonce is the segment's index.
+//! A segment therefore decrypts only at its own position, in a body of the right length. This file
+//! does no I/O.
 
 use std::{
     io, mem,
@@ -23,20 +25,23 @@ use crate::{
 pub const SEGMENT_BYTES: u64 = 64 << 10;
 const TAG_BYTES: u64 = 16;
 pub const STORED_SEGMENT_BYTES: u64 = SEGMENT_BYTES + TAG_BYTES;
-/// Segments in one frame: few enough for the processor's cache, and enough to save system calls.
+/// The number of segments that are encrypted or decrypted as one buffer: few enough to fit the
+/// processor's cache, and enough to save system calls.
 pub(crate) const FRAME_SEGMENTS: u64 = 4;
 
-/// A body that is encrypted with a key of its own: one attempt at a part, or a single-part object.
+/// Identifies a body that is encrypted with its own key: one upload of a part, or a single-part
+/// object.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct BodyId {
     pub(crate) part_number: u32,
-    /// Of the plaintext.
+    /// The size of the plaintext, in bytes.
     pub(crate) size: u64,
     pub(crate) salt: Salt,
 }
 
 impl BodyId {
-    /// Its data key encrypts no other body, so it needs no salt.
+    /// Identifies the body of a single-part object. It needs no salt, because its data key encrypts
+    /// no other body.
     pub(crate) fn single_part(size: u64) -> Self {
         Self { part_number: 0, size, salt: Salt::default() }
     }
@@ -47,7 +52,8 @@ impl BodyId {
     }
 }
 
-/// Even an empty body has a segment, which proves that it is empty.
+/// Returns the number of segments for a plaintext of `size` bytes. Even an empty body has one,
+/// which proves that it is empty.
 pub(crate) fn segment_count(size: u64) -> u64 {
     size.div_ceil(SEGMENT_BYTES).max(1)
 }
@@ -60,7 +66,8 @@ pub fn plaintext_size(stored_size: u64) -> u64 {
     stored_size.saturating_sub(stored_size.div_ceil(STORED_SEGMENT_BYTES) * TAG_BYTES)
 }
 
-/// Where these segments lie in the ciphertext of a body.
+/// Returns the byte range of these segments in the ciphertext of a body with `size` bytes of
+/// plaintext.
 pub(crate) fn stored_range(size: u64, segments: &Range<u64>) -> Range<u64> {
     let offset = |index: u64| index.saturating_mul(STORED_SEGMENT_BYTES).min(stored_size(size));
     offset(segments.start)..offset(segments.end)
@@ -72,15 +79,16 @@ pub(crate) fn nonce(index: u64) -> Nonce {
     Nonce::assume_unique_for_key(nonce)
 }
 
-/// Encrypts a body as it arrives, and copies each byte once.
+/// Encrypts a body as it arrives, copying each byte only once.
 pub(crate) struct Encryptor {
     cipher: LessSafeKey,
     size: u64,
     /// The index of the segment that is being filled.
     segment: u64,
-    /// Sealed segments, followed by the plaintext of that one.
+    /// The current frame: its encrypted segments, followed by the plaintext of the segment that is
+    /// being filled.
     frame: Vec<u8>,
-    /// Ciphertext that was not yet taken.
+    /// Finished ciphertext that the caller has not taken yet.
     finished: Bytes,
 }
 
@@ -91,8 +99,9 @@ impl Encryptor {
         Ok(Box::new(Self { cipher, size, segment: 0, frame: Vec::new(), finished: Bytes::new() }))
     }
 
-    /// The next ciphertext. `plaintext` returns at most as many bytes as it is asked for. None at the end of
-    /// the body, and if the plaintext ends early.
+    /// Polls for up to `at_most` bytes of ciphertext. `plaintext` must return at most as many bytes
+    /// as it is asked for. Yields `None` at the end of the body, and also if the plaintext ends
+    /// early.
     pub(crate) fn poll_bytes(
         &mut self,
         at_most: u64,
@@ -140,7 +149,8 @@ pub(crate) fn decrypt(cipher: &LessSafeKey, first: u64, mut frame: Vec<u8>) -> R
     let mut len = 0;
     for (index, start) in (first..).zip((0..frame.len()).step_by(stride)) {
         let end = frame.len().min(start + stride);
-        // The plaintext moves up over the earlier tags as it is decrypted.
+        // Each segment's plaintext is moved toward the start, over the earlier tags, as it is
+        // decrypted.
         let opened =
             cipher.open_within(nonce(index), Aad::empty(), &mut frame[len..end], start - len..);
         let failed = |_| Error::Corrupt(format!("segment {index} fails authentication"));
