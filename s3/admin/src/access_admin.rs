@@ -48,17 +48,18 @@ use crate::declaration::{self, Declaration, MAX_PERMISSIONS};
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct UserInfo {
-    /// Its name.
+    /// The user's name.
     pub name: String,
-    /// Its built-in permissions by bucket. An empty list lets it create its own buckets.
+    /// The user's built-in permissions, by bucket. An empty list lets the user create its own
+    /// buckets.
     pub rights: Option<Vec<(String, Permission)>>,
-    /// Its inline policy documents by name.
+    /// The user's inline policy documents, by name.
     pub policies: BTreeMap<String, String>,
-    /// The names of its managed policies.
+    /// The names of the managed policies that are attached to the user.
     pub managed_policies: BTreeSet<String>,
-    /// The names of its groups.
+    /// The names of the user's groups.
     pub groups: BTreeSet<String>,
-    /// Whether none of its keys works.
+    /// Whether the user is disabled, so that none of its keys works.
     pub is_disabled: bool,
 }
 
@@ -66,37 +67,41 @@ pub struct UserInfo {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct KeyInfo {
-    /// Identifies it.
+    /// The access key id.
     pub access_key: String,
-    /// Signs its requests. None if it is stored encrypted, and cannot be decrypted with the key file.
+    /// The secret that signs requests. None if it is stored encrypted and the key file cannot
+    /// decrypt it.
     pub secret_key: Option<String>,
-    /// None if the key is its own user.
+    /// The name of the key's user. None for a standalone key, which acts as its own user.
     pub user: Option<String>,
-    /// Whether its user was created by name. The user that a rotation or a policy gives to a key is not.
+    /// Whether the key's user was created explicitly. False for the implicit user that a standalone
+    /// key gets when it is rotated or given a policy.
     pub has_named_user: bool,
-    /// The built-in permissions of its user, as in [`UserInfo::rights`].
+    /// The built-in permissions of the key's user, as in [`UserInfo::rights`].
     pub rights: Option<Vec<(String, Permission)>>,
-    /// When it stops working, in milliseconds since 1970.
+    /// When the key expires, in milliseconds since 1970.
     pub expires_ms: Option<u64>,
-    /// False if it is deactivated or has expired, or if its user is disabled.
+    /// Whether the key works: it is not deactivated or expired, and its user is not disabled.
     pub is_active: bool,
-    /// A policy that limits its permissions.
+    /// A policy that limits the key to a subset of its user's permissions.
     pub policy: Option<String>,
-    /// The root key for which it was created, as a service account.
+    /// The root key that this key is a service account of, if any.
     pub root: Option<String>,
 }
 
-/// A request whose access decision is wanted.
+/// A hypothetical request, for which `can_i` reports the access decision.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Question {
-    /// A user's name, an access key, `role/NAME`, or the issuer of a token. None asks about an anonymous request.
+    /// Who sends the request: a user's name, an access key, `role/NAME`, or the issuer of a token.
+    /// None for an anonymous request.
     pub caller: Option<String>,
-    /// The policy of a session that the caller has opened.
+    /// The session policy, if the request is sent with the caller's temporary credentials.
     pub session_policy: Option<String>,
-    /// As in a policy. `s3:` is optional.
+    /// The action as a policy spells it, such as `s3:GetObject`. The `s3:` is optional.
     pub action: String,
-    /// `BUCKET`, `BUCKET/KEY`, for a listing `BUCKET/PREFIX`, or for an `iam` or `sts` action an identity's name.
+    /// What the request acts on: `BUCKET`, `BUCKET/KEY`, `BUCKET/PREFIX` for a listing, or an
+    /// identity's name for an `iam` or `sts` action.
     pub target: String,
     /// Condition keys and their values.
     pub context: Vec<(String, String)>,
@@ -108,7 +113,7 @@ pub struct Question {
 pub struct Verdict {
     /// Whether the request would be allowed.
     pub is_allowed: bool,
-    /// The statement, permission or ACL that decides, as a sentence.
+    /// A sentence that names the statement, permission or ACL that decided the request.
     pub reason: String,
 }
 
@@ -116,20 +121,22 @@ pub struct Verdict {
 pub struct AccessAdmin(pub(crate) Store);
 
 impl AccessAdmin {
-    /// Works on this catalog.
+    /// Creates an interface to the identities and quotas in `catalog`.
     pub fn new(catalog: Arc<dyn Catalog>) -> Self {
         let random = StdRng::from_seed(rand::random());
         Self(Store::new(catalog, Clock::default(), String::new(), Duration::ZERO, random))
     }
 
-    /// Once a master key is active, secrets can be shown and created only with the key file.
+    /// Sets the file of master keys. Once a master key is active, secret keys can be shown or
+    /// created only with this file.
     pub fn with_key_file(self, key_file: Option<KeyFile>) -> Self {
         self.0.keyring.set_file(key_file);
         self
     }
 
-    /// Creates or updates what is declared, and calls `report` with a line for each entry. An
-    /// invalid declaration changes nothing. In a dry run, old and new values follow that line on further ones.
+    /// Creates or updates the declared entries, and calls `report` with a line for each. An invalid
+    /// declaration changes nothing. In a dry run, each report also lists the old and new values on
+    /// further lines.
     pub async fn apply(
         &self,
         declaration: &Declaration,
@@ -139,7 +146,7 @@ impl AccessAdmin {
         declaration::apply(&self.0, declaration, is_dry_run, &mut report).await
     }
 
-    /// All users, in order.
+    /// Lists all users, sorted by name.
     pub async fn users(&self) -> Result<Vec<UserInfo>, Problem> {
         let info = registry::all::<Entity>(&self.0, User).await?.into_iter().map(|(name, user)| {
             let Entity { rights, policies, attached, groups, is_disabled, .. } = user;
@@ -165,7 +172,7 @@ impl AccessAdmin {
         .await?)
     }
 
-    /// Deletes a user with its keys and policies. Its buckets remain.
+    /// Deletes a user with its keys and policies. The user's buckets remain.
     pub async fn delete_user(&self, name: &str) -> Result<(), Problem> {
         Ok(accounts::delete_user(&self.0, name, Dependents::Delete).await?)
     }
@@ -180,8 +187,8 @@ impl AccessAdmin {
         Ok(entities::delete_policy(&self.0, (User, user), name).await?)
     }
 
-    /// Sets the built-in permission that a user or a key without a user has on some buckets, or with None revokes it.
-    /// Permissions on other buckets stay.
+    /// Sets the built-in permission of a user or a standalone key on `buckets`, or revokes it if
+    /// `permission` is None. Permissions on other buckets are unchanged.
     pub async fn set_permission(
         &self,
         user: &str,
@@ -204,7 +211,7 @@ impl AccessAdmin {
         Ok(entities::edit(&self.0, User, user, change).await?)
     }
 
-    /// All stored access keys, in order.
+    /// Lists all stored access keys, sorted by id.
     pub async fn keys(&self) -> Result<Vec<KeyInfo>, Problem> {
         let mut keys = Vec::new();
         for key in access_keys::all(self.0.catalog()).await? {
@@ -222,7 +229,8 @@ impl AccessAdmin {
         self.create_key(Holder::User(user), lifetime).await
     }
 
-    /// Creates a key that is its own user.
+    /// Creates a standalone access key, which acts as its own user with the permissions in
+    /// `rights`.
     pub async fn create_own_key(
         &self,
         rights: Vec<(String, Permission)>,
@@ -231,7 +239,7 @@ impl AccessAdmin {
         self.create_key(Holder::Itself(&rights), lifetime).await
     }
 
-    /// Creates another key for the user of `access_key`, which expires after `grace`.
+    /// Creates a new key for the user of `access_key`. The old key expires after `grace`.
     pub async fn rotate_key(
         &self,
         access_key: &str,
@@ -271,7 +279,7 @@ impl AccessAdmin {
         !key.is_inactive && !key.has_expired(self.0.clock.wall_ns() / 1_000_000)
     }
 
-    /// The usage and quota of one bucket, or of all.
+    /// Returns the usage and quota of `bucket`, or of every bucket if it is None.
     pub async fn usage(&self, bucket: Option<&str>) -> Result<Vec<BucketUsage>, Problem> {
         let Some(name) = bucket else {
             return Ok(bucket_metrics::list(&self.0, usize::MAX).await?);
@@ -280,7 +288,7 @@ impl AccessAdmin {
         Ok(vec![BucketUsage::new(name, &bucket, usage)])
     }
 
-    /// Sets every usage counter to the result of a scan. Requests go on meanwhile.
+    /// Recomputes every bucket's usage counters by a scan, without blocking requests.
     pub async fn recount(&self) -> Result<(), Problem> {
         require_access_control(self.0.catalog()).await?;
         recount::mark(&self.0, |_| true).await?;
@@ -292,7 +300,8 @@ impl AccessAdmin {
         Ok(usage::set_quota(&self.0, bucket, quota).await?)
     }
 
-    /// Decides a request as a gateway would, with the stored tags and ACL of its object.
+    /// Evaluates whether a gateway would allow a request, using the stored tags and ACL of the
+    /// request's object.
     pub async fn can_i(&self, question: &Question) -> Result<Verdict, Problem> {
         let Question { action, target, context, .. } = question;
         let bad_request = |message| Problem::new(Code::BadRequest, message);
@@ -332,7 +341,8 @@ impl AccessAdmin {
         Ok(Verdict { is_allowed, reason })
     }
 
-    /// None for a key that cannot authenticate.
+    /// Resolves the question's caller to a principal. None if the key is inactive or expired, or
+    /// its user is disabled.
     async fn principal(&self, question: &Question) -> Result<Option<Principal>> {
         let Some(name) = &question.caller else { return Ok(Some(Principal::Anonymous)) };
         let key = access_keys::find_effective(self.0.catalog(), name).await?;
@@ -365,7 +375,9 @@ impl AccessAdmin {
     }
 }
 
-/// Refuses a change that would seem to restrict the user, and would not.
+/// Returns `rights` with `permission` set on `buckets`, or revoked if it is None. Refuses a
+/// restriction that would have no effect, such as one that a wider permission on all buckets
+/// overrides.
 fn changed_rights(
     mut rights: Rights,
     buckets: &[String],

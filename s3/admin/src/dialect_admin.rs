@@ -1,4 +1,5 @@
-//! Changes a store's dialect, after a review of what that would do to its buckets.
+//! Switches a store between AWS's and MinIO's dialects of S3, and previews the effects on its
+//! buckets.
 
 use dulse_catalog::Problem;
 pub use dulse_s3_store::metadata::identity::Dialect;
@@ -15,11 +16,11 @@ use dulse_shared::plural::counted;
 
 use crate::access_admin::AccessAdmin;
 
-/// What a change to another dialect would do.
+/// The effects that switching to another dialect would have, and what prevents the switch.
 #[derive(Debug)]
 pub struct Review {
     pub effects: Vec<String>,
-    /// The change must not be made while there are any. Each says what to do.
+    /// Problems that must be fixed before the dialect is changed. Each message says how.
     pub obstacles: Vec<String>,
 }
 
@@ -63,7 +64,7 @@ pub async fn review(admin: &AccessAdmin, wanted: Dialect) -> Result<Review, Prob
     Ok(review)
 }
 
-/// Returns once every gateway follows the dialect.
+/// Sets the dialect, and waits until every gateway's cached value has expired.
 pub async fn change(admin: &AccessAdmin, wanted: Dialect) -> Result<(), Problem> {
     dialect::set(&admin.0, wanted).await?;
     tokio::time::sleep(dialect::MAX_CACHE_AGE).await;

@@ -21,7 +21,8 @@ use serde_json::{Value, json};
 use crate::{access_admin::AccessAdmin, user_import};
 
 impl AccessAdmin {
-    /// All of a kind, in order, each as a JSON object with its `name`, its `arn` and its settings.
+    /// Lists all identities of one kind, sorted by name. Each is a JSON object with its `name`,
+    /// `arn` and settings.
     pub async fn identities(&self, kind: IdentityKind) -> Result<Vec<Value>, Problem> {
         let described: Vec<(String, Value)> = match kind {
             IdentityKind::Policy => {
@@ -68,8 +69,8 @@ impl AccessAdmin {
         Ok(registry::all(&self.0, kind).await?.into_iter().map(describe).collect())
     }
 
-    /// Deletes one with its own policies. A group that has members, and a policy that is attached, are refused.
-    /// A provider may also be named by its URL.
+    /// Deletes an identity and its inline policies. Fails for a group that has members, or a
+    /// managed policy that is attached. A provider may also be named by its URL.
     pub async fn delete_identity(&self, kind: IdentityKind, name: &str) -> Result<(), Problem> {
         Ok(match kind {
             IdentityKind::User => accounts::delete_user(&self.0, name, Dependents::Delete).await,
@@ -124,8 +125,9 @@ impl AccessAdmin {
         }?)
     }
 
-    /// Copies a MinIO's users, groups, policies and service accounts, and calls `report` with a line for each.
-    /// Returns how many did not arrive as they are there. Nothing that exists here is changed.
+    /// Copies users, groups, policies and service accounts from MinIO, and calls `report` with a
+    /// line for each. Returns how many could not be copied exactly. Existing identities are not
+    /// changed.
     pub async fn import_users(
         &self,
         source: &ImportSource,
@@ -134,7 +136,8 @@ impl AccessAdmin {
         user_import::import(&self.0, source, Existing::Refuse, &mut report).await
     }
 
-    /// Like [`Self::import_users`], for a store that has served nothing: it completes what an earlier run has copied.
+    /// Like [`Self::import_users`], but updates the identities that an earlier run copied. Use it
+    /// only on a store that has not served requests yet.
     #[doc(hidden)]
     pub async fn import_users_before_cut_over(
         &self,

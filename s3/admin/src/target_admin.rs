@@ -1,4 +1,5 @@
-//! The operator's interface to targets. No tenant can reach it, so none chooses a URL.
+//! The operator's interface to event and replication targets. Tenants cannot reach it, so no tenant
+//! can make a gateway call a URL.
 
 use std::{sync::Arc, time::Duration};
 
@@ -37,25 +38,26 @@ use crate::declaration::validate_target;
 #[derive(Clone, Debug, Serialize)]
 #[non_exhaustive]
 pub struct TargetInfo {
-    /// Its name, state and counts.
+    /// The target's name, state and event counts.
     #[serde(flatten)]
     pub status: EventTargetStatus,
     kind: &'static str,
-    /// Where its events go.
+    /// The URL to which the target's events are sent.
     pub url: String,
     subject: Option<String>,
-    /// The owners whose buckets may subscribe.
+    /// The users whose buckets may subscribe to the target.
     pub users: Vec<String>,
     when_full: Option<&'static str>,
     paused_by: Option<Pause>,
-    /// Present while events are failing.
+    /// The last delivery error. Present only while deliveries are failing.
     pub last_error: Option<String>,
-    /// Selects it with AWS's format.
+    /// The ARN by which a bucket's configuration selects the target, in AWS's format.
     pub arn: String,
-    /// Selects it with MinIO's format. Empty for an S3 target.
+    /// The ARN by which a bucket's configuration selects the target, in MinIO's format. Empty for
+    /// an S3 target.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub minio_arn: String,
-    /// What an S3 target replicates.
+    /// The source bucket and the destination of an S3 replication target. None for an event target.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub s3: Option<S3Endpoint>,
 }
@@ -64,7 +66,8 @@ pub struct TargetInfo {
 pub struct TargetAdmin(Store);
 
 impl TargetAdmin {
-    /// Once a master key is active, tokens can be stored and used only with the key file.
+    /// Creates an interface to the targets in `catalog`. Once a master key is active, storing or
+    /// using a token requires `key_file`.
     pub fn new(catalog: Arc<dyn Catalog>, key_file: Option<KeyFile>) -> Self {
         let random = StdRng::from_seed(rand::random());
         let store = Store::new(catalog, Clock::default(), String::new(), Duration::ZERO, random);
@@ -72,7 +75,8 @@ impl TargetAdmin {
         Self(store)
     }
 
-    /// Adds a target without contacting it. One that it replaces keeps its queue, subscriptions and pause.
+    /// Adds a target without contacting it. A replaced target keeps its queue, its subscriptions
+    /// and its paused state.
     pub async fn add(
         &self,
         name: &str,
@@ -84,7 +88,7 @@ impl TargetAdmin {
         Ok(targets::put(&self.0, name, settings, token, may_replace).await?)
     }
 
-    /// All targets, in order.
+    /// Lists all targets, sorted by name.
     pub async fn list(&self) -> Result<Vec<TargetInfo>, Problem> {
         let mut listed = Vec::new();
         for target in targets::all(&self.0).await? {
@@ -93,8 +97,8 @@ impl TargetAdmin {
         Ok(listed)
     }
 
-    /// Sends a test message from this process, and waits for its acknowledgement. Of an S3 target, it only
-    /// reads whether the bucket can take copies.
+    /// Sends a test message to the target from this process, and waits for the acknowledgement. For
+    /// an S3 target it writes nothing, and only checks that the remote bucket can receive replicas.
     pub async fn test(&self, name: &str) -> Result<(), Problem> {
         let target = targets::find(&mut self.0.begin(), name).await?.value;
         let id = format!("test-{:016x}", self.0.random());
@@ -114,8 +118,9 @@ impl TargetAdmin {
         Ok(sent.await.map_err(failed)?)
     }
 
-    /// Compares a replicated bucket's current versions with its destination's, from this process, and tells
-    /// `on_difference` each key that differs and how. If it `repairs`, those keys are queued again.
+    /// Compares a replicated bucket's current versions with those at its destination, from this
+    /// process. Calls `on_difference` with each key that differs and how. If `repairs` is set,
+    /// those keys are queued again.
     pub async fn check_replication(
         &self,
         bucket: &str,
@@ -128,17 +133,18 @@ impl TargetAdmin {
         Ok(check::run(&self.0, bucket, repairs, on_difference).await.map_err(failed)?)
     }
 
-    /// Stops sending. Events are still queued.
+    /// Pauses delivery to a target. New events are still queued.
     pub async fn pause(&self, name: &str) -> Result<(), Problem> {
         Ok(targets::pause(&self.0, name, Pause::Operator).await?)
     }
 
-    /// Ends a pause, or else resets the count of dropped events.
+    /// Resumes a paused target. If the target is not paused, resets its count of dropped events.
     pub async fn resume(&self, name: &str) -> Result<(), Problem> {
         Ok(targets::resume(&self.0, name).await?)
     }
 
-    /// Removes a target. Its rules and queued events are deleted if `is_forced`, and otherwise prevent it.
+    /// Removes a target. Fails if it still has rules or queued events, unless `is_forced`, which
+    /// deletes them too.
     pub async fn remove(&self, name: &str, is_forced: bool) -> Result<(), Problem> {
         Ok(subscriptions::remove_target(&self.0, name, is_forced).await?)
     }

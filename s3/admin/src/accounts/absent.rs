@@ -1,7 +1,8 @@
-//! The IAM operations that read or remove what cannot exist here, such as passwords and MFA devices.
+//! The IAM operations that read or delete things that dulse does not have, such as passwords and
+//! MFA devices.
 //!
-//! Tools call them before they delete a user. A result reveals at most whether a user exists, so they need
-//! `iam:GetUser` or `iam:ListUsers`, and have no actions of their own.
+//! Tools call these operations before they delete a user. A result reveals at most whether a user
+//! exists, so they require `iam:GetUser` or `iam:ListUsers` and have no actions of their own.
 
 use std::iter;
 
@@ -25,7 +26,7 @@ pub(super) struct Absent {
 }
 
 enum Outcome {
-    /// An empty list with this name.
+    /// The operation concerns one user, and returns an empty list with this element name.
     ForUser(&'static str),
     ForAccount(&'static str),
     NoLoginProfile,
@@ -60,7 +61,7 @@ const fn absent(name: &'static str, parameters: Names, outcome: Outcome) -> Abse
     Absent { name, parameters, outcome }
 }
 
-/// Each operation, and its parameters.
+/// The name and the accepted parameters of each operation in this file.
 pub(super) fn operations() -> impl Iterator<Item = (&'static str, Names)> {
     OPERATIONS.iter().map(|operation| (operation.name, operation.parameters))
 }
@@ -70,7 +71,7 @@ impl Absent {
         OPERATIONS.iter().find(|operation| operation.name == name)
     }
 
-    /// Returns the result's XML.
+    /// Authorizes the operation, and returns the XML of its empty result.
     pub(super) async fn perform(&self, call: &Call<'_>) -> S3Result<Xml> {
         let named_user = call.optional("UserName");
         let (action, user) = match self.outcome {

@@ -36,7 +36,7 @@ use dulse_s3_store::{
     },
 };
 
-/// Of parameters.
+/// A list of the names of request parameters.
 pub(super) type Names = &'static [&'static str];
 
 pub(crate) struct Call<'a> {
@@ -73,13 +73,14 @@ impl Call<'_> {
         registry::require(self.store(), kind, name).await
     }
 
-    /// The name in a parameter that is an ARN.
+    /// Returns the identity's name from the ARN in the request parameter `parameter`.
     pub(super) fn named_by(&self, parameter: &str, kind: IdentityKind) -> S3Result<&str> {
         let name = name_in_arn(kind, self.required(parameter)?);
         name.ok_or_else(|| invalid(format!("{parameter} must be like {}", iam_arn(kind, "NAME"))))
     }
 
-    /// The items of a list, each with the values of these fields. A list of strings has the one field "".
+    /// Reads the list parameter `list`, sent as `LIST.member.N`, and returns the values of `fields`
+    /// for each item. For a list of strings, pass the single field "".
     fn members<const N: usize>(&self, list: &str, fields: [&str; N]) -> S3Result<Vec<[&str; N]>> {
         let prefix = format!("{list}.member.");
         let member = |number: usize| {
@@ -113,7 +114,7 @@ impl Call<'_> {
         }
     }
 
-    /// One of `choices`, of which the first is the default.
+    /// Reads the parameter `name`, which must be one of `choices`. The first choice is the default.
     pub(super) fn choice(&self, name: &str, choices: &[&'static str]) -> S3Result<&'static str> {
         let chosen =
             choices.iter().find(|it| self.optional(name).is_none_or(|given| given == **it));
@@ -122,7 +123,9 @@ impl Call<'_> {
             .ok_or_else(|| invalid(format!("{name} must be one of {}", choices.join(", "))))
     }
 
-    /// `Force` is dulse's own. In separate requests, a session could lose a Deny and keep an Allow.
+    /// Reads the `Force` parameter, a dulse extension that deletes an identity together with its
+    /// dependents. If they were deleted by separate requests, a session could lose a Deny while it
+    /// keeps an Allow.
     pub(super) fn dependents(&self) -> S3Result<Dependents> {
         Ok(match self.choice("Force", &["false", "true"])? {
             "true" => Dependents::Delete,
@@ -130,7 +133,7 @@ impl Call<'_> {
         })
     }
 
-    /// A whole number from 1 to `max`.
+    /// Reads the optional parameter `name` as an integer from 1 to `max`.
     pub(super) fn number(&self, name: &str, max: u64) -> S3Result<Option<u64>> {
         let parse = |text: &str| {
             let number = text.parse().ok().filter(|number| (1..=max).contains(number));

@@ -31,7 +31,7 @@ pub(super) fn plain(text: &str) -> Xml {
     xml
 }
 
-/// IAM returns policies percent-encoded.
+/// Builds the element `name` for a policy document, which IAM returns percent-encoded.
 pub(super) fn document(name: &str, text: &str) -> Xml {
     wrapped(name, &plain(&utf8_percent_encode(text, COMPONENT).to_string()))
 }
@@ -46,8 +46,8 @@ fn page_size(call: &Call<'_>) -> S3Result<usize> {
     Ok(call.number("MaxItems", MAX_ITEMS)?.unwrap_or(DEFAULT_ITEMS) as usize)
 }
 
-/// The members of one page, which are given in order with their names, and the elements that end the result.
-/// A marker is the first name of a page.
+/// Selects the requested page from `members`, which must be sorted by name. Also returns the
+/// `IsTruncated` and `Marker` elements that end the result. A marker is the first name on a page.
 pub(super) fn cut<T>(
     call: &Call<'_>,
     members: impl Iterator<Item = (String, T)>,
@@ -72,7 +72,7 @@ pub(super) fn page(
     Ok(xml)
 }
 
-/// One page of all rows of a kind.
+/// Lists the requested page of the identities of one kind, as the XML list `name`.
 pub(super) async fn page_of_rows<T: RowValue>(
     call: &Call<'_>,
     (kind, name): (IdentityKind, &str),
@@ -83,7 +83,7 @@ pub(super) async fn page_of_rows<T: RowValue>(
     page(call, name, rows.iter().map(|(name, row)| (name.clone(), describe(name, row))))
 }
 
-/// As the names of elements begin.
+/// The prefix of XML element names for this kind of identity, such as `Group` in `GroupName`.
 pub(super) fn capitalized(kind: IdentityKind) -> &'static str {
     match kind {
         IdentityKind::Group => "Group",
@@ -92,7 +92,7 @@ pub(super) fn capitalized(kind: IdentityKind) -> &'static str {
     }
 }
 
-/// `Permissions` and `Status` are dulse's own.
+/// Builds the XML that describes a user. `Permissions` and `Status` are dulse extensions.
 pub(super) fn describe_user(name: &str, user: &Entity) -> Xml {
     let permissions = user.rights.as_ref().map(|rights| match &rights[..] {
         [] => "own buckets".to_owned(),

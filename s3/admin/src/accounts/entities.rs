@@ -107,7 +107,7 @@ pub(super) async fn perform_on_group(call: &Call<'_>, action: Action, name: &str
     }
 }
 
-/// `Status` is dulse's own.
+/// Builds the XML that describes a group. `Status` is a dulse extension.
 pub(super) fn describe_group(name: &str, group: &Entity) -> Xml {
     let mut xml = Xml::default();
     xml.text("Path", "/")

@@ -1,4 +1,5 @@
-//! Authorizes an IAM operation, and passes it to the code for its subject. Each returns its result's XML.
+//! Authorizes an IAM operation, and dispatches it by the kind of identity that it acts on. Each
+//! handler returns the XML of its result.
 
 use dulse_s3_gateway::api::{errors::S3Result, response::xml::Xml};
 use dulse_s3_store::{
@@ -40,7 +41,7 @@ pub(super) async fn perform(call: &Call<'_>, action: Action) -> S3Result<Xml> {
     result
 }
 
-/// The name of what the operation acts on.
+/// The name of the identity that the operation acts on, or `*` for a listing of identities.
 fn subject<'a>(call: &'a Call<'_>, action: Action, kind: IdentityKind) -> S3Result<&'a str> {
     use Action::{CreateAccessKey, DeleteAccessKey, GetUser, ListAccessKeys, UpdateAccessKey};
     match (action, kind) {
@@ -61,7 +62,8 @@ fn subject<'a>(call: &'a Call<'_>, action: Action, kind: IdentityKind) -> S3Resu
     }
 }
 
-/// `iam:GetUser` includes a user's groups, tags and attachments, as in `mc admin user info`.
+/// Requires permission for `action`. `iam:GetUser` also allows listing a user's groups, tags and
+/// attached policies, which `mc admin user info` shows too.
 fn authorize(call: &Call<'_>, action: Action, resource: Resource<'_>) -> S3Result<()> {
     let describes_user = matches!(
         action,

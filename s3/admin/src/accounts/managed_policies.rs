@@ -21,10 +21,11 @@ use super::{
     tags,
 };
 
-/// There are no permissions boundaries.
+/// The values of `PolicyUsageFilter`. dulse has no permissions boundaries, so the second value
+/// matches nothing.
 const USAGES: [&str; 2] = ["PermissionsPolicy", "PermissionsBoundary"];
 
-/// As on AWS, the built-in ones belong to the account `aws`.
+/// The ARN of a managed policy. As on AWS, built-in policies belong to the account `aws`.
 pub(super) fn policy_arn(name: &str) -> String {
     match built_in_policies::find(name) {
         Some(_) => format!("arn:aws:iam::aws:policy/{name}"),
@@ -139,7 +140,7 @@ fn policy_element(name: &str, policy: &ManagedPolicy, holders: &[Holder]) -> Xml
     wrapped("Policy", describe(name, policy, holders).append(&tags::element(&policy.tags)))
 }
 
-/// `Dialect` is dulse's own.
+/// Builds the XML that describes a managed policy. `Dialect` is a dulse extension.
 fn describe(name: &str, policy: &ManagedPolicy, holders: &[Holder]) -> Xml {
     let mut xml = Xml::default();
     xml.text("PolicyName", name)

@@ -3,10 +3,11 @@
 use super::{absent, call::Names};
 
 pub(super) const PROVIDER: &str = "OpenIDConnectProviderArn";
-/// These parameters come as `NAME.member.1` and so on.
+/// The parameters that are lists, which clients send as `NAME.member.1` and so on.
 const LISTS: Names = &["ClientIDList", "TagKeys", "Tags", "ThumbprintList"];
 
-/// They need no signature. `ListSignInProviders` is dulse's own.
+/// The operations that need no signature, with their parameters. `ListSignInProviders` is a dulse
+/// extension.
 pub(super) const UNSIGNED: &[(&str, Names)] = &[
     (
         "AssumeRoleWithWebIdentity",

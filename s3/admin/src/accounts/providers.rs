@@ -44,7 +44,7 @@ pub(super) async fn perform(call: &Call<'_>, action: Action, name: &str) -> S3Re
         }
         Action::GetOpenIDConnectProvider => {
             let provider: Provider = registry::require(store, KIND, name).await?;
-            // AWS omits the only scheme that it accepts.
+            // AWS returns the URL without `https://`, the only scheme that it accepts.
             xml.text("Url", provider.url.strip_prefix("https://").unwrap_or(&provider.url))
                 .append(&list("ClientIDList", provider.audiences.iter().map(|it| plain(it))))
                 .append(&list("ThumbprintList", provider.thumbprints.iter().map(|it| plain(it))))
@@ -69,7 +69,8 @@ pub(super) async fn perform(call: &Call<'_>, action: Action, name: &str) -> S3Re
     Ok(xml)
 }
 
-/// What the console needs before anyone has signed in. A browser shows all of it during a sign-in.
+/// Lists the providers that the console can sign in with. The list needs no authentication, because
+/// a browser reveals all of it during a sign-in anyway.
 pub(super) async fn list_for_sign_in(call: &Call<'_>) -> S3Result<Xml> {
     let providers = registry::all::<Provider>(call.store(), KIND).await?;
     let members = providers.iter().filter_map(|(_, provider)| {

@@ -65,7 +65,7 @@ async fn change<'a>(call: &'a Call<'_>, trust: Option<&'a str>) -> S3Result<Role
     Ok(RoleChange { trust, max_session_secs, description: call.optional("Description") })
 }
 
-/// `Notice` is dulse's own.
+/// Builds the XML that describes a role. `Notice` is a dulse extension.
 fn describe(name: &str, role: &Entity) -> Xml {
     let mut xml = Xml::default();
     xml.text("Path", "/")

@@ -39,10 +39,12 @@ use super::{
     providers, sts,
 };
 
-/// The longest policy, percent-encoded, with the other parameters.
+/// The maximum size of a request body. It fits the longest policy, percent-encoded, and the other
+/// parameters.
 const MAX_BODY_BYTES: usize = 64 << 10;
 
-/// Whether any web page may read the response of this operation. It needs no credential that a browser adds.
+/// Whether CORS lets any web page read this operation's response. That is safe for unsigned
+/// operations, which use no credential that a browser adds by itself.
 pub(crate) fn is_open_to_pages(operation: &str) -> bool {
     UNSIGNED.iter().any(|(name, _)| *name == operation)
 }
@@ -103,7 +105,8 @@ async fn administer(call: &Call<'_>, operation: &str) -> S3Result<Xml> {
     }
 }
 
-/// Reads the body, and makes the signature cover it: these clients sign its hash, but need not send that.
+/// Reads the body and puts its hash into `head`, so that the signature check covers it. IAM and
+/// admin clients sign the body's hash, but may omit the header for it.
 pub(crate) async fn read_signed_body(head: &mut Head, body: &RequestBody) -> S3Result<Vec<u8>> {
     in_time(read_body(head, body)).await
 }

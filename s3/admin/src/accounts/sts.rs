@@ -1,6 +1,7 @@
-//! The STS operations.
+//! The STS operations, which issue temporary credentials.
 //!
-//! As in MinIO, AssumeRole needs no role: if `RoleArn` names none, the session has its caller's permissions.
+//! As in MinIO, AssumeRole needs no role: if `RoleArn` names none, the session has its caller's
+//! permissions.
 
 use std::sync::Arc;
 
@@ -43,7 +44,8 @@ use dulse_s3_store::{
 use super::call::{Call, invalid};
 
 const DEFAULT_DURATION_SECS: u64 = 3_600;
-/// Without a role. As long as a presigned URL can last.
+/// The maximum duration of a session without a role. It equals the maximum lifetime of a presigned
+/// URL.
 const MAX_DURATION_SECS: u64 = 7 * 86_400;
 const DEFAULT_SESSION_NAME: &str = "session";
 
@@ -81,14 +83,16 @@ pub(super) async fn assume_role(call: &Call<'_>) -> S3Result<Xml> {
     Ok(result(&session, &token))
 }
 
-/// Older gateways would refuse a token that has it.
+/// The id that binds a session token to its parent key. None while the cluster may have older
+/// gateways, which would refuse a token with this field.
 async fn parent_id(call: &Call<'_>, parent: &Credential) -> Result<Option<ParentId>> {
     let is_understood =
         parent.user.generation > 0 || has_bound_principals(call.store().catalog()).await?;
     Ok(is_understood.then(|| ParentId::of(parent)))
 }
 
-/// Such a session gains nothing, so every key may ask for one unless a policy denies it.
+/// Issues a session with the caller's own permissions. Such a session grants nothing new, so every
+/// key may request one unless a policy denies it.
 async fn assume_own_permissions(call: &Call<'_>, parent: &Credential) -> S3Result<Xml> {
     call.require_unless_unmentioned(Action::AssumeRole, Resource::user(call.caller()))?;
     let expires_ms = expires_ms(call, MAX_DURATION_SECS)?;
@@ -163,8 +167,9 @@ pub(super) async fn assume_role_with_web_identity(
     Ok(xml)
 }
 
-/// The name that was asked for, and the role with its own name. AWS's SDKs insist on a `RoleArn`, so for a provider
-/// with a policy claim, a placeholder counts as none.
+/// Finds the role for a web identity, and returns the requested name, the role's stored name and
+/// the role. AWS's SDKs always send a `RoleArn`, so a placeholder there selects the role of the
+/// provider's policy claim, if it has one.
 async fn role_for<'a>(
     call: &'a Call<'_>,
     identity: &'a WebIdentity,
@@ -184,7 +189,9 @@ async fn role_for<'a>(
     }
 }
 
-/// MinIO tests a claim that a session here does not keep, such as an unverified address. A Deny must not lapse for that.
+/// Returns a reason to refuse the sign-in if a selected policy tests a claim that the session does
+/// not keep, such as an unverified email address. MinIO would test that claim, so a Deny could
+/// otherwise stop applying.
 async fn untestable_claim(
     call: &Call<'_>,
     identity: &WebIdentity,
@@ -203,13 +210,14 @@ async fn untestable_claim(
     Ok(None)
 }
 
-/// Of the identity token.
+/// When the identity token expires, in milliseconds since 1970.
 fn expiry_ms(identity: &WebIdentity) -> u64 {
     let secs = identity.token.values("exp").find_map(|text| text.parse::<f64>().ok());
     (secs.unwrap_or_default() as u64).saturating_mul(1_000)
 }
 
-/// On MinIO, the policies that a token names can deny the sign-in itself.
+/// Whether the session's own policies deny the sign-in. On MinIO, the policies that a token names
+/// can do that.
 fn is_denied(call: &Call<'_>, role: &str, session: &Arc<Credential>) -> bool {
     let principal = Principal::Signed(session.clone());
     let resource = Resource::identity(Role, role);
@@ -217,7 +225,8 @@ fn is_denied(call: &Call<'_>, role: &str, session: &Arc<Credential>) -> bool {
     matches!(decision, Decision::Denied(..) | Decision::Aborted(_))
 }
 
-/// Only the log has the cause, so that a token's holder learns nothing about the roles.
+/// Logs why a role cannot be assumed, and returns an AccessDenied without that cause, so that a
+/// token's holder learns nothing about the roles.
 fn refusal(name: &str, identity: &WebIdentity, cause: &str) -> S3Error {
     let WebIdentity { provider, token, .. } = identity;
     let caller = format!("the subject {:?} of {}", token.subject, provider.url);
@@ -229,7 +238,7 @@ fn refusal(name: &str, identity: &WebIdentity, cause: &str) -> S3Error {
     )
 }
 
-/// What the request asks of a role's session.
+/// Builds the claims of a role session from the request's session name, duration and policy.
 async fn claims(call: &Call<'_>, name: &str, role: &Entity) -> S3Result<RoleClaims> {
     let session_name = call.optional("RoleSessionName").unwrap_or(DEFAULT_SESSION_NAME);
     check_name(Role, session_name).map_err(|_| {
@@ -278,7 +287,7 @@ fn result(session: &Credential, token: &str) -> Xml {
     xml
 }
 
-/// The ARN and the user id of a role's session.
+/// The ARN and the user id of a role session. None for any other credential.
 fn as_role(credential: &Credential) -> Option<(String, &str)> {
     let session = credential.session.as_ref()?.role.as_ref()?;
     let (_, role) = split_principal(&credential.user.name);

@@ -55,7 +55,8 @@ pub(super) async fn perform(
     Ok(Xml::default())
 }
 
-/// The tags of what is being created. They need `action` too, because some are settings.
+/// Reads the tags of a request that creates an identity. Any tag also requires permission for the
+/// tagging `action`, because some tags are settings.
 pub(super) fn of_new(
     call: &Call<'_>,
     action: Action,
@@ -69,7 +70,7 @@ pub(super) fn of_new(
     Ok(tags)
 }
 
-/// Nothing if there are none.
+/// Builds the `Tags` element, or empty XML if there are no tags.
 pub(super) fn element(tags: &Tags) -> Xml {
     if tags.is_empty() { Xml::default() } else { list("Tags", tags.iter().map(member)) }
 }

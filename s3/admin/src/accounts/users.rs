@@ -88,7 +88,7 @@ async fn list_keys(call: &Call<'_>, user: &str) -> S3Result<Xml> {
     page(call, "AccessKeyMetadata", described)
 }
 
-/// `Expiration` is dulse's own.
+/// Builds the XML that describes an access key. `Expiration` is a dulse extension.
 fn describe_key(user: &str, id: &str, key: &AccessKey) -> Xml {
     let mut xml = Xml::default();
     xml.text("UserName", user)

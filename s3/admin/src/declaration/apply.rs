@@ -36,7 +36,8 @@ enum Entry<'a> {
 }
 
 impl<'a> Entry<'a> {
-    /// Each comes after what it can refer to.
+    /// The declaration's entries in dependency order: each comes after the entries that it can
+    /// refer to.
     fn all(declaration: &'a Declaration) -> Vec<Self> {
         let Declaration { policies, groups, users, roles, providers, buckets, .. } = declaration;
         let entries = policies.iter().map(Self::Policy).chain(groups.iter().map(Self::Group));
@@ -49,7 +50,7 @@ impl<'a> Entry<'a> {
             .collect()
     }
 
-    /// Its kind and its name.
+    /// The entry's kind, such as `bucket`, and its name.
     fn subject(self) -> (&'static str, &'a str) {
         match self {
             Self::Policy(it) => ("policy", &it.name),
@@ -109,7 +110,8 @@ impl<'a> Entry<'a> {
     }
 }
 
-/// Calls `report` with one line for each entry. In a dry run, old and new values follow it on further lines.
+/// Validates the whole declaration, applies each entry, and calls `report` with one line for each.
+/// A dry run changes nothing, and adds the old and new values on further lines.
 pub(crate) async fn apply(
     store: &Store,
     declaration: &Declaration,
@@ -154,12 +156,14 @@ pub(crate) async fn apply(
     Ok(())
 }
 
-/// For a gateway.
+/// Applies a declaration and logs the line for each entry. Gateways use this instead of printing
+/// the lines.
 pub(crate) async fn apply_and_log(store: &Store, declaration: &Declaration) -> Result<(), Problem> {
     apply(store, declaration, false, &mut |line| tracing::info!("S3: {line}")).await
 }
 
-/// Users and access keys share one namespace, except that a key may have the name of its own user.
+/// Fails if a name is declared twice. Users and access keys share one namespace, except that a key
+/// may have the name of its own user.
 fn refuse_duplicates(declaration: &Declaration, entries: &[Entry<'_>]) -> Result<(), Problem> {
     const USER: &str = "user or access key";
     let mut names: Vec<_> =

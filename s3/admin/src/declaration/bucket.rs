@@ -1,4 +1,4 @@
-//! Compares one bucket with its declaration, and applies that.
+//! Compares a bucket with its declaration, and applies the differences.
 
 mod website;
 
@@ -25,7 +25,8 @@ use super::{
     rules::{CORS, LIFECYCLE},
 };
 
-/// Whether it only has to exist, which every feature level allows.
+/// Whether the bucket is declared without any settings. Every feature level supports such a
+/// declaration.
 pub(super) fn is_bare(declared: &DeclaredBucket) -> bool {
     matches!(
         declared,
@@ -43,7 +44,8 @@ pub(super) fn is_bare(declared: &DeclaredBucket) -> bool {
     )
 }
 
-/// Returns what would change, and the access that the bucket grants without a declaration.
+/// Returns the changes that applying the declaration would make, and the bucket's undeclared
+/// settings, which are kept.
 pub(super) async fn plan(
     store: &Store,
     identities: &Identities,
@@ -59,7 +61,7 @@ pub(super) async fn plan(
     if let Some(text) = policy_of(declared) {
         let (parsed, row) = admission::for_bucket(store, text, &declared.name).await?;
         wanted_policy = Some(row);
-        // As on AWS, a block that was set later refuses only new policies.
+        // As on AWS, a public access block refuses only new policies, not the one already stored.
         if wanted_policy != policy {
             admission::check_public_access_block(&parsed, &stored)?;
         }
@@ -146,7 +148,9 @@ pub(super) async fn apply(
     }
 }
 
-/// For a gateway's start, which the state of one bucket must not end: its owner can enable object lock or replication.
+/// Removes from `declared` the settings that the bucket's current state rules out, and logs them.
+/// One bucket must not fail a gateway's start, and its owner may have enabled object lock or
+/// replication.
 pub(crate) async fn adapt_to_start(
     store: &Store,
     declared: &mut DeclaredBucket,
@@ -186,7 +190,7 @@ fn set_versioning_and_lock(bucket: &mut Bucket, declared: &DeclaredBucket) -> Re
     }
 }
 
-/// The bucket with its declared settings, other than its policy.
+/// Returns `stored` with the declared settings applied, except for the policy.
 pub(super) fn wanted(store: &Store, stored: &Bucket, declared: &DeclaredBucket) -> Result<Bucket> {
     let mut wanted = Bucket { quota: quota_of(declared, stored.quota), ..stored.clone() };
     set_versioning_and_lock(&mut wanted, declared)?;

@@ -1,4 +1,4 @@
-//! The declared state. A setting that is `None` is left as it is.
+//! The types that describe the declared state. A setting that is `None` keeps its stored value.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,7 +13,7 @@ use dulse_s3_store::metadata::{
 #[derive(Clone, Default)]
 #[non_exhaustive]
 pub struct Declaration {
-    /// They are applied after the users, whom their policies may name.
+    /// The buckets. They are applied after the users, because bucket policies may name users.
     pub buckets: Vec<DeclaredBucket>,
     /// The users.
     pub users: Vec<DeclaredUser>,
@@ -27,7 +27,7 @@ pub struct Declaration {
     pub providers: Vec<DeclaredProvider>,
     /// The targets of events and of replication.
     pub targets: Vec<DeclaredTarget>,
-    /// The access key that the gateways are started with, if any. It owns new buckets.
+    /// The root key that the gateways are started with, if any. It owns newly created buckets.
     pub root_key: Option<Keys>,
 }
 
@@ -35,40 +35,45 @@ pub struct Declaration {
 #[derive(Clone, Default)]
 #[non_exhaustive]
 pub struct DeclaredBucket {
-    /// Its name.
+    /// The bucket's name.
     pub name: String,
-    /// False suspends versioning, if it was ever enabled.
+    /// Whether versioning is enabled. False suspends versioning, if it was ever enabled.
     pub versioning: Option<bool>,
-    /// Object lock implies versioning, and cannot be disabled.
+    /// Whether object lock is enabled. Object lock implies versioning, and cannot be disabled
+    /// again.
     pub object_lock: Option<bool>,
-    /// Without a size, it removes that limit. Without a number of versions, it keeps the stored one.
+    /// The bucket's quota. A quota without a size removes the size limit. One without a number of
+    /// versions keeps the stored version limit.
     pub quota: Option<Quota>,
-    /// In AWS's JSON. An empty text removes the policy.
+    /// The bucket policy, in AWS's JSON. An empty string removes the policy.
     pub policy: Option<String>,
-    /// Sets or removes the quota's limit on versions, and leaves its size alone.
+    /// The quota's limit on the number of versions. `Some(None)` removes it. The size limit is not
+    /// affected.
     pub quota_versions: Option<Option<u64>>,
-    /// All of its CORS rules, in the JSON of AWS's command line. An empty text or list removes them.
+    /// All of the bucket's CORS rules, in the AWS CLI's JSON. An empty string or list removes them.
     pub cors: Option<String>,
-    /// All of its lifecycle rules, likewise.
+    /// All of the bucket's lifecycle rules, in the AWS CLI's JSON. An empty string or list removes
+    /// them.
     pub lifecycle: Option<String>,
-    /// The website configuration, in the JSON of AWS's command line. An empty text removes it.
+    /// The website configuration, in the AWS CLI's JSON. An empty string removes it.
     pub website: Option<String>,
 }
 
-/// A target. It replaces all settings of an existing one, which keeps its queue, its subscriptions and a pause.
+/// A target for events or replication. The declaration replaces all settings of an existing target,
+/// which keeps its queue, its subscriptions and its paused state.
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct DeclaredTarget {
-    /// Its name.
+    /// The target's name.
     pub name: String,
-    /// Where it is, and who may use it.
+    /// The target's endpoint, limits and permitted users.
     pub settings: TargetSettings,
-    /// Its token, password or secret key.
+    /// The token, password or secret key with which gateways authenticate to the target.
     pub token: Option<String>,
 }
 
 impl DeclaredTarget {
-    /// One without a token.
+    /// Declares a target without a token.
     pub fn new(name: String, settings: TargetSettings) -> Self {
         Self { name, settings, token: None }
     }
@@ -78,17 +83,17 @@ impl DeclaredTarget {
 #[derive(Clone, Default)]
 #[non_exhaustive]
 pub struct DeclaredUser {
-    /// Its name.
+    /// The user's name.
     pub name: String,
-    /// One of its access keys.
+    /// An access key that the user must have. The user's other keys are kept.
     pub key: Option<Keys>,
-    /// All of its built-in permissions, by bucket.
+    /// All of the user's built-in permissions, by bucket.
     pub permissions: Option<BTreeMap<String, Permission>>,
-    /// All of its inline policies, by name.
+    /// All of the user's inline policies, by name.
     pub policies: Option<BTreeMap<String, String>>,
-    /// The names of all of its managed policies.
+    /// The names of all managed policies that are attached to the user.
     pub managed_policies: Option<BTreeSet<String>>,
-    /// The names of all of its groups.
+    /// The names of all of the user's groups.
     pub groups: Option<BTreeSet<String>>,
 }
 
@@ -96,21 +101,21 @@ pub struct DeclaredUser {
 #[derive(Clone, Default)]
 #[non_exhaustive]
 pub struct DeclaredPolicy {
-    /// Its name.
+    /// The policy's name.
     pub name: String,
-    /// In AWS's JSON.
+    /// The policy document, in AWS's JSON.
     pub document: String,
 }
 
-/// A group and its policies. Its members declare themselves.
+/// A group and its policies. Membership is declared on the users.
 #[derive(Clone, Default)]
 #[non_exhaustive]
 pub struct DeclaredGroup {
-    /// Its name.
+    /// The group's name.
     pub name: String,
-    /// All of its inline policies, by name.
+    /// All of the group's inline policies, by name.
     pub policies: Option<BTreeMap<String, String>>,
-    /// The names of all of its managed policies.
+    /// The names of all managed policies that are attached to the group.
     pub managed_policies: Option<BTreeSet<String>>,
 }
 
@@ -118,40 +123,44 @@ pub struct DeclaredGroup {
 #[derive(Clone, Default)]
 #[non_exhaustive]
 pub struct DeclaredRole {
-    /// Its name.
+    /// The role's name.
     pub name: String,
-    /// The policy that says who may assume it. A new role needs one.
+    /// The trust policy, which says who may assume the role. Required for a new role.
     pub trust: Option<String>,
-    /// Its longest session, from 1 to 12 hours.
+    /// The maximum duration of the role's sessions, from 1 to 12 hours.
     pub max_session: Option<Duration>,
-    /// The claim of an identity token that lists its groups. An empty text removes it.
+    /// The name of the identity token's claim that lists the subject's groups. An empty string
+    /// removes the setting.
     pub groups_claim: Option<String>,
-    /// All of the provider's groups that count, each with the group that its members' sessions join.
+    /// Maps the provider's groups to the local groups that their members' sessions join. Groups
+    /// that it does not list are ignored.
     pub group_mapping: Option<BTreeMap<String, String>>,
-    /// All of its inline policies, by name.
+    /// All of the role's inline policies, by name.
     pub policies: Option<BTreeMap<String, String>>,
-    /// The names of all of its managed policies.
+    /// The names of all managed policies that are attached to the role.
     pub managed_policies: Option<BTreeSet<String>>,
 }
 
-/// An OpenID Connect provider. An empty text removes a setting.
+/// An OpenID Connect provider. An empty string removes a setting.
 #[derive(Clone, Default)]
 #[non_exhaustive]
 pub struct DeclaredProvider {
-    /// The `iss` of its tokens.
+    /// The provider's issuer URL, which is the `iss` claim of its tokens.
     pub url: String,
-    /// All values of `aud` that are accepted.
+    /// All accepted values of a token's `aud` claim.
     pub audiences: Option<BTreeSet<String>>,
-    /// PEM certificates that verify it, in place of the operating system's.
+    /// The PEM certificates of the CAs that verify the provider, used instead of the operating
+    /// system's.
     pub certificates: Option<String>,
-    /// A JWK set that replaces fetching its keys.
+    /// A JWK set to use instead of fetching the provider's signing keys.
     pub keys: Option<String>,
-    /// The public client with which the console signs in.
+    /// The id of the public OAuth client with which the console signs in.
     pub console_client_id: Option<String>,
-    /// The role that the console then assumes.
+    /// The role that the console assumes after a sign-in.
     pub console_role: Option<String>,
-    /// The claim in which its tokens name managed policies.
+    /// The claim in which the provider's tokens name managed policies.
     pub policy_claim: Option<String>,
-    /// The role of those tokens' sessions. Its trust policy can only refuse them.
+    /// The role for sessions whose policies come from `policy_claim`. Its trust policy can only
+    /// deny such tokens.
     pub policy_role: Option<String>,
 }

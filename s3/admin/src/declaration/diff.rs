@@ -1,4 +1,5 @@
-//! The old and new values that a dry run shows for an existing entry. No secret is among them.
+//! Computes the old and new values that a dry run shows for an existing entry. They never include a
+//! secret.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +21,8 @@ use serde_json::Value;
 
 use super::{bucket, declared::DeclaredBucket};
 
-/// An entry's settings by name. One that is a list, such as of rules or statements, has a line for each item.
+/// An entry's settings by name, as lines of text for a diff. A list, such as of rules or
+/// statements, has one line for each item.
 #[derive(Default)]
 pub(super) struct Settings(BTreeMap<String, Vec<String>>);
 
@@ -48,7 +50,8 @@ impl Settings {
         self.0.entry(name.to_owned()).or_default().extend(statements.iter().map(Value::to_string));
     }
 
-    /// Certificates and key sets are too long to compare by eye.
+    /// Adds a short hash of `text` instead of the text, because certificates and key sets are too
+    /// long to compare by eye.
     fn add_digest(&mut self, name: &str, text: Option<&str>) {
         self.add(name, text.map(|text| format!("sha256:{:.16}", Sha256::of(text).hex())));
     }
@@ -128,7 +131,8 @@ impl Settings {
         Ok(settings)
     }
 
-    /// The items that `new` lacks, after a `-`, and those that it adds, after a `+`.
+    /// Returns a `-` line for each item that `new` lacks, and a `+` line for each item that it
+    /// adds.
     pub(super) fn diff(&self, new: &Self) -> Vec<String> {
         let mut lines = Vec::new();
         for name in self.0.keys().chain(new.0.keys()).collect::<BTreeSet<_>>() {
@@ -143,7 +147,7 @@ impl Settings {
     }
 }
 
-/// Like an inline table of TOML.
+/// Formats an XML element on one line, like a TOML inline table.
 fn inline(element: &Element) -> String {
     if element.children.is_empty() {
         return format!("{} = {:?}", element.name, element.text);
@@ -160,7 +164,8 @@ pub(super) async fn of_bucket(store: &Store, declared: &DeclaredBucket) -> Resul
     Ok(Settings::of_bucket(&stored, policy)?.diff(&wanted))
 }
 
-/// For a user, a group or a role, to which `set` applies its declaration.
+/// Returns the diff lines for a user, group or role. `set` applies the declaration to a copy of the
+/// stored entity.
 pub(super) async fn of_entity(
     store: &Store,
     kind: IdentityKind,

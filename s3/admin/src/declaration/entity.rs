@@ -1,4 +1,5 @@
-//! What the declarations of users, groups and roles share: their policies, and what they refer to.
+//! The settings that declared users, groups and roles share: inline policies, managed policies and
+//! groups.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +15,8 @@ use dulse_s3_store::{
 
 use super::declared::Declaration;
 
-/// What would change, and the access that stays although it is not declared.
+/// The changes that applying an entry would make, and the entry's undeclared settings, which are
+/// kept.
 pub(super) type Plan = (Vec<&'static str>, Vec<String>);
 
 pub(super) struct Access<'a> {

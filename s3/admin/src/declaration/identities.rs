@@ -1,4 +1,4 @@
-//! Compares one managed policy, group or role with its declaration, and applies that.
+//! Compares a managed policy, group or role with its declaration, and applies the differences.
 
 use dulse_s3_store::{
     auth::{
@@ -31,7 +31,8 @@ pub(super) fn creation() -> Plan {
     (vec!["create"], Vec::new())
 }
 
-/// An empty text removes the tag.
+/// Sets the tag `key` to the declared value. An empty string removes the tag, and None leaves it
+/// unchanged.
 pub(super) fn set_tag(tags: &mut Tags, key: &str, declared: Option<&String>) {
     match declared {
         Some(text) if text.is_empty() => _ = tags.remove(key),

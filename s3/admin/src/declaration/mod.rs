@@ -1,7 +1,7 @@
-//! Buckets, identities and targets as an operator declares them, and bringing the catalog to that state.
+//! Brings the catalog to the state that an operator declares for buckets, identities and targets.
 //!
-//! A whole declaration is checked before anything changes. Each entry is then applied on
-//! its own, so a run that was interrupted is completed by the next.
+//! A whole declaration is validated before anything changes. Each entry is then applied separately,
+//! so the next run completes an interrupted one.
 
 mod apply;
 mod bucket;

@@ -1,8 +1,10 @@
-//! Warns of declared CORS origins that no browser sends. S3 accepts them, so they are no error. Pure but for the log.
+//! Warns about declared CORS origins that no browser would send. S3 accepts such origins, so they
+//! are not errors.
 
 use serde_json::Value;
 
-/// `rules` are in the JSON of AWS's command line. Other code refuses them if they are invalid.
+/// Logs a warning for each origin in `rules`, in the AWS CLI's JSON, that can never match. Invalid
+/// rules are ignored here and rejected elsewhere.
 pub(super) fn warn_of_unmatchable(subject: &str, rules: &str) {
     let value: Value = serde_json::from_str(rules).unwrap_or_default();
     let rules = value.get("CORSRules").unwrap_or(&value).as_array().into_iter().flatten();
@@ -16,7 +18,8 @@ pub(super) fn warn_of_unmatchable(subject: &str, rules: &str) {
     }
 }
 
-/// The origin as a browser would send it, if that differs: in lowercase, with a scheme, and without a path or a default port.
+/// Returns `origin` as a browser would send it: in lowercase, with a scheme, and without a path or
+/// a default port. None if it already has that form.
 fn correction(origin: &str) -> Option<String> {
     let lowercase = origin.trim().to_ascii_lowercase();
     let (scheme, rest) = match lowercase.split_once("://") {

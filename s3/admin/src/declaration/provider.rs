@@ -1,4 +1,4 @@
-//! Compares one OpenID Connect provider with its declaration, and applies that.
+//! Compares an OpenID Connect provider with its declaration, and applies the differences.
 
 use dulse_s3_store::{
     auth::{
@@ -25,7 +25,8 @@ use super::{
 };
 
 impl DeclaredProvider {
-    /// `roles` may not exist yet.
+    /// Returns the declared policy claim, if any. Its role must be stored or be one of the declared
+    /// `roles`, which may not exist yet.
     async fn wanted_claim(
         &self,
         store: &Store,

@@ -1,5 +1,6 @@
-//! Turns CORS and lifecycle rules from the JSON of AWS's command line into S3's XML, which is then checked as a
-//! request's is. No member is dropped on the way: a lifecycle rule without its filter would delete too much.
+//! Converts CORS and lifecycle rules from the AWS CLI's JSON to S3's XML, which is then validated
+//! like the body of a request. The conversion drops no field, because a lifecycle rule without its
+//! filter would delete too much.
 
 use dulse_s3_gateway::api::{
     DefaultCors,
@@ -12,9 +13,11 @@ use dulse_s3_store::{
 };
 use serde_json::{Map, Value};
 
-/// Of each kind's XML, so that the bucket's row fits a commit.
+/// The maximum XML size of a bucket's CORS rules, and of its lifecycle rules, so that the bucket's
+/// row fits in one commit.
 const MAX_BYTES: usize = 40 << 10;
-/// In XML, each item is an element whose name lacks the final `s`.
+/// The JSON fields that are lists. In XML, each item becomes an element named without the final
+/// `s`.
 const LISTS: [&str; 7] = [
     "AllowedHeaders",
     "AllowedMethods",
@@ -26,11 +29,12 @@ const LISTS: [&str; 7] = [
 ];
 
 pub(super) struct RuleKind {
-    /// In messages.
+    /// The name of this kind of rule in error messages.
     label: &'static str,
     root: &'static str,
     rule: &'static str,
-    /// Whether a rule without an ID would get a random one, and so differ at each run.
+    /// Whether rules without an ID are numbered here. Otherwise they would get a random ID, and
+    /// differ on every run.
     needs_id: bool,
 }
 
@@ -62,7 +66,7 @@ impl RuleKind {
         Ok(())
     }
 
-    /// None if there are no rules.
+    /// Converts rules from JSON to an XML document. None if there are no rules.
     fn document(&self, json: &str) -> Result<Option<Element>, String> {
         if json.is_empty() {
             return Ok(None);
@@ -88,13 +92,14 @@ impl RuleKind {
     }
 }
 
-/// The rules that a gateway applies to the buckets without any.
+/// Parses the CORS rules that a gateway applies to buckets that have none of their own.
 pub fn default_cors(json: &str) -> Result<DefaultCors, String> {
     super::origins::warn_of_unmatchable("default-cors", json);
     CORS.document(json)?.map_or(Ok(DefaultCors::default()), admit_default_cors)
 }
 
-/// The JSON parser has limited the depth.
+/// Converts a JSON value to the XML element `name`. The JSON parser's depth limit bounds the
+/// recursion.
 pub(super) fn element(name: &str, value: &Value) -> Result<Element, String> {
     let members = match value {
         Value::Object(members) => members,

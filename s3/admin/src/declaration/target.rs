@@ -1,5 +1,5 @@
-//! Compares one target with its declaration, and applies that. An unchanged target is not written, because that would
-//! restart its sender and its scan.
+//! Compares a target with its declaration, and applies the differences. An unchanged target is not
+//! written, because that would restart its sender and its scan.
 
 use dulse_s3_gateway::workers::{
     events::transport::Transport, replication::remote_bucket::RemoteBucket,
@@ -32,7 +32,7 @@ const MAX_CERTIFICATES_BYTES: usize = 8 << 10;
 const MAX_BACKLOG: u64 = 100_000_000;
 
 impl DeclaredTarget {
-    /// What would declare a stored target as it is.
+    /// Builds the declaration that matches a stored target, including its decrypted token.
     pub(crate) fn of(store: &Store, name: &str, stored: &Target) -> Result<Self> {
         let token = stored.token.as_ref().map(|it| it.open(&store.keyring, Owner::Target(name)));
         Ok(Self {
@@ -87,7 +87,8 @@ pub(crate) async fn find_target(store: &Store, name: &str) -> Result<Option<Targ
     Ok(codec::get(store.catalog(), Table::Targets.key(name)).await?.map(|row| row.value))
 }
 
-/// Whether one of its users, or its source bucket, has been deleted since it was stored.
+/// Whether one of the target's users, or its source bucket, has been deleted since the target was
+/// stored.
 async fn has_outlived(
     store: &Store,
     identities: &Identities,
@@ -97,7 +98,8 @@ async fn has_outlived(
     if let Some((endpoint, link)) = target.settings.endpoint.s3().zip(target.link.as_ref()) {
         return match buckets::find(store, &endpoint.source_bucket).await {
             Err(Error::NoSuchBucket) => Ok(true),
-            // Another user may have taken the name.
+            // A recreated bucket counts only if the administrator owns it: another user may have
+            // taken the name.
             Ok(source) => Ok(source.created_ms != link.bucket_ms
                 && all.buckets.iter().any(|it| it.name == endpoint.source_bucket)
                 && source.owner == identities.administrator(store).await?),

@@ -1,4 +1,4 @@
-//! Compares one user with its declaration, and applies that.
+//! Compares a user with its declaration, and applies the differences.
 
 use std::ops::RangeInclusive;
 
@@ -27,7 +27,8 @@ use super::{
 };
 
 const SECRET_KEY_BYTES: RangeInclusive<usize> = 8..=128;
-/// With the policies, the user's row still fits a commit.
+/// The maximum number of a user's built-in permissions, so that the user's row, with its policies,
+/// fits in one commit.
 pub(crate) const MAX_PERMISSIONS: usize = 200;
 
 fn access(declared: &DeclaredUser) -> Access<'_> {
@@ -119,8 +120,9 @@ fn set_access(user: &mut Entity, declared: &DeclaredUser) -> Result<()> {
     Ok(())
 }
 
-/// Returns whether the key is new or has another secret. One that was deactivated or given an expiry date
-/// keeps that: a repeated run must not undo a revocation.
+/// Adds the declared key to `txn` if it is new or its secret differs, and returns whether it did.
+/// An existing key keeps its deactivation and expiry, because a repeated run must not undo a
+/// revocation.
 async fn stage_key(
     store: &Store,
     txn: &mut Transaction<'_>,

@@ -1,4 +1,5 @@
-//! The encrypted bodies of MinIO's admin API, whose password is the caller's secret key. Pure.
+//! Encrypts and decrypts the bodies of MinIO's admin API, with the caller's secret key as the
+//! password.
 //!
 //! A body is a salt, an algorithm, a nonce, and an encrypted [`Stream`].
 
@@ -16,7 +17,8 @@ const PBKDF2_ROUNDS: NonZeroU32 = NonZeroU32::MIN.saturating_add(8_191);
 const ARGON2_MEMORY_KIB: u32 = 64 << 10;
 const ARGON2_LANES: u32 = 4;
 
-/// None if it is malformed or fails authentication. It can take 64 MiB and a tenth of a second.
+/// Decrypts a body. None if it is malformed or fails authentication. Deriving the key can take 64
+/// MiB and a tenth of a second.
 pub(crate) fn open(password: &str, body: &[u8]) -> Option<Vec<u8>> {
     let (salt, rest) = body.split_first_chunk::<SALT_BYTES>()?;
     let (algorithm, rest) = rest.split_first()?;
@@ -25,7 +27,7 @@ pub(crate) fn open(password: &str, body: &[u8]) -> Option<Vec<u8>> {
     Stream::new(cipher, &derive(password, salt, *algorithm)?, *nonce)?.open(sealed)
 }
 
-/// With the algorithm that costs least.
+/// Encrypts a body with PBKDF2 and AES-256, the cheapest algorithm that the format allows.
 pub(crate) fn seal(password: &str, plaintext: &[u8]) -> Option<Vec<u8>> {
     let (salt, nonce): ([u8; SALT_BYTES], _) = rand::random();
     let sealed = Stream::new(Cipher::Aes256, &derive(password, &salt, PBKDF2_AES)?, nonce)?

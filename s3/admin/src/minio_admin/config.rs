@@ -23,7 +23,8 @@ use crate::declaration::{Declaration, DeclaredTarget, apply_and_log, find_target
 
 const ENV_FILE: &str = "MINIO_CONFIG_ENV_FILE";
 
-/// As on MinIO, the keys that it omits keep their values, except that `enable` is on.
+/// Handles `mc admin config set notify_webhook`. As on MinIO, omitted keys keep their values,
+/// except that `enable` defaults to on.
 pub(super) async fn set(request: &Request<'_>) -> S3Result<Reply> {
     request.call.require(Action::ManageCluster, Resource::cluster())?;
     let text =
@@ -58,7 +59,8 @@ pub(super) async fn set(request: &Request<'_>) -> S3Result<Reply> {
     Ok(Reply::Applied)
 }
 
-/// Every setting that `mc` can change is in effect already, so no process has to end.
+/// Handles `mc admin service restart` without restarting, because every setting that `mc` can
+/// change is already in effect.
 pub(super) async fn restart(request: &Request<'_>) -> S3Result<Reply> {
     request.call.require(Action::ManageCluster, Resource::cluster())?;
     if request.one("action")? != "restart" {
@@ -84,7 +86,8 @@ pub(super) async fn restart(request: &Request<'_>) -> S3Result<Reply> {
     })))
 }
 
-/// MinIO's restart reads this file again, which is how its operators change the root key.
+/// Whether the file in `MINIO_CONFIG_ENV_FILE` has changed since the gateway started. MinIO rereads
+/// that file on a restart, which is how its operators change the root key.
 async fn has_new_variables(gateway: &Gateway) -> bool {
     let Some(path) = env::var_os(ENV_FILE) else { return false };
     let clock = &gateway.store().clock;
@@ -98,7 +101,7 @@ fn invalid(cause: impl std::fmt::Display) -> S3Error {
     s3_error!(ValidationError, "invalid setting: {cause}")
 }
 
-/// The name and the settings in `notify_webhook[:NAME] SETTINGS`.
+/// Splits `notify_webhook[:NAME] SETTINGS` into the name and the settings.
 fn split_line(line: &str) -> S3Result<(&str, &str)> {
     if line.contains('\n') {
         return Err(invalid("send one line at a time"));
@@ -113,7 +116,8 @@ fn split_line(line: &str) -> S3Result<(&str, &str)> {
     }
 }
 
-/// A shell has usually removed the quotes, so a value goes on until a word that begins like `some_key=`.
+/// Splits `settings` into keys and values. A shell has usually removed the quotes, so a value
+/// extends to the next word that begins like `some_key=`.
 fn pairs(settings: &str) -> Result<Vec<(&str, String)>, &'static str> {
     let mut pairs: Vec<(&str, String)> = Vec::new();
     for word in settings.split_whitespace() {
@@ -132,7 +136,7 @@ fn pairs(settings: &str) -> Result<Vec<(&str, String)>, &'static str> {
     Ok(pairs)
 }
 
-/// None while a quote is open.
+/// Strips the quotes around `value`, if it has any. None if the closing quote is missing.
 fn unquoted(value: &str) -> Option<&str> {
     match value.split_at_checked(1) {
         Some((quote @ ("\"" | "'"), rest)) => rest.strip_suffix(quote),

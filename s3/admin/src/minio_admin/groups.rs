@@ -26,14 +26,16 @@ use super::{
 struct Update {
     group: String,
     members: Option<Vec<String>>,
-    /// Clients send it empty.
+    /// The group's status, which clients leave empty. Any value other than empty or `enabled` is
+    /// refused.
     #[serde(default)]
     group_status: String,
     #[serde(default)]
     is_remove: bool,
 }
 
-/// Adding members creates the group, and removing none deletes it.
+/// Adds or removes group members. Adding creates a missing group, and a removal with no members
+/// deletes the group.
 pub(super) async fn update(request: &Request<'_>) -> S3Result<Reply> {
     let Update { group, members, group_status, is_remove } = parse(&request.body)?;
     let store = request.store();
@@ -61,7 +63,7 @@ pub(super) async fn update(request: &Request<'_>) -> S3Result<Reply> {
         Group,
         &group,
     )?;
-    // Each member takes a commit, so all are checked before the first.
+    // Each member needs its own commit, so validate all of them before the first.
     for member in &members {
         let mut user = request.call.entity(User, member).await.map_err(missing_as(USER))?;
         user.groups.extend((!is_remove).then(|| group.clone()));

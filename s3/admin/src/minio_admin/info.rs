@@ -21,7 +21,7 @@ pub(super) async fn server(request: &Request<'_>) -> S3Result<Reply> {
         "version": format!("dulse {}", version::current()),
     });
     let mut info = json!({"mode": "online", "servers": [server]});
-    // `mc` would print a total that is unknown as 0.
+    // Omit unknown totals, which `mc` would print as 0.
     let total =
         |field: fn(&BucketUsage) -> Option<u64>| buckets.iter().map(field).sum::<Option<u64>>();
     if let Some((objects, bytes)) = total(|it| it.objects).zip(total(|it| it.bytes)) {

@@ -1,4 +1,4 @@
-//! `mc admin accesskey`, and its former name `mc admin user svcacct`.
+//! The routes of `mc admin accesskey`, formerly named `mc admin user svcacct`.
 
 use dulse_s3_gateway::api::{
     errors::{S3Result, s3_error},
@@ -68,7 +68,8 @@ fn future_expiry(request: &Request<'_>, text: &str) -> Result<Option<u64>> {
 }
 
 pub(super) async fn add(request: &Request<'_>) -> S3Result<Reply> {
-    // Only the body names the user.
+    // Only the encrypted body names the user, so first check that the caller may create keys for
+    // anyone at all.
     let caller = request.call.caller();
     request.require_for_some(Action::CreateAccessKey, User)?;
     let new: NewKey = request.decrypted().await?;
@@ -81,7 +82,7 @@ pub(super) async fn add(request: &Request<'_>) -> S3Result<Reply> {
     if identities.is_configured(&access_key) {
         return Err(registry::invalid(format!("the root key is named {access_key}")).into());
     }
-    // Such a key is an administrator's.
+    // A service account of the root key has an administrator's permissions.
     if identities.is_configured(holder) {
         request.require(Action::PutUserPolicy, User, holder)?;
         root_keys::record(request.store().catalog(), holder).await?;
@@ -104,7 +105,8 @@ pub(super) async fn add(request: &Request<'_>) -> S3Result<Reply> {
     Ok(Reply::Encrypted(json!({"credentials": credentials})))
 }
 
-/// The service account that the request names, if the caller may do this to its holder's keys.
+/// Finds the service account that the request names, and requires permission for `action` on the
+/// account's user.
 async fn named<'a>(request: &'a Request<'_>, action: Action) -> S3Result<(&'a str, AccessKey)> {
     let access_key = request.one("accessKey")?;
     let key = if access_key.len() <= MAX_NAME_BYTES {
@@ -135,7 +137,8 @@ pub(super) async fn update(request: &Request<'_>) -> S3Result<Reply> {
     let (access_key, key) = named(request, Action::UpdateAccessKey).await?;
     let holder = key.holder(access_key);
     let update = request.decrypted::<Update>().await?;
-    // These could give the caller a key that it did not have, or a wider or longer one.
+    // These changes could give the caller a new secret, or a key with more permissions or a longer
+    // life.
     if update.secret_key.is_some() || update.policy.is_some() || update.expiration.is_some() {
         request.require(Action::CreateAccessKey, User, holder)?;
         if key.root.is_some() {
@@ -174,7 +177,7 @@ pub(super) async fn delete(request: &Request<'_>) -> S3Result<Reply> {
 pub(super) async fn info(request: &Request<'_>) -> S3Result<Reply> {
     let (access_key, key) = named(request, Action::ListAccessKeys).await?;
     let mut info = describe(access_key, &key);
-    // Here `mc` would take the start of 1970 for a time.
+    // In this response `mc` would show 1970 as a real expiry time, so "never" must be null.
     info["expiration"] = key.expires_ms.map(format_time).into();
     info["policy"] = key.policy.unwrap_or_default().into();
     (info["userType"], info["userProvider"]) = ("Service Account".into(), "builtin".into());
@@ -191,7 +194,8 @@ pub(super) async fn list(request: &Request<'_>) -> S3Result<Reply> {
     Ok(Reply::Encrypted(json!({"accounts": service_accounts_of(request, user, &keys)?})))
 }
 
-/// Sessions have no rows, so none is ever listed.
+/// Lists the service accounts of several users. Temporary credentials are not stored, so they are
+/// never listed.
 pub(super) async fn list_in_bulk(request: &Request<'_>) -> S3Result<Reply> {
     let kind = request.one("listType")?;
     let store = request.store();
@@ -207,7 +211,7 @@ pub(super) async fn list_in_bulk(request: &Request<'_>) -> S3Result<Reply> {
     let caller = request.call.caller();
     let is_root = |name: &str| request.call.gateway.identities.is_configured(name);
     if lists_all {
-        // `mc` asks for the caller's own keys only after exactly this message.
+        // `mc` falls back to listing the caller's own keys only after exactly this message.
         request
             .require(Action::ListUsers, User, "*")
             .map_err(|_| s3_error!(AccessDenied, "Access Denied."))?;
@@ -253,7 +257,7 @@ fn describe(access_key: &str, key: &AccessKey) -> Value {
     })
 }
 
-/// The start of 1970 means never.
+/// Formats the key's expiry time. As in MinIO, the start of 1970 means that the key never expires.
 fn expiration(key: &AccessKey) -> String {
     format_time(key.expires_ms.unwrap_or_default())
 }

@@ -1,6 +1,8 @@
-//! The part of MinIO's admin API that `mc admin` uses for users, groups, policies, access keys, quotas and webhooks.
+//! The part of MinIO's admin API that `mc admin` uses for users, groups, policies, access keys,
+//! quotas and webhooks.
 //!
-//! It edits the same rows as IAM's API, and each route needs the action with the same effect.
+//! It edits the same rows as the IAM API, and each route requires the IAM action that has the same
+//! effect.
 
 pub(crate) mod cipher;
 mod config;

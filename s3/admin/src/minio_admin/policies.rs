@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 
 use super::request::{GROUP, Reply, Request, USER, missing_as};
 
-/// MinIO writes the names of policies as one text.
+/// Joins policy names with commas, which is how MinIO's API represents a list of policies.
 pub(super) fn join(names: &BTreeSet<String>) -> String {
     names.iter().map(String::as_str).collect::<Vec<_>>().join(",")
 }
@@ -29,7 +29,8 @@ pub(super) fn split(names: &str) -> BTreeSet<String> {
     names.split(',').map(str::trim).filter(|name| !name.is_empty()).map(str::to_owned).collect()
 }
 
-/// It replaces a policy of the same name.
+/// Handles `mc admin policy create`. It replaces a policy of the same name if the caller may create
+/// policy versions.
 pub(super) async fn add(request: &Request<'_>) -> S3Result<Reply> {
     let store = request.store();
     let name = request.one("name")?;
@@ -53,7 +54,8 @@ pub(super) async fn add(request: &Request<'_>) -> S3Result<Reply> {
     Ok(Reply::Empty)
 }
 
-/// Set-up scripts remove a policy without knowing whether it exists.
+/// Deletes a managed policy. A missing policy is not an error, because setup scripts remove
+/// policies without checking that they exist.
 pub(super) async fn remove(request: &Request<'_>) -> S3Result<Reply> {
     let name = request.one("name")?;
     request.require(Action::DeletePolicy, Policy, name)?;
@@ -116,7 +118,8 @@ async fn associate(
     [on_user, on_group]: [Action; 2],
     attaches: bool,
 ) -> S3Result<Reply> {
-    // Only the body names the holder.
+    // Only the encrypted body names the user or group, so first check that the caller may do this
+    // to anyone at all.
     request
         .require_for_some(on_user, User)
         .or_else(|_| request.require_for_some(on_group, Group))?;
@@ -147,7 +150,8 @@ async fn associate(
     ))
 }
 
-/// `mc` reports success for a policy that is not attached, although the import may have attached it under another name.
+/// Refuses to detach a built-in policy while its edited version, which an import renamed, stays
+/// attached. `mc` would otherwise report success, although the permissions remain.
 async fn refuse_former_names(
     request: &Request<'_>,
     (kind, name): (IdentityKind, &str),
@@ -167,7 +171,8 @@ async fn refuse_former_names(
     Ok(())
 }
 
-/// `mc admin policy set` of earlier clients, which replaces all attachments.
+/// Handles `mc admin policy set` from older clients, which replaces all of a user's or group's
+/// attached policies.
 pub(super) async fn set(request: &Request<'_>) -> S3Result<Reply> {
     let name = request.one("userOrGroup")?;
     let policies = split(request.one("policyName")?);
@@ -182,7 +187,8 @@ pub(super) async fn set(request: &Request<'_>) -> S3Result<Reply> {
     Ok(Reply::Empty)
 }
 
-/// Fails unless all of `named` exist.
+/// Applies `change` to the policies attached to a user or group. Fails unless every policy in
+/// `named` exists.
 async fn edit_attachments<T>(
     request: &Request<'_>,
     (kind, name): (IdentityKind, &str),
@@ -198,7 +204,8 @@ async fn edit_attachments<T>(
     edited.map_err(missing_as(if kind == User { USER } else { GROUP }))
 }
 
-/// `mc admin policy entities`. Without a filter, it lists every policy that is attached.
+/// Handles `mc admin policy entities`. Without a filter, it lists every attached policy with its
+/// users and groups.
 pub(super) async fn holders(request: &Request<'_>) -> S3Result<Reply> {
     request.require(Action::ListEntitiesForPolicy, Policy, "*")?;
     let users = request.all("user");

@@ -1,4 +1,5 @@
-//! `mc quota`. It knows only a size, so a limit on versions stays as it is.
+//! The routes of `mc quota`. That command knows only size limits, so a bucket's limit on versions
+//! is left unchanged.
 
 use dulse_s3_gateway::api::{
     check_bucket_name,
@@ -13,7 +14,7 @@ use serde_json::json;
 
 use super::request::{Reply, Request, parse};
 
-/// 0 means no limit.
+/// A bucket quota as `mc quota set` sends it. In each number, 0 means no limit.
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct Limits {
@@ -45,7 +46,7 @@ pub(super) async fn info(request: &Request<'_>) -> S3Result<Reply> {
     }))
 }
 
-/// The request's bucket, and its present quota.
+/// Authorizes a quota request, and returns the bucket's name and current quota.
 async fn authorized_quota<'a>(request: &'a Request<'_>) -> S3Result<(&'a str, Quota)> {
     let bucket = request.one("bucket")?.trim_end_matches('/');
     check_bucket_name(bucket).map_err(|cause| s3_error!(InvalidBucketName, "{cause}"))?;

@@ -16,13 +16,14 @@ use tokio::{sync::Semaphore, task::spawn_blocking};
 use super::cipher;
 use crate::accounts::Call;
 
-/// MinIO's error codes for what does not exist.
+/// MinIO's error code for a missing user. The next three constants are those for a group, a policy
+/// and a key.
 pub(super) const USER: &str = "XMinioAdminNoSuchUser";
 pub(super) const GROUP: &str = "XMinioAdminNoSuchGroup";
 pub(super) const POLICY: &str = "XMinioAdminNoSuchPolicy";
 pub(super) const KEY: &str = "XMinioAdminNoSuchAccessKey";
 
-/// Argon2 takes 64 MiB.
+/// Allows only one decryption at a time, because Argon2 takes 64 MiB.
 static DECRYPTION: Semaphore = Semaphore::const_new(1);
 
 pub(super) struct Request<'a> {
@@ -33,13 +34,14 @@ pub(super) struct Request<'a> {
 pub(super) enum Reply {
     Empty,
     NoContent,
-    /// Of a setting that needs no restart.
+    /// Tells `mc` that a setting is in effect without a restart.
     Applied,
     Json(Value),
     Encrypted(Value),
 }
 
-/// Users and groups have the first spelling, and keys also the second.
+/// Whether a user, group or key is enabled. Users and groups spell it `enabled` or `disabled`, and
+/// keys also `on` or `off`.
 #[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Status {
@@ -53,7 +55,7 @@ pub(super) fn status_word(is_disabled: bool) -> &'static str {
     if is_disabled { "disabled" } else { "enabled" }
 }
 
-/// Gives the error of something that does not exist MinIO's code for it.
+/// Returns an error converter that gives a "not found" error MinIO's error `code`.
 pub(super) fn missing_as(code: &'static str) -> impl Fn(Error) -> S3Error {
     move |error| match error {
         Error::Account(AccountFault::NotFound, _) => {
@@ -68,7 +70,7 @@ impl Request<'_> {
         self.call.store()
     }
 
-    /// The values of a parameter that may be repeated.
+    /// All values of a query parameter that may be repeated.
     pub(super) fn all(&self, parameter: &str) -> Vec<&str> {
         self.call
             .head
@@ -95,7 +97,8 @@ impl Request<'_> {
         self.call.require(action, Resource::identity(kind, name))
     }
 
-    /// Before a body is decrypted that names the subject: refuses a caller who may do this to nobody.
+    /// Refuses a caller who may not perform `action` on any identity at all. Call this before the
+    /// costly decryption of a body that names the identity.
     pub(super) fn require_for_some(&self, action: Action, kind: IdentityKind) -> S3Result<()> {
         let mut policies = self.call.principal.user().into_iter().flat_map(|user| &user.policies);
         if policies.any(|held| held.may_grant && held.policy.may_allow(action)) {
@@ -105,12 +108,13 @@ impl Request<'_> {
         }
     }
 
-    /// For what a command does besides its main action. That needs no Allow of its own, but a Deny applies.
+    /// Fails if a policy explicitly denies `action` on `user`. Use it for a command's side effect,
+    /// which needs no Allow of its own.
     pub(super) fn refuse_denied(&self, action: Action, user: &str) -> S3Result<()> {
         self.call.require_unless_unmentioned(action, Resource::user(user))
     }
 
-    /// For filters, which match nothing if they name no user.
+    /// Looks up a user by name. None if there is no such user.
     pub(super) async fn find_user(&self, name: &str) -> S3Result<Option<Entity>> {
         match self.call.entity(IdentityKind::User, name).await {
             Err(Error::Account(AccountFault::NotFound, _)) => Ok(None),
@@ -122,7 +126,8 @@ impl Request<'_> {
         self.call.principal.credential().map_or("", |credential| &credential.secret_key)
     }
 
-    /// It is expensive, so authorize the caller first.
+    /// Decrypts the body and parses it as JSON. Decryption is expensive, so authorize the caller
+    /// first.
     pub(super) async fn decrypted<T: DeserializeOwned>(&self) -> S3Result<T> {
         parse(&self.plaintext().await?)
     }
@@ -133,7 +138,7 @@ impl Request<'_> {
         let body = self.body.clone();
         let permit = DECRYPTION.acquire().await.map_err(Error::internal)?;
         let opening = spawn_blocking(move || {
-            // It goes on if the client leaves.
+            // The decryption continues if the client disconnects, so it keeps the permit.
             let _permit = permit;
             cipher::open(&password, &body)
         });
@@ -144,7 +149,8 @@ impl Request<'_> {
     }
 }
 
-/// The parser's own message may quote a secret, unless it is about the name of a member.
+/// Parses a JSON body. The error omits the parser's message, which may quote a secret, unless that
+/// message is about a field's name.
 pub(super) fn parse<T: DeserializeOwned>(json: &[u8]) -> S3Result<T> {
     serde_json::from_slice(json).map_err(|error| {
         let message = error.to_string();

@@ -12,11 +12,12 @@ use super::{
 pub(crate) struct Route {
     pub(crate) method: &'static str,
     pub(crate) path: &'static str,
-    /// In logs and metrics.
+    /// The operation's name in logs and metrics.
     pub(super) operation: &'static str,
-    /// The query parameters that it honours.
+    /// The query parameters that the route accepts.
     pub(crate) parameters: &'static [&'static str],
-    /// MinIO's error code if its subject does not exist.
+    /// MinIO's error code for when the user, group, policy or key that the route acts on does not
+    /// exist.
     pub(super) missing: &'static str,
     pub(super) handler: for<'a> fn(&'a Request<'a>) -> BoxFuture<'a, S3Result<Reply>>,
 }

@@ -1,4 +1,4 @@
-//! The path of a request of MinIO's admin API: read, authenticate, validate, handle, respond.
+//! The path of a request to MinIO's admin API: read, authenticate, validate, handle, respond.
 
 use std::collections::BTreeMap;
 
@@ -73,7 +73,8 @@ pub(crate) async fn serve(
     })
 }
 
-/// A code that the handler has given comes first.
+/// Adds MinIO's equivalent of the error's code. A MinIO code that the handler has already set takes
+/// precedence.
 fn with_minio_code(error: S3Error, route: &Route) -> S3Error {
     let code = match error.code() {
         ErrorCode::NoSuchEntity => route.missing,

@@ -1,4 +1,4 @@
-//! The routes of `mc admin user`, where a user and its key have one name.
+//! The routes of `mc admin user`. As in MinIO, a user's name is also its access key.
 
 use dulse_s3_gateway::api::errors::S3Result;
 use dulse_s3_store::{
@@ -31,7 +31,7 @@ struct NewUser {
     status: Status,
 }
 
-/// For an existing user, it replaces the secret key.
+/// Handles `mc admin user add`, which creates a user or replaces an existing user's secret key.
 pub(super) async fn add(request: &Request<'_>) -> S3Result<Reply> {
     let name = request.one("accessKey")?;
     request.require(Action::CreateUser, User, name)?;

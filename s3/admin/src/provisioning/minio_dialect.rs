@@ -1,4 +1,5 @@
-//! Gives a store that is created in MinIO's place MinIO's dialect, before anything else is stored in it.
+//! Sets MinIO's dialect on a new store that replaces a MinIO server, before anything else is stored
+//! in it.
 
 use std::time::Duration;
 
@@ -11,16 +12,18 @@ use dulse_s3_store::{
 
 use super::retry::{FEW_REFUSALS, persist};
 
-/// A single server finalizes its upgrade by itself, a moment after its start.
+/// How long to wait for the feature level that MinIO's dialect needs. A single server finalizes its
+/// upgrade by itself, shortly after it starts.
 const FINALIZE_LIMIT: Duration = Duration::from_secs(30);
 const FINALIZE_POLL: Duration = Duration::from_millis(100);
 
-/// Call it before the gateway's workers start.
+/// Asks that the store use MinIO's dialect if it is new. Call this before the gateway's workers
+/// start.
 pub fn request(gateway: &Gateway) {
     dialect::request_minio(gateway.store());
 }
 
-/// Waits until a new store has its record. An earlier store keeps its behaviour.
+/// Waits until a new store's dialect is recorded. An existing store keeps its dialect.
 pub async fn settle(gateway: &Gateway) -> Result<(), String> {
     let store = gateway.store();
     persist(FEW_REFUSALS, || async {
@@ -35,7 +38,8 @@ pub async fn settle(gateway: &Gateway) -> Result<(), String> {
     .await
 }
 
-/// For a store that has served nothing, even if an earlier release has created it.
+/// Switches the store to MinIO's dialect, even if an earlier release created it. Use it only on a
+/// store that has not served requests yet.
 pub async fn adopt(gateway: &Gateway) -> Result<(), String> {
     let catalog = gateway.store().catalog();
     let finalized = async {
@@ -48,7 +52,8 @@ pub async fn adopt(gateway: &Gateway) -> Result<(), String> {
     }
     persist(FEW_REFUSALS, || async {
         match dialect::set(gateway.store(), Dialect::Minio).await {
-            // Below its feature level, the import goes on by the rules with which it has begun.
+            // If the feature level is too low for the dialect, the import continues under the rules
+            // with which it began.
             Ok(()) | Err(Error::InvalidRequest(_)) => Ok(()),
             Err(error) => Err(error.into()),
         }

@@ -1,14 +1,16 @@
-//! Repeats a step of the start while its failure may pass.
+//! Retries a step of a gateway's start while its failure may be transient.
 
 use std::time::Duration;
 
 use dulse_catalog::Problem;
 
 const PAUSE: Duration = Duration::from_secs(1);
-/// A refusal may come from another gateway that creates the same entry. One that returns this often does not.
+/// How many identical conflicts in a row count as a permanent failure. Fewer may be caused by
+/// another gateway that creates the same entry.
 pub(super) const FEW_REFUSALS: usize = 3;
 
-/// It waits for an unavailable catalog without end, and fails once the same refusal has come `max_refusals` times.
+/// Retries `step` until it succeeds. An unavailable catalog is retried forever, and a conflict
+/// until it has repeated `max_refusals` times. Any other error fails at once.
 pub(super) async fn persist<F>(max_refusals: usize, step: impl Fn() -> F) -> Result<(), String>
 where
     F: Future<Output = Result<(), Problem>>,

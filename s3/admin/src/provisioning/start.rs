@@ -1,4 +1,4 @@
-//! The declarations of one gateway, and their order.
+//! The declarations that a gateway applies at its start, and the order in which it applies them.
 
 use std::collections::BTreeSet;
 
@@ -16,17 +16,20 @@ use super::{
 use crate::declaration::{self, Declaration, DeclaredBucket, adapt_to_start, apply_and_log};
 
 pub struct Provisioning {
-    /// That of `--s3-apply`. The start fails unless it can be applied.
+    /// The declaration from the `--s3-apply` file. The gateway fails to start if it cannot be
+    /// applied.
     pub file: Option<Declaration>,
-    /// What MinIO's variables declare. None unless the gateway runs in MinIO's place.
+    /// The declaration from MinIO's environment variables. None unless the gateway replaces a MinIO
+    /// server.
     pub variables: Option<Declaration>,
-    /// Those that only have to exist.
+    /// The names of buckets to create if they do not exist.
     pub buckets: BTreeSet<String>,
     pub root_key: Option<Keys>,
 }
 
 impl Provisioning {
-    /// Applies the variables and the file's event targets, which create no bucket and no user.
+    /// Applies only MinIO's variables and the file's event targets, which create no buckets or
+    /// users.
     pub async fn apply_targets(&mut self, gateway: &Gateway) -> Result<(), String> {
         let file = self.file.as_ref().map(|file| {
             let targets = file.targets.iter().filter(|it| it.settings.endpoint.s3().is_none());
@@ -56,7 +59,7 @@ impl Provisioning {
         let bucket = |name| DeclaredBucket { name, ..DeclaredBucket::default() };
         let buckets = self.buckets.into_iter().map(bucket).collect();
         let listed = Declaration { buckets, root_key: self.root_key, ..Declaration::default() };
-        // Their names are valid, so only something that passes can refuse them, such as a restore.
+        // The bucket names are valid, so any conflict is temporary, such as during a restore.
         persist(usize::MAX, || async {
             declaration::apply(store, &listed, false, &mut drop).await
         })

@@ -5,7 +5,8 @@ use dulse_s3_minio::ServerSetting;
 
 use crate::declaration::{Declaration, apply_and_log, find_target, minio_webhook};
 
-/// Returns false unless it is a webhook. As on MinIO, one that variables have declared takes precedence.
+/// Imports a stored MinIO setting as a webhook target, and returns false if the setting is not a
+/// webhook. As on MinIO, a webhook that environment variables declare takes precedence.
 pub async fn import_webhook(gateway: &Gateway, setting: &ServerSetting) -> Result<bool, String> {
     let Some(name) = minio_webhook::name_in(&setting.name) else { return Ok(false) };
     if find_target(gateway.store(), name).await.map_err(|error| error.to_string())?.is_none() {

@@ -1,7 +1,8 @@
-//! Applies what MinIO's variables declare. Unlike a file's entries, theirs end when they are no longer declared.
+//! Applies the providers, roles and targets that MinIO's environment variables declare. Unlike a
+//! file's entries, these are withdrawn once they are no longer declared.
 //!
-//! An entry is recorded before it is created, and until it is withdrawn, so no crash leaves one behind. Variables never
-//! change an entry that they have not created.
+//! The catalog records an entry before it is created and until it is withdrawn, so a crash leaves
+//! none untracked. Variables never change an entry that they did not create.
 
 use std::collections::BTreeSet;
 
@@ -28,7 +29,8 @@ use dulse_shared::wire::Code;
 use super::retry::{FEW_REFUSALS, persist};
 use crate::declaration::{Declaration, apply_and_log, find_target};
 
-/// As on MinIO, a webhook or a provider with invalid settings does not stop the server. It counts as undeclared.
+/// Applies what MinIO's variables declare, and withdraws what they no longer declare. As on MinIO,
+/// a webhook or provider with invalid settings does not stop the server: it counts as undeclared.
 pub(super) async fn follow(store: &Store, mut declared: Declaration) -> Result<(), String> {
     let alone = |target| Declaration { targets: vec![target], ..Declaration::default() };
     let mut parts: Vec<_> = declared.targets.drain(..).map(alone).collect();
@@ -51,7 +53,8 @@ pub(super) async fn follow(store: &Store, mut declared: Declaration) -> Result<(
     })
 }
 
-/// What a file declares no longer depends on variables.
+/// Stops tracking the entries that the `--s3-apply` file now declares, so that removing their
+/// variables does not withdraw them.
 pub(super) async fn release(store: &Store, in_file: &BTreeSet<Created>) -> Result<(), Problem> {
     let record = from_variables::read(store.catalog()).await?;
     for entry in record.created.intersection(in_file) {
@@ -65,7 +68,8 @@ pub(super) async fn release(store: &Store, in_file: &BTreeSet<Created>) -> Resul
     Ok(())
 }
 
-/// A file's entries take precedence, and leave the others in force.
+/// Removes from `declared` the entries that the `--s3-apply` file also declares, because the file
+/// takes precedence.
 pub(super) fn without(mut declared: Declaration, in_file: &BTreeSet<Created>) -> Declaration {
     for entry in entries(&declared).intersection(in_file) {
         let entry = describe(entry);
@@ -128,7 +132,8 @@ async fn apply(store: &Store, part: &Declaration) -> Result<(), Problem> {
     Ok(())
 }
 
-/// Variables cannot declare the console's sign-in, so an operator adds it. Its client must stay an audience.
+/// Returns `part` with each provider's stored console client added to its audiences. Variables
+/// cannot declare the console's sign-in, so an operator adds it, and it must keep working.
 async fn with_console_clients(store: &Store, part: &Declaration) -> Result<Declaration> {
     let [client_tag, _] = CONSOLE_TAGS;
     let mut part = part.clone();
@@ -140,7 +145,8 @@ async fn with_console_clients(store: &Store, part: &Declaration) -> Result<Decla
     Ok(part)
 }
 
-/// The pause of a restore stays.
+/// Resumes a target that was paused because its variables were missing. A target that a restore
+/// paused stays paused.
 async fn resume(store: &Store, name: &str) -> Result<()> {
     if find_target(store, name).await?.is_some_and(|it| it.paused_by == Some(Pause::Operator)) {
         targets::resume(store, name).await?;
@@ -165,7 +171,8 @@ async fn withdraw_others(store: &Store, applied: &BTreeSet<Created>) -> Result<(
                     match entities::delete(store, IdentityKind::Role, name, Dependents::Refuse)
                         .await
                     {
-                        // It admits nobody now, and an operator's Deny must still hold if the variables return.
+                        // Keep the role: it admits nobody now, and an operator's Deny on it must
+                        // still hold if the variables return.
                         Err(Error::Account(AccountFault::InUse, _)) => continue,
                         result => result?,
                     }
@@ -199,7 +206,8 @@ async fn is_role_of_provider(store: &Store, role: &str) -> Result<bool> {
     }))
 }
 
-/// For a target that is in use. A variable that is forgotten for one start must not cost its rules and events.
+/// Pauses an undeclared target that is still in use, instead of deleting it. Forgetting a variable
+/// for one start must not lose the target's rules and queued events.
 async fn pause(store: &Store, name: &str) -> Result<()> {
     if find_target(store, name).await?.is_some_and(|it| it.paused_by.is_none()) {
         from_variables::edit(store.catalog(), |record| _ = record.paused.insert(name.to_owned()))

@@ -1,4 +1,4 @@
-//! The ZIP archive of `mc admin cluster iam export`. Pure.
+//! Parses the ZIP archive that `mc admin cluster iam export` creates.
 
 use std::{collections::BTreeMap, io::Read};
 
@@ -7,10 +7,10 @@ use rawzip::{CompressionMethod, ZipArchive};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
 
-/// Of one file, uncompressed.
+/// The maximum uncompressed size of one file in the archive.
 const MAX_FILE_BYTES: u64 = 64 << 20;
 
-/// Each map is by name.
+/// The identities and policy attachments of a MinIO server, each keyed by name.
 #[derive(Default)]
 pub(super) struct Archive {
     pub(super) policies: BTreeMap<String, Value>,
@@ -47,14 +47,15 @@ pub(super) struct ServiceAccount {
     #[serde(default)]
     pub(super) description: String,
     pub(super) expiration: Option<String>,
-    /// Whether neither its own secret key nor the root key has signed it. An export omits those.
+    /// Whether the account's token is signed by neither its own secret key nor the root key.
+    /// MinIO's own export omits such accounts.
     #[serde(skip)]
     pub(super) is_unverified: bool,
 }
 
 #[derive(Deserialize)]
 pub(super) struct Mapping {
-    /// Names, separated by commas.
+    /// The names of the attached policies, separated by commas.
     pub(super) policy: String,
 }
 
@@ -71,7 +72,8 @@ impl Archive {
     }
 }
 
-/// The parser's own message may quote a secret.
+/// Parses the JSON file `name` in the archive. The error omits the parser's message, which may
+/// quote a secret.
 fn read<T: DeserializeOwned>(zip: &[u8], name: &str) -> Result<T, String> {
     let path = format!("iam-assets/{name}");
     let json = extract(zip, &path)

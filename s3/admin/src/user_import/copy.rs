@@ -1,4 +1,5 @@
-//! Creates what an archive has and the catalog lacks, and reports each identity.
+//! Creates the identities of a MinIO archive that the catalog lacks, and reports the outcome for
+//! each.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -36,10 +37,12 @@ use super::{
     reduction::{Reduced, may_deny, reduce, truncate},
 };
 
-/// Takes the name of a policy that cannot be copied. A token that names it would otherwise escape its restrictions.
+/// A deny-all policy that is stored in place of a policy that cannot be copied. Otherwise a token
+/// that names that policy would escape its restrictions.
 const PLACEHOLDER: &str = r#"{"Version":"2012-10-17","Statement":[{"Sid":"NotImported","Effect":"Deny","Action":"*","Resource":"*"}]}"#;
 
-/// Calls `report` with a line for each identity, and returns how many did not arrive as they are in the source.
+/// Imports MinIO's identities, calls `report` with a line for each, and returns how many could not
+/// be copied exactly.
 pub(crate) async fn import(
     store: &Store,
     source: &ImportSource,
@@ -66,7 +69,8 @@ async fn export(remote: &Remote) -> Result<Archive, String> {
     Archive::parse(&response.map_err(unavailable)?.bytes().await.map_err(unavailable)?)
 }
 
-/// `root` is the source's access key that the operator has named, or empty.
+/// Copies the archive's identities, and returns how many could not be copied exactly. `root` is the
+/// source's root access key as the operator gave it, or empty.
 async fn copy(
     store: &Store,
     archive: &Archive,
@@ -121,9 +125,11 @@ enum Outcome {
     Renamed(String),
     Unchanged,
     Updated,
-    /// With what it depends on.
+    /// The identity is disabled here, because the named policy or group, which may deny access, was
+    /// not copied.
     Disabled(String),
-    /// With its disabled group. That is no failure: it can do as little as before.
+    /// The user was created disabled, because it belongs to the named disabled group. This is not a
+    /// failure: MinIO denies such a user everything too.
     Suspended(String),
 }
 
@@ -133,7 +139,7 @@ struct Tally<'a> {
 }
 
 impl Tally<'_> {
-    /// Names where a policy may decide otherwise than on MinIO.
+    /// Reports the cases in which dulse may evaluate this policy differently from MinIO.
     fn add_differences(&mut self, kind: &str, name: &str, document: &Value) {
         let text = document.to_string();
         let Ok(policy) = Policy::in_dialect(&text, Dialect::Minio) else { return };
@@ -152,7 +158,8 @@ impl Tally<'_> {
         }
     }
 
-    /// Only a failure of the catalog ends the import. It must not disable anyone.
+    /// Reports the outcome of copying one identity, and counts it if it is incomplete. A catalog
+    /// failure is returned instead, which ends the import rather than disabling anyone.
     fn add(
         &mut self,
         kind: &str,
@@ -192,14 +199,17 @@ impl Tally<'_> {
 struct Copier<'a> {
     store: &'a Store,
     archive: &'a Archive,
-    /// For a user or group whose access differs here.
+    /// Whether to update or refuse an existing user or group whose access differs from the
+    /// source's.
     existing: Existing,
-    /// Those that are the same here, with their names here.
+    /// The policies that have an equivalent in the catalog, as a map from the source's name to the
+    /// local name.
     policies: BTreeMap<&'a str, String>,
     groups: BTreeSet<&'a str>,
-    /// Those that are no more powerful here, whose service accounts can be copied.
+    /// The users that exist in the catalog with no more access than in the source. Only their
+    /// service accounts are copied.
     users: BTreeSet<&'a str>,
-    /// What the identity that was copied last lacks here.
+    /// What was left out of the identity that was copied last, for the report.
     omissions: Vec<String>,
 }
 
@@ -244,15 +254,16 @@ impl<'a> Copier<'a> {
         Ok(outcome)
     }
 
-    /// The text of a policy, without the Allow statements that cannot be copied. If none is left, it is the original,
-    /// which is then refused as a whole.
+    /// Returns a policy's text without the Allow statements that cannot be copied. If no statement
+    /// would remain, returns the original, which is then refused as a whole.
     async fn reduced(&mut self, original: &Value) -> Result<String> {
         let Reduced { document, omissions } = reduce(self.store, original).await?;
         self.omissions.extend(omissions);
         Ok(document.as_ref().unwrap_or(original).to_string())
     }
 
-    /// The names of a mapping's policies in the source. MinIO ignores those that it lacks.
+    /// The source's names of the policies that `mapping` attaches. Like MinIO, it ignores names of
+    /// policies that do not exist.
     fn policies_of(&self, mapping: Option<&Mapping>) -> BTreeSet<String> {
         let names = mapping.iter().flat_map(|it| it.policy.split(',')).map(str::trim);
         names.filter(|name| self.archive.policies.contains_key(*name)).map(str::to_owned).collect()
@@ -267,7 +278,8 @@ impl<'a> Copier<'a> {
         policies.iter().any(|policy| self.policy_may_deny(policy))
     }
 
-    /// The names that a mapping's policies have here, and one that may deny and was not copied.
+    /// Returns the local names of the policies that `mapping` attaches. The second value describes
+    /// a policy that was not copied and may deny access, if there is one.
     fn attachments(&mut self, mapping: Option<&Mapping>) -> (BTreeSet<String>, Option<String>) {
         let names = self.policies_of(mapping).into_iter();
         let (mut copied, lacking): (BTreeSet<_>, _) =
@@ -284,7 +296,8 @@ impl<'a> Copier<'a> {
         )
     }
 
-    /// The groups that a user joins here, and one that may deny and was not copied.
+    /// Returns the copied groups that a user joins. The second value describes a group that was not
+    /// copied and may deny access, if there is one.
     fn memberships(&mut self, names: BTreeSet<String>) -> (BTreeSet<String>, Option<String>) {
         let (mut copied, lacking): (BTreeSet<_>, _) =
             names.into_iter().partition(|name| self.groups.contains(name.as_str()));
@@ -341,7 +354,8 @@ impl<'a> Copier<'a> {
         let (attached, missing) = self.attachments(self.archive.user_policies.get(name));
         let mut groups: Vec<(&String, &Group)> = self.archive.groups.iter().collect();
         groups.retain(|(_, it)| it.members.iter().flatten().any(|it| it == name));
-        // Here a disabled group would leave its members their other policies.
+        // Disable the members of a disabled group, as MinIO denies them everything. dulse would
+        // still apply their other policies.
         let disabled_group =
             groups.iter().find(|(_, it)| !is_enabled(&it.status)).map(|&(name, _)| name.clone());
         let (groups, missing_group) =
@@ -375,7 +389,9 @@ impl<'a> Copier<'a> {
         Ok(outcome)
     }
 
-    /// An earlier run may have disabled an identity for lack of something that this one has copied.
+    /// Updates an existing user or group to match `wanted`, or reports a conflict if updates are
+    /// not allowed. An earlier run may have disabled it for lack of a policy or group that this run
+    /// has copied.
     async fn reconcile(
         &self,
         kind: IdentityKind,

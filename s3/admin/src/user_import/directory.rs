@@ -1,4 +1,5 @@
-//! Reads from MinIO's directory what a running MinIO would export.
+//! Reads MinIO's identities from its data directory, with the result that a running MinIO would
+//! export.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +18,8 @@ use serde_json::Value;
 
 use super::archive::{Archive, ServiceAccount, User};
 
-/// With which other sites of a MinIO write to this one.
+/// The service account with which MinIO's site replication writes to this server. It is not
+/// imported.
 const SITE_REPLICATOR: &str = "site-replicator-0";
 
 #[derive(Default, Deserialize)]
@@ -26,7 +28,7 @@ struct Credentials {
     secret_key: String,
     status: String,
     parent_user: String,
-    /// Has a service account's policy.
+    /// The JWT whose claims include a service account's policy.
     session_token: String,
     expiration: Option<String>,
     name: String,
@@ -41,7 +43,8 @@ impl Credentials {
     }
 }
 
-/// All or nothing: a document that cannot be read may have denied something.
+/// Reads all identities from the drive. Fails if any document is unreadable, because that document
+/// might have denied access.
 pub(super) async fn read(drive: &Drive, root: Option<&Keys>) -> Result<Archive, String> {
     let drive = drive.clone();
     let documents = tokio::task::spawn_blocking(move || drive.identities()).await;
@@ -52,7 +55,7 @@ pub(super) async fn read(drive: &Drive, root: Option<&Keys>) -> Result<Archive, 
 fn convert(documents: &BTreeMap<String, String>, root: Option<&Keys>) -> Result<Archive, String> {
     let mut archive = Archive::default();
     for (key, json) in documents {
-        // The parser's own message may quote a secret.
+        // Omit the parser's message, which may quote a secret.
         add(&mut archive, key, json, root)
             .ok_or_else(|| format!("cannot read MinIO's users: {key:?} has unexpected JSON"))?;
     }
@@ -99,7 +102,8 @@ fn service_account(credentials: Credentials, root: Option<&Keys>) -> Option<Serv
         let key = hmac::Key::new(hmac::HMAC_SHA512, secret.as_bytes());
         hmac::verify(&key, signed.as_bytes(), &signature).is_ok()
     };
-    // Older releases sign with the root's secret key, so a new one has revoked their service accounts.
+    // Older MinIO releases sign with the root's secret key, so changing that key revokes their
+    // service accounts.
     let is_verified =
         has_signed(&credentials.secret_key) || root.is_some_and(|it| has_signed(&it.secret_key));
     let claims = URL_SAFE_NO_PAD.decode(signed.split_once('.')?.1).ok()?;

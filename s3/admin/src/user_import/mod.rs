@@ -1,7 +1,8 @@
-//! Copies a MinIO's users, groups, policies and service accounts, with their secret keys.
+//! Copies a MinIO server's users, groups, policies and service accounts, with their secret keys.
 //!
-//! Nothing that clients have used is changed, and no key may do more than it did. What only allows is left out if it
-//! cannot be copied. Whoever depends on anything else that was not copied arrives disabled.
+//! The import changes nothing that clients have used, and gives no key more access than it had. A
+//! statement, policy or group that cannot be copied is left out if it only allows access. If it may
+//! deny access, the identities that depend on it are imported disabled.
 
 mod archive;
 mod copy;

@@ -12,18 +12,19 @@ use dulse_s3_store::{
 use serde_json::Value;
 
 pub(super) struct Reduced {
-    /// None if no statement is left.
+    /// The policy without the omitted statements. None if no statement is left.
     pub(super) document: Option<Value>,
-    /// Each statement that is left out, and why.
+    /// The position of each omitted statement, and why it was omitted.
     pub(super) omissions: Vec<String>,
 }
 
-/// A policy that is no list of statements may deny too.
+/// Whether a policy may deny access. A document without a list of statements is assumed to.
 pub(super) fn may_deny(document: &Value) -> bool {
     document["Statement"].as_array().is_none_or(|all| all.iter().any(|it| it["Effect"] != "Allow"))
 }
 
-/// Without the Allow statements that dulse refuses. It may still refuse the rest.
+/// Removes the Allow statements that dulse rejects from a policy. The remaining policy may still be
+/// invalid.
 pub(super) async fn reduce(store: &Store, document: &Value) -> Result<Reduced> {
     let mut reduced = Reduced { document: Some(document.clone()), omissions: Vec::new() };
     let Some(statements) = document["Statement"].as_array() else { return Ok(reduced) };
@@ -56,7 +57,8 @@ async fn refusal(store: &Store, document: &Value) -> Result<Option<String>> {
     }
 }
 
-/// Removes the last names that deny nothing, until `limit` are left or all others may deny. Returns those removed.
+/// Shortens `names` towards `limit` by removing, from the end, only names that cannot deny access.
+/// Returns the removed names.
 pub(super) fn truncate(
     names: &mut BTreeSet<String>,
     limit: usize,

@@ -1,5 +1,5 @@
-//! Turns a website configuration from the JSON of AWS's command line into S3's XML, which is then checked as a
-//! request's is.
+//! Converts a website configuration from the AWS CLI's JSON to S3's XML, which is then validated
+//! like the body of a request.
 
 use dulse_s3_gateway::api::foreign::admit_setting;
 use dulse_s3_store::{
