@@ -1,4 +1,4 @@
-//! The record of a bucket's settings. Pure.
+//! Parses `.metadata.bin`, the record in which MinIO stores a bucket's settings.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,8 @@ use crate::{
     msgpack::{self, Record, invalid},
 };
 
-/// Each setting's subresource, and its field. The quota and the policy are JSON, and the others S3's XML.
+/// Each bucket setting's S3 subresource, and its field in MinIO's record. The quota and the policy
+/// are JSON, and the others are S3's XML.
 const DOCUMENTS: [(&str, &str); 9] = [
     ("encryption", "EncryptionConfigXML"),
     ("lifecycle", "LifecycleConfigXML"),
@@ -21,14 +22,15 @@ const DOCUMENTS: [(&str, &str); 9] = [
     ("tagging", "TaggingConfigXML"),
     ("versioning", "VersioningConfigXML"),
 ];
-/// The extension type in which Go's MessagePack library writes a time.
+/// The MessagePack extension type that Go's library uses for a time.
 const TIME: i8 = 5;
 
 #[derive(Default, Debug)]
 pub struct BucketSettings {
-    /// 0 for a bucket that was created as a directory.
+    /// When the bucket was created, in milliseconds since 1970. 0 if it was created as a plain
+    /// directory.
     pub created_ms: u64,
-    /// Those that are set, by subresource.
+    /// The XML or JSON document of each setting that the bucket has, by S3 subresource.
     pub documents: BTreeMap<&'static str, Vec<u8>>,
 }
 
@@ -47,7 +49,7 @@ impl BucketSettings {
     }
 }
 
-/// A time before 1970 counts as 1970.
+/// Decodes a MessagePack time as milliseconds since 1970. An earlier time counts as 1970.
 fn time_ms(value: &ValueRef<'_>) -> Option<u64> {
     let ValueRef::Ext(TIME, bytes) = value else { return None };
     let (secs, nanos) = bytes.split_first_chunk()?;

@@ -1,10 +1,11 @@
-//! The checksums that a client sent with an object, as MinIO stores them. Pure.
+//! Parses the checksums that a client sent with an object, from the form in which MinIO stores
+//! them.
 
 use std::collections::BTreeMap;
 
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
 
-/// Each algorithm's flag, name and length in bytes.
+/// Each checksum algorithm's flag bit, name, and digest length in bytes.
 const ALGORITHMS: [(u64, &str, usize); 5] = [
     (1 << 1, "SHA256", 32),
     (1 << 2, "SHA1", 20),
@@ -16,10 +17,11 @@ const HAS_PART_COUNT: u64 = 1 << 6;
 const HAS_PART_CHECKSUMS: u64 = 1 << 7;
 const CRC64: u64 = 1 << 8;
 const FULL_OBJECT: u64 = 1 << 9;
-/// Flags and part counts have 32 bits.
+/// The maximum length of a varint. Flags and part counts have 32 bits.
 const MAX_VARINT_BYTES: usize = 5;
 
-/// By algorithm, as S3's headers have them. MinIO too serves only those before an invalid one.
+/// Returns the stored checksums by algorithm, formatted as in S3's headers. Like MinIO, it stops at
+/// the first invalid one.
 pub(crate) fn parse(mut input: &[u8]) -> BTreeMap<String, String> {
     std::iter::from_fn(|| take_checksum(&mut input)).collect()
 }

@@ -1,4 +1,4 @@
-//! The bytes of a version: where they are, and reading them block by block.
+//! Locates the data of an object version on the drive, and reads it block by block.
 
 use std::{
     fs::{self, File},
@@ -14,7 +14,7 @@ use crate::error::{Error, Result};
 
 pub(crate) const META_FILE: &str = "xl.meta";
 pub(crate) const HASH_BYTES: usize = 32;
-/// Fixed by the format.
+/// The HighwayHash key for block checksums, which MinIO's format fixes.
 const HASH_KEY: Key = Key([
     0xcd8a_238e_fa34_e74b,
     0x5285_96bb_e683_3e26,
@@ -24,11 +24,12 @@ const HASH_KEY: Key = Key([
 
 #[derive(PartialEq, Eq, Debug)]
 pub struct Content {
-    /// The key's directory.
+    /// The directory of the object's key, which holds its `xl.meta`.
     pub(crate) dir: Arc<Path>,
-    /// The subdirectory that has the parts.
+    /// The name of the subdirectory that holds the version's part files.
     pub(crate) data_dir: String,
-    /// Where the only part begins in `xl.meta`, if it is there. It is read again, so that versions stay small.
+    /// The offset of the version's data in `xl.meta`, if it is stored inline. The data is read
+    /// again on demand, to keep versions small in memory.
     pub(crate) inline_offset: Option<u64>,
     pub(crate) block_bytes: u64,
     pub(crate) parts: Vec<Part>,
@@ -37,7 +38,7 @@ pub struct Content {
 #[derive(PartialEq, Eq, Debug)]
 pub(crate) struct Part {
     pub(crate) number: u64,
-    /// Within the version.
+    /// The part's byte range within the object version.
     pub(crate) range: Range<u64>,
 }
 
@@ -61,7 +62,8 @@ impl Content {
         }
     }
 
-    /// The start of `range`, up to the end of its block.
+    /// Reads and verifies the block in which `range` starts, and returns the bytes of `range` that
+    /// lie in it.
     fn read_start(&self, range: &Range<u64>) -> Result<Vec<u8>> {
         let part = self.parts.get(self.parts.partition_point(|it| it.range.end <= range.start));
         let part = part.ok_or_else(|| Error::damaged("read past its end").at(&self.dir))?;
@@ -78,7 +80,7 @@ impl Content {
     }
 }
 
-/// With its hash in front.
+/// Reads and verifies one block of `length` data bytes. The result begins with the block's hash.
 fn read_block(path: &Path, offset: u64, length: u64) -> Result<Vec<u8>> {
     let (file, _) = open(path)?;
     let mut block = vec![0; HASH_BYTES + length as usize];
@@ -94,7 +96,8 @@ pub(crate) fn hash(bytes: &[u8]) -> [[u8; 8]; 4] {
     HighwayHasher::new(HASH_KEY).hash256(bytes).map(u64::to_le_bytes)
 }
 
-/// Also returns its size. Opening a pipe would wait for ever.
+/// Opens a regular file, and returns it with its size. Other file types are refused, because
+/// opening a pipe would block forever.
 fn open(path: &Path) -> Result<(File, u64)> {
     match fs::metadata(path)? {
         found if found.is_file() => Ok((File::open(path)?, found.len())),
@@ -112,7 +115,8 @@ pub(crate) fn read_file(path: &Path, max_bytes: u64) -> Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// A range of a version. It ends after an error.
+/// An iterator over the verified data in a byte range of a version, one block at a time. It ends
+/// after the first error.
 pub struct Blocks {
     content: Arc<Content>,
     remaining: Range<u64>,

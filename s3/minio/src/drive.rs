@@ -1,4 +1,4 @@
-//! A drive: its buckets, and the objects in which MinIO keeps its own state.
+//! A MinIO drive: its buckets, and the objects in which MinIO keeps its own state.
 
 use std::{
     collections::BTreeMap,
@@ -20,13 +20,13 @@ use crate::{
     xl_meta,
 };
 
-/// In every directory that MinIO has used.
+/// The subdirectory for MinIO's own state, which exists in every directory that MinIO has used.
 pub const SYSTEM_DIR: &str = ".minio.sys";
 const CONFIG_KEY: &str = "config/config.json";
 const MAX_DOCUMENT_BYTES: u64 = 16 << 20;
-/// All identities are in memory together.
+/// The maximum total size of all identity documents, which are held in memory together.
 const MAX_IDENTITY_BYTES: usize = 256 << 20;
-/// Temporary credentials are left out.
+/// The directories below `config/iam` that are read. Those of temporary credentials are left out.
 const IDENTITY_DIRS: [&str; 6] =
     ["groups", "policies", "policydb/groups", "policydb/users", "service-accounts", "users"];
 
@@ -37,7 +37,8 @@ pub struct Drive {
 }
 
 impl Drive {
-    /// With the key, identities and settings that it has encrypted can be read.
+    /// Opens the drive at `root` and checks its format. `kms_key` is needed to read identities and
+    /// settings that MinIO has encrypted.
     pub fn open(root: &Path, kms_key: Option<KmsKey>) -> Result<Self> {
         let path = format_path(root);
         let checked = read_file(&path, MAX_DOCUMENT_BYTES).and_then(|json| check_format(&json));
@@ -45,12 +46,13 @@ impl Drive {
         Ok(Self { root: root.to_owned(), kms_key })
     }
 
-    /// In order. MinIO accepts more names than S3 does.
+    /// The names of the drive's buckets, sorted. They may include names that MinIO accepts and S3
+    /// does not.
     pub fn buckets(&self) -> Result<Vec<String>> {
         bucket_directories(&self.root)
     }
 
-    /// Those that have settings but no directory, as after a partial copy of the drive.
+    /// The buckets that have settings but no directory, as after a partial copy of the drive.
     pub fn missing_buckets(&self) -> Result<Vec<String>> {
         let dir = self.root.join(SYSTEM_DIR).join("buckets");
         let mut names = if exists(&dir)? { bucket_directories(&dir)? } else { Vec::new() };
@@ -70,7 +72,8 @@ impl Drive {
         Ok(self.document(CONFIG_KEY, parse)?.unwrap_or_default())
     }
 
-    /// The stored time after which MinIO removes an unfinished upload, such as `24h`.
+    /// MinIO's stored `stale_uploads_expiry`, such as `24h`: the time after which it removes an
+    /// unfinished upload.
     pub fn upload_expiry(&self) -> Result<Option<String>> {
         let parse = |json: &[u8]| {
             server_config::upload_expiry(self.plaintext(json, CONFIG_KEY)?.as_bytes())
@@ -78,7 +81,8 @@ impl Drive {
         Ok(self.document(CONFIG_KEY, parse)?.flatten())
     }
 
-    /// The directory of each unfinished multipart upload, in order. MinIO stores only a hash of its key.
+    /// The directory of each unfinished multipart upload, sorted. MinIO stores only a hash of an
+    /// upload's key.
     pub fn uploads(&self) -> Result<Vec<PathBuf>> {
         let dir = self.root.join(SYSTEM_DIR).join("multipart");
         let mut uploads = Vec::new();
@@ -95,7 +99,8 @@ impl Drive {
         Walk::new(self.root.join(bucket))
     }
 
-    /// Oldest first. It fails if the bucket does not exist.
+    /// The versions of a key, oldest first, or none if the key does not exist. Fails if the bucket
+    /// does not exist.
     pub fn versions(&self, bucket: &str, key: &str) -> Result<Vec<Version>> {
         let bucket = self.root.join(bucket);
         let relative = PathBuf::from(directory_of(key));
@@ -131,8 +136,8 @@ impl Drive {
         Ok(documents)
     }
 
-    /// A value that changes whenever MinIO starts, writes or deletes, all of which use its temporary directory.
-    /// None if that cannot be told.
+    /// A value that changes whenever MinIO starts, writes or deletes: the change times of its
+    /// temporary directories. None if they cannot be read.
     pub fn activity(&self) -> Option<String> {
         let changed = |name| {
             let found = fs::metadata(self.root.join(SYSTEM_DIR).join(name)).ok()?;
@@ -145,7 +150,8 @@ impl Drive {
         parse_newest(&self.versions(SYSTEM_DIR, key)?, parse)
     }
 
-    /// A MinIO that has a KMS encrypts its own documents.
+    /// Returns one of MinIO's own documents as text, and decrypts it if MinIO's KMS has encrypted
+    /// it.
     fn plaintext(&self, document: &[u8], key: &str) -> Result<String> {
         if let Ok(text) = str::from_utf8(document) {
             return Ok(text.to_owned());
@@ -183,7 +189,7 @@ fn bucket_directories(dir: &Path) -> Result<Vec<String>> {
     let mut names = Vec::new();
     for entry in fs::read_dir(dir).map_err(unreadable)? {
         let entry = entry.map_err(unreadable)?;
-        // A link whose target is gone must not pass for a deleted bucket.
+        // A dangling symlink must not be mistaken for a deleted bucket.
         if !entry.path().is_file() {
             names.extend(entry.file_name().into_string().ok().filter(|it| is_bucket_name(it)));
         }

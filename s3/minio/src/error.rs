@@ -6,10 +6,10 @@ pub type Result<T> = std::result::Result<T, Error>;
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Error {
-    /// It is corrupt, missing or inaccessible.
+    /// The data is corrupt, missing or inaccessible.
     #[error("{0}")]
     Damaged(String),
-    /// MinIO itself may be able to read it.
+    /// dulse cannot read the data, although MinIO itself may be able to.
     #[error("{0}")]
     Unsupported(String),
 }
@@ -23,7 +23,7 @@ impl Error {
         Self::Unsupported(cause.to_string())
     }
 
-    /// Names the file that it is about.
+    /// Prefixes the error's message with the path of the affected file.
     pub(crate) fn at(mut self, path: &Path) -> Self {
         let (Self::Damaged(text) | Self::Unsupported(text)) = &mut self;
         *text = format!("{path:?}: {text}");

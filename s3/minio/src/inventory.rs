@@ -1,4 +1,4 @@
-//! What a drive contains, as hashes that ignore when it was written. Pure.
+//! Summarizes a drive's content as hashes that ignore when it was written.
 //!
 //! An inventory is stored, as FORMAT.md describes, so the definition of its hashes must not change.
 
@@ -14,7 +14,7 @@ const HEADER: &[u8; 8] = b"dulseiv1";
 pub struct Inventory {
     /// The sum of the hashes of all identities and settings.
     settings: u64,
-    /// A hash for each bucket and version. In order, once the inventory is finished.
+    /// A hash for each bucket and object version. Sorted once the inventory is finished.
     entries: Vec<u64>,
 }
 
@@ -23,9 +23,10 @@ pub struct Inventory {
 pub struct Changes {
     /// Whether an identity or a setting was added, changed or removed.
     pub has_other_settings: bool,
-    /// Buckets and versions that are new, or have other metadata, tags or locks.
+    /// The number of buckets and versions that are new, or whose metadata, tags or locks have
+    /// changed.
     pub unseen: usize,
-    /// Buckets and versions that are gone, or were changed.
+    /// The number of buckets and versions that are gone or have changed.
     pub missing: usize,
 }
 
@@ -47,16 +48,19 @@ impl Inventory {
         self.settings = self.settings.wrapping_add(hash(fields));
     }
 
-    /// For a bucket, or for a key that cannot be read.
+    /// Adds an entry that is identified by its name alone: a bucket, or a key whose versions cannot
+    /// be read.
     pub(crate) fn add_name(&mut self, fields: &[&[u8]]) {
         self.entries.push(hash(fields));
     }
 
-    /// The versions are oldest first. Their headers include the ETag.
+    /// Adds an entry for each version of a key. `versions` must be oldest first. The hash covers
+    /// the ETag, which is one of a version's headers.
     pub(crate) fn add_key(&mut self, bucket: &str, key: &str, versions: &[Version]) {
         let mut previous = "";
         for version in versions {
-            // The same bytes under the id `null` can replace a newer version as the current one.
+            // Include the position of the `null` version: rewriting it with the same bytes makes it
+            // current in place of a newer one.
             let follows = if version.id == NULL_VERSION { previous } else { "" };
             let size = version.size().to_le_bytes();
             let mut fields = [bucket, key, &version.id, follows].map(str::as_bytes).to_vec();
@@ -92,7 +96,7 @@ impl Inventory {
         bytes
     }
 
-    /// None if the bytes are damaged, or have another format.
+    /// Parses a stored inventory. None if the bytes are corrupt or have another format.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let (content, checksum) = bytes.split_last_chunk()?;
         let (settings, entries) = content.strip_prefix(HEADER)?.split_first_chunk()?;

@@ -1,4 +1,5 @@
-//! The documents that a MinIO with `MINIO_KMS_SECRET_KEY` has encrypted, as FORMAT.md describes them. Pure.
+//! Decrypts the documents that MinIO has encrypted with `MINIO_KMS_SECRET_KEY`, as FORMAT.md
+//! describes them.
 
 use std::fmt;
 
@@ -27,7 +28,7 @@ impl fmt::Debug for KmsKey {
     }
 }
 
-/// A document's own key, encrypted by one that derives from the KMS's key and `iv`.
+/// A document's data key, encrypted with a key that is derived from the KMS key and `iv`.
 struct SealedKey {
     cipher: Cipher,
     iv: [u8; IV_BYTES],
@@ -36,20 +37,21 @@ struct SealedKey {
 }
 
 impl KmsKey {
-    /// From `NAME:BASE64`.
+    /// Parses a key in the form `NAME:BASE64`. None if it is malformed.
     pub fn parse(text: &str) -> Option<Self> {
         let (name, secret) = text.trim().split_once(':')?;
         Some(Self { name: name.to_owned(), secret: BASE64.decode(secret).ok()?.try_into().ok()? })
     }
 
-    /// None unless this key has encrypted the document for `path`, which begins with the system directory.
+    /// Decrypts the document stored at `path`, which begins with `.minio.sys/`. None unless this
+    /// key encrypted it for that path.
     pub(crate) fn decrypt(&self, document: &[u8], path: &str) -> Option<Vec<u8>> {
         let (length, rest) = document.strip_prefix(&[DOCUMENT_FORMAT])?.split_first_chunk()?;
         let (header, sealed) = rest.split_at_checked(u32::from_le_bytes(*length) as usize)?;
         let header: Value = serde_json::from_slice(header).ok()?;
         let key = SealedKey::parse(&bytes_of(&header["kmskey"])?)?;
         let (system_dir, relative) = path.split_once('/')?;
-        // Older releases have bound some documents to the relative path.
+        // Older MinIO releases bound some documents to the relative path.
         let key =
             [path, relative].iter().find_map(|it| self.open(&key, &context(system_dir, it)))?;
         let nonce = bytes_of(&header["nonce"])?.try_into().ok()?;
@@ -72,7 +74,8 @@ impl KmsKey {
 }
 
 impl SealedKey {
-    /// Releases until 2024 write JSON, and later ones only the values.
+    /// Parses a sealed key: JSON from MinIO releases until 2024, or the concatenated values from
+    /// later ones.
     fn parse(stored: &[u8]) -> Option<Self> {
         if let Ok(json) = serde_json::from_slice::<Value>(stored) {
             return Some(Self {
@@ -100,7 +103,8 @@ fn cipher_of(field: &Value) -> Option<Cipher> {
     }
 }
 
-/// A JSON object with one member, in the spelling of Go, which also escapes the characters of HTML.
+/// Builds the associated data of a sealed key: a JSON object with one member, encoded as Go does,
+/// with HTML characters escaped.
 fn context(name: &str, value: &str) -> String {
     let mut json = format!("{{{}:{}}}", Value::from(name), Value::from(value));
     for escaped in ['<', '>', '&', '\u{2028}', '\u{2029}'] {

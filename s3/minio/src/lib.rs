@@ -1,6 +1,7 @@
-//! Reads the files of a MinIO with one drive, as FORMAT.md describes them. Everything here blocks.
+//! Reads the files of a single-drive MinIO server, as FORMAT.md describes them. All I/O here is
+//! blocking.
 //!
-//! No file is opened for writing, and no byte is returned before MinIO's checksum of it was verified.
+//! No file is opened for writing, and no data is returned before its MinIO checksum is verified.
 
 mod bucket;
 mod checksums;

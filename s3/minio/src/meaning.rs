@@ -1,5 +1,5 @@
-//! What MinIO's documents mean, without what differs each time that it stores one: times, generated ids, and the order
-//! of sets. Pure.
+//! Converts MinIO's documents to a canonical text, without what differs each time that MinIO stores
+//! one: times, generated ids, and the order of sets.
 //!
 //! Inventories store hashes of these texts, so their definition must not change.
 
@@ -14,7 +14,8 @@ use serde_json::Value;
 const TIMES: [&str; 3] = ["updatedAt", "CreateDate", "UpdateDate"];
 const INCIDENTAL_ELEMENTS: [&str; 3] = ["ID", "Id", "ExpiryUpdatedAt"];
 
-/// Of a user, a group, a policy, a service account, or the list of someone's policies.
+/// The canonical text of an identity document: a user, group, policy, service account or list of
+/// attached policies.
 pub(crate) fn of_identity(json: &str) -> String {
     let Ok(Value::Object(mut document)) = serde_json::from_str(json) else {
         return json.to_owned();
@@ -33,7 +34,7 @@ pub(crate) fn of_identity(json: &str) -> String {
     of_json(&document)
 }
 
-/// A service account's token has its policy.
+/// Decodes the claims of a service account's token, including the policy that is embedded in them.
 fn claims_of(token: &str) -> Option<Value> {
     let claims = URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?;
     let mut claims: Value = serde_json::from_slice(&claims).ok()?;
@@ -43,7 +44,7 @@ fn claims_of(token: &str) -> Option<Value> {
     Some(claims)
 }
 
-/// Of a bucket's setting, which `name` gives as a subresource.
+/// The canonical text of a bucket's setting. `name` is the setting's S3 subresource.
 pub(crate) fn of_setting(name: &str, document: &[u8]) -> String {
     if let Ok(json) = serde_json::from_slice(document) {
         return of_json(&json);
@@ -63,14 +64,16 @@ pub(crate) fn of_setting(name: &str, document: &[u8]) -> String {
     Vec::from_iter(items.collect::<BTreeSet<_>>()).join("\0")
 }
 
-/// MinIO serializes its XML itself, so an element has one spelling.
+/// Removes every `name` element from `xml`. A text search suffices, because MinIO serializes the
+/// XML itself and spells each element one way.
 fn without_element(xml: &str, name: &str) -> String {
     let end = format!("</{name}>");
     let start = format!("<{name}>");
     xml.split(&start).map(|it| it.split_once(&end).map_or(it, |(_, rest)| rest)).collect()
 }
 
-/// Every list in these documents is a set.
+/// The canonical text of a JSON value. Lists are sorted and deduplicated, because every list in
+/// these documents is a set.
 fn of_json(value: &Value) -> String {
     match value {
         Value::Array(items) => {

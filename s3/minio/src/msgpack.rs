@@ -1,17 +1,19 @@
-//! MessagePack values, within limits of size and depth. Pure.
+//! Decodes MessagePack values, within limits on their size and depth.
 
 use rmpv::{ValueRef, decode::read_value_ref_with_max_depth};
 
 use crate::error::{Error, Result};
 
-/// Twice a version with 10,000 parts. A decoded value can take 32 times its size.
+/// The maximum size of an encoded record, which is twice that of a version with 10,000 parts. A
+/// decoded value can take 32 times its encoded size.
 pub(crate) const MAX_RECORD_BYTES: usize = 2 << 20;
-/// The library counts each level twice. MinIO's records have four.
+/// The decoder's depth limit. The library counts each level of nesting twice, and MinIO's records
+/// have four levels.
 const MAX_DEPTH: usize = 16;
-/// Enough for a string, and too little for one in a list or a map.
+/// A depth limit that admits a string, but not a string inside a list or a map.
 const SCALAR_DEPTH: usize = 3;
 
-/// Takes the next value, which must be no list or map, so that its size needs no limit.
+/// Decodes the next value from `input`. Lists and maps are refused, so no size limit is needed.
 fn take_scalar<'a>(input: &mut &'a [u8]) -> Result<ValueRef<'a>> {
     match input.first() {
         Some(0x80..=0x9f | 0xdc..=0xdf) => Err(Error::damaged("unexpected list or map")),
@@ -30,7 +32,8 @@ pub(crate) fn take_bytes<'a>(input: &mut &'a [u8]) -> Result<&'a [u8]> {
     Ok(&whole[end - length..end])
 }
 
-/// Go's strings need not be UTF-8, and it writes an empty slice as nil.
+/// The bytes of a string or binary value. Go's strings need not be UTF-8, and Go writes an empty
+/// slice as nil.
 fn bytes_of<'a>(value: &'a ValueRef<'_>) -> Result<&'a [u8]> {
     match value {
         ValueRef::Binary(bytes) => Ok(bytes),
@@ -47,7 +50,7 @@ pub(crate) fn decode(mut bytes: &[u8]) -> Result<ValueRef<'_>> {
     read_value_ref_with_max_depth(&mut bytes, MAX_DEPTH).map_err(Error::damaged)
 }
 
-/// A map with names as keys. An absent field is nil.
+/// A MessagePack map whose keys are field names. An absent field reads as nil.
 #[derive(Clone, Copy)]
 pub(crate) struct Record<'a>(&'a [(ValueRef<'a>, ValueRef<'a>)]);
 

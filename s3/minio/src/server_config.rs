@@ -1,4 +1,4 @@
-//! What `mc admin config set` has stored. Pure.
+//! Parses the server settings that `mc admin config set` has stored.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,8 @@ use serde_json::Value;
 
 use crate::error::{Error, Result};
 
-/// A subsystem with one of these is connected to another service.
+/// The setting keys that hold an address. A subsystem with one of them set is connected to another
+/// service.
 const ADDRESSES: [&str; 10] = [
     "address",
     "broker",
@@ -21,15 +22,16 @@ const ADDRESSES: [&str; 10] = [
 ];
 
 pub struct ServerSetting {
-    /// As `mc admin config get` takes it.
+    /// The setting's name as `mc admin config get` takes it: `SUBSYSTEM` or `SUBSYSTEM:TARGET`.
     pub name: String,
-    /// Whether MinIO refuses requests because of it.
+    /// Whether this setting makes MinIO refuse some requests.
     pub restricts_access: bool,
-    /// Some are secrets.
+    /// The setting's keys and values. Some values are secrets.
     pub values: BTreeMap<String, String>,
 }
 
-/// The settings whose absence clients would notice.
+/// Parses MinIO's `config.json`, and returns only the settings that restrict access or connect to
+/// another service.
 pub(crate) fn parse(json: &[u8]) -> Result<Vec<ServerSetting>> {
     let config: Value = serde_json::from_slice(json).map_err(Error::damaged)?;
     let mut settings = Vec::new();

@@ -1,7 +1,7 @@
-//! The encrypted stream of MinIO's stored documents and of its admin API. Pure.
+//! The encrypted stream format of MinIO's stored documents and admin API.
 //!
-//! A stream has fragments of 16 KiB with a tag each. A fragment's nonce ends with its number. Its associated data says
-//! whether it is the last, so truncation fails.
+//! A stream consists of 16 KiB fragments, each with an authentication tag. A fragment's nonce ends
+//! with its number. Its associated data says whether it is the last, so truncation is detected.
 
 use ring::aead::{
     AES_256_GCM, Aad, CHACHA20_POLY1305, LessSafeKey, MAX_TAG_LEN, Nonce, UnboundKey,
@@ -10,7 +10,7 @@ use ring::aead::{
 pub const NONCE_BYTES: usize = 8;
 const FRAGMENT_BYTES: usize = 16 << 10;
 
-/// MinIO uses ChaCha20 on processors without instructions for AES.
+/// The AEAD cipher of a stream. MinIO uses ChaCha20 on processors without AES instructions.
 #[derive(Clone, Copy)]
 pub enum Cipher {
     Aes256,
@@ -30,7 +30,8 @@ impl Cipher {
 pub struct Stream {
     key: LessSafeKey,
     nonce: [u8; NONCE_BYTES],
-    /// The tag of an empty message with the number 0.
+    /// The authentication tag of an empty fragment number 0, which is part of every fragment's
+    /// associated data.
     binding: Vec<u8>,
 }
 
@@ -64,7 +65,7 @@ impl Stream {
         Some(sealed)
     }
 
-    /// None if the stream fails authentication.
+    /// Decrypts a whole stream. None if it fails authentication.
     pub fn open(&self, sealed: &[u8]) -> Option<Vec<u8>> {
         let fragments = fragments(sealed, FRAGMENT_BYTES + MAX_TAG_LEN);
         let mut plaintext = Vec::new();
@@ -79,7 +80,7 @@ impl Stream {
     }
 }
 
-/// An empty text has one fragment.
+/// Splits `bytes` into fragments of `size` bytes. Empty input yields one empty fragment.
 fn fragments(bytes: &[u8], size: usize) -> Vec<&[u8]> {
     if bytes.is_empty() { vec![bytes] } else { bytes.chunks(size).collect() }
 }

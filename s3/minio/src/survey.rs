@@ -1,4 +1,5 @@
-//! One pass over a drive's metadata: how much it has, what cannot be read, and whether it has changed.
+//! One pass over a drive's metadata, which finds how much data it has, what cannot be read, and
+//! whether it has changed.
 
 use std::{
     hash::Hasher,
@@ -17,18 +18,18 @@ use crate::{
     walk::Entry,
 };
 
-/// Further ones are only counted.
+/// The maximum number of unsupported items that a survey describes. Further ones are only counted.
 const MAX_NAMED: usize = 20;
 
 #[derive(Default)]
 pub struct Survey {
     pub buckets: Vec<String>,
-    /// With delete markers.
+    /// The number of object versions, including delete markers.
     pub versions: u64,
     pub bytes: u64,
-    /// With service accounts.
+    /// The number of users, including service accounts.
     pub users: usize,
-    /// The first things that only MinIO can read.
+    /// Descriptions of the first few items that only MinIO can read.
     pub unsupported: Vec<String>,
     pub unsupported_count: u64,
     pub inventory: Inventory,
@@ -36,7 +37,8 @@ pub struct Survey {
 }
 
 impl Survey {
-    /// Of the named buckets, or of all if none is named. `progress` follows the number of versions.
+    /// Surveys the `named` buckets, or all buckets if none is named. `progress` is updated with the
+    /// number of versions seen.
     pub fn of(
         drive: &Drive,
         named: &[String],
@@ -48,7 +50,7 @@ impl Survey {
         let mut survey = Self::default();
         buckets.iter().for_each(|name| survey.add_bucket(drive, name, progress));
         if named.is_empty() {
-            // The loss of a bucket's directory changes none of its settings.
+            // A bucket that has lost its directory keeps its settings in the inventory.
             for name in drive.missing_buckets()? {
                 survey.add_to_inventory(&name, &drive.settings(&name)?);
             }
@@ -61,8 +63,9 @@ impl Survey {
         Ok(Self { buckets, ..survey })
     }
 
-    /// Changes with every write to a version, tag, lock, setting and identity, but not with a copy of the drive or an
-    /// empty directory. It is stored, so its definition must not change.
+    /// A hash that changes with every write to a version, tag, lock, setting or identity, but not
+    /// when the drive is copied or gains an empty directory. It is stored, so its definition must
+    /// not change.
     pub fn fingerprint(&self) -> u64 {
         self.hasher.finish()
     }
@@ -104,7 +107,8 @@ impl Survey {
         }
     }
 
-    /// Settings that cannot be read prevent nothing else, and the import names them.
+    /// Adds the server's settings to the fingerprint and the inventory. Unreadable settings are
+    /// skipped here, and the import reports them.
     fn add_server_settings(&mut self, drive: &Drive) {
         for setting in drive.server_settings().unwrap_or_default() {
             for (key, value) in &setting.values {
@@ -133,7 +137,7 @@ impl Survey {
                     self.unsupported.push(cause);
                 }
             }
-            // It prevents nothing else, and the import names it.
+            // A corrupt item does not block the rest, and the import reports it.
             Err(Error::Damaged(_)) => {}
         }
         T::default()

@@ -1,4 +1,4 @@
-//! The record of one version or delete marker.
+//! Parses MinIO's record of one object version or delete marker.
 
 use std::{collections::BTreeMap, path::Path, sync::Arc};
 
@@ -13,35 +13,36 @@ pub(crate) const NULL_VERSION: &str = "null";
 const OBJECT: u64 = 1;
 const DELETE_MARKER: u64 = 2;
 const HIGHWAY_HASH: u64 = 1;
-/// MinIO has used 10 MiB and 1 MiB.
+/// The largest block size that is accepted. MinIO has used 10 MiB and 1 MiB.
 const MAX_BLOCK_BYTES: u64 = 16 << 20;
 const MAX_PARTS: usize = 10_000;
 const MAX_PART_BYTES: u64 = 5 << 40;
 const INTERNAL: &str = "x-minio-internal-";
-/// The start of an internal field's name, and what it says about a version.
+/// The name prefixes of internal fields that mark a version as unreadable for dulse, each with the
+/// reason.
 const UNSUPPORTED: [(&str, &str); 4] = [
     ("server-side-encryption", "it is encrypted"),
     ("encrypted-multipart", "it is encrypted"),
     ("compression", "it is compressed"),
     ("transition-status", "it was moved to another tier"),
 ];
-/// MinIO stores these, and never serves them.
+/// The metadata headers that MinIO stores but never serves.
 const HIDDEN: [&str; 2] =
     ["x-amz-meta-x-amz-unencrypted-content-length", "x-amz-meta-x-amz-unencrypted-content-md5"];
 
 #[derive(PartialEq, Eq, Debug)]
 pub struct Version {
-    /// As S3 shows it.
+    /// The version id as S3 shows it: a UUID, or `null`.
     pub id: String,
     pub modified_ns: u64,
-    /// None for a delete marker.
+    /// The location of the version's data. None for a delete marker.
     pub content: Option<Arc<Content>>,
-    /// Its ETag, metadata, tags and locks, by the names of their headers in lower case.
+    /// The version's ETag, metadata, tags and locks, each under its header's name in lower case.
     pub headers: Vec<(String, Vec<u8>)>,
     pub checksums: BTreeMap<String, String>,
 }
 
-/// Where each version's data begins in `xl.meta`, by its id.
+/// The offset of each version's inline data in `xl.meta`, by version id.
 pub(crate) type InlineOffsets<'a> = BTreeMap<&'a [u8], u64>;
 
 impl Version {
@@ -53,7 +54,8 @@ impl Version {
         self.headers.iter().find(|(stored, _)| stored == name).map(|(_, value)| &value[..])
     }
 
-    /// None if a client has deleted it, and MinIO only has yet to tell a tier or a replica.
+    /// Parses one version's record. None if a client has deleted the version, and MinIO keeps it
+    /// only to pass the deletion to a tier or a replica.
     pub(crate) fn parse(
         bytes: &[u8],
         dir: &Arc<Path>,
@@ -95,7 +97,7 @@ impl Version {
         if !is_marker {
             check_support(record, &internal)?;
             let data_dir = uuid(record, "DDir")?;
-            // Without the mark, inline data may be that of an overwritten version.
+            // Without the `inline-data` mark, inline data may belong to an overwritten version.
             let is_current =
                 |_: &u64| internal.contains_key("inline-data") || !dir.join(&data_dir).exists();
             content = Some(Arc::new(Content {

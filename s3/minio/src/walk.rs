@@ -1,6 +1,7 @@
-//! Visits the keys below a directory in S3's order, also those that MinIO does not list.
+//! Visits the keys below a directory in S3's order, including keys that MinIO does not list.
 //!
-//! A directory's key precedes all keys beneath it, so it is enough to visit the least one that was seen so far.
+//! A directory's key sorts before all keys beneath it, so the walk always visits the smallest key
+//! found so far.
 
 use std::{
     cmp::Reverse,
@@ -16,26 +17,29 @@ use crate::{
     xl_meta,
 };
 
-/// Stands for the slash that ends a key.
+/// The suffix that replaces a key's trailing slash in the name of its directory.
 const FOLDER_SUFFIX: &str = "__XLDIR__";
 const LEGACY_META_FILE: &str = "xl.json";
-/// S3's limit. It also bounds the depth.
+/// S3's limit on the length of a key. It also bounds the depth of the walk.
 const MAX_KEY_BYTES: usize = 1_024;
-/// The names in a directory are in memory together.
+/// The maximum number of directories that are waiting to be visited, all of whose names are held in
+/// memory.
 const MAX_PENDING: usize = 20_000_000;
 
 #[derive(Debug)]
 pub enum Entry {
-    /// With its versions, oldest first. After an error, keys beneath it may be missing too.
+    /// An object's key and its versions, oldest first. If they are an error, keys beneath this one
+    /// may be missing from the walk too.
     Key(String, Result<Vec<Version>>),
-    /// A file that belongs to no object, so MinIO does not serve it. Only one is named for each directory.
+    /// A file that belongs to no object, so MinIO does not serve it. At most one is reported for
+    /// each directory.
     Stray(PathBuf),
 }
 
 pub struct Walk {
     root: PathBuf,
     pending: BinaryHeap<Reverse<String>>,
-    /// What the last visit has found.
+    /// The entries from the last visited directory that the iterator has not returned yet.
     found: Vec<Entry>,
 }
 
@@ -46,7 +50,7 @@ struct Listing {
     stray: Option<PathBuf>,
 }
 
-/// Relative to its bucket.
+/// The path of a key's directory, relative to its bucket.
 pub(crate) fn directory_of(key: &str) -> String {
     key.strip_suffix('/').map_or_else(|| key.to_owned(), |name| [name, FOLDER_SUFFIX].concat())
 }
@@ -94,7 +98,7 @@ impl Walk {
                 Ok(name) if name == LEGACY_META_FILE => {
                     return Err(Error::unsupported("it has an older format"));
                 }
-                // Such as `.gitkeep` and `.DS_Store`.
+                // Ignore hidden files, such as `.gitkeep` and `.DS_Store`.
                 Ok(name) if name.starts_with('.') => {}
                 _ => listing.stray = Some(entry.path()),
             }

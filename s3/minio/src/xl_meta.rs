@@ -1,4 +1,4 @@
-//! The file `xl.meta`, which has all versions of one key.
+//! Parses `xl.meta`, the file that describes all versions of one key.
 
 use std::{path::Path, sync::Arc};
 
@@ -11,13 +11,14 @@ use crate::{
     version::{InlineOffsets, Version},
 };
 
-/// It also holds the data of small versions, and is in memory as a whole.
+/// The maximum size of an `xl.meta` file, which also holds the data of small versions and is read
+/// into memory whole.
 pub(crate) const MAX_FILE_BYTES: u64 = 256 << 20;
 const MAX_VERSIONS: u64 = 250_000;
-/// Of the versions' summaries, and of their records.
+/// The highest supported encoding number, for both the versions' summaries and their records.
 const NEWEST_ENCODING: u64 = 3;
 
-/// The versions of the key whose directory this is, oldest first.
+/// Reads the versions of the key whose directory is `dir`, oldest first.
 pub(crate) fn read(dir: &Path) -> Result<Vec<Version>> {
     let path = dir.join(META_FILE);
     let versions = read_file(&path, MAX_FILE_BYTES).and_then(|file| parse(&file, &dir.into()));
@@ -55,7 +56,8 @@ fn within_limit(versions: u64) -> Result<u64> {
     }
 }
 
-/// `tail` is what follows the metadata's checksum.
+/// Finds the offset of each version's inline data in the file. `tail` is the part of the file after
+/// the metadata's checksum.
 fn inline_offsets(tail: &[u8], file_bytes: usize) -> Result<InlineOffsets<'_>> {
     let mut offsets = InlineOffsets::new();
     let invalid = || Error::damaged("its inline data is invalid");
