@@ -1,5 +1,5 @@
-//! The S3 gateway: in `dulse server`, where it calls the master and the volume server of its own process, and
-//! as `dulse s3`.
+//! Starts the S3 gateway, either standalone as `dulse s3`, or inside `dulse server`, where it calls
+//! the master and the volume server of its own process.
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
@@ -23,15 +23,16 @@ use super::{
 };
 use crate::flags::{GatewayArgs, S3Settings};
 
-/// If its declarations take longer, a gateway answers with 503 meanwhile.
+/// How long a starting gateway waits for its declarations or import before it takes requests. If
+/// they take longer, it responds with 503 until they finish.
 const START_LIMIT: Duration = Duration::from_secs(5);
 
-/// What a gateway gets from the process that it runs in.
+/// The configuration that the hosting process, `dulse server` or `dulse s3`, gives its gateway.
 pub(super) struct Host {
     pub(super) config: GatewayConfig,
-    /// The addresses of their cluster ports.
+    /// The addresses of the masters' cluster ports.
     pub(super) masters: Vec<String>,
-    /// Otherwise the gateway is standalone.
+    /// Whether the gateway is part of `dulse server`, rather than standalone.
     pub(super) is_server: bool,
     pub(super) minio: MinioDirs,
 }
@@ -64,7 +65,7 @@ pub(crate) fn run_gateway(args: GatewayArgs) -> Result<(), Exit> {
     })
 }
 
-/// It consists of tasks only, and has no files to close.
+/// A running `dulse s3`. It consists only of tasks, and has no files to close.
 struct StandaloneGateway {
     requests: Tasks,
 }
@@ -77,7 +78,8 @@ impl Running for StandaloneGateway {
     async fn close(self) {}
 }
 
-/// Starts a gateway, and returns its addresses. What it changes by itself, now or later, goes to its access log.
+/// Starts a gateway, and returns its addresses. Changes that the gateway makes by itself, now or
+/// later, are recorded in its access log.
 pub(super) async fn serve(
     listener: S3Listener,
     settings: S3Settings,
@@ -103,7 +105,8 @@ async fn assemble(
     let address = listener.ports.s3;
     let console = settings.console_location(ports.console.map(|address| address.port()));
     config.name = format!("{}:{}", at.advertise, address.port());
-    // A cluster has no two servers with one address; gateways may all be reached by 127.0.0.1.
+    // No two servers of a cluster share an address, but standalone gateways may all advertise
+    // 127.0.0.1.
     config.has_unique_name = is_server;
     config.keys = settings.keys.clone();
     config.key_file = settings.key_file.clone();
@@ -124,7 +127,7 @@ async fn assemble(
     config.is_tls = at.tls.is_some();
     config.tasks = listener.requests.clone();
     config.metrics = metrics.clone();
-    // A server has them on ports that fewer people reach.
+    // `dulse server` serves its metrics on other ports, which fewer people can reach.
     config.serves_metrics = !is_server;
     let open_port = || {
         let s3 = S3Port::with_config(gateway.clone(), config);
@@ -148,7 +151,8 @@ async fn assemble(
     Ok(ports)
 }
 
-/// Waits for an import, however long it takes. A long one needs the port open, so that liveness checks pass.
+/// Waits for an import, however long it takes. The port opens when the import ends or after
+/// `START_LIMIT`, so that liveness checks pass during a long one.
 async fn start_after(
     import: impl Future<Output = Result<(), String>>,
     gateway: &Gateway,
@@ -168,8 +172,9 @@ async fn start_after(
     }
 }
 
-/// Precedes the gateway's first response, so that a passing readiness check implies the master keys and the declarations. If the
-/// catalog is unavailable, it goes on in the background, and requests get 503 meanwhile.
+/// Registers the master keys and applies the declarations before the gateway serves, so that
+/// readiness implies both. If that takes too long, as when the catalog is unavailable, it continues
+/// in the background and requests get 503 meanwhile.
 async fn start(gateway: &Gateway, provisioning: Provisioning, tasks: &Tasks) -> Result<(), Exit> {
     let gateway = gateway.clone();
     let mut starting = Box::pin(async move {

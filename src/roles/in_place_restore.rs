@@ -1,7 +1,8 @@
-//! A server that starts on a copy of a backup restores its catalog before it is ready.
+//! Restores the catalog of a server that starts on a copy of a backup, before the server is ready.
 //!
-//! The volumes are already in place and are admitted like any foreign ones. The manifest keeps its name until
-//! the catalog is complete, so a start that is interrupted resumes.
+//! The volumes are already in place, and are admitted like any others from outside the cluster. The
+//! manifest is renamed only once the catalog is complete, so an interrupted start resumes the
+//! restore.
 
 use std::{
     path::{Path, PathBuf},
@@ -24,17 +25,19 @@ use crate::{
 
 const LEADER_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The backups in a server's data directories whose catalogs are not restored yet. Usually none.
+/// The backups in a server's data directories whose catalogs are not restored yet. Usually there
+/// are none.
 pub(crate) struct InPlaceRestore(Vec<(PathBuf, Contents)>);
 
-/// The same, once they have claimed the cluster.
+/// The in-place restores that have claimed the cluster and still have to restore their catalogs.
 pub(crate) struct StartedRestore {
     restores: Vec<(PathBuf, Restore)>,
     data: DataArgs,
 }
 
 impl InPlaceRestore {
-    /// Runs before anything else opens the directories.
+    /// Finds the data directories that are backups, and hands them over to the server. Call this
+    /// before anything else opens them.
     pub(crate) fn find(dirs: &[DirConfig]) -> Result<Self, Exit> {
         let mut found = Vec::new();
         for path in dirs.iter().map(|dir| &dir.path).filter(|path| BackupDir::is_at(path)) {
@@ -56,7 +59,8 @@ impl InPlaceRestore {
         Ok(Self(found))
     }
 
-    /// Runs before the volume server starts, so that a cluster that refuses sees none of the volumes.
+    /// Waits for a leader, and claims the cluster for each backup. Call this before the volume
+    /// server starts, so that a cluster that refuses the restore sees none of the volumes.
     pub(crate) async fn begin(
         self,
         listen: &ListenArgs,
@@ -81,7 +85,8 @@ impl InPlaceRestore {
 }
 
 impl StartedRestore {
-    /// Runs once the volume server is ready.
+    /// Restores each backup's catalog, and quarantines unreferenced needles. Call this once the
+    /// volume server is ready.
     pub(crate) async fn finish(self) -> Result<(), Exit> {
         for (path, restore) in &self.restores {
             // One volume that cannot be opened must not keep the others from being served.

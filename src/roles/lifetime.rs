@@ -17,26 +17,28 @@ use dulse_shared::{
 };
 use tokio::signal::unix::{Signal, SignalKind};
 
-/// Requests in progress when the process stops have this long to finish.
+/// How long requests in progress have to finish when the process stops.
 const DRAIN_LIMIT: Duration = Duration::from_secs(10);
-/// The same after a failed start, or when S3 requests have used up that time.
+/// How long requests have to finish after a failed start, or when S3 requests have already used up
+/// `DRAIN_LIMIT`.
 const SHORT_DRAIN_LIMIT: Duration = Duration::from_secs(2);
-/// A thread that is still blocked this long after everything was closed is abandoned.
+/// How long to wait for a blocked thread after everything is closed, before abandoning it.
 const BLOCKED_THREAD_LIMIT: Duration = Duration::from_millis(500);
-/// How often the certificate is read again without a signal.
+/// How often the TLS certificate's files are reloaded, in addition to each SIGHUP.
 const CERTIFICATE_POLL: Duration = Duration::from_secs(60);
 
-/// The roles that a process has started.
+/// The running roles of a process, with the steps of their orderly stop.
 pub(super) trait Running {
-    /// The requests on the S3 port. They end first, because they need the other roles until then.
+    /// The tasks of the S3 port's requests, if there is such a port. They are drained first,
+    /// because they need the other roles.
     fn s3_requests(&self) -> Option<&Tasks> {
         None
     }
 
-    /// Called before the ports close, so that another master leads by then.
+    /// Transfers leadership to another master. Called before the ports close.
     async fn hand_over_leadership(&self) {}
 
-    /// Called once the requests in progress have ended.
+    /// Stops the roles and closes their files. Called once the requests in progress have ended.
     async fn close(self);
 }
 
@@ -69,7 +71,7 @@ pub(super) fn run<R: Running>(
     }
 }
 
-/// Runs the same command line under the same process id. It returns only if that fails.
+/// Re-executes the program with the same command line and process id. Returns only if that fails.
 fn start_again() -> Exit {
     let error = match env::current_exe() {
         Ok(program) => {
@@ -128,7 +130,8 @@ async fn reload_certificate(tls: Option<PublicTls>, mut hangups: Signal, tasks: 
     }
 }
 
-/// Renewals by cert-manager and the like send no signal.
+/// Reloads the TLS certificate periodically, because renewals by cert-manager and similar tools
+/// send no signal.
 async fn follow_certificate_files(tls: PublicTls, tasks: Tasks) {
     let mut last_error = None;
     while tasks.pause(CERTIFICATE_POLL).await {

@@ -16,7 +16,7 @@ use dulse_shared::net::{
 use super::ready::reachable_host;
 use crate::flags::{FidApiArgs, ListenArgs};
 
-/// For a server without `--peers`.
+/// Derives the bind and advertised addresses from the flags alone, for a server without `--peers`.
 pub(crate) fn from_args(args: &ListenArgs) -> Result<Listening, Exit> {
     let bind = args.bind.as_ref().or(args.ip.as_ref());
     let bind = bind.map_or("127.0.0.1", String::as_str);
@@ -24,8 +24,9 @@ pub(crate) fn from_args(args: &ListenArgs) -> Result<Listening, Exit> {
     build(bind, advertise.map_or(bind, String::as_str), args)
 }
 
-/// Without an explicit address, a master takes that of the peer that has its port and whose host is
-/// this machine. The same command then works on every machine.
+/// Derives a master's bind and advertised addresses. Without an explicit address, it uses the entry
+/// of `peers` that has its port and whose host is this machine, so the same command works on every
+/// machine.
 pub(crate) fn for_master(
     peers: &[ServerAddress],
     port: u16,
@@ -63,7 +64,7 @@ fn build(bind: &str, advertise: &str, args: &ListenArgs) -> Result<Listening, Ex
     Ok(Listening { bind, advertise, identity, tokens, tls })
 }
 
-/// For a role that serves the fid API.
+/// Warns if a role's fid API accepts unauthenticated writes from other machines.
 pub(super) fn warn_of_open_writes(at: &Listening, fid_api: FidApiArgs) {
     if !fid_api.s3_only && at.tokens.write.is_none() && !is_loopback(&at.bind) {
         tracing::warn!(
@@ -74,14 +75,16 @@ pub(super) fn warn_of_open_writes(at: &Listening, fid_api: FidApiArgs) {
     }
 }
 
-/// The default of `--public-url`, if it is not the advertised address. A server that listens everywhere but
-/// advertises loopback, as a container does, has no address that would work for its other clients.
+/// The default of `--public-url`: `{host}:PORT` for a server that listens on all addresses but
+/// advertises loopback, as in a container, and so has no address for outside clients. None means
+/// the advertised address.
 pub(super) fn default_public_url(at: &Listening, port: u16) -> Option<String> {
     let has_other_clients = is_unspecified(&at.bind) && is_loopback(&at.advertise);
     (has_other_clients && port != 0).then(|| format!("{HOST_PLACEHOLDER}:{port}"))
 }
 
-/// The URL of a public port, for use on this machine. With TLS it has the name in the certificate.
+/// The URL of a public port, for use on this machine. With TLS it uses the advertised name, which
+/// is the one in the certificate.
 pub(crate) fn url(at: &Listening, public: SocketAddr) -> String {
     match &at.tls {
         Some(_) => format!("https://{}:{}", at.advertise, public.port()),
@@ -89,13 +92,13 @@ pub(crate) fn url(at: &Listening, public: SocketAddr) -> String {
     }
 }
 
-/// Whether one of the addresses of `host` is one of this machine's: only those can be bound.
+/// Whether `host` resolves to an address of this machine, which is tested by binding it.
 pub(crate) fn is_this_machine(host: &str) -> bool {
     let addresses = (bare(host), 0).to_socket_addrs();
     addresses.is_ok_and(|mut addresses| addresses.any(|to| UdpSocket::bind(to).is_ok()))
 }
 
-/// Whether `host` stands for all addresses of a machine.
+/// Whether `host` is a wildcard address, such as `0.0.0.0`.
 pub(crate) fn is_unspecified(host: &str) -> bool {
     bare(host).parse().is_ok_and(|ip: IpAddr| ip.is_unspecified())
 }
@@ -123,10 +126,10 @@ pub(crate) fn cluster_port(given: Option<u16>, port: u16, role: &str) -> Result<
     })
 }
 
-/// The data directory when none is given: persistent, and specific to the user.
+/// The default data directory, which is persistent and specific to the user.
 pub(crate) fn default_dir() -> Result<PathBuf, Exit> {
     let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty());
-    // The XDG specification has relative paths ignored.
+    // The XDG specification requires relative paths to be ignored.
     let data_home = variable("XDG_DATA_HOME").map(PathBuf::from);
     let data_home = data_home.filter(|path| path.is_absolute());
     let home = || variable("HOME").map(|home| PathBuf::from(home).join(".local/share"));

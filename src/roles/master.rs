@@ -70,7 +70,8 @@ impl Running for Master {
     }
 }
 
-/// A port of 0 lets the system choose.
+/// Builds a master's configuration from the flags. A port of 0 in `address` lets the system choose
+/// one.
 pub(super) fn master_config(
     dir: PathBuf,
     address: &ServerAddress,
@@ -102,7 +103,7 @@ pub(super) fn master_options(
     Ok(options)
 }
 
-/// With `--peers`, the default is two replicas.
+/// The default replication: the flag's value, or else two replicas with `--peers` and one without.
 fn replication(args: &ClusterArgs) -> ReplicaPlacement {
     let others = u8::from(!args.peers.is_empty());
     args.default_replication.unwrap_or_else(|| ReplicaPlacement::from_byte(others))

@@ -1,10 +1,13 @@
-//! Where each data directory's disk is mounted, recorded in the user's state directory. Everything here blocks.
+//! Records in the user's state directory where each data directory's disk is mounted. All I/O here
+//! is blocking.
 //!
-//! A mount point without its disk looks like a new directory, and a server that initialized it would start a
-//! second cluster on the root file system. Only a record outside the disk can tell the two apart. The record
-//! is optional: without one, or without a place for it, a directory is taken for what it seems to be.
+//! A mount point without its disk looks like a new directory, and a server that initialized it
+//! would start a second cluster on the root file system. Only a record outside the disk can tell
+//! the two apart. The record is optional: without one, or without a place to store it, an empty
+//! directory counts as new.
 //!
-//! A backup's disk is recorded in the same way, so that a run does not fill the disk below it.
+//! A backup's disk is recorded in the same way, so that a run does not fill the file system beneath
+//! its mount point.
 
 use std::{
     fs, io,
@@ -21,23 +24,26 @@ use dulse_volume::disk::{IDENTITY_FILE, RealDisk, durable_replace, read_small_fi
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
-/// Created by an operator: this empty directory is to be used, although it seems to lack its disk.
+/// The file that an operator creates in an empty directory to have it used, even though its disk
+/// seems not to be mounted.
 pub(super) const REPLACEMENT_FILE: &str = "replacement";
-/// In every directory that a master has used.
+/// The master's database file, which exists in every directory that a master has used.
 pub(crate) const MASTER_DATABASE: &str = "raft.redb";
 const FSTAB: &str = "/etc/fstab";
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// One file for each directory, so that processes need no lock.
+/// The stored mount point of one directory. Each directory has its own file, so that processes need
+/// no lock.
 #[derive(PartialEq, Eq, Debug, Serialize, Deserialize)]
 struct Record {
     dir: PathBuf,
     mount_point: PathBuf,
 }
 
-/// Waits while no directory has data and one lacks its disk. Then records the mount points.
+/// Blocks while no directory has data and at least one seems to lack its disk, then records the
+/// mount points.
 ///
-/// One directory with data is enough, because it lists the others.
+/// One directory with data is enough to start, because it lists the others.
 pub(super) fn await_disks(dirs: &[PathBuf]) {
     let missing = || {
         let missing = dirs.iter().find_map(|dir| Some((dir, check(dir, None).err()?)));
@@ -54,7 +60,7 @@ pub(super) fn await_disks(dirs: &[PathBuf]) {
     }
 }
 
-/// The same for the master of `dulse server` in `dir`, if its directory has a disk of its own.
+/// Waits for the disk at `dir/master`, if the master of `dulse server` has a separate disk there.
 pub(super) fn await_master_disk(dir: &Path) {
     let master = dir.join("master");
     let is_recorded = record_path(&master).is_some_and(|path| path.exists());
@@ -68,7 +74,8 @@ pub(crate) fn is_initialized(dir: &Path) -> bool {
     [IDENTITY_FILE, MASTER_DATABASE].iter().any(|name| dir.join(name).exists())
 }
 
-/// Refuses a directory without data whose disk is not mounted. `known` is a mount point recorded elsewhere.
+/// Fails if the disk of the empty directory `dir` is not mounted where it was before. `known` is
+/// another record of its mount point, such as the roster's.
 pub(super) fn check(dir: &Path, known: Option<&Path>) -> Result<(), String> {
     let recorded = record_path(dir).and_then(|path| load(&path)).map(|record| record.mount_point);
     let mut expected = known.into_iter().chain(recorded.as_deref()).peekable();
@@ -86,13 +93,15 @@ pub(super) fn check(dir: &Path, known: Option<&Path>) -> Result<(), String> {
     }
 }
 
-/// Refuses a backup directory below a mount point without its disk. What the directory holds is no evidence: an
-/// earlier release may have left a backup beneath the mount point.
+/// Refuses a backup directory that is below a mount point whose disk is not mounted. The
+/// directory's content is no evidence, because an earlier release may have left a backup beneath
+/// the mount point.
 pub(crate) fn check_backup_disk(dir: &Path) -> Result<(), String> {
     check_backup_disk_with(dir, &fs::read_to_string(FSTAB).unwrap_or_default())
 }
 
-/// `fstab` protects the first run, and one that has no state directory.
+/// Checks a backup directory against the recorded mount points and the text of `fstab`. The latter
+/// protects the first run, and runs without a state directory.
 fn check_backup_disk_with(dir: &Path, fstab: &str) -> Result<(), String> {
     let Some(present) = mount_point(dir) else { return Ok(()) };
     let Some(resolved) = resolve(dir) else { return Ok(()) };
@@ -120,7 +129,8 @@ fn is_in_fstab(fstab: &str, point: &Path) -> bool {
     let mut points = entries.filter_map(|line| line.split_whitespace().nth(1));
     points.any(|listed| {
         let listed = PathBuf::from(listed.replace("\\040", " "));
-        // A symbolic link may lead to it. Other mount points are not touched, because they may hang.
+        // The listed path may be a symbolic link to this one. Resolve only paths with the same
+        // name, because other mount points may hang.
         listed == point
             || (listed.file_name() == point.file_name()
                 && resolve(&listed).as_deref() == Some(point))
@@ -137,7 +147,7 @@ fn resolve(path: &Path) -> Option<PathBuf> {
     })
 }
 
-/// What to do about a directory that seems to lack its disk.
+/// Advice for the operator about a directory whose disk seems not to be mounted.
 pub(super) fn remedy(dir: &Path) -> String {
     format!(
         "mount the disk or its replacement, or create the file {} to use the directory as it is",
@@ -164,7 +174,8 @@ pub(super) fn record(dir: &Path) {
     }
 }
 
-/// Records the mount point of a backup. One record covers all directories on its disk, such as one for each day.
+/// Records the mount point of a backup directory. One record covers all directories on that disk,
+/// such as one for each day.
 pub(crate) fn record_backup_disk(dir: &Path) -> Result<(), String> {
     mount_point(dir).map_or(Ok(()), |point| try_record(&point))
 }
@@ -186,7 +197,8 @@ fn try_record(dir: &Path) -> Result<(), String> {
     })
 }
 
-/// A record that would vanish with the mount is useless, and those of temporary directories would pile up.
+/// Whether to store `record` at `path`. A record on the same mount would vanish with it, and
+/// records of temporary directories would pile up.
 fn is_worth_recording(record: &Record, path: &Path) -> bool {
     let is_under_mount =
         |path: &Path| mount_point(path).is_some_and(|found| found.starts_with(&record.mount_point));
@@ -198,7 +210,7 @@ fn absolute(dir: &Path) -> PathBuf {
 }
 
 fn record_path(dir: &Path) -> Option<PathBuf> {
-    // The XDG specification has relative paths ignored.
+    // The XDG specification requires relative paths to be ignored.
     let named = std::env::var_os("XDG_STATE_HOME").map(PathBuf::from).filter(|at| at.is_absolute());
     // A timer or service may lack HOME. `home_dir` then finds the same directory in the user database.
     let home = || Some(std::env::home_dir().filter(|at| at.is_absolute())?.join(".local/state"));
@@ -207,7 +219,8 @@ fn record_path(dir: &Path) -> Option<PathBuf> {
     Some(named.or_else(home)?.join(format!("dulse/mounts/{name}.json")))
 }
 
-/// `None` also for a damaged record, which the next one replaces.
+/// Reads a mount point's record. `None` if it is missing or corrupt, in which case the next record
+/// replaces it.
 fn load(path: &Path) -> Option<Record> {
     serde_json::from_slice(&read_small_file(&RealDisk, path).ok()??).ok()
 }

@@ -10,19 +10,20 @@ use super::s3_listener::GatewayPorts;
 const UNOPTIMIZED_NOTICE: &str =
     "unoptimized, and slow. To install a fast one: cargo install --locked --path .";
 
-/// The lines, in the order they were added.
+/// The text that a server prints when it is ready, with its lines in the order in which they were
+/// added.
 #[derive(Default)]
 pub(crate) struct ReadyText {
     text: String,
 }
 
 impl ReadyText {
-    /// A role and its two ports.
+    /// Adds a line with a role's public URL and its cluster port.
     pub(crate) fn listener(&mut self, role: &str, url: &str, cluster: SocketAddr) {
         self.line(role, &format!("{url}   cluster port {cluster}"));
     }
 
-    /// The S3 endpoint, and the ports of the console and the websites, if there are any.
+    /// Adds lines for the S3 endpoint, and for the console's and the websites' ports if they exist.
     pub(super) fn s3(&mut self, ports: GatewayPorts, url: impl Fn(SocketAddr) -> String) {
         self.line("S3", &format!("{}   keys: dulse s3 key list", url(ports.s3)));
         if let Some(console) = ports.console {
@@ -33,17 +34,17 @@ impl ReadyText {
         }
     }
 
-    /// The status page of the master at `url`.
+    /// Adds a line with the status page of the master at `url`.
     pub(crate) fn status_page(&mut self, url: &str) {
         self.line("status page", &format!("{url}/ui"));
     }
 
-    /// Where a master keeps the cluster's state.
+    /// Adds a line with the directory in which a master keeps the cluster's state.
     pub(crate) fn state(&mut self, dir: &Path) {
         self.line("state", &dir.display().to_string());
     }
 
-    /// The default number of replicas, if there are several.
+    /// Adds a line with the default number of replicas, if that is more than one.
     pub(crate) fn replicas(&mut self, replication: ReplicaPlacement) {
         if replication.copies() > 1 {
             let count = replication.copies();
@@ -54,14 +55,14 @@ impl ReadyText {
         }
     }
 
-    /// Data directories and their free space.
+    /// Adds a line for each data directory, with its free space.
     pub(crate) fn data_dirs(&mut self, dirs: &[DirReport]) {
         for dir in dirs {
             self.line("data", &format!("{}   {}", dir.dir, describe_space(dir)));
         }
     }
 
-    /// A command to try.
+    /// Adds a line that suggests a command to try.
     pub(crate) fn suggest(&mut self, command: &str) {
         self.line("try", command);
     }
@@ -71,7 +72,7 @@ impl ReadyText {
         let _ = writeln!(self.text, "{name:<14} {text}");
     }
 
-    /// Prints everything and the last line.
+    /// Prints the text to standard output, followed by the line `ready`.
     pub(crate) fn print(mut self) {
         use std::io::Write as _;
         if cfg!(unoptimized) {
@@ -85,7 +86,7 @@ impl ReadyText {
     }
 }
 
-/// A directory's free space and volume count, or why it cannot be used.
+/// Describes a directory's free space and volume count, or why it cannot be used.
 fn describe_space(dir: &DirReport) -> String {
     if let Some(failure) = &dir.trouble {
         return format!("cannot be used: {failure}");
@@ -96,7 +97,8 @@ fn describe_space(dir: &DirReport) -> String {
     format!("{free} free, {reserved} reserved{low}, {} volumes", dir.volumes)
 }
 
-/// The host of a URL that works on this machine.
+/// The host by which this machine reaches a bound address, formatted for a URL. A wildcard address
+/// becomes loopback.
 pub(crate) fn reachable_host(public: SocketAddr) -> String {
     match public {
         address if !address.ip().is_unspecified() => match address {

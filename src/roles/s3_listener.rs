@@ -1,4 +1,4 @@
-//! Opens the S3 port, the console's and the websites'.
+//! Opens a gateway's ports for S3, the console and websites.
 
 use std::net::SocketAddr;
 
@@ -17,7 +17,7 @@ use dulse_shared::{
 
 use crate::flags::S3Settings;
 
-/// Where a gateway listens.
+/// The addresses on which a gateway listens.
 #[derive(Clone, Copy)]
 pub(super) struct GatewayPorts {
     pub(super) s3: SocketAddr,
@@ -27,7 +27,8 @@ pub(super) struct GatewayPorts {
 
 pub(super) struct S3Listener {
     pub(super) ports: GatewayPorts,
-    /// Its connections, and the work that their requests have begun.
+    /// The tasks of the S3 and website ports: their connections, and the work that their requests
+    /// have started.
     pub(super) requests: Tasks,
     pub(super) gateway: StartingGateway,
     pub(super) website: Option<WebsitePort>,
@@ -73,7 +74,7 @@ impl S3Listener {
     }
 }
 
-/// Without a `host`, the port has the S3 port's address.
+/// Opens an additional client port on `host`, or on the S3 port's bind address if `host` is None.
 async fn open_beside(
     at: &Listening,
     host: Option<&str>,

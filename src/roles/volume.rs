@@ -25,7 +25,7 @@ use crate::flags::{CatalogArgs, FidApiArgs, ListenArgs, StoreArgs, VolumeDir, Vo
 
 /// The size limit of a needle: 256 MB.
 pub(super) const MAX_NEEDLE_BYTES: u64 = 256 << 20;
-/// Background work waits this long after a start, while caches fill and clients catch up.
+/// How long background work waits after a start, while caches fill and clients catch up.
 const QUIET_AFTER_START: Duration = Duration::from_secs(600);
 
 /// Runs a volume server until it is told to stop.
@@ -35,7 +35,7 @@ pub(crate) fn run_volume(args: VolumeServerArgs) -> Result<(), Exit> {
     let dirs = with_limits(dirs(args.dir)?, &args.store)?;
     let listening = listening::from_args(&args.listen)?;
     listening::warn_of_open_writes(&listening, args.fid_api);
-    // Only a restore uses it, but an invalid one is refused in any case.
+    // Only a restore uses the catalog URL, but an invalid one is always refused.
     args.catalog.database()?;
     let paths: Vec<_> = dirs.iter().map(|dir| dir.path.clone()).collect();
     mounts::await_disks(&paths);

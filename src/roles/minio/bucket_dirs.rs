@@ -1,4 +1,5 @@
-//! The subdirectories that stand for buckets, as in MinIO: those at the start, and those that appear later.
+//! Creates a bucket for each subdirectory of a data directory, as MinIO does, both at the start and
+//! when one appears later.
 
 use std::{
     collections::BTreeSet,
@@ -12,26 +13,29 @@ use dulse_s3_gateway::audit;
 use dulse_s3_minio::{Entry, SYSTEM_DIR, Walk};
 use dulse_shared::{net::tasks::Tasks, platform::is_bind_mount};
 
-/// The subdirectories that a server or a file system creates.
+/// The subdirectories that dulse or a file system creates, which never become buckets.
 const OWN: [&str; 3] = ["lost+found", "master", "trash"];
-/// Scripts use a bucket right after its `mkdir`. A poll is one `stat` for each data directory.
+/// How often to look for new subdirectories. It is short because scripts use a bucket right after
+/// its `mkdir`, and a poll costs only one `stat` for each data directory.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
-/// Enough to tell what a directory holds.
+/// How many entries of a subdirectory are examined, which is enough to tell what it holds.
 const EXAMINED_ENTRIES: usize = 100;
 
 #[derive(Default)]
 pub(in crate::roles) struct BucketDirs {
     data_dirs: Vec<PathBuf>,
     seen: BTreeSet<PathBuf>,
-    /// The data directories' times at the last two polls. A time is coarse, so one change can hide the next.
+    /// The data directories' modification times at the last two polls. Two are kept because
+    /// timestamps are coarse, so one change can hide the next.
     modified: [Vec<Option<SystemTime>>; 2],
-    /// The buckets of the start.
+    /// The buckets to create for the subdirectories that existed at the start.
     pub(in crate::roles) initial: Vec<String>,
 }
 
 impl BucketDirs {
-    /// `is_new` is whether neither MinIO nor dulse has used the directories.
+    /// Finds the subdirectories of `data_dirs` that should become buckets. `is_new` is true if
+    /// neither MinIO nor dulse has used the directories.
     pub(super) fn find(data_dirs: Vec<PathBuf>, is_new: bool) -> Result<Self, String> {
         let mut dirs = Self { data_dirs, ..Self::default() };
         for path in dirs.unseen()? {
@@ -105,7 +109,8 @@ fn is_hidden(path: &Path) -> bool {
     path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."))
 }
 
-/// None if the directory stands for no bucket, or for one of MinIO's, which only an import creates.
+/// The name of the bucket to create for a subdirectory. None if it should not be a bucket, or if it
+/// is an existing MinIO bucket, which only an import creates.
 fn bucket_of(path: &Path, is_new: bool) -> Result<Option<String>, String> {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let shown = path.display();

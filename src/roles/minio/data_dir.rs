@@ -1,7 +1,7 @@
 //! Decides where a server keeps its files if its directory has MinIO's data.
 //!
-//! They never go beside MinIO's buckets: the server would look like a MinIO that has lost every object, and its
-//! directories would become buckets when MinIO runs there again.
+//! The files never go beside MinIO's buckets: the server would look like a MinIO that has lost
+//! every object, and its directories would become buckets if MinIO ran there again.
 
 use std::{
     env,
@@ -22,20 +22,23 @@ use crate::{
     roles::mounts::is_initialized,
 };
 
-/// MinIO ignores it, because it is no bucket's name.
+/// The subdirectory of MinIO's directory in which dulse keeps its files. MinIO ignores it, because
+/// it is not a valid bucket name.
 const OWN_DIR: &str = ".dulse";
 
-/// What the directories of `dulse minio` add to a server's start. The default adds nothing.
+/// The extra work at a server's start that the directories of `dulse minio` need: an import, and
+/// buckets to create. The default is no work.
 #[derive(Default)]
 pub(in crate::roles) struct MinioDirs {
     pub(in crate::roles) takeover: Option<Takeover>,
     pub(in crate::roles) buckets: BucketDirs,
-    /// MinIO's directory, if the server's own is within it.
+    /// MinIO's directory, if the server's own data directory is inside it.
     shared_dir: Option<PathBuf>,
 }
 
 impl MinioDirs {
-    /// Replaces a directory that has MinIO's data by the server's own within it. It writes nothing.
+    /// Examines the data directories, and replaces one that has MinIO's data by its `.dulse`
+    /// subdirectory in `dirs`. Nothing is written to disk.
     pub(in crate::roles) fn examine(dirs: &mut [PathBuf], args: &ServerArgs) -> Result<Self, Exit> {
         if env::var_os(AS_MINIO_VARIABLE).is_none() {
             return refuse(dirs).map(|()| Self::default());
@@ -57,7 +60,7 @@ impl MinioDirs {
         Ok(Self { takeover, buckets, shared_dir })
     }
 
-    /// Writes the files that tell later starts which store they have found.
+    /// Writes the marker and record files that tell later starts the state of the import.
     pub(in crate::roles) fn mark(&self) -> Result<(), Exit> {
         let Some(dir) = &self.shared_dir else { return Ok(()) };
         restrict_file_permissions();
@@ -74,14 +77,15 @@ fn is_minios(dir: &Path) -> bool {
     [SYSTEM_DIR, OWN_DIR].iter().any(|name| dir.join(name).exists())
 }
 
-/// For a server that does not import. Call it before anything is written to `dirs`.
+/// Refuses directories that a server cannot use without importing, such as those with MinIO's data
+/// or an unfinished import. Call this before anything is written to `dirs`.
 pub(in crate::roles) fn refuse(dirs: &[PathBuf]) -> Result<(), Exit> {
     dirs.iter().try_for_each(|dir| refuse_one(dir)).map_err(Exit::Usage)
 }
 
 fn refuse_one(dir: &Path) -> Result<(), String> {
     let shown = dir.display();
-    // A failed disk, one of several, must not stop the server.
+    // A read error is ignored, because one failed disk of several must not stop the server.
     if let Ok(Some(Record { is_complete: false, .. })) = Record::load(dir) {
         return Err(format!(
             "{shown} has an unfinished import of MinIO's data: finish it with `dulse minio server`, \
@@ -105,7 +109,7 @@ fn refuse_one(dir: &Path) -> Result<(), String> {
                  {IMPORT_MINIO_VARIABLE}, start it, and run `dulse s3 import {shown} BUCKET...`"
             ));
         }
-        // Earlier releases started there, and their data has to open.
+        // Only warn: earlier releases started in such a directory, and their data must still open.
         if has_minios_data {
             tracing::warn!(
                 "{shown} contains MinIO's data, which is not served: copy it with `dulse s3 import {shown}`"

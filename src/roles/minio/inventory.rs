@@ -1,6 +1,7 @@
-//! The file with the inventory of what a server has imported, or of the last difference that was accepted.
+//! Stores the inventory of the MinIO data that a server imported, or of the last difference that an
+//! operator accepted.
 //!
-//! Without it, every write of MinIO's counts as a change, so its loss is safe.
+//! Losing this file is safe: without it, every write by MinIO counts as a change.
 
 use std::{fs, io, path::Path, sync::atomic::AtomicU64, thread};
 
@@ -32,8 +33,9 @@ pub(super) fn store(own_dir: &Path, inventory: &Inventory) -> Result<(), String>
         .map_err(|error| format!("cannot write {}: {error}", path.display()))
 }
 
-/// For an import by an earlier release, after which MinIO has not run. Reading all metadata takes long, so neither
-/// the start nor the stop of the server waits for it.
+/// Creates the inventory that an import by an earlier release lacks, provided that MinIO has not
+/// run since. Reading all metadata is slow, so it runs in a thread that neither the server's start
+/// nor its stop waits for.
 pub(super) fn add_if_missing(minio_dir: &Path, own_dir: &Path) {
     let Ok(Some(record)) = Record::load(own_dir) else { return };
     let Ok(drive) = Drive::open(minio_dir, minio_kms_key()) else { return };

@@ -1,8 +1,9 @@
-//! The two files beside the server's own directory, which show that it has the current data.
+//! The two marker files beside `.dulse`, which show that the current data is in that directory.
 //!
-//! The hidden one shows that a directory without a finished import lacks its volume: a new container has no record of
-//! earlier mounts, and would import MinIO's outdated data again. The visible one is for whoever lists the directory,
-//! and it is all that a copy of `DIR/*` has of dulse. It never exists here without the hidden one.
+//! The hidden marker reveals that `.dulse` has lost its mounted volume: a new container has no
+//! record of earlier mounts, and would import MinIO's outdated data again. The visible marker is
+//! for anyone who lists the directory, and is the only trace of dulse in a copy of `DIR/*`. dulse
+//! never leaves the visible marker without the hidden one.
 
 use std::{fs, io, path::Path};
 
@@ -12,7 +13,7 @@ use dulse_shared::disk::replace_file;
 use super::record::Record;
 use crate::roles::mounts::is_initialized;
 
-/// Only their existence counts.
+/// The name of the hidden marker file. Only a marker's existence counts, not its content.
 const FILE: &str = ".dulse-imported";
 const VISIBLE_FILE: &str = "DATA-IS-IN-.dulse.txt";
 const TEXT: &str = "dulse has imported this directory. Its data is in .dulse: keep that.\n";
@@ -23,7 +24,8 @@ The visible directories are MinIO's. They lack all that was written to dulse,
 so a copy of them is NO BACKUP. Run `dulse cluster backup` instead.
 ";
 
-/// Writes the files that are missing. MinIO's volume may be full or read-only.
+/// Writes the marker files that are missing. A failure is only logged, because MinIO's file system
+/// may be full or read-only.
 pub(super) fn leave(minio_dir: &Path) {
     for (name, text) in [(FILE, TEXT), (VISIBLE_FILE, VISIBLE_TEXT)] {
         let path = minio_dir.join(name);
@@ -40,7 +42,8 @@ pub(super) fn leave(minio_dir: &Path) {
     }
 }
 
-/// A new import may have removed them, and then have been given up for the earlier store.
+/// Writes the marker files again if `own_dir` has a finished import. A new import may have removed
+/// them, and then been abandoned in favour of the earlier store.
 pub(super) fn restore(minio_dir: &Path, own_dir: &Path) {
     if matches!(Record::load(own_dir), Ok(Some(record)) if record.is_complete) {
         leave(minio_dir);

@@ -1,4 +1,4 @@
-//! What a server does with a directory that was meant for MinIO, or that has MinIO's data.
+//! How a server handles a directory that was meant for MinIO, or that has MinIO's data.
 
 mod bucket_dirs;
 mod data_dir;

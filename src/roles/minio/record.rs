@@ -1,4 +1,5 @@
-//! The file in which a server notes which state of MinIO's data it imports, and whether it has finished.
+//! The file that records which state of MinIO's data a server imports, and whether the import has
+//! finished.
 
 use std::{fs, io, path::Path};
 
@@ -12,11 +13,12 @@ const FORMAT: u32 = 1;
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Record {
     format: u32,
-    /// Of MinIO's data. Empty until the copy begins.
+    /// The fingerprint of MinIO's data, in hexadecimal. Empty until the copy begins.
     pub(super) fingerprint: String,
-    /// While the drive's is the same, so is the fingerprint, which takes long to compute.
+    /// The drive's `activity` value when the fingerprint was taken. While it is unchanged, so is
+    /// the fingerprint, which is slow to compute.
     activity: Option<String>,
-    /// Until then, S3 has served nothing.
+    /// Whether the import has finished. S3 serves no requests until it has.
     pub(super) is_complete: bool,
 }
 
@@ -26,7 +28,7 @@ impl Record {
         Self { format: FORMAT, fingerprint, activity, is_complete: false }
     }
 
-    /// Of a store that is created for an import.
+    /// The record of a new store whose import has not begun.
     pub(super) fn pending() -> Self {
         Self { format: FORMAT, fingerprint: String::new(), activity: None, is_complete: false }
     }
@@ -35,7 +37,7 @@ impl Record {
         !self.fingerprint.is_empty()
     }
 
-    /// Whether MinIO is known not to have run since this record.
+    /// Whether MinIO is known not to have run on `drive` since this record was made.
     pub(super) fn is_current(&self, drive: &Drive) -> bool {
         self.activity.is_some() && self.activity == drive.activity()
     }

@@ -1,7 +1,8 @@
-//! Imports MinIO's data before S3 serves, and notices if MinIO changes it afterwards.
+//! Imports MinIO's data before S3 serves, and detects if MinIO changes that data afterwards.
 //!
-//! One rule covers lost objects, lost protection and MinIO's later writes: the server does not start until an operator
-//! accepts exactly that difference. Every other difference is a warning.
+//! If objects or protective settings would be lost, or MinIO has written since the import, the
+//! server does not start until an operator accepts exactly that difference. Every other difference
+//! is a warning.
 
 use std::{
     env,
@@ -27,7 +28,7 @@ use crate::{
     roles::mounts::is_initialized,
 };
 
-/// An allowance for a version's needle header, index entry and catalog row.
+/// The estimated space for one version's needle header, index entry and catalog row.
 const BYTES_PER_VERSION: u64 = 2 << 10;
 
 pub(in crate::roles) struct Takeover {
@@ -35,13 +36,14 @@ pub(in crate::roles) struct Takeover {
     own_dir: PathBuf,
     drive: Drive,
     record: Option<Record>,
-    /// The variable's value, if it allows an import.
+    /// The value of `DULSE_IMPORT_MINIO`, if it allows an import.
     consent: Option<String>,
     reserve: MinFreeSpace,
 }
 
 impl Takeover {
-    /// None if the import has finished, and MinIO has not run since.
+    /// Decides whether this start must import MinIO's data or check it for changes. None if there
+    /// is no such data, or if the import has finished and MinIO has not run since.
     pub(super) fn plan(
         minio_dir: &Path,
         own_dir: &Path,
@@ -87,7 +89,8 @@ impl Takeover {
         }
     }
 
-    /// Precedes a new store, so that it is never taken for one that has finished its import.
+    /// Creates `.dulse` with a pending import record. Call this before a new store is created
+    /// there, so that it is never mistaken for a finished import.
     pub(super) fn claim_directory(&self) -> Result<(), String> {
         if self.record.is_some() || is_initialized(&self.own_dir) {
             return Ok(());
@@ -123,7 +126,8 @@ impl Takeover {
         )
     }
 
-    /// What a whole import needs, with the disk's reserve, and what is free.
+    /// The space that a whole import needs, including the disk's reserve, and the space that is
+    /// free.
     fn space(&self, survey: &Survey) -> Result<(ByteSize, ByteSize), String> {
         let dir = if self.own_dir.exists() { &self.own_dir } else { &self.minio_dir };
         let space = space_at(dir).map_err(|error| format!("{}: {error}", dir.display()))?;
@@ -131,7 +135,8 @@ impl Takeover {
         Ok((ByteSize(survey.bytes.saturating_add(overhead)), ByteSize(space.free_bytes)))
     }
 
-    /// Also returns the record of this state.
+    /// Surveys MinIO's drive, and returns the survey with an import record for the drive's current
+    /// state.
     async fn examine(&self) -> Result<(Survey, Record), String> {
         let activity = self.drive.activity();
         let found = survey(&self.drive, &[], true, |line| tracing::info!("{line}")).await?;
@@ -139,7 +144,8 @@ impl Takeover {
         Ok((found, record))
     }
 
-    /// Returns once S3 may serve.
+    /// Imports MinIO's data, or checks it for changes if that is already done, and applies
+    /// `provisioning`. Returns once S3 may serve.
     pub(in crate::roles) async fn run(
         &self,
         gateway: &Gateway,
@@ -160,9 +166,10 @@ impl Takeover {
             return provisioning.apply(gateway).await;
         }
         self.begin(&found, &state)?;
-        // The import names settings that cannot be read.
+        // Ignore an error here, because the import reports unreadable settings.
         dialect::adopt(gateway, self.drive.upload_expiry().unwrap_or_default()).await?;
-        // Notification rules need their targets. The rest follows the copy, which needs an empty store.
+        // Notification rules need their targets now. The other declarations follow the copy, which
+        // needs an empty store.
         provisioning.apply_targets(gateway).await?;
         let is_resumed = self.record.is_some();
         let may_copy = |failures| self.check_settings(&state, failures);
@@ -190,7 +197,9 @@ impl Takeover {
         Ok(())
     }
 
-    /// The value that accepts lost objects begins with the one for these failures, and so accepts both.
+    /// Stops the import before any object is copied, unless the operator has accepted the
+    /// `failures` among the settings and users. The longer value that accepts lost objects accepts
+    /// these failures too.
     fn check_settings(&self, state: &Record, failures: Failures) -> Result<(), String> {
         let value = acceptance(state, failures);
         let is_extended = |consent: &String| consent.starts_with(&format!("{value}-"));
@@ -217,7 +226,9 @@ impl Takeover {
         ))
     }
 
-    /// For a store that clients have used, into which another import would bring back what they deleted.
+    /// Fails if MinIO's data has changed since the import, unless the operator accepts the
+    /// difference. The data is not imported again, because that would bring back what clients have
+    /// deleted since.
     fn compare(&self, state: Record, found: &Survey) -> Result<(), String> {
         let own_dir = self.own_dir.display();
         let changes = inventory::load(&self.own_dir).map(|it| found.inventory.changes_since(&it));
@@ -228,7 +239,7 @@ impl Takeover {
                  was written to dulse, rename {own_dir} to {own_dir}-old"
             ))?;
         }
-        // An inventory keeps the files that are missing, so that their return is no change.
+        // Keep the old inventory if files are only missing, so that their return is not a change.
         let inventoried = if finding.is_some() || changes.is_none() {
             inventory::store(&self.own_dir, &found.inventory)
         } else {
@@ -241,7 +252,8 @@ impl Takeover {
         Ok(())
     }
 
-    /// The difference that an operator has to accept. It warns of any other.
+    /// Describes the change in MinIO's data that an operator has to accept. None if there is no
+    /// such change. Lesser differences are logged as warnings.
     fn finding(&self, state: &Record, found: &Survey, changes: Option<&Changes>) -> Option<String> {
         let minio_dir = self.minio_dir.display();
         let Some(record) = &self.record else {
@@ -275,7 +287,8 @@ impl Takeover {
         Some(format!("MinIO's data in {minio_dir} has changed since dulse imported it: {what}"))
     }
 
-    /// MinIO's own deletion of a bucket also removes its settings.
+    /// Whether a bucket's directory is gone while its settings remain. MinIO did not delete such a
+    /// bucket, because it would have removed the settings too.
     fn has_lost_buckets(&self) -> bool {
         self.drive.missing_buckets().is_ok_and(|names| !names.is_empty())
     }
@@ -283,7 +296,8 @@ impl Takeover {
     fn begin(&self, found: &Survey, state: &Record) -> Result<(), String> {
         refuse_unsupported(found)?;
         if let Some(record) = &self.record {
-            // Otherwise MinIO has not run, and a difference is the repair of a file.
+            // If MinIO has not run, any difference is an operator's repair of a file, which is
+            // allowed.
             if !record.is_current(&self.drive) {
                 self.require_unchanged(record, state)?;
             }
@@ -324,7 +338,8 @@ impl Takeover {
     }
 }
 
-/// The value names this state and these failures, so one that stays in a compose file accepts no later difference.
+/// The value of `DULSE_IMPORT_MINIO` that accepts a difference. It is specific to this state and
+/// these failures, so a value left in a Compose file accepts no later difference.
 fn acceptance(state: &Record, failures: Failures) -> String {
     format!("accept-{}{:x}", &state.fingerprint[..7], failures.checksum)
 }

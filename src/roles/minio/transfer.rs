@@ -1,6 +1,7 @@
-//! Copies MinIO's settings, users and objects, and logs what does not arrive.
+//! Copies MinIO's settings, users and objects, and logs whatever cannot be copied.
 //!
-//! A failure is a lost object, lost protection, or a file of MinIO's that cannot be read. All else is a warning.
+//! A lost object, a lost protective setting, or an unreadable file of MinIO's is a failure.
+//! Everything else is a warning.
 
 use std::{env, mem::take, sync::Arc};
 
@@ -20,11 +21,12 @@ const FULL_DISK: &str = "If the disk is full, enlarge it. An interrupted copy of
 #[derive(Clone, Copy, Default)]
 pub(super) struct Failures {
     pub(super) count: u64,
-    /// Of their subjects, in any order.
+    /// A checksum that identifies which items failed, regardless of their order.
     pub(super) checksum: u32,
 }
 
-/// The failures of an import, by when they were found.
+/// The failures of an import, split into those found before the objects were copied and those found
+/// during the copy.
 #[derive(Clone, Copy)]
 pub(super) struct Losses {
     pub(super) before_copy: Failures,
@@ -40,8 +42,8 @@ impl Failures {
     }
 }
 
-/// `may_copy` gets the failures among the settings, before any object is copied. The import that this returns has yet to
-/// cut over.
+/// Copies MinIO's settings, users and objects. Before any object is copied, `may_copy` gets the
+/// failures so far and can stop the import. The caller must still cut over the returned import.
 pub(super) async fn run(
     gateway: &Gateway,
     admin: &AccessAdmin,
@@ -60,7 +62,8 @@ pub(super) async fn run(
     let mut options = ImportOptions::default();
     options.accepts_empty_source = true;
     options.precedes_cut_over = true;
-    // A server that is restarted again and again would otherwise fill its disk with parts of a damaged object.
+    // Verify before writing on a resumed import: a server in a restart loop would otherwise fill
+    // its disk with parts of a corrupt object.
     options.reads_before_writing = is_resumed;
     let failures = Arc::new(Mutex::new(failures));
     let found = failures.clone();
@@ -93,7 +96,8 @@ fn log(finding: &ImportFinding, failures: &mut Failures) {
     if finding.is_failure {
         tracing::error!("import {finding}");
         let ImportFinding { bucket, key, version_id, message, .. } = finding;
-        // For a bucket, this says which setting failed. The cause that follows can vary between runs.
+        // For a bucket, the start of the message names the setting that failed. The cause that
+        // follows can vary between runs.
         let what = message.split(':').next().filter(|_| key.is_none());
         failures.add(&format!("{:?}", (bucket, key, version_id, what)));
     } else {
@@ -122,13 +126,14 @@ async fn copy_settings(gateway: &Gateway, drive: &Drive, failures: &mut Failures
                 tracing::warn!("{text}: add it with `dulse s3 target add NAME --nats URL`");
             }
             Ok(false) => tracing::warn!("{text}: docs/reference/minio.md says what replaces it"),
-            // The rules that need it are named too.
+            // The notification rules that need this webhook are reported too.
             Err(cause) => tracing::warn!("{text}: {cause}"),
         }
     }
 }
 
-/// A webhook that a variable has switched off must not send again.
+/// Whether the stored `setting` is a webhook that an environment variable has disabled. Importing
+/// it would make it send again.
 fn is_overridden(setting: &str) -> bool {
     let Some(suffix) = setting.strip_prefix("notify_webhook") else { return false };
     let switch = env::var(format!("MINIO_NOTIFY_WEBHOOK_ENABLE{}", suffix.replacen(':', "_", 1)));

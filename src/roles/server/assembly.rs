@@ -38,7 +38,7 @@ pub(crate) fn run_server(args: ServerArgs) -> Result<(), Exit> {
     let mut dirs = await_data_dirs(&args)?;
     let given_dirs = dirs.clone();
     let minio = MinioDirs::examine(&mut dirs, &args)?;
-    // Its own directory within MinIO's may have a disk of its own.
+    // The `.dulse` directory inside MinIO's may be on a separate disk.
     if dirs != given_dirs {
         mounts::await_disks(&dirs);
     }
@@ -64,7 +64,7 @@ pub(crate) fn run_server(args: ServerArgs) -> Result<(), Exit> {
     }
 }
 
-/// The data directories, once their disks are mounted.
+/// Returns the data directories, after waiting for their disks to be mounted.
 fn await_data_dirs(args: &ServerArgs) -> Result<Vec<PathBuf>, Exit> {
     let mut dirs = server_dirs(&args.dir).map_err(Exit::Usage)?;
     if dirs.is_empty() {
@@ -77,7 +77,8 @@ fn await_data_dirs(args: &ServerArgs) -> Result<Vec<PathBuf>, Exit> {
     Ok(dirs)
 }
 
-/// The roster identifies directories by these paths.
+/// Makes the data directories absolute and normalized, because the disk roster identifies them by
+/// these paths.
 fn absolute(dirs: &[PathBuf]) -> Result<Vec<PathBuf>, Exit> {
     let absolute = |dir| std::path::absolute(dir).map(|dir| dir.components().collect());
     let dirs: Result<Vec<PathBuf>, _> = dirs.iter().map(absolute).collect();
@@ -96,7 +97,8 @@ fn serve<S: Storage>(
     }
     lifetime::run(s3_at.tls.clone(), async |tasks| {
         let metrics = Metrics::default();
-        // A second server in the same directory should hear about that first, so this error waits.
+        // Report a port error only later: a second server on the same directory should first hear
+        // that the directory is in use.
         let listener = S3Listener::open(&s3_at, &s3, &metrics, tasks).await;
         let storage = start_storage(&metrics, tasks).await?;
         let config = storage.gateway_config()?;
@@ -146,7 +148,7 @@ fn announce(plan: &ServerPlan<'_>, storage: &impl Storage, s3: GatewayPorts, s3_
     ready.print();
 }
 
-/// A command to try, for the master at `url`.
+/// A command for the user to try, addressed to the master at `url`.
 fn first_command(args: &ServerArgs, url: &str) -> String {
     let curl = args.listen.tls.authority.curl();
     if args.fid_api.s3_only {

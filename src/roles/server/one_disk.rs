@@ -35,7 +35,8 @@ pub(super) struct OneDisk {
 }
 
 impl OneDisk {
-    /// Returns once both roles are ready, and a backup in `dir` is restored.
+    /// Starts the master and the volume server. Returns once both are ready, and any backup in
+    /// `dir` is restored.
     pub(super) async fn start(
         plan: &ServerPlan<'_>,
         dir: &Path,
@@ -91,19 +92,22 @@ impl Storage for OneDisk {
 
 impl Running for OneDisk {
     async fn hand_over_leadership(&self) {
-        // The last heartbeat comes too late for a master in this process, and marks would miss the last writes.
+        // Report now: the volume server's last heartbeat would come too late for a master in this
+        // process, whose marks would then miss the last writes.
         self.volume.flush_reports().await;
         self.master.hand_over_leadership().await;
     }
 
-    /// The volume server stops first, because it reports that to the master.
+    /// Stops the volume server first, because it reports its stop to the master, and then the
+    /// master.
     async fn close(self) {
         self.volume.close().await;
         self.master.close().await;
     }
 }
 
-/// Lets a drain of the volume server in `dir` warn that the master would stop with it.
+/// Tells the master that it shares a process with the volume server in `dir`, so that a drain of
+/// that server can warn that the master would stop too.
 fn report_colocation(master: &Master, dir: &Path, listening: &Listening) -> Result<(), Exit> {
     let identity = identity_of(dir).map_err(|error| Exit::Failed(error.to_string()))?;
     let address = address_of(master, listening.advertise.clone()).to_string();
@@ -112,7 +116,8 @@ fn report_colocation(master: &Master, dir: &Path, listening: &Listening) -> Resu
     Ok(())
 }
 
-/// This process's master at the address of its cluster port, then the other peers.
+/// The masters that the volume server contacts: first this process's own, at its local address,
+/// then the other peers.
 fn masters(own: &Master, listening: &Listening, peers: Vec<ServerAddress>) -> Vec<ServerAddress> {
     let advertised = address_of(own, listening.advertise.clone());
     let others = peers.into_iter().filter(|peer| *peer != advertised);

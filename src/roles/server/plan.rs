@@ -1,4 +1,4 @@
-//! The addresses of `dulse server`, and the configuration of the roles in it. Nothing here starts one.
+//! The addresses of `dulse server`, and the configuration of its roles. Nothing here starts a role.
 
 use std::path::PathBuf;
 
@@ -20,11 +20,11 @@ use crate::{
     },
 };
 
-/// The flags, and the addresses that follow from them.
+/// The flags of `dulse server`, and the addresses derived from them.
 pub(super) struct ServerPlan<'a> {
     pub(super) args: &'a ServerArgs,
     pub(super) listening: Listening,
-    /// As advertised. A port may still be 0.
+    /// The master's advertised address. A port may still be 0, for the system to choose.
     pub(super) master: ServerAddress,
     pub(super) volume: ServerAddress,
     pub(super) volume_options: VolumeOptions,
@@ -72,14 +72,15 @@ impl<'a> ServerPlan<'a> {
     }
 }
 
-/// The data directories with their limits.
+/// Pairs each data directory of `dulse server` with its limits on volumes and free space.
 pub(super) fn dir_configs(dirs: &[PathBuf], args: &ServerArgs) -> Result<Vec<DirConfig>, Exit> {
     let dir = |path: &PathBuf| VolumeDir { path: path.clone(), disk: DiskType::default() };
     with_limits(dirs.iter().map(dir).collect(), &args.store)
 }
 
-/// Tells a master that the volume servers of its process belong to `cluster`. If it has lost its state,
-/// it then does not found a new cluster beside their volumes.
+/// Builds the setting that tells a master that the volume servers in its process belong to
+/// `cluster`. A master that has lost its state then does not found a new cluster beside their
+/// volumes.
 pub(super) fn volumes_beside(
     servers: impl IntoIterator<Item = ServerAddress>,
     cluster: ClusterId,

@@ -9,7 +9,7 @@ use crate::roles::{lifetime::Running, ready::ReadyText};
 
 /// The masters and volume servers of a process, once they are ready.
 pub(super) trait Storage: Running {
-    /// How the S3 gateway calls them.
+    /// The configuration with which the S3 gateway calls this process's masters and volume servers.
     fn gateway_config(&self) -> Result<GatewayConfig, Exit>;
 
     /// Gives the masters the gateway's port, for their status page.
@@ -21,12 +21,12 @@ pub(super) trait Storage: Running {
     fn describe_data(&self, ready: &mut ReadyText);
 }
 
-/// Where the storage listens.
+/// The addresses on which the process's master and volume server listen.
 #[derive(Clone, Copy)]
 pub(super) struct BoundPorts {
     pub(super) master: SocketAddr,
     pub(super) master_cluster: SocketAddr,
     pub(super) volume: SocketAddr,
-    /// `None` if each disk has its own.
+    /// The volume server's cluster port. `None` with several disks, each of which has its own.
     pub(super) volume_cluster: Option<SocketAddr>,
 }

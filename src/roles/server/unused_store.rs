@@ -1,7 +1,8 @@
-//! A store that was started alone and never used yields to `--peers`, like an empty directory.
+//! Lets a store that was started alone and never used join `--peers`, like an empty directory.
 //!
-//! Otherwise each machine on which somebody has tried `dulse server` would remain a cluster of its own. Whatever is
-//! not known to be left by an idle server counts as use. The state is moved aside, and never deleted.
+//! Otherwise each machine on which somebody has tried `dulse server` would remain a separate
+//! cluster. Any file or row that an idle server is not known to write counts as use. The old state
+//! is moved aside, never deleted.
 
 use std::{fs, io, os::unix::fs::MetadataExt, path::Path};
 
@@ -14,18 +15,20 @@ use serde::Deserialize;
 use crate::roles::mounts::REPLACEMENT_FILE;
 
 const MASTER_DIR: &str = "master";
-/// What an idle server writes, in the order in which it is moved. The master is last, so that a move which was
-/// interrupted is decided and continued at the next start.
+/// The files that an idle server writes, in the order in which they are moved aside. The master's
+/// directory is last, so that the next start detects and finishes an interrupted move.
 const STATE: [&str; 6] =
     ["catalog.lineage", "catalog.position", "scrub.json", "run.json", IDENTITY_FILE, MASTER_DIR];
-/// Followed by the id of the cluster that was given up.
+/// The name prefix of the directory that receives the old state. The id of the abandoned cluster
+/// follows it.
 const ASIDE_PREFIX: &str = "unused-";
-/// The rows that an idle gateway and master write, by the beginning of their keys. See `s3/FORMAT.md`.
+/// The key prefixes of the catalog rows that an idle gateway and master write. See `s3/FORMAT.md`.
 const IDLE_ROWS: [&str; 9] = ["#lineage", "#witness/", "K", "c", "d", "g", "s", "t", "z"];
-/// The row of the access key that a gateway generates for a catalog without any.
+/// The key prefix of the row for the access key that a gateway generates when the catalog has none.
 const GENERATED_KEY_ROW: &str = "aDULSE";
 
-/// Moves the state in `dir` aside, if that is an unused store. Call it before anything else opens `dir`.
+/// Moves the state in `dir` aside if it is an unused store. Call this before anything else opens
+/// `dir`.
 pub(super) fn yield_to_peers(dir: &Path) -> Result<(), Exit> {
     // The start itself reports a directory that is in use.
     let Ok(_lock) = lock_dir(dir) else { return Ok(()) };
@@ -58,7 +61,7 @@ pub(super) fn yield_to_peers(dir: &Path) -> Result<(), Exit> {
     Ok(())
 }
 
-/// Whether `dir` has no file that may hold data, and a master that can be renamed.
+/// Whether `dir` has no file that may hold data, and has a `master` directory that can be renamed.
 fn has_only_state(dir: &Path) -> io::Result<bool> {
     let master = fs::symlink_metadata(dir.join(MASTER_DIR))?;
     if !master.is_dir() || master.dev() != fs::metadata(dir)?.dev() {

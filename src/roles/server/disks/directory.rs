@@ -1,6 +1,7 @@
-//! The files by which a disk is recognized and tested. Everything here blocks.
+//! The files by which a disk is identified and tested. All I/O here is blocking.
 //!
-//! A mount point without its disk is an empty directory on another file system. Nothing is created there.
+//! A mount point without its disk is an empty directory on another file system. Nothing is created
+//! there.
 
 use std::{
     fs, io,
@@ -21,11 +22,12 @@ use dulse_volume::{
 use super::roster::{ROSTER_FILE, Roster};
 use crate::roles::mounts::{self, REPLACEMENT_FILE};
 
-/// A master's directory on its disk.
+/// The subdirectory of a disk that holds a master's state.
 pub(super) const MASTER_DIR: &str = "master";
 const PROBE_FILE: &str = "disks.probe";
 
-/// What a directory says about itself.
+/// What identifies the disk at a data directory: its identity file, its device number and its copy
+/// of the roster.
 #[derive(Clone, Debug)]
 pub(super) struct Contents {
     pub(super) identity: Identity,
@@ -33,7 +35,8 @@ pub(super) struct Contents {
     pub(super) roster: Option<Roster>,
 }
 
-/// `None` if the directory has no identity.
+/// Reads a directory's identity and roster. `None` if it has no identity file. Fails if it is
+/// inaccessible or read-only.
 pub(super) fn read(dir: &Path) -> Result<Option<Contents>, String> {
     let Some(identity) = identity_of(dir).map_err(|error| error.to_string())? else {
         return Ok(None);
@@ -58,7 +61,8 @@ pub(super) fn initialize(dir: &Path) -> Result<Contents, String> {
     opened.first().map(contents).ok_or_else(|| format!("cannot open {}", dir.display()))
 }
 
-/// Takes a directory without an identity for a new disk, if it is one. No role may run on it.
+/// Initializes a directory without an identity file as a new disk, provided that it holds no data
+/// and its disk is mounted. No role may be running on it.
 pub(super) fn adopt(
     dir: &Path,
     all: &[PathBuf],
@@ -96,7 +100,7 @@ pub(super) fn check_own_file_system(dir: &Path, all: &[PathBuf]) -> Result<(), S
     }
 }
 
-/// The file system that holds `path`, or would hold it.
+/// The device number of the file system that holds `path`, or would hold it.
 pub(super) fn device_of(path: &Path) -> Option<u64> {
     path.ancestors().find_map(|path| fs::metadata(path).ok()).map(|found| found.dev())
 }
@@ -110,8 +114,8 @@ fn list(dir: &Path) -> io::Result<Vec<String>> {
     names.filter(|name| !matches!(name.as_deref(), Ok("lost+found"))).collect()
 }
 
-/// Whether it is one of the small files that a server rewrites, and so may leave in a directory that was
-/// emptied while it ran.
+/// Whether `name` is one of the small files that a server rewrites, and so may leave in a directory
+/// that was emptied while it ran.
 fn holds_no_data(name: &str) -> bool {
     let name = name.strip_suffix(".new").unwrap_or(name);
     let own = [REPLACEMENT_FILE, PROBE_FILE, ROSTER_FILE, IDENTITY_FILE];
@@ -120,7 +124,8 @@ fn holds_no_data(name: &str) -> bool {
         || name.ends_with(".dulse")
 }
 
-/// Another of the directories, or one above it, on the file system of `dir`. The root is always among those.
+/// Finds another data directory, or an ancestor of one such as `/`, that is on the same file system
+/// as `dir`.
 fn shares_file_system<'a>(dir: &Path, all: &'a [PathBuf]) -> Option<&'a Path> {
     let device = |path: &Path| fs::metadata(path).ok().map(|found| found.dev());
     let own = device_of(dir);
@@ -132,12 +137,14 @@ pub(super) fn store_roster(dir: &Path, roster: &Roster) -> io::Result<()> {
     durable_replace(&RealDisk, &dir.join(ROSTER_FILE), &serde_json::to_vec_pretty(roster)?)
 }
 
-/// Writes and syncs a few bytes: a dead disk can serve reads from the kernel's cache for a long time.
+/// Tests a disk by writing and syncing a few bytes, because a dead disk can serve reads from the
+/// kernel's cache for a long time.
 pub(super) fn probe(dir: &Path) -> io::Result<()> {
     write_file(&RealDisk, &dir.join(PROBE_FILE), b"dulse\n")
 }
 
-/// Makes way for a new master. The directory of one that was replaced is kept under another name.
+/// Renames a disk's `master` directory, if it has one, to make way for a new master. The old state
+/// is kept.
 pub(super) fn set_master_aside(dir: &Path, now_secs: u64) -> io::Result<()> {
     let aside = dir.join(format!("{MASTER_DIR}.unused-{now_secs}"));
     match fs::rename(dir.join(MASTER_DIR), &aside) {

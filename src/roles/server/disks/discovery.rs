@@ -1,7 +1,8 @@
-//! The directories at start: which disks they hold, and whether those are one server's.
+//! Examines the data directories at start: which disks they hold, and whether those belong to one
+//! server.
 //!
-//! A combination that is refused is refused before anything is written. A known disk that cannot be read is
-//! no obstacle, nor is a new one that is not mounted: the server starts without it.
+//! An invalid combination is refused before anything is written. The server does start without a
+//! known disk that cannot be read, or a new disk that is not mounted.
 
 use std::{
     fs::File,
@@ -22,10 +23,11 @@ use super::{
 };
 use crate::roles::mounts;
 
-/// The directories that could be read.
+/// The data directories that could be read, each with its identity and roster.
 type Found<'a> = Vec<(&'a Path, Contents)>;
 
-/// Identifies the disks, and initializes those that were never seen. `masters` is the number in this process.
+/// Identifies the disks, and initializes those that were never seen. `masters` is the number of
+/// masters that this process runs.
 pub(super) fn discover(dirs: &[PathBuf], masters: usize) -> Result<State, Exit> {
     let locks = lock_all(dirs)?;
     let mut found = Found::new();
@@ -94,8 +96,8 @@ fn stored_roster(found: &Found<'_>) -> Result<Option<Roster>, Exit> {
     }
 }
 
-/// Refuses a new directory whose disk seems to be missing. A first start, or a trial with all directories on
-/// one file system, has nothing to compare it with.
+/// Refuses a new directory whose disk seems not to be mounted. The check for a shared file system
+/// is skipped on a first start, and in a trial with all directories on one file system.
 fn check_added(dir: &Path, all: &[PathBuf], found: &Found<'_>) -> Result<(), String> {
     mounts::check(dir, None)?;
     let device = directory::device_of(dir);
@@ -106,12 +108,13 @@ fn check_added(dir: &Path, all: &[PathBuf], found: &Found<'_>) -> Result<(), Str
     }
 }
 
-/// How the roster spells a directory.
+/// The string by which the roster identifies a directory.
 pub(super) fn name_of(dir: &Path) -> String {
     dir.to_string_lossy().into_owned()
 }
 
-/// One disk of several has neither all data nor a quorum of masters.
+/// Refuses to start on only one disk of a server with several, which has neither all the data nor a
+/// quorum of masters.
 pub(crate) fn refuse_one_of_several(dir: &Path) -> Result<(), Exit> {
     if !dir.join(ROSTER_FILE).exists() {
         return Ok(());
@@ -187,7 +190,8 @@ fn has_master(dir: &Path) -> bool {
     dir.join(MASTER_DIR).is_dir()
 }
 
-/// The master of a server that had one directory stays where it is.
+/// Chooses the disks for the masters at a first start. A disk that already has a master comes
+/// first, so the master of a formerly single-directory server stays where it is.
 fn first_masters(found: &Found<'_>, masters: usize) -> Vec<ServerId> {
     let mut disks: Vec<_> = found.iter().collect();
     disks.sort_by_key(|(dir, _)| !has_master(dir));

@@ -14,12 +14,13 @@ use tokio::time::sleep;
 
 use super::machine::Machine;
 
-/// Between two requests for the leader's permission.
+/// The pause between two requests to renew the leader's permission to move a master.
 const RENEWAL_PAUSE: Duration = Duration::from_secs(1);
-/// A move is given up after this long without the permission.
+/// How long a master's move may go without the leader's permission before it is abandoned.
 const REFUSAL_LIMIT: Duration = Duration::from_secs(15);
 
-/// Learns which disks are drained, and brings the running masters up to date.
+/// Learns from a ready master which disks are drained, and tells every running master which disks
+/// hold masters.
 pub(super) fn exchange(machine: &Machine) {
     if let Some(master) = machine.live.master().filter(|master| master.is_ready()) {
         let drained = master.drained_servers();

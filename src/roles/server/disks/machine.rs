@@ -1,4 +1,4 @@
-//! What the tasks of a server with several disks share.
+//! The configuration and state that all tasks of a server with several disks share.
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
@@ -10,15 +10,16 @@ use parking_lot::Mutex;
 
 use super::state::{Condition, State};
 
-/// The interval at which tasks poll the state.
+/// The interval at which tasks poll the shared state of the disks.
 pub(super) const TICK: Duration = Duration::from_millis(100);
 
 pub(super) struct Machine {
-    /// Absolute, in the order of `--dir`.
+    /// The absolute paths of the data directories, in the order of `--dir`.
     pub(super) dirs: Vec<PathBuf>,
-    /// One for each directory.
+    /// The configuration of each directory's volume server, in the order of `--dir`.
     pub(super) volumes: Vec<VolumeServerConfig>,
-    /// Their directories are chosen whenever they start.
+    /// The configuration of each master in this process. A master's directory is chosen each time
+    /// that it starts.
     pub(super) masters: Vec<MasterConfig>,
     pub(super) master_options: MasterOptions,
     pub(super) volume_options: VolumeOptions,
@@ -37,7 +38,7 @@ impl Machine {
         }
     }
 
-    /// Why a disk, or a role on it, does not work.
+    /// Why a disk, or a role on it, has failed. None if neither has.
     pub(super) fn failure(&self, disk: usize) -> Option<String> {
         let state = self.state.lock();
         let disk = &state.disks[disk];
@@ -47,7 +48,7 @@ impl Machine {
         }
     }
 
-    /// A message for each such disk.
+    /// A message for each disk that has failed or has a failed role.
     pub(super) fn failures(&self) -> Vec<String> {
         let message = |(disk, dir): (usize, &PathBuf)| {
             let why = self.failure(disk)?;

@@ -1,6 +1,7 @@
-//! Background work on the disks: reports failed ones, forgets replaced ones, and refills their successors.
+//! Background work on a server's disks: reports failed disks, forgets replaced ones, and refills
+//! their replacements.
 //!
-//! It uses the operator's own commands, and never the forms of them that give up data.
+//! It uses the same commands as an operator, but never the forms of them that give up data.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -17,7 +18,7 @@ use super::{
     machine::{Machine, TICK},
 };
 
-/// Between two rounds, each of which asks the leader if there is work.
+/// The pause between two rounds of maintenance. A round calls the leader if there is work to do.
 const ROUND_PAUSE: Duration = Duration::from_secs(1);
 const EVACUATION_PAUSE: Duration = Duration::from_millis(500);
 
@@ -58,7 +59,8 @@ pub(super) fn spawn(machine: &Arc<Machine>, client: Client, tasks: &Tasks) {
     });
 }
 
-/// One volume server reports the failed disks in its heartbeats, which reach the masters of every machine.
+/// Reports the failed disks through one running volume server, whose heartbeats reach the masters
+/// on every machine.
 fn report_failures(machine: &Machine) {
     let warning = |sentence| FindingCode::DiskFailed.warning(sentence);
     let mut failures: Vec<_> = machine.failures().into_iter().map(warning).collect();
@@ -67,7 +69,7 @@ fn report_failures(machine: &Machine) {
     }
 }
 
-/// No master moves to a stalled disk.
+/// Records which disks are stalled, so that masters avoid moving to them.
 fn note_stalls(machine: &Machine) {
     for disk in 0..machine.dirs.len() {
         let is_stalled =
@@ -76,8 +78,8 @@ fn note_stalls(machine: &Machine) {
     }
 }
 
-/// A server that had one directory has one master at first. The leader adds the others by itself, but not
-/// before the upgrade is finalized.
+/// Adds the missing masters of a server that grew from one directory, and so has only one. The
+/// leader does that by itself, but only once the upgrade is finalized.
 async fn add_masters(machine: &Machine) {
     if let [first, _, ..] = machine.masters.as_slice()
         && let Some(master) = machine.live.master().filter(|master| master.is_leader())
@@ -92,7 +94,7 @@ async fn add_masters(machine: &Machine) {
     }
 }
 
-/// Forgets the replaced disks, and balances until nothing is left to move.
+/// Makes the cluster forget the replaced disks, then rebalances until nothing is left to move.
 async fn refill(machine: &Machine, client: &Client) -> Result<(), ClientError> {
     let (replaced, mounted_disks) = {
         let state = machine.state.lock();
@@ -124,7 +126,7 @@ async fn forget(client: &Client, replaced: &BTreeSet<ServerId>) -> Result<(), Cl
                 response.done
             ),
             Ok(_) => {}
-            // The leader knows nothing of it.
+            // The leader does not know this disk, so there is nothing to forget.
             Err(error) if error.code() == Some(Code::BadRequest) => {}
             Err(error) => return Err(error),
         }

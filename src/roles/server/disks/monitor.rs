@@ -1,7 +1,7 @@
-//! Monitors one disk: whether it works, and which one it is.
+//! Monitors one disk: whether it works, and which disk it is.
 //!
-//! A disk is touched only by its own monitor, one call at a time, so one that hangs delays no other.
-//! A stall is no failure: the roles on the disk keep running, and report it.
+//! Each disk is checked only by its own monitor, one call at a time, so a disk that hangs delays no
+//! other. A stall is not a failure: the roles on the disk keep running, and report it.
 
 use std::{io, path::Path, sync::Arc, time::Duration};
 
@@ -18,11 +18,12 @@ use super::{
 };
 use crate::roles::mounts;
 
-/// Between two checks, which the kernel serves from its cache.
+/// The pause between two checks of a disk, which the kernel serves from its cache.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// Between two test writes, each of which costs a sync.
+/// The pause between two test writes to a disk, each of which costs a sync.
 const PROBE_PAUSE: Duration = Duration::from_secs(2);
-/// The server starts without a disk whose first check takes longer. Linux gives a SCSI command as long.
+/// How long a disk's first check may take before the server starts without the disk. This equals
+/// Linux's timeout for a SCSI command.
 const START_LIMIT: Duration = Duration::from_secs(30);
 
 pub(super) async fn monitor(machine: Arc<Machine>, disk: usize, tasks: Tasks) {
@@ -52,10 +53,12 @@ pub(super) async fn monitor(machine: Arc<Machine>, disk: usize, tasks: Tasks) {
     }
 }
 
-/// Identifies the disk, and brings its copy of the roster up to date.
+/// Identifies the disk, and updates its copy of the roster. If `is_probed`, it also tests the disk
+/// with a synced write.
 fn examine(machine: &Machine, disk: usize, is_probed: bool) -> Result<Mount, String> {
     let dir = &machine.dirs[disk];
-    // Before the identity is read: a disk that is unmounted in between must not be recorded as moved.
+    // Read the mount point before the identity, so that a disk that is unmounted in between is not
+    // recorded as moved.
     let mount_point = mounts::mount_point(dir);
     let contents = identify(machine, disk)?;
     let mut state = machine.state.lock();
@@ -110,7 +113,7 @@ fn identify(machine: &Machine, disk: usize) -> Result<Contents, String> {
     Ok(contents)
 }
 
-/// Makes sure that a disk from another machine does not bring that machine's master.
+/// Ensures that a disk from another machine does not bring that machine's master with it.
 fn take_over_if_foreign(dir: &Path, contents: &Contents, own: &Roster) -> Result<(), String> {
     let Some(foreign) = contents.roster.as_ref().filter(|stored| !stored.has_same_owner(own))
     else {
@@ -120,7 +123,8 @@ fn take_over_if_foreign(dir: &Path, contents: &Contents, own: &Roster) -> Result
         "{} comes from another machine: its volumes are served here, but not its master",
         dir.display()
     );
-    // It left this machine with a master, and has held the other machine's since.
+    // This disk held one of this machine's masters when it left, and has held the other machine's
+    // master since.
     if [own, foreign].iter().all(|roster| roster.masters().contains(&contents.identity.server)) {
         directory::set_master_aside(dir, Clock::System.wall_secs())
             .map_err(|error| format!("cannot rename `master`: {error}"))?;
@@ -128,7 +132,8 @@ fn take_over_if_foreign(dir: &Path, contents: &Contents, own: &Roster) -> Result
     Ok(())
 }
 
-/// A full disk still serves reads and deletes.
+/// Ignores a write error that only means that the disk is full, because a full disk still serves
+/// reads and deletes.
 fn unless_full(written: io::Result<()>) -> Result<(), String> {
     written.or_else(|error| match error.kind() {
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Ok(()),

@@ -1,7 +1,7 @@
-//! Which of the rosters on a server's disks is its own. Pure.
+//! Decides which of the rosters on a server's disks is the server's own. It does no I/O.
 //!
-//! A disk from another machine brings that machine's roster, and perhaps its master. Following either would
-//! cost this machine its master, so a doubtful case is refused.
+//! A disk from another machine brings that machine's roster, and perhaps its master. Following
+//! either would cost this machine its master, so a doubtful case is refused.
 
 use std::path::Path;
 
@@ -9,7 +9,7 @@ use dulse_shared::id::ServerId;
 
 use super::roster::Roster;
 
-/// What a directory says about its owner.
+/// The evidence in one data directory about which server owns it.
 pub(super) struct Claim<'a> {
     pub(super) dir: &'a Path,
     pub(super) disk: ServerId,
@@ -17,11 +17,13 @@ pub(super) struct Claim<'a> {
     pub(super) has_master: bool,
 }
 
-/// A directory of each of two owners, either of which may be this server.
+/// The error that two directories belong to different servers, and either of those may be this
+/// server.
 #[derive(PartialEq, Eq, Debug)]
 pub(super) struct AmbiguousOwner<'a>(pub(super) &'a Path, pub(super) &'a Path);
 
-/// The newest roster of the owner that has the most directories. `None` if no directory has one.
+/// Selects the newest roster of the server that owns the most directories. `None` if no directory
+/// has a roster.
 pub(super) fn own_roster<'a>(
     claims: &[Claim<'a>],
 ) -> Result<Option<&'a Roster>, AmbiguousOwner<'a>> {

@@ -16,20 +16,20 @@ use crate::{
     roles::server::plan::{ServerPlan, dir_configs},
 };
 
-/// The fewest that tolerate the loss of one.
+/// The number of masters that a single machine runs: the fewest that tolerate the loss of one.
 const LOCAL_MASTERS: usize = 3;
-/// Where cluster ports listen without a cluster secret.
+/// The address on which cluster ports listen if there is no cluster secret.
 const LOOPBACK: &str = "127.0.0.1";
 
 pub(in crate::roles::server) struct DiskPlan<'a> {
-    /// Its addresses are those of the process.
+    /// The plan of the process as a whole, with the addresses that clients use.
     pub(in crate::roles::server) server: ServerPlan<'a>,
-    /// The masters in this process, and how they listen.
+    /// The addresses of the masters in this process.
     pub(super) own_masters: Vec<ServerAddress>,
     pub(super) master_listening: Listening,
-    /// The masters on all machines.
+    /// The addresses of the masters on all machines.
     pub(super) peers: Vec<ServerAddress>,
-    /// The volume server of each disk.
+    /// The address of each disk's volume server.
     pub(super) volumes: Vec<ServerAddress>,
 }
 

@@ -1,9 +1,10 @@
-//! The ports of each disk's roles, which follow those of the process.
+//! The ports of each disk's roles, which are numbered upwards from the ports of the process.
 
 use dulse_process::{Exit, one_line};
 use dulse_shared::net::{address::ServerAddress, listening::Listening, port::Port};
 
-/// The addresses of `count` roles, after the two ports of the process at `base`.
+/// The addresses of `count` roles, whose public and cluster ports count up from those of the
+/// process at `base`.
 pub(super) fn following(
     base: &ServerAddress,
     count: usize,
@@ -24,8 +25,8 @@ pub(super) fn following(
     })
 }
 
-/// Listens on the ports of these roles. A port in use then fails the start, instead of looking like a
-/// failed disk. `flags` are those that set the public and the cluster ports.
+/// Binds the ports of `roles`, so that a port in use fails the start instead of looking like a
+/// failed disk. `flags` name the public and cluster ports' flags in errors.
 pub(super) async fn reserve(
     at: &Listening,
     roles: &[ServerAddress],

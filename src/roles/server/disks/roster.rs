@@ -1,7 +1,9 @@
-//! `disks.json`: the disks of a server, and which of them hold its masters. Pure.
+//! The disk roster, `disks.json`, which lists a server's disks and says which of them hold its
+//! masters. This file does no I/O.
 //!
-//! Every disk has a copy, and among those of one owner the highest generation counts. It tells a missing mount
-//! from a new directory, and a master's current directory from one that it has left.
+//! Every disk has a copy, and among the copies of one owner the highest roster generation wins. The
+//! roster tells a missing mount from a new directory, and a master's current directory from one
+//! that it has left.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,11 +14,13 @@ use dulse_shared::id::ServerId;
 use serde::{Deserialize, Serialize};
 
 pub(super) const ROSTER_FILE: &str = "disks.json";
-/// Without an owner and mount points. Written until the cluster's upgrade is finalized.
+/// The roster format without an owner and mount points. It is written until the cluster's upgrade
+/// is finalized.
 const FIRST_VERSION: u32 = 1;
 const VERSION: u32 = 2;
 
-/// A disk is known by the id of its volume server, wherever it is mounted.
+/// The list of a server's disks, and of those that hold its masters. A disk is identified by the id
+/// of its volume server, wherever it is mounted.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct Roster {
     version: u32,
@@ -28,7 +32,8 @@ pub(super) struct Roster {
     disks: BTreeMap<String, ServerId>,
     /// The disk of each master, in the order of their ports.
     masters: Vec<ServerId>,
-    /// Disks whose place another one took, until the cluster has forgotten them and refilled that one.
+    /// The disks that were replaced. Each stays here until the cluster has forgotten it and
+    /// refilled its replacement.
     replaced: BTreeSet<ServerId>,
     /// Where the disk of each directory was last mounted.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -47,7 +52,8 @@ impl Roster {
         Self { version, owner, generation: 0, disks, masters, replaced, mount_points }
     }
 
-    /// Changes to the present format, unless it has an owner already.
+    /// Upgrades the roster to the current format, with `owner` as the server's id. Does nothing if
+    /// it already has an owner.
     pub(super) fn upgrade(&mut self, owner: ServerId) {
         if self.owner.is_none() {
             (self.version, self.owner) = (VERSION, Some(owner));
@@ -55,8 +61,9 @@ impl Roster {
         }
     }
 
-    /// Without owner ids, each must list a master's disk of the other. Any common disk would not do: a server
-    /// lists the disks that it took over from another.
+    /// Whether two rosters belong to the same server. Without owner ids, each must list a disk that
+    /// holds one of the other's masters. Any shared disk is not enough, because a server also lists
+    /// disks that it took over from another.
     pub(super) fn has_same_owner(&self, other: &Self) -> bool {
         let knows_master = |one: &Self, other: &Self| other.masters.iter().any(|id| one.lists(*id));
         match self.owner.zip(other.owner) {
@@ -65,7 +72,8 @@ impl Roster {
         }
     }
 
-    /// Takes over a newer copy of the same owner, from a disk that was away at the start.
+    /// Replaces this roster with `stored` if that is a newer copy from the same owner, as on a disk
+    /// that was absent at the start.
     pub(super) fn catch_up(&mut self, stored: &Self) {
         if stored.generation > self.generation
             && stored.masters.len() == self.masters.len()
@@ -76,7 +84,8 @@ impl Roster {
         }
     }
 
-    /// `None` for a damaged file, which another disk's copy replaces.
+    /// Parses a stored roster. `None` if the file is corrupt, in which case another disk's copy
+    /// replaces it. Fails on a newer format.
     pub(super) fn decode(bytes: &[u8]) -> Result<Option<Self>, String> {
         match serde_json::from_slice(bytes) {
             Ok(Header { version }) if version > VERSION => Err(format!(
@@ -113,7 +122,8 @@ impl Roster {
         &self.replaced
     }
 
-    /// Records which disk is at a directory. One that was there before, and is at no other, was replaced.
+    /// Records that `disk` is at `dir`. A different disk that was there before counts as replaced,
+    /// unless it is now at another directory.
     pub(super) fn note_disk(&mut self, dir: &str, disk: ServerId) {
         let before = self.disks.insert(dir.to_owned(), disk);
         if before != Some(disk) {

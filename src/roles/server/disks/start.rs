@@ -40,7 +40,7 @@ use crate::{
     },
 };
 
-/// The start waits this long for masters that are joining, and then goes on without them.
+/// How long the start waits for joining masters to become voters before it continues without them.
 const JOIN_WAIT: Duration = Duration::from_secs(10);
 const MASTER_FLAGS: [&str; 2] = ["--master-port", "--master-cluster-port"];
 const VOLUME_FLAGS: [&str; 2] = ["--volume-port", "--volume-cluster-port"];
@@ -50,13 +50,14 @@ pub(in crate::roles::server) struct SeveralDisks {
     supervisor: Supervisor,
     ports: BoundPorts,
     replication: ReplicaPlacement,
-    /// What the S3 gateway calls.
+    /// Routes the S3 gateway's calls to a running master.
     any_master: Arc<AnyMaster>,
     local_disks: Arc<LocalDisks>,
 }
 
 impl SeveralDisks {
-    /// Returns once the volume server of every working disk is ready.
+    /// Starts the masters and volume servers on `dirs`. Returns once the volume server of every
+    /// working disk is ready.
     pub(in crate::roles::server) async fn start(
         plan: &DiskPlan<'_>,
         dirs: Vec<PathBuf>,
@@ -138,9 +139,10 @@ impl Running for SeveralDisks {
     }
 }
 
-/// The ports of the process, other than S3's.
+/// The ports that belong to the process rather than to one disk's role, other than S3's.
 struct ProcessPorts {
-    /// With `--peers` they are the master's own.
+    /// The master's public and cluster ports. None with `--peers`, where the only master opens them
+    /// itself.
     master: Option<(Port, Port)>,
     volume: Port,
 }
@@ -179,7 +181,7 @@ impl ProcessPorts {
     }
 }
 
-/// Waits until a leader has acknowledged every volume server that can run. An error if none can.
+/// Waits until a leader has acknowledged every volume server that can run. Fails if none can run.
 async fn await_roles(machine: &Machine) -> Result<(), Exit> {
     loop {
         let (is_examined, expected) = {
@@ -195,7 +197,7 @@ async fn await_roles(machine: &Machine) -> Result<(), Exit> {
             )));
         }
         let is_ready = |disk| machine.live.volume(disk).is_some_and(|live| live.is_ready);
-        // The others can serve without it, as without a disk that has failed.
+        // The other disks can serve without a rejected one, as they do without a failed one.
         let is_rejected =
             |disk| machine.live.volume(disk).is_some_and(|live| live.server.is_rejected());
         let is_settled = |disk: &usize| is_ready(*disk) || is_rejected(*disk);

@@ -1,7 +1,9 @@
-//! What the process knows of its disks, and on which of them each master runs. Pure.
+//! What the process knows about its disks, and on which disk each master runs. This file does no
+//! I/O.
 //!
-//! A master whose disk is gone or drained starts empty on a spare one, and rejoins like any master that lost its
-//! directory. The roster follows only once it has a vote, so a disk that returns before then still counts.
+//! A master whose disk is gone or drained starts empty on a spare disk, and rejoins like any master
+//! that lost its directory. The roster records the move only once the master is a voter, so a disk
+//! that returns before then is still its home.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +11,7 @@ use dulse_shared::id::{ClusterId, ServerId};
 
 use super::roster::Roster;
 
-/// A working disk at a directory.
+/// The identity of the working disk at a directory: its volume server's id and its device number.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Mount {
     pub(super) server: ServerId,
@@ -29,15 +31,15 @@ pub(super) struct DiskState {
     pub(super) condition: Condition,
     /// Whether the disk's volume server finds that it is slow or hangs.
     pub(super) is_stalled: bool,
-    /// Why its volume server ended, until the next one runs.
+    /// Why the disk's volume server failed. Cleared when it next starts.
     pub(super) volume_failure: Option<String>,
     pub(super) master_failure: Option<String>,
     pub(super) has_volume_server: bool,
-    /// The masters' disks according to its copy of the roster.
+    /// The disk of each master, according to the copy of the roster on this disk.
     pub(super) stored_masters: Vec<ServerId>,
-    /// A master that left a drained disk failed on this one.
+    /// Whether a master that was leaving a drained disk failed on this disk.
     pub(super) has_refused_master: bool,
-    /// The master that runs on it, or is about to.
+    /// The index of the master that runs on this disk, or is about to.
     master: Option<usize>,
 }
 
@@ -51,13 +53,13 @@ pub(super) struct MountedDisk {
 #[derive(Debug)]
 pub(super) struct State {
     pub(super) roster: Roster,
-    /// Once a disk has joined one.
+    /// The cluster's id, known once any disk has joined a cluster.
     pub(super) cluster: Option<ClusterId>,
-    /// In the order of `--dir`.
+    /// The state of each disk, in the order of `--dir`.
     pub(super) disks: Vec<DiskState>,
-    /// The cluster's servers that are drained, or being drained.
+    /// The cluster's volume servers that are drained, or being drained.
     pub(super) drained: BTreeSet<ServerId>,
-    /// The master that has the leader's permission to leave its drained disk.
+    /// The index of the master that has the leader's permission to leave its drained disk.
     pub(super) departing: Option<usize>,
 }
 
@@ -67,7 +69,7 @@ impl State {
         Self { roster, cluster, disks, drained: BTreeSet::new(), departing: None }
     }
 
-    /// `None` unless the disk works.
+    /// The disk with this index in `--dir`. `None` unless it is working.
     pub(super) fn mounted(&self, disk: usize) -> Option<MountedDisk> {
         match self.disks[disk].condition {
             Condition::Working(mount) => Some(MountedDisk { disk, mount }),
@@ -83,7 +85,7 @@ impl State {
         self.disks.iter().all(|disk| disk.condition != Condition::Unexamined)
     }
 
-    /// The disk that has a master's state, if it works.
+    /// The disk on which the roster places a master. None unless that disk is working.
     pub(super) fn home_of(&self, master: usize) -> Option<MountedDisk> {
         self.mounted_disks().find(|mounted| mounted.mount.server == self.roster.masters()[master])
     }
@@ -96,14 +98,16 @@ impl State {
             || disk.master.is_some()
     }
 
-    /// Reserves a disk for its volume server, which has ended if there was one.
+    /// Marks a disk as used by its volume server, and returns it. If the disk is not working,
+    /// releases it and returns None. Any previous volume server must have stopped.
     pub(super) fn reserve_for_volume_server(&mut self, disk: usize) -> Option<MountedDisk> {
         let mounted = self.mounted(disk);
         self.disks[disk].has_volume_server = mounted.is_some();
         mounted
     }
 
-    /// Reserves a disk for a master: its own unless it is departing, or else a spare one.
+    /// Reserves a disk for a master: its own disk, or a spare one if its own is gone or it is
+    /// leaving it. None if no disk is available.
     pub(super) fn reserve_for_master(&mut self, master: usize) -> Option<MountedDisk> {
         for disk in self.disks.iter_mut().filter(|disk| disk.master == Some(master)) {
             disk.master = None;
@@ -124,7 +128,7 @@ impl State {
         self.departing.take_if(|departing| *departing == master);
     }
 
-    /// The working disks that no master has.
+    /// The working disks that no master uses or is assigned to.
     fn spares(&self) -> impl Iterator<Item = MountedDisk> {
         self.mounted_disks().filter(|mounted| {
             self.is_examined()
@@ -133,7 +137,8 @@ impl State {
         })
     }
 
-    /// A spare disk on which a master can stay.
+    /// A spare disk on which a master can stay: one that is not drained or stalled, and on which no
+    /// moving master has failed.
     fn target(&self) -> Option<MountedDisk> {
         self.spares().find(|mounted| {
             let disk = &self.disks[mounted.disk];
@@ -143,7 +148,8 @@ impl State {
         })
     }
 
-    /// A master on a drained disk, if there is a disk for it.
+    /// The index of a master whose disk is drained. None if there is no such master, or no spare
+    /// disk for it.
     pub(super) fn master_to_move(&self) -> Option<usize> {
         let is_drained = |mounted: MountedDisk| self.drained.contains(&mounted.mount.server);
         self.target()?;
@@ -151,7 +157,7 @@ impl State {
             .find(|master| self.home_of(*master).is_some_and(is_drained))
     }
 
-    /// The master that runs on a disk, or that a restart would look for there.
+    /// The index of the master that runs on `disk`, or that a restart would look for there.
     pub(super) fn master_needing(&self, disk: ServerId) -> Option<usize> {
         let masters = self.roster.masters();
         let is_recorded = |master: &usize| {
@@ -162,7 +168,8 @@ impl State {
         (0..masters.len()).find(is_recorded).or_else(|| self.disks[mounted?.disk].master)
     }
 
-    /// Whether a master that needs `disk` has another one, or can get one.
+    /// Whether a master that needs `disk` already runs on another disk, or has a spare disk to move
+    /// to.
     pub(super) fn can_leave(&self, master: usize, disk: ServerId) -> bool {
         let has_other = |mounted: MountedDisk| {
             mounted.mount.server != disk && self.disks[mounted.disk].master == Some(master)

@@ -1,7 +1,7 @@
 //! Runs each role while its disk works, and restarts it after a failure.
 //!
-//! A role has tasks of its own, so its failure ends nothing else. One that has ended holds no file open, and
-//! its disk can be unmounted.
+//! Each role has its own tasks, so its failure stops nothing else. A stopped role holds no file
+//! open, so its disk can be unmounted.
 
 use std::{sync::Arc, time::Duration};
 
@@ -28,16 +28,20 @@ use super::{
 };
 use crate::roles::{master::start_master, server::plan, volume::start_volume};
 
-/// Before a role that failed on a working disk starts again; it doubles with each failure.
+/// The first pause before restarting a role that failed on a working disk. The pause doubles with
+/// each failure.
 const FIRST_RESTART_PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_RESTART_PAUSE: Duration = Duration::from_secs(60);
-/// For the requests of a role that stops. The process has already drained those of clients.
+/// How long a stopping role's requests have to finish. It is short because the process has already
+/// drained its clients' requests.
 const DRAIN_LIMIT: Duration = Duration::from_secs(2);
-/// For closing the files on a failed disk, which may never respond.
+/// How long to wait for the files on a failed disk to close, since that disk may never respond.
 const FAILED_CLOSE_LIMIT: Duration = Duration::from_secs(2);
-/// For closing all roles of a kind when the process stops.
+/// How long to wait for all volume servers, and then for all masters, to close when the process
+/// stops.
 const STOP_LIMIT: Duration = Duration::from_secs(30);
-/// A master on a spare disk has this long to get its vote after its own disk has returned.
+/// How long a master on a spare disk has to become a voter once its original disk is back, before
+/// it returns to that disk.
 const RETURN_DELAY: Duration = Duration::from_secs(3);
 
 /// The tasks that keep the roles running.
@@ -47,15 +51,15 @@ pub(super) struct Supervisor {
     masters: Tasks,
 }
 
-/// Why a role ends.
+/// Why a master or volume server on a disk stops.
 enum StopReason {
     Stopping,
-    /// It has to leave this disk.
+    /// The role has to leave its disk, which has failed, was exchanged or is drained.
     Displaced,
     Failed(String),
 }
 
-/// One run of a role.
+/// One run of a master or volume server on one disk, from its start to its stop.
 struct RoleRun<'a> {
     machine: &'a Machine,
     mounted: MountedDisk,
@@ -65,7 +69,8 @@ struct RoleRun<'a> {
 }
 
 impl Supervisor {
-    /// The roles outlive the tasks of the `process`, whose last requests need them.
+    /// Starts a monitor for each disk, and a supervising task for each role. The roles outlive the
+    /// tasks of `process`, whose last requests need them.
     pub(super) fn spawn(machine: &Arc<Machine>, process: &Tasks) -> Self {
         let volumes = process.independent();
         let masters = process.independent();
@@ -94,14 +99,15 @@ impl Supervisor {
         Self { machine: machine.clone(), volumes, masters }
     }
 
-    /// Lets another master lead, before the process stops.
+    /// Transfers leadership to another master, before the process stops.
     pub(super) async fn hand_over_leadership(&self) {
         if let Some(master) = self.machine.live.master() {
             master.leave().await;
         }
     }
 
-    /// The volume servers stop first, because they report that to the masters.
+    /// Stops all roles. The volume servers stop first, because they report their stop to the
+    /// masters.
     pub(super) async fn stop(&self) {
         for supervisor in [&self.volumes, &self.masters] {
             supervisor.stop();
@@ -152,7 +158,8 @@ async fn run_volume(run: &RoleRun<'_>) -> StopReason {
     reason
 }
 
-/// Resolves when a volume server has closed its directory after a failure. Only a restart reopens it.
+/// Waits until the volume server has closed its directory after a failure, and returns the cause.
+/// Only a restart reopens the directory.
 async fn directory_failure(server: &VolumeServer) -> String {
     loop {
         if let Some(trouble) = server.room().into_iter().find_map(|dir| dir.trouble) {
@@ -227,13 +234,14 @@ async fn run_master(
         reason = stay => reason,
     };
     machine.live.set_master(index, None);
-    // Before its port closes.
+    // Hand over leadership before the master's port closes.
     drop(timeout(FAILED_CLOSE_LIMIT, master.hand_over()).await);
     run.close(&reason, master.stop()).await;
     reason
 }
 
-/// Makes a spare disk the master's own once it has a vote. `false` if it has to return to its former disk.
+/// Waits until the master is a voter, then records the spare disk as its home. Returns `false` if
+/// it has to return to its former disk instead.
 async fn adopt_spare_disk(run: &RoleRun<'_>, index: usize, master: &Master) -> bool {
     let clock = Clock::System;
     let mut returned = None;
@@ -267,7 +275,7 @@ fn volumes_beside(machine: &Machine) -> Option<VolumesBeside> {
     Some(plan::volumes_beside(machine.volumes.iter().map(address), cluster))
 }
 
-/// Polls `find`. `None` once the supervisor is stopping.
+/// Polls `find` until it returns a disk. `None` once the supervisor is stopping.
 async fn wait_for(
     machine: &Machine,
     supervisor: &Tasks,
@@ -301,7 +309,7 @@ impl<'a> RoleRun<'a> {
         }
     }
 
-    /// Resolves when the disk has failed or was exchanged, or the process stops.
+    /// Waits until the role's disk has failed or was exchanged, or the process stops.
     async fn disk_lost(&self) -> StopReason {
         while self.machine.state.lock().mounted(self.mounted.disk) == Some(self.mounted) {
             if !self.supervisor.pause(TICK).await {
@@ -311,7 +319,7 @@ impl<'a> RoleRun<'a> {
         StopReason::Displaced
     }
 
-    /// Also resolves when the role fails.
+    /// Waits until the role fails, its disk is lost, or the process stops.
     async fn interrupted(&self) -> StopReason {
         tokio::select! {
             reason = self.disk_lost() => reason,
@@ -330,7 +338,8 @@ impl<'a> RoleRun<'a> {
         }
     }
 
-    /// The failure, if the role ended with one.
+    /// Stops the role's tasks and withdraws its metrics. If the role failed, logs that and returns
+    /// a message for the disk's status.
     fn finish(&self, role: &str, reason: StopReason) -> Option<String> {
         self.tasks.stop();
         self.metrics.withdraw();
@@ -340,9 +349,10 @@ impl<'a> RoleRun<'a> {
         Some(format!("its {role} has stopped: {why}"))
     }
 
-    /// Waits after a failure, but not for a disk that is gone anyway.
+    /// Waits for `pause` after a failure, and doubles it. The wait ends early if the disk is lost.
+    /// In that case, or without a failure, `pause` is reset.
     async fn back_off(mut self, has_failed: bool, pause: &mut Duration) {
-        // The registered collectors keep the role's files open.
+        // Drop the metrics first, because their registered collectors keep the role's files open.
         self.metrics = Metrics::default();
         *pause = if has_failed && timeout(*pause, self.disk_lost()).await.is_err() {
             (*pause * 2).min(LONGEST_RESTART_PAUSE)
