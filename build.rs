@@ -1,11 +1,11 @@
-//! Puts the commit into the program's version: that of `DULSE_COMMIT`, or else of git, or else none. Tells the
-//! program whether it is optimized.
+//! Adds the commit to the program's version, from `DULSE_COMMIT` or else from git, and sets
+//! `cfg(unoptimized)` in builds without optimization.
 //!
-//! Only this package has a build script, so that a commit recompiles no library.
+//! Only this package has a build script, so that a new commit recompiles no library.
 
 use std::{env, path::Path, process::Command};
 
-/// A SHA-256 object name in full.
+/// The maximum length of a commit id, which is that of a full SHA-256 object name.
 const MAX_COMMIT_BYTES: usize = 64;
 
 fn main() {

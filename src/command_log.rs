@@ -1,7 +1,8 @@
-//! Takes what a command changes in S3 to the access log.
+//! Records a command's changes to S3 in the access log.
 //!
-//! A command writes to the catalog itself, so no gateway sees its changes. It reports them to the leader, which passes them
-//! on. A change is made whether or not that succeeds, and the operator is warned if it does not.
+//! A command writes directly to the catalog, so no gateway sees its changes. It reports them to the
+//! leader, which passes them to a gateway. A failed report does not undo a change, and the operator
+//! gets a warning.
 
 use std::{
     collections::VecDeque,
@@ -22,13 +23,14 @@ use dulse_shared::{platform, plural::counted};
 use parking_lot::Mutex;
 use tokio::{sync::Notify, time::timeout};
 
-/// A long command, such as an import, reports at this interval.
+/// How often a long command, such as an import, reports its changes.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// For a report, including the search for the leader and its wait for a gateway.
+/// The time limit for one report, including the search for the leader and the leader's wait for a
+/// gateway.
 const LIMIT: Duration = Duration::from_secs(10);
-/// A line ends with the change that reaches this size.
+/// The target size of an access log line. A line ends with the change that reaches this size.
 const LINE_BYTES: usize = 128 << 10;
-/// The changes that a message names.
+/// The maximum number of changes that a summary names. Further ones are only counted.
 const NAMED_CHANGES: usize = 20;
 
 static COMMAND: OnceLock<String> = OnceLock::new();
@@ -37,7 +39,7 @@ tokio::task_local! {
     static CURRENT: Arc<CommandLog>;
 }
 
-/// Names this process's command in its lines.
+/// Sets the command name that appears in this process's access log lines.
 pub(crate) fn set_command(name: String) {
     COMMAND.get_or_init(|| name);
 }
@@ -46,7 +48,8 @@ fn command() -> &'static str {
     COMMAND.get().map_or("dulse", String::as_str)
 }
 
-/// Runs a command, and reports its changes until all are reported.
+/// Runs a command, and reports its S3 changes to the access log, periodically and once more at its
+/// end.
 pub(crate) async fn logged<T>(work: impl Future<Output = T>) -> T {
     let log = Arc::new(CommandLog { id: rand::random(), ..CommandLog::default() });
     let has_ended = Notify::new();
@@ -66,7 +69,7 @@ pub(crate) async fn logged<T>(work: impl Future<Output = T>) -> T {
     tokio::join!(run, report).0
 }
 
-/// Tells the running command which cluster it changes.
+/// Sets the cluster to which the running command reports its changes.
 pub(crate) fn report_to(client: &Client) {
     // A server calls the same code outside of any command.
     let _ = CURRENT.try_with(|log| {
@@ -74,8 +77,8 @@ pub(crate) fn report_to(client: &Client) {
     });
 }
 
-/// Runs a step that changes or destroys S3 data wholesale, and makes it an event of the cluster. Events are public, so
-/// `what` names no bucket and no user.
+/// Runs a step that changes or destroys S3 data in bulk, and records it as a cluster event. Events
+/// are public, so `what` must not name a bucket or a user.
 pub(crate) async fn announced<T, E>(
     what: &'static str,
     step: impl Future<Output = Result<T, E>>,
@@ -89,7 +92,8 @@ pub(crate) async fn announced<T, E>(
     result
 }
 
-/// A step is recorded when this is dropped, so one that was interrupted has an unknown outcome too.
+/// A guard that records a bulk step when it is dropped, so that an interrupted step is recorded
+/// too, with an unknown outcome.
 struct Announcement {
     what: &'static str,
     outcome: Outcome,
@@ -106,10 +110,10 @@ impl Drop for Announcement {
 
 #[derive(Default)]
 struct CommandLog {
-    /// The `request_id` of all its lines.
+    /// The `request_id` that all of this command's access log lines share.
     id: u64,
     masters: OnceLock<Client>,
-    /// Each with the text of its event, if it has one.
+    /// The changes not yet reported, each with the text of its cluster event if it has one.
     pending: Mutex<VecDeque<(Change, Option<String>)>>,
     /// The cause of the last warning.
     warned_of: Mutex<Option<String>>,
@@ -122,7 +126,8 @@ impl Recorder for CommandLog {
 }
 
 impl CommandLog {
-    /// After a failure it gives up the remaining changes, so that they neither pile up nor delay the command's end.
+    /// Reports all pending changes. After one failure it drops the rest with warnings, so that they
+    /// neither pile up nor delay the command's exit.
     async fn flush(&self) {
         let mut failure: Option<String> = None;
         while let Some(report) = self.next_report() {
@@ -159,7 +164,8 @@ impl CommandLog {
         Some(CommandReport { line, summary, event })
     }
 
-    /// Returns why the line is not in the access log yet, if the leader has it and the cluster has such a log.
+    /// Sends one report to the leader. `Ok(Some(reason))` means that the leader has the line but no
+    /// gateway has logged it yet.
     async fn send(&self, report: &CommandReport) -> Result<Option<String>, String> {
         let masters = self.masters.get().ok_or("the command knows no master")?;
         let call = masters.post_to_the_leader(CommandReport::ROUTE, report, LIMIT);
@@ -174,7 +180,8 @@ impl CommandLog {
         }
     }
 
-    /// Objects alone get one warning for each cause, since an import has thousands of such lines.
+    /// Warns that the access log may lack some changes. Without a `summary` only objects changed,
+    /// and a repeated cause is not printed again, because an import has thousands of such lines.
     fn warn(&self, summary: Option<&str>, cause: String) {
         let is_repeated = self.warned_of.lock().replace(cause.clone()).as_ref() == Some(&cause);
         match summary {
@@ -185,7 +192,7 @@ impl CommandLog {
     }
 }
 
-/// The login and the machine, as this process sees them. Nothing verifies either.
+/// The operator as `login@machine`, from this process's environment. Neither part is verified.
 fn operator() -> String {
     let login = ["SUDO_USER", "USER", "LOGNAME"].into_iter().find_map(|name| env::var(name).ok());
     let machine = platform::host_name();
@@ -193,7 +200,8 @@ fn operator() -> String {
     format!("{login}@{machine}")
 }
 
-/// None if only objects have changed.
+/// Describes the changes to anything other than objects in one line. None if only objects have
+/// changed.
 fn summarize(changes: &[Change]) -> Option<String> {
     let is_object =
         |it: &&Change| matches!(it.kind, Kind::Object | Kind::DeleteMarker | Kind::Upload);

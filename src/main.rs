@@ -1,11 +1,12 @@
-//! The `dulse` program. Its layers, from the top; each imports only those below it:
+//! The `dulse` program and its layers. They are listed from the top, and each imports only those
+//! below it:
 //!
 //! - [`cli`]: parses arguments, environment and configuration file, and dispatches the command.
 //! - [`commands`]: the commands that do a job and exit.
 //! - [`roles`]: the servers: `dulse server`, `master`, `volume` and `s3`.
 //! - [`admin`]: access to a running cluster's S3 data.
 //! - [`flags`]: the flags of the roles, shared flags, and the parsers of their values.
-//! - [`command_log`]: takes what a command changes in S3 to the access log.
+//! - [`command_log`]: records a command's changes to S3 in the access log.
 //!
 //! Storage, replication and S3 are implemented in the other crates.
 

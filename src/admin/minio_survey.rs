@@ -1,4 +1,4 @@
-//! Looks through MinIO's directory before an import, with progress.
+//! Surveys MinIO's directory before an import, and reports the progress.
 
 use std::sync::{
     Arc,
@@ -9,7 +9,8 @@ use dulse_s3_minio::{Drive, Survey};
 
 use super::progress::every_interval;
 
-/// Of the named buckets, or of all if none is named.
+/// Surveys the `named` buckets of a MinIO drive, or all buckets if none is named, and calls
+/// `report` with progress messages.
 pub(crate) async fn survey(
     drive: &Drive,
     named: &[String],

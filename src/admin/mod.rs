@@ -1,4 +1,5 @@
-//! Work on a running cluster through its ports, which both commands and roles do.
+//! Administrative work on a running cluster, through its ports, that both commands and server roles
+//! use.
 
 mod minio_survey;
 mod progress;

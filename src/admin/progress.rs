@@ -1,4 +1,4 @@
-//! The progress of a long command, as lines on standard error. A short one prints none.
+//! Reports the progress of long work at intervals. Work that ends quickly reports nothing.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ pub(crate) async fn with_progress<T>(
     every_interval(work, || eprintln!("{}", describe())).await
 }
 
-/// The same for a server, which logs its progress.
+/// Runs `work`, and calls `report` at intervals until it ends.
 pub(crate) async fn every_interval<T>(work: impl Future<Output = T>, report: impl Fn()) -> T {
     let mut work = std::pin::pin!(work);
     loop {

@@ -14,11 +14,11 @@ use dulse_shared::{id::VolumeId, net::tasks::Tasks};
 use super::progress::with_progress;
 use crate::flags::DataArgs;
 
-/// The catalog and the needles of a cluster, through a gateway that serves no port.
+/// Access to a cluster's S3 catalog and needles, through an in-process gateway that serves no port.
 pub(crate) struct S3Data {
     pub(crate) client: Client,
     pub(crate) catalog: S3Catalog,
-    /// That one, or the database.
+    /// The catalog back end that is in use: the masters' embedded catalog, or the database.
     pub(crate) current_catalog: Arc<dyn Catalog>,
     pub(crate) gateway: Gateway,
     pub(crate) admin: Admin,
@@ -29,7 +29,7 @@ pub(crate) struct Scanned {
     pub(crate) orphans: u64,
 }
 
-/// Quarantines every needle that the catalog does not know, and returns their number.
+/// Quarantines every needle that the catalog does not reference, and returns their number.
 pub(crate) async fn quarantine_orphans(args: &DataArgs) -> Result<u64, Exit> {
     S3Data::connect(args).await?.quarantine().await
 }
@@ -39,7 +39,8 @@ impl S3Data {
         Self::connect_with(args, None, None).await
     }
 
-    /// With `tasks`, it follows servers that join or leave, and a migration of the catalog.
+    /// Connects to a cluster's S3 data. With `tasks`, the connection also follows servers that join
+    /// or leave, and a migration of the catalog.
     pub(crate) async fn connect_with(
         DataArgs { tokens, admin }: &DataArgs,
         key_file: Option<KeyFile>,
@@ -70,7 +71,7 @@ impl S3Data {
         Ok(self.scan(OrphanAction::Quarantine, drop).await?.orphans)
     }
 
-    /// S3's volumes on running servers, each with the addresses of those.
+    /// The S3 collection's volumes that are on running servers, each with those servers' addresses.
     pub(crate) async fn held_volumes(&self) -> Result<Vec<(VolumeId, Vec<String>)>, Exit> {
         let collection = COLLECTION.parse().map_err(|_| {
             Exit::Failed("internal error: the name of the S3 collection is invalid".to_owned())
@@ -84,7 +85,8 @@ impl S3Data {
         action: OrphanAction,
         visit: impl FnMut(NeedleInfo),
     ) -> Result<Scanned, Exit> {
-        // Masters without a cluster list no volumes, which must not pass for success.
+        // Masters that have not formed a cluster list no volumes, which must not look like a
+        // successful scan.
         self.catalog.rows(&[]).await.map_err(failed)?;
         let volumes = self.held_volumes().await?;
         let position = Cell::new(0);

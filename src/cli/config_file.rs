@@ -1,9 +1,9 @@
 //! The configuration file: TOML whose keys are flags, with dots (or tables) for their groups.
 //!
 //! `volume.size-limit`, `volume_size_limit` and a table `[volume]` with `size_limit` all mean
-//! `--volume-size-limit`. Settings become flags of the command, so that one parser reads and checks a
-//! setting wherever it stands. A key takes effect, is overridden, or is an error, except that the
-//! commands that are no servers skip the settings of servers.
+//! `--volume-size-limit`. Settings become flags of the command, so one parser validates them
+//! whatever their source. A key takes effect, is overridden, or is an error. The one exception is
+//! that commands that run no server skip the servers' settings.
 
 use std::{
     any::TypeId,
@@ -16,7 +16,8 @@ use toml::{Table, Value};
 
 use super::{server_file::Roles, settings::Settings};
 
-/// Adds the settings of a file, except those that have a value already.
+/// Adds the settings in the file at `path`, except those that a source of higher precedence has
+/// set.
 pub(crate) fn read(
     path: &Path,
     settings: &mut Settings<'_>,
@@ -37,7 +38,8 @@ fn parse(text: &str, settings: &mut Settings<'_>, roles: Option<&Roles<'_>>) -> 
         entries.iter().any(|(key, _)| settings.flag(key).is_none() && roles.have_flag(key))
     });
     for (key, value) in entries {
-        // A server's threshold is for automatic vacuums, and may turn them off.
+        // A server's threshold is for automatic vacuums, and may turn them off, so a command does
+        // not take it.
         if is_servers_file && key == "garbage-threshold" {
             continue;
         }
@@ -57,7 +59,8 @@ fn parse(text: &str, settings: &mut Settings<'_>, roles: Option<&Roles<'_>>) -> 
     Ok(())
 }
 
-/// The parser's own message quotes the line, which may have the password of a catalog URL.
+/// Describes a TOML syntax error without quoting the line, which may contain the password of a
+/// catalog URL.
 fn syntax_error(text: &str, error: &toml::de::Error) -> String {
     let start = error.span().map_or(0, |span| span.start);
     let line = 1 + text.bytes().take(start).filter(|byte| *byte == b'\n').count();
@@ -70,7 +73,7 @@ fn syntax_error(text: &str, error: &toml::de::Error) -> String {
     format!("TOML parse error at line {line}: {}. {remedy}", error.message())
 }
 
-/// Each value and its flag, without dashes.
+/// Flattens a TOML table into pairs of a flag's name, without the leading dashes, and its value.
 fn entries<'a>(prefix: &str, table: &'a Table) -> Vec<(String, &'a Value)> {
     let of = |(name, value): (&String, &'a Value)| {
         let key = format!("{prefix}{name}").replace(['.', '_'], "-").to_ascii_lowercase();
@@ -82,21 +85,21 @@ fn entries<'a>(prefix: &str, table: &'a Table) -> Vec<(String, &'a Value)> {
     table.iter().flat_map(of).collect()
 }
 
-/// A value as the command line has it, once for each use of the flag.
+/// Converts a TOML value to command-line values, one for each use of the flag.
 fn texts(flag: &Arg, value: &Value) -> Result<Vec<String>, &'static str> {
     match value {
-        // Without the flag, the list would be its default.
+        // Pass an empty value, because omitting the flag would select its default list.
         Value::Array(items) if items.is_empty() && !flag.get_default_values().is_empty() => {
             Ok(vec![String::new()])
         }
-        // No file, as in `s3-access-log = false`.
+        // `false` means no file, as in `s3-access-log = false`.
         Value::Boolean(false) if is_optional_path(flag) => Ok(Vec::new()),
         Value::Array(items) => items.iter().map(|item| text(flag, item)).collect(),
         value => Ok(vec![text(flag, value)?]),
     }
 }
 
-/// Whether the flag names a file that a command can do without.
+/// Whether the flag takes the path of an optional file.
 fn is_optional_path(flag: &Arg) -> bool {
     flag.get_value_parser().type_id() == TypeId::of::<PathBuf>() && flag.get_id() != "dir"
 }

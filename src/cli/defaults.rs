@@ -1,7 +1,8 @@
-//! The settings that apply only where the user has made none: those of an image or a systemd unit.
+//! The defaults that a package, such as a container image or a systemd unit, supplies for settings
+//! that the user omits.
 //!
-//! A package lists them in `DULSE_DEFAULTS`, as in `dir=/data bind=0.0.0.0`. An ordinary variable would override
-//! the user's configuration file.
+//! A package lists them in `DULSE_DEFAULTS`, as in `dir=/data bind=0.0.0.0`. An ordinary variable
+//! would override the user's configuration file.
 
 use std::{env, ffi::OsStr, path::Path};
 
@@ -14,7 +15,8 @@ use crate::{
     roles::{MASTER_DATABASE, is_unspecified},
 };
 
-/// Adds the defaults that a command has flags for. `server` is the command whose flags may be named.
+/// Adds each default in `DULSE_DEFAULTS` for which the running command has a flag. Every entry must
+/// name a flag of `server`.
 pub(super) fn add(settings: &mut Settings<'_>, server: &Command) -> Result<(), String> {
     let defaults = env::var_os(DEFAULTS_VARIABLE).unwrap_or_default();
     let defaults = defaults.to_str().ok_or("it is not valid UTF-8")?;
@@ -48,8 +50,9 @@ fn has_own_address(settings: &Settings<'_>) -> bool {
         || settings.values("bind").iter().any(is_specific)
 }
 
-/// Packages used to override the file's `dir`. Their users' data is in the default directory, and a server
-/// that followed the file would begin a new cluster, or serve an outdated one.
+/// Refuses a configuration file whose `dir` omits the package's `default` directory while that
+/// holds this server's data. Older packages overrode the file's `dir`, so following it now would
+/// start a new cluster or serve an outdated one.
 fn refuse_to_leave_data(settings: &Settings<'_>, default: &Path) -> Result<(), String> {
     let lists = settings.values("dir");
     let real = default.canonicalize().ok();

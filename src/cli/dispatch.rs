@@ -20,7 +20,7 @@ pub(crate) fn run(cli: Cli) -> Result<(), Exit> {
         _ => None,
     };
     telemetry::init(cli.log_format == "json" || minio.is_some_and(MinioArgs::logs_json));
-    // The command that replaces `dulse minio` warns of them.
+    // `dulse minio` replaces itself with a command that gives this warning.
     if minio.is_none() {
         unknown_variables::warn();
     }
@@ -62,7 +62,8 @@ pub(crate) fn run(cli: Cli) -> Result<(), Exit> {
     }
 }
 
-/// Man pages leave out what help has above its first line.
+/// Moves each command's examples to the end of its help, because man pages omit clap's
+/// `before_help`.
 fn examples_last(command: clap::Command) -> clap::Command {
     let examples = command.get_before_help().cloned();
     let command = command.mut_subcommands(examples_last);

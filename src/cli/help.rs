@@ -5,7 +5,8 @@ use clap::{Arg, Command};
 
 const ROLES: [&str; 4] = ["server", "master", "volume", "s3"];
 
-/// A flag has the first heading with a word that its name contains. Others stay under "Options".
+/// The headings of `--help`, each with its keywords. A flag goes under the first heading with a
+/// keyword in the flag's name, or else under "Options".
 const HEADINGS: [(&str, &[&str]); 5] = [
     ("Security", &["cluster-secret", "tls", "s3-only", "jwt", "token"]),
     ("S3", &["s3", "catalog-url", "trusted-proxies"]),

@@ -1,7 +1,8 @@
 //! The command line: the commands, and where their settings come from.
 //!
-//! A setting comes from its flag, else from `DULSE_…`, else from the file given with `--config`,
-//! else from the package's defaults or its own; [`Cli::read`] merges them. The roles and commands interpret them.
+//! In order of precedence, a setting comes from its flag, a `DULSE_…` variable, the `--config`
+//! file, the package's defaults, or its built-in default. [`Cli::read`] merges these sources, and
+//! the roles and commands interpret the result.
 
 use std::{ffi::OsString, path::PathBuf};
 
@@ -53,7 +54,7 @@ pub(crate) struct Cli {
     pub(crate) log_format: String,
     #[command(subcommand)]
     pub(crate) command: Command,
-    /// The command's words without its arguments, as `dulse s3 user add`.
+    /// The full name of the command without its arguments, such as `dulse s3 user add`.
     #[arg(skip)]
     pub(crate) name: String,
 }
@@ -92,7 +93,7 @@ pub(crate) enum Command {
 }
 
 impl Command {
-    /// Whether it runs a server.
+    /// Whether this command runs a server.
     pub(super) fn is_role(&self) -> bool {
         match self {
             Self::Server(_) | Self::Master(_) => true,
@@ -111,7 +112,8 @@ impl Cli {
         Ok(Self { name: innermost(&matches).0, ..cli })
     }
 
-    /// Parses the arguments together with the settings that they leave open.
+    /// Parses the arguments, and fills in the settings that they omit from the environment, the
+    /// configuration file and the package's defaults.
     fn merge(args: impl IntoIterator<Item = OsString>) -> Result<ArgMatches, Exit> {
         let args = seaweedfs_flags::rewrite(args);
         let mut args = args.map_err(|reason| Exit::Usage(reason.to_owned()))?;
@@ -120,7 +122,7 @@ impl Cli {
         let alone = parser.try_get_matches_from_mut(&args);
         let matches = match alone {
             Ok(ref matches) => matches.clone(),
-            // The environment or the file may have it.
+            // The environment or the configuration file may supply the missing argument.
             Err(ref error) if error.kind() == ErrorKind::MissingRequiredArgument => {
                 let lenient = new_parser().ignore_errors(true);
                 lenient.try_get_matches_from(&args).map_err(Exit::Clap)?
@@ -151,7 +153,7 @@ impl Cli {
         if flags.is_empty() {
             return alone.map_err(Exit::Clap);
         }
-        // After -- there are no flags.
+        // Insert the flags before `--`, after which clap accepts none.
         let end = args.iter().position(|arg| arg == "--").unwrap_or(args.len());
         args.splice(end..end, flags);
         parser.try_get_matches_from(args).map_err(|error| match error.kind() {
@@ -165,7 +167,8 @@ impl Cli {
     }
 }
 
-/// `dulse server` with a directory or an address as MinIO takes them.
+/// Converts a parse error, and suggests `dulse minio` if `dulse server` was given a directory or an
+/// address in MinIO's syntax.
 fn suggest_minio(error: clap::Error, args: &[OsString]) -> Exit {
     let unexpected = error.get(ContextKind::InvalidArg).map(ToString::to_string);
     let is_minios = |arg: &String| !arg.starts_with('-') || arg.ends_with("-address");
@@ -188,7 +191,8 @@ fn reason(error: &clap::Error) -> String {
     lines.filter(|line| !line.is_empty()).collect::<Vec<_>>().join("; ")
 }
 
-/// The command that is run, as `dulse volume scrub`, and what was given to it.
+/// The full name of the subcommand being run, such as `dulse volume scrub`, and its parsed
+/// arguments.
 fn innermost(matches: &ArgMatches) -> (String, &ArgMatches) {
     let mut name = "dulse".to_owned();
     let mut innermost = matches;

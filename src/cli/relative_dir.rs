@@ -1,7 +1,7 @@
-//! Warns of a second store that a relative data directory is about to create.
+//! Warns when a relative data directory is about to create a second store.
 //!
-//! Such a directory follows the working directory, also in a configuration file, whose readers often expect it to
-//! follow the file.
+//! Such a path is relative to the working directory even in a configuration file, where users often
+//! expect it to be relative to the file.
 
 use std::path::{Path, PathBuf};
 

@@ -6,21 +6,21 @@
 
 use std::ffi::OsString;
 
-/// How a value is converted.
+/// How the value of a SeaweedFS flag is converted to dulse's syntax.
 #[derive(Clone, Copy)]
 enum Value {
-    /// Unchanged.
+    /// The value is passed on unchanged.
     Same,
-    /// A number of megabytes.
+    /// A bare number of megabytes, which gets the unit `MB`.
     Megabytes,
-    /// Volume counts, where 0 means as many as fit.
+    /// A list of volume counts, where 0 means as many as fit and becomes `auto`.
     Counts,
-    /// Space to leave free: a bare number is a percentage.
+    /// A list of amounts of space to leave free, where a bare number is a percentage.
     FreeSpace,
 }
 
-/// SeaweedFS's name, then dulse's. `weed server` prefixes these flags with `master.` or `volume.`,
-/// which matters only for the ports.
+/// Each SeaweedFS flag, its dulse equivalent, and how its value is converted. `weed server`
+/// prefixes these flags with `master.` or `volume.`, which matters only for the ports.
 const SPELLINGS: &[(&str, &str, Value)] = &[
     ("master.port", "master-port", Value::Same),
     ("volume.port", "volume-port", Value::Same),
@@ -45,7 +45,8 @@ const SPELLINGS: &[(&str, &str, Value)] = &[
     ("readMode", "read-mode", Value::Same),
 ];
 
-/// The arguments, program name first, with known spellings replaced; or why one cannot be.
+/// Replaces SeaweedFS's flags in `args`, which begin with the program's name, by dulse's. Fails
+/// with the reason if a flag cannot be translated.
 pub(crate) fn rewrite(
     args: impl IntoIterator<Item = OsString>,
 ) -> Result<Vec<OsString>, &'static str> {
@@ -84,7 +85,8 @@ pub(crate) fn rewrite(
     Ok(rewritten)
 }
 
-/// A known spelling, and its value if it stands in the same argument.
+/// Recognizes a SeaweedFS flag, and returns dulse's flag, the conversion, and the value after `=`
+/// if there is one.
 fn parse(text: &str) -> Option<(&'static str, Value, Option<&str>)> {
     let bare = text.strip_prefix('-')?;
     let (name, value) = match bare.split_once('=') {
@@ -97,7 +99,7 @@ fn parse(text: &str) -> Option<(&'static str, Value, Option<&str>)> {
     Some((flag, *kind, value))
 }
 
-/// The value in dulse's syntax.
+/// Converts the value of a SeaweedFS flag to dulse's syntax.
 fn convert(kind: Value, value: &str) -> String {
     let each = |convert: &dyn Fn(&str) -> String| {
         value.split(',').map(|part| convert(part.trim())).collect::<Vec<_>>().join(",")

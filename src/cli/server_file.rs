@@ -1,4 +1,5 @@
-//! What a command takes from a server's configuration file, besides the keys that are its own flags.
+//! Lets a client command use a server's configuration file: it recognizes the servers' keys, and
+//! derives `--master` from them.
 
 use std::net::IpAddr;
 
@@ -11,11 +12,12 @@ use crate::roles::is_this_machine;
 
 const ROLES: [&str; 4] = ["server", "master", "volume", "s3"];
 
-/// The commands that run servers.
+/// Looks up the flags of the commands that run servers. Holds the root command.
 pub(super) struct Roles<'a>(&'a Command);
 
 impl<'a> Roles<'a> {
-    /// `None` if the command `name` is one of them: a server must not ignore a setting.
+    /// Returns the server commands whose settings the command `name` may skip. `None` if `name`
+    /// itself runs a server, which must not ignore any setting.
     pub(super) fn other_than(root: &'a Command, name: &str) -> Option<Self> {
         let is_role = name.strip_prefix("dulse ").is_some_and(|name| ROLES.contains(&name));
         (!is_role).then_some(Self(root))
@@ -29,8 +31,8 @@ impl<'a> Roles<'a> {
         self.0.find_subcommand(role).and_then(|role| find_flag(role, key)).is_some()
     }
 
-    /// The value of `--master` that reaches the server with these settings. `None` if they have one, or
-    /// no address at all.
+    /// Derives the `--master` value that reaches the server configured by `entries`. `None` if they
+    /// already set `master`, or contain no address.
     pub(super) fn masters(&self, entries: &[(String, &Value)]) -> Option<String> {
         let first_of = |keys: &[&str]| {
             let value_of = |key: &&str| entries.iter().find(|(name, _)| name == key);

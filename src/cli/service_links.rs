@@ -1,11 +1,13 @@
-//! The variables that Kubernetes and Docker links inject, such as `DULSE_MASTER_PORT=tcp://10.0.0.1:9333` for
-//! a service named `dulse-master`. They have the names of our settings by accident, and are ignored.
+//! Ignores the variables that Kubernetes and Docker links inject, such as
+//! `DULSE_MASTER_PORT=tcp://10.0.0.1:9333` for a service named `dulse-master`. Their names match
+//! dulse's settings only by accident.
 
 use std::{env, ffi::OsStr};
 
 use clap::{Arg, Command};
 
-/// Detaches the flags of a command and its subcommands from injected variables.
+/// Stops the flags of `command` and its subcommands from reading variables that a service link has
+/// injected.
 pub(super) fn ignore_in(command: Command) -> Command {
     let detach =
         |arg: Arg| if arg.get_env().is_some_and(is_injected) { arg.env(None) } else { arg };
@@ -19,7 +21,8 @@ pub(super) fn is_injected(name: &OsStr) -> bool {
         && env::var(name).is_ok_and(is_link)
 }
 
-/// Whether it is any variable of a link, such as `DULSE_MASTER_SERVICE_HOST` beside `DULSE_MASTER_PORT`.
+/// Whether the variable `name` comes from a service link, such as `DULSE_MASTER_SERVICE_HOST`
+/// beside `DULSE_MASTER_PORT`.
 pub(super) fn belongs_to_link(name: &str) -> bool {
     name.match_indices('_').any(|(at, _)| {
         let (service, suffix) = name.split_at(at);

@@ -16,10 +16,11 @@ use super::service_links::is_injected;
 
 /// Flags that are two forms of one setting.
 const ALTERNATIVES: [[&str; 2]; 1] = [["catalog_url", "catalog_url_file"]];
-/// The settings that `--ip` stands for.
+/// The settings that `--ip` is a shorthand for.
 pub(super) const SET_BY_IP: [&str; 2] = ["bind", "advertise"];
 
-/// The flags to append to a command line.
+/// Collects settings from the environment, the configuration file and the package's defaults, as
+/// flags to append to the command line.
 pub(crate) struct Settings<'a> {
     command: &'a Command,
     given: &'a ArgMatches,
@@ -30,12 +31,14 @@ pub(crate) struct Settings<'a> {
 }
 
 impl<'a> Settings<'a> {
-    /// For a command, and what its command line and declared variables gave it.
+    /// Starts collecting settings for `command`. `given` holds what clap parsed from its arguments
+    /// and declared variables.
     pub(crate) fn new(command: &'a Command, given: &'a ArgMatches) -> Self {
         Self { command, given, added: Vec::new(), settled: 0, flags: Vec::new() }
     }
 
-    /// Adds the variables that clap does not know, and returns their names. `name` is the whole command.
+    /// Adds the settings from variables that no flag declares to clap, and returns those variables'
+    /// names. `name` is the full command, such as `dulse cluster wait`.
     pub(super) fn read_variables(&mut self, name: &str) -> Result<Vec<String>, String> {
         let mut used = Vec::new();
         for flag in flags_of(self.command).filter(|flag| flag.get_env().is_none()) {
@@ -49,7 +52,8 @@ impl<'a> Settings<'a> {
         Ok(used)
     }
 
-    /// clap has read `DULSE_BIND` and `DULSE_ADVERTISE` without knowing that `--ip` overrides them.
+    /// Makes `--ip` on the command line override `DULSE_BIND` and `DULSE_ADVERTISE`, which clap has
+    /// already read.
     pub(super) fn prefer_ip_flag(&mut self) -> Result<(), &'static str> {
         let given = self.given;
         if self.source("ip") != Some(ValueSource::CommandLine) {
@@ -63,7 +67,8 @@ impl<'a> Settings<'a> {
         Ok(())
     }
 
-    /// Whatever has been added overrides what is added from now on.
+    /// Starts a source of lower precedence: every setting added so far overrides those added from
+    /// now on.
     pub(super) fn begin_source(&mut self) {
         self.settled = self.added.len();
     }
@@ -73,7 +78,7 @@ impl<'a> Settings<'a> {
         find_flag(self.command, name)
     }
 
-    /// Whether an earlier source has this setting.
+    /// Whether a source of higher precedence has already set `flag`.
     pub(crate) fn is_overridden(&self, flag: &Arg) -> bool {
         let id = flag.get_id().as_str();
         // Compose files leave an unset variable empty.
@@ -85,7 +90,7 @@ impl<'a> Settings<'a> {
             || (SET_BY_IP.contains(&id) && self.source("ip") == Some(ValueSource::CommandLine))
     }
 
-    /// What the earlier sources have for a setting.
+    /// The values that sources of higher precedence have given for the setting `id`.
     pub(super) fn values(&self, id: &str) -> Vec<&OsStr> {
         if self.is_given(id) {
             self.given.get_raw(id).into_iter().flatten().collect()
@@ -99,7 +104,7 @@ impl<'a> Settings<'a> {
         settled.filter(move |(flag, _)| flag.get_id() == id).map(|(_, value)| value.as_os_str())
     }
 
-    /// Whether the command line or a declared variable has a setting.
+    /// Whether the command line, or a variable that clap reads, has set `id`.
     pub(super) fn is_given(&self, id: &str) -> bool {
         self.source(id).is_some_and(|source| source != ValueSource::DefaultValue)
     }
@@ -109,7 +114,7 @@ impl<'a> Settings<'a> {
         self.given.ids().any(|known| known == id).then(|| self.given.value_source(id)).flatten()
     }
 
-    /// Adds one use of a flag. A flag without a value is added if `value` is true.
+    /// Adds one use of a flag. A switch, which takes no value, is added only if `value` means true.
     pub(crate) fn add(&mut self, flag: &'a Arg, value: &OsStr) -> Result<(), &'static str> {
         self.added.push((flag, value.to_owned()));
         let mut argument = OsString::from(format!("--{}", flag.get_long().unwrap_or_default()));
@@ -125,7 +130,7 @@ impl<'a> Settings<'a> {
         Ok(())
     }
 
-    /// Leaves a name that is no flag for clap to refuse, which suggests a similar one.
+    /// Adds an unknown setting as a flag, so that clap rejects it and suggests a similar name.
     pub(crate) fn add_unknown(&mut self, name: &str) -> Result<(), String> {
         let is_word = name.starts_with(|first: char| first.is_ascii_alphanumeric())
             && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
@@ -161,7 +166,8 @@ pub(super) fn flags_of(command: &Command) -> impl Iterator<Item = &Arg> {
     })
 }
 
-/// `DULSE_CLUSTER_WAIT_TIMEOUT` for `--timeout` of `dulse cluster wait`, unless the flag declares a variable.
+/// The name of a flag's environment variable: the declared one, or else one like
+/// `DULSE_CLUSTER_WAIT_TIMEOUT` for `--timeout` of `dulse cluster wait`.
 pub(super) fn variable_of(command: &str, flag: &Arg) -> String {
     match flag.get_env() {
         Some(declared) => declared.to_string_lossy().into_owned(),

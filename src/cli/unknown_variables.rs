@@ -1,5 +1,6 @@
-//! Warns of each `DULSE_…` variable that no command reads, because a misspelled setting silently gets its
-//! default. It is no error: the environment may be shared with another version.
+//! Warns about each `DULSE_…` variable that no command reads, because a misspelled setting would
+//! silently get its default. This is not an error, since another version of dulse may share the
+//! environment.
 
 use std::{collections::BTreeSet, env};
 
@@ -15,7 +16,7 @@ use crate::flags::{
     MINIO_CERTS_VARIABLE,
 };
 
-/// The variables that belong to no flag, or to one that is not a setting.
+/// The known variables that belong to no flag, or to a flag that is not a setting.
 const WITHOUT_FLAG: [&str; 7] = [
     AS_MINIO_VARIABLE,
     IMPORT_MINIO_VARIABLE,
@@ -28,7 +29,8 @@ const WITHOUT_FLAG: [&str; 7] = [
 /// The prefixes of the variables that dulse's own build and tests export.
 const DEVELOPMENT_PREFIXES: [&str; 4] = ["DULSE_AWS", "DULSE_COMMIT", "DULSE_RIG", "DULSE_TEST_"];
 
-/// Never logs a value, which may be a secret.
+/// Logs each unknown `DULSE_…` variable with the nearest known name. It never logs a value, which
+/// may be a secret.
 pub(super) fn warn() {
     let names = env::vars_os().map(|(name, _)| name.to_string_lossy().into_owned());
     let names: BTreeSet<String> = names.filter(|name| is_meant_as_setting(name)).collect();
@@ -53,7 +55,8 @@ fn is_meant_as_setting(name: &str) -> bool {
         && !belongs_to_link(name)
 }
 
-/// Adds the variables of a command and its subcommands. `name` is the whole command.
+/// Adds the variables of a command and its subcommands to `known`. `name` is the full command, such
+/// as `dulse s3 user`.
 fn collect_variables(name: &str, command: &Command, known: &mut BTreeSet<String>) {
     known.extend(flags_of(command).map(|flag| variable_of(name, flag)));
     for child in command.get_subcommands() {

@@ -13,8 +13,8 @@ const MIN_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Print the uploads and deletes of files stored by fid, as JSON lines.
 ///
-/// It begins with the existing files. A line with "op":"reset" means that a volume's files are listed again,
-/// for example because changes were missed.
+/// The output begins with the existing files. A line with "op":"reset" means that a volume's files
+/// are listed again, for example because changes were missed.
 #[derive(Debug, Args)]
 #[command(before_help = "Example:\n  \
     dulse changes --changes-token-file changes.token --cursor-file cursors.json >> changes.jsonl")]
@@ -22,7 +22,7 @@ pub(crate) struct ChangesArgs {
     /// File that keeps the position between runs [default: start from the beginning].
     #[arg(long, value_name = "FILE")]
     cursor_file: Option<PathBuf>,
-    /// Exit after the changes so far.
+    /// Exit after printing the changes so far.
     #[arg(long)]
     once: bool,
     /// Pause between two polls, at least 10ms.

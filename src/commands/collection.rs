@@ -40,7 +40,7 @@ pub(crate) enum CollectionCommand {
     },
     /// Delete a collection: all its volumes and the files in them.
     ///
-    /// They stay in the trash of the volume servers for a day.
+    /// The volumes stay in the trash of the volume servers for a day.
     #[command(before_help = "Example:\n  dulse collection delete pictures --yes")]
     Delete {
         /// Collection name; '' is the default collection.

@@ -43,7 +43,8 @@ pub(crate) struct PutArgs {
 }
 
 impl PutArgs {
-    /// Also after a signal, it deletes the chunks of incomplete uploads: only this client knows of them.
+    /// Uploads the files, then deletes the chunks of incomplete uploads, even after a signal,
+    /// because only this client knows of them.
     pub(crate) async fn run(&self, mut signals: Signals) -> Result<(), Exit> {
         let client = self.master.connect(None)?;
         let request = self.request()?;

@@ -1,4 +1,4 @@
-//! Every command that is not a role: its own flags, and what it does.
+//! Every command that does not run a server, each with its own flags.
 //!
 //! Doc comments on clap's items are the text of `--help`.
 

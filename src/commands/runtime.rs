@@ -7,10 +7,11 @@ use dulse_process::{Exit, Signals, one_line};
 
 use crate::command_log;
 
-/// The signal that ends other programs when their output is closed.
+/// The number of SIGPIPE, the signal that ends other programs when their output is closed.
 pub(super) const SIGPIPE: i32 = 13;
 
-/// Runs a command until it ends or a signal arrives. Dropping it removes its unfinished files.
+/// Runs a command until it ends or a signal arrives. A signal drops the command's future, which
+/// removes its unfinished files.
 pub(crate) fn run_interruptible(
     command: impl Future<Output = Result<(), Exit>>,
 ) -> Result<(), Exit> {
@@ -22,7 +23,8 @@ pub(crate) fn run_interruptible(
     })
 }
 
-/// Runs a command that handles signals itself. A client needs only one thread.
+/// Runs a command that handles signals itself, on a single-threaded runtime, which is enough for a
+/// client.
 pub(crate) fn run_with_signals(
     command: impl AsyncFnOnce(Signals) -> Result<(), Exit>,
 ) -> Result<(), Exit> {

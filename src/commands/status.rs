@@ -1,4 +1,4 @@
-//! `dulse status`: the health of a cluster.
+//! `dulse status`, which shows the health of a cluster.
 
 use clap::Args;
 use dulse_client::command;

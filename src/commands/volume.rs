@@ -97,8 +97,8 @@ pub(crate) enum VolumeCommand {
     Restore(RestoreVolumeArgs),
     /// Erasure-code volumes now, or change their code.
     ///
-    /// A coded volume serves reads and deletes, and refuses uploads. The work continues if this command is
-    /// interrupted; run it again to see progress.
+    /// An erasure-coded volume serves reads and deletes, and refuses uploads. The work continues if
+    /// this command is interrupted; run it again to see progress.
     #[command(before_help = "Examples:\n  \
         dulse volume encode 3 4 5\n  \
         dulse volume encode 3 --code 4+2")]

@@ -11,7 +11,7 @@ use dulse_shared::net::admin_key::AdminKey;
 
 use super::secrets::read_file;
 
-/// Too long to guess, and short enough for a header.
+/// The allowed lengths of an admin token: too long to guess, and short enough for a header.
 const LENGTHS: RangeInclusive<usize> = 16..=1_024;
 
 #[derive(Clone, Debug, Args)]

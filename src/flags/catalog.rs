@@ -15,7 +15,8 @@ use crate::command_log;
 const URL_VARIABLE: &str = "DULSE_CATALOG_URL";
 const FILE_VARIABLE: &str = "DULSE_CATALOG_URL_FILE";
 
-/// Not validated by clap, whose errors repeat the value.
+/// The flags that name the catalog's database. clap does not validate the URL, because its errors
+/// would repeat the password.
 #[derive(Clone, Args)]
 pub(crate) struct CatalogArgs {
     /// PostgreSQL database of the S3 catalog, as postgres://USER:PASSWORD@HOST:PORT/DATABASE [default: the
@@ -35,13 +36,13 @@ impl fmt::Debug for CatalogArgs {
 
 struct GivenUrl<'a> {
     url: DatabaseUrl,
-    /// The flag, for errors.
+    /// The flag that supplied the URL, for error messages.
     source: String,
     file: Option<&'a PathBuf>,
 }
 
 impl CatalogArgs {
-    /// None for the embedded catalog.
+    /// The URL of the catalog's database. None if the embedded catalog is used.
     pub(crate) fn url(&self) -> Result<Option<DatabaseUrl>, Exit> {
         Ok(self.read()?.map(|given| given.url))
     }
@@ -50,7 +51,7 @@ impl CatalogArgs {
         // Compose files leave an unset variable empty.
         let given = self.catalog_url.as_deref().filter(|url| !url.trim().is_empty());
         let mut file = self.catalog_url_file.as_ref();
-        // A flag overrides the other setting's variable.
+        // Either flag on the command line overrides the other flag's environment variable.
         let is_url_variable = given.is_some() && env::var(URL_VARIABLE).ok().as_deref() == given;
         let is_file_variable =
             file.is_some() && env::var_os(FILE_VARIABLE).map(PathBuf::from).as_ref() == file;
@@ -73,10 +74,11 @@ impl CatalogArgs {
         Ok(Some(GivenUrl { url, source, file }))
     }
 
-    /// None for the embedded catalog. It does not connect yet.
+    /// Creates a handle for the catalog's database, without connecting yet. None if the embedded
+    /// catalog is used.
     pub(crate) fn database(&self) -> Result<Option<Arc<dyn Database>>, Exit> {
         let Some(GivenUrl { url, source, file }) = self.read()? else { return Ok(None) };
-        // A pipe can be read only once.
+        // Reload the URL only from a regular file, because a pipe can be read only once.
         let database = match file.filter(|file| file.is_file()).cloned() {
             Some(file) => PostgresCatalog::with_reload(url, move || {
                 let text = text_file::read(&file).map_err(|error| error.to_string());
@@ -87,7 +89,7 @@ impl CatalogArgs {
         Ok(Some(Arc::new(database.map_err(|cause| invalid(&source, &cause))?)))
     }
 
-    /// The catalog of the cluster that `admin` reaches.
+    /// Returns the current catalog of the cluster that `admin` reaches.
     pub(crate) fn connect(&self, admin: &AdminArgs) -> Result<Arc<dyn Catalog>, Exit> {
         Ok(Arc::new(self.select(admin)?))
     }
@@ -108,7 +110,7 @@ fn parse(text: &str) -> Result<DatabaseUrl, String> {
     DatabaseUrl::parse(text, |name| env::var(name).ok())
 }
 
-/// What a command needs to reach the masters and the catalog.
+/// The flags that a command needs to reach the masters and the catalog.
 #[derive(Debug, Args)]
 pub(crate) struct S3AdminArgs {
     #[command(flatten)]
@@ -122,13 +124,14 @@ impl S3AdminArgs {
         self.url.connect(&self.cluster)
     }
 
-    /// One that fails after a migration, instead of following it.
+    /// Returns a catalog that stays with its back end, so it fails after a migration instead of
+    /// following it.
     pub(crate) fn pinned_catalog(&self) -> Result<Arc<dyn Catalog>, Exit> {
         Ok(Arc::new(self.url.select(&self.cluster)?.pinned()))
     }
 }
 
-/// What a command needs to reach the catalog and the needles.
+/// The flags that a command needs to reach the catalog and the needles.
 #[derive(Debug, Args)]
 pub(crate) struct DataArgs {
     #[command(flatten)]

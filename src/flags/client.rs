@@ -9,7 +9,7 @@ use dulse_shared::net::{
 
 use super::{ListenArgs, secrets::SecretArgs, tls::AuthorityArgs};
 
-/// What a command needs to reach public ports.
+/// The flags that a command needs to reach a cluster's public ports.
 #[derive(Debug, Args)]
 pub(crate) struct ClientArgs {
     /// Comma-separated master addresses; a host name may resolve to several masters.
@@ -23,14 +23,16 @@ pub(crate) struct ClientArgs {
     pub(crate) master: Vec<String>,
     #[command(flatten)]
     pub(crate) tls: AuthorityArgs,
-    // Every command takes it, so that one set of flags serves all. Only those that call cluster ports read
-    // the file, which the users of the others may not be allowed to.
+    // Every command takes the secret's flag, so that one set of flags serves all. Only commands
+    // that call cluster ports read the file, because the users of other commands may not be allowed
+    // to.
     #[command(flatten)]
     secret: SecretArgs,
 }
 
 impl ClientArgs {
-    /// With an identity, the client can administer a cluster that has a secret.
+    /// Creates a client for the masters. With `identity`, it can also administer a cluster that has
+    /// a secret.
     pub(crate) fn connect(&self, identity: Option<&ClusterIdentity>) -> Result<Client, Exit> {
         let authorities = self.tls.authorities()?;
         let client = Client::with_trust(&self.master, identity, authorities.as_ref());
@@ -38,7 +40,7 @@ impl ClientArgs {
     }
 }
 
-/// How results are printed.
+/// The flag that selects the output format.
 #[derive(Debug, Args)]
 pub(crate) struct OutputArgs {
     /// Print JSON.
@@ -46,7 +48,7 @@ pub(crate) struct OutputArgs {
     pub(crate) json: bool,
 }
 
-/// What a command needs to reach cluster ports.
+/// The flags that a command needs to reach the cluster ports.
 #[derive(Debug, Args)]
 pub(crate) struct AdminArgs {
     #[command(flatten)]
@@ -54,7 +56,8 @@ pub(crate) struct AdminArgs {
 }
 
 impl AdminArgs {
-    /// How a server with these flags administers its own cluster.
+    /// Builds the flags with which a server administers its own cluster, from the server's own
+    /// settings.
     pub(crate) fn of_server(listen: &ListenArgs, masters: &[ServerAddress]) -> Self {
         let master = masters.iter().map(ToString::to_string).collect();
         let tls = listen.tls.authority.clone();
@@ -66,17 +69,17 @@ impl AdminArgs {
         self.master.connect(self.master.secret.identity()?.as_ref())
     }
 
-    /// For cluster ports.
+    /// Creates an HTTP client for cluster ports, which authenticates with the cluster secret.
     pub(crate) fn peers(&self) -> Result<PeerClient, Exit> {
         Ok(PeerClient::new(self.master.secret.identity()?.as_ref()))
     }
 
-    /// For public ports.
+    /// Creates an HTTP client for public ports, which trusts the configured CAs.
     pub(crate) fn http(&self) -> Result<PeerClient, Exit> {
         Ok(PeerClient::for_public_ports(self.master.tls.authorities()?.as_ref()))
     }
 
-    /// Public ports of masters.
+    /// The addresses of the masters' public ports, from `--master`.
     pub(crate) fn masters(&self) -> Vec<String> {
         self.master.master.clone()
     }

@@ -14,7 +14,7 @@ pub(crate) struct CodingArgs {
     /// disks [default: auto in a new cluster, off in an upgraded one].
     #[arg(long, value_name = "auto|off|K+M", env = "DULSE_ERASURE_CODING")]
     erasure_coding: Option<ErasurePolicy>,
-    /// Time that a volume is full before it is erasure-coded.
+    /// Time for which a volume must be full before it is erasure-coded.
     #[arg(long, value_name = "TIME", env = "DULSE_ERASURE_AFTER", default_value = "1h",
         value_parser = parse_interval)]
     erasure_after: Duration,

@@ -1,14 +1,15 @@
-//! Durations in settings: `90s`, `1h30m`, `1.5h`, `10 min`.
+//! Parses durations in settings, such as `90s`, `1h30m`, `1.5h` and `10 min`.
 
 use std::time::Duration;
 
 use dulse_shared::size::scale_decimal;
 
 const DAY_MS: u64 = 86_400_000;
-/// A hundred years: adding that to the current time cannot overflow.
+/// The longest duration, a hundred years, which cannot overflow when it is added to the current
+/// time.
 const MAX_MS: u64 = 36_500 * DAY_MS;
 
-/// A sum of numbers with units; 0 needs no unit.
+/// Parses a duration that is a sum of numbers with units, such as `1h30m`. 0 needs no unit.
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
     millis(text.trim()).map(Duration::from_millis).ok_or_else(|| {
         format!("invalid duration {text:?}: expected a value such as 30s, 10m, 1h30m or 7d, up to 36500d")
@@ -30,7 +31,8 @@ fn millis(mut text: &str) -> Option<u64> {
     }
 }
 
-/// Removes the leading characters that match, and the spaces after them.
+/// Removes and returns the leading characters of `text` that match, and skips the spaces after
+/// them.
 fn take<'a>(text: &mut &'a str, matches: impl Fn(char) -> bool) -> &'a str {
     let (token, rest) = text.split_at(text.find(|c| !matches(c)).unwrap_or(text.len()));
     *text = rest.trim_start();
@@ -41,7 +43,7 @@ fn unit_ms(unit: &str) -> Option<u64> {
     match unit.to_ascii_lowercase().as_str() {
         "ms" => Some(1),
         "s" | "sec" | "secs" | "second" | "seconds" => Some(1000),
-        // In a ttl, `M` is a month.
+        // `M` is refused, because in a TTL it means a month.
         "m" | "min" | "mins" | "minute" | "minutes" if unit != "M" => Some(60_000),
         "h" | "hr" | "hrs" | "hour" | "hours" => Some(3_600_000),
         "d" | "day" | "days" => Some(DAY_MS),

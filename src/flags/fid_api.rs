@@ -4,8 +4,8 @@ use clap::Args;
 
 #[derive(Clone, Copy, Debug, Args)]
 pub(crate) struct FidApiArgs {
-    /// Close the unauthenticated fid API, so that data is reachable only through S3; give it to every
-    /// master and volume server.
+    /// Close the unauthenticated fid API, so that data is reachable only through S3; set it on
+    /// every master and volume server.
     #[arg(
         long,
         value_name = "BOOL",

@@ -12,7 +12,7 @@ use dulse_shared::net::address::DEFAULT_S3_PORT;
 
 use super::{CatalogArgs, DeclarationFile, KeyFileArgs, parse_interval, root_key::RootKeyArgs};
 
-/// A gateway's port, credentials and settings.
+/// The flags for a gateway's ports, credentials and settings.
 #[derive(Debug, Args)]
 pub(crate) struct S3Args {
     /// S3 port; 0 picks a free port.
@@ -62,7 +62,8 @@ pub(crate) struct S3Args {
     /// How long deleted or overwritten S3 data is kept before garbage collection; the same on all gateways.
     #[arg(long, value_name = "TIME", env = "DULSE_S3_GC_GRACE", default_value = "15m", value_parser = parse_grace)]
     s3_gc_grace: Duration,
-    /// Whether /metrics has each bucket's name, usage and quota [default: true, but false for `dulse s3`].
+    /// Whether /metrics includes each bucket's name, usage and quota [default: true, but false for
+    /// `dulse s3`].
     #[arg(
         long,
         value_name = "BOOL",
@@ -74,15 +75,15 @@ pub(crate) struct S3Args {
     s3_bucket_metrics: Option<bool>,
 }
 
-/// Where the console or the websites have a port of their own.
+/// The address of a separate port for the console or for websites.
 #[derive(Clone, Debug)]
 pub(crate) struct PortAddress {
-    /// `None` for the address of the other ports.
+    /// The address to bind. `None` to bind the same address as the other ports.
     pub(crate) host: Option<String>,
     pub(crate) port: u16,
 }
 
-/// `None` for no redirect.
+/// The URL to which the S3 port redirects browsers. `None` turns the redirect off.
 #[derive(Clone, Debug)]
 pub(crate) struct ConsoleUrl(Option<String>);
 
@@ -93,12 +94,14 @@ pub(crate) struct WebsiteSettings {
 
 struct WebsiteDomain {
     name: String,
-    /// Whether its URL has `https`, and the port there. None if it was given as a name.
+    /// Whether the domain's public URL uses `https`, and that URL's explicit port. None if only a
+    /// host name was given.
     url: Option<(bool, Option<u16>)>,
 }
 
 impl WebsiteSettings {
-    /// The arguments describe the port that was opened.
+    /// The domains, scheme and port of websites' public URLs. `is_tls` and `port` describe the
+    /// opened port, and apply unless the first domain was given as a URL.
     pub(crate) fn hosts(&self, is_tls: bool, port: u16) -> WebsiteHosts {
         let default_port = if is_tls { 443 } else { 80 };
         let own = (is_tls, Some(port).filter(|port| *port != default_port));
@@ -108,7 +111,8 @@ impl WebsiteSettings {
     }
 }
 
-/// The validated flags and the files that they name, read before anything starts.
+/// A gateway's validated flags and the contents of the files that they name, read before anything
+/// starts.
 pub(crate) struct S3Settings {
     pub(crate) port: u16,
     pub(crate) console: Option<PortAddress>,
@@ -124,7 +128,8 @@ pub(crate) struct S3Settings {
 }
 
 impl S3Settings {
-    /// `port` is the console's own, if it has one.
+    /// Where the S3 port redirects browsers, if anywhere. `port` is the console's own port, if it
+    /// has one.
     pub(crate) fn console_location(&self, port: Option<u16>) -> Option<ConsoleLocation> {
         match &self.console_url {
             Some(ConsoleUrl(url)) => url.clone().map(ConsoleLocation::Url),
@@ -196,7 +201,7 @@ impl S3Args {
     }
 }
 
-/// Ignores spaces and empty entries.
+/// Parses each entry of a list flag with `read`, ignoring spaces and empty entries.
 fn read_list<T>(
     flag: &str,
     entries: &[String],
@@ -206,7 +211,8 @@ fn read_list<T>(
     names.map(|name| read(name).map_err(|error| Exit::Usage(format!("{flag}: {error}")))).collect()
 }
 
-/// Also as DNS records and certificates write it: `*.example.com.`
+/// Validates and normalizes a domain name. It also accepts the spellings of DNS records and
+/// certificates, such as `*.example.com.`
 fn domain(text: &str) -> Result<String, String> {
     let name = text.trim_start_matches("*.").trim_matches('.').to_ascii_lowercase();
     let is_label = |label: &str| {
@@ -234,7 +240,9 @@ fn website_domain(text: &str) -> Result<WebsiteDomain, String> {
     Ok(WebsiteDomain { name: domain(name).map_err(|_| invalid())?, url: Some((is_tls, port)) })
 }
 
-/// As in MinIO, `minio.DOMAIN` is an endpoint and not a bucket. Applications use the variable for URLs too.
+/// The domains in `MINIO_DOMAIN`, each also as `minio.DOMAIN`, which MinIO treats as an endpoint
+/// and not as a bucket. Invalid entries are only logged, because applications put URLs into this
+/// variable too.
 fn minio_domains() -> Vec<String> {
     let list = std::env::var("MINIO_DOMAIN").unwrap_or_default();
     let entries = list.split(',').flat_map(str::split_whitespace);
@@ -250,7 +258,7 @@ fn parse_address(text: &str) -> Result<PortAddress, &'static str> {
 }
 
 pub(crate) fn parse_console_url(text: &str) -> Result<ConsoleUrl, String> {
-    /// Browsers and proxies accept this much.
+    /// The longest URL that browsers and proxies reliably accept.
     const MAX_BYTES: usize = 2_000;
     let rest = text.strip_prefix("https://").or(text.strip_prefix("http://"));
     let is_url = rest.is_some_and(|rest| !rest.is_empty())

@@ -15,7 +15,8 @@ pub(crate) struct KeyFileArgs {
     s3_key_file: Option<PathBuf>,
 }
 
-/// Compose passes an undefined `${NAME}` as an empty value, which clap's own parser refuses.
+/// Parses a path that may be empty, which clap's own parser refuses. Compose passes an undefined
+/// `${NAME}` as an empty value.
 fn parse_path(text: &str) -> Result<PathBuf, String> {
     Ok(text.into())
 }
@@ -25,7 +26,8 @@ impl KeyFileArgs {
         self.s3_key_file.as_deref().filter(|path| !path.as_os_str().is_empty())
     }
 
-    /// Without a file, the key of MinIO's KMS is the master key.
+    /// Reads the master keys from the key file. Without a file, `MINIO_KMS_SECRET_KEY` is the
+    /// master key. None if neither is set.
     pub(crate) fn read(&self) -> Result<Option<KeyFile>, Exit> {
         let Some(path) = self.path() else {
             let keys = minio_kms_key().map(|key| KeyFile::of_variable(&key.name, key.secret));
@@ -42,7 +44,8 @@ impl KeyFileArgs {
         KeyFile::read(path).map(Some).map_err(unusable)
     }
 
-    /// Whoever had a data directory or its copy would have the keys too.
+    /// Refuses a key file inside a data directory, because anyone with that directory or a copy of
+    /// it would have the keys too.
     pub(super) fn refuse_inside(&self, data_dirs: &[PathBuf]) -> Result<(), Exit> {
         let Some(file) = self.path().and_then(|path| path.canonicalize().ok()) else {
             return Ok(());

@@ -7,7 +7,7 @@ use super::{
     tls::TlsArgs,
 };
 
-/// The bind address, the advertised address, and their credentials.
+/// The flags for a server's bind address, advertised address, secrets and certificates.
 #[derive(Debug, Default, Args)]
 pub(crate) struct ListenArgs {
     /// Set both --bind and --advertise.

@@ -1,4 +1,4 @@
-//! The memory limit, which every role takes.
+//! The flag for the memory limit, which every role takes.
 
 use clap::Args;
 use dulse_process::Exit;
@@ -8,14 +8,14 @@ use super::parse_bytes;
 
 #[derive(Clone, Copy, Debug, Args)]
 pub(crate) struct MemoryArgs {
-    /// Memory that the process sizes its buffers by, at least 64MB [default: the limit of its cgroup, or the
-    /// machine's memory].
+    /// Memory limit by which the process sizes its buffers, at least 64MB [default: the limit of
+    /// its cgroup, or the machine's memory].
     #[arg(long, value_name = "SIZE", env = "DULSE_MEMORY_LIMIT", value_parser = parse_limit)]
     memory_limit: Option<MemoryLimit>,
 }
 
 impl MemoryArgs {
-    /// Fixes the process's limit. It must precede the first use of a buffer pool.
+    /// Sets the process's memory limit. Call this before any buffer pool is used.
     pub(crate) fn install(self) -> Result<(), Exit> {
         let detected = MemoryLimit::detect();
         let limit = self.memory_limit.unwrap_or(detected);

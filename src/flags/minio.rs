@@ -1,4 +1,4 @@
-//! The variables of a server in MinIO's place.
+//! The environment variables of a server that replaces MinIO.
 
 use std::{
     env,
@@ -12,34 +12,39 @@ use dulse_shared::net::public_tls::PublicTls;
 
 use super::root_key::read_minio_secret;
 
-/// `dulse minio` sets it for the server that it becomes.
+/// The variable that `dulse minio` sets to tell the server that it replaces MinIO.
 pub(crate) const AS_MINIO_VARIABLE: &str = "DULSE_AS_MINIO";
-/// Allows the import of MinIO's data.
+/// The variable with which an operator allows the import of MinIO's data.
 pub(crate) const IMPORT_MINIO_VARIABLE: &str = "DULSE_IMPORT_MINIO";
-/// `dulse minio` sets it to the directory in which MinIO would find a certificate.
+/// The variable in which `dulse minio` passes the directory of MinIO's TLS certificate to the
+/// server.
 pub(crate) const MINIO_CERTS_VARIABLE: &str = "DULSE_MINIO_CERTS_DIR";
-/// The key of MinIO's built-in KMS, and a file with it.
+/// The variables that give the key of MinIO's built-in KMS, directly or as a file.
 pub(crate) const MINIO_KMS_VARIABLES: [&str; 2] =
     ["MINIO_KMS_SECRET_KEY", "MINIO_KMS_SECRET_KEY_FILE"];
-/// The age at which MinIO removes an unfinished upload.
+/// MinIO's variable for the age at which it removes an unfinished upload.
 pub(crate) const MINIO_UPLOAD_EXPIRY_VARIABLE: &str = "MINIO_API_STALE_UPLOADS_EXPIRY";
 pub(crate) const MINIO_CERT_FILE: &str = "public.crt";
 const MINIO_KEY_FILE: &str = "private.key";
 
-/// The certificate for S3 and the console. It need not name an address of this machine, so other ports cannot use it.
+/// Loads MinIO's TLS certificate for S3 and the console, if there is one. Other ports cannot use
+/// it, because it need not name an address of this machine.
 pub(crate) fn minio_tls() -> Result<Option<PublicTls>, Exit> {
     let Some(dir) = env::var_os(MINIO_CERTS_VARIABLE).map(PathBuf::from) else { return Ok(None) };
     let tls = PublicTls::read_unverified(dir.join(MINIO_CERT_FILE), dir.join(MINIO_KEY_FILE));
     tls.map(Some).map_err(|error| Exit::Usage(one_line(&error)))
 }
 
-/// Commands read it too, because the secret keys that they show are encrypted with it.
+/// The key of MinIO's built-in KMS, from the environment. Commands need it too, because it encrypts
+/// the secret keys that they show.
 pub(crate) fn minio_kms_key() -> Option<KmsKey> {
     static KEY: LazyLock<Option<KmsKey>> = LazyLock::new(read_kms_key);
     KEY.clone()
 }
 
-/// An invalid value is ignored, as in earlier releases. Nothing is then encrypted, or stored in its place as plaintext.
+/// Reads the key of MinIO's KMS from its variable or file. As in earlier releases, an invalid value
+/// is ignored with a warning. Nothing is then encrypted, and nothing is stored as plaintext
+/// instead.
 fn read_kms_key() -> Option<KmsKey> {
     let value = |name| env::var(name).ok().filter(|value| !value.trim().is_empty());
     let [variable, file_variable] = MINIO_KMS_VARIABLES;

@@ -1,6 +1,8 @@
-//! Paths in settings, which no shell has expanded if they come from a file or the environment.
+//! Expands and validates paths in settings, which no shell has expanded if they come from a file or
+//! the environment.
 //!
-//! A path that exists as written always means itself, so a data directory keeps opening whatever its name.
+//! A path that exists as written is always taken literally, so an existing data directory opens
+//! whatever its name.
 
 use std::{
     any::TypeId,
@@ -16,7 +18,7 @@ use clap::{
 use dulse_process::Exit;
 use dulse_shared::text_file;
 
-/// The text of a file that a setting names.
+/// Reads a text file that a setting names. A failure is a usage error.
 pub(crate) fn read_text(path: &Path) -> Result<String, Exit> {
     text_file::read(path).map_err(|error| unreadable(path, &error))
 }
@@ -25,7 +27,7 @@ pub(super) fn unreadable(path: &Path, error: &io::Error) -> Exit {
     Exit::Usage(format!("cannot read {}: {error}", path.display()))
 }
 
-/// Makes every path argument of a command and its subcommands understand `~`.
+/// Makes every path argument of a command and its subcommands expand a leading `~`.
 pub(crate) fn expand_in(command: Command) -> Command {
     let expanding = |arg: Arg| {
         if arg.get_value_parser().type_id() == TypeId::of::<PathBuf>() {
@@ -47,7 +49,7 @@ fn expand_home(path: PathBuf) -> Result<PathBuf, &'static str> {
     }
 }
 
-/// One entry of a list of data directories.
+/// Parses one entry of a comma-separated list of data directories.
 pub(super) fn listed_dir(text: &str) -> Result<PathBuf, String> {
     let text = if Path::new(text).exists() { text } else { text.trim() };
     if text.is_empty() {
@@ -56,7 +58,8 @@ pub(super) fn listed_dir(text: &str) -> Result<PathBuf, String> {
     data_dir(expand_home(text.into())?)
 }
 
-/// The directories of `dulse server`. A comma separates two, unless it is in the name of one that exists.
+/// Parses the `--dir` values of `dulse server`. A comma separates directories, unless it is in the
+/// name of an existing one.
 pub(crate) fn server_dirs(given: &[PathBuf]) -> Result<Vec<PathBuf>, String> {
     let dirs = given.iter().flat_map(|path| match path.to_str() {
         Some(list) if missing_part(path).contains(',') => list.split(',').map(listed_dir).collect(),
@@ -65,13 +68,14 @@ pub(crate) fn server_dirs(given: &[PathBuf]) -> Result<Vec<PathBuf>, String> {
     dirs.collect()
 }
 
-/// The end of a path that does not exist yet.
+/// The trailing components of `path` that do not exist yet.
 fn missing_part(path: &Path) -> Cow<'_, str> {
     let existing = path.ancestors().find(|dir| dir.exists()).unwrap_or(Path::new(""));
     path.strip_prefix(existing).unwrap_or(path).to_string_lossy()
 }
 
-/// Refuses to create a directory whose name was meant as something else.
+/// Validates the path of a data directory. It refuses a new directory whose name looks like a list,
+/// a range, a variable or a disk type.
 pub(crate) fn data_dir(path: PathBuf) -> Result<PathBuf, String> {
     let missing = missing_part(&path);
     let is_range = missing.split_once('{').is_some_and(|(_, rest)| rest.contains(".."));

@@ -22,7 +22,8 @@ use super::{
     },
 };
 
-/// Where a package lists its own defaults for these flags.
+/// The environment variable in which a package, such as a container image, lists its own defaults
+/// for the servers' flags.
 pub(crate) const DEFAULTS_VARIABLE: &str = "DULSE_DEFAULTS";
 
 /// Run a master, a volume server and an S3 gateway in one process.
@@ -125,7 +126,7 @@ pub(crate) struct VolumeServerArgs {
     pub(crate) fid_api: FidApiArgs,
     #[command(flatten)]
     pub(crate) store: StoreArgs,
-    // For a directory that is a copy of a backup, whose catalog is restored at the start.
+    // Used only if a directory is a copy of a backup, whose catalog is restored at the start.
     #[command(flatten)]
     pub(crate) catalog: CatalogArgs,
 }
@@ -150,7 +151,7 @@ pub(crate) struct GatewayArgs {
     pub(crate) memory: MemoryArgs,
 }
 
-/// A master's settings for the cluster.
+/// The master's flags for cluster-wide settings.
 #[derive(Debug, Args)]
 pub(crate) struct ClusterArgs {
     /// Maximum volume size [default: 1% of the smallest disk, at most 30GB].
@@ -176,7 +177,7 @@ pub(crate) struct ClusterArgs {
     pub(crate) admin_token: AdminTokenArgs,
 }
 
-/// A volume server's settings for its volumes.
+/// The volume server's flags for storing and maintaining its volumes.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct StoreArgs {
     /// Address advertised to external clients; {host} stands for the host that a request was sent to.

@@ -1,6 +1,8 @@
-//! The access key that a gateway is started with: from our own settings, else from MinIO's variables.
+//! The root key that a gateway is started with, from dulse's own settings or else from MinIO's
+//! variables.
 //!
-//! Both halves come from the same family. The secret has no flag, because other users can read arguments.
+//! The access key and the secret key must come from the same one of these two sources. The secret
+//! key has no flag, because other users can read a process's arguments.
 
 use std::{
     env::{self, VarError},
@@ -50,7 +52,8 @@ fn minio_keys() -> Result<Option<Keys>, Exit> {
             Ok(Some(Keys { access_key, secret_key }))
         }
         (None, None) => {
-            // Applications use this name for their own keys, which must not gain full permissions.
+            // Applications use this variable for their own keys, which must not gain full
+            // permissions.
             if env::var_os("MINIO_ACCESS_KEY").is_some() {
                 tracing::warn!(
                     "the environment variable MINIO_ACCESS_KEY is ignored: set MINIO_ROOT_USER \
@@ -65,7 +68,8 @@ fn minio_keys() -> Result<Option<Keys>, Exit> {
     }
 }
 
-/// The variable `name`, or the file in `name_FILE`.
+/// Reads a MinIO setting from the file that the variable `name_FILE` names, or else from the
+/// variable `name`.
 fn minio_setting(name: &str) -> Result<Option<String>, Exit> {
     match variable(&format!("{name}_FILE"))? {
         Some(file) => read_minio_secret(Path::new(&file)).map(Some),
@@ -73,12 +77,13 @@ fn minio_setting(name: &str) -> Result<Option<String>, Exit> {
     }
 }
 
-/// `file` is a path, or the name of a Docker secret.
+/// Reads a secret from `file`, which is a path or, as in MinIO, the name of a Docker secret.
 pub(crate) fn read_minio_secret(file: &Path) -> Result<String, Exit> {
     if file.exists() { read_file(file) } else { read_file(&Path::new("/run/secrets").join(file)) }
 }
 
-/// Compose passes an undefined `${NAME}` as an empty value, so that counts as unset.
+/// Reads and trims an environment variable. An empty value counts as unset, because Compose passes
+/// an undefined `${NAME}` that way.
 fn variable(name: &str) -> Result<Option<String>, Exit> {
     match env::var(name) {
         Ok(value) => Ok(Some(value.trim().to_owned()).filter(|value| !value.is_empty())),

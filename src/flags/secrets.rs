@@ -24,15 +24,17 @@ use dulse_shared::{
 
 use super::paths::unreadable;
 
-/// Bytes beyond this are not part of the key: a secret is one line.
+/// The number of bytes of a secret's file that count. The rest is ignored, since a secret is one
+/// line.
 const MAX_BYTES: usize = 4 << 10;
-/// The old and the new one, during a change.
+/// The maximum number of cluster secrets in one file: the old one and the new one, during a
+/// rotation.
 const MAX_SECRETS: usize = 2;
-/// The mode bits that let others than the owner read or write a file.
+/// The mode bits that let users other than the owner read or write a file.
 const OTHERS: u32 = 0o066;
 const GROUP_READ: u32 = 0o040;
 
-/// Which cluster the process belongs to.
+/// The flag that names the file with the cluster secret.
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct SecretArgs {
     /// File containing the secret from `dulse cluster new-secret`, or a long random text; enables mutual TLS on
@@ -42,7 +44,8 @@ pub(crate) struct SecretArgs {
 }
 
 impl SecretArgs {
-    /// The TLS identity for cluster ports, if there is a secret.
+    /// The TLS identity for cluster ports, derived from the cluster secret. None if there is no
+    /// secret.
     pub(crate) fn identity(&self) -> Result<Option<ClusterIdentity>, Exit> {
         let Some(path) = &self.cluster_secret_file else { return Ok(None) };
         let (secret, also_accepted) = read(path).map_err(Exit::Usage)?;
@@ -56,7 +59,8 @@ impl SecretArgs {
         identity.map(Some).map_err(|error| Exit::Failed(one_line(&error)))
     }
 
-    /// The same for a server that listens on `bind`; logs how its cluster port is protected.
+    /// Returns the TLS identity for a server that listens on `bind`, and logs how its cluster port
+    /// is protected.
     pub(crate) fn server_identity(&self, bind: &str) -> Result<Option<ClusterIdentity>, Exit> {
         let identity = self.identity()?;
         match &identity {
@@ -74,7 +78,7 @@ impl SecretArgs {
     }
 }
 
-/// The signing keys of the fid API's tokens.
+/// The flags that name the signing keys of the fid API's tokens.
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct TokenArgs {
     /// File containing the JWT signing key for fid API writes, the same on every server [default: no
@@ -108,7 +112,7 @@ impl TokenArgs {
     }
 }
 
-/// The token of the change feed.
+/// The flag that names the file with the change feed's token.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct ChangesTokenArgs {
     /// File containing the bearer token of the change feed, the same on every volume server.
@@ -133,7 +137,8 @@ impl ChangesTokenArgs {
     }
 }
 
-/// The secret in the first line, and those that follow.
+/// Reads a cluster secret file, and returns its first secret and the further ones that are also
+/// accepted.
 fn read(path: &Path) -> Result<(ClusterSecret, Vec<ClusterSecret>), String> {
     let name = path.display();
     let text = read_file(path).map_err(|error| {
@@ -162,7 +167,8 @@ pub(crate) fn read_secret(path: &Path) -> Result<String, Exit> {
 pub(super) fn read_file(path: &Path) -> io::Result<String> {
     let mut text = text_file::read(path)?;
     let metadata = path.metadata()?;
-    // That is how root shares a secret with a service, and how Kubernetes mounts one.
+    // A root-owned file may be group-readable: that is how root shares a secret with a service, and
+    // how Kubernetes mounts one.
     let intended = if metadata.uid() == 0 { GROUP_READ } else { 0 };
     if metadata.mode() & OTHERS & !intended != 0 {
         let name = path.display();

@@ -1,4 +1,5 @@
-//! `--tls-…-file`: the certificate of the client ports, and the CAs that verify it.
+//! The `--tls-…-file` flags, which name the certificate of the client ports and the CAs that verify
+//! it.
 
 use std::path::PathBuf;
 
@@ -6,7 +7,7 @@ use clap::Args;
 use dulse_process::{Exit, one_line};
 use dulse_shared::net::public_tls::{Authorities, CertificateError, PublicTls};
 
-/// The CAs that a client trusts.
+/// The flag that names the CAs that a client trusts.
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct AuthorityArgs {
     /// PEM file with the CA certificates that verify the servers' client ports [default: plain HTTP].
@@ -19,14 +20,14 @@ impl AuthorityArgs {
         self.tls_ca_file.as_deref().map(Authorities::read).transpose().map_err(|e| unusable(&e))
     }
 
-    /// A curl command that trusts them too.
+    /// The start of a `curl` command line that trusts the configured CAs.
     pub(crate) fn curl(&self) -> String {
         let file = self.tls_ca_file.as_ref().map(|file| format!(" --cacert {}", file.display()));
         format!("curl{}", file.unwrap_or_default())
     }
 }
 
-/// The TLS files of a server's client ports.
+/// The flags that name the TLS files of a server's client ports.
 #[derive(Debug, Default, Args)]
 pub(crate) struct TlsArgs {
     /// PEM file with the TLS certificate chain for client ports; set it on all servers or none [default:
@@ -41,7 +42,8 @@ pub(crate) struct TlsArgs {
 }
 
 impl TlsArgs {
-    /// For a server that advertises this host name.
+    /// Loads the certificate for a server that advertises the host `name`. None if TLS is not
+    /// configured.
     pub(crate) fn read(&self, name: &str) -> Result<Option<PublicTls>, Exit> {
         match (&self.tls_cert_file, &self.tls_key_file, self.authority.authorities()?) {
             (None, None, None) => Ok(None),

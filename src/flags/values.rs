@@ -19,7 +19,8 @@ pub(crate) struct VolumeDir {
     pub(crate) disk: DiskType,
 }
 
-/// A disk type is a short word; anything else after a colon belongs to the path.
+/// Parses `DIR[:DISKTYPE]`. A disk type is a single word, and anything else after a colon belongs
+/// to the path.
 pub(crate) fn parse_dir(text: &str) -> Result<VolumeDir, String> {
     let is_word = |text: &str| {
         !text.is_empty() && text.bytes().all(|b| b.is_ascii_alphanumeric() || b"_-".contains(&b))
@@ -31,14 +32,14 @@ pub(crate) fn parse_dir(text: &str) -> Result<VolumeDir, String> {
     Ok(VolumeDir { path: listed_dir(path)?, disk })
 }
 
-/// A fid, alone or at the end of a URL.
+/// Parses a fid, given alone or at the end of a URL.
 pub(crate) fn parse_fid(text: &str) -> Result<Fid, String> {
     let name = text.trim().rsplit('/').next().unwrap_or_default();
     let fid = name.split_once('.').map_or(name, |(fid, _extension)| fid);
     fid.parse().map_err(|error: ParseFidError| error.to_string())
 }
 
-/// `HOST:PORT`, without a scheme or path.
+/// Validates a public URL, which must be `HOST:PORT` without a scheme or path.
 pub(crate) fn parse_public_url(text: &str) -> Result<String, &'static str> {
     if text.contains('/') {
         Err("expected HOST:PORT without a scheme or path")
@@ -54,13 +55,13 @@ fn is_host_template(text: &str) -> bool {
     host == HOST_PLACEHOLDER && port.parse::<u16>().is_ok()
 }
 
-/// A duration of whole seconds.
+/// Parses a duration that must be a whole number of seconds.
 pub(crate) fn parse_interval(text: &str) -> Result<Duration, String> {
     let interval = Some(parse_duration(text)?).filter(|interval| interval.subsec_nanos() == 0);
     interval.ok_or_else(|| "must be a whole number of seconds".to_owned())
 }
 
-/// A ttl as the fid API writes it, or any duration, rounded up to minutes.
+/// Parses a TTL in the fid API's syntax, or any duration, which is rounded up to minutes.
 pub(crate) fn parse_ttl(text: &str) -> Result<Ttl, ParseTtlError> {
     text.parse().or_else(|error| {
         let minutes = parse_duration(text).map_err(|_| error)?.as_millis().div_ceil(60_000);
@@ -68,33 +69,33 @@ pub(crate) fn parse_ttl(text: &str) -> Result<Ttl, ParseTtlError> {
     })
 }
 
-/// Bytes per second, above 0.
+/// Parses a scrub rate in bytes per second, which must be above 0.
 pub(crate) fn parse_rate(text: &str) -> Result<NonZeroU64, String> {
     let size: ByteSize = text.parse().map_err(|error: ParseByteSizeError| error.to_string())?;
     let none = "must be greater than 0; use --scrub-interval=0 to disable scrubbing";
     NonZeroU64::new(size.0).ok_or_else(|| none.to_owned())
 }
 
-/// Bytes, above 0.
+/// Parses a size in bytes, such as `10MB`, which must be above 0.
 pub(crate) fn parse_bytes(text: &str) -> Result<NonZeroU64, String> {
     let size: ByteSize = text.parse().map_err(|error: ParseByteSizeError| error.to_string())?;
     NonZeroU64::new(size.0).ok_or_else(|| "must be greater than 0".to_owned())
 }
 
-/// A replication within the supported number of replicas.
+/// Parses a replication setting such as `001`, and refuses more replicas than are supported.
 pub(crate) fn parse_replication(text: &str) -> Result<ReplicaPlacement, String> {
     let placement = text.parse::<ReplicaPlacement>().map_err(|error| error.to_string())?;
     check_copies(placement).map(|()| placement)
 }
 
-/// A ratio above 0.
+/// Parses a ratio or a percentage that is above 0 and at most 1.
 pub(crate) fn parse_positive_ratio(text: &str) -> Result<f64, String> {
     let above = |part: &f64| *part > 0.0;
     let part = Some(parse_ratio(text)?).filter(above);
     part.ok_or_else(|| "must be greater than 0, such as 0.3".to_owned())
 }
 
-/// A ratio from 0 to 1, or a percentage.
+/// Parses a ratio from 0 to 1, which may also be written as a percentage.
 pub(crate) fn parse_ratio(text: &str) -> Result<f64, String> {
     let text = text.trim();
     let (number, whole) = text.strip_suffix('%').map_or((text, 1.0), |percent| (percent, 100.0));

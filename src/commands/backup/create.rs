@@ -1,4 +1,4 @@
-//! `dulse cluster backup`: one round.
+//! `dulse cluster backup`, which updates a backup directory once.
 
 use std::{
     io::{self, Write},
@@ -40,8 +40,8 @@ pub(crate) struct BackupArgs {
     /// The local backup directory; it is created if needed.
     #[arg(value_name = "DIR")]
     dir: PathBuf,
-    /// List the backup and its failures in the cluster's status under this name. Unless the directory was given
-    /// --keep flags, it then keeps the last 3 and 7 daily generations.
+    /// Show the backup and its failures in the cluster's status under this name. A named backup
+    /// keeps the last 3 and 7 daily generations, unless the directory was given --keep flags.
     #[arg(long, value_name = "NAME", value_parser = MirrorReport::parse_name)]
     name: Option<String>,
     /// Age above which the cluster reports the named backup as late.
@@ -65,19 +65,21 @@ impl BackupArgs {
         }
         let record = self.name.clone().map_or(Record::Shared, Record::Named);
         let mut reporter = Reporter::new(client.clone(), DestinationKind::Backup, record);
-        // Before any check of the directory, so that a first run's refusal has a record too.
+        // Report before any check of the directory, so that the status also shows a first run that
+        // is refused.
         reporter.started(self.max_age).await;
         let result = self.back_up(&client, &mut reporter).await;
         match &result {
             Ok(_) => {}
             Err(Exit::Failed(error)) => reporter.failed(error).await,
-            // Its message may quote a password.
+            // A usage error's message may quote a password.
             Err(_) => reporter.failed("a setting is invalid: see the command's output").await,
         }
         result
     }
 
-    /// Reports a run that publishes a backup, complete or not.
+    /// Runs the backup. If it publishes a generation, complete or not, it reports that to the
+    /// masters. The caller reports errors.
     async fn back_up(&self, client: &Client, reporter: &mut Reporter) -> Result<Outcome, Exit> {
         destination::refuse_remote(&self.dir)?;
         destination::refuse_unmounted(&self.dir)?;

@@ -1,4 +1,5 @@
-//! The checks of a backup's directory that keep a run from filling the wrong disk. Everything here blocks.
+//! Checks a backup's directory, so that a run does not fill the wrong disk. All I/O here is
+//! blocking.
 
 use std::{
     fs, io,
@@ -13,7 +14,8 @@ use dulse_shared::platform;
 
 use crate::roles::{check_backup_disk, record_backup_disk};
 
-/// The message omits the text that was given, which may have a password, because the status shows it to anyone.
+/// Refuses a backup directory that looks like a URL or a remote path. The error does not quote it,
+/// because it may contain a password and the status is public.
 pub(super) fn refuse_remote(dir: &Path) -> Result<(), Exit> {
     if !is_remote(dir) {
         return Ok(());
@@ -24,7 +26,8 @@ pub(super) fn refuse_remote(dir: &Path) -> Result<(), Exit> {
     Err(Exit::Failed(message.to_owned()))
 }
 
-/// Whether its first component ends with a colon, and more follows.
+/// Whether `dir` looks like `SCHEME://…` or `HOST:/…`: its first component ends with a colon, and a
+/// slash follows.
 fn is_remote(dir: &Path) -> bool {
     let text = dir.to_string_lossy();
     text.split_once('/').is_some_and(|(first, _)| first.len() > 1 && first.ends_with(':'))
@@ -34,7 +37,8 @@ pub(super) fn refuse_unmounted(dir: &Path) -> Result<(), Exit> {
     check_backup_disk(dir).map_err(Exit::Failed)
 }
 
-/// Lets [`refuse_unmounted`] miss the directory's disk later. A run works without that record.
+/// Records the directory's disk, so that [`refuse_unmounted`] can later detect that it is missing.
+/// A failure only prints a note.
 pub(super) fn remember_mount(dir: &Path) {
     // A mirror would repeat the note in every round.
     static HAS_FAILED: AtomicBool = AtomicBool::new(false);
@@ -48,7 +52,8 @@ pub(super) fn remember_mount(dir: &Path) {
     }
 }
 
-/// The file system of an existing directory. None if the system does not tell its boot id.
+/// Identifies the file system of an existing directory. None if the operating system provides no
+/// boot id.
 pub(super) fn file_system_of(dir: &Path) -> io::Result<Option<FileSystem>> {
     let Some(boot_id) = platform::boot_id() else { return Ok(None) };
     let dir = dir.canonicalize()?;

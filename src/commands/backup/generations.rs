@@ -11,7 +11,7 @@ use dulse_shared::size::ByteSize;
 
 use crate::flags::OutputArgs;
 
-/// List the generations of a backup, with the space that only each of them holds.
+/// List the generations of a backup, with the space that each uses exclusively.
 #[derive(Debug, Args)]
 #[command(before_help = "Examples:\n  \
     dulse cluster generations /mnt/backup\n  \

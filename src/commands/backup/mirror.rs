@@ -37,7 +37,7 @@ use super::{
 };
 use crate::flags::{AdminArgs, KeyFileArgs, S3AdminArgs, parse_interval};
 
-/// Garbage collection runs only between rounds.
+/// The minimum pause between rounds, because garbage collection runs only during that pause.
 const MIN_INTERVAL: Duration = Duration::from_secs(10);
 const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -64,7 +64,8 @@ pub(crate) struct MirrorArgs {
     /// Age above which the cluster reports the mirror as late.
     #[arg(long, value_name = "TIME", default_value = "15m", value_parser = parse_interval)]
     max_age: Duration,
-    /// Run one round; exit code 1 unless it is complete. Only with --name is the mirror added to the status.
+    /// Run one round, and exit with code 1 unless it is complete. The mirror is added to the status
+    /// only with --name.
     #[arg(long, conflicts_with = "interval")]
     once: bool,
     #[command(flatten)]
@@ -81,18 +82,18 @@ pub(crate) struct MirrorArgs {
 #[derive(Debug, Args)]
 #[command(before_help = "Example:\n  dulse cluster forget-mirror site-b")]
 pub(crate) struct ForgetMirrorArgs {
-    /// Its name in `dulse status`.
+    /// The name of the mirror or backup, as `dulse status` shows it.
     #[arg(value_name = "NAME")]
     name: String,
     #[command(flatten)]
     admin: AdminArgs,
 }
 
-/// Why a round was not complete.
+/// Why a mirror's round did not complete.
 enum Failure {
-    /// The next one may be.
+    /// A transient failure: the next round may succeed.
     Passing(String),
-    /// No round can succeed with this directory and this cluster.
+    /// A permanent failure: no round can succeed with this directory and this cluster.
     Final(Exit),
 }
 
@@ -177,7 +178,8 @@ impl Mirror<'_> {
         result.map(drop)
     }
 
-    /// Returns how long a complete round took.
+    /// Copies the cluster's changes and publishes them, and returns how long that took. Fails if
+    /// the round is incomplete.
     async fn copy(&mut self) -> Result<Duration, Failure> {
         let mut writer = self.open().await?;
         let begun = Clock::System.boot();
@@ -193,10 +195,11 @@ impl Mirror<'_> {
         published.shortfall().map_or(has_keys.map(|()| took), |error| Err(Failure::Passing(error)))
     }
 
-    /// After a rotation, this site's key file is out of date. Without one, each new version is logged.
+    /// Fails the round if the mirror's key file lacks a `needed` master key, as after a rotation.
+    /// Without a key file, logs a reminder of each new key version.
     fn check_master_keys(&mut self, needed: &[KeyVersion]) -> Result<(), Failure> {
         let file = match self.args.key_file.read() {
-            // It may be in the middle of being replaced.
+            // The key file may be in the middle of being replaced.
             Err(Exit::Usage(error)) => return Err(Failure::Passing(error)),
             read => read?,
         };
@@ -215,7 +218,8 @@ impl Mirror<'_> {
         Ok(())
     }
 
-    /// Older servers cannot tell a volume that lost data from one that changed.
+    /// Fails unless the cluster's feature level supports mirrors and the given retention. Older
+    /// servers cannot tell a volume that lost data from one that changed.
     async fn require_level(&self) -> Result<(), Failure> {
         let level = feature_level(&self.client).await?;
         if self.args.retention.is_given() {
@@ -229,7 +233,7 @@ impl Mirror<'_> {
         Err(Failure::Final(Exit::Failed(message.to_owned())))
     }
 
-    /// Waits while another command uses the directory.
+    /// Opens the backup directory for writing, and waits while another command holds its lock.
     async fn open(&self) -> Result<BackupWriter, Failure> {
         let dir = &self.args.dir;
         let mut is_waiting = false;
@@ -254,7 +258,8 @@ impl Mirror<'_> {
                 | io::ErrorKind::NotConnected => {
                     return Err(failed(error).into());
                 }
-                // A directory that has worked may be on a network file system that returns.
+                // A directory that has worked before may be on a network file system that will come
+                // back.
                 kind if self.has_published && kind != io::ErrorKind::AlreadyExists => {
                     return Err(failed(error).into());
                 }

@@ -1,6 +1,7 @@
-//! What a backup run or mirror round tells the masters, and learns from them about its directory.
+//! Reports backup runs and mirror rounds to the masters, and asks them whether the directory shares
+//! a server's disk.
 //!
-//! A report that is lost makes a backup look older than it is, which is no reason to stop copying.
+//! A lost report only makes a backup look older than it is, so it does not stop the copy.
 
 use std::{path::Path, time::Duration};
 
@@ -25,16 +26,18 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use super::destination;
 
-/// The leader commits one command.
+/// The time limit for one call to the leader, which commits at most one command for it.
 const CALL_LIMIT: Duration = Duration::from_secs(60);
 
-/// Where the status shows a command's runs.
+/// Which record in the cluster's status shows a backup's or mirror's runs.
 pub(super) enum Record {
-    /// In a destination of their own, which the first run adds.
+    /// The runs have their own record with this name, which the first run creates.
     Named(String),
-    /// In the record that all runs without a name share, which shows no failure but damage.
+    /// The runs use the record that all unnamed runs share. It shows corruption, but no other
+    /// failure.
     Shared,
-    /// In the shared record, and in this destination if it is listed: a single round beside a mirror's service.
+    /// The run updates the shared record, and the record with this name if one exists. This is for
+    /// `--once` beside a mirror that runs as a service.
     SharedAndExisting(String),
 }
 
@@ -42,7 +45,7 @@ pub(super) struct Reporter {
     client: Client,
     kind: DestinationKind,
     record: Record,
-    /// The directory's file system, known once the directory is open.
+    /// The file system of the backup directory, known once the directory is open.
     file_system: Option<FileSystem>,
     has_warned_of_sharing: bool,
 }
@@ -59,8 +62,9 @@ impl Reporter {
         }
     }
 
-    /// Comes before a run copies anything, so that it spares a server's reserve, and so that the masters know of
-    /// damage even if the run is killed.
+    /// Reports any known corruption in the opened directory, and makes `writer` leave free the
+    /// reserve of a server on the same file system. Call this before copying anything, so that the
+    /// masters know of corruption even if the run is killed.
     pub(super) async fn opened(
         &mut self,
         dir: &Path,
@@ -90,7 +94,7 @@ impl Reporter {
 
     async fn damaged(&self, error: String) -> Result<(), Exit> {
         self.update_destination(MirrorEvent::Failed { error }, true).await;
-        // An older leader would take the report for that of a complete backup.
+        // An older leader would mistake this report for that of a complete backup.
         if feature_level(&self.client).await? >= FeatureLevel::GENERATIONS {
             self.update_shared_record(BackupReport { is_damaged: true, ..Default::default() })
                 .await;
@@ -104,7 +108,8 @@ impl Reporter {
         self.update_shared_record(BackupReport { round_ms, ..Default::default() }).await;
     }
 
-    /// The status shows `error` without authentication.
+    /// Reports a failed run. The status shows `error` without authentication, so it must contain no
+    /// secret.
     pub(super) async fn failed(&self, error: &str) {
         self.update_destination(MirrorEvent::Failed { error: error.to_owned() }, false).await;
     }
@@ -134,7 +139,8 @@ impl Reporter {
         }
     }
 
-    /// None if the leader's response is null, or its version lacks the route.
+    /// Posts `body` to the leader. None if the response is null, or if the leader's version lacks
+    /// the route.
     async fn post_unless_older<A: DeserializeOwned>(
         &self,
         route: &str,
@@ -147,13 +153,15 @@ impl Reporter {
     }
 }
 
-/// The initial level if the leader's version cannot report one.
+/// Fetches the cluster's feature level. If the leader is too old to report one, returns the initial
+/// level.
 pub(super) async fn feature_level(client: &Client) -> Result<FeatureLevel, Exit> {
     let listed = inventory(client).await.map_err(failed)?;
     Ok(listed.map(|listed| listed.settings.feature_level).unwrap_or_default())
 }
 
-/// Refuses `flags` below feature level 6: the previous release could not read what they store.
+/// Refuses `flags` below feature level 6, because the previous release could not read what they
+/// store.
 pub(super) fn require_generations(level: FeatureLevel, flags: &str) -> Result<(), Exit> {
     if level >= FeatureLevel::GENERATIONS {
         return Ok(());

@@ -106,7 +106,8 @@ impl RestoreArgs {
         Ok(if gaps.is_empty() { Outcome::Done } else { Outcome::Partial })
     }
 
-    /// One for each volume, if the cluster has enough servers for their replicas.
+    /// Builds a restore request for each volume. Fails if the cluster has too few servers for a
+    /// volume's replicas.
     async fn requests(
         &self,
         restore: &Restore,
@@ -131,7 +132,8 @@ impl RestoreArgs {
     }
 }
 
-/// Reads the rules back, because an interrupted run without `--at` may have restored their bucket.
+/// Prints whether each bucket's lifecycle rules are now disabled. It checks the catalog, because an
+/// interrupted run without `--at` may have restored them enabled.
 async fn report_disabled(all_rules: &[EnabledRules], restore: &Restore) -> Result<(), Exit> {
     for rules in all_rules {
         if rules.are_enabled_in(restore.import().catalog).await? {

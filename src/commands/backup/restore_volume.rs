@@ -21,10 +21,10 @@ use dulse_shared::{
 use super::upload::{request_for, send_volume};
 use crate::flags::{DataArgs, parse_fid};
 
-/// Put lost or deleted volumes, or single files by their fids, back from a backup, as they were then.
+/// Restore lost or deleted volumes, or single files by their fids, to their state in a backup.
 ///
-/// A volume of which a server still has a replica is left alone. A file keeps its fid, name, type,
-/// metadata and chunks, and its TTL starts again. Its volumes must take writes.
+/// A volume that still has a replica on a server is not changed. A file keeps its fid, name, type,
+/// metadata and chunks, and its TTL starts again. The file's volumes must accept writes.
 #[derive(Debug, Args)]
 #[command(before_help = "Examples:\n  \
     dulse volume restore 3,01637037d6 --from /mnt/backup --at 2026-12-31\n  \
@@ -39,8 +39,8 @@ pub(crate) struct RestoreVolumeArgs {
     from: PathBuf,
     #[command(flatten)]
     generation: GenerationArgs,
-    /// Lose writes since the backup: discard a volume's replicas on unreachable servers, and overwrite a
-    /// file that has changed.
+    /// Accept the loss of writes since the backup: discard a volume's replicas on unreachable
+    /// servers, and overwrite a file that has changed.
     #[arg(long)]
     may_lose: bool,
     #[command(flatten)]
@@ -95,7 +95,8 @@ impl RestoreVolumeArgs {
         })
     }
 
-    /// Returns whether the volume was restored.
+    /// Restores one volume from the backup. Returns false if a server still has a replica of it,
+    /// which is left unchanged.
     async fn restore_volume(
         &self,
         client: &Client,
@@ -124,7 +125,7 @@ impl RestoreVolumeArgs {
         Ok(true)
     }
 
-    /// Returns whether the cluster now has all the files as the backup has them.
+    /// Restores single files by fid, and returns whether all of them now match the backup.
     async fn restore_files(
         &self,
         client: Client,
@@ -150,7 +151,8 @@ impl RestoreVolumeArgs {
     }
 }
 
-/// In another cluster, the same ids name other volumes.
+/// Fails unless the backup is of this cluster, or this cluster was restored from it. In another
+/// cluster, the same ids name other volumes.
 async fn check_origin(
     client: &Client,
     catalog: &dyn Catalog,

@@ -1,4 +1,5 @@
-//! `dulse cluster serve-backup`: its flags, and the lines with which clients reach it.
+//! `dulse cluster serve-backup`: its flags, and the shell variables that tell clients how to reach
+//! it.
 
 use std::{
     fs::{File, Permissions},
@@ -30,8 +31,9 @@ const OWNER_ONLY: u32 = 0o600;
 
 /// Serve a generation of a backup read-only, over S3 and by fid, on this machine only.
 ///
-/// It needs no cluster, changes nothing, and runs until it is interrupted. Once it is ready, it prints
-/// shell variables with its address and a new access key. It accepts no other key.
+/// The command needs no cluster, changes nothing, and runs until it is interrupted. Once it is
+/// ready, it prints shell variables with its address and a new access key, which is the only key
+/// that it accepts.
 #[derive(Debug, Args)]
 #[command(before_help = "Example:\n  \
     dulse cluster serve-backup /mnt/backup --at 2026-12-31 > served.env\n\n\
@@ -78,8 +80,9 @@ impl ServeArgs {
     }
 }
 
-/// The key reads every object, so a file that receives it becomes readable only by its owner. The text is written at
-/// once, so that a script which sees the first line has them all.
+/// Writes `text`, which holds a key that can read every object, to standard output. If that is a
+/// file, it is first made readable only by its owner. The text is written at once, so a script that
+/// sees the first line sees them all.
 fn print_privately(text: &str) -> io::Result<()> {
     let output = File::from(io::stdout().as_fd().try_clone_to_owned()?);
     if output.metadata()?.is_file()
@@ -90,7 +93,7 @@ fn print_privately(text: &str) -> io::Result<()> {
     io::stdout().write_all(text.as_bytes())
 }
 
-/// No value needs quotes.
+/// Formats the address and the key as shell exports. None of the values needs quoting.
 fn shell_variables(address: SocketAddr, Keys { access_key, secret_key }: &Keys) -> String {
     format!(
         "export AWS_ENDPOINT_URL=http://{address}\n\

@@ -1,4 +1,4 @@
-//! Sends one volume of a generation to a running cluster.
+//! Uploads one volume of a backup generation to a running cluster.
 
 use dulse_backup_directory::{Generation, upload_files};
 use dulse_backup_rounds::open_volume;
@@ -21,7 +21,8 @@ pub(super) fn request_for(
     Ok(RestoreVolume { volume, bytes: files.iter().map(|file| file.bytes).sum(), may_lose: false })
 }
 
-/// Uploads a volume unless a server has it. Damaged files are refused before the cluster changes.
+/// Uploads a volume unless a server already has it. Corrupt files are refused before the cluster
+/// changes.
 pub(super) async fn send_volume(
     client: &Client,
     generation: &Generation,

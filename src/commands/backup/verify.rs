@@ -1,4 +1,4 @@
-//! `dulse cluster verify-backup`: reads all of a backup, without a cluster.
+//! `dulse cluster verify-backup`, which reads and verifies a whole backup without a cluster.
 
 use std::path::{Path, PathBuf};
 

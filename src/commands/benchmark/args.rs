@@ -21,11 +21,12 @@ use crate::flags::{
 };
 
 const DEFAULT_COUNT: u32 = 10_000;
-/// The client library splits a larger file into chunks, which are uploads of their own.
+/// The largest object for the fid API, because the client library splits a larger file into several
+/// uploads.
 const MAX_FID_SIZE: ByteSize = ByteSize(32 << 20);
-/// The content of one object is held in memory.
+/// The largest object for S3, because the content of one object is held in memory.
 const MAX_S3_SIZE: ByteSize = ByteSize(1 << 30);
-/// Each request in flight has a connection and its buffers.
+/// The maximum number of requests in flight, each of which needs a connection and its buffers.
 const MAX_CONCURRENCY: i64 = 1024;
 const MAX_DURATION: Duration = Duration::from_secs(3600);
 
@@ -45,7 +46,7 @@ pub(crate) struct BenchmarkArgs {
     /// Number of objects, up to 10000000 [default: 10000].
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..=i64::from(MAX_OBJECTS)))]
     count: Option<u32>,
-    /// Write for this long instead of a number of objects, up to 1h.
+    /// Write for this long, up to 1h, instead of writing a fixed number of objects.
     #[arg(long, conflicts_with = "count", value_parser = parse_write_duration)]
     duration: Option<Duration>,
     /// Requests in flight, up to 1024.
@@ -110,8 +111,8 @@ impl BenchmarkArgs {
         Ok(AssignOptions { collection, replication: self.replication, ..AssignOptions::default() })
     }
 
-    /// The credentials, if they were given explicitly. The secret has no flag, because other users can read
-    /// arguments.
+    /// The S3 credentials, if they were given explicitly. The secret key has no flag, because other
+    /// users can read a process's arguments.
     pub(super) fn keys(&self) -> Result<Option<Keys>, Exit> {
         let Some(access_key) = self.access_key.clone() else { return Ok(None) };
         let secret = match &self.secret_key_file {
@@ -140,7 +141,7 @@ fn parse_write_duration(text: &str) -> Result<Duration, String> {
     Ok(duration)
 }
 
-/// The key becomes part of a header.
+/// Accepts only access keys that are safe to put into an HTTP header.
 fn parse_access_key(text: &str) -> Result<String, &'static str> {
     if (1..=128).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic()) {
         return Ok(text.to_owned());

@@ -30,7 +30,8 @@ pub(crate) fn run(args: &BenchmarkArgs) -> Result<(), Exit> {
     }
 }
 
-/// Asks the masters for the endpoint and the credentials, unless the flags give them.
+/// Connects the benchmark to S3. The endpoint and the credentials come from the flags, or else from
+/// the cluster.
 async fn s3_target(args: &BenchmarkArgs, bucket: String) -> Result<S3Target, Exit> {
     let keys = args.keys()?;
     let http = args.admin.http()?;

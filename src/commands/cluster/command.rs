@@ -59,10 +59,11 @@ pub(crate) enum ClusterCommand {
     },
     #[command(subcommand)]
     Masters(MastersCommand),
-    /// Wait until a server may stop in a rolling restart, and reserve its turn; exit code 1 on timeout.
+    /// Wait until a server may stop in a rolling restart, and reserve its turn; exit code 1 on
+    /// timeout.
     ///
-    /// It may stop once no replica, shard or master is missing. Stop it within a minute: no other server gets
-    /// a turn meanwhile, or until its replicas are back.
+    /// A server may stop once no replica, shard or master is missing. Stop it within a minute. No
+    /// other server gets a turn during that minute, or until this server's replicas are back.
     #[command(
         before_help = "Example:\n  dulse cluster prepare-stop 10.0.0.2 && systemctl restart dulse"
     )]
@@ -146,16 +147,16 @@ pub(crate) enum ClusterCommand {
         #[command(flatten)]
         confirm: ConfirmArgs,
     },
-    /// Set the default replication, and lower that of the volumes which have more replicas.
+    /// Set the default replication, and lower the replication of volumes that have more replicas.
     ///
-    /// Collections with a replication of their own keep it. A volume gives up one replica at a time. Without
-    /// --yes, a lower replication is only described.
+    /// Collections with their own replication keep it. A volume drops one replica at a time.
+    /// Without --yes, the command only describes what a lower replication would do.
     #[command(before_help = "Example:\n  dulse cluster set-replication 000 --keep 10.0.0.1 --yes")]
     SetReplication {
         /// Replication, as in --default-replication: 000 is a single replica.
         #[arg(value_name = "XYZ")]
         placement: ReplicaPlacement,
-        /// The machine or volume server whose replicas stay, where there is a choice.
+        /// The machine or volume server whose replicas are kept, where there is a choice.
         #[arg(long, value_name = "HOST[:PORT]")]
         keep: Option<String>,
         #[command(flatten)]
@@ -170,12 +171,13 @@ pub(crate) enum ClusterCommand {
     Restore(RestoreArgs),
     /// Recover a cluster that has lost a majority of its masters.
     ///
-    /// If one master's directory is left, stop that master and name it with --survivor. It becomes the only
-    /// master and keeps its S3 catalog; empty masters then join it through --peers.
+    /// If one master's directory is left, stop that master and name it with --survivor. It becomes
+    /// the only master and keeps its S3 catalog; empty masters then join it through --peers.
     ///
-    /// If none is left, move aside what remains of the masters' directories (DIR/master with `dulse server`),
-    /// start all servers, and use --from. All volumes are registered again, and new ids start far above the old ones. Masters that
-    /// have volumes of their own refuse. Repeat it to add volume servers that were offline.
+    /// If none is left, move aside what remains of the masters' directories (DIR/master with
+    /// `dulse server`), start all servers, and use --from. All volumes are registered again, and
+    /// new ids start far above the old ones. Masters that already have volumes refuse the recovery.
+    /// Repeat the command to add volume servers that were offline.
     #[command(before_help = "Examples:\n  \
         dulse cluster recover --survivor /var/lib/dulse --yes\n  \
         dulse cluster recover --from v1:8080,v2:8080,v3:8080 --dry-run\n  \
@@ -193,7 +195,7 @@ pub(crate) enum ClusterCommand {
         /// The --dir of a stopped master that is to continue alone.
         #[arg(long, value_name = "DIR", conflicts_with_all = ["from", "json"])]
         survivor: Option<PathBuf>,
-        /// Declare the masters lost that are unreachable.
+        /// Confirm that the unreachable masters are permanently lost.
         #[arg(long, requires = "survivor", conflicts_with = "from")]
         yes: bool,
         /// Show the plan without changing anything.
@@ -206,8 +208,8 @@ pub(crate) enum ClusterCommand {
     },
     /// Turn on the formats and rules of this version, once every server and gateway runs it.
     ///
-    /// It raises the cluster's feature level, and is refused while a master or volume server is older or
-    /// unreachable. It cannot be undone: older versions are refused afterwards.
+    /// This raises the cluster's feature level, and is refused while a master or volume server is
+    /// older or unreachable. It cannot be undone: older versions are refused afterwards.
     #[command(before_help = "Example:\n  dulse cluster finalize-upgrade --master a:9333")]
     FinalizeUpgrade(AdminOutputArgs),
     NewSecret(NewSecretArgs),
@@ -324,7 +326,7 @@ impl MastersCommand {
     }
 }
 
-/// How the masters are reached, and how the result is printed.
+/// The flags that say how to reach the masters and how to print the result.
 #[derive(Debug, Args)]
 pub(crate) struct AdminOutputArgs {
     #[command(flatten)]
@@ -333,7 +335,7 @@ pub(crate) struct AdminOutputArgs {
     admin: AdminArgs,
 }
 
-/// One master.
+/// The arguments of a command that acts on one master.
 #[derive(Debug, Args)]
 pub(crate) struct OneMasterArgs {
     /// The master's address, as in --peers.

@@ -1,4 +1,5 @@
-//! `dulse cluster new-secret`: a new cluster secret in a file that only its owner can read.
+//! `dulse cluster new-secret`, which writes a new cluster secret to a file that only its owner can
+//! read.
 
 use std::{
     fs::{File, OpenOptions},
@@ -14,7 +15,7 @@ use dulse_shared::{
     net::cluster_secret::ClusterSecret,
 };
 
-/// Readable and writable only by the owner.
+/// The mode of the secret's file: readable and writable only by its owner.
 const MODE: u32 = 0o600;
 
 /// Generate the cluster secret, with which servers authenticate each other.
@@ -31,7 +32,7 @@ pub(crate) struct NewSecretArgs {
 }
 
 impl NewSecretArgs {
-    /// Writes the file and prints what to do with it.
+    /// Writes the secret's file, and prints instructions for distributing it.
     pub(crate) fn run(&self) -> Result<(), Exit> {
         let secret = ClusterSecret::generate().map_err(failed)?;
         let path = self.file.display();
@@ -42,7 +43,7 @@ impl NewSecretArgs {
              copy it to every server of the cluster over a secure channel,\n\
              and start each one with --cluster-secret-file {path}\n"
         );
-        // The file was written, so a closed stdout is no failure.
+        // The file was written, so a closed stdout is not a failure.
         let _ = io::stdout().write_all(text.as_bytes());
         Ok(())
     }

@@ -15,11 +15,12 @@ use dulse_shared::{
 
 const PROBE_LIMIT: Duration = Duration::from_secs(3);
 
-/// What the operator has allowed.
+/// How far the operator has authorized the recovery, by `--dry-run`, `--yes` or neither.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Consent {
     DryRun,
-    /// Only if every other master responds as empty, and no upgrade has to be finalized.
+    /// No `--yes` was given, so the recovery proceeds only if every other master reports that it is
+    /// empty and no upgrade has to be finalized.
     Implicit,
     Explicit,
 }
@@ -34,7 +35,8 @@ impl Consent {
     }
 }
 
-/// A conflict declared to clap would also refuse `DULSE_MASTER`, which operators export for all commands.
+/// Refuses `--master` on the command line together with `--survivor`. A conflict declared to clap
+/// would also refuse `DULSE_MASTER`, which operators export for all commands.
 pub(crate) fn refuse_master_flag(given: &ArgMatches) -> Result<(), Exit> {
     let is_typed = |id| given.value_source(id) == Some(ValueSource::CommandLine);
     if given.try_contains_id("survivor").unwrap_or(false) && is_typed("master") {
@@ -80,7 +82,8 @@ pub(crate) async fn continue_alone(
     Ok(())
 }
 
-/// False if it is unreachable. An error if it has state, or refuses to say.
+/// Whether `master` reports that it has no state. False if it is unreachable. Fails if it has state
+/// or returns an error.
 async fn is_empty(peers: &PeerClient, master: &ServerAddress) -> Result<bool, Exit> {
     let why = match peers.fetch(&master.cluster(), route::MASTERS, PROBE_LIMIT).await {
         Ok(Masters { masters }) if masters.is_empty() => {

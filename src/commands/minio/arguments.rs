@@ -6,7 +6,7 @@ use clap::Args;
 
 use crate::flags::ServerArgs;
 
-/// MinIO's flags that take a value, also those that its help hides.
+/// MinIO's flags that take a value, including those that its help hides.
 const WITH_VALUE: [&str; 20] = [
     "address",
     "certs-dir",
@@ -36,12 +36,13 @@ pub(super) struct Arguments {
     /// MinIO's flags, by their long names. A switch has an empty value.
     pub(super) flags: BTreeMap<&'static str, String>,
     pub(super) dirs: Vec<String>,
-    /// Left for `dulse server`, which refuses those that it does not know either.
+    /// The arguments that are not MinIO's. They are passed to `dulse server`, which refuses any
+    /// that it does not know.
     pub(super) others: Vec<String>,
 }
 
 impl Arguments {
-    /// `None` if the command is not `server`.
+    /// Parses MinIO's command line. `None` if its command is not `server`.
     pub(super) fn parse(words: &[String]) -> Result<Option<Self>, String> {
         let mut parsed = Self::default();
         let mut is_server = false;
@@ -89,7 +90,7 @@ fn takes_next_word(server: &clap::Command, name: &str) -> bool {
     }
 }
 
-/// The host, if there is one, and the port of `[HOST]:PORT`.
+/// Splits `[HOST]:PORT` into its optional host and its port. `flag` names the setting in the error.
 pub(super) fn parse_address<'a>(
     flag: &str,
     text: &'a str,

@@ -1,4 +1,4 @@
-//! MinIO's variables for browsers: which pages may call S3, and where the console is.
+//! Translates MinIO's variables for browsers: which origins may call S3, and where the console is.
 
 use dulse_s3_admin::declaration::minio_webhook::parse_switch;
 use serde_json::{Value, json};
@@ -6,7 +6,8 @@ use serde_json::{Value, json};
 use super::variables::Variables;
 use crate::flags::parse_console_url;
 
-/// A page that sends credentials can read only the headers that are named.
+/// The response headers that CORS exposes. They are listed by name, because `*` does not apply to a
+/// page that sends credentials.
 const EXPOSED: [&str; 9] = [
     "*",
     "Accept-Ranges",
@@ -19,7 +20,8 @@ const EXPOSED: [&str; 9] = [
     "X-Amz-Bucket-Region",
 ];
 
-/// The declaration's `default-cors`. Without the variable, MinIO allows every origin.
+/// Translates `MINIO_API_CORS_ALLOW_ORIGIN` into the declaration's `default-cors`. Without the
+/// variable, MinIO allows every origin.
 pub(super) fn cors_rules(variables: &mut Variables) -> Value {
     let list = variables.take("MINIO_API_CORS_ALLOW_ORIGIN").unwrap_or("*".to_owned());
     let mut origins = Vec::new();
@@ -46,7 +48,8 @@ pub(super) fn cors_rules(variables: &mut Variables) -> Value {
     }])
 }
 
-/// The value of `--s3-console-url`.
+/// Translates MinIO's browser redirect variables into a value for `--s3-console-url`. None if they
+/// give no valid one.
 pub(super) fn console_url(variables: &mut Variables) -> Option<String> {
     let url = variables.take("MINIO_BROWSER_REDIRECT_URL");
     if variables.take("MINIO_BROWSER_REDIRECT").is_some_and(|it| parse_switch(&it) == Ok(false)) {

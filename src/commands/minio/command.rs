@@ -21,7 +21,8 @@ use crate::flags::{
     MINIO_KMS_VARIABLES, MINIO_UPLOAD_EXPIRY_VARIABLE,
 };
 
-/// MinIO listens on every address, and stores nothing without a key.
+/// The default settings of `dulse minio`. Like MinIO, the server listens on every address, and
+/// stores nothing without an access key.
 const DEFAULTS: &str = "bind=0.0.0.0 advertise=127.0.0.1 s3-port=9000 s3-only=true";
 
 /// Run a server from MinIO's command line and environment variables.
@@ -38,7 +39,9 @@ impl MinioArgs {
         self.words.iter().any(|word| word == "--json")
     }
 
-    /// Takes the global flags that preceded MinIO's arguments. Returns only if it fails.
+    /// Replaces this process with the dulse command that MinIO's arguments describe, so it returns
+    /// only on failure. `config` and `logs_json` are the global flags that preceded those
+    /// arguments.
     pub(crate) fn run(self, config: Option<PathBuf>, logs_json: bool) -> Result<(), Exit> {
         let failed = |error| Exit::Failed(format!("cannot run dulse: {error}"));
         let mut dulse = Command::new(env::current_exe().map_err(failed)?);
@@ -54,8 +57,9 @@ impl MinioArgs {
     }
 }
 
-/// `None` for a command of dulse. That includes `server` without a directory, which no MinIO runs, and which must
-/// not get MinIO's default key.
+/// Parses MinIO's arguments and variables. `None` if `words` are one of dulse's own commands. That
+/// includes `server` without a directory, which MinIO would not run, and which must not get MinIO's
+/// default key.
 fn minio_settings(words: &[String]) -> Result<Option<(Arguments, Variables)>, Exit> {
     let Some(mut arguments) = Arguments::parse(words).map_err(Exit::Usage)? else {
         return Ok(None);
@@ -87,7 +91,7 @@ fn translate(
     if !is_set("s3-console-url", &arguments.others) {
         dulse.envs(browser::console_url(&mut variables).map(|url| ("DULSE_S3_CONSOLE_URL", url)));
     }
-    // The server reads these itself. They may have come from the file of variables.
+    // The server reads these variables itself, but they may have come from `MINIO_CONFIG_ENV_FILE`.
     for name in
         ["MINIO_DOMAIN", MINIO_UPLOAD_EXPIRY_VARIABLE].into_iter().chain(MINIO_KMS_VARIABLES)
     {
@@ -104,7 +108,8 @@ fn translate(
     variables.report_rest()
 }
 
-/// Earlier images kept their data in their own directory, whatever MinIO's settings said.
+/// Refuses to start on empty `dirs` while the image's own directory holds a store. Earlier dulse
+/// images kept their data there, whatever MinIO's settings said.
 fn refuse_to_leave_data(dirs: &[String]) -> Result<(), Exit> {
     let defaults = env::var(DEFAULTS_VARIABLE).unwrap_or_default();
     let packaged = defaults.split_whitespace().find_map(|entry| entry.strip_prefix("dir="));
@@ -119,7 +124,7 @@ fn refuse_to_leave_data(dirs: &[String]) -> Result<(), Exit> {
     }
 }
 
-/// Whether one of dulse's own settings is among its flags or in the environment.
+/// Whether dulse's own setting `flag` is given in `flags` or in its environment variable.
 fn is_set(flag: &str, flags: &[String]) -> bool {
     let variable = format!("DULSE_{}", flag.replace('-', "_").to_ascii_uppercase());
     env::var_os(variable).is_some_and(|value| !value.is_empty())
@@ -165,7 +170,8 @@ fn set_defaults(arguments: &Arguments, given_ports: &[u16], dulse: &mut Command)
     dulse.env(DEFAULTS_VARIABLE, format!("{DEFAULTS} master-port={master} volume-port={volume}"));
 }
 
-/// MinIO serves TLS if it finds a certificate. dulse's own settings take precedence.
+/// Enables TLS if MinIO's certificate directory holds a certificate, as MinIO does. dulse's own TLS
+/// settings take precedence.
 fn set_certificate(arguments: &mut Arguments, dulse: &mut Command) -> Result<(), Exit> {
     let mut path_of = |flag| arguments.flags.remove(flag).map(PathBuf::from);
     let certs = path_of("certs-dir");
@@ -176,7 +182,7 @@ fn set_certificate(arguments: &mut Arguments, dulse: &mut Command) -> Result<(),
     if certs.join("CAs").read_dir().is_ok_and(|mut files| files.next().is_some()) {
         tracing::warn!("ignoring the certificates in {shown}/CAs: name them in SSL_CERT_DIR");
     }
-    // One that cannot be read must stop the start, rather than leave the ports without TLS.
+    // An unreadable certificate must stop the start, rather than leave the ports without TLS.
     let has_certificate = |dir: &Path| dir.join(MINIO_CERT_FILE).symlink_metadata().is_ok();
     if !has_certificate(&certs) || is_set("tls-cert-file", &arguments.others) {
         return Ok(());

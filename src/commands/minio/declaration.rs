@@ -1,6 +1,7 @@
 //! Translates MinIO's variables for CORS, webhooks and OpenID Connect into a declaration.
 //!
-//! It reaches the server through the environment, because other users can read arguments.
+//! The declaration reaches the server through the environment, because other users can read a
+//! process's arguments.
 
 use std::process::Command;
 
@@ -33,7 +34,7 @@ fn targets(variables: &mut Variables, dulse: &mut Command) -> Vec<Value> {
                     "max-backlog": settings.max_backlog,
                     "token-variable": token.is_some().then_some(&variable),
                 }));
-                // It may have come from the file of variables.
+                // Export the token, which may have come from `MINIO_CONFIG_ENV_FILE`.
                 dulse.envs(token.map(|token| (variable, token)));
             }
             Ok(None) => {}
@@ -45,7 +46,8 @@ fn targets(variables: &mut Variables, dulse: &mut Command) -> Vec<Value> {
     entries
 }
 
-/// None if it is disabled.
+/// Takes the variables of the webhook with this name suffix, and declares its target. None if the
+/// webhook is disabled.
 fn webhook(variables: &mut Variables, suffix: &str) -> Result<Option<DeclaredTarget>, String> {
     let mut take = |key: &str| {
         variables

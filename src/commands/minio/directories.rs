@@ -1,9 +1,9 @@
-//! The ranges in MinIO's data directories.
+//! Expands the ranges, such as `{1...4}`, in MinIO's list of data directories.
 
-/// More than a machine has disks.
+/// The maximum number of data directories, which is more than a machine has disks.
 const MAX_DIRS: usize = 256;
 
-/// Expands each range such as `{1...4}`.
+/// Expands each range, such as `{1...4}`, in `patterns`, and returns the resulting directories.
 pub(super) fn expand(patterns: &[String]) -> Result<Vec<String>, String> {
     let mut dirs = Vec::new();
     let mut pending = patterns.to_vec();
@@ -29,7 +29,8 @@ pub(super) fn expand(patterns: &[String]) -> Result<Vec<String>, String> {
     Ok(dirs)
 }
 
-/// The text before the first range, its numbers, and the text after it. `{01...12}` keeps its zeros.
+/// Splits `pattern` at its first range into the text before, the range's numbers, and the text
+/// after. `{01...12}` keeps its leading zeros. None if there is no valid range.
 fn split_range(pattern: &str) -> Option<(&str, Vec<String>, &str)> {
     let (before, rest) = pattern.split_once('{')?;
     let (range, after) = rest.split_once('}')?;

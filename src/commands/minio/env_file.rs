@@ -1,9 +1,11 @@
-//! The lines of the file in `MINIO_CONFIG_ENV_FILE`. Nothing in a value is expanded.
+//! Parses the file that `MINIO_CONFIG_ENV_FILE` names. Nothing in a value is expanded.
 
-/// The names of variables whose values may well contain ` #`.
+/// The words that mark a variable as a secret, whose value may well contain ` #`. Stripping a
+/// comment from such a value logs a warning.
 const SECRETS: [&str; 3] = ["PASSWORD", "SECRET", "TOKEN"];
 
-/// Each name with its value. The error is a line's number, because its text may be a secret.
+/// Parses `NAME=VALUE` lines into pairs. The error is only the number of the bad line, because its
+/// text may be a secret.
 pub(super) fn parse(text: &str) -> Result<Vec<(&str, &str)>, usize> {
     let mut variables = Vec::new();
     let lines = text.lines().flat_map(|line| line.split('\r')).map(str::trim);
@@ -19,7 +21,8 @@ pub(super) fn parse(text: &str) -> Result<Vec<(&str, &str)>, usize> {
     Ok(variables)
 }
 
-/// It ends at the first matching quote that only a comment follows.
+/// The content of a quoted value, which ends at the first matching quote that is followed by
+/// nothing but a comment. None if `text` is not quoted.
 fn quoted(text: &str) -> Option<&str> {
     let quote = text.chars().next().filter(|first| ['"', '\''].contains(first))?;
     let inner = &text[1..];
@@ -30,7 +33,8 @@ fn quoted(text: &str) -> Option<&str> {
     inner.match_indices(quote).map(|(at, _)| at).find(is_end).map(|at| &inner[..at])
 }
 
-/// As in a shell, `#` begins a comment only after white space.
+/// Strips a trailing comment from the unquoted value of the variable `name`. As in a shell, `#`
+/// begins a comment only after white space.
 fn before_comment<'a>(name: &str, text: &'a str) -> &'a str {
     let mut marks = text.match_indices('#').map(|(at, _)| &text[..at]);
     let Some(value) = marks.find(|before| before.ends_with([' ', '\t'])) else { return text };

@@ -1,7 +1,8 @@
-//! `dulse minio`: translates MinIO's command line and variables, and becomes `dulse server`.
+//! `dulse minio`, which translates MinIO's command line and variables, and then becomes
+//! `dulse server`.
 //!
-//! Each of MinIO's settings is translated, or named in a warning. One that would leave data less protected if it
-//! were ignored is refused.
+//! Each of MinIO's settings is either translated or named in a warning. A setting is refused if
+//! ignoring it would leave data less protected.
 
 mod arguments;
 mod browser;

@@ -1,6 +1,6 @@
 //! Translates MinIO's variables for the OpenID Connect provider whose tokens name their policies.
 //!
-//! What cannot be translated admits nobody, and is named in a warning.
+//! A configuration that cannot be translated lets nobody sign in, and is named in a warning.
 
 use dulse_s3_admin::declaration::minio_webhook::parse_switch;
 use serde_json::{Value, json};
@@ -17,7 +17,8 @@ struct Configuration {
     claim: String,
 }
 
-/// A declaration with the providers and their role, if there are any.
+/// Builds the declaration of the OpenID Connect provider and its role. It is empty unless exactly
+/// one provider is enabled.
 pub(super) fn declaration(variables: &mut Variables) -> Value {
     let mut enabled = Vec::new();
     for suffix in variables.suffixes_of(&format!("{OPENID}_CONFIG_URL")) {
@@ -41,7 +42,7 @@ pub(super) fn declaration(variables: &mut Variables) -> Value {
 }
 
 impl Configuration {
-    /// None if it is disabled.
+    /// Takes the variables of the provider with this name suffix. None if the provider is disabled.
     fn take(variables: &mut Variables, suffix: &str) -> Result<Option<Self>, String> {
         let keys =
             ["ENABLE", "CONFIG_URL", "CLIENT_ID", "CLAIM_PREFIX", "CLAIM_NAME", "ROLE_POLICY"];
@@ -50,7 +51,8 @@ impl Configuration {
         if !parse_switch(enable.as_deref().unwrap_or("on"))? {
             return Ok(None);
         }
-        // MinIO then ignores the claim, so it must select nothing here either.
+        // With a role policy, MinIO ignores the claim, so the claim must not select policies here
+        // either.
         if role_policy.is_some() {
             return Err("its ROLE_POLICY would admit everyone who can get a token. Declare a role with a trust policy \
                         in the file of DULSE_S3_APPLY".to_owned());
@@ -63,8 +65,9 @@ impl Configuration {
         }))
     }
 
-    /// The URL does not tell whether the issuer ends with a slash, and the provider may start after this server. So
-    /// both are declared. Only the one that the discovery document names gets keys.
+    /// Declares the provider and its role. The issuer is declared both with and without a trailing
+    /// slash, because the discovery URL does not tell which is right and the provider may not be
+    /// running yet. Only the one that the discovery document names gets keys.
     fn declaration(&self) -> Value {
         let providers = ["", "/"].map(|end| {
             json!({

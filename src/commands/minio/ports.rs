@@ -1,19 +1,22 @@
-//! The ports that MinIO does not have. None of them may keep a single server from starting.
+//! Chooses the master's and the volume server's ports, which MinIO does not have. A conflict on
+//! them must not keep a single server from starting.
 
 use std::net::{Ipv4Addr, TcpListener};
 
 use dulse_shared::net::address::{DEFAULT_MASTER_PORT, default_cluster_port};
 
 const DEFAULT_VOLUME_PORT: u16 = 8080;
-/// How far a port moves if MinIO's settings take it.
+/// The offset that is added to a default port if MinIO's settings already use that port.
 const STEP: u16 = 100;
-/// With one of these, clients or other servers may rely on the usual ports.
+/// The flags which indicate that clients or other servers may rely on the usual ports.
 pub(super) const PUBLISHING_FLAGS: [&str; 7] =
     ["advertise", "cluster-secret-file", "config", "ip", "peers", "public-url", "s3-only"];
 
-/// The default ports of the master and of the volume server. `given` are those in MinIO's settings.
+/// Chooses the default ports of the master and the volume server, where 0 means any free port.
+/// `given` are the ports in MinIO's settings.
 ///
-/// A server that is on its own keeps only the master's, and only if it is free: commands and monitoring look there.
+/// A standalone server keeps only the master's usual port, and only if it is free, because commands
+/// and monitoring look there.
 pub(super) fn choose(given: &[u16], is_on_its_own: bool) -> [u16; 2] {
     let moved = |usual| if given.contains(&usual) { usual + STEP } else { usual };
     let [master, volume] = [DEFAULT_MASTER_PORT, DEFAULT_VOLUME_PORT].map(moved);

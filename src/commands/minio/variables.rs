@@ -1,4 +1,5 @@
-//! MinIO's environment variables. What nobody takes from here is reported, by its name alone.
+//! Reads MinIO's environment variables. Any variable that no translation takes is reported, by its
+//! name only.
 
 use std::{collections::BTreeMap, env, path::Path};
 
@@ -7,15 +8,17 @@ use dulse_process::Exit;
 use super::env_file;
 use crate::flags::{read_minio_secret, read_text};
 
-/// The root key of a MinIO that is given none.
+/// The access key and secret key that MinIO uses for its root user if none is set.
 const DEFAULT_KEY: &str = "minioadmin";
-/// MinIO's image names this file, but does not have it.
+/// The default `MINIO_CONFIG_ENV_FILE` of MinIO's image, which does not contain the file.
 const DEFAULT_FILE: &str = "config.env";
-/// The present names of the root key's halves, and the former ones.
+/// The variables for the root access key and secret key: first the current pair, then the
+/// deprecated one.
 const KEY_NAMES: [[&str; 2]; 2] =
     [["MINIO_ROOT_USER", "MINIO_ROOT_PASSWORD"], ["MINIO_ACCESS_KEY", "MINIO_SECRET_KEY"]];
 
-/// A variable, the values that are refused (all if there are none), and why.
+/// The variables that stop the start, each with its refused values (any value if the list is empty)
+/// and the reason.
 const REFUSED: [(&str, &[&str], &str); 5] = [
     (
         "MINIO_KMS_AUTO_ENCRYPTION",
@@ -36,7 +39,7 @@ const REFUSED: [(&str, &[&str], &str); 5] = [
     ("MINIO_CONFIG", &[], "dulse does not read MinIO's YAML file. Use flags and variables"),
 ];
 
-/// The start of a variable's name, and what replaces it.
+/// Name prefixes of ignored variables, each with advice on what to use instead.
 const REPLACEMENTS: [(&str, &str); 11] = [
     ("MINIO_AUDIT_", "set DULSE_S3_ACCESS_LOG"),
     ("MINIO_DEFAULT_BUCKETS", "set DULSE_S3_BUCKETS"),
@@ -54,11 +57,12 @@ const REPLACEMENTS: [(&str, &str); 11] = [
     ("MINIO_STORAGE_CLASS_", "set DULSE_DEFAULT_REPLICATION or DULSE_ERASURE_CODING"),
 ];
 
-/// Those that are set, are not empty and have not been taken.
+/// The `MINIO_…` variables that are set, are not empty, and have not been taken yet.
 pub(super) struct Variables(BTreeMap<String, String>);
 
 impl Variables {
-    /// From the environment, and from the file in `MINIO_CONFIG_ENV_FILE`, which overrides it.
+    /// Reads the variables from the environment and from the file in `MINIO_CONFIG_ENV_FILE`, which
+    /// overrides it.
     pub(super) fn read() -> Result<Self, Exit> {
         let mut variables = Self(BTreeMap::new());
         for (name, value) in env::vars_os() {
@@ -118,13 +122,15 @@ impl Variables {
         self.0.remove(name)
     }
 
-    /// A setting can exist several times: as `name`, whose suffix is empty, and with suffixes such as `_primary`.
+    /// The suffixes of the variables that begin with `name`, such as `_primary`, or "" for `name`
+    /// itself. MinIO uses them for several instances of one setting.
     pub(super) fn suffixes_of(&self, name: &str) -> Vec<String> {
         let suffixes = self.0.keys().filter_map(|key| key.strip_prefix(name));
         suffixes.filter(|it| it.is_empty() || it.starts_with('_')).map(str::to_owned).collect()
     }
 
-    /// The access key and the secret key.
+    /// Takes the root access key and secret key, or returns MinIO's well-known default with a
+    /// warning.
     pub(super) fn take_root_key(&mut self) -> Result<[String; 2], Exit> {
         for [access, secret] in KEY_NAMES {
             match (self.take_secret(access)?, self.take_secret(secret)?) {
@@ -149,7 +155,7 @@ impl Variables {
         }
     }
 
-    /// Refuses or warns of each variable that is left.
+    /// Warns about each variable that was not taken, and fails on one that is unsafe to ignore.
     pub(super) fn report_rest(self) -> Result<(), Exit> {
         for (name, value) in &self.0 {
             let applies = |(refused, values, _): &&(&str, &[&str], &str)| {

@@ -1,4 +1,5 @@
-//! `dulse check`: what is wrong with the volumes of stopped servers, and what `--repair` fixed.
+//! `dulse check`, which reports the problems in a stopped server's volumes, and what `--repair`
+//! fixed.
 
 use std::{path::PathBuf, sync::Arc};
 
@@ -38,7 +39,8 @@ pub(crate) struct CheckArgs {
     json: bool,
 }
 
-/// A directory as it is now, and as it was if it has been repaired.
+/// The result of checking one directory: its current report, and the report from before the repair
+/// if there was one.
 struct Checked {
     report: DirReport,
     before: Option<DirReport>,
@@ -46,7 +48,8 @@ struct Checked {
 }
 
 impl Checked {
-    /// The findings that are gone: of a volume, or else of the directory itself.
+    /// The findings that the repair removed from `volume`, or from the directory itself if `volume`
+    /// is None.
     fn repaired(&self, volume: Option<&VolumeReport>) -> Vec<String> {
         let Some(before) = &self.before else { return Vec::new() };
         let (old, new) = match volume {

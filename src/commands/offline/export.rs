@@ -1,4 +1,4 @@
-//! `dulse export`: the needles of a stopped server as files.
+//! `dulse export`, which writes the needles of a stopped server to files.
 
 use std::{
     path::{Path, PathBuf},
@@ -53,12 +53,12 @@ pub(crate) struct ExportArgs {
 }
 
 impl ExportArgs {
-    /// Writes the files and prints what could not be written.
+    /// Exports the needles as files, and prints those that could not be exported.
     pub(crate) fn run(&self) -> Result<(), Exit> {
         let disk: Arc<dyn Disk> = Arc::new(RealDisk);
         dulse_volume::offline::seaweedfs_ec::warn_about_shards(&*disk, &self.dir);
         let bytes = bytes_to_check(&*disk, &self.dir).map_err(failed)?;
-        // Verified first, then read again.
+        // Every byte is read twice: once to verify it, and once to export it.
         let bar = Bar::new("exporting", Some(bytes.saturating_mul(2)));
         let options = ExportOptions {
             collection: self.collection.clone(),

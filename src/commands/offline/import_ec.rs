@@ -1,4 +1,4 @@
-//! `dulse import-ec`: SeaweedFS's erasure-coded volumes as ordinary ones.
+//! `dulse import-ec`, which converts SeaweedFS's erasure-coded volumes to ordinary volumes.
 
 use std::path::PathBuf;
 
@@ -15,9 +15,10 @@ use dulse_volume::{
 
 /// Convert SeaweedFS's erasure-coded volumes to ordinary volumes.
 ///
-/// Stop SeaweedFS first, and list the directories of all its servers: each may hold deletes that the
-/// others lack. They are only read. Missing and corrupt shards are reconstructed, and every needle is
-/// verified. An interrupted import can be repeated. Exit code 1 if a volume is not imported completely.
+/// Stop SeaweedFS first, and list the directories of all its servers: each may hold deletes that
+/// the others lack. The directories are only read. Missing and corrupt shards are reconstructed,
+/// and every needle is verified. An interrupted import can be repeated. Exit code 1 if a volume is
+/// not imported completely.
 #[derive(Debug, Args)]
 #[command(before_help = "Examples:\n  \
     dulse import-ec /mnt/server1 /mnt/server2 /mnt/server3 --to /srv/imported\n  \

@@ -26,14 +26,14 @@ pub(crate) enum CatalogCommand {
     },
     /// Copy the catalog to the other back end, verify the copy, and make it current.
     ///
-    /// Reads and writes go on. First restart every gateway with --catalog-url, so that it can follow the catalog.
-    /// If the command is interrupted, run it again.
+    /// Reads and writes continue meanwhile. First restart every gateway with --catalog-url, so that
+    /// it can follow the catalog. If the command is interrupted, run it again.
     #[command(before_help = "Examples:\n  \
         dulse s3 catalog migrate --to postgres --catalog-url postgres://dulse@db.example.com/dulse\n  \
         dulse s3 catalog migrate --to embedded --catalog-url-file /etc/dulse/catalog-url\n  \
         dulse s3 catalog migrate --abort")]
     Migrate {
-        /// The back end to move it to.
+        /// The back end to move the catalog to.
         #[arg(long, value_name = "BACKEND", required_unless_present = "abort")]
         to: Option<BackendName>,
         /// Cancel an unfinished migration.
@@ -46,7 +46,7 @@ pub(crate) enum CatalogCommand {
     /// Delete the stale copy that a migration left in its source.
     #[command(before_help = "Example:\n  dulse s3 catalog prune --yes")]
     Prune {
-        /// Delete it, instead of naming it.
+        /// Delete the stale copy, instead of only showing where it is.
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
@@ -54,17 +54,18 @@ pub(crate) enum CatalogCommand {
     },
     /// Give up a lost catalog, and make a back end current as it is: empty, or with an older copy.
     ///
-    /// Prefer a backup of the database. Stop the clients first, and run `dulse s3 rebuild --replace`
-    /// afterwards: until then nothing is garbage collected.
+    /// Prefer a backup of the database. Stop the clients first, and run
+    /// `dulse s3 rebuild --replace` afterwards: until then nothing is garbage collected.
     ///
-    /// It also takes back a database that has diverged from the masters. Any other cluster that uses this
-    /// database is then refused, so never run it on a clone with the original's --catalog-url.
+    /// The command also takes back a database that has diverged from the masters. Any other cluster
+    /// that uses this database is then refused, so never run it on a clone with the original's
+    /// --catalog-url.
     #[command(before_help = "Example:\n  dulse s3 catalog replace --with postgres --yes")]
     Replace {
         /// The back end to use from now on.
         #[arg(long, value_name = "BACKEND")]
         with: BackendName,
-        /// Confirm it.
+        /// Confirm that the current catalog is given up.
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
@@ -74,7 +75,7 @@ pub(crate) enum CatalogCommand {
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub(crate) enum BackendName {
-    /// The masters.
+    /// The catalog that is embedded in the masters.
     Embedded,
     /// The database of --catalog-url.
     #[value(alias = "postgresql")]

@@ -1,4 +1,4 @@
-//! `dulse s3 catalog test`: whether a database can hold the catalog.
+//! `dulse s3 catalog test`, which tests whether a database can hold the catalog.
 
 use clap::Args;
 use dulse_postgres::test_database;
@@ -11,7 +11,7 @@ const URL_HELP: &str = "The database to test, as postgres://USER:PASSWORD@HOST:P
 
 /// Test whether a database gives the catalog the guarantees that it needs.
 ///
-/// It works in a temporary schema, needs no cluster, and leaves an existing catalog alone.
+/// The test runs in a temporary schema, needs no cluster, and does not change an existing catalog.
 #[derive(Debug, Args)]
 #[command(before_help = "Example:\n  \
     dulse s3 catalog test --catalog-url postgres://dulse@db.example.com/dulse")]
@@ -22,13 +22,13 @@ pub(crate) struct TestArgs {
 }
 
 impl TestArgs {
-    /// Removes its schema also if `signal` arrives.
+    /// Runs the test until it ends or `signal` arrives. Either way it removes its temporary schema.
     pub(super) async fn run(&self, signal: impl Future<Output = i32>) -> Result<(), Exit> {
         let missing = || {
             Exit::Usage("pass the database as --catalog-url, or set DULSE_CATALOG_URL".to_owned())
         };
         let url = self.url.url()?.ok_or_else(missing)?;
-        // The checks panic at a violation, which is printed below.
+        // A failed check panics, and is printed below, so silence the default panic message.
         std::panic::set_hook(Box::new(|_| {}));
         let mut has_failed = false;
         let mut interruption = None;

@@ -30,9 +30,10 @@ use crate::{
     flags::{AdminArgs, DataArgs, GatewayArgs, KeyFileArgs, S3AdminArgs},
 };
 
-/// A running gateway accepts a connection within this time.
+/// How long to wait for a gateway to accept a connection before treating it as unreachable.
 const CONNECT_LIMIT: Duration = Duration::from_secs(2);
-/// A new cluster is healthy a moment before its gateway has registered and stored the first key.
+/// How long to wait for a new cluster's gateway to register and store the first access key, which
+/// happens shortly after the cluster becomes healthy.
 const FIRST_START_LIMIT: Duration = Duration::from_secs(10);
 const POLL_PAUSE: Duration = Duration::from_millis(200);
 
@@ -106,17 +107,19 @@ pub(crate) enum S3Command {
         /// Move unreferenced needles into quarantine first.
         #[arg(long)]
         quarantine: bool,
-        /// End the finding S3_DATA_LOST although objects still lack their data, such as locked versions.
+        /// Clear the finding S3_DATA_LOST even if some objects, such as locked versions, still lack
+        /// their data.
         #[arg(long)]
         accept_loss: bool,
         #[command(flatten)]
         data: DataArgs,
     },
-    /// Rebuild a lost, corrupt or outdated catalog from the volumes. Prefer a backup if there is one.
+    /// Rebuild a lost, corrupt or outdated catalog from the volumes. Prefer a backup if there is
+    /// one.
     ///
-    /// It deletes nothing and can be repeated. Objects return private, with the tags and locks of their
-    /// upload. Objects whose deletion the catalog has lost may return. Bucket settings, delete markers and
-    /// access keys do not.
+    /// A rebuild deletes nothing and can be repeated. Restored objects are private, and have the
+    /// tags and locks of their upload. Objects whose deletion the catalog has lost may reappear.
+    /// Bucket settings, delete markers and access keys are not restored.
     #[command(before_help = "Example:\n  dulse s3 rebuild")]
     Rebuild {
         #[command(flatten)]
@@ -129,7 +132,7 @@ pub(crate) enum S3Command {
     /// Delete the needles in quarantine permanently, except those under object lock.
     #[command(before_help = "Examples:\n  dulse s3 purge\n  dulse s3 purge --yes")]
     Purge {
-        /// Delete them, instead of listing them.
+        /// Delete the needles, instead of only listing them.
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
@@ -138,7 +141,7 @@ pub(crate) enum S3Command {
     /// Set the trusted time of lifecycle rules and object lock to this machine's clock.
     #[command(before_help = "Examples:\n  dulse s3 confirm-clock\n  dulse s3 confirm-clock --yes")]
     ConfirmClock {
-        /// Set it, instead of showing the difference.
+        /// Set the trusted time, instead of only showing the difference.
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
@@ -220,7 +223,8 @@ async fn print_env(
     Ok(())
 }
 
-/// A service account's key and secret can have any characters, and the output is meant for `eval`.
+/// Quotes `text` for a shell if necessary. A service account's key and secret can contain any
+/// character, and the output is meant for `eval`.
 fn quoted_for_shell(text: String) -> String {
     if text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+-./=@_".contains(&byte)) {
         return text;
@@ -228,7 +232,8 @@ fn quoted_for_shell(text: String) -> String {
     format!("'{}'", text.replace('\'', r"'\''"))
 }
 
-/// Waits for a new cluster's first access key and gateway. The lookups report whatever is still missing.
+/// Waits briefly for a new cluster's first access key and, if `needs_gateway`, its first gateway. A
+/// timeout is ignored: the caller's lookups report what is still missing.
 pub(crate) async fn await_first_start(catalog: &dyn Catalog, needs_gateway: bool) {
     let first_start = async {
         while list_access_keys(catalog).await.is_ok_and(|keys| keys.is_empty())
@@ -240,7 +245,7 @@ pub(crate) async fn await_first_start(catalog: &dyn Catalog, needs_gateway: bool
     let _ = tokio::time::timeout(FIRST_START_LIMIT, first_start).await;
 }
 
-/// The URL of a reachable gateway.
+/// The URL of the gateway that holds the GC lease. Fails if there is none, or if it is unreachable.
 pub(crate) async fn find_endpoint(
     catalog: &dyn Catalog,
     admin: &AdminArgs,
@@ -252,8 +257,9 @@ pub(crate) async fn find_endpoint(
     Ok(admin.http()?.url(&gateway, ""))
 }
 
-/// The stored access key with every permission on every bucket that lasts longest. Never a named user's: its
-/// secret is that person's, and its requests would be logged under that name.
+/// Finds the longest-lived stored access key that has every permission on every bucket. It skips
+/// the keys of named users, whose secrets are personal and whose requests are logged under their
+/// names.
 pub(crate) async fn find_full_access_key(
     catalog: Arc<dyn Catalog>,
     key_file: &KeyFileArgs,
@@ -262,7 +268,7 @@ pub(crate) async fn find_full_access_key(
     let mut keys = admin.keys().await.map_err(request_failed)?;
     let everything = ("*".to_owned(), Permission::All);
     keys.retain(|key| key.is_active && !key.has_named_user);
-    // A service account is an application's.
+    // Skip service accounts, which belong to applications.
     keys.retain(|key| key.policy.is_none() && key.root.is_none());
     keys.retain(|key| key.rights.iter().flatten().any(|it| *it == everything));
     keys.sort_by_key(|key| {

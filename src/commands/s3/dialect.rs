@@ -9,8 +9,9 @@ use crate::flags::S3AdminArgs;
 
 /// Show or change whether the store follows AWS or MinIO where the two differ.
 ///
-/// MinIO's dialect drops the leading slash of a key, applies bucket policies only to anonymous requests, and aborts
-/// abandoned multipart uploads. A store that `dulse minio` creates has it.
+/// MinIO's dialect drops the leading slash of a key, applies bucket policies only to anonymous
+/// requests, and aborts abandoned multipart uploads. A store that `dulse minio` creates uses
+/// MinIO's dialect.
 #[derive(Debug, Args)]
 #[command(before_help = "Examples:\n  \
     dulse s3 dialect\n  \
@@ -19,7 +20,7 @@ use crate::flags::S3AdminArgs;
 pub(crate) struct DialectArgs {
     /// The dialect to change to.
     dialect: Option<Choice>,
-    /// Change it, instead of only saying what would change.
+    /// Change the dialect, instead of only showing what would change.
     #[arg(long, requires = "dialect")]
     yes: bool,
     #[command(flatten)]

@@ -33,9 +33,9 @@ pub(crate) enum GroupCommand {
     AddUser(MemberArgs),
     /// Remove a user from a group.
     RemoveUser(MemberArgs),
-    /// Suspend what a group's policies allow. They still deny.
+    /// Disable a group: its policies stop allowing access, but their Deny statements still apply.
     Disable(NameArgs),
-    /// Let a disabled group's policies allow again.
+    /// Enable a disabled group, so that its policies allow access again.
     Enable(NameArgs),
 }
 
@@ -102,16 +102,18 @@ pub(crate) struct MemberArgs {
 #[command(before_help = "Example:\n  dulse s3 role set ci --trust trust.json --max-session 2h")]
 pub(crate) struct SetRoleArgs {
     name: String,
-    /// The policy that says who may assume it, in AWS's JSON. A new role needs one.
+    /// The trust policy, in AWS's JSON, which says who may assume the role. Required for a new
+    /// role.
     #[arg(long, value_name = "FILE")]
     trust: Option<PathBuf>,
-    /// Its longest session, from 1h to 12h [default for a new role: 1h].
+    /// Maximum duration of the role's sessions, from 1h to 12h [default for a new role: 1h].
     #[arg(long, value_name = "TIME", value_parser = parse_interval)]
     max_session: Option<Duration>,
-    /// The claim of an identity token that lists its groups; '' for the default, groups.
+    /// The identity token's claim that lists the subject's groups; '' for the default, groups.
     #[arg(long, value_name = "CLAIM")]
     groups_claim: Option<String>,
-    /// The members of the provider's group THEIRS join the group OURS; repeat it for each, or pass '' for none.
+    /// Put the members of the provider's group THEIRS into the group OURS; repeat it for each
+    /// group, or pass '' for none.
     #[arg(long, value_name = "THEIRS=OURS")]
     map_group: Vec<String>,
     #[command(flatten)]
@@ -135,13 +137,13 @@ pub(crate) struct SetPolicyArgs {
 #[command(group(ArgGroup::new("holder").required(true).args(["user", "group", "role"])))]
 pub(crate) struct AttachArgs {
     policy: String,
-    /// A user.
+    /// The user whose policies to change.
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
-    /// A group.
+    /// The group whose policies to change.
     #[arg(long, value_name = "NAME")]
     group: Option<String>,
-    /// A role.
+    /// The role whose policies to change.
     #[arg(long, value_name = "NAME")]
     role: Option<String>,
     #[command(flatten)]
@@ -154,21 +156,22 @@ pub(crate) struct AttachArgs {
     before_help = "Example:\n  dulse s3 provider set https://id.example.com/realms/main --audience dulse"
 )]
 pub(crate) struct SetProviderArgs {
-    /// The issuer, exactly as in the claim iss of its tokens.
+    /// The provider's issuer URL, exactly as in the iss claim of its tokens.
     url: String,
-    /// An accepted value of the claim aud; repeat it for each.
+    /// An accepted value of the aud claim; repeat it for each value.
     #[arg(long, value_name = "AUDIENCE")]
     audience: Vec<String>,
-    /// PEM certificates that verify the provider; an empty file for the operating system's.
+    /// PEM certificates that verify the provider; pass an empty file to use the operating system's.
     #[arg(long, value_name = "FILE")]
     ca_file: Option<PathBuf>,
-    /// A JWK set with its keys, which are then never fetched; an empty file to fetch them.
+    /// A JWK set with the provider's keys, which are then never fetched; pass an empty file to
+    /// fetch them again.
     #[arg(long, value_name = "FILE")]
     keys_file: Option<PathBuf>,
     /// The public client with which the console signs in; '' for none.
     #[arg(long, value_name = "ID")]
     console_client_id: Option<String>,
-    /// The role that the console then assumes; '' for none.
+    /// The role that the console assumes after a sign-in; '' for none.
     #[arg(long, value_name = "ROLE")]
     console_role: Option<String>,
     #[command(flatten)]
@@ -248,7 +251,8 @@ impl ProviderCommand {
     }
 }
 
-/// The provider's name may contain `=`, as one from LDAP does.
+/// Parses the `THEIRS=OURS` pairs of `--map-group`. None if the flag was not given. A pair is split
+/// at its last `=`, because a provider's group name may contain one, as LDAP names do.
 fn group_mapping(pairs: &[String]) -> Result<Option<BTreeMap<String, String>>, Exit> {
     let mut mapping = BTreeMap::new();
     for pair in pairs.iter().filter(|pair| !pair.is_empty()) {

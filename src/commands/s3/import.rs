@@ -19,13 +19,14 @@ use crate::{
     flags::{DataArgs, KeyFileArgs, OutputArgs, minio_kms_key, read_secret, read_text},
 };
 
-/// Copy buckets from a running S3 store or from MinIO's directory, with versions, tags, locks and settings.
+/// Copy buckets from a running S3 store or from MinIO's directory, with versions, tags, locks and
+/// settings.
 ///
-/// It only reads the source. A repeated run copies what is new. Exit code 1 if a bucket or a version
+/// The source is only read. A repeated run copies what is new. Exit code 1 if a bucket or a version
 /// could not be copied, or if --verify leaves a difference.
 ///
-/// To restore from `dulse cluster serve-backup`, pass --prefix, --to or --overwrite. With any of them,
-/// it deletes nothing, and changes no setting of an existing bucket.
+/// To restore from `dulse cluster serve-backup`, pass --prefix, --to or --overwrite. With any of
+/// them, the import deletes nothing, and changes no setting of an existing bucket.
 #[derive(Debug, Args)]
 #[command(before_help = "Examples:\n  \
     dulse s3 import /srv/minio --users\n  \
@@ -38,10 +39,11 @@ pub(crate) struct ImportArgs {
     /// Buckets to copy [default: all].
     #[arg(value_name = "BUCKET", value_parser = parse_bucket)]
     buckets: Vec<String>,
-    /// Access key of the source. A directory needs MinIO's root key only for the root's service accounts.
+    /// Access key of the source. For a directory, MinIO's root key is needed only to copy the root
+    /// user's service accounts.
     #[arg(long, value_name = "KEY", requires = "source_secret_key_file")]
     source_access_key: Option<String>,
-    /// File containing its secret key.
+    /// File containing the source's secret key.
     #[arg(long, value_name = "FILE", requires = "source_access_key")]
     source_secret_key_file: Option<PathBuf>,
     /// Region of the source [default: us-east-1].
@@ -50,13 +52,15 @@ pub(crate) struct ImportArgs {
     /// PEM certificates that verify the source [default: the operating system's].
     #[arg(long, value_name = "FILE")]
     source_ca_file: Option<PathBuf>,
-    /// Copy only the keys that begin with this, of 1 to 1024 bytes.
+    /// Copy only the keys that begin with this prefix, of 1 to 1024 bytes.
     #[arg(long, value_name = "PREFIX")]
     prefix: Option<String>,
-    /// Copy the one named bucket into this one, which is created if it is missing.
+    /// Copy the single named bucket into this destination bucket, which is created if it is
+    /// missing.
     #[arg(long, value_name = "BUCKET", value_parser = parse_bucket)]
     to: Option<String>,
-    /// Write the source's current version as a new one where it differs. Without versioning, the replaced object is lost.
+    /// Where an object differs, write the source's current version as a new version. Without
+    /// versioning, the replaced object is lost.
     #[arg(long)]
     overwrite: bool,
     /// User who owns the buckets [default: the first administrator].
@@ -68,13 +72,14 @@ pub(crate) struct ImportArgs {
     /// Permanently delete the imported versions that the source no longer has, unless they are locked.
     #[arg(long)]
     delete: bool,
-    /// Delete nothing in a bucket that would lose more versions [default: half of those imported before].
+    /// Delete nothing in a bucket that would lose more than this many versions [default: half of
+    /// those imported before].
     #[arg(long, value_name = "COUNT", requires = "delete")]
     max_delete: Option<u64>,
     /// Compare all bytes with the source, and update metadata, tags and locks.
     #[arg(long)]
     verify: bool,
-    /// Continue an import although the source's bucket has another creation date than before.
+    /// Continue an import even though the creation date of the source's bucket has changed.
     #[arg(long, requires = "buckets")]
     same_source: bool,
     /// Copy versions whose bytes do not match their ETag or checksum in the source.
@@ -147,7 +152,7 @@ impl ImportArgs {
         if counts.failures + failed_identities == 0 { Ok(()) } else { Err(Exit::Reported) }
     }
 
-    /// Returns how many did not arrive as they are in the source.
+    /// Imports the source's identities, and returns how many could not be copied exactly.
     async fn import_users(&self, source: &ImportSource) -> Result<u64, Exit> {
         let admin =
             AccessAdmin::new(self.data.admin.catalog()?).with_key_file(self.key_file.read()?);

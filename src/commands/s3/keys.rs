@@ -84,13 +84,13 @@ pub(crate) struct DeleteKeyArgs {
     admin: S3AdminArgs,
 }
 
-/// Built-in permissions.
+/// The flags that grant a built-in permission on some buckets.
 #[derive(Debug, Args)]
 pub(crate) struct PermissionArgs {
     /// An existing or future bucket; * means all.
     #[arg(long, value_name = "BUCKET", value_delimiter = ',', value_parser = parse_bucket)]
     bucket: Vec<String>,
-    /// Permission on those buckets.
+    /// Permission on the buckets given with --bucket.
     #[arg(long, visible_alias = "permission", default_value = "read", requires = "bucket")]
     right: PermissionLevel,
 }
@@ -100,9 +100,9 @@ pub(crate) struct PermissionArgs {
 enum PermissionLevel {
     /// Read and list objects.
     Read,
-    /// Also upload and delete objects.
+    /// Read, list, upload and delete objects.
     Write,
-    /// Also change bucket settings.
+    /// Read, list, upload and delete objects, and change bucket settings.
     All,
 }
 

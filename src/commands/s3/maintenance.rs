@@ -16,19 +16,21 @@ use crate::{
     command_log::announced,
 };
 
-/// What a rebuild restores.
+/// The flags that decide what a rebuild restores.
 #[derive(Debug, Args)]
 pub(crate) struct RebuildArgs {
     /// Also adopt uploads that conflict with the catalog's version, though they may never have been acknowledged.
     #[arg(long)]
     replace: bool,
-    /// Let this bucket receive the objects of another bucket that had its name. Its owner can then read them.
+    /// Restore into this bucket the objects of an earlier bucket with the same name. The current
+    /// owner can then read them.
     #[arg(long, value_name = "BUCKET")]
     into_bucket: Vec<String>,
     /// Also restore the deleted and overwritten uploads in quarantine whose keys begin with this prefix.
     #[arg(long, value_name = "BUCKET[/PREFIX]", value_parser = parse_prefix)]
     undelete: Vec<(String, String)>,
-    /// End the pause of an outdated catalog as it is. The uploads that it lacks stay in quarantine, as deleted.
+    /// End the pause of an outdated catalog without restoring anything. The uploads that it lacks
+    /// stay in quarantine, marked as deleted.
     #[arg(long, conflicts_with_all = ["replace", "into_bucket", "undelete"])]
     restore_nothing: bool,
 }
@@ -42,15 +44,16 @@ fn parse_prefix(text: &str) -> Result<(String, String), String> {
 /// The S3 volumes about which the masters and the volume servers disagree.
 #[derive(Default)]
 struct VolumeFaults {
-    /// No running server has them.
+    /// The volumes that the masters know but no running server has.
     unavailable: Vec<VolumeId>,
-    /// A server has them, and the masters do not know them.
+    /// The volumes that a server has but the masters do not know.
     unknown: Vec<VolumeId>,
 }
 
 impl S3Data {
-    /// Prints the faulty rows. Returns the number of all rows, and of those. If there are none, or the loss
-    /// is accepted, that ends the finding of a volume that was lost before the check began.
+    /// Checks the catalog's rows, prints the faulty ones, and returns the numbers of all rows and
+    /// of faulty rows. If none is faulty, or `accepts_loss` is set, it clears the data loss finding
+    /// that existed before the check began.
     async fn check_rows(&self, accepts_loss: bool) -> Result<(u64, u64), Exit> {
         let key = DATA_LOSS_KEY.to_owned();
         let loss = self.catalog.rows(slice::from_ref(&key)).await.map_err(failed)?;
@@ -221,7 +224,8 @@ impl S3Data {
         Ok(count)
     }
 
-    /// Runs work that goes through the catalog's rows, and shows how far it is.
+    /// Runs `work`, which scans the catalog's rows, and periodically prints how many it has
+    /// examined.
     async fn over_rows<T>(&self, verb: &str, work: impl Future<Output = T>) -> T {
         let before = self.admin.examined_rows();
         with_progress(work, || {

@@ -22,7 +22,7 @@ pub(crate) enum MasterKeyCommand {
 
 /// Add a master key for server-side encryption to a key file, or a new version of one.
 ///
-/// It needs no server. New writes use the version once every gateway has it.
+/// The command needs no server. New writes use the version once every gateway has it.
 #[derive(Debug, Args)]
 #[command(before_help = "Examples:\n  \
     dulse s3 master-key add --key-file /etc/dulse/keys\n  \
@@ -57,7 +57,8 @@ impl AddMasterKeyArgs {
 #[derive(Debug, Args)]
 #[command(before_help = "Example:\n  dulse s3 master-key list")]
 pub(crate) struct MasterKeysArgs {
-    /// Confirm that an active version is lost, so that the gateways' newest of that name takes its place.
+    /// Confirm that this active version is lost, so that the gateways' newest version of the same
+    /// key replaces it.
     #[arg(long, value_name = "FINGERPRINT")]
     replace: Option<String>,
     /// Stop reporting a retired version that is lost. Objects that need it stay unreadable.

@@ -12,7 +12,7 @@ pub(super) struct MigrationProgress(Mutex<State>);
 #[derive(Default)]
 struct State {
     total_rows: u64,
-    /// With its label.
+    /// The progress bar that is shown now, with its label.
     bar: Option<(&'static str, RequestBar)>,
 }
 

@@ -18,8 +18,8 @@ pub(crate) enum ReplicationCommand {
 
 /// Compare each replicated key's current version with the destination's, from this machine.
 ///
-/// Exit code 1 if a key differs and is not queued again. Keys that await replication, that no rule covers or that
-/// only the destination has are counted.
+/// Exit code 1 if a key differs and is not queued again. Keys that await replication, that no rule
+/// covers, or that exist only at the destination are counted separately.
 #[derive(Debug, Args)]
 #[command(before_help = "Examples:\n  \
     dulse s3 replication check photos\n  \

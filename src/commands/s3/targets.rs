@@ -36,13 +36,13 @@ pub(crate) enum TargetCommand {
     /// Stop sending to a target. Its events are still queued.
     #[command(before_help = "Example:\n  dulse s3 target pause thumbnails")]
     Pause(Named),
-    /// End a target's pause, or else reset its count of dropped events.
+    /// Resume a paused target, or reset the count of dropped events of one that is not paused.
     #[command(before_help = "Example:\n  dulse s3 target resume thumbnails")]
     Resume(Named),
     /// Remove a target that has no subscriptions and no queued events.
     #[command(before_help = "Example:\n  dulse s3 target remove thumbnails")]
     Remove {
-        /// Also delete the buckets' rules for it, and its queued events.
+        /// Also delete the buckets' rules for the target, and its queued events.
         #[arg(long)]
         force: bool,
         #[command(flatten)]
@@ -77,25 +77,26 @@ pub(crate) struct AddArgs {
     nats: Option<String>,
     #[command(flatten)]
     replication: ReplicationArgs,
-    /// A subject of an existing stream.
+    /// The NATS subject to publish to, which must belong to an existing stream.
     #[arg(long, conflicts_with = "webhook")]
     subject: Option<String>,
     /// Log in as this NATS user, with the token as the password.
     #[arg(long, value_name = "NAME", conflicts_with = "webhook", requires = "token_file")]
     nats_user: Option<String>,
-    /// File with the NATS token, or the webhook's: a bearer token, or a scheme and its credentials.
+    /// File containing the NATS token, or the webhook's token: a bearer token, or a scheme and its
+    /// credentials.
     #[arg(long, value_name = "PATH")]
     token_file: Option<PathBuf>,
     /// PEM certificates to trust for the target, instead of the operating system's.
     #[arg(long, value_name = "PATH")]
     ca_file: Option<PathBuf>,
-    /// Let the buckets of this owner subscribe, or with '*' all buckets. Can be repeated.
+    /// Allow this user's buckets to subscribe; '*' allows all buckets. Can be repeated.
     #[arg(long, value_name = "NAME")]
     user: Vec<String>,
     /// The number of events at which the queue is full [default: 1000000].
     #[arg(long, value_name = "COUNT")]
     max_backlog: Option<u64>,
-    /// Whether a full queue drops further events, or refuses their requests.
+    /// Whether a full queue drops further events, or refuses the requests that would cause them.
     #[arg(long, value_name = "ACTION", default_value = "drop")]
     when_full: WhenFull,
     /// Replace all settings of an existing target, and keep its queue and subscriptions.
@@ -124,7 +125,7 @@ struct ReplicationArgs {
     /// An access key of the S3 store.
     #[arg(long, value_name = "KEY")]
     access_key: Option<String>,
-    /// File with its secret key.
+    /// File containing the secret key for --access-key.
     #[arg(long, value_name = "PATH")]
     secret_key_file: Option<PathBuf>,
     /// The S3 store's region [default: us-east-1].

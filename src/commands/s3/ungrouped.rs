@@ -1,4 +1,5 @@
-//! The released names of the commands in the groups `key`, `user` and `master-key`. Help does not list them.
+//! The older, ungrouped names of the `key`, `user` and `master-key` subcommands. They were
+//! released, so they keep working, but help does not list them.
 
 use clap::Subcommand;
 

@@ -15,7 +15,7 @@ pub(crate) enum UsageCommand {
     /// Show each bucket's usage and quota.
     #[command(before_help = "Examples:\n  dulse s3 usage\n  dulse s3 usage photos --json")]
     Usage {
-        /// Only this bucket.
+        /// Show only this bucket.
         bucket: Option<String>,
         /// Scan the whole catalog first, and correct the counters.
         #[arg(long)]
@@ -25,7 +25,8 @@ pub(crate) enum UsageCommand {
         #[command(flatten)]
         admin: S3AdminArgs,
     },
-    /// Limit what a bucket may hold, noncurrent versions included. It replaces the bucket's whole quota.
+    /// Limit what a bucket may hold, including noncurrent versions. This replaces the bucket's
+    /// whole quota.
     #[command(
         before_help = "Examples:\n  \
             dulse s3 set-quota photos --size 500GiB\n  \
@@ -34,10 +35,10 @@ pub(crate) enum UsageCommand {
     )]
     SetQuota {
         bucket: String,
-        /// The total size of its objects.
+        /// Maximum total size of the bucket's objects.
         #[arg(long, value_name = "SIZE", group = "limit")]
         size: Option<ByteSize>,
-        /// The number of its objects and noncurrent versions.
+        /// Maximum number of objects and noncurrent versions in the bucket.
         #[arg(long, value_name = "COUNT", group = "limit")]
         versions: Option<u64>,
         /// Remove the quota.

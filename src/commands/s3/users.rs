@@ -25,9 +25,9 @@ pub(crate) enum UserCommand {
     Delete(DeleteUserArgs),
     SetPolicy(SetPolicyArgs),
     DeletePolicy(DeletePolicyArgs),
-    /// Stop all access keys and sessions of a user, until it is enabled again.
+    /// Disable a user: its access keys and sessions stop working until it is enabled again.
     Disable(NameArgs),
-    /// Let the access keys of a disabled user work again.
+    /// Enable a disabled user, so that its access keys work again.
     Enable(NameArgs),
 }
 
@@ -40,7 +40,7 @@ pub(crate) struct UsersArgs {
     admin: S3AdminArgs,
 }
 
-/// Create a user. It may do nothing but what --bucket and its policies allow.
+/// Create a user, who may do only what --bucket and the user's policies allow.
 #[derive(Debug, Args)]
 #[command(before_help = "Examples:\n  \
     dulse s3 user add backup --bucket backups --right write\n  \
@@ -66,7 +66,8 @@ pub(crate) struct DeleteUserArgs {
     admin: S3AdminArgs,
 }
 
-/// Add or replace a policy of a user or of an access key that has no user, or its permission on some buckets.
+/// Add or replace a user's policy, or its permission on some buckets. An access key that has no
+/// user can be named instead.
 #[derive(Debug, Args)]
 #[command(before_help = "Examples:\n  \
     dulse s3 user set-policy app app.json\n  \
@@ -95,7 +96,8 @@ pub(crate) struct DeletePolicyArgs {
     /// The policy's name.
     #[arg(long, default_value = DEFAULT_POLICY, conflicts_with = "bucket")]
     name: String,
-    /// Revoke the built-in permission on this bucket instead; * is the one on all.
+    /// Revoke the built-in permission on this bucket instead; * means the permission on all
+    /// buckets.
     #[arg(long, value_name = "BUCKET", value_delimiter = ',', value_parser = parse_bucket)]
     bucket: Vec<String>,
     #[command(flatten)]
@@ -110,7 +112,7 @@ pub(crate) struct DeletePolicyArgs {
     dulse s3 can-i s3:GetObject photos/public/cat.jpg\n  \
     dulse s3 can-i --user app s3:ListBucket photos/app/ --context aws:SourceIp=10.0.0.7")]
 pub(crate) struct CanIArgs {
-    /// An action as in a policy.
+    /// The action, as a policy spells it.
     action: String,
     /// BUCKET, BUCKET/KEY, or for a listing BUCKET/PREFIX; for an iam or sts action, an identity's name.
     #[arg(default_value = "", hide_default_value = true)]
@@ -118,10 +120,11 @@ pub(crate) struct CanIArgs {
     /// A user's name, a stored access key, role/NAME or a token's issuer [default: an anonymous request].
     #[arg(long, value_name = "NAME", visible_alias = "key")]
     user: Option<String>,
-    /// A condition key of the request. The user's, the time and the object's tags are known.
+    /// A condition key of the request. The keys for the user, the time and the object's tags are
+    /// filled in automatically.
     #[arg(long, value_name = "KEY=VALUE", value_parser = parse_pair)]
     context: Vec<(String, String)>,
-    /// The policy of the user's temporary credentials.
+    /// The session policy, if the request uses the user's temporary credentials.
     #[arg(long, value_name = "FILE", requires = "user")]
     session_policy: Option<PathBuf>,
     #[command(flatten)]
@@ -165,7 +168,8 @@ pub(super) async fn run(command: UserCommand) -> Result<(), Exit> {
     }
 }
 
-/// Prints the user afterwards, because its policies and groups may still allow more.
+/// Sets or revokes a user's built-in permission, then prints the user, because its policies and
+/// groups may still allow more.
 async fn set_permission(
     admin: &S3AdminArgs,
     name: &str,

@@ -1,4 +1,5 @@
-//! The format of a declaration. It holds no secret, but names the files and variables that do.
+//! The file format of a declaration. A declaration holds no secrets, but names the files and
+//! variables that do.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,12 +21,14 @@ use serde_json::Value;
 use super::target::TargetEntry;
 use crate::flags::parse_interval;
 
-/// In it, `dulse minio` gives the server what MinIO's variables declare, as JSON.
+/// The environment variable in which `dulse minio` passes the server a JSON declaration, translated
+/// from MinIO's variables.
 pub(crate) const DECLARATION_VARIABLE: &str = "DULSE_MINIO_DECLARATION";
 
 pub(crate) struct DeclarationFile {
     pub(crate) declaration: Declaration,
-    /// It holds only in the gateway that has read it.
+    /// The CORS rules for buckets that have none. They are not stored, so they apply only in the
+    /// gateway that read this file.
     pub(crate) default_cors: Option<DefaultCors>,
 }
 
@@ -122,7 +125,8 @@ impl DeclarationFile {
         read.map_err(|problem| Exit::Usage(format!("cannot use {}: {problem}", path.display())))
     }
 
-    /// None unless `dulse minio` has started this process.
+    /// Reads the declaration that `dulse minio` translated from MinIO's variables. None unless
+    /// `dulse minio` started this process.
     pub(crate) fn of_minio() -> Result<Option<Self>, Exit> {
         let Ok(json) = env::var(DECLARATION_VARIABLE) else { return Ok(None) };
         let file = serde_json::from_str(&json).map_err(|error| error.to_string());
@@ -145,7 +149,7 @@ fn parse(path: &Path) -> Result<File, String> {
     }
 }
 
-/// Reads the files that it names.
+/// Converts a parsed file to a declaration, and reads the files that it names, relative to `dir`.
 fn resolve(file: File, dir: &Path) -> Result<DeclarationFile, String> {
     let mut declaration = Declaration::default();
     for entry in file.buckets {
@@ -201,7 +205,8 @@ fn role(entry: RoleEntry) -> Result<DeclaredRole, String> {
     Ok(role)
 }
 
-/// The file name "" removes a setting.
+/// Converts a provider's entry, and reads the files that it names. The file name "" removes that
+/// setting.
 fn provider(entry: ProviderEntry, dir: &Path) -> Result<DeclaredProvider, String> {
     let read = |file: PathBuf| {
         if file.as_os_str().is_empty() {
@@ -221,7 +226,7 @@ fn provider(entry: ProviderEntry, dir: &Path) -> Result<DeclaredProvider, String
     Ok(provider)
 }
 
-/// A relative path starts at `dir`.
+/// Reads `file` and trims its text. A relative path is resolved against `dir`.
 fn read_in(dir: &Path, file: PathBuf) -> Result<String, String> {
     let path = dir.join(file);
     let text = text_file::read(&path).map(|text| text.trim().to_owned());
@@ -276,7 +281,8 @@ fn policy_texts(policies: BTreeMap<String, Value>) -> BTreeMap<String, String> {
     policies.into_iter().map(|(name, policy)| (name, json_text(policy))).collect()
 }
 
-/// Policies and rules are tables and lists, or strings of JSON.
+/// The JSON text of a policy or of rules, which a declaration may give as tables and lists or as a
+/// string of JSON.
 fn json_text(value: Value) -> String {
     match value {
         Value::String(text) => text.replace("\r\n", "\n"),

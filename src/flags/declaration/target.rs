@@ -1,4 +1,5 @@
-//! A target in a declaration. Its keys are the flags of `dulse s3 target add`, and those of another kind are refused.
+//! The format of a target in a declaration. Its keys are the flags of `dulse s3 target add`, and
+//! keys for another kind of target are refused.
 
 use std::{env, path::PathBuf};
 
@@ -54,7 +55,8 @@ impl TargetEntry {
             (Some(_), Some(_)) => {
                 return Err("give token-file or token-variable, not both".to_owned());
             }
-            // The message omits the name, in whose place the token may have been pasted.
+            // The message omits the variable's name, because the token may have been pasted in its
+            // place.
             (None, Some(name)) => {
                 Some(env::var(name).map_err(|_| "token-variable names no variable that is set")?)
             }
