@@ -165,7 +165,7 @@ pub fn serve(
     }
 }
 
-pub fn gateway_config(masters: Arc<AnyMaster>, disks: Arc<LocalDisks>) -> GatewayConfig {
+pub fn gateway_config(masters: Arc<LocalOrRemoteMaster>, disks: Arc<LocalDisks>) -> GatewayConfig {
     let volumes = Arc::new(VolumeProxy(disks.live.clone(), Caller::Gateway));
     let mut config = GatewayConfig::new(masters.clone(), masters, volumes);
     config.local_volumes = Some(disks);
@@ -298,13 +298,13 @@ impl LocalVolumes for LocalDisks {
 
 /// The S3 gateway's access to the masters: through a ready master in this process, or otherwise
 /// through those on other machines, such as while the local one rejoins.
-pub struct AnyMaster {
+pub struct LocalOrRemoteMaster {
     pub live: Arc<LiveRoles>,
     pub remote_catalog: Arc<dyn Catalog>,
     pub remote: Arc<dyn HttpTransport>,
 }
 
-impl AnyMaster {
+impl LocalOrRemoteMaster {
     fn local(&self) -> Option<Arc<Master>> {
         self.live.ready_master().filter(|master| master.is_ready())
     }
@@ -332,7 +332,7 @@ impl AnyMaster {
     }
 }
 
-impl Answer for AnyMaster {
+impl Answer for LocalOrRemoteMaster {
     async fn answer(&self, request: Request) -> Response {
         match self.local() {
             Some(master) => master.door().answer(request).await,
@@ -341,7 +341,7 @@ impl Answer for AnyMaster {
     }
 }
 
-impl Catalog for AnyMaster {
+impl Catalog for LocalOrRemoteMaster {
     fn get<'a>(&'a self, keys: &'a [String]) -> BoxFuture<'a, Result<Vec<Option<Row>>, Problem>> {
         Box::pin(self.read(move |catalog| async move { catalog.get(keys).await }))
     }

@@ -7,4 +7,4 @@ mod s3_data;
 
 pub(crate) use minio_survey::survey;
 pub(crate) use progress::{every_interval, with_progress};
-pub(crate) use s3_data::{S3Data, Scanned, quarantine_orphans};
+pub(crate) use s3_data::{OrphanScanCounts, S3Data, quarantine_orphans};

@@ -12,7 +12,7 @@ use dulse_s3::{Admin, COLLECTION, Gateway, KeyFile, NeedleInfo, OrphanAction};
 use dulse_shared::{id::VolumeId, net::tasks::Tasks};
 
 use super::progress::with_progress;
-use crate::flags::DataArgs;
+use crate::flags::S3DataArgs;
 
 /// Access to a cluster's S3 catalog and needles, through an in-process gateway that serves no port.
 pub(crate) struct S3Data {
@@ -24,25 +24,25 @@ pub(crate) struct S3Data {
     pub(crate) admin: Admin,
 }
 
-pub(crate) struct Scanned {
+pub(crate) struct OrphanScanCounts {
     pub(crate) needles: usize,
     pub(crate) orphans: u64,
 }
 
 /// Quarantines every needle that the catalog does not reference, and returns their number.
-pub(crate) async fn quarantine_orphans(args: &DataArgs) -> Result<u64, Exit> {
+pub(crate) async fn quarantine_orphans(args: &S3DataArgs) -> Result<u64, Exit> {
     S3Data::connect(args).await?.quarantine().await
 }
 
 impl S3Data {
-    pub(crate) async fn connect(args: &DataArgs) -> Result<Self, Exit> {
+    pub(crate) async fn connect(args: &S3DataArgs) -> Result<Self, Exit> {
         Self::connect_with(args, None, None).await
     }
 
     /// Connects to a cluster's S3 data. With `tasks`, the connection also follows servers that join
     /// or leave, and a migration of the catalog.
     pub(crate) async fn connect_with(
-        DataArgs { tokens, admin }: &DataArgs,
+        S3DataArgs { tokens, admin }: &S3DataArgs,
         key_file: Option<KeyFile>,
         tasks: Option<&Tasks>,
     ) -> Result<Self, Exit> {
@@ -84,7 +84,7 @@ impl S3Data {
         &self,
         action: OrphanAction,
         visit: impl FnMut(NeedleInfo),
-    ) -> Result<Scanned, Exit> {
+    ) -> Result<OrphanScanCounts, Exit> {
         // Masters that have not formed a cluster list no volumes, which must not look like a
         // successful scan.
         self.catalog.rows(&[]).await.map_err(failed)?;
@@ -108,7 +108,7 @@ impl S3Data {
                 }
             }
             let orphans = orphans.finish().await.map_err(request_failed)?;
-            Ok(Scanned { needles: needles.get(), orphans })
+            Ok(OrphanScanCounts { needles: needles.get(), orphans })
         };
         let describe = || {
             format!(

@@ -14,19 +14,23 @@ use clap::Arg;
 use dulse_shared::text_file;
 use toml::{Table, Value};
 
-use super::{server_file::Roles, settings::Settings};
+use super::{server_file::ServerCommands, settings::Settings};
 
 /// Adds the settings in the file at `path`, except those that a source of higher precedence has
 /// set.
 pub(crate) fn read(
     path: &Path,
     settings: &mut Settings<'_>,
-    roles: Option<&Roles<'_>>,
+    roles: Option<&ServerCommands<'_>>,
 ) -> Result<(), String> {
     parse(&text_file::read(path).map_err(|error| error.to_string())?, settings, roles)
 }
 
-fn parse(text: &str, settings: &mut Settings<'_>, roles: Option<&Roles<'_>>) -> Result<(), String> {
+fn parse(
+    text: &str,
+    settings: &mut Settings<'_>,
+    roles: Option<&ServerCommands<'_>>,
+) -> Result<(), String> {
     let table: Table = text.parse().map_err(|error| syntax_error(text, &error))?;
     let entries = entries("", &table);
     if let Some(flag) = settings.flag("master").filter(|flag| !settings.is_overridden(flag))

@@ -13,7 +13,7 @@ use clap::{
 use dulse_process::Exit;
 
 use super::{
-    config_file, defaults, help, seaweedfs_flags, server_file::Roles, service_links,
+    config_file, defaults, help, seaweedfs_flags, server_file::ServerCommands, service_links,
     settings::Settings,
 };
 use crate::{
@@ -138,8 +138,12 @@ impl Cli {
         if let Some(path) = matches.get_one::<PathBuf>("config") {
             settings.begin_source();
             let source = format!("the configuration file {}", path.display());
-            config_file::read(path, &mut settings, Roles::other_than(&parser, &name).as_ref())
-                .map_err(|problem| Exit::Usage(format!("cannot use {source}: {problem}")))?;
+            config_file::read(
+                path,
+                &mut settings,
+                ServerCommands::other_than(&parser, &name).as_ref(),
+            )
+            .map_err(|problem| Exit::Usage(format!("cannot use {source}: {problem}")))?;
             sources.push(source);
         }
         let added = settings.len();

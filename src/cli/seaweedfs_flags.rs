@@ -8,7 +8,7 @@ use std::ffi::OsString;
 
 /// How the value of a SeaweedFS flag is converted to dulse's syntax.
 #[derive(Clone, Copy)]
-enum Value {
+enum ValueConversion {
     /// The value is passed on unchanged.
     Same,
     /// A bare number of megabytes, which gets the unit `MB`.
@@ -21,28 +21,28 @@ enum Value {
 
 /// Each SeaweedFS flag, its dulse equivalent, and how its value is converted. `weed server`
 /// prefixes these flags with `master.` or `volume.`, which matters only for the ports.
-const SPELLINGS: &[(&str, &str, Value)] = &[
-    ("master.port", "master-port", Value::Same),
-    ("volume.port", "volume-port", Value::Same),
-    ("port", "port", Value::Same),
-    ("ip", "ip", Value::Same),
-    ("ip.bind", "bind", Value::Same),
-    ("dir", "dir", Value::Same),
-    ("mdir", "dir", Value::Same),
-    ("disk", "disk", Value::Same),
-    ("max", "max-volumes", Value::Counts),
-    ("minFreeSpace", "min-free-space", Value::FreeSpace),
-    ("minFreeSpacePercent", "min-free-space", Value::FreeSpace),
-    ("master", "master", Value::Same),
-    ("mserver", "master", Value::Same),
-    ("peers", "peers", Value::Same),
-    ("publicUrl", "public-url", Value::Same),
-    ("volumeSizeLimitMB", "volume-size-limit", Value::Megabytes),
-    ("defaultReplication", "default-replication", Value::Same),
-    ("garbageThreshold", "garbage-threshold", Value::Same),
-    ("dataCenter", "data-center", Value::Same),
-    ("rack", "rack", Value::Same),
-    ("readMode", "read-mode", Value::Same),
+const SPELLINGS: &[(&str, &str, ValueConversion)] = &[
+    ("master.port", "master-port", ValueConversion::Same),
+    ("volume.port", "volume-port", ValueConversion::Same),
+    ("port", "port", ValueConversion::Same),
+    ("ip", "ip", ValueConversion::Same),
+    ("ip.bind", "bind", ValueConversion::Same),
+    ("dir", "dir", ValueConversion::Same),
+    ("mdir", "dir", ValueConversion::Same),
+    ("disk", "disk", ValueConversion::Same),
+    ("max", "max-volumes", ValueConversion::Counts),
+    ("minFreeSpace", "min-free-space", ValueConversion::FreeSpace),
+    ("minFreeSpacePercent", "min-free-space", ValueConversion::FreeSpace),
+    ("master", "master", ValueConversion::Same),
+    ("mserver", "master", ValueConversion::Same),
+    ("peers", "peers", ValueConversion::Same),
+    ("publicUrl", "public-url", ValueConversion::Same),
+    ("volumeSizeLimitMB", "volume-size-limit", ValueConversion::Megabytes),
+    ("defaultReplication", "default-replication", ValueConversion::Same),
+    ("garbageThreshold", "garbage-threshold", ValueConversion::Same),
+    ("dataCenter", "data-center", ValueConversion::Same),
+    ("rack", "rack", ValueConversion::Same),
+    ("readMode", "read-mode", ValueConversion::Same),
 ];
 
 /// Replaces SeaweedFS's flags in `args`, which begin with the program's name, by dulse's. Fails
@@ -87,7 +87,7 @@ pub(crate) fn rewrite(
 
 /// Recognizes a SeaweedFS flag, and returns dulse's flag, the conversion, and the value after `=`
 /// if there is one.
-fn parse(text: &str) -> Option<(&'static str, Value, Option<&str>)> {
+fn parse(text: &str) -> Option<(&'static str, ValueConversion, Option<&str>)> {
     let bare = text.strip_prefix('-')?;
     let (name, value) = match bare.split_once('=') {
         Some((name, value)) => (name, Some(value)),
@@ -100,15 +100,17 @@ fn parse(text: &str) -> Option<(&'static str, Value, Option<&str>)> {
 }
 
 /// Converts the value of a SeaweedFS flag to dulse's syntax.
-fn convert(kind: Value, value: &str) -> String {
+fn convert(kind: ValueConversion, value: &str) -> String {
     let each = |convert: &dyn Fn(&str) -> String| {
         value.split(',').map(|part| convert(part.trim())).collect::<Vec<_>>().join(",")
     };
     match kind {
-        Value::Same => value.to_owned(),
-        Value::Megabytes => format!("{value}MB"),
-        Value::Counts => each(&|count| if count == "0" { "auto" } else { count }.to_owned()),
-        Value::FreeSpace => each(&|space| {
+        ValueConversion::Same => value.to_owned(),
+        ValueConversion::Megabytes => format!("{value}MB"),
+        ValueConversion::Counts => {
+            each(&|count| if count == "0" { "auto" } else { count }.to_owned())
+        }
+        ValueConversion::FreeSpace => each(&|space| {
             let is_number = space.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
             if is_number && !space.is_empty() { format!("{space}%") } else { space.to_owned() }
         }),

@@ -13,9 +13,9 @@ use crate::roles::is_this_machine;
 const ROLES: [&str; 4] = ["server", "master", "volume", "s3"];
 
 /// Looks up the flags of the commands that run servers. Holds the root command.
-pub(super) struct Roles<'a>(&'a Command);
+pub(super) struct ServerCommands<'a>(&'a Command);
 
-impl<'a> Roles<'a> {
+impl<'a> ServerCommands<'a> {
     /// Returns the server commands whose settings the command `name` may skip. `None` if `name`
     /// itself runs a server, which must not ignore any setting.
     pub(super) fn other_than(root: &'a Command, name: &str) -> Option<Self> {

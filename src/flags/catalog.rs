@@ -133,7 +133,7 @@ impl S3AdminArgs {
 
 /// The flags that a command needs to reach the catalog and the needles.
 #[derive(Debug, Args)]
-pub(crate) struct DataArgs {
+pub(crate) struct S3DataArgs {
     #[command(flatten)]
     pub(crate) tokens: TokenArgs,
     #[command(flatten)]

@@ -7,7 +7,7 @@ use dulse_shared::net::{
     address::ServerAddress, cluster_identity::ClusterIdentity, peer::PeerClient,
 };
 
-use super::{ListenArgs, secrets::SecretArgs, tls::AuthorityArgs};
+use super::{ListenArgs, secrets::SecretArgs, tls::CaArgs};
 
 /// The flags that a command needs to reach a cluster's public ports.
 #[derive(Debug, Args)]
@@ -22,7 +22,7 @@ pub(crate) struct ClientArgs {
     )]
     pub(crate) master: Vec<String>,
     #[command(flatten)]
-    pub(crate) tls: AuthorityArgs,
+    pub(crate) tls: CaArgs,
     // Every command takes the secret's flag, so that one set of flags serves all. Only commands
     // that call cluster ports read the file, because the users of other commands may not be allowed
     // to.

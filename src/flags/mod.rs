@@ -22,7 +22,7 @@ mod secrets;
 mod tls;
 mod values;
 
-pub(crate) use catalog::{CatalogArgs, DataArgs, S3AdminArgs};
+pub(crate) use catalog::{CatalogArgs, S3AdminArgs, S3DataArgs};
 pub(crate) use client::{AdminArgs, ClientArgs, ConfirmArgs, OutputArgs};
 pub(crate) use declaration::{DECLARATION_VARIABLE, DeclarationFile};
 pub(crate) use duration::parse_duration;

@@ -9,13 +9,13 @@ use dulse_shared::net::public_tls::{Authorities, CertificateError, PublicTls};
 
 /// The flag that names the CAs that a client trusts.
 #[derive(Clone, Debug, Default, Args)]
-pub(crate) struct AuthorityArgs {
+pub(crate) struct CaArgs {
     /// PEM file with the CA certificates that verify the servers' client ports [default: plain HTTP].
     #[arg(long, value_name = "FILE", env = "DULSE_TLS_CA_FILE")]
     tls_ca_file: Option<PathBuf>,
 }
 
-impl AuthorityArgs {
+impl CaArgs {
     pub(crate) fn authorities(&self) -> Result<Option<Authorities>, Exit> {
         self.tls_ca_file.as_deref().map(Authorities::read).transpose().map_err(|e| unusable(&e))
     }
@@ -38,7 +38,7 @@ pub(crate) struct TlsArgs {
     #[arg(long, value_name = "FILE", env = "DULSE_TLS_KEY_FILE")]
     tls_key_file: Option<PathBuf>,
     #[command(flatten)]
-    pub(crate) authority: AuthorityArgs,
+    pub(crate) authority: CaArgs,
 }
 
 impl TlsArgs {

@@ -15,7 +15,7 @@ use dulse_shared::net::{
 };
 
 use super::{
-    lifetime::{Running, run},
+    lifetime::{RunningRoles, run},
     listening::{from_args, url},
     minio::{MinioDirs, dialect},
     ready::ReadyText,
@@ -28,7 +28,7 @@ use crate::flags::{GatewayArgs, S3Settings};
 const START_LIMIT: Duration = Duration::from_secs(5);
 
 /// The configuration that the hosting process, `dulse server` or `dulse s3`, gives its gateway.
-pub(super) struct Host {
+pub(super) struct GatewayHost {
     pub(super) config: GatewayConfig,
     /// The addresses of the masters' cluster ports.
     pub(super) masters: Vec<String>,
@@ -56,7 +56,7 @@ pub(crate) fn run_gateway(args: GatewayArgs) -> Result<(), Exit> {
         let config = wait_for_cluster(client, http, args.master.clone(), tasks).await;
         let masters = args.master.iter().filter_map(|master| master_address(master).ok());
         let masters = masters.map(|master| master.cluster()).collect();
-        let host = Host { config, masters, is_server: false, minio: MinioDirs::default() };
+        let host = GatewayHost { config, masters, is_server: false, minio: MinioDirs::default() };
         let ports = serve(listener, settings, host, &at, &metrics, tasks).await?;
         let mut ready = ReadyText::default();
         ready.s3(ports, |address| url(&at, address));
@@ -70,7 +70,7 @@ struct StandaloneGateway {
     requests: Tasks,
 }
 
-impl Running for StandaloneGateway {
+impl RunningRoles for StandaloneGateway {
     fn s3_requests(&self) -> Option<&Tasks> {
         Some(&self.requests)
     }
@@ -83,7 +83,7 @@ impl Running for StandaloneGateway {
 pub(super) async fn serve(
     listener: S3Listener,
     settings: S3Settings,
-    host: Host,
+    host: GatewayHost,
     at: &Listening,
     metrics: &Metrics,
     tasks: &Tasks,
@@ -96,7 +96,7 @@ pub(super) async fn serve(
 async fn assemble(
     listener: S3Listener,
     settings: S3Settings,
-    Host { mut config, masters, is_server, minio }: Host,
+    GatewayHost { mut config, masters, is_server, minio }: GatewayHost,
     at: &Listening,
     metrics: &Metrics,
     tasks: &Tasks,

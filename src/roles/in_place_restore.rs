@@ -20,7 +20,7 @@ use tokio::time::sleep;
 use crate::{
     admin::quarantine_orphans,
     command_log,
-    flags::{AdminArgs, CatalogArgs, DataArgs, ListenArgs, S3AdminArgs},
+    flags::{AdminArgs, CatalogArgs, ListenArgs, S3AdminArgs, S3DataArgs},
 };
 
 const LEADER_POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -32,7 +32,7 @@ pub(crate) struct InPlaceRestore(Vec<(PathBuf, Contents)>);
 /// The in-place restores that have claimed the cluster and still have to restore their catalogs.
 pub(crate) struct StartedRestore {
     restores: Vec<(PathBuf, Restore)>,
-    data: DataArgs,
+    data: S3DataArgs,
 }
 
 impl InPlaceRestore {
@@ -80,7 +80,7 @@ impl InPlaceRestore {
             restore.begin().await.map_err(with_remedy)?;
             restores.push((path, restore));
         }
-        Ok(StartedRestore { restores, data: DataArgs { tokens: listen.tokens.clone(), admin } })
+        Ok(StartedRestore { restores, data: S3DataArgs { tokens: listen.tokens.clone(), admin } })
     }
 }
 

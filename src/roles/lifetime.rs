@@ -28,7 +28,7 @@ const BLOCKED_THREAD_LIMIT: Duration = Duration::from_millis(500);
 const CERTIFICATE_POLL: Duration = Duration::from_secs(60);
 
 /// The running roles of a process, with the steps of their orderly stop.
-pub(super) trait Running {
+pub(super) trait RunningRoles {
     /// The tasks of the S3 port's requests, if there is such a port. They are drained first,
     /// because they need the other roles.
     fn s3_requests(&self) -> Option<&Tasks> {
@@ -43,7 +43,7 @@ pub(super) trait Running {
 }
 
 /// Runs the roles that `start` returns until the process is told to stop.
-pub(super) fn run<R: Running>(
+pub(super) fn run<R: RunningRoles>(
     tls: Option<PublicTls>,
     start: impl AsyncFnOnce(&Tasks) -> Result<R, Exit>,
 ) -> Result<(), Exit> {
@@ -83,7 +83,7 @@ fn start_again() -> Exit {
     Exit::Failed(format!("{REVERTED}: {error}"))
 }
 
-async fn run_until_stopped<R: Running>(
+async fn run_until_stopped<R: RunningRoles>(
     tasks: &Tasks,
     start: impl AsyncFnOnce(&Tasks) -> Result<R, Exit>,
 ) -> Result<(), Exit> {
@@ -147,7 +147,7 @@ async fn follow_certificate_files(tls: PublicTls, tasks: Tasks) {
     }
 }
 
-async fn stop(running: impl Running, tasks: &Tasks) {
+async fn stop(running: impl RunningRoles, tasks: &Tasks) {
     let began = Clock::System.boot();
     let mut is_drained = true;
     if let Some(requests) = running.s3_requests() {

@@ -11,7 +11,7 @@ use dulse_shared::{
 };
 
 use super::{
-    lifetime::{self, Running},
+    lifetime::{self, RunningRoles},
     listening::{self, cluster_port, default_dir},
     minio, mounts,
     ready::ReadyText,
@@ -60,7 +60,7 @@ async fn start(
     Ok(master)
 }
 
-impl Running for Master {
+impl RunningRoles for Master {
     async fn hand_over_leadership(&self) {
         self.leave().await;
     }

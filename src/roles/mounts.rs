@@ -35,7 +35,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The stored mount point of one directory. Each directory has its own file, so that processes need
 /// no lock.
 #[derive(PartialEq, Eq, Debug, Serialize, Deserialize)]
-struct Record {
+struct MountRecord {
     dir: PathBuf,
     mount_point: PathBuf,
 }
@@ -184,7 +184,7 @@ fn try_record(dir: &Path) -> Result<(), String> {
     let (Some(path), Some(mount_point)) = (record_path(dir), mount_point(dir)) else {
         return Ok(());
     };
-    let record = Record { dir: absolute(dir), mount_point };
+    let record = MountRecord { dir: absolute(dir), mount_point };
     let updated = match (load(&path), is_worth_recording(&record, &path)) {
         (Some(stored), true) if stored == record => Ok(()),
         (_, true) => store(&path, &record),
@@ -199,7 +199,7 @@ fn try_record(dir: &Path) -> Result<(), String> {
 
 /// Whether to store `record` at `path`. A record on the same mount would vanish with it, and
 /// records of temporary directories would pile up.
-fn is_worth_recording(record: &Record, path: &Path) -> bool {
+fn is_worth_recording(record: &MountRecord, path: &Path) -> bool {
     let is_under_mount =
         |path: &Path| mount_point(path).is_some_and(|found| found.starts_with(&record.mount_point));
     !is_under_mount(path) && !is_under_mount(&std::env::temp_dir())
@@ -221,11 +221,11 @@ fn record_path(dir: &Path) -> Option<PathBuf> {
 
 /// Reads a mount point's record. `None` if it is missing or corrupt, in which case the next record
 /// replaces it.
-fn load(path: &Path) -> Option<Record> {
+fn load(path: &Path) -> Option<MountRecord> {
     serde_json::from_slice(&read_small_file(&RealDisk, path).ok()??).ok()
 }
 
-fn store(path: &Path, record: &Record) -> io::Result<()> {
+fn store(path: &Path, record: &MountRecord) -> io::Result<()> {
     create_dir(parent(path))?;
     durable_replace(&RealDisk, path, &serde_json::to_vec_pretty(record)?)
 }
@@ -237,7 +237,7 @@ mod tests {
     #[test]
     fn a_stored_record_is_read() {
         let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/disks-mount.json");
-        let expected = Record { dir: "/disk1/dulse".into(), mount_point: "/disk1".into() };
+        let expected = MountRecord { dir: "/disk1/dulse".into(), mount_point: "/disk1".into() };
         assert_eq!(load(&fixture), Some(expected));
     }
 

@@ -16,7 +16,7 @@ use dulse_volume::{
 
 use super::{
     in_place_restore::InPlaceRestore,
-    lifetime::{self, Running},
+    lifetime::{self, RunningRoles},
     listening::{self, cluster_port, default_dir},
     minio, mounts,
     ready::ReadyText,
@@ -85,7 +85,7 @@ async fn start(
     Ok(volume)
 }
 
-impl Running for VolumeServer {
+impl RunningRoles for VolumeServer {
     async fn close(self) {
         self.stop().await;
     }

@@ -46,7 +46,7 @@ pub(crate) use self::{
     restore::IncomingVolume,
     stored_lineage::StoredLineage,
     stubs::{connect_stubs, shared_neighbours},
-    witness::Witness,
+    witness::StoredCatalogPosition,
 };
 use crate::{
     disk::{DataDir, DataDirError, VolumeName},
@@ -74,7 +74,7 @@ pub struct Store(Arc<Inner>);
 struct Inner {
     dirs: Vec<Arc<DataDir>>,
     level: StoredLevel,
-    witness: Witness,
+    witness: StoredCatalogPosition,
     lineage: StoredLineage,
     opener: Opener,
     /// All open volumes, including foreign ones.
@@ -143,7 +143,7 @@ impl Store {
     pub fn open(dirs: Vec<DataDir>, opener: Opener) -> Result<Self, DataDirError> {
         let dirs: Vec<Arc<DataDir>> = dirs.into_iter().map(Arc::new).collect();
         let me = dirs.first().map_or(ServerId::from(0), |dir| dir.identity().server);
-        let witness = Witness::open(&dirs);
+        let witness = StoredCatalogPosition::open(&dirs);
         let store = Self(Arc::new(Inner {
             level: StoredLevel::of(&dirs),
             lineage: StoredLineage::open(&dirs, witness.latest().is_some()),

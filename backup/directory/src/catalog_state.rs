@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use super::{BackupDir, CatalogEntry, layers::Layers, manifest::Increments, names::Rows};
+use super::{BackupDir, CatalogEntry, layers::Layers, manifest::Increments, names::LayerKind};
 
 #[derive(Clone, Debug)]
 pub struct CatalogState {
@@ -27,8 +27,13 @@ impl CatalogState {
         increments: Increments,
     ) -> io::Result<Self> {
         Ok(Self {
-            catalog: Layers::open(dir, Rows::Catalog, location, &increments.catalog_files(base))?,
-            references: Layers::open(dir, Rows::References, location, &increments.references)?,
+            catalog: Layers::open(
+                dir,
+                LayerKind::Catalog,
+                location,
+                &increments.catalog_files(base),
+            )?,
+            references: Layers::open(dir, LayerKind::References, location, &increments.references)?,
             summary: increments.summary,
         })
     }

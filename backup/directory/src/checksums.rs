@@ -8,9 +8,9 @@ use super::{
     backup_file::BackupFile,
     damage::Damage,
     entry::FileEntry,
-    generation::{Generation, Locator, Opened, clone_opened, read_older_manifest},
-    names::Rows,
-    published::Published,
+    generation::{FileLocator, Generation, Opened, clone_opened, read_older_manifest},
+    names::LayerKind,
+    published::PublishedState,
     retention::GenerationInfo,
     selection::At,
 };
@@ -32,18 +32,18 @@ pub struct AllGenerations {
 struct SharedFile {
     opened: Opened,
     /// The generations that use this file, oldest first.
-    uses: Vec<Use>,
+    uses: Vec<FileUse>,
 }
 
 /// One generation's use of a file, with the length and checksum that it expects.
-struct Use {
+struct FileUse {
     generation: u64,
     entry: FileEntry,
-    part: Part,
+    part: FileKind,
 }
 
 #[derive(Clone, Copy)]
-enum Part {
+enum FileKind {
     Volume(VolumeId),
     Catalog,
     /// A file of the index of needle references, which only the next run needs.
@@ -59,10 +59,10 @@ pub struct Mismatch {
 
 impl AllGenerations {
     pub fn open(dir: &Path) -> io::Result<Self> {
-        Published::with(dir, |published| Self::of(dir, published))
+        PublishedState::with(dir, |published| Self::of(dir, published))
     }
 
-    fn of(dir: &Path, published: &Published) -> io::Result<Self> {
+    fn of(dir: &Path, published: &PublishedState) -> io::Result<Self> {
         let history = &published.history;
         let info = At::Number(history.latest()).select(dir, &history.generations)?;
         let mut all = Self {
@@ -71,7 +71,7 @@ impl AllGenerations {
             files: BTreeMap::new(),
             unreadable_manifests: Vec::new(),
         };
-        let locator = Locator::new(dir, published);
+        let locator = FileLocator::new(dir, published);
         for ((name, first), uses) in all.collect_uses(dir, published, &locator) {
             let opened = locator.open(&name, first.unwrap_or(info.number))?.map(|mut file| {
                 file.watch(uses.iter().map(|used| used.entry.bytes));
@@ -88,21 +88,21 @@ impl AllGenerations {
     fn collect_uses(
         &mut self,
         dir: &Path,
-        published: &Published,
-        locator: &Locator<'_>,
-    ) -> BTreeMap<FileId, Vec<Use>> {
-        let mut uses = BTreeMap::<FileId, Vec<Use>>::new();
+        published: &PublishedState,
+        locator: &FileLocator<'_>,
+    ) -> BTreeMap<FileId, Vec<FileUse>> {
+        let mut uses = BTreeMap::<FileId, Vec<FileUse>>::new();
         let mut add = |generation, name: String, entry, part| {
             let first = locator.retired(&name, generation).map(|file| file.first);
-            uses.entry((name, first)).or_default().push(Use { generation, entry, part });
+            uses.entry((name, first)).or_default().push(FileUse { generation, entry, part });
         };
         for info in &published.history.generations {
             let read = if info.number == self.latest.number {
-                Ok((published.manifest.clone(), published.annex.clone()))
+                Ok((published.manifest.clone(), published.extras.clone()))
             } else {
                 read_older_manifest(dir, *info)
             };
-            let (manifest, annex) = match read {
+            let (manifest, extras) = match read {
                 Ok(read) => read,
                 Err(error) => {
                     self.unreadable_manifests.push((info.number, error));
@@ -111,15 +111,20 @@ impl AllGenerations {
             };
             for volume in &manifest.volumes {
                 for (name, entry) in volume.file_names().into_iter().zip(volume.files) {
-                    add(info.number, name, entry, Part::Volume(volume.id));
+                    add(info.number, name, entry, FileKind::Volume(volume.id));
                 }
             }
-            for (number, entry) in manifest.catalog_layers(&annex).into_iter().enumerate() {
-                add(info.number, Rows::Catalog.file_name(number), entry, Part::Catalog);
+            for (number, entry) in manifest.catalog_layers(&extras).into_iter().enumerate() {
+                add(info.number, LayerKind::Catalog.file_name(number), entry, FileKind::Catalog);
             }
-            let references = annex.increments.unwrap_or_default().references;
+            let references = extras.increments.unwrap_or_default().references;
             for (number, entry) in references.into_iter().enumerate() {
-                add(info.number, Rows::References.file_name(number), entry, Part::References);
+                add(
+                    info.number,
+                    LayerKind::References.file_name(number),
+                    entry,
+                    FileKind::References,
+                );
             }
         }
         uses
@@ -161,15 +166,15 @@ impl AllGenerations {
         (mismatches, damage)
     }
 
-    fn check(&self, name: &str, file: &SharedFile, used: &Use) -> io::Result<()> {
+    fn check(&self, name: &str, file: &SharedFile, used: &FileUse) -> io::Result<()> {
         let file = match used.part {
-            Part::Volume(id) => match self.latest.manifest.volume(id) {
+            FileKind::Volume(id) => match self.latest.manifest.volume(id) {
                 Some(volume) if used.generation == self.latest.number => {
                     self.latest.volume_file(volume, name, used.entry)
                 }
                 _ => BackupFile::prefix(clone_opened(&file.opened)?, used.entry),
             },
-            Part::Catalog | Part::References => {
+            FileKind::Catalog | FileKind::References => {
                 BackupFile::whole(clone_opened(&file.opened)?, used.entry)
             }
         };
@@ -177,13 +182,13 @@ impl AllGenerations {
     }
 }
 
-fn record(damage: &mut Damage, used: &Use) {
-    if !matches!(used.part, Part::References) {
+fn record(damage: &mut Damage, used: &FileUse) {
+    if !matches!(used.part, FileKind::References) {
         damage.generations.insert(used.generation);
     }
     match used.part {
         _ if used.generation != damage.latest => {}
-        Part::Volume(id) => damage.add_volume(id),
-        Part::Catalog | Part::References => damage.catalog = true,
+        FileKind::Volume(id) => damage.add_volume(id),
+        FileKind::Catalog | FileKind::References => damage.catalog = true,
     }
 }

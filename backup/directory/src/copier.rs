@@ -71,7 +71,7 @@ struct Backoff {
 pub(crate) type Transferred = io::Result<u64>;
 
 /// The result of asking for a volume's new records.
-enum Tail {
+enum TailOutcome {
     Current { entry: VolumeEntry, cursor: TailCursor, bytes: u64, volume_bytes: u64 },
     NeedsWhole,
     Diverged,
@@ -99,7 +99,7 @@ impl<'a> Copier<'a> {
         let mut results = BTreeMap::new();
         let mut bloated = Vec::new();
         for (tail, spec) in tails {
-            if let Ok(Tail::Current { entry, volume_bytes, .. }) = &tail
+            if let Ok(TailOutcome::Current { entry, volume_bytes, .. }) = &tail
                 && entry.files[0].bytes > volume_bytes.saturating_mul(MAX_BLOAT)
                 && !self.set.has_retired_copy.contains(&spec.id)
             {
@@ -120,11 +120,11 @@ impl<'a> Copier<'a> {
         results
     }
 
-    async fn complete(&mut self, spec: &VolumeSpec, tail: io::Result<Tail>) -> Transferred {
+    async fn complete(&mut self, spec: &VolumeSpec, tail: io::Result<TailOutcome>) -> Transferred {
         match tail? {
-            Tail::Diverged => Err(diverged(spec.id)),
-            Tail::NeedsWhole => self.replace_from_any(spec).await,
-            Tail::Current { entry, cursor, bytes, .. } => {
+            TailOutcome::Diverged => Err(diverged(spec.id)),
+            TailOutcome::NeedsWhole => self.replace_from_any(spec).await,
+            TailOutcome::Current { entry, cursor, bytes, .. } => {
                 self.set.copies.entry(spec.id).and_modify(|(known, _)| *known = entry);
                 self.set.cursors.insert(spec.id, cursor);
                 Ok(bytes)
@@ -164,20 +164,20 @@ impl<'a> Copier<'a> {
 
     /// Fetches a volume's new records, trying each replica in turn. Replicas are vacuumed and
     /// corrupted independently, so one may have records that another lacks.
-    async fn follow_any(&self, spec: &VolumeSpec) -> io::Result<Tail> {
+    async fn follow_any(&self, spec: &VolumeSpec) -> io::Result<TailOutcome> {
         let request = self.request(spec.id, false);
         let has_full_index = request.copy.is_some_and(|copy| copy.cursor.digest.is_some());
         let copy = self.set.reusable(spec.id).filter(|(it, _)| it.collection == spec.collection);
         let Some((entry, dir)) = copy.filter(|_| has_full_index) else {
-            return Ok(Tail::NeedsWhole);
+            return Ok(TailOutcome::NeedsWhole);
         };
         let mut verdict = Err(unreachable());
         for server in self.holders(spec.id).await? {
             let tail = self.follow(&server.cluster_url, &request, entry).await;
             progress::advance();
             verdict = match (verdict, tail.map_err(from(server))) {
-                (_, current @ Ok(Tail::Current { .. })) => return current,
-                (earlier @ Ok(Tail::Diverged), _) | (earlier @ Ok(_), Err(_)) => earlier,
+                (_, current @ Ok(TailOutcome::Current { .. })) => return current,
+                (earlier @ Ok(TailOutcome::Diverged), _) | (earlier @ Ok(_), Err(_)) => earlier,
                 (_, latest) => latest,
             };
             entry.truncate(dir)?;
@@ -190,22 +190,22 @@ impl<'a> Copier<'a> {
         url: &str,
         request: &TailRequest,
         entry: &VolumeEntry,
-    ) -> io::Result<Tail> {
+    ) -> io::Result<TailOutcome> {
         let Some((header, download)) = Download::tail(self.client, url, request).await? else {
-            return Ok(Tail::NeedsWhole);
+            return Ok(TailOutcome::NeedsWhole);
         };
         let TailHeader::Records { bytes, cursor, volume_bytes } = header else {
             return Ok(if header == TailHeader::Diverged {
-                Tail::Diverged
+                TailOutcome::Diverged
             } else {
-                Tail::NeedsWhole
+                TailOutcome::NeedsWhole
             });
         };
         let current = |entry, digest| {
             if digest == cursor.digest {
-                Tail::Current { entry, cursor, bytes, volume_bytes }
+                TailOutcome::Current { entry, cursor, bytes, volume_bytes }
             } else {
-                Tail::Diverged
+                TailOutcome::Diverged
             }
         };
         let digest_before = request.copy.and_then(|copy| copy.cursor.digest);
@@ -213,7 +213,7 @@ impl<'a> Copier<'a> {
             return Ok(current(entry.clone(), digest_before));
         }
         let appender = self.options.index_tail.and_then(|index| self.set.appender(entry.id, index));
-        let Some(appender) = appender else { return Ok(Tail::NeedsWhole) };
+        let Some(appender) = appender else { return Ok(TailOutcome::NeedsWhole) };
         self.set.require_space(bytes)?;
         match appender.append(download, bytes).await {
             Ok((longer, change)) if self.options.is_digest_relative => {
@@ -223,7 +223,7 @@ impl<'a> Copier<'a> {
             // Corrupt garbage is never repaired, but does no harm in a whole copy.
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {
                 eprintln!("cannot append to volume {} from {url}: {error}", entry.id);
-                Ok(Tail::NeedsWhole)
+                Ok(TailOutcome::NeedsWhole)
             }
             Err(error) => Err(error),
         }

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     files::{at, remove},
     names::CATALOG,
-    published::Published,
+    published::PublishedState,
 };
 
 const NOTE: &str = "backup.damage.json";
@@ -114,7 +114,7 @@ impl Damage {
     }
 
     /// Translates the note to the generations that are published now. Runs may have finished since the verification began.
-    pub(crate) fn applied_to(mut self, published: &Published) -> Self {
+    pub(crate) fn applied_to(mut self, published: &PublishedState) -> Self {
         let history = &published.history;
         let verified = self.latest;
         let was_verified = |created: u64| created <= verified;

@@ -24,7 +24,7 @@ use dulse_shared::disk::{self, replace_file};
 use super::{
     Decisions, Manifest, VolumeEntry,
     files::{UNSHARED, at, is_shared, remove, unshare},
-    manifest::Annex,
+    manifest::ManifestExtras,
     names::{
         CATALOG, MANIFEST, MANIFEST_COPY, PRUNING, REMOVAL, SERVER_IDENTITY, SIDECAR,
         STAGED_MANIFEST_WITH_HISTORY, STAGING, VERSION_GUARD,
@@ -86,7 +86,7 @@ impl BackupDir {
             remove(&self.path.join(UNSHARED))?;
         }
         // An unreadable manifest is reported later, by the caller that needs it.
-        let Ok((manifest, Annex { cursors, .. })) = self.manifest_with_annex() else {
+        let Ok((manifest, ManifestExtras { cursors, .. })) = self.manifest_with_extras() else {
             return Ok(());
         };
         for volume in manifest.volumes.iter().filter(|volume| cursors.contains_key(&volume.id)) {
@@ -114,29 +114,29 @@ impl BackupDir {
 
     /// Reads the published manifest. Fails with `NotFound` if no run has finished.
     pub fn manifest(&self) -> io::Result<Manifest> {
-        self.manifest_with_annex().map(|(manifest, _)| manifest)
+        self.manifest_with_extras().map(|(manifest, _)| manifest)
     }
 
     /// The operator decisions in the published manifest. Formats before 4 have none.
     pub fn decisions(&self) -> io::Result<Decisions> {
-        Ok(self.manifest_with_annex()?.1.decisions.unwrap_or_default())
+        Ok(self.manifest_with_extras()?.1.decisions.unwrap_or_default())
     }
 
-    pub(crate) fn manifest_with_annex(&self) -> io::Result<(Manifest, Annex)> {
+    pub(crate) fn manifest_with_extras(&self) -> io::Result<(Manifest, ManifestExtras)> {
         read_manifest(&self.path)
     }
 
     /// Publishes the staged files as the new backup. The staging directory must contain no other
     /// files.
-    pub(crate) fn publish(&self, manifest: &Manifest, annex: &Annex) -> io::Result<()> {
-        self.publish_from(&self.staging(), manifest, annex)
+    pub(crate) fn publish(&self, manifest: &Manifest, extras: &ManifestExtras) -> io::Result<()> {
+        self.publish_from(&self.staging(), manifest, extras)
     }
 
     /// Replaces the manifest by one without these volumes, and removes their files. Staged files stay.
     pub(crate) fn drop_volumes(
         &self,
         manifest: &Manifest,
-        annex: &Annex,
+        extras: &ManifestExtras,
         volumes: &[VolumeEntry],
     ) -> io::Result<()> {
         let staging = self.path.join(PRUNING);
@@ -145,13 +145,18 @@ impl BackupDir {
         for path in volumes.iter().flat_map(|volume| volume.paths(&staging)) {
             File::create(path.with_added_extension(REMOVAL))?;
         }
-        self.publish_from(&staging, manifest, annex)
+        self.publish_from(&staging, manifest, extras)
     }
 
-    fn publish_from(&self, staging: &Path, manifest: &Manifest, annex: &Annex) -> io::Result<()> {
-        let text = manifest.encode(annex)?;
+    fn publish_from(
+        &self,
+        staging: &Path,
+        manifest: &Manifest,
+        extras: &ManifestExtras,
+    ) -> io::Result<()> {
+        let text = manifest.encode(extras)?;
         let mut name = MANIFEST;
-        if annex.history.is_some() {
+        if extras.history.is_some() {
             name = STAGED_MANIFEST_WITH_HISTORY;
             replace_file(&staging.join(MANIFEST_COPY), text.as_bytes())?;
         }
@@ -161,10 +166,10 @@ impl BackupDir {
     }
 
     fn promote(&self, staging: &Path) -> io::Result<()> {
-        let Some((manifest_name, _, annex)) = read_staged(staging, &self.path)? else {
+        let Some((manifest_name, _, extras)) = read_staged(staging, &self.path)? else {
             return Ok(());
         };
-        if let Some(history) = &annex.history {
+        if let Some(history) = &extras.history {
             retire(&self.path, staging, history)?;
         }
         for file in fs::read_dir(staging)?.collect::<io::Result<Vec<_>>>()? {
@@ -186,11 +191,11 @@ impl BackupDir {
     /// Unlocks the directory for a server that restores from it in place. First sets deleted
     /// volumes aside, breaks hard links, and removes the version guard and the staging directory.
     pub fn hand_over(self) -> io::Result<()> {
-        let (Manifest { mut volumes, .. }, annex) = match self.manifest_with_annex() {
+        let (Manifest { mut volumes, .. }, extras) = match self.manifest_with_extras() {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Default::default(),
             found => found?,
         };
-        let deleted = annex.decisions.unwrap_or_default().intent.deleted;
+        let deleted = extras.decisions.unwrap_or_default().intent.deleted;
         for volume in volumes.extract_if(.., |volume| deleted.contains(&volume.id)) {
             self.set_aside(&volume)?;
         }

@@ -17,10 +17,10 @@ use super::{
     files::at,
     history::RetiredFile,
     layers::CatalogFiles,
-    manifest::{Annex, Decisions, Manifest},
-    names::{Rows, SERVER_IDENTITY, SIDECAR, older_manifest},
+    manifest::{Decisions, Manifest, ManifestExtras},
+    names::{LayerKind, SERVER_IDENTITY, SIDECAR, older_manifest},
     older_files::is_pending,
-    published::{Published, read_manifest_file},
+    published::{PublishedState, read_manifest_file},
     retention::{GenerationInfo, GenerationState},
     selection::At,
 };
@@ -41,7 +41,7 @@ pub struct Generation {
     pub decisions: Decisions,
     /// How many other generations the directory has.
     pub others: usize,
-    annex: Annex,
+    extras: ManifestExtras,
     dir: PathBuf,
     is_latest: bool,
     files: BTreeMap<String, Opened>,
@@ -55,15 +55,15 @@ pub fn is_served(dir: &Path) -> bool {
 impl Generation {
     /// Opens a generation, by default the latest. A file that is missing is reported when it is needed.
     pub fn open(dir: &Path, at: Option<At>) -> io::Result<Self> {
-        Published::with(dir, |published| {
+        PublishedState::with(dir, |published| {
             let history = &published.history;
             // An unreadable damage note must not prevent reading the data.
             let damage = Damage::load(dir).unwrap_or_default().applied_to(published);
             let generations = history.with_damaged(&damage.generations);
             let info = at.unwrap_or(At::Number(history.latest())).select(dir, &generations)?;
             let mut generation = Self::without_files(dir, published, info)?;
-            let locator = Locator::new(dir, published);
-            for (name, _) in generation.manifest.stored_files(&generation.annex) {
+            let locator = FileLocator::new(dir, published);
+            for (name, _) in generation.manifest.stored_files(&generation.extras) {
                 let opened = locator.open(&name, info.number)?.map(Arc::new);
                 generation.insert_file(name, opened);
             }
@@ -73,12 +73,12 @@ impl Generation {
 
     pub(crate) fn without_files(
         dir: &Path,
-        published: &Published,
+        published: &PublishedState,
         info: GenerationInfo,
     ) -> io::Result<Self> {
         let is_latest = info.number == published.history.latest();
-        let (manifest, annex) = if is_latest {
-            (published.manifest.clone(), published.annex.clone())
+        let (manifest, extras) = if is_latest {
+            (published.manifest.clone(), published.extras.clone())
         } else {
             read_older_manifest(dir, info)?
         };
@@ -86,9 +86,9 @@ impl Generation {
             number: info.number,
             state: info.state,
             manifest,
-            decisions: annex.decisions.clone().unwrap_or_default(),
+            decisions: extras.decisions.clone().unwrap_or_default(),
             others: published.history.older().len(),
-            annex,
+            extras,
             dir: dir.to_owned(),
             is_latest,
             files: BTreeMap::new(),
@@ -116,7 +116,7 @@ impl Generation {
     /// The name and fingerprint of each master key version with which this generation's S3 data is
     /// encrypted.
     pub fn master_keys(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.annex.master_keys.iter().map(|key| (&*key.name, &*key.fingerprint))
+        self.extras.master_keys.iter().map(|key| (&*key.name, &*key.fingerprint))
     }
 
     /// Returns a volume's `.dat`, `.idx` and `.vif` files. Their lengths are checked, but not their
@@ -141,7 +141,7 @@ impl Generation {
         // Runs append only to volumes that have a cursor. Any other growth means that a server has
         // written to the file.
         let may_have_grown = !self.is_latest
-            || (self.annex.cursors.contains_key(&volume.id)
+            || (self.extras.cursors.contains_key(&volume.id)
                 && !dat.with_extension(SIDECAR).try_exists()?);
         let file = self.file(name)?;
         if may_have_grown {
@@ -165,9 +165,9 @@ impl Generation {
         if self.manifest.catalog.is_none() {
             return Ok(None);
         }
-        let layers = self.manifest.catalog_layers(&self.annex).into_iter().enumerate();
+        let layers = self.manifest.catalog_layers(&self.extras).into_iter().enumerate();
         let files = layers.map(|(number, entry)| {
-            BackupFile::whole(self.file(&Rows::Catalog.file_name(number))?, entry)
+            BackupFile::whole(self.file(&LayerKind::Catalog.file_name(number))?, entry)
         });
         Ok(Some(CatalogFiles::new(files.collect::<io::Result<_>>()?)))
     }
@@ -187,24 +187,24 @@ pub(crate) fn clone_opened(opened: &Opened) -> io::Result<Arc<OpenFile>> {
 pub(crate) fn read_older_manifest(
     dir: &Path,
     info: GenerationInfo,
-) -> io::Result<(Manifest, Annex)> {
+) -> io::Result<(Manifest, ManifestExtras)> {
     let path = older_manifest(dir, info.number);
-    let (manifest, annex) = read_manifest_file(&path, dir)?;
+    let (manifest, extras) = read_manifest_file(&path, dir)?;
     if manifest.started_ms != info.started_ms {
         return Err(at(&path)(io::Error::other("the file belongs to another backup")));
     }
-    Ok((manifest, annex))
+    Ok((manifest, extras))
 }
 
 /// Finds a generation's files, even while a run is moving them.
-pub(crate) struct Locator<'a> {
+pub(crate) struct FileLocator<'a> {
     dir: &'a Path,
-    published: &'a Published,
+    published: &'a PublishedState,
     retired: BTreeMap<&'a str, Vec<&'a RetiredFile>>,
 }
 
-impl<'a> Locator<'a> {
-    pub(crate) fn new(dir: &'a Path, published: &'a Published) -> Self {
+impl<'a> FileLocator<'a> {
+    pub(crate) fn new(dir: &'a Path, published: &'a PublishedState) -> Self {
         let mut retired = BTreeMap::<_, Vec<_>>::new();
         for file in &published.history.retired {
             retired.entry(&*file.name).or_default().push(file);

@@ -52,7 +52,7 @@ pub use layers::{CatalogFiles, CatalogRows, Layers, Line};
 pub use listing::{ListedGeneration, Listing, forget_generations};
 pub use manifest::{CatalogEntry, Decisions, Manifest, NeedleSet, Series};
 pub use names::GENERATIONS;
-pub use publication::Retained;
+pub use publication::RetentionOutcome;
 pub use reference_spool::ReferenceSpool;
 pub use retention::{GenerationInfo, GenerationState, Retention, time_text};
 pub use selection::At;

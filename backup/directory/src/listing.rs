@@ -9,7 +9,7 @@ use super::{
     damage::Damage,
     older_files::{delete_unused, mark_forgotten},
     preparation::refuse_replaced_manifest,
-    published::Published,
+    published::PublishedState,
     retention::{GenerationInfo, Retention},
     selection::At,
 };
@@ -36,10 +36,10 @@ pub struct ListedGeneration {
 impl Listing {
     /// Lists the generations of a directory, without locking or changing it.
     pub fn read(dir: &Path) -> io::Result<Self> {
-        Published::with(dir, |published| Self::of(dir, published))
+        PublishedState::with(dir, |published| Self::of(dir, published))
     }
 
-    fn of(dir: &Path, published: &Published) -> io::Result<Self> {
+    fn of(dir: &Path, published: &PublishedState) -> io::Result<Self> {
         let history = &published.history;
         let damage = Damage::load(dir)?.applied_to(published);
         let mut exclusive = BTreeMap::<u64, u64>::new();
@@ -53,7 +53,7 @@ impl Listing {
             }
         }
         let previous = history.older().last().map_or(0, |generation| generation.number);
-        for (name, entry) in published.manifest.stored_files(&published.annex) {
+        for (name, entry) in published.manifest.stored_files(&published.extras) {
             if history.created.get(&name).is_some_and(|created| *created > previous) {
                 *exclusive.entry(history.latest()).or_default() += entry.bytes;
             }
@@ -63,7 +63,7 @@ impl Listing {
             exclusive_bytes: exclusive.get(&info.number).copied().unwrap_or(0),
         };
         Ok(Self {
-            retention: published.annex.history.as_ref().map(|history| history.retention),
+            retention: published.extras.history.as_ref().map(|history| history.retention),
             generations: history.with_damaged(&damage.generations).iter().map(listed).collect(),
             older_bytes,
         })
@@ -75,7 +75,7 @@ impl Listing {
 pub fn forget_generations(path: &Path, numbers: &[u64]) -> io::Result<()> {
     refuse_replaced_manifest(path)?;
     let _lock = BackupDir::open(path)?;
-    let Published { mut history, mut forgotten, .. } = Published::read(path)?;
+    let PublishedState { mut history, mut forgotten, .. } = PublishedState::read(path)?;
     // Repeating an interrupted command finishes it.
     let new: Vec<u64> = numbers.iter().copied().filter(|it| !forgotten.contains(it)).collect();
     for number in &new {

@@ -20,7 +20,7 @@ use serde_json::value::RawValue;
 use super::{
     entry::{FileEntry, VolumeEntry, check_checksum},
     history::History,
-    names::Rows,
+    names::LayerKind,
     retention::{GenerationInfo, GenerationState},
 };
 
@@ -131,7 +131,7 @@ impl Increments {
 /// The fields of `backup.json` that are not part of the public [`Manifest`].
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Annex {
+pub(crate) struct ManifestExtras {
     /// The master key versions that encrypt the backup's S3 data. They are listed for the operator;
     /// a restore does not need the list.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -147,7 +147,7 @@ pub(crate) struct Annex {
     pub(crate) history: Option<History>,
 }
 
-impl Annex {
+impl ManifestExtras {
     /// Returns the fields to store for an older generation, which omit what only the next run
     /// needs.
     pub(crate) fn for_older_generation(&self) -> Self {
@@ -169,28 +169,28 @@ struct Written<'a> {
     #[serde(flatten)]
     manifest: &'a Manifest,
     #[serde(flatten)]
-    annex: &'a Annex,
+    extras: &'a ManifestExtras,
 }
 
 impl Manifest {
-    pub(crate) fn encode(&self, annex: &Annex) -> io::Result<String> {
-        let backup = serde_json::to_string_pretty(&Written { manifest: self, annex })?;
+    pub(crate) fn encode(&self, extras: &ManifestExtras) -> io::Result<String> {
+        let backup = serde_json::to_string_pretty(&Written { manifest: self, extras })?;
         let checksum = crc32c::crc32c(backup.as_bytes());
-        let format = match annex.decisions {
-            _ if annex.history.is_some() => FORMAT,
-            _ if annex.increments.as_ref().is_some_and(|it| !it.catalog.is_empty()) => {
+        let format = match extras.decisions {
+            _ if extras.history.is_some() => FORMAT,
+            _ if extras.increments.as_ref().is_some_and(|it| !it.catalog.is_empty()) => {
                 FORMAT_WITHOUT_HISTORY
             }
             Some(_) => FORMAT_WITHOUT_INCREMENTS,
-            None if annex.cursors.is_empty() => FORMAT_WITHOUT_CURSORS,
+            None if extras.cursors.is_empty() => FORMAT_WITHOUT_CURSORS,
             None => FORMAT_WITHOUT_DECISIONS,
         };
         Ok(format!("{{\"format\": {format}, \"crc32c\": {checksum}, \"backup\": {backup}}}\n"))
     }
 
-    pub(crate) fn decode(text: &[u8], dir: &Path) -> io::Result<(Self, Annex)> {
+    pub(crate) fn decode(text: &[u8], dir: &Path) -> io::Result<(Self, ManifestExtras)> {
         match serde_json::from_slice::<Versioned>(text)?.format {
-            None => Ok((legacy::decode(text, dir)?, Annex::default())),
+            None => Ok((legacy::decode(text, dir)?, ManifestExtras::default())),
             Some(FORMAT_WITHOUT_CURSORS..=FORMAT) => {
                 let Envelope { crc32c, backup } = serde_json::from_slice(text)?;
                 check_checksum(crc32c, crc32c::crc32c(backup.get().as_bytes()))?;
@@ -214,40 +214,40 @@ impl Manifest {
     }
 
     /// The entries of the catalog's base file and increments. Empty in a backup of volumes only.
-    pub(crate) fn catalog_layers(&self, annex: &Annex) -> Vec<FileEntry> {
-        let increments = annex.increments.iter().flat_map(|increments| &increments.catalog);
+    pub(crate) fn catalog_layers(&self, extras: &ManifestExtras) -> Vec<FileEntry> {
+        let increments = extras.increments.iter().flat_map(|increments| &increments.catalog);
         self.catalog.iter().map(|base| &base.file).chain(increments).copied().collect()
     }
 
     /// The files that a restore needs, by name.
-    pub(crate) fn stored_files(&self, annex: &Annex) -> Vec<(String, FileEntry)> {
+    pub(crate) fn stored_files(&self, extras: &ManifestExtras) -> Vec<(String, FileEntry)> {
         let volumes = self
             .volumes
             .iter()
             .flat_map(|volume| volume.file_names().into_iter().zip(volume.files));
-        let names = (0..).map(|number| Rows::Catalog.file_name(number));
-        volumes.chain(names.zip(self.catalog_layers(annex))).collect()
+        let names = (0..).map(|number| LayerKind::Catalog.file_name(number));
+        volumes.chain(names.zip(self.catalog_layers(extras))).collect()
     }
 
     /// Whether the run copied every volume, and every needle whose loss nobody has accepted.
-    pub(crate) fn is_complete(&self, annex: &Annex) -> bool {
+    pub(crate) fn is_complete(&self, extras: &ManifestExtras) -> bool {
         // A run that lacks more needles than were accepted is published only if it accepts those
         // too, or is the first run.
         let is_accepted =
-            annex.decisions.as_ref().is_some_and(|it| !it.accepted_missing.is_empty());
+            extras.decisions.as_ref().is_some_and(|it| !it.accepted_missing.is_empty());
         self.failed_volumes.is_empty()
             && !self.lacks_catalog()
             && self.catalog.is_none_or(|catalog| catalog.missing == 0 || is_accepted)
     }
 
     /// The history of a directory that has only this backup, as generation 1.
-    pub(crate) fn single_history(&self, annex: &Annex) -> History {
-        let state = if self.is_complete(annex) {
+    pub(crate) fn single_history(&self, extras: &ManifestExtras) -> History {
+        let state = if self.is_complete(extras) {
             GenerationState::Complete
         } else {
             GenerationState::Incomplete
         };
         let generation = GenerationInfo { number: 1, started_ms: self.started_ms, state };
-        History::of_single(generation, self.stored_files(annex).into_iter().map(|(name, _)| name))
+        History::of_single(generation, self.stored_files(extras).into_iter().map(|(name, _)| name))
     }
 }

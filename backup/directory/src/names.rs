@@ -27,13 +27,13 @@ pub(crate) const REMOVAL: &str = "removed";
 
 /// The kind of rows that a base file and its increments store.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Rows {
+pub(crate) enum LayerKind {
     Catalog,
     /// The index of the needles that the catalog references. A restore does not need it.
     References,
 }
 
-impl Rows {
+impl LayerKind {
     /// The file name of layer `number`. The base file is number 0.
     pub(crate) fn file_name(self, number: usize) -> String {
         let stem = match self {
@@ -46,7 +46,9 @@ impl Rows {
 
 pub(crate) fn is_layer(file_name: &str) -> bool {
     let number = file_name.split('.').nth(1).and_then(|number| number.parse().ok()).unwrap_or(0);
-    [Rows::Catalog, Rows::References].iter().any(|rows| rows.file_name(number) == file_name)
+    [LayerKind::Catalog, LayerKind::References]
+        .iter()
+        .any(|rows| rows.file_name(number) == file_name)
 }
 
 /// The path of the manifest of a generation other than the latest.

@@ -13,19 +13,19 @@ use super::{
     files::{at, remove},
     history::History,
     names::{GENERATIONS, REMOVAL, forgotten_marker, is_generation_entry, older_manifest},
-    published::Published,
+    published::PublishedState,
 };
 
 /// Does the steps that need disk space before a run publishes `next`: saves the previous
 /// generation's manifest, and creates the directories for its retired files.
-pub(crate) fn prepare(dir: &Path, previous: &Published, next: &History) -> io::Result<()> {
+pub(crate) fn prepare(dir: &Path, previous: &PublishedState, next: &History) -> io::Result<()> {
     let number = previous.history.latest();
     if next.older().last().is_none_or(|generation| generation.number != number) {
         // Older generations may still use files that this run replaces.
         return create_retired_dirs(dir, next);
     }
     let path = older_manifest(dir, number);
-    let text = previous.manifest.encode(&previous.annex.for_older_generation())?;
+    let text = previous.manifest.encode(&previous.extras.for_older_generation())?;
     disk::create_dir(&dir.join(GENERATIONS)).map_err(at(dir))?;
     replace_file(&path, text.as_bytes()).map_err(at(&path))?;
     create_retired_dirs(dir, next)

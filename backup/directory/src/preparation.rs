@@ -9,13 +9,16 @@ use super::{
     files::remove,
     names::{CATALOG, GENERATIONS, MANIFEST, MANIFEST_COPY, STAGING, VERSION_GUARD, is_layer},
     older_files::{delete_unused, has_older_generations},
-    published::Published,
+    published::PublishedState,
     volume_set::PART,
 };
 
 /// Locks a directory for a run, and returns it with its previous backup. Refuses a directory that
 /// contains unrelated files.
-pub(crate) fn prepare(path: &Path, cluster: &str) -> io::Result<(BackupDir, Option<Published>)> {
+pub(crate) fn prepare(
+    path: &Path,
+    cluster: &str,
+) -> io::Result<(BackupDir, Option<PublishedState>)> {
     let refused = |why: &str| {
         let message =
             format!("{why}: specify a new directory, or one with a backup of this cluster");
@@ -27,7 +30,7 @@ pub(crate) fn prepare(path: &Path, cluster: &str) -> io::Result<(BackupDir, Opti
     if dir.is_served() || path.join(VERSION_GUARD).is_dir() {
         return refused("a server keeps its volumes there");
     }
-    let previous = match Published::read(path) {
+    let previous = match PublishedState::read(path) {
         Ok(previous) if previous.manifest.cluster == cluster => Some(previous),
         Ok(_) => return refused("it has a backup of another cluster"),
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -50,7 +53,7 @@ pub(crate) fn prepare(path: &Path, cluster: &str) -> io::Result<(BackupDir, Opti
 /// directory had generations. A run would otherwise truncate and delete files that the real
 /// manifest lists.
 pub(crate) fn refuse_replaced_manifest(path: &Path) -> io::Result<()> {
-    let lacks_history = Published::read(path).is_ok_and(|it| it.annex.history.is_none());
+    let lacks_history = PublishedState::read(path).is_ok_and(|it| it.extras.history.is_none());
     if lacks_history && (path.join(MANIFEST_COPY).exists() || has_older_generations(path)?) {
         let message = format!(
             "{MANIFEST} lists no generations, but the directory has some: copy {MANIFEST_COPY} over it, \

@@ -8,11 +8,11 @@ use super::{
     BackupDir, Manifest,
     files::remove,
     history::History,
-    manifest::Annex,
+    manifest::ManifestExtras,
     names::{REMOVAL, VERSION_GUARD},
     older_files,
     preparation::layers_in,
-    published::Published,
+    published::PublishedState,
     retention::{GenerationState, Retention},
 };
 
@@ -20,7 +20,7 @@ const GUARD_TEXT: &[u8] = b"This backup needs a version of dulse that restores i
 
 /// The outcome of a run in a directory that keeps generations: which were added, kept and expired.
 #[derive(Clone, Debug)]
-pub struct Retained {
+pub struct RetentionOutcome {
     /// The number of the new generation.
     pub number: u64,
     pub retention: Retention,
@@ -31,9 +31,9 @@ pub struct Retained {
 
 pub(crate) struct Publication<'a> {
     pub(crate) dir: &'a BackupDir,
-    pub(crate) previous: Option<&'a Published>,
+    pub(crate) previous: Option<&'a PublishedState>,
     pub(crate) manifest: &'a Manifest,
-    pub(crate) annex: Annex,
+    pub(crate) extras: ManifestExtras,
     /// The files of the new backup, staged or published.
     pub(crate) needed: BTreeSet<PathBuf>,
 }
@@ -42,7 +42,7 @@ impl Publication<'_> {
     /// Replaces the previous backup.
     pub(crate) fn replace(self) -> io::Result<()> {
         self.complete_staging()?;
-        self.dir.publish(self.manifest, &self.annex)
+        self.dir.publish(self.manifest, &self.extras)
     }
 
     /// Adds a generation to the previous `history`, and then deletes what has expired.
@@ -51,11 +51,11 @@ impl Publication<'_> {
         mut history: History,
         state: GenerationState,
         damaged: &BTreeSet<u64>,
-    ) -> io::Result<Retained> {
+    ) -> io::Result<RetentionOutcome> {
         self.complete_staging()?;
         let path = self.dir.path();
         let staging = self.dir.staging();
-        let files = self.manifest.stored_files(&self.annex).into_iter().map(|(name, _)| {
+        let files = self.manifest.stored_files(&self.extras).into_iter().map(|(name, _)| {
             let is_new = self.needed.contains(&staging.join(&name));
             (name, is_new)
         });
@@ -64,13 +64,13 @@ impl Publication<'_> {
             self.remove_tails_of_retiring(previous, &history)?;
             older_files::prepare(path, previous, &history)?;
         }
-        self.annex.history = Some(history.clone());
-        self.dir.publish(self.manifest, &self.annex)?;
+        self.extras.history = Some(history.clone());
+        self.dir.publish(self.manifest, &self.extras)?;
         if let Err(error) = older_files::delete_unused(path, &history, &[]) {
             eprintln!("note: the files of expired generations stay until the next run: {error}");
         }
         let History { retention, generations, .. } = &history;
-        Ok(Retained {
+        Ok(RetentionOutcome {
             number: history.latest(),
             retention: *retention,
             kept: generations.iter().map(|generation| generation.number).collect(),
@@ -80,11 +80,15 @@ impl Publication<'_> {
 
     /// Truncates the volume files that are about to be retired to their published lengths. A run
     /// may append to a copy and then replace it, and no generation uses those appended records.
-    fn remove_tails_of_retiring(&self, previous: &Published, history: &History) -> io::Result<()> {
+    fn remove_tails_of_retiring(
+        &self,
+        previous: &PublishedState,
+        history: &History,
+    ) -> io::Result<()> {
         let retiring: BTreeSet<&str> = history.newly_retired().map(|file| &*file.name).collect();
         for volume in &previous.manifest.volumes {
             let [dat, ..] = volume.file_names();
-            if retiring.contains(&*dat) && previous.annex.cursors.contains_key(&volume.id) {
+            if retiring.contains(&*dat) && previous.extras.cursors.contains_key(&volume.id) {
                 volume.truncate(self.dir.path())?;
             }
         }

@@ -15,7 +15,7 @@ use dulse_shared::id::VolumeId;
 use super::{
     files::at,
     history::History,
-    manifest::{Annex, Manifest},
+    manifest::{Manifest, ManifestExtras},
     names::{
         CATALOG, MANIFEST, MANIFEST_COPY, PRUNING, STAGED_MANIFEST_WITH_HISTORY, STAGING,
         forgotten_marker,
@@ -28,9 +28,9 @@ const MAX_MANIFEST_BYTES: u64 = 1 << 30;
 const MAX_ATTEMPTS: usize = 20;
 
 #[derive(Debug)]
-pub(crate) struct Published {
+pub(crate) struct PublishedState {
     pub(crate) manifest: Manifest,
-    pub(crate) annex: Annex,
+    pub(crate) extras: ManifestExtras,
     /// The directory's generations, without the forgotten ones. A directory that keeps one
     /// generation has only number 1.
     pub(crate) history: History,
@@ -39,25 +39,26 @@ pub(crate) struct Published {
     pub(crate) staging: Option<PathBuf>,
 }
 
-impl Published {
+impl PublishedState {
     /// Reads the directory's published state. Fails with `NotFound` if no run has finished.
     pub(crate) fn read(dir: &Path) -> io::Result<Self> {
         for staging in [dir.join(STAGING), dir.join(PRUNING)] {
-            if let Some((_, manifest, annex)) = read_staged(&staging, dir)? {
-                return Self::new(dir, manifest, annex, Some(staging));
+            if let Some((_, manifest, extras)) = read_staged(&staging, dir)? {
+                return Self::new(dir, manifest, extras, Some(staging));
             }
         }
-        let (manifest, annex) = read_manifest(dir)?;
-        Self::new(dir, manifest, annex, None)
+        let (manifest, extras) = read_manifest(dir)?;
+        Self::new(dir, manifest, extras, None)
     }
 
     fn new(
         dir: &Path,
         manifest: Manifest,
-        annex: Annex,
+        extras: ManifestExtras,
         staging: Option<PathBuf>,
     ) -> io::Result<Self> {
-        let mut history = annex.history.clone().unwrap_or_else(|| manifest.single_history(&annex));
+        let mut history =
+            extras.history.clone().unwrap_or_else(|| manifest.single_history(&extras));
         let mut forgotten = Vec::new();
         for generation in history.older() {
             let marker = forgotten_marker(dir, generation.number);
@@ -66,7 +67,7 @@ impl Published {
             }
         }
         history.remove(&forgotten);
-        Ok(Self { manifest, annex, history, forgotten, staging })
+        Ok(Self { manifest, extras, history, forgotten, staging })
     }
 
     /// The generation that created the latest generation's copy of a volume.
@@ -108,10 +109,10 @@ impl Published {
 pub(crate) fn read_staged(
     staging: &Path,
     dir: &Path,
-) -> io::Result<Option<(&'static str, Manifest, Annex)>> {
+) -> io::Result<Option<(&'static str, Manifest, ManifestExtras)>> {
     for name in [STAGED_MANIFEST_WITH_HISTORY, MANIFEST] {
         match read_manifest_file(&staging.join(name), dir) {
-            Ok((manifest, annex)) => return Ok(Some((name, manifest, annex))),
+            Ok((manifest, extras)) => return Ok(Some((name, manifest, extras))),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(error),
         }
@@ -120,7 +121,7 @@ pub(crate) fn read_staged(
 }
 
 /// Reads the manifest at the top level of a backup directory.
-pub(crate) fn read_manifest(dir: &Path) -> io::Result<(Manifest, Annex)> {
+pub(crate) fn read_manifest(dir: &Path) -> io::Result<(Manifest, ManifestExtras)> {
     read_top_manifest(dir).map_err(|error| {
         if read_manifest_file(&dir.join(MANIFEST_COPY), dir).is_err() {
             return error;
@@ -137,7 +138,7 @@ pub(crate) fn read_manifest(dir: &Path) -> io::Result<(Manifest, Annex)> {
     })
 }
 
-fn read_top_manifest(dir: &Path) -> io::Result<(Manifest, Annex)> {
+fn read_top_manifest(dir: &Path) -> io::Result<(Manifest, ManifestExtras)> {
     let path = dir.join(MANIFEST);
     if !path.try_exists()? {
         let mut message =
@@ -153,7 +154,10 @@ fn read_top_manifest(dir: &Path) -> io::Result<(Manifest, Annex)> {
     read_manifest_file(&path, dir)
 }
 
-pub(crate) fn read_manifest_file(path: &Path, dir: &Path) -> io::Result<(Manifest, Annex)> {
+pub(crate) fn read_manifest_file(
+    path: &Path,
+    dir: &Path,
+) -> io::Result<(Manifest, ManifestExtras)> {
     let mut text = Vec::new();
     let read =
         File::open(path).and_then(|file| file.take(MAX_MANIFEST_BYTES).read_to_end(&mut text));

@@ -25,9 +25,9 @@ use super::{
     cluster_calls::{intent, inventory, volumes_of_servers},
     copier::{Copier, CopyOptions},
     damage::Damage,
-    manifest::{Annex, Increments, MasterKeyEntry},
+    manifest::{Increments, ManifestExtras, MasterKeyEntry},
     preparation::prepare,
-    published::Published,
+    published::PublishedState,
     retention::Retention,
     volume_set::VolumeSet,
 };
@@ -40,7 +40,7 @@ pub type Verify = fn(&Path) -> Result<(), String>;
 pub struct BackupWriter {
     client: Client,
     dir: Arc<BackupDir>,
-    previous: Option<Published>,
+    previous: Option<PublishedState>,
     /// The directory's retention rules. `None` if it keeps only one generation.
     retention: Option<Retention>,
     /// The damage note as it was read from disk. `damage` is the same note, applied to the previous
@@ -89,12 +89,13 @@ impl BackupWriter {
         let damage_note = Damage::load(path).map_err(sink(path))?;
         let damage =
             previous.as_ref().map(|it| damage_note.clone().applied_to(it)).unwrap_or_default();
-        let Annex { cursors, decisions, history, .. } =
-            previous.as_ref().map(|previous| previous.annex.clone()).unwrap_or_default();
+        let ManifestExtras { cursors, decisions, history, .. } =
+            previous.as_ref().map(|previous| previous.extras.clone()).unwrap_or_default();
         let manifest = previous.as_ref().map(|previous| &previous.manifest);
         let set = VolumeSet::open(dir.clone(), &cluster, manifest, cursors, damage.volumes.clone());
         let mut set = set.await.map_err(sink(path))?;
-        set.has_retired_copy.extend(previous.iter().flat_map(Published::volumes_with_retired_copy));
+        set.has_retired_copy
+            .extend(previous.iter().flat_map(PublishedState::volumes_with_retired_copy));
         let started_ms = Clock::System.wall_ns() / 1_000_000;
         let next = Manifest { cluster, started_ms, ..Manifest::default() };
         Ok(Self {
@@ -220,17 +221,17 @@ impl BackupWriter {
         if !self.previous().iter().flat_map(|previous| &previous.volumes).any(is_pruned) {
             return Ok(());
         }
-        let Published { mut manifest, mut annex, mut history, .. } =
-            Published::read(self.dir.path())?;
+        let PublishedState { mut manifest, mut extras, mut history, .. } =
+            PublishedState::read(self.dir.path())?;
         let dropped: Vec<_> = manifest.volumes.extract_if(.., |entry| is_pruned(entry)).collect();
         for volume in &dropped {
-            annex.cursors.remove(&volume.id);
+            extras.cursors.remove(&volume.id);
             manifest.failed_volumes.extend(volume.collection.is_s3().then_some(volume.id));
             history.drop_from_latest(&volume.file_names(), volume.collection.is_s3());
         }
-        annex.history = annex.history.map(|_| history);
-        self.dir.drop_volumes(&manifest, &annex, &dropped)?;
-        self.previous = Some(Published::read(self.dir.path())?);
+        extras.history = extras.history.map(|_| history);
+        self.dir.drop_volumes(&manifest, &extras, &dropped)?;
+        self.previous = Some(PublishedState::read(self.dir.path())?);
         Ok(())
     }
 
@@ -247,9 +248,9 @@ impl BackupWriter {
     /// left none.
     #[doc(hidden)]
     pub fn previous_catalog_state(&self) -> Option<io::Result<CatalogState>> {
-        let Published { manifest, annex, .. } = self.previous.as_ref()?;
+        let PublishedState { manifest, extras, .. } = self.previous.as_ref()?;
         let base = manifest.catalog?;
-        let increments = annex.increments.clone()?;
+        let increments = extras.increments.clone()?;
         if self.damage.catalog {
             return Some(Err(io::Error::other("verification has found its copy damaged")));
         }

@@ -33,7 +33,7 @@ type Changes = BTreeMap<String, Option<Arc<str>>>;
 /// The totals and the change log position of the catalog's copy, which the manifest stores for the
 /// next run.
 #[derive(Default, Serialize, Deserialize)]
-pub(crate) struct Summary {
+pub(crate) struct CatalogSummary {
     pub(crate) position: Option<Position>,
     /// When all files were last read, in seconds since 1970.
     verified_secs: u64,
@@ -45,7 +45,7 @@ pub(crate) struct Summary {
     pub(crate) lacks_needles: bool,
 }
 
-impl Summary {
+impl CatalogSummary {
     pub(crate) fn master_keys(&self) -> Vec<KeyVersion> {
         self.master_keys.iter().map(|(version, _)| version.clone()).collect()
     }
@@ -81,7 +81,7 @@ fn verify_interval_secs(copy_bytes: u64) -> u64 {
 
 pub(crate) struct CatalogCopy {
     pub(crate) state: CatalogState,
-    pub(crate) summary: Summary,
+    pub(crate) summary: CatalogSummary,
     /// The needles that are referenced by the rows that this run has written.
     pub(crate) added: ReferenceSpool,
     /// Whether this copy updates the previous backup's copy, instead of being a full export.
@@ -92,7 +92,7 @@ impl CatalogCopy {
     /// Counts the rows of a new export and builds its index of references. Creates a temporary file
     /// in `scratch`.
     pub(crate) fn of_export(mut state: CatalogState, scratch: &Path) -> io::Result<Self> {
-        let mut summary = Summary::default();
+        let mut summary = CatalogSummary::default();
         let mut added = ReferenceSpool::new_in(scratch)?;
         for row in state.catalog.verified_rows()? {
             let (key, value) = row?;
@@ -104,7 +104,7 @@ impl CatalogCopy {
     }
 
     pub(crate) fn resume(state: CatalogState, scratch: &Path) -> io::Result<Self> {
-        let mut summary = Summary::deserialize(&state.summary)?;
+        let mut summary = CatalogSummary::deserialize(&state.summary)?;
         let added = ReferenceSpool::new_in(scratch)?;
         let now_secs = Clock::System.wall_secs();
         if now_secs.abs_diff(summary.verified_secs) >= verify_interval_secs(state.catalog.bytes()) {

@@ -8,7 +8,8 @@ use std::{str::FromStr, sync::Arc, time::Duration};
 
 use clap::Args;
 use dulse_backup_directory::{
-    BackupWriter, CatalogEntry, CopyOptions, CopySummary, Manifest, Retained, Retention, Series,
+    BackupWriter, CatalogEntry, CopyOptions, CopySummary, Manifest, Retention, RetentionOutcome,
+    Series,
 };
 use dulse_catalog::Catalog;
 use dulse_catalog_changes::{Reader, trim};
@@ -117,7 +118,7 @@ pub struct Published {
     pub is_outdated: bool,
     report: ReferenceReport,
     /// Which generations were kept and expired. `None` if the directory keeps only one generation.
-    retained: Option<Retained>,
+    retained: Option<RetentionOutcome>,
 }
 
 impl Rounds {
@@ -260,7 +261,7 @@ impl Published {
 
     /// A message that says which generations the directory has now. `None` if it keeps only one.
     pub fn retention_note(&self) -> Option<String> {
-        let Retained { number, retention, kept, expired } = self.retained.as_ref()?;
+        let RetentionOutcome { number, retention, kept, expired } = self.retained.as_ref()?;
         let kept = counted(kept.len(), "generation");
         let mut note =
             format!("this is generation {number}; the directory has {kept} ({retention})");

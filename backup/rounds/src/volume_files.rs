@@ -20,9 +20,9 @@ const MAX_VIF_BYTES: usize = 4 << 10;
 
 /// Presents a backup file to the volume engine, with the length that it has in its generation.
 #[derive(Debug)]
-struct Bounded(BackupFile);
+struct GenerationFile(BackupFile);
 
-impl VolumeFile for Bounded {
+impl VolumeFile for GenerationFile {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         self.0.read_at(buffer, offset)
     }
@@ -45,7 +45,7 @@ pub fn open_volume(generation: &Generation, volume: &VolumeEntry) -> io::Result<
         io::Error::other(format!("{}: the file names no offset width", vif.path().display()))
     })?;
     let dat_path = dat.path().to_owned();
-    let files = [dat, idx].map(|file| Arc::new(Bounded(file)) as Arc<dyn VolumeFile>);
+    let files = [dat, idx].map(|file| Arc::new(GenerationFile(file)) as Arc<dyn VolumeFile>);
     Files::read_only(&dat_path, &name_of(volume), files, width).map_err(io::Error::other)
 }
 

@@ -59,15 +59,15 @@ pub struct FidRestore {
 
 /// What the cluster has under a fid, compared with the backup.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Current {
+enum ClusterContent {
     Absent,
     Same,
     Different,
 }
 
-struct Compared {
+struct ComparedNeedle {
     fid: Fid,
-    current: Current,
+    current: ClusterContent,
     ttl: Ttl,
 }
 
@@ -103,28 +103,29 @@ impl FidRestore {
         }
         needles.push(file);
         if !self.may_overwrite {
-            if let Some(changed) = needles.iter().find(|it| it.current == Current::Different) {
+            if let Some(changed) = needles.iter().find(|it| it.current == ClusterContent::Different)
+            {
                 return Err(format!(
                     "needle {} has other content now, or is corrupt: replace it with --may-lose, or \
                      {UNDER_A_NEW_FID}",
                     changed.fid
                 ));
             }
-            if needles.iter().all(|needle| needle.current == Current::Same) {
+            if needles.iter().all(|needle| needle.current == ClusterContent::Same) {
                 return Ok(Restored::Unchanged);
             }
         }
         // Also rewrite unchanged chunks that have a TTL, which would otherwise expire before their
         // manifest, and the file itself, whose metadata may have changed.
         needles.retain(|needle| {
-            needle.current != Current::Same
+            needle.current != ClusterContent::Same
                 || !needle.ttl.is_none()
                 || (needle.fid == fid && self.may_overwrite)
         });
         self.write_all(&needles).await.map(|()| Restored::Written { ttl })
     }
 
-    async fn compare(&self, fid: Fid) -> Result<Compared, Failure> {
+    async fn compare(&self, fid: Fid) -> Result<ComparedNeedle, Failure> {
         let needle = self.find(fid).await?;
         if let Found::Large(large) = &needle {
             let verified = large.clone().stream().try_for_each(|_| ready(Ok(()))).await;
@@ -133,20 +134,20 @@ impl FidRestore {
         let mut request = NeedleRequest::for_itself();
         request.headers.insert(header::ACCEPT_ENCODING, HeaderValue::from_static("gzip"));
         let current = match self.send(Method::GET, fid, request).await {
-            Ok(response) if has_content_of(&response, &needle) => Current::Same,
-            Ok(_) => Current::Different,
-            Err(error) if error.code() == Some(Code::Corrupt) => Current::Different,
+            Ok(response) if has_content_of(&response, &needle) => ClusterContent::Same,
+            Ok(_) => ClusterContent::Different,
+            Err(error) if error.code() == Some(Code::Corrupt) => ClusterContent::Different,
             Err(ClientError::Peer(PeerError::Refused { status: 404, code: None, .. })) => {
-                Current::Absent
+                ClusterContent::Absent
             }
             Err(error) => return Err(Failure::of_cluster(fid, &error)),
         };
-        Ok(Compared { fid, current, ttl: needle.meta().ttl })
+        Ok(ComparedNeedle { fid, current, ttl: needle.meta().ttl })
     }
 
     /// Writes the needles in order. After a permanent failure, deletes the chunks that it has
     /// created, because no manifest will ever list them.
-    async fn write_all(&self, needles: &[Compared]) -> Result<(), String> {
+    async fn write_all(&self, needles: &[ComparedNeedle]) -> Result<(), String> {
         for (position, needle) in needles.iter().enumerate() {
             let Err(Failure { mut message, is_transient }) = self.write(needle.fid).await else {
                 continue;
@@ -154,7 +155,9 @@ impl FidRestore {
             if is_transient {
                 return Err(message);
             }
-            for chunk in needles[..position].iter().filter(|it| it.current == Current::Absent) {
+            for chunk in
+                needles[..position].iter().filter(|it| it.current == ClusterContent::Absent)
+            {
                 let deleted = self.send(Method::DELETE, chunk.fid, NeedleRequest::for_itself());
                 if let Err(error) = deleted.await {
                     message += &format!("; restored chunks remain: {}", one_line(&error));

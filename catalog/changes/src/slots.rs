@@ -48,14 +48,14 @@ impl Slots {
 }
 
 /// The slots as they were read from the catalog, with their row's revision.
-pub(crate) struct Stored {
+pub(crate) struct StoredSlots {
     pub(crate) slots: Slots,
     revision: u64,
     /// The segment to which batches of commits are logged. `None` if logging is off.
     logged_segment: Option<u64>,
 }
 
-impl Stored {
+impl StoredSlots {
     pub(crate) async fn read(catalog: &dyn Catalog) -> Result<Self, Problem> {
         let rows = catalog.get(&[SLOTS_KEY.to_owned(), SEGMENT_KEY.to_owned()]).await?;
         let [row, segment] = [0, 1].map(|index| rows.get(index).and_then(Option::as_ref));
@@ -102,7 +102,7 @@ pub(crate) async fn update(
     change: &(dyn Fn(&mut Slots) + Sync),
 ) -> Result<Slots, Problem> {
     for _ in 0..MAX_ATTEMPTS {
-        let stored = Stored::read(catalog).await?;
+        let stored = StoredSlots::read(catalog).await?;
         let mut new = stored.slots.clone();
         change(&mut new);
         if stored.replace(catalog, &new, rows.to_vec()).await? {

@@ -6,7 +6,7 @@ use dulse_catalog::{Catalog, Item, Problem, Scan};
 
 use crate::{
     log,
-    slots::{Slots, Stored, update},
+    slots::{Slots, StoredSlots, update},
 };
 
 /// The number of log records per scan and per deleting commit. It is small enough for a database to
@@ -20,7 +20,7 @@ pub async fn trim(catalog: &dyn Catalog) -> Result<(), Problem> {
 }
 
 async fn enforce_limits(catalog: &dyn Catalog) -> Result<(), Problem> {
-    let mut seen = Stored::read(catalog).await?.slots;
+    let mut seen = StoredSlots::read(catalog).await?.slots;
     let Some(oldest) = seen.oldest_segment() else { return Ok(()) };
     let (open, _) = page(catalog, log::segment_start(seen.open_segment), log::END).await?;
     if open.len() == PAGE_RECORDS {
@@ -70,7 +70,7 @@ async fn measure(
 async fn delete_unneeded(catalog: &dyn Catalog) -> Result<(), Problem> {
     let mut next = Some(log::segment_start(0));
     while let Some(from) = next {
-        let stored = Stored::read(catalog).await?;
+        let stored = StoredSlots::read(catalog).await?;
         let end = stored.slots.oldest_segment().map_or(log::END.to_owned(), log::segment_start);
         let records;
         (records, next) = page(catalog, from, &end).await?;

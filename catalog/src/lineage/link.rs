@@ -24,7 +24,7 @@ const MAX_ATTEMPTS: usize = 20;
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Records {
+struct LinkRow {
     /// The id of the database. If it differs from the one in use, the masters ignore their copy of
     /// the database's lineage.
     database: u64,
@@ -34,8 +34,8 @@ struct Records {
 
 /// The lineages stored at one end of the link, with the revision of their row when it was read.
 #[derive(Clone)]
-struct Stored {
-    records: Records,
+struct StoredLinkRow {
+    records: LinkRow,
     revision: u64,
 }
 
@@ -53,7 +53,7 @@ impl<'a> LinkEnd<'a> {
         Self { catalog, placement_revision }
     }
 
-    async fn read(self) -> Result<Stored, Problem> {
+    async fn read(self) -> Result<StoredLinkRow, Problem> {
         let rows = self.catalog.get(&[PLACEMENT_KEY.to_owned(), LINK_KEY.to_owned()]).await?;
         let [placement, link] = [0, 1].map(|index| rows.get(index).and_then(Option::as_ref));
         if placement.map_or(0, |row| row.revision) != self.placement_revision {
@@ -63,12 +63,17 @@ impl<'a> LinkEnd<'a> {
             ));
         }
         let (records, revision) = row::decode(LINK_KEY, link)?;
-        Ok(Stored { records, revision })
+        Ok(StoredLinkRow { records, revision })
     }
 
     /// Commits `commit` together with the `new` lineages. Returns whether it was applied, which
     /// requires that the row is unchanged since `old` was read.
-    async fn write(self, old: &Stored, new: &Records, mut commit: Commit) -> Result<bool, Problem> {
+    async fn write(
+        self,
+        old: &StoredLinkRow,
+        new: &LinkRow,
+        mut commit: Commit,
+    ) -> Result<bool, Problem> {
         commit.expect.push((PLACEMENT_KEY.to_owned(), self.placement_revision));
         commit.expect.push((LINK_KEY.to_owned(), old.revision));
         commit.rows.push(row::encode(LINK_KEY.to_owned(), new)?);
@@ -87,9 +92,9 @@ pub struct Link<'a> {
 
 /// The result of comparing both ends of the link. The masters' lineage includes the database's copy
 /// of it.
-struct Compared {
-    masters: Stored,
-    database: Stored,
+struct ComparedEnds {
+    masters: StoredLinkRow,
+    database: StoredLinkRow,
     is_database_behind: bool,
 }
 
@@ -121,9 +126,9 @@ impl<'a> Link<'a> {
     /// of the masters. It does not touch the outdated markers, so the database need not be current.
     pub async fn exclude_clones(&self) -> Result<(), Problem> {
         for _ in 0..MAX_ATTEMPTS {
-            let Compared { masters, database, .. } = self.compare().await?;
+            let ComparedEnds { masters, database, .. } = self.compare().await?;
             let extended = self.extended(&masters.records, &masters.records.other);
-            let copied = Records { other: extended.own.clone(), ..database.records.clone() };
+            let copied = LinkRow { other: extended.own.clone(), ..database.records.clone() };
             if self.masters.write(&masters, &extended, Commit::default()).await?
                 && self.database.write(&database, &copied, Commit::default()).await?
             {
@@ -157,7 +162,7 @@ impl<'a> Link<'a> {
         let mut has_marked = false;
         let mut epochs_before = None;
         for _ in 0..MAX_ATTEMPTS {
-            let Compared { masters, database, .. } = self.reconcile(&mut has_marked).await?;
+            let ComparedEnds { masters, database, .. } = self.reconcile(&mut has_marked).await?;
             let epochs = (masters.records.own.epoch(), database.records.own.epoch());
             let (masters_before, database_before) = *epochs_before.get_or_insert(epochs);
             let has_masters_part =
@@ -182,15 +187,15 @@ impl<'a> Link<'a> {
     /// The rows with which masters that were recovered without their state take over the database.
     /// They include the outdated marker, because the volumes may be from a different time.
     pub async fn takeover_rows(&self) -> Result<Vec<Write>, Problem> {
-        let Records { own, other, .. } = self.database.read().await?.records;
+        let LinkRow { own, other, .. } = self.database.read().await?.records;
         if other.epoch() == 0 {
             return Ok(Vec::new());
         }
-        let mirrored = Records { database: self.database_id, own: other, other: own };
+        let mirrored = LinkRow { database: self.database_id, own: other, other: own };
         Ok(vec![row::encode(LINK_KEY.to_owned(), &mirrored)?, marker_row()])
     }
 
-    async fn read_masters(&self) -> Result<Stored, Problem> {
+    async fn read_masters(&self) -> Result<StoredLinkRow, Problem> {
         let mut masters = self.masters.read().await?;
         if masters.records.database != self.database_id {
             masters.records.other = Lineage::default();
@@ -198,7 +203,7 @@ impl<'a> Link<'a> {
         Ok(masters)
     }
 
-    async fn compare(&self) -> Result<Compared, Problem> {
+    async fn compare(&self) -> Result<ComparedEnds, Problem> {
         let mut masters = self.read_masters().await?;
         let database = self.database.read().await?;
         let is_database_behind = !database.records.own.includes(&masters.records.other);
@@ -207,7 +212,7 @@ impl<'a> Link<'a> {
             masters = self.read_masters().await?;
         }
         if masters.records.own.includes(&database.records.other) {
-            Ok(Compared { masters, database, is_database_behind })
+            Ok(ComparedEnds { masters, database, is_database_behind })
         } else {
             Err(diverged())
         }
@@ -216,14 +221,14 @@ impl<'a> Link<'a> {
     /// Compares both ends, and marks the database as outdated if it was rolled back or the masters
     /// have that marker. The commit that overwrites the evidence of a rollback also writes the
     /// marker.
-    async fn reconcile(&self, has_marked: &mut bool) -> Result<Compared, Problem> {
+    async fn reconcile(&self, has_marked: &mut bool) -> Result<ComparedEnds, Problem> {
         for _ in 0..MAX_ATTEMPTS {
             let masters_marker = marker_revision(self.masters.catalog).await?;
             let found = self.compare().await?;
             if !found.is_database_behind && masters_marker.is_none() {
                 return Ok(found);
             }
-            let Compared { masters, database, is_database_behind } = found;
+            let ComparedEnds { masters, database, is_database_behind } = found;
             let mut base = database.records.clone();
             if is_database_behind {
                 base.own = masters.records.other.clone();
@@ -247,10 +252,10 @@ impl<'a> Link<'a> {
 
     /// Returns `records` with a new epoch in its own lineage. Its copy of the other end's lineage
     /// is replaced by `other` only if that moves it forward.
-    fn extended(&self, records: &Records, other: &Lineage) -> Records {
+    fn extended(&self, records: &LinkRow, other: &Lineage) -> LinkRow {
         let other = if other.includes(&records.other) { other } else { &records.other };
         let own = records.own.advanced((self.token)());
-        Records { database: self.database_id, own, other: other.clone() }
+        LinkRow { database: self.database_id, own, other: other.clone() }
     }
 }
 

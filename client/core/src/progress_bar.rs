@@ -8,7 +8,7 @@ use crate::files::upload::Progress;
 
 /// The smallest transfer, in bytes, that gets a progress bar. Smaller ones finish too quickly to
 /// need one.
-const WORTH_A_BAR: u64 = 8 << 20;
+const MIN_BAR_BYTES: u64 = 8 << 20;
 
 /// A progress bar that draws nothing for a small transfer, or if stderr is not a terminal.
 #[derive(Clone)]
@@ -17,7 +17,7 @@ pub struct Bar(Option<ProgressBar>);
 impl Bar {
     /// Creates a bar with the label `name`, for `total` bytes if that is known.
     pub fn new(name: &str, total: Option<u64>) -> Self {
-        let is_long = total.is_none_or(|total| total >= WORTH_A_BAR);
+        let is_long = total.is_none_or(|total| total >= MIN_BAR_BYTES);
         if !is_long || !std::io::stderr().is_terminal() {
             return Self(None);
         }

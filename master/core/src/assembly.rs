@@ -35,7 +35,7 @@ use super::{
 use crate::{
     assign::{Assigner, forward::ASSIGN},
     catalog_service::CatalogService,
-    cluster::{Cluster, boards::Settings},
+    cluster::{Cluster, boards::ConvergenceSettings},
     coding::{self, Coordinator},
     control::{
         growth::Provisioner, liveness::Watches, marks, master_probes, reachability,
@@ -43,7 +43,7 @@ use crate::{
     },
     convergence,
     health::{Assessor, forecast::Forecaster},
-    http::{HttpState, Relay, Serving, cluster_routes},
+    http::{HandlerContext, HttpState, Relay, cluster_routes},
 };
 
 /// The interval between checks for heartbeat timeouts, and so the most by which one is detected
@@ -75,7 +75,9 @@ pub fn serving(
         placement: config.default_replication,
         is_implicit: options.is_replication_implicit,
     };
-    cluster.convergence.configure(Settings { default_replication, s3_only: options.s3_only });
+    cluster
+        .convergence
+        .configure(ConvergenceSettings { default_replication, s3_only: options.s3_only });
     let replication =
         ReplicationController::new(cluster.clone(), peers.clone(), config.repair_delay);
     tasks.spawn("replicas", replication.run(tasks.clone()));
@@ -89,7 +91,7 @@ pub fn serving(
     let assessor = Arc::new(Assessor::new(cluster.clone(), provisioner.clone(), peers.clone()));
     tasks.spawn_loop("assessment", assessor.clone().keep_relaying());
     let assigner = Arc::new(Assigner::new(cluster.clone(), provisioner));
-    Arc::new(Serving {
+    Arc::new(HandlerContext {
         assessor,
         assignments: CallClient::new(peers.clone(), ASSIGN),
         assigner,

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-pub use dulse_master_raft::testing::{LoneLog, cluster, server, volume};
+pub use dulse_master_raft::testing::{InMemoryLog, cluster, server, volume};
 use dulse_shared::{
     id::{Collection, LogIndex, ReplicaPlacement, Ttl},
     traffic::Traffic,

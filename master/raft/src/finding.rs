@@ -51,7 +51,7 @@ impl Verdict {
     }
 
     /// The CSS class that colours this verdict.
-    pub const fn shade(self) -> &'static str {
+    pub const fn css_class(self) -> &'static str {
         match self {
             Self::Healthy => "good",
             Self::AtRisk => "warn",

@@ -131,10 +131,10 @@ mod tests {
     use futures_util::FutureExt;
 
     use super::*;
-    use crate::testing::LoneLog;
+    use crate::testing::InMemoryLog;
 
     fn keys() -> KeyRange {
-        KeyRange::new(Arc::new(LoneLog::founded(true)))
+        KeyRange::new(Arc::new(InMemoryLog::founded(true)))
     }
 
     #[tokio::test]
@@ -160,7 +160,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_range_is_used_in_its_own_term_only() {
-        let log = Arc::new(LoneLog::founded(true));
+        let log = Arc::new(InMemoryLog::founded(true));
         let keys = KeyRange::new(log.clone());
         assert_eq!(keys.take(1).await, Ok(1));
         assert_eq!(keys.take(1).await, Ok(2));
@@ -170,7 +170,7 @@ mod tests {
 
     #[tokio::test]
     async fn who_does_not_lead_has_no_keys() {
-        let keys = KeyRange::new(Arc::new(LoneLog::founded(false)));
+        let keys = KeyRange::new(Arc::new(InMemoryLog::founded(false)));
         assert_eq!(keys.take(1).now_or_never().unwrap().unwrap_err().code, Code::NoLeader);
     }
 

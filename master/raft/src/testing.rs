@@ -24,14 +24,14 @@ use crate::{
 };
 
 /// An in-memory `ClusterLog` for tests, which applies each proposal at once, without Raft.
-pub struct LoneLog {
+pub struct InMemoryLog {
     state: Mutex<ReplicatedState>,
     applied: AtomicU64,
     is_leader: bool,
     term: AtomicU64,
 }
 
-impl LoneLog {
+impl InMemoryLog {
     /// Creates the log of a founded cluster without volumes.
     pub fn founded(is_leader: bool) -> Self {
         let mut state = ClusterState::default();
@@ -68,7 +68,7 @@ impl LoneLog {
     }
 }
 
-impl ClusterLog for LoneLog {
+impl ClusterLog for InMemoryLog {
     fn propose(&self, command: Command) -> BoxFuture<'_, Result<Outcome, ProposeError>> {
         self.commit(command.into())
     }

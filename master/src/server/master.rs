@@ -184,7 +184,7 @@ impl Master {
         }
         // Record the default now, so that a single master's changed flag applies to the first
         // upload.
-        if self.raft.status.leads_nobody() {
+        if self.raft.status.is_lone_leader() {
             convergence::record_default(&self.http.cluster, &self.http.peers).await;
         }
     }

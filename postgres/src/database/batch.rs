@@ -21,7 +21,7 @@ pub(super) struct Reads {
 }
 
 /// What a batch's reads found in the database.
-pub(super) struct Found {
+pub(super) struct ReadResults {
     pub(super) rows: HashMap<Arc<str>, Row>,
     /// Whether each of [`Reads::ranges`] contains a row.
     pub(super) occupied: Vec<bool>,
@@ -98,7 +98,7 @@ impl Batch<'_> {
     ///
     /// A range that an earlier commit of the batch emptied still counts as occupied. That is
     /// correct because the commits are concurrent: the conflicting commit can be ordered first.
-    pub(super) fn decide(self, reads: &Reads, found: &Found) -> (Vec<bool>, Writes) {
+    pub(super) fn decide(self, reads: &Reads, found: &ReadResults) -> (Vec<bool>, Writes) {
         let mut outcomes = Vec::new();
         let mut writes = Writes::new();
         let mut first_range = 0;
@@ -134,21 +134,21 @@ impl Batch<'_> {
 
     /// Returns the combined revision of the counter shards that this batch adds to. It changes
     /// whenever one of them does.
-    pub(super) fn shard_revision(self, found: &Found) -> u64 {
+    pub(super) fn shard_revision(self, found: &ReadResults) -> u64 {
         let suffix = shard_key("", self.shard);
         let shards =
             found.rows.iter().filter(|(key, _)| counter::is_counter(key) && key.ends_with(&suffix));
         shards.fold(0, |sum, (_, row)| sum.wrapping_add(row.revision))
     }
 
-    fn row(self, key: &str, writes: &Writes, found: &Found) -> Option<Row> {
+    fn row(self, key: &str, writes: &Writes, found: &ReadResults) -> Option<Row> {
         match writes.get(key) {
             Some(written) => written.clone().map(|value| Row { revision: self.revision, value }),
             None => found.rows.get(key).cloned(),
         }
     }
 
-    fn write(self, key: &str, value: Option<Arc<str>>, writes: &mut Writes, found: &Found) {
+    fn write(self, key: &str, value: Option<Arc<str>>, writes: &mut Writes, found: &ReadResults) {
         match value {
             Some(added) if counter::is_counter(key) => {
                 let key = shard_key(key, self.shard);
@@ -209,7 +209,7 @@ mod tests {
         let reads = batch.reads();
         let row =
             |key: &str, revision, value: &str| (key.into(), Row { revision, value: value.into() });
-        let found = Found {
+        let found = ReadResults {
             rows: [row("a", 7, "old"), row("+n\u{0}3", 4, "10"), row("+n\0f", 5, "20")].into(),
             occupied: reads.ranges.iter().map(|(from, _)| from == "x").collect(),
         };

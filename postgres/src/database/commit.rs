@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use tokio_postgres::types::Type;
 
 use super::{
-    batch::{Batch, Columns, Found, Reads, Writes},
+    batch::{Batch, Columns, ReadResults, Reads, Writes},
     failure::{Failure, Retries, describe, unavailable},
     locked_write,
     pool::{NO_RESPONSE, Pool, RESPONSE_LIMIT, with_timeout},
@@ -42,7 +42,7 @@ pub(super) struct Committer {
 
 /// What the last attempt decided, before it wrote anything.
 #[derive(Default)]
-struct Decision {
+struct AttemptDecision {
     /// Whether each commit's conditions held.
     holds: Vec<bool>,
     /// The counter shard that the attempt used, and its [`Batch::shard_revision`].
@@ -52,8 +52,8 @@ struct Decision {
     is_shard_shared: bool,
 }
 
-impl Decision {
-    fn make(&mut self, batch: Batch<'_>, reads: &Reads, found: &Found) -> Writes {
+impl AttemptDecision {
+    fn make(&mut self, batch: Batch<'_>, reads: &Reads, found: &ReadResults) -> Writes {
         let (holds, writes) = batch.decide(reads, found);
         let revision = batch.shard_revision(found);
         self.holds = holds;
@@ -86,7 +86,7 @@ impl Committer {
 
     async fn apply_together(&self, commits: &[Commit]) -> Vec<Outcome> {
         let mut retries = Retries::default();
-        let mut decision = Decision::default();
+        let mut decision = AttemptDecision::default();
         let problem = loop {
             let Err(failure) = self.attempt(commits, &mut decision).await else {
                 let outcome =
@@ -112,7 +112,11 @@ impl Committer {
         decision.holds.into_iter().map(outcome).collect()
     }
 
-    async fn attempt(&self, commits: &[Commit], decision: &mut Decision) -> Result<(), Failure> {
+    async fn attempt(
+        &self,
+        commits: &[Commit],
+        decision: &mut AttemptDecision,
+    ) -> Result<(), Failure> {
         let lease = self.pool.lease().await?;
         let batch = Batch {
             commits,
@@ -138,7 +142,7 @@ impl Committer {
 async fn attempt_locking(
     session: &Session,
     batch: Batch<'_>,
-    decision: &mut Decision,
+    decision: &mut AttemptDecision,
 ) -> Result<(), Failure> {
     let reads = batch.reads();
     let found = in_transaction(session, find(session, &reads)).await?;
@@ -155,7 +159,7 @@ async fn attempt_locking(
 async fn attempt_serializable(
     session: &Session,
     batch: Batch<'_>,
-    decision: &mut Decision,
+    decision: &mut AttemptDecision,
 ) -> Result<(), Failure> {
     let reads = batch.reads();
     let found = with_timeout(begin_and_find(session, &reads)).await?;
@@ -186,13 +190,13 @@ async fn durably(
     }
 }
 
-async fn find(session: &Session, reads: &Reads) -> Result<Found, Failure> {
+async fn find(session: &Session, reads: &Reads) -> Result<ReadResults, Failure> {
     let keys: Vec<&[u8]> = reads.keys.iter().map(String::as_bytes).collect();
     let (rows, occupied) = join(session.rows(&keys), session.occupied(&reads.ranges)).await;
-    Ok(Found { rows: rows?, occupied: occupied? })
+    Ok(ReadResults { rows: rows?, occupied: occupied? })
 }
 
-async fn begin_and_find(session: &Session, reads: &Reads) -> Result<Found, Failure> {
+async fn begin_and_find(session: &Session, reads: &Reads) -> Result<ReadResults, Failure> {
     let client = &session.client;
     let (began, found) = join(client.batch_execute(&begin(session)), find(session, reads)).await;
     began?;

@@ -7,7 +7,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use super::{
     engine::Engine,
     failure::{Failure, Retries},
-    pool::{Lease, Pool, with_timeout},
+    pool::{Pool, PooledSession, with_timeout},
     protocol::Protocol,
     read::{Chunk, chunk},
     session::{Rows, Session},
@@ -26,13 +26,13 @@ const END: &str = "\u{10ffff}\u{10ffff}";
 const EXPORT_ROWS: usize = 500;
 
 /// The part of an export that has not been read yet.
-enum Remainder {
+enum ExportRemainder {
     RowsFrom(String),
     Changes(Walk),
     Nothing,
 }
 
-impl Remainder {
+impl ExportRemainder {
     async fn read(&mut self, session: &Session) -> Result<Option<Rows>, Failure> {
         match self {
             Self::RowsFrom(from) => {
@@ -90,7 +90,7 @@ pub(super) async fn export(pool: &Pool, since: Option<u64>) -> Result<Export, Pr
 async fn begin(
     pool: &Pool,
     since: Option<u64>,
-) -> Result<(Lease, Remainder, Option<Rows>), Failure> {
+) -> Result<(PooledSession, ExportRemainder, Option<Rows>), Failure> {
     let mut lease = pool.lease().await?;
     lease.release_permit();
     let mode = match (lease.protocol, lease.engine) {
@@ -98,8 +98,9 @@ async fn begin(
         (Protocol::Serializable, Engine::Postgres | Engine::Yugabyte) => DEFERRED_MODE,
         (protocol, _) => protocol.read_mode(),
     };
-    let mut remainder =
-        since.map(Walk::since).map_or(Remainder::RowsFrom(String::new()), Remainder::Changes);
+    let mut remainder = since
+        .map(Walk::since)
+        .map_or(ExportRemainder::RowsFrom(String::new()), ExportRemainder::Changes);
     let first = with_timeout(async {
         lease.client.batch_execute(&(lease.begin(mode) + ALLOW_PAUSES)).await?;
         remainder.read(&lease).await

@@ -12,7 +12,7 @@ use futures_util::{TryStreamExt, future::join3};
 use tokio_postgres::{Error, SimpleQueryMessage, error::Severity, types::Type};
 
 use super::{
-    batch::{Columns, Found, Reads},
+    batch::{Columns, ReadResults, Reads},
     failure::{Failure, describe},
     locks::key_locks,
     session::{Parameter, Session, Unlogged, bounds_of},
@@ -82,7 +82,7 @@ const APPLY: &str = "WITH verified AS (
 pub(super) async fn write(
     session: &Session,
     begin: &str,
-    (reads, found): (&Reads, &Found),
+    (reads, found): (&Reads, &ReadResults),
     columns: &Columns<'_>,
 ) -> Result<(), Failure> {
     let read_keys: Vec<&[u8]> = reads.keys.iter().map(String::as_bytes).collect();

@@ -67,12 +67,12 @@ impl Pool {
         })))
     }
 
-    pub(super) async fn lease(&self) -> Result<Lease, Failure> {
+    pub(super) async fn lease(&self) -> Result<PooledSession, Failure> {
         self.spawn_resize_if_due();
         self.wait_for_session().await
     }
 
-    async fn wait_for_session(&self) -> Result<Lease, Failure> {
+    async fn wait_for_session(&self) -> Result<PooledSession, Failure> {
         let closed = || Failure::Final(unavailable("the connection pool is closed"));
         let deadline = Instant::now() + RESPONSE_LIMIT;
         loop {
@@ -80,7 +80,7 @@ impl Pool {
             match self.0.sessions.get().await {
                 Ok(mut session) => {
                     session.may_be_in_transaction = true;
-                    return Ok(Lease { session, permit: Some(permit), pool: self.clone() });
+                    return Ok(PooledSession { session, permit: Some(permit), pool: self.clone() });
                 }
                 Err(PoolError::Backend(Failure::ConnectionLimit(_)))
                     if Instant::now() < deadline =>
@@ -186,13 +186,13 @@ impl Drop for Resize {
 
 /// A session that is checked out of the pool. If it is dropped without `finish`, as when its
 /// request is cancelled, its connection is closed.
-pub(super) struct Lease {
+pub(super) struct PooledSession {
     session: Object<Connector>,
     permit: Option<OwnedSemaphorePermit>,
     pool: Pool,
 }
 
-impl Lease {
+impl PooledSession {
     /// Stops counting this session against the pool's permits, so that other callers do not queue
     /// behind a long-running one.
     pub(super) fn release_permit(&mut self) {
@@ -213,7 +213,7 @@ impl Lease {
     }
 }
 
-impl Drop for Lease {
+impl Drop for PooledSession {
     fn drop(&mut self) {
         if self.session.may_be_in_transaction {
             self.session.connection.close();
@@ -221,7 +221,7 @@ impl Drop for Lease {
     }
 }
 
-impl Deref for Lease {
+impl Deref for PooledSession {
     type Target = Session;
 
     fn deref(&self) -> &Session {

@@ -15,7 +15,7 @@ use futures_util::{
     stream::{self, BoxStream},
 };
 
-use crate::selection::{CURSOR_KEY, Recorded, is_local};
+use crate::selection::{CURSOR_KEY, PlacementRow, is_local};
 
 pub(super) const PAGE_ROWS: usize = 1_000;
 /// The maximum size of one commit of the copy: three quarters of the catalog's limit.
@@ -36,7 +36,7 @@ struct Range {
 
 /// The result of comparing one key range of the source and the target.
 #[derive(Default)]
-pub(super) struct Compared {
+pub(super) struct ComparedRange {
     /// The key at which the next range begins.
     pub(super) next: String,
     pub(super) rows: u64,
@@ -56,18 +56,18 @@ pub(super) enum Pass {
 /// A back end of a migration, either source or target. Writes to it succeed only while its
 /// placement row is unchanged.
 #[derive(Clone, Copy)]
-pub(super) struct Target<'a> {
+pub(super) struct MigrationBackend<'a> {
     pub(super) catalog: &'a dyn Catalog,
-    pub(super) placement: Recorded,
+    pub(super) placement: PlacementRow,
     pub(super) cursor_revision: Option<u64>,
 }
 
-impl<'a> Target<'a> {
-    pub(super) fn new(catalog: &'a dyn Catalog, placement: Recorded) -> Self {
+impl<'a> MigrationBackend<'a> {
+    pub(super) fn new(catalog: &'a dyn Catalog, placement: PlacementRow) -> Self {
         Self { catalog, placement, cursor_revision: None }
     }
 
-    pub(super) fn admitted(self) -> (&'a dyn Catalog, Recorded) {
+    pub(super) fn admitted(self) -> (&'a dyn Catalog, PlacementRow) {
         (self.catalog, self.placement)
     }
 
@@ -84,7 +84,7 @@ impl<'a> Target<'a> {
         source: &'a dyn Catalog,
         (from, duration): (String, Duration),
         pass: Pass,
-    ) -> BoxStream<'a, Result<Compared, Problem>> {
+    ) -> BoxStream<'a, Result<ComparedRange, Problem>> {
         let begun = Clock::System.boot();
         let ranges = stream::try_unfold(Some(from), move |from| async move {
             let Some(from) = from else { return Ok(None) };
@@ -111,10 +111,10 @@ impl<'a> Target<'a> {
         self,
         Range { from, to, mut rows }: Range,
         pass: Pass,
-    ) -> Result<Compared, Problem> {
+    ) -> Result<ComparedRange, Problem> {
         let bytes = rows.iter().map(|(key, value)| (key.len() + value.len()) as u64).sum();
         let mut compared =
-            Compared { next: to, rows: rows.len() as u64, bytes, differing: Vec::new() };
+            ComparedRange { next: to, rows: rows.len() as u64, bytes, differing: Vec::new() };
         let mut next = Some(from);
         while let Some(from) = next {
             let existing;

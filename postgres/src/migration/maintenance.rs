@@ -10,13 +10,13 @@ use dulse_shared::{clock::Clock, wire::OUTDATED_KEY};
 use serde::Serialize;
 
 use super::{
-    copy::Target,
+    copy::MigrationBackend,
     progress::{PROGRESS_INTERVAL, Progress},
     steps::{Backend, Migration, refused},
     transfer::log_reader,
 };
 use crate::selection::{
-    EPOCH_KEY, Recorded, is_marked, is_online, require_feature_level, resumable,
+    EPOCH_KEY, PlacementRow, is_marked, is_online, require_feature_level, resumable,
 };
 
 /// Which back end holds a cluster's catalog, and the state of any migration.
@@ -58,7 +58,7 @@ impl Migration {
     /// Reports which back end holds the catalog, and any unfinished migration. This works without a
     /// database.
     pub async fn status(&self) -> Result<CatalogStatus, Problem> {
-        let masters = Recorded::read(&*self.masters).await?;
+        let masters = PlacementRow::read(&*self.masters).await?;
         let mut status = CatalogStatus {
             current: masters.database_in_use().map_or(Backend::Embedded, |_| Backend::Postgres),
             migrating_to: match masters.state() {
@@ -99,13 +99,13 @@ impl Migration {
 
     /// Cancels an unfinished migration, so that its source accepts writes again. Returns whether there was one.
     pub async fn abort(&self) -> Result<bool, Problem> {
-        let masters = Recorded::read(&*self.masters).await?;
+        let masters = PlacementRow::read(&*self.masters).await?;
         if masters.database_in_use().is_none() {
             // Avoid the database: its failure may be the reason for the abort.
             let is_source =
                 masters.state() == Some(State::Frozen) || is_online(&*self.masters).await?;
             if is_source {
-                set_state(Target::new(&*self.masters, masters), State::Current).await?;
+                set_state(MigrationBackend::new(&*self.masters, masters), State::Current).await?;
             }
             return Ok(is_source);
         }
@@ -141,7 +141,7 @@ impl Migration {
         let no_epoch = (EPOCH_KEY.to_owned(), None);
         if with == Backend::Embedded {
             require_feature_level(masters).await?;
-            let recorded = Recorded::read(masters).await?;
+            let recorded = PlacementRow::read(masters).await?;
             let placement = recorded
                 .placement
                 .filter(|it| !it.state.is_authoritative())
@@ -179,7 +179,7 @@ impl Migration {
         Ok(self.find_retired().await?.0)
     }
 
-    async fn find_retired(&self) -> Result<(Backend, Target<'_>), Problem> {
+    async fn find_retired(&self) -> Result<(Backend, MigrationBackend<'_>), Problem> {
         let now = self.placements().await?;
         self.backends(now)?.require_owner().await?;
         // This read makes the masters check for a rollback against the volume servers, or fail.
@@ -238,7 +238,10 @@ impl Migration {
 }
 
 /// Sets a back end's state, and detaches it from any migration, whose later commits then conflict.
-async fn set_state(target: Target<'_>, state: State) -> Result<Target<'_>, Problem> {
+async fn set_state(
+    target: MigrationBackend<'_>,
+    state: State,
+) -> Result<MigrationBackend<'_>, Problem> {
     let placement = Placement { migration: 0, ..target.placement.in_state(state)? };
     let target = target.change(placement, vec![(MIGRATION_KEY.to_owned(), None)]).await?;
     log_reader(target.catalog).keep_only(None).await.map(|()| target)

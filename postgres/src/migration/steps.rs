@@ -11,7 +11,7 @@ use dulse_shared::{id::ClusterId, wire::Code};
 use serde::Serialize;
 
 use super::{
-    copy::Target,
+    copy::MigrationBackend,
     digest::digest,
     progress::{Migrated, Progress},
     transfer::Transfer,
@@ -19,7 +19,7 @@ use super::{
 use crate::{
     Database,
     selection::{
-        Backends, CURSOR_KEY, EPOCH_KEY, Recorded, activate, complete_at, is_empty, is_foreign,
+        Backends, CURSOR_KEY, EPOCH_KEY, PlacementRow, activate, complete_at, is_empty, is_foreign,
         is_online, require_feature_level, resumable, thaw,
     },
 };
@@ -59,8 +59,8 @@ pub struct Migration {
 #[derive(Clone, Copy)]
 pub(super) struct Placements {
     pub(super) cluster: ClusterId,
-    pub(super) masters: Recorded,
-    pub(super) database: Recorded,
+    pub(super) masters: PlacementRow,
+    pub(super) database: PlacementRow,
 }
 
 impl Placements {
@@ -93,8 +93,8 @@ impl Migration {
     pub(super) async fn placements(&self) -> Result<Placements, Problem> {
         require_feature_level(&*self.masters).await?;
         let cluster = self.masters.cluster_id().await?;
-        let masters = Recorded::read(&*self.masters).await?;
-        let database = Recorded::read(self.database()?).await?;
+        let masters = PlacementRow::read(&*self.masters).await?;
+        let database = PlacementRow::read(self.database()?).await?;
         if database.placement.is_some_and(|found| found.cluster != cluster) {
             return Err(is_foreign());
         }
@@ -107,8 +107,14 @@ impl Migration {
     }
 
     /// Returns writable handles for the masters and the database, in that order.
-    pub(super) fn targets(&self, now: Placements) -> Result<(Target<'_>, Target<'_>), Problem> {
-        Ok((Target::new(&*self.masters, now.masters), Target::new(self.database()?, now.database)))
+    pub(super) fn targets(
+        &self,
+        now: Placements,
+    ) -> Result<(MigrationBackend<'_>, MigrationBackend<'_>), Problem> {
+        Ok((
+            MigrationBackend::new(&*self.masters, now.masters),
+            MigrationBackend::new(self.database()?, now.database),
+        ))
     }
 
     /// Moves the catalog to the back end `to`. Returns `None` if it is already there.
@@ -159,7 +165,10 @@ impl Migration {
 
     /// Begins or resumes a migration, and returns its source and target. Returns `None` if the
     /// catalog is already at `to`.
-    async fn begin(&self, to: Backend) -> Result<Option<(Target<'_>, Target<'_>)>, Problem> {
+    async fn begin(
+        &self,
+        to: Backend,
+    ) -> Result<Option<(MigrationBackend<'_>, MigrationBackend<'_>)>, Problem> {
         let now = self.placements().await?;
         let (masters, database) = self.targets(now)?;
         let (mut source, mut target) = match to {

@@ -13,10 +13,12 @@ use futures_util::TryStreamExt;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    copy::{BACKOFF, END, PAGE_ROWS, Pass, Target, is_transient, superseded, with_retries},
+    copy::{
+        BACKOFF, END, MigrationBackend, PAGE_ROWS, Pass, is_transient, superseded, with_retries,
+    },
     progress::{Migrated, PROGRESS_INTERVAL, Progress},
 };
-use crate::selection::{CURSOR_KEY, Recorded, is_local, resumable};
+use crate::selection::{CURSOR_KEY, PlacementRow, is_local, resumable};
 
 /// The number of changes in a catch-up round that is small enough to pause writes. They are also
 /// paused after `MAX_ROUNDS`.
@@ -37,7 +39,7 @@ pub(super) fn log_reader(source: &dyn Catalog) -> Reader<'_> {
 /// The progress of a copy or verification pass.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
-struct Extent {
+struct PassProgress {
     next: String,
     rows: u64,
     bytes: u64,
@@ -47,7 +49,7 @@ struct Extent {
 #[serde(default)]
 struct Cursor {
     #[serde(flatten)]
-    copied: Extent,
+    copied: PassProgress,
     /// The migration's result, which is stored only if the source was frozen throughout.
     verified: Option<Migrated>,
     /// The position in the change log up to which the copied rows are up to date.
@@ -57,14 +59,14 @@ struct Cursor {
 }
 
 pub(super) struct Transfer<'a> {
-    pub(super) source: Target<'a>,
-    pub(super) target: Target<'a>,
+    pub(super) source: MigrationBackend<'a>,
+    pub(super) target: MigrationBackend<'a>,
     pub(super) progress: &'a (dyn Fn(Progress) + Sync),
     follows_log: bool,
     cursor: Cursor,
     /// The progress of the verification pass. It is not saved, because either back end may be
     /// rolled back before the next run.
-    compared: Extent,
+    compared: PassProgress,
     /// The keys of rows that may differ between source and target, until a change from the log
     /// resolves them.
     differing: Keys,
@@ -73,8 +75,8 @@ pub(super) struct Transfer<'a> {
 
 impl<'a> Transfer<'a> {
     pub(super) async fn open(
-        source: Target<'a>,
-        mut target: Target<'a>,
+        source: MigrationBackend<'a>,
+        mut target: MigrationBackend<'a>,
         progress: &'a (dyn Fn(Progress) + Sync),
     ) -> Result<Self, Problem> {
         let row = target.catalog.get(&[CURSOR_KEY.to_owned()]).await?.pop().flatten();
@@ -146,7 +148,7 @@ impl<'a> Transfer<'a> {
     /// Reads the source's placement row again. Fails if the migration was aborted.
     pub(super) async fn refresh_source(&mut self) -> Result<(), Problem> {
         let source = self.source.catalog;
-        self.source.placement = with_retries(|| Recorded::read(source)).await?;
+        self.source.placement = with_retries(|| PlacementRow::read(source)).await?;
         resumable(self.source.placement, self.target.placement).then_some(()).ok_or_else(superseded)
     }
 
@@ -159,7 +161,7 @@ impl<'a> Transfer<'a> {
         let part = (extent.next.clone(), PROGRESS_INTERVAL);
         let mut ranges = self.target.compare_from(self.source.catalog, part, pass);
         while let Some(range) = ranges.try_next().await? {
-            *extent = Extent {
+            *extent = PassProgress {
                 next: range.next,
                 rows: extent.rows + range.rows,
                 bytes: extent.bytes + range.bytes,

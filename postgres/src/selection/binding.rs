@@ -11,31 +11,31 @@ use dulse_shared::id::ClusterId;
 use super::{
     epoch_counter::EPOCH_KEY,
     lineage::Backends,
-    placement::{Recorded, data_ranges, is_empty, placement_row},
+    placement::{PlacementRow, data_ranges, is_empty, placement_row},
     refusal::{self, REFUSED},
 };
 use crate::{Database, database::FEATURE_LEVEL};
 
 /// The identity of the database that the masters say holds the catalog.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Binding {
+pub(super) struct DatabaseBinding {
     pub(super) cluster: ClusterId,
     pub(super) database: u64,
     /// The masters' placement row, which names the database.
-    pub(super) masters: Recorded,
+    pub(super) masters: PlacementRow,
 }
 
-impl Binding {
+impl DatabaseBinding {
     /// Reads which database the masters name, or `None` if the embedded catalog is current. If the
     /// embedded catalog was never used, `database` is first claimed for the cluster.
     pub(super) async fn read(
         masters: &dyn Catalog,
         database: &dyn Database,
     ) -> Result<Option<Self>, Problem> {
-        let mut recorded = Recorded::read(masters).await?;
+        let mut recorded = PlacementRow::read(masters).await?;
         if recorded.placement.is_none() && is_empty(masters).await? {
             claim(masters, database).await?;
-            recorded = Recorded::read(masters).await?;
+            recorded = PlacementRow::read(masters).await?;
         }
         let named = recorded.placement.zip(recorded.database_in_use());
         Ok(named.map(|(Placement { cluster, .. }, database)| Self {
@@ -47,7 +47,7 @@ impl Binding {
 
     /// Checks that the placement row `found` belongs to this database and that it holds the current
     /// catalog. Returns its state.
-    pub(super) fn admit(self, found: Recorded) -> Result<State, Problem> {
+    pub(super) fn admit(self, found: PlacementRow) -> Result<State, Problem> {
         match found.placement {
             None => Err(refusal::is_empty()),
             Some(found) if found.cluster != self.cluster => Err(refusal::is_foreign()),
@@ -71,7 +71,7 @@ pub(super) async fn require_unused(
             format!("{message}; the catalog is still embedded, so you can remove --catalog-url"),
         )
     };
-    match Recorded::read(database).await.map_err(advise)?.placement {
+    match PlacementRow::read(database).await.map_err(advise)?.placement {
         Some(found) if found.cluster != masters.cluster_id().await? => Err(refusal::is_foreign()),
         Some(found) if found.state.is_authoritative() => Err(refusal::is_embedded()),
         _ => Ok(()),
@@ -97,18 +97,18 @@ pub(crate) async fn require_feature_level(masters: &dyn Catalog) -> Result<(), P
 async fn claim(masters: &dyn Catalog, database: &dyn Database) -> Result<(), Problem> {
     require_feature_level(masters).await?;
     let cluster = masters.cluster_id().await?;
-    if Recorded::read(database).await?.placement.is_none() {
+    if PlacementRow::read(database).await?.placement.is_none() {
         database.create_schema().await?;
         let new =
             Placement { state: State::Current, cluster, database: rand::random(), migration: 0 };
         write_if_unused(database, new, Vec::new()).await?;
     }
-    let recorded = Recorded::read(database).await?;
+    let recorded = PlacementRow::read(database).await?;
     match recorded.placement {
         Some(found) if found.cluster != cluster => Err(refusal::is_foreign()),
         Some(found) if found.state == State::Current => {
             let backends = Backends {
-                masters: (masters, Recorded::default()),
+                masters: (masters, PlacementRow::default()),
                 database: (database, recorded),
             };
             let rows = backends.link().takeover_rows().await?;
@@ -124,7 +124,7 @@ async fn write_if_unused(
     mut rows: Vec<(String, Option<Arc<str>>)>,
 ) -> Result<(), Problem> {
     rows.extend([placement_row(placement)?, (EPOCH_KEY.to_owned(), None)]);
-    let commit = Commit { expect_none: data_ranges(), ..Recorded::default().guarding(rows) };
+    let commit = Commit { expect_none: data_ranges(), ..PlacementRow::default().guarding(rows) };
     match catalog.commit(&commit).await? {
         // The caller reads what the winner wrote.
         CommitOutcome::Committed | CommitOutcome::Conflict => Ok(()),

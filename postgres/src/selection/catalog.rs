@@ -23,7 +23,7 @@ use parking_lot::Mutex;
 use super::{
     lineage::has_lineages,
     refusal,
-    selector::{Selection, Selector, explain},
+    selector::{SelectedBackend, Selector, explain},
 };
 use crate::Database;
 
@@ -92,7 +92,7 @@ impl SelectedCatalog {
         Ok(self.selector.backend(self.selector.selected().await?))
     }
 
-    async fn refresh(&self, selection: Selection) -> Result<Selection, Problem> {
+    async fn refresh(&self, selection: SelectedBackend) -> Result<SelectedBackend, Problem> {
         Ok(Box::pin(self.selector.read(selection, &[])).await?.1)
     }
 
@@ -130,7 +130,7 @@ impl SelectedCatalog {
 
     /// Anchors the database if this process has not done so yet. That must precede any write,
     /// because a cloned cluster is indistinguishable from its original until one of them anchors.
-    async fn anchor_before_first_write(&self, selection: Selection) -> Result<(), Problem> {
+    async fn anchor_before_first_write(&self, selection: SelectedBackend) -> Result<(), Problem> {
         if selection.binding.is_none() || self.selector.has_anchored() {
             return Ok(());
         }
@@ -293,7 +293,7 @@ impl Catalog for SelectedCatalog {
     }
 
     fn check_writable(&self) -> Result<(), Problem> {
-        let writable = self.selector.known().map_or(Ok(()), Selection::require_writable);
+        let writable = self.selector.known().map_or(Ok(()), SelectedBackend::require_writable);
         if writable.is_err() && self.selector.pause.is_too_long() { writable } else { Ok(()) }
     }
 }

@@ -15,8 +15,8 @@ use dulse_catalog::{
 use dulse_shared::wire::{Code, OUTDATED_KEY};
 
 use super::{
-    lineage::{Admitted, log_rollback},
-    placement::Recorded,
+    lineage::{BackendWithPlacement, log_rollback},
+    placement::PlacementRow,
     refusal,
 };
 
@@ -26,16 +26,16 @@ const MAX_ATTEMPTS: usize = 20;
 
 /// One back end's rollback counter, with the revision of its row.
 #[derive(Clone, Copy)]
-struct Epoch {
+struct RollbackCounter {
     value: u64,
     revision: u64,
 }
 
-impl Epoch {
-    async fn read((catalog, admitted): Admitted<'_>) -> Result<Self, Problem> {
+impl RollbackCounter {
+    async fn read((catalog, admitted): BackendWithPlacement<'_>) -> Result<Self, Problem> {
         let rows = catalog.get(&[PLACEMENT_KEY.to_owned(), EPOCH_KEY.to_owned()]).await?;
         let [placement, epoch] = [0, 1].map(|index| rows.get(index).and_then(Option::as_ref));
-        if Recorded::of(placement)? != admitted {
+        if PlacementRow::of(placement)? != admitted {
             return Err(refusal::is_migrating());
         }
         let Some(Row { revision, value }) = epoch else {
@@ -51,7 +51,7 @@ impl Epoch {
     /// was read. Returns whether the commit succeeded.
     async fn replace(
         self,
-        (catalog, admitted): Admitted<'_>,
+        (catalog, admitted): BackendWithPlacement<'_>,
         value: u64,
         other_rows: Option<(String, Option<Arc<str>>)>,
     ) -> Result<bool, Problem> {
@@ -68,19 +68,22 @@ impl Epoch {
 /// Marks the database as outdated if its rollback counter is lower than the masters', or if the
 /// masters are marked as outdated themselves.
 pub(super) async fn detect_rollback(
-    masters: Admitted<'_>,
-    database: Admitted<'_>,
+    masters: BackendWithPlacement<'_>,
+    database: BackendWithPlacement<'_>,
 ) -> Result<(), Problem> {
     compare(masters, database).await.map(drop)
 }
 
 /// Compares the two rollback counters, and records any rollback. Returns the database's counter,
 /// which is then at least the masters'.
-async fn compare(masters: Admitted<'_>, database: Admitted<'_>) -> Result<Epoch, Problem> {
+async fn compare(
+    masters: BackendWithPlacement<'_>,
+    database: BackendWithPlacement<'_>,
+) -> Result<RollbackCounter, Problem> {
     for _ in 0..MAX_ATTEMPTS {
-        let witnessed = Epoch::read(masters).await?;
+        let witnessed = RollbackCounter::read(masters).await?;
         let masters_marker = marker_revision(masters.0).await?;
-        let found = Epoch::read(database).await?;
+        let found = RollbackCounter::read(database).await?;
         if found.value >= witnessed.value && masters_marker.is_none() {
             return Ok(found);
         }
@@ -101,7 +104,10 @@ async fn compare(masters: Admitted<'_>, database: Admitted<'_>) -> Result<Epoch,
 
 /// Advances the rollback counter in both back ends. Afterwards, a rollback to any time before the
 /// call is detected.
-pub(super) async fn advance(masters: Admitted<'_>, database: Admitted<'_>) -> Result<(), Problem> {
+pub(super) async fn advance(
+    masters: BackendWithPlacement<'_>,
+    database: BackendWithPlacement<'_>,
+) -> Result<(), Problem> {
     let before = compare(masters, database).await?;
     if before.replace(database, before.value + 1, None).await? {
         return witness(masters, before.value + 1).await;
@@ -114,9 +120,9 @@ pub(super) async fn advance(masters: Admitted<'_>, database: Admitted<'_>) -> Re
 }
 
 /// Raises the masters' rollback counter to a value that the database has committed.
-async fn witness(masters: Admitted<'_>, epoch: u64) -> Result<(), Problem> {
+async fn witness(masters: BackendWithPlacement<'_>, epoch: u64) -> Result<(), Problem> {
     for _ in 0..MAX_ATTEMPTS {
-        let witnessed = Epoch::read(masters).await?;
+        let witnessed = RollbackCounter::read(masters).await?;
         if witnessed.value >= epoch || witnessed.replace(masters, epoch, None).await? {
             return Ok(());
         }

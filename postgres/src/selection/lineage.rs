@@ -7,21 +7,23 @@ use dulse_catalog::{
 };
 use dulse_shared::wire::Lineage;
 
-use super::{epoch_counter, placement::Recorded, refusal::REFUSED};
+use super::{epoch_counter, placement::PlacementRow, refusal::REFUSED};
 
 /// A back end, together with its placement row as the caller last read it.
-pub(crate) type Admitted<'a> = (&'a dyn Catalog, Recorded);
+pub(crate) type BackendWithPlacement<'a> = (&'a dyn Catalog, PlacementRow);
 
 /// The two back ends of a cluster.
 #[derive(Clone, Copy)]
 pub(crate) struct Backends<'a> {
-    pub(crate) masters: Admitted<'a>,
-    pub(crate) database: Admitted<'a>,
+    pub(crate) masters: BackendWithPlacement<'a>,
+    pub(crate) database: BackendWithPlacement<'a>,
 }
 
 impl<'a> Backends<'a> {
     pub(super) fn link(self) -> Link<'a> {
-        let end = |(catalog, placement): Admitted<'a>| LinkEnd::new(catalog, placement.revision);
+        let end = |(catalog, placement): BackendWithPlacement<'a>| {
+            LinkEnd::new(catalog, placement.revision)
+        };
         let id = self.database.1.placement.map_or(0, |placement| placement.database);
         Link::new(end(self.masters), end(self.database), id, &Lineage::random_token)
     }

@@ -19,5 +19,5 @@ pub use catalog::SelectedCatalog;
 pub(crate) use epoch_counter::EPOCH_KEY;
 pub(crate) use lineage::{Backends, is_marked};
 pub(crate) use pause::{CURSOR_KEY, activate, complete_at, is_online, thaw};
-pub(crate) use placement::{Recorded, is_empty, is_local, resumable};
+pub(crate) use placement::{PlacementRow, is_empty, is_local, resumable};
 pub(crate) use refusal::is_foreign;

@@ -12,8 +12,8 @@ use dulse_shared::clock::{BootTime, Clock};
 use parking_lot::Mutex;
 
 use super::{
-    lineage::{Admitted, is_marked},
-    placement::{Recorded, resumable},
+    lineage::{BackendWithPlacement, is_marked},
+    placement::{PlacementRow, resumable},
 };
 
 /// The key of the target's row that records the progress of the copy. When the source retires, it
@@ -22,7 +22,7 @@ use super::{
 pub(crate) const CURSOR_KEY: &str = "#cursor";
 
 /// Tracks how long this process has seen a migration pause writes.
-pub(crate) struct Pause {
+pub(crate) struct PauseTimer {
     since: Mutex<Option<BootTime>>,
     /// How long writes may be paused before the migrating command is presumed dead.
     pub(crate) takeover: Duration,
@@ -30,7 +30,7 @@ pub(crate) struct Pause {
     pub(crate) limit: Duration,
 }
 
-impl Pause {
+impl PauseTimer {
     pub(super) fn new() -> Self {
         Self {
             since: Mutex::default(),
@@ -57,7 +57,9 @@ impl Pause {
 
 /// Lets a frozen source accept writes again, unless its migration has no change log and so needs it
 /// frozen throughout. Returns the resulting placement row.
-pub(crate) async fn thaw((source, recorded): Admitted<'_>) -> Result<Recorded, Problem> {
+pub(crate) async fn thaw(
+    (source, recorded): BackendWithPlacement<'_>,
+) -> Result<PlacementRow, Problem> {
     match recorded.placement.filter(|it| it.state == State::Frozen) {
         Some(frozen) if is_online(source).await? => {
             recorded.change(source, Placement { state: State::Current, ..frozen }, Vec::new()).await
@@ -87,7 +89,7 @@ pub(crate) async fn complete_at(
 /// cursor was read. If the source is marked as outdated, so is the target.
 pub(crate) async fn activate(
     source: &dyn Catalog,
-    (target, recorded): Admitted<'_>,
+    (target, recorded): BackendWithPlacement<'_>,
     cursor_revision: u64,
     is_database: bool,
 ) -> Result<(), Problem> {
@@ -112,12 +114,12 @@ pub(super) async fn take_over(
     masters: &dyn Catalog,
     database: Option<&dyn Catalog>,
 ) -> Result<bool, Problem> {
-    let masters = (masters, Recorded::read(masters).await?);
+    let masters = (masters, PlacementRow::read(masters).await?);
     // Avoid the database if possible: its failure may be the reason for the pause.
     let Some(database) = database.filter(|_| masters.1.database_in_use().is_some()) else {
         return Ok(thaw(masters).await? != masters.1);
     };
-    let database = (database, Recorded::read(database).await?);
+    let database = (database, PlacementRow::read(database).await?);
     let to_database = resumable(masters.1, database.1);
     let (source, target) = if to_database { (masters, database) } else { (database, masters) };
     if !resumable(source.1, target.1) {

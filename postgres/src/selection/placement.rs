@@ -10,12 +10,12 @@ use dulse_shared::wire::{Code, OUTDATED_KEY, S3Status};
 
 /// A back end's placement row and its revision, as last read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Recorded {
+pub(crate) struct PlacementRow {
     pub(crate) revision: u64,
     pub(crate) placement: Option<Placement>,
 }
 
-impl Recorded {
+impl PlacementRow {
     pub(crate) fn of(row: Option<&Row>) -> Result<Self, Problem> {
         let Some(row) = row else { return Ok(Self::default()) };
         let placement = serde_json::from_str(&row.value).map_err(|error| {
@@ -96,7 +96,7 @@ impl Recorded {
 }
 
 /// Whether the two placement rows are the source and the target of the same unfinished migration.
-pub(crate) fn resumable(source: Recorded, target: Recorded) -> bool {
+pub(crate) fn resumable(source: PlacementRow, target: PlacementRow) -> bool {
     source.placement.zip(target.placement).is_some_and(|(source, target)| {
         source.migration == target.migration
             && source.state != State::Receiving

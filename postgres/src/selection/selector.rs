@@ -18,10 +18,10 @@ use futures_util::future::BoxFuture;
 use parking_lot::RwLock;
 
 use super::{
-    binding::{Binding, require_unused},
+    binding::{DatabaseBinding, require_unused},
     lineage::Backends,
-    pause::{Pause, take_over},
-    placement::{Recorded, resumable},
+    pause::{PauseTimer, take_over},
+    placement::{PlacementRow, resumable},
     refusal,
 };
 use crate::Database;
@@ -32,13 +32,13 @@ const MAX_PAUSES: usize = 4;
 
 /// A back end that was current when its placement row was last read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(super) struct Selection {
+pub(super) struct SelectedBackend {
     /// The identity of the database, or `None` for the embedded catalog.
-    pub(super) binding: Option<Binding>,
-    pub(super) placement: Recorded,
+    pub(super) binding: Option<DatabaseBinding>,
+    pub(super) placement: PlacementRow,
 }
 
-impl Selection {
+impl SelectedBackend {
     /// Returns the id of the database, or `None` for the embedded catalog.
     pub(super) fn database(self) -> Option<u64> {
         self.binding.map(|binding| binding.database)
@@ -56,13 +56,13 @@ pub(crate) struct Selector {
     pub(super) masters: Arc<dyn Catalog>,
     pub(super) database: Option<Arc<dyn Database>>,
     /// The last verified back end. `None` before the first verification, and after a refusal.
-    known: RwLock<Option<Selection>>,
+    known: RwLock<Option<SelectedBackend>>,
     /// Whether the database was anchored for rollback detection since it was selected.
     has_anchored: AtomicBool,
     /// If `Some`, only the first selected back end is accepted. The cell holds that back end's
     /// database id, which is `None` for the embedded catalog.
     pub(super) pinned: Option<OnceLock<Option<u64>>>,
-    pub(crate) pause: Pause,
+    pub(crate) pause: PauseTimer,
     pauses: SharedRounds,
 }
 
@@ -78,12 +78,12 @@ impl Selector {
             known: RwLock::default(),
             has_anchored: AtomicBool::new(false),
             pinned: None,
-            pause: Pause::new(),
+            pause: PauseTimer::new(),
             pauses: SharedRounds::default(),
         }
     }
 
-    pub(super) fn known(&self) -> Option<Selection> {
+    pub(super) fn known(&self) -> Option<SelectedBackend> {
         *self.known.read()
     }
 
@@ -92,14 +92,14 @@ impl Selector {
     }
 
     /// Returns the selected back end, verifying it first if this is its first use.
-    pub(super) async fn selected(&self) -> Result<Selection, Problem> {
+    pub(super) async fn selected(&self) -> Result<SelectedBackend, Problem> {
         match self.known() {
             Some(known) => Ok(known),
             None => self.verify(false).await,
         }
     }
 
-    pub(super) fn backend(&self, selection: Selection) -> &dyn Catalog {
+    pub(super) fn backend(&self, selection: SelectedBackend) -> &dyn Catalog {
         match selection.binding.and(self.database.as_deref()) {
             Some(database) => database,
             None => &*self.masters,
@@ -108,20 +108,20 @@ impl Selector {
 
     /// Returns the masters together with the selected database, or `None` if the embedded catalog
     /// is selected.
-    pub(super) fn backends(&self, selection: Selection) -> Option<Backends<'_>> {
+    pub(super) fn backends(&self, selection: SelectedBackend) -> Option<Backends<'_>> {
         let masters = (&*self.masters, selection.binding?.masters);
         Some(Backends { masters, database: (self.backend(selection), selection.placement) })
     }
 
     /// Asks the masters which back end is current, and checks for a rollback. With `anchors`, a
     /// later rollback of the database to before this call is detected too.
-    pub(super) fn verify(&self, anchors: bool) -> BoxFuture<'_, Result<Selection, Problem>> {
+    pub(super) fn verify(&self, anchors: bool) -> BoxFuture<'_, Result<SelectedBackend, Problem>> {
         Box::pin(async move {
             let selected = self.select(anchors).await.and_then(|found| self.require_pinned(found));
             if let Ok(selection) = selected {
                 *self.known.write() = Some(selection);
             }
-            match selected.clone().and_then(Selection::require_writable) {
+            match selected.clone().and_then(SelectedBackend::require_writable) {
                 Ok(()) => self.pause.end(),
                 Err(problem) if is_pause(&problem) && self.pause.observe() => {
                     self.end_pause().await
@@ -134,7 +134,7 @@ impl Selector {
         })
     }
 
-    fn require_pinned(&self, selection: Selection) -> Result<Selection, Problem> {
+    fn require_pinned(&self, selection: SelectedBackend) -> Result<SelectedBackend, Problem> {
         let database = selection.database();
         match &self.pinned {
             Some(first) if *first.get_or_init(|| database) != database => {
@@ -149,10 +149,10 @@ impl Selector {
         self.has_anchored.store(false, Ordering::Relaxed);
     }
 
-    async fn select(&self, anchors: bool) -> Result<Selection, Problem> {
-        let embedded = async { Ok(self.read(Selection::default(), &[]).await?.1) };
+    async fn select(&self, anchors: bool) -> Result<SelectedBackend, Problem> {
+        let embedded = async { Ok(self.read(SelectedBackend::default(), &[]).await?.1) };
         let Some(database) = self.database.as_deref() else { return embedded.await };
-        let binding = Binding::read(&*self.masters, database).await?;
+        let binding = DatabaseBinding::read(&*self.masters, database).await?;
         let id = binding.map(|binding| binding.database);
         let is_new = self.known().is_none_or(|known| known.database() != id);
         if is_new {
@@ -174,10 +174,10 @@ impl Selector {
     async fn verify_database(
         &self,
         database: &dyn Database,
-        binding: Binding,
+        binding: DatabaseBinding,
         anchors: bool,
-    ) -> Result<Selection, Problem> {
-        let placement = Recorded::read(database).await?;
+    ) -> Result<SelectedBackend, Problem> {
+        let placement = PlacementRow::read(database).await?;
         let is_switching =
             resumable(binding.masters, placement) || resumable(placement, binding.masters);
         let state = binding
@@ -195,16 +195,16 @@ impl Selector {
         }
         // Only now is the database known to be this cluster's.
         database.upgrade_schema(&*self.masters).await;
-        Ok(Selection { binding: Some(binding), placement })
+        Ok(SelectedBackend { binding: Some(binding), placement })
     }
 
     /// Reads rows together with the placement row, and fails unless the back end is still current.
     /// Returns the rows and the updated selection.
     pub(super) async fn read(
         &self,
-        from: Selection,
+        from: SelectedBackend,
         keys: &[String],
-    ) -> Result<(Vec<Option<Row>>, Selection), Problem> {
+    ) -> Result<(Vec<Option<Row>>, SelectedBackend), Problem> {
         let keys: Vec<String> = keys.iter().cloned().chain([PLACEMENT_KEY.to_owned()]).collect();
         let mut rows =
             self.backend(from).get(&keys).await.map_err(|problem| explain(from, problem))?;
@@ -212,7 +212,7 @@ impl Selector {
         if row.as_ref().map_or(0, |row| row.revision) == from.placement.revision {
             return Ok((rows, from));
         }
-        let found = Selection { placement: Recorded::of(row.as_ref())?, ..from };
+        let found = SelectedBackend { placement: PlacementRow::of(row.as_ref())?, ..from };
         self.admit(found)?;
         if let Some(known) = self.known.write().as_mut().filter(|known| **known == from) {
             *known = found;
@@ -220,7 +220,10 @@ impl Selector {
         Ok((rows, found))
     }
 
-    fn admit(&self, Selection { binding, placement }: Selection) -> Result<(), Problem> {
+    fn admit(
+        &self,
+        SelectedBackend { binding, placement }: SelectedBackend,
+    ) -> Result<(), Problem> {
         let has_moved = placement.state().is_some_and(|state| !state.is_authoritative());
         match (has_moved, &self.database) {
             (true, None) => Err(refusal::needs_url()),
@@ -248,7 +251,7 @@ impl Selector {
     fn await_end_of_pause(&self) -> BoxFuture<'_, Result<(), Problem>> {
         Box::pin(self.pauses.run(async {
             loop {
-                match self.verify(false).await.and_then(Selection::require_writable) {
+                match self.verify(false).await.and_then(SelectedBackend::require_writable) {
                     Err(problem) if is_pause(&problem) && !self.pause.is_too_long() => {}
                     result => return result,
                 }
@@ -275,7 +278,7 @@ impl Selector {
 
 /// Rewords a back end's error for an operator: missing tables mean that the database has no
 /// catalog.
-pub(super) fn explain(selection: Selection, problem: Problem) -> Problem {
+pub(super) fn explain(selection: SelectedBackend, problem: Problem) -> Problem {
     match problem.code {
         Code::NotFound if selection.binding.is_some() => refusal::is_empty(),
         _ => problem,

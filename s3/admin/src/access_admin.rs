@@ -16,9 +16,9 @@ use dulse_s3_gateway::{
 };
 use dulse_s3_store::{
     auth::{
-        accounts::{self, Holder},
+        accounts::{self, NewKeyOwner},
         admission,
-        dry_run::{Described, DryRun},
+        dry_run::{DryRun, DryRunContext},
         dry_run_sts,
         entities::{self, Dependents},
         identities::{find_user, policy_of, user_of},
@@ -226,7 +226,7 @@ impl AccessAdmin {
         user: &str,
         lifetime: Option<Duration>,
     ) -> Result<KeyInfo, Problem> {
-        self.create_key(Holder::User(user), lifetime).await
+        self.create_key(NewKeyOwner::User(user), lifetime).await
     }
 
     /// Creates a standalone access key, which acts as its own user with the permissions in
@@ -236,7 +236,7 @@ impl AccessAdmin {
         rights: Vec<(String, Permission)>,
         lifetime: Option<Duration>,
     ) -> Result<KeyInfo, Problem> {
-        self.create_key(Holder::Itself(&rights), lifetime).await
+        self.create_key(NewKeyOwner::Itself(&rights), lifetime).await
     }
 
     /// Creates a new key for the user of `access_key`. The old key expires after `grace`.
@@ -246,12 +246,12 @@ impl AccessAdmin {
         grace: Duration,
         lifetime: Option<Duration>,
     ) -> Result<KeyInfo, Problem> {
-        self.create_key(Holder::SuccessorOf(access_key, grace), lifetime).await
+        self.create_key(NewKeyOwner::SuccessorOf(access_key, grace), lifetime).await
     }
 
     async fn create_key(
         &self,
-        holder: Holder<'_>,
+        holder: NewKeyOwner<'_>,
         lifetime: Option<Duration>,
     ) -> Result<KeyInfo, Problem> {
         Ok(self.describe(accounts::create_key(&self.0, holder, lifetime).await?).await?)
@@ -306,7 +306,8 @@ impl AccessAdmin {
         let Question { action, target, context, .. } = question;
         let bad_request = |message| Problem::new(Code::BadRequest, message);
         let keys = || {
-            Described::parse(context.iter().map(|(key, it)| (&**key, &**it))).map_err(bad_request)
+            DryRunContext::parse(context.iter().map(|(key, it)| (&**key, &**it)))
+                .map_err(bad_request)
         };
         let request = match Action::named(action) {
             Some(Action::AssumeRoleWithWebIdentity) if question.session_policy.is_some() => {

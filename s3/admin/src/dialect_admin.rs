@@ -18,7 +18,7 @@ use crate::access_admin::AccessAdmin;
 
 /// The effects that switching to another dialect would have, and what prevents the switch.
 #[derive(Debug)]
-pub struct Review {
+pub struct DialectReview {
     pub effects: Vec<String>,
     /// Problems that must be fixed before the dialect is changed. Each message says how.
     pub obstacles: Vec<String>,
@@ -28,7 +28,7 @@ pub async fn current(admin: &AccessAdmin) -> Result<Dialect, Problem> {
     Ok(dialect::read(&admin.0).await?)
 }
 
-pub async fn review(admin: &AccessAdmin, wanted: Dialect) -> Result<Review, Problem> {
+pub async fn review(admin: &AccessAdmin, wanted: Dialect) -> Result<DialectReview, Problem> {
     let store = &admin.0;
     let expiry = dialect::configured_upload_expiry(store).await?;
     let hours = counted(expiry.as_secs_f64() / 3_600.0, "hour");
@@ -52,7 +52,7 @@ pub async fn review(admin: &AccessAdmin, wanted: Dialect) -> Result<Review, Prob
             "the owner of a bucket can create it again".to_owned(),
         ],
     };
-    let mut review = Review { effects, obstacles: Vec::new() };
+    let mut review = DialectReview { effects, obstacles: Vec::new() };
     let mut buckets = store.walk(Table::Buckets.prefix());
     while let Some((key, _)) = buckets.next_row().await? {
         let bucket = keys::name_of(&key);
@@ -71,7 +71,7 @@ pub async fn change(admin: &AccessAdmin, wanted: Dialect) -> Result<(), Problem>
     Ok(())
 }
 
-impl Review {
+impl DialectReview {
     async fn add_policy(&mut self, store: &Store, bucket: &str, wanted: Dialect) -> Result<()> {
         let row = match bucket_policies::find(store, bucket).await {
             Err(Error::NoSuchBucket) => None,

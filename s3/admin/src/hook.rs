@@ -8,7 +8,7 @@ pub static ADMIN_API: AdminApi = AdminApi {
     serve_query: |gateway, head, body, origin, entry| {
         Box::pin(accounts::serve(gateway, head, body, origin, entry))
     },
-    is_open_to_pages: accounts::is_open_to_pages,
+    allows_cors: accounts::allows_cors,
     serve_minio: |gateway, head, body, origin, entry| {
         Box::pin(minio_admin::serve(gateway, head, body, origin, entry))
     },

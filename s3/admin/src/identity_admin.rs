@@ -11,7 +11,7 @@ use dulse_s3_store::{
         providers,
         registry::{self, invalid},
         roles,
-        service_accounts::Existing,
+        service_accounts::IfUserExists,
     },
     error::Result,
     metadata::identity::{Entity, IdentityKind, ManagedPolicy, Provider},
@@ -133,7 +133,7 @@ impl AccessAdmin {
         source: &ImportSource,
         mut report: impl FnMut(String) + Send,
     ) -> Result<u64, String> {
-        user_import::import(&self.0, source, Existing::Refuse, &mut report).await
+        user_import::import(&self.0, source, IfUserExists::Refuse, &mut report).await
     }
 
     /// Like [`Self::import_users`], but updates the identities that an earlier run copied. Use it
@@ -144,7 +144,7 @@ impl AccessAdmin {
         source: &ImportSource,
         mut report: impl FnMut(String) + Send,
     ) -> Result<u64, String> {
-        user_import::import(&self.0, source, Existing::Update, &mut report).await
+        user_import::import(&self.0, source, IfUserExists::Update, &mut report).await
     }
 }
 

@@ -74,21 +74,21 @@ struct State {
     syncs: Operations,
     waited_ticks: AtomicU32,
     is_stalled: AtomicBool,
-    judge: Mutex<Judge>,
+    judge: Mutex<TickState>,
 }
 
-/// A panic cannot leave the state inconsistent, because each field of a [`Judge`] is valid by
+/// A panic cannot leave the state inconsistent, because each field of a [`TickState`] is valid by
 /// itself.
 impl RefUnwindSafe for State {}
 
 /// The state that a disk's periodic evaluation keeps between ticks.
 #[derive(Debug, Default)]
-struct Judge {
+struct TickState {
     /// The number of the last tick. Several roles may watch one disk, and only the first to wake
     /// performs each tick.
     tick: u128,
-    writes: Observed,
-    syncs: Observed,
+    writes: ObservedOperations,
+    syncs: ObservedOperations,
     logged: DiskStatus,
     /// The channel that asks the disk's test thread for a test write in a directory.
     tester: Option<SyncSender<PathBuf>>,
@@ -102,11 +102,11 @@ struct Operations {
 
 /// A guard that counts an operation as running until it is dropped, which also happens after a
 /// panic.
-struct Running<'a>(&'a Operations);
+struct RunningGuard<'a>(&'a Operations);
 
 /// What the periodic evaluation has observed of one kind of operation, either writes or syncs.
 #[derive(Debug, Default)]
-struct Observed {
+struct ObservedOperations {
     finished: u64,
     was_running: bool,
     /// The number of ticks since an operation last finished.
@@ -238,7 +238,7 @@ impl DiskProgress {
 
     /// Updates the disk's wait time and stall flag for one tick. Returns whether a test write is
     /// due.
-    fn tick(&self, Judge { writes, syncs, .. }: &mut Judge) -> bool {
+    fn tick(&self, TickState { writes, syncs, .. }: &mut TickState) -> bool {
         writes.tick(&self.0.writes);
         syncs.tick(&self.0.syncs);
         self.0.waited_ticks.store(writes.waited_ticks.max(syncs.waited_ticks), SeqCst);
@@ -311,9 +311,9 @@ fn run_tests(disk: &Weak<State>, requests: Receiver<PathBuf>) {
 }
 
 impl Operations {
-    fn begin(&self) -> Running<'_> {
+    fn begin(&self) -> RunningGuard<'_> {
         self.running.fetch_add(1, SeqCst);
-        Running(self)
+        RunningGuard(self)
     }
 
     fn run<T>(&self, operation: impl FnOnce() -> T) -> T {
@@ -328,13 +328,13 @@ impl Operations {
     }
 }
 
-impl Drop for Running<'_> {
+impl Drop for RunningGuard<'_> {
     fn drop(&mut self) {
         self.0.running.fetch_sub(1, SeqCst);
     }
 }
 
-impl Observed {
+impl ObservedOperations {
     fn tick(&mut self, operations: &Operations) {
         let finished = operations.finished.load(SeqCst);
         if finished != self.finished {
@@ -357,7 +357,7 @@ mod tests {
         after_tick: impl Fn(&DiskProgress, u32),
     ) -> Option<Duration> {
         let progress = DiskProgress::default();
-        let mut judge = Judge::default();
+        let mut judge = TickState::default();
         let _endless = stuck(&progress.0).begin();
         let tick = (0..100).find(|tick| {
             progress.tick(&mut judge);
@@ -417,7 +417,7 @@ mod tests {
     #[test]
     fn only_an_idle_disk_gets_test_writes() {
         let progress = DiskProgress::default();
-        let mut judge = Judge::default();
+        let mut judge = TickState::default();
         assert_eq!([(); 4].map(|()| progress.tick(&mut judge)), [false, false, false, true]);
         for _ in 0..10 {
             progress.write(|| ());

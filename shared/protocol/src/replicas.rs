@@ -58,7 +58,7 @@ pub struct SetAsideReplica {
     /// The name of the directory that holds the replica's files.
     pub name: String,
     pub path: String,
-    pub contents: Contents,
+    pub contents: ReplicaContents,
 }
 
 /// The phrase in the message for an unserved volume that shows that the volume belongs to another
@@ -72,7 +72,7 @@ pub const NOT_WRITABLE: &str = "cannot be opened for writing";
 /// A summary of a replica's contents, which lets an operator choose between replicas. It is stored
 /// beside each replica that is set aside.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Contents {
+pub struct ReplicaContents {
     pub live_needles: u64,
     /// The number of records in the replica's log.
     pub records: u64,
@@ -83,7 +83,7 @@ pub struct Contents {
     pub base: Option<GenerationId>,
 }
 
-impl From<&VolumeReport> for Contents {
+impl From<&VolumeReport> for ReplicaContents {
     fn from(report: &VolumeReport) -> Self {
         let VolumeReport { live_needles, modified_at_secs, log_end, .. } = *report;
         Self { live_needles, records: log_end.0, modified_at_secs, base: None }

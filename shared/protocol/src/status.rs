@@ -17,16 +17,16 @@ const MASTER_SILENCE_MS: u64 = 3_000;
 pub struct Safety {
     /// The summary in a few words. It is the health verdict, unless the verdict alone would
     /// mislead.
-    pub headline: Statement,
+    pub headline: StatusLine,
     /// Advice for the operator, if some data has only one replica and no backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_step: Option<String>,
     /// Which failures would lose data.
-    pub data: Statement,
+    pub data: StatusLine,
     /// Which requests fail now, or which failures would stop them.
-    pub service: Statement,
+    pub service: StatusLine,
     /// The last complete backup or mirror round, and the destinations that need attention.
-    pub backup: Statement,
+    pub backup: StatusLine,
     /// The time since the last complete backup or mirror round began. A backup that is known to be
     /// damaged does not count.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -35,23 +35,23 @@ pub struct Safety {
 
 /// A line of status text for operators, with its severity.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Statement {
+pub struct StatusLine {
     /// The text to show. Its wording may change between releases.
     pub text: String,
     /// How much attention the statement needs.
-    pub level: Level,
+    pub level: AttentionLevel,
 }
 
-impl Statement {
-    pub fn new(level: Level, text: impl Into<String>) -> Self {
+impl StatusLine {
+    pub fn new(level: AttentionLevel, text: impl Into<String>) -> Self {
         Self { text: text.into(), level }
     }
 }
 
-/// How much attention a [`Statement`] needs.
+/// How much attention a [`StatusLine`] needs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Level {
+pub enum AttentionLevel {
     /// All is well.
     Good,
     /// Worth knowing, but not a problem.

@@ -166,7 +166,7 @@ impl Account<'_> {
         let eviction = Arc::new(Notify::new());
         let key = (begun.checked_sub(self.lag).unwrap_or(begun), rand::random());
         self.budget.awaited.lock().insert(key, eviction.clone());
-        let _awaited = Awaited(self.budget, key);
+        let _awaited = EvictionGuard(self.budget, key);
         let received = tokio::select! {
             received = next => received,
             () = eviction.notified() => Err(evicted()),
@@ -210,9 +210,9 @@ impl Account<'_> {
 }
 
 /// A guard that removes a sender from the eviction candidates on drop.
-struct Awaited<'a>(&'a BodyBudget, (Instant, u64));
+struct EvictionGuard<'a>(&'a BodyBudget, (Instant, u64));
 
-impl Drop for Awaited<'_> {
+impl Drop for EvictionGuard<'_> {
     fn drop(&mut self) {
         self.0.awaited.lock().remove(&self.1);
     }

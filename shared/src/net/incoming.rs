@@ -22,7 +22,7 @@ use crate::{
 
 /// The minimum average upload rate, which several uploads that share a 2G link still reach. A
 /// memory budget bounds what a slow upload holds, and evicts the upload when others need the space.
-const MIN_BYTES_A_SECOND: u32 = 1 << 10;
+const MIN_BYTES_PER_SEC: u32 = 1 << 10;
 /// How far an upload may fall behind the minimum rate, to tolerate a stalled pipe or mobile
 /// network. It is bounded because a stalled upload holds resources.
 pub const PATIENCE: Duration = Duration::from_secs(60);
@@ -133,7 +133,7 @@ impl Pace {
 
     /// Adds the credit for received bytes.
     pub fn earn(&mut self, bytes: usize) {
-        let earned = Duration::from_secs_f64(bytes as f64 / f64::from(MIN_BYTES_A_SECOND));
+        let earned = Duration::from_secs_f64(bytes as f64 / f64::from(MIN_BYTES_PER_SEC));
         self.left = self.left.saturating_add(earned).min(self.patience);
     }
 
@@ -176,7 +176,7 @@ fn too_slow(patience: Duration) -> Problem {
         "the upload timed out: the body fell {} seconds behind the minimum rate of {} KiB/s; \
          nothing was stored: retry over a faster connection or with smaller files",
         patience.as_secs(),
-        MIN_BYTES_A_SECOND >> 10
+        MIN_BYTES_PER_SEC >> 10
     );
     Problem::new(Code::TooSlow, text)
 }

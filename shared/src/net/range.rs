@@ -58,26 +58,26 @@ pub fn content_range(part: &Range<u64>, len: u64) -> String {
 }
 
 /// One parsed range, before it is clamped to the content.
-enum Spec {
+enum RangeSpec {
     /// A range `first-` or `first-last`. Both ends are inclusive.
     From { first: u64, last: Option<u64> },
     /// A range `-count`: the last `count` bytes.
     Suffix(u64),
 }
 
-fn parse(spec: &str) -> Option<Spec> {
+fn parse(spec: &str) -> Option<RangeSpec> {
     let (first, last) = spec.split_once('-')?;
     let first = first.trim();
     let last = last.trim();
     if first.is_empty() {
-        return Some(Spec::Suffix(number(last)?));
+        return Some(RangeSpec::Suffix(number(last)?));
     }
     let first = number(first)?;
     let last = if last.is_empty() { None } else { Some(number(last)?) };
     if last.is_some_and(|last| last < first) {
         return None;
     }
-    Some(Spec::From { first, last })
+    Some(RangeSpec::From { first, last })
 }
 
 /// Parses a decimal number. Saturates on overflow, because such an offset is past the end of any
@@ -89,7 +89,7 @@ fn number(digits: &str) -> Option<u64> {
     Some(digits.parse().unwrap_or(u64::MAX))
 }
 
-impl Spec {
+impl RangeSpec {
     fn within(self, len: u64) -> Option<Range<u64>> {
         let range = match self {
             Self::From { first, last } => {

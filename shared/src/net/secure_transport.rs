@@ -46,7 +46,7 @@ pub(super) struct SecureTransport {
     turns: Semaphore,
 }
 
-type Refused = (io::Error, Option<WriteLimited<BudgetedStream>>);
+type HandshakeFailure = (io::Error, Option<WriteLimited<BudgetedStream>>);
 
 impl SecureTransport {
     pub(super) fn with_members(identity: &ClusterIdentity) -> Self {
@@ -65,7 +65,7 @@ impl SecureTransport {
         &self,
         stream: TcpStream,
         write_limit: Duration,
-    ) -> Result<TlsStream<WriteLimited<BudgetedStream>>, Refused> {
+    ) -> Result<TlsStream<WriteLimited<BudgetedStream>>, HandshakeFailure> {
         let mut first = [0];
         stream.peek(&mut first).await.map_err(|error| (error, None))?;
         if self.fingerprint.is_none() && first != TLS_HANDSHAKE {

@@ -38,7 +38,7 @@ pub fn init(is_json: bool) {
     let lines = fmt::layer().with_writer(std::io::stderr).with_target(false).with_ansi(is_colored);
     let lines = if is_json { lines.json().boxed() } else { lines.boxed() };
     let started =
-        tracing_subscriber::registry().with(filter).with(OnceAMinute::default()).with(lines);
+        tracing_subscriber::registry().with(filter).with(DuplicateFilter::default()).with(lines);
     // Only a second call fails, and the first one's choice stands.
     drop(started.try_init());
 }
@@ -46,9 +46,9 @@ pub fn init(is_json: bool) {
 /// A log layer that suppresses repeated warnings and errors. It holds the time at which each was
 /// last logged, by its hash.
 #[derive(Debug, Default)]
-struct OnceAMinute(Mutex<HashMap<u64, BootTime>>);
+struct DuplicateFilter(Mutex<HashMap<u64, BootTime>>);
 
-impl<S: Subscriber> Layer<S> for OnceAMinute {
+impl<S: Subscriber> Layer<S> for DuplicateFilter {
     fn event_enabled(&self, event: &Event<'_>, _: Context<'_, S>) -> bool {
         if *event.metadata().level() > Level::WARN {
             return true;
@@ -64,7 +64,7 @@ impl<S: Subscriber> Layer<S> for OnceAMinute {
     }
 }
 
-impl OnceAMinute {
+impl DuplicateFilter {
     fn is_due(&self, what: u64, now: BootTime) -> bool {
         let mut written = self.0.lock();
         let is_recent = |written: &BootTime| now.since(*written) < INTERVAL;
@@ -92,7 +92,7 @@ mod tests {
 
     #[test]
     fn a_duplicate_message_is_logged_once_a_minute() {
-        let lines = OnceAMinute::default();
+        let lines = DuplicateFilter::default();
         let said = (0..=125).filter(|secs| lines.is_due(1, at(*secs)));
         assert_eq!(said.collect::<Vec<u64>>(), [0, 60, 120]);
         assert!(lines.is_due(2, at(125)));
@@ -100,7 +100,7 @@ mod tests {
 
     #[test]
     fn distinct_messages_are_capped_and_expire_after_a_minute() {
-        let lines = OnceAMinute::default();
+        let lines = DuplicateFilter::default();
         let most = MAX_REMEMBERED as u64;
         assert_eq!((0..5 * most).filter(|n| lines.is_due(*n, at(0))).count(), MAX_REMEMBERED);
         assert!(lines.is_due(5 * most, at(60)));

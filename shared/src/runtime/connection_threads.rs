@@ -81,11 +81,11 @@ pub fn block_alone<T>(io: impl FnOnce() -> T) -> T {
 /// last clone is dropped.
 #[derive(Clone, Debug)]
 pub struct ConnectionThreads {
-    all: Arc<All>,
+    all: Arc<ThreadPool>,
 }
 
 #[derive(Debug)]
-struct All {
+struct ThreadPool {
     threads: Vec<ConnectionThread>,
     running: Mutex<Vec<JoinHandle<()>>>,
     ending: CancellationToken,
@@ -99,7 +99,7 @@ struct ConnectionThread {
     is_blocked: Arc<AtomicBool>,
 }
 
-impl Drop for All {
+impl Drop for ThreadPool {
     fn drop(&mut self) {
         self.ending.cancel();
     }
@@ -111,7 +111,7 @@ impl ConnectionThreads {
         let ending = CancellationToken::new();
         // If a thread fails to start, dropping this stops those already started.
         let mut all =
-            All { threads: Vec::new(), running: Mutex::default(), ending: ending.clone() };
+            ThreadPool { threads: Vec::new(), running: Mutex::default(), ending: ending.clone() };
         let count = count.max(1);
         for number in 0..count {
             let runtime = Builder::new_current_thread()

@@ -24,7 +24,7 @@ use dulse_shared::{
 
 use super::{
     destination,
-    reporter::{Record, Reporter, feature_level, require_generations},
+    reporter::{Reporter, StatusRecord, feature_level, require_generations},
 };
 use crate::flags::{S3AdminArgs, parse_interval};
 
@@ -63,7 +63,7 @@ impl BackupArgs {
         if self.name.is_some() {
             require_generations(feature_level(&client).await?, "--name")?;
         }
-        let record = self.name.clone().map_or(Record::Shared, Record::Named);
+        let record = self.name.clone().map_or(StatusRecord::Shared, StatusRecord::Named);
         let mut reporter = Reporter::new(client.clone(), DestinationKind::Backup, record);
         // Report before any check of the directory, so that the status also shows a first run that
         // is refused.

@@ -33,7 +33,7 @@ use tokio::time::sleep;
 
 use super::{
     destination,
-    reporter::{Record, Reporter, feature_level, require_generations},
+    reporter::{Reporter, StatusRecord, feature_level, require_generations},
 };
 use crate::flags::{AdminArgs, KeyFileArgs, S3AdminArgs, parse_interval};
 
@@ -90,7 +90,7 @@ pub(crate) struct ForgetMirrorArgs {
 }
 
 /// Why a mirror's round did not complete.
-enum Failure {
+enum RoundFailure {
     /// A transient failure: the next round may succeed.
     Passing(String),
     /// A permanent failure: no round can succeed with this directory and this cluster.
@@ -128,9 +128,11 @@ impl MirrorArgs {
             match mirror.round().await {
                 Ok(()) if self.once => return Ok(Outcome::Done),
                 Ok(()) => {}
-                Err(Failure::Final(exit)) => return Err(exit),
-                Err(Failure::Passing(error)) if self.once => return Err(Exit::Failed(error)),
-                Err(Failure::Passing(error)) => eprintln!("the round failed, will retry: {error}"),
+                Err(RoundFailure::Final(exit)) => return Err(exit),
+                Err(RoundFailure::Passing(error)) if self.once => return Err(Exit::Failed(error)),
+                Err(RoundFailure::Passing(error)) => {
+                    eprintln!("the round failed, will retry: {error}")
+                }
             }
             sleep(self.interval.max(std::mem::take(&mut mirror.rounds.held))).await;
         }
@@ -147,11 +149,11 @@ impl MirrorArgs {
         Err(Exit::Usage(message.to_owned()))
     }
 
-    fn record(&self) -> Result<Record, Exit> {
+    fn record(&self) -> Result<StatusRecord, Exit> {
         Ok(match &self.name {
-            Some(name) => Record::Named(name.clone()),
-            None if self.once => Record::SharedAndExisting(self.default_name()?),
-            None => Record::Named(self.default_name()?),
+            Some(name) => StatusRecord::Named(name.clone()),
+            None if self.once => StatusRecord::SharedAndExisting(self.default_name()?),
+            None => StatusRecord::Named(self.default_name()?),
         })
     }
 
@@ -165,22 +167,22 @@ impl MirrorArgs {
 }
 
 impl Mirror<'_> {
-    async fn round(&mut self) -> Result<(), Failure> {
+    async fn round(&mut self) -> Result<(), RoundFailure> {
         self.require_level().await?;
         let result = self.copy().await;
         match &result {
             Ok(took) => self.reporter.completed(*took).await,
-            Err(Failure::Passing(error) | Failure::Final(Exit::Failed(error))) => {
+            Err(RoundFailure::Passing(error) | RoundFailure::Final(Exit::Failed(error))) => {
                 self.reporter.failed(error).await;
             }
-            Err(Failure::Final(_)) => {}
+            Err(RoundFailure::Final(_)) => {}
         }
         result.map(drop)
     }
 
     /// Copies the cluster's changes and publishes them, and returns how long that took. Fails if
     /// the round is incomplete.
-    async fn copy(&mut self) -> Result<Duration, Failure> {
+    async fn copy(&mut self) -> Result<Duration, RoundFailure> {
         let mut writer = self.open().await?;
         let begun = Clock::System.boot();
         self.reporter.started(self.args.max_age).await;
@@ -192,21 +194,23 @@ impl Mirror<'_> {
         self.has_published = true;
         print_round(&published, took);
         let has_keys = self.check_master_keys(published.master_keys());
-        published.shortfall().map_or(has_keys.map(|()| took), |error| Err(Failure::Passing(error)))
+        published
+            .shortfall()
+            .map_or(has_keys.map(|()| took), |error| Err(RoundFailure::Passing(error)))
     }
 
     /// Fails the round if the mirror's key file lacks a `needed` master key, as after a rotation.
     /// Without a key file, logs a reminder of each new key version.
-    fn check_master_keys(&mut self, needed: &[KeyVersion]) -> Result<(), Failure> {
+    fn check_master_keys(&mut self, needed: &[KeyVersion]) -> Result<(), RoundFailure> {
         let file = match self.args.key_file.read() {
             // The key file may be in the middle of being replaced.
-            Err(Exit::Usage(error)) => return Err(Failure::Passing(error)),
+            Err(Exit::Usage(error)) => return Err(RoundFailure::Passing(error)),
             read => read?,
         };
         for version in needed {
             match &file {
                 Some(file) if !file.contains(version) => {
-                    return Err(Failure::Passing(format!(
+                    return Err(RoundFailure::Passing(format!(
                         "the mirror's key file lacks {version}: copy the cluster's key file to its site; \
                          if that version is lost, delete its objects or omit --s3-key-file"
                     )));
@@ -220,27 +224,27 @@ impl Mirror<'_> {
 
     /// Fails unless the cluster's feature level supports mirrors and the given retention. Older
     /// servers cannot tell a volume that lost data from one that changed.
-    async fn require_level(&self) -> Result<(), Failure> {
+    async fn require_level(&self) -> Result<(), RoundFailure> {
         let level = feature_level(&self.client).await?;
         if self.args.retention.is_given() {
-            require_generations(level, "the --keep flags").map_err(Failure::Final)?;
+            require_generations(level, "the --keep flags").map_err(RoundFailure::Final)?;
         }
         if level >= FeatureLevel::CONVERGENCE {
             return Ok(());
         }
         let message = "a mirror needs feature level 3: upgrade the cluster and run `dulse cluster \
                        finalize-upgrade`, or use `dulse cluster backup`";
-        Err(Failure::Final(Exit::Failed(message.to_owned())))
+        Err(RoundFailure::Final(Exit::Failed(message.to_owned())))
     }
 
     /// Opens the backup directory for writing, and waits while another command holds its lock.
-    async fn open(&self) -> Result<BackupWriter, Failure> {
+    async fn open(&self) -> Result<BackupWriter, RoundFailure> {
         let dir = &self.args.dir;
         let mut is_waiting = false;
         loop {
-            destination::refuse_unmounted(dir).map_err(Failure::Final)?;
+            destination::refuse_unmounted(dir).map_err(RoundFailure::Final)?;
             if (self.has_published || is_waiting) && !BackupDir::is_at(dir) {
-                return Err(Failure::Final(Exit::Failed(format!(
+                return Err(RoundFailure::Final(Exit::Failed(format!(
                     "{} holds no backup now: a server has started on it, or it was removed or unmounted",
                     dir.display()
                 ))));
@@ -263,7 +267,7 @@ impl Mirror<'_> {
                 kind if self.has_published && kind != io::ErrorKind::AlreadyExists => {
                     return Err(failed(error).into());
                 }
-                _ => return Err(Failure::Final(failed(error))),
+                _ => return Err(RoundFailure::Final(failed(error))),
             }
             is_waiting = true;
             sleep(LOCK_POLL_INTERVAL).await;
@@ -271,7 +275,7 @@ impl Mirror<'_> {
     }
 }
 
-impl From<Exit> for Failure {
+impl From<Exit> for RoundFailure {
     fn from(exit: Exit) -> Self {
         match exit {
             Exit::Failed(error) => Self::Passing(error),

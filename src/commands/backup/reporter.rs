@@ -30,7 +30,7 @@ use super::destination;
 const CALL_LIMIT: Duration = Duration::from_secs(60);
 
 /// Which record in the cluster's status shows a backup's or mirror's runs.
-pub(super) enum Record {
+pub(super) enum StatusRecord {
     /// The runs have their own record with this name, which the first run creates.
     Named(String),
     /// The runs use the record that all unnamed runs share. It shows corruption, but no other
@@ -44,19 +44,19 @@ pub(super) enum Record {
 pub(super) struct Reporter {
     client: Client,
     kind: DestinationKind,
-    record: Record,
+    record: StatusRecord,
     /// The file system of the backup directory, known once the directory is open.
     file_system: Option<FileSystem>,
     has_warned_of_sharing: bool,
 }
 
 impl Reporter {
-    pub(super) fn new(client: Client, kind: DestinationKind, record: Record) -> Self {
+    pub(super) fn new(client: Client, kind: DestinationKind, record: StatusRecord) -> Self {
         Self { client, kind, record, file_system: None, has_warned_of_sharing: false }
     }
 
     pub(super) async fn started(&self, max_age: Duration) {
-        if matches!(self.record, Record::Named(_)) {
+        if matches!(self.record, StatusRecord::Named(_)) {
             let event = MirrorEvent::Started { max_age_secs: max_age.as_secs() };
             self.update_destination(event, false).await;
         }
@@ -115,7 +115,10 @@ impl Reporter {
     }
 
     async fn update_destination(&self, event: MirrorEvent, is_damaged: bool) {
-        let (Record::Named(name) | Record::SharedAndExisting(name)) = &self.record else { return };
+        let (StatusRecord::Named(name) | StatusRecord::SharedAndExisting(name)) = &self.record
+        else {
+            return;
+        };
         let report = DestinationReport {
             report: MirrorReport { name: name.clone(), event },
             kind: self.kind,
@@ -130,7 +133,7 @@ impl Reporter {
     }
 
     async fn update_shared_record(&self, report: BackupReport) {
-        if matches!(self.record, Record::Named(_)) {
+        if matches!(self.record, StatusRecord::Named(_)) {
             return;
         }
         let report = BackupReport { file_system: self.file_system.clone(), ..report };

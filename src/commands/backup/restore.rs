@@ -17,7 +17,7 @@ use super::upload::{request_for, send_volume};
 use crate::{
     admin::quarantine_orphans,
     command_log::announced,
-    flags::{DataArgs, parse_replication},
+    flags::{S3DataArgs, parse_replication},
 };
 
 /// Restore a backup into a new, empty cluster: its volumes, S3 catalog and access keys.
@@ -39,7 +39,7 @@ pub(crate) struct RestoreArgs {
     #[arg(long, value_name = "XYZ", value_parser = parse_replication)]
     replication: Option<ReplicaPlacement>,
     #[command(flatten)]
-    data: DataArgs,
+    data: S3DataArgs,
 }
 
 impl RestoreArgs {

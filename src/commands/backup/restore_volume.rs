@@ -19,7 +19,7 @@ use dulse_shared::{
 };
 
 use super::upload::{request_for, send_volume};
-use crate::flags::{DataArgs, parse_fid};
+use crate::flags::{S3DataArgs, parse_fid};
 
 /// Restore lost or deleted volumes, or single files by their fids, to their state in a backup.
 ///
@@ -44,7 +44,7 @@ pub(crate) struct RestoreVolumeArgs {
     #[arg(long)]
     may_lose: bool,
     #[command(flatten)]
-    data: DataArgs,
+    data: S3DataArgs,
 }
 
 #[derive(Clone, Copy, Debug)]

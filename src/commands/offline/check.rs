@@ -41,13 +41,13 @@ pub(crate) struct CheckArgs {
 
 /// The result of checking one directory: its current report, and the report from before the repair
 /// if there was one.
-struct Checked {
+struct CheckedDir {
     report: DirReport,
     before: Option<DirReport>,
     shards: usize,
 }
 
-impl Checked {
+impl CheckedDir {
     /// The findings that the repair removed from `volume`, or from the directory itself if `volume`
     /// is None.
     fn repaired(&self, volume: Option<&VolumeReport>) -> Vec<String> {
@@ -80,10 +80,10 @@ impl CheckArgs {
             let checked = report.and_then(|report| {
                 let shards = count_shards(&*disk, dir)?;
                 if !self.repair || report.is_sound() {
-                    return Ok(Checked { report, before: None, shards });
+                    return Ok(CheckedDir { report, before: None, shards });
                 }
                 let after = repair_dir(&disk, dir, &Clock::System, &mut advance)?;
-                Ok(Checked { report: after, before: Some(report), shards })
+                Ok(CheckedDir { report: after, before: Some(report), shards })
             });
             reports.push(checked.map_err(failed)?);
         }
@@ -97,11 +97,11 @@ impl CheckArgs {
     }
 }
 
-fn are_sound(reports: &[Checked]) -> bool {
+fn are_sound(reports: &[CheckedDir]) -> bool {
     reports.iter().all(|checked| checked.report.is_sound())
 }
 
-fn print(checked: &Checked) {
+fn print(checked: &CheckedDir) {
     let report = &checked.report;
     let dir = report.dir.display();
     for finding in checked.repaired(None) {
@@ -129,7 +129,7 @@ fn print(checked: &Checked) {
     println!("{dir}: {} volumes, {needles} live needles{shards}: {verdict}", report.volumes.len());
 }
 
-fn as_json(reports: &[Checked]) -> Value {
+fn as_json(reports: &[CheckedDir]) -> Value {
     let dirs: Vec<Value> = reports
         .iter()
         .map(|checked| {
@@ -148,7 +148,7 @@ fn as_json(reports: &[Checked]) -> Value {
     json!({ "directories": dirs, "sound": are_sound(reports) })
 }
 
-fn volume_as_json(checked: &Checked, volume: &VolumeReport) -> Value {
+fn volume_as_json(checked: &CheckedDir, volume: &VolumeReport) -> Value {
     let findings = volume.findings.as_slice().iter().map(finding_as_json);
     json!({
         "id": volume.name.id.as_u32(),

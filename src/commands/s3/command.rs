@@ -27,7 +27,7 @@ use super::{
 use crate::{
     admin::S3Data,
     commands::{run_interruptible, run_with_signals},
-    flags::{AdminArgs, DataArgs, GatewayArgs, KeyFileArgs, S3AdminArgs},
+    flags::{AdminArgs, GatewayArgs, KeyFileArgs, S3AdminArgs, S3DataArgs},
 };
 
 /// How long to wait for a gateway to accept a connection before treating it as unreachable.
@@ -112,7 +112,7 @@ pub(crate) enum S3Command {
         #[arg(long)]
         accept_loss: bool,
         #[command(flatten)]
-        data: DataArgs,
+        data: S3DataArgs,
     },
     /// Rebuild a lost, corrupt or outdated catalog from the volumes. Prefer a backup if there is
     /// one.
@@ -127,7 +127,7 @@ pub(crate) enum S3Command {
         #[command(flatten)]
         key_file: KeyFileArgs,
         #[command(flatten)]
-        data: DataArgs,
+        data: S3DataArgs,
     },
     /// Delete the needles in quarantine permanently, except those under object lock.
     #[command(before_help = "Examples:\n  dulse s3 purge\n  dulse s3 purge --yes")]
@@ -136,7 +136,7 @@ pub(crate) enum S3Command {
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
-        data: DataArgs,
+        data: S3DataArgs,
     },
     /// Set the trusted time of lifecycle rules and object lock to this machine's clock.
     #[command(before_help = "Examples:\n  dulse s3 confirm-clock\n  dulse s3 confirm-clock --yes")]
@@ -145,7 +145,7 @@ pub(crate) enum S3Command {
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
-        data: DataArgs,
+        data: S3DataArgs,
     },
 }
 

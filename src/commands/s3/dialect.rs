@@ -19,7 +19,7 @@ use crate::flags::S3AdminArgs;
     dulse s3 dialect minio --yes")]
 pub(crate) struct DialectArgs {
     /// The dialect to change to.
-    dialect: Option<Choice>,
+    dialect: Option<DialectName>,
     /// Change the dialect, instead of only showing what would change.
     #[arg(long, requires = "dialect")]
     yes: bool,
@@ -28,7 +28,7 @@ pub(crate) struct DialectArgs {
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
-enum Choice {
+enum DialectName {
     Aws,
     Minio,
 }
@@ -38,8 +38,8 @@ impl DialectArgs {
         let admin = connect(&self.admin)?;
         let current = dialect_admin::current(&admin).await.map_err(request_failed)?;
         let wanted = match self.dialect {
-            Some(Choice::Aws) => Dialect::Aws,
-            Some(Choice::Minio) => Dialect::Minio,
+            Some(DialectName::Aws) => Dialect::Aws,
+            Some(DialectName::Minio) => Dialect::Minio,
             None => {
                 print_line(name_of(current));
                 return Ok(());

@@ -16,7 +16,7 @@ use serde_json::json;
 use super::output::print_line;
 use crate::{
     admin::{S3Data, survey, with_progress},
-    flags::{DataArgs, KeyFileArgs, OutputArgs, minio_kms_key, read_secret, read_text},
+    flags::{KeyFileArgs, OutputArgs, S3DataArgs, minio_kms_key, read_secret, read_text},
 };
 
 /// Copy buckets from a running S3 store or from MinIO's directory, with versions, tags, locks and
@@ -98,7 +98,7 @@ pub(crate) struct ImportArgs {
     #[command(flatten)]
     key_file: KeyFileArgs,
     #[command(flatten)]
-    data: DataArgs,
+    data: S3DataArgs,
 }
 
 impl ImportArgs {

@@ -12,7 +12,7 @@ use dulse_shared::{id::VolumeId, size::ByteSize, wire::Commit};
 
 use super::output::print_line;
 use crate::{
-    admin::{S3Data, Scanned, with_progress},
+    admin::{OrphanScanCounts, S3Data, with_progress},
     command_log::announced,
 };
 
@@ -86,7 +86,7 @@ impl S3Data {
         let (rows, mut faults) = self.check_rows(accepts_loss).await?;
         let VolumeFaults { unavailable, .. } = self.volume_faults().await?;
         let print = |needle| print_line(&format!("unreferenced: {needle}"));
-        let Scanned { needles, orphans } = self.scan(OrphanAction::Report, print).await?;
+        let OrphanScanCounts { needles, orphans } = self.scan(OrphanAction::Report, print).await?;
         let quarantined = self.list_quarantine().await?;
         faults += orphans;
         for id in unavailable {

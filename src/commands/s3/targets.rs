@@ -31,14 +31,14 @@ pub(crate) enum TargetCommand {
         #[command(flatten)]
         key_file: KeyFileArgs,
         #[command(flatten)]
-        target: Named,
+        target: TargetNameArgs,
     },
     /// Stop sending to a target. Its events are still queued.
     #[command(before_help = "Example:\n  dulse s3 target pause thumbnails")]
-    Pause(Named),
+    Pause(TargetNameArgs),
     /// Resume a paused target, or reset the count of dropped events of one that is not paused.
     #[command(before_help = "Example:\n  dulse s3 target resume thumbnails")]
-    Resume(Named),
+    Resume(TargetNameArgs),
     /// Remove a target that has no subscriptions and no queued events.
     #[command(before_help = "Example:\n  dulse s3 target remove thumbnails")]
     Remove {
@@ -46,12 +46,12 @@ pub(crate) enum TargetCommand {
         #[arg(long)]
         force: bool,
         #[command(flatten)]
-        target: Named,
+        target: TargetNameArgs,
     },
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct Named {
+pub(crate) struct TargetNameArgs {
     /// The target's name.
     name: String,
     #[command(flatten)]
@@ -105,7 +105,7 @@ pub(crate) struct AddArgs {
     #[command(flatten)]
     key_file: KeyFileArgs,
     #[command(flatten)]
-    target: Named,
+    target: TargetNameArgs,
 }
 
 #[derive(Debug, Args)]
@@ -160,17 +160,17 @@ pub(super) async fn run(command: TargetCommand) -> Result<(), Exit> {
     let (result, name, outcome) = match command {
         TargetCommand::Add(args) => return add(*args).await,
         TargetCommand::List { output, admin } => return list(&connect(&admin)?, &output).await,
-        TargetCommand::Test { key_file, target: Named { name, admin } } => {
+        TargetCommand::Test { key_file, target: TargetNameArgs { name, admin } } => {
             let admin = TargetAdmin::new(admin.catalog()?, key_file.read()?);
             (admin.test(&name).await, name, "passed the test")
         }
-        TargetCommand::Pause(Named { name, admin }) => {
+        TargetCommand::Pause(TargetNameArgs { name, admin }) => {
             (connect(&admin)?.pause(&name).await, name, "is paused")
         }
-        TargetCommand::Resume(Named { name, admin }) => {
+        TargetCommand::Resume(TargetNameArgs { name, admin }) => {
             (connect(&admin)?.resume(&name).await, name, "is active")
         }
-        TargetCommand::Remove { force, target: Named { name, admin } } => {
+        TargetCommand::Remove { force, target: TargetNameArgs { name, admin } } => {
             (connect(&admin)?.remove(&name, force).await, name, "is removed")
         }
     };
@@ -193,7 +193,7 @@ async fn add(args: AddArgs) -> Result<(), Exit> {
     settings.refuses_when_full = args.when_full == WhenFull::Refuse;
     let token = token_file.as_deref().map(read_text).transpose()?;
 
-    let Named { name, admin } = args.target;
+    let TargetNameArgs { name, admin } = args.target;
     let admin = TargetAdmin::new(admin.catalog()?, args.key_file.read()?);
     let token = token.as_deref().map(str::trim);
     admin.add(&name, &settings, token, args.replace).await.map_err(request_failed)?;

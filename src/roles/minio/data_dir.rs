@@ -14,7 +14,7 @@ use dulse_s3_minio::SYSTEM_DIR;
 use super::{
     bucket_dirs::BucketDirs,
     inventory, marker,
-    record::Record,
+    record::ImportRecord,
     takeover::{Takeover, consent},
 };
 use crate::{
@@ -86,7 +86,7 @@ pub(in crate::roles) fn refuse(dirs: &[PathBuf]) -> Result<(), Exit> {
 fn refuse_one(dir: &Path) -> Result<(), String> {
     let shown = dir.display();
     // A read error is ignored, because one failed disk of several must not stop the server.
-    if let Ok(Some(Record { is_complete: false, .. })) = Record::load(dir) {
+    if let Ok(Some(ImportRecord { is_complete: false, .. })) = ImportRecord::load(dir) {
         return Err(format!(
             "{shown} has an unfinished import of MinIO's data: finish it with `dulse minio server`, \
              on MinIO's directory"

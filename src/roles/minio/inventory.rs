@@ -8,7 +8,7 @@ use std::{fs, io, path::Path, sync::atomic::AtomicU64, thread};
 use dulse_s3_minio::{Drive, Inventory, Survey};
 use dulse_shared::disk::replace_file;
 
-use super::record::Record;
+use super::record::ImportRecord;
 use crate::flags::minio_kms_key;
 
 const FILE: &str = "minio-inventory";
@@ -37,7 +37,7 @@ pub(super) fn store(own_dir: &Path, inventory: &Inventory) -> Result<(), String>
 /// run since. Reading all metadata is slow, so it runs in a thread that neither the server's start
 /// nor its stop waits for.
 pub(super) fn add_if_missing(minio_dir: &Path, own_dir: &Path) {
-    let Ok(Some(record)) = Record::load(own_dir) else { return };
+    let Ok(Some(record)) = ImportRecord::load(own_dir) else { return };
     let Ok(drive) = Drive::open(minio_dir, minio_kms_key()) else { return };
     if !record.is_complete || own_dir.join(FILE).exists() {
         return;

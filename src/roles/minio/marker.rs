@@ -10,7 +10,7 @@ use std::{fs, io, path::Path};
 use dulse_s3_minio::SYSTEM_DIR;
 use dulse_shared::disk::replace_file;
 
-use super::record::Record;
+use super::record::ImportRecord;
 use crate::roles::mounts::is_initialized;
 
 /// The name of the hidden marker file. Only a marker's existence counts, not its content.
@@ -45,7 +45,7 @@ pub(super) fn leave(minio_dir: &Path) {
 /// Writes the marker files again if `own_dir` has a finished import. A new import may have removed
 /// them, and then been abandoned in favour of the earlier store.
 pub(super) fn restore(minio_dir: &Path, own_dir: &Path) {
-    if matches!(Record::load(own_dir), Ok(Some(record)) if record.is_complete) {
+    if matches!(ImportRecord::load(own_dir), Ok(Some(record)) if record.is_complete) {
         leave(minio_dir);
     }
 }
@@ -68,7 +68,8 @@ pub(super) fn require_volume(minio_dir: &Path, own_dir: &Path) -> Result<(), Str
     // An operator who wants a new import removes the directory itself.
     let is_new_import = own_dir.symlink_metadata().is_err() && minio_dir.join(SYSTEM_DIR).exists();
     // A volume may have been mounted over a first attempt that lacked space.
-    let is_unfinished = matches!(Record::load(own_dir), Ok(Some(record)) if !record.is_complete);
+    let is_unfinished =
+        matches!(ImportRecord::load(own_dir), Ok(Some(record)) if !record.is_complete);
     let has_data = (is_initialized(own_dir) && !is_unfinished) || is_initialized(minio_dir);
     let visible = minio_dir.join(VISIBLE_FILE);
     if path.exists() && !has_data && !is_new_import {

@@ -11,7 +11,7 @@ const FILE: &str = "minio-import.json";
 const FORMAT: u32 = 1;
 
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct Record {
+pub(super) struct ImportRecord {
     format: u32,
     /// The fingerprint of MinIO's data, in hexadecimal. Empty until the copy begins.
     pub(super) fingerprint: String,
@@ -22,7 +22,7 @@ pub(super) struct Record {
     pub(super) is_complete: bool,
 }
 
-impl Record {
+impl ImportRecord {
     pub(super) fn new(fingerprint: u64, activity: Option<String>) -> Self {
         let fingerprint = format!("{fingerprint:016x}");
         Self { format: FORMAT, fingerprint, activity, is_complete: false }

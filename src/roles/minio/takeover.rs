@@ -19,8 +19,8 @@ use dulse_volume::config::MinFreeSpace;
 
 use super::{
     dialect, inventory, marker,
-    record::Record,
-    transfer::{self, Failures, Losses},
+    record::ImportRecord,
+    transfer::{self, Failures, ImportFailures},
 };
 use crate::{
     admin::survey,
@@ -35,7 +35,7 @@ pub(in crate::roles) struct Takeover {
     minio_dir: PathBuf,
     own_dir: PathBuf,
     drive: Drive,
-    record: Option<Record>,
+    record: Option<ImportRecord>,
     /// The value of `DULSE_IMPORT_MINIO`, if it allows an import.
     consent: Option<String>,
     reserve: MinFreeSpace,
@@ -49,7 +49,7 @@ impl Takeover {
         own_dir: &Path,
         args: &ServerArgs,
     ) -> Result<Option<Self>, String> {
-        let record = Record::load(own_dir)?;
+        let record = ImportRecord::load(own_dir)?;
         let is_complete = record.as_ref().map(|record| record.is_complete);
         let system_dir = minio_dir.join(SYSTEM_DIR);
         let drive = match (system_dir.exists(), is_complete) {
@@ -75,7 +75,7 @@ impl Takeover {
             minio_dir: minio_dir.to_owned(),
             own_dir: own_dir.to_owned(),
             drive,
-            record: record.filter(Record::has_begun),
+            record: record.filter(ImportRecord::has_begun),
             consent: consent()?,
             reserve: args.store.min_free_space.first().copied().unwrap_or_default(),
         };
@@ -98,7 +98,7 @@ impl Takeover {
         marker::remove(&self.minio_dir)?;
         create_dir(&self.own_dir)
             .map_err(|error| format!("cannot create {}: {error}", self.own_dir.display()))?;
-        Record::pending().store(&self.own_dir)
+        ImportRecord::pending().store(&self.own_dir)
     }
 
     fn offer(&self) -> Result<String, String> {
@@ -137,10 +137,10 @@ impl Takeover {
 
     /// Surveys MinIO's drive, and returns the survey with an import record for the drive's current
     /// state.
-    async fn examine(&self) -> Result<(Survey, Record), String> {
+    async fn examine(&self) -> Result<(Survey, ImportRecord), String> {
         let activity = self.drive.activity();
         let found = survey(&self.drive, &[], true, |line| tracing::info!("{line}")).await?;
-        let record = Record::new(found.fingerprint(), activity);
+        let record = ImportRecord::new(found.fingerprint(), activity);
         Ok((found, record))
     }
 
@@ -200,7 +200,7 @@ impl Takeover {
     /// Stops the import before any object is copied, unless the operator has accepted the
     /// `failures` among the settings and users. The longer value that accepts lost objects accepts
     /// these failures too.
-    fn check_settings(&self, state: &Record, failures: Failures) -> Result<(), String> {
+    fn check_settings(&self, state: &ImportRecord, failures: Failures) -> Result<(), String> {
         let value = acceptance(state, failures);
         let is_extended = |consent: &String| consent.starts_with(&format!("{value}-"));
         if failures.count == 0 || self.consent.as_ref().is_some_and(is_extended) {
@@ -213,8 +213,8 @@ impl Takeover {
         ))
     }
 
-    fn check_objects(&self, state: &Record, losses: Losses) -> Result<(), String> {
-        let Losses { before_copy, during_copy } = losses;
+    fn check_objects(&self, state: &ImportRecord, losses: ImportFailures) -> Result<(), String> {
+        let ImportFailures { before_copy, during_copy } = losses;
         if during_copy.count == 0 {
             return Ok(());
         }
@@ -229,7 +229,7 @@ impl Takeover {
     /// Fails if MinIO's data has changed since the import, unless the operator accepts the
     /// difference. The data is not imported again, because that would bring back what clients have
     /// deleted since.
-    fn compare(&self, state: Record, found: &Survey) -> Result<(), String> {
+    fn compare(&self, state: ImportRecord, found: &Survey) -> Result<(), String> {
         let own_dir = self.own_dir.display();
         let changes = inventory::load(&self.own_dir).map(|it| found.inventory.changes_since(&it));
         let finding = self.finding(&state, found, changes.as_ref());
@@ -254,7 +254,12 @@ impl Takeover {
 
     /// Describes the change in MinIO's data that an operator has to accept. None if there is no
     /// such change. Lesser differences are logged as warnings.
-    fn finding(&self, state: &Record, found: &Survey, changes: Option<&Changes>) -> Option<String> {
+    fn finding(
+        &self,
+        state: &ImportRecord,
+        found: &Survey,
+        changes: Option<&Changes>,
+    ) -> Option<String> {
         let minio_dir = self.minio_dir.display();
         let Some(record) = &self.record else {
             let own_dir = self.own_dir.display();
@@ -293,7 +298,7 @@ impl Takeover {
         self.drive.missing_buckets().is_ok_and(|names| !names.is_empty())
     }
 
-    fn begin(&self, found: &Survey, state: &Record) -> Result<(), String> {
+    fn begin(&self, found: &Survey, state: &ImportRecord) -> Result<(), String> {
         refuse_unsupported(found)?;
         if let Some(record) = &self.record {
             // If MinIO has not run, any difference is an operator's repair of a file, which is
@@ -317,7 +322,7 @@ impl Takeover {
         state.store(&self.own_dir)
     }
 
-    fn require_unchanged(&self, before: &Record, now: &Record) -> Result<(), String> {
+    fn require_unchanged(&self, before: &ImportRecord, now: &ImportRecord) -> Result<(), String> {
         if before.fingerprint == now.fingerprint {
             Ok(())
         } else {
@@ -340,7 +345,7 @@ impl Takeover {
 
 /// The value of `DULSE_IMPORT_MINIO` that accepts a difference. It is specific to this state and
 /// these failures, so a value left in a Compose file accepts no later difference.
-fn acceptance(state: &Record, failures: Failures) -> String {
+fn acceptance(state: &ImportRecord, failures: Failures) -> String {
     format!("accept-{}{:x}", &state.fingerprint[..7], failures.checksum)
 }
 

@@ -28,7 +28,7 @@ pub(super) struct Failures {
 /// The failures of an import, split into those found before the objects were copied and those found
 /// during the copy.
 #[derive(Clone, Copy)]
-pub(super) struct Losses {
+pub(super) struct ImportFailures {
     pub(super) before_copy: Failures,
     pub(super) during_copy: Failures,
 }
@@ -52,7 +52,7 @@ pub(super) async fn run(
     survey: &Survey,
     is_resumed: bool,
     may_copy: impl FnOnce(Failures) -> Result<(), String>,
-) -> Result<(Import, Losses), String> {
+) -> Result<(Import, ImportFailures), String> {
     let source = ImportSource(Source::Directory(drive.clone(), root));
     let mut failures = Failures::default();
     copy_settings(gateway, drive, &mut failures).await;
@@ -82,7 +82,7 @@ pub(super) async fn run(
     permission?;
     copied.map_err(|cause| format!("{cause}. {FULL_DISK}"))?;
     let during_copy = *failures.lock();
-    Ok((import, Losses { before_copy, during_copy }))
+    Ok((import, ImportFailures { before_copy, during_copy }))
 }
 
 async fn name_uploads(drive: &Drive) -> Result<(), String> {

@@ -17,8 +17,8 @@ use super::{
 use crate::{
     flags::{S3Settings, ServerArgs, minio_tls, server_dirs},
     roles::{
-        gateway::{self, Host},
-        lifetime::{self, Running},
+        gateway::{self, GatewayHost},
+        lifetime::{self, RunningRoles},
         listening::{self, default_dir},
         minio::MinioDirs,
         mounts,
@@ -105,7 +105,8 @@ fn serve<S: Storage>(
         let master = storage.ports().master_cluster;
         let listener = listener?;
         let s3_requests = listener.requests.clone();
-        let host = Host { config, masters: vec![master.to_string()], is_server: true, minio };
+        let host =
+            GatewayHost { config, masters: vec![master.to_string()], is_server: true, minio };
         let ports = gateway::serve(listener, s3, host, &s3_at, &metrics, tasks).await?;
         storage.note_s3(ports.s3.port());
         announce(plan, &storage, ports, &s3_at);
@@ -118,7 +119,7 @@ struct Server<S> {
     s3_requests: Tasks,
 }
 
-impl<S: Storage> Running for Server<S> {
+impl<S: Storage> RunningRoles for Server<S> {
     fn s3_requests(&self) -> Option<&Tasks> {
         Some(&self.s3_requests)
     }

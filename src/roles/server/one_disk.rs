@@ -23,7 +23,7 @@ use super::{
 };
 use crate::roles::{
     in_place_restore::InPlaceRestore,
-    lifetime::Running,
+    lifetime::RunningRoles,
     master::start_master,
     ready::{ReadyText, reachable_host},
     volume::start_volume,
@@ -90,7 +90,7 @@ impl Storage for OneDisk {
     }
 }
 
-impl Running for OneDisk {
+impl RunningRoles for OneDisk {
     async fn hand_over_leadership(&self) {
         // Report now: the volume server's last heartbeat would come too late for a master in this
         // process, whose marks would then miss the last writes.

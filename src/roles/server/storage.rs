@@ -5,10 +5,10 @@ use std::net::SocketAddr;
 use dulse_process::Exit;
 use dulse_s3::GatewayConfig;
 
-use crate::roles::{lifetime::Running, ready::ReadyText};
+use crate::roles::{lifetime::RunningRoles, ready::ReadyText};
 
 /// The masters and volume servers of a process, once they are ready.
-pub(super) trait Storage: Running {
+pub(super) trait Storage: RunningRoles {
     /// The configuration with which the S3 gateway calls this process's masters and volume servers.
     fn gateway_config(&self) -> Result<GatewayConfig, Exit>;
 

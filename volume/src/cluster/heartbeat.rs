@@ -34,11 +34,11 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     disk_work::DiskWork,
-    heartbeat_error::{BeatError, log_failure},
+    heartbeat_error::{ReporterError, log_failure},
     heartbeat_request,
     masters::{Masters, Outcome},
     orders::{self, PendingMarks},
-    redundancy::Redundancy,
+    redundancy::RedundancyCheck,
     report_numbers::ReportNumbers,
     tokens::TokenKeeper,
     warnings::warnings,
@@ -47,7 +47,7 @@ use super::{
 use crate::{
     config::check_volume_size_limit,
     replication::{Replicator, remove_surplus},
-    store::{Store, StoreError, Witness},
+    store::{Store, StoreError, StoredCatalogPosition},
 };
 
 /// The interval between heartbeats. A change triggers the next one early.
@@ -97,7 +97,7 @@ pub(crate) struct ReportContext {
     /// The known masters, with the outcome of the last report to each.
     pub(crate) masters: Arc<Masters>,
     pub(crate) tokens: Arc<TokenKeeper>,
-    pub(crate) redundancy: Arc<Redundancy>,
+    pub(crate) redundancy: Arc<RedundancyCheck>,
     pub(crate) is_beside_master: bool,
 }
 
@@ -229,29 +229,29 @@ impl Reporter {
     async fn turn(&mut self) -> Duration {
         let (outcome, pause) = match self.beat(false).await {
             Ok(pause) => return pause,
-            Err(BeatError::Stopping) => return Duration::ZERO,
-            Err(error @ BeatError::Unmeasured(_)) => {
+            Err(ReporterError::Stopping) => return Duration::ZERO,
+            Err(error @ ReporterError::Unmeasured(_)) => {
                 tracing::error!("cannot send a heartbeat to master {}: {error}", self.master);
                 return INTERVAL;
             }
-            Err(error @ (BeatError::OtherCluster(_) | BeatError::EmptyMaster(_))) => {
+            Err(error @ (ReporterError::OtherCluster(_) | ReporterError::EmptyMaster(_))) => {
                 tracing::error!(
                     "ignoring master {}, which belongs to a different cluster: {error}; if the \
                      master lost its data directory, restore it from a backup",
                     self.master
                 );
                 match error {
-                    BeatError::OtherCluster(message) => {
+                    ReporterError::OtherCluster(message) => {
                         (Outcome::OtherCluster(message), OTHER_CLUSTER_RETRY)
                     }
                     _ => (Outcome::Failed, OTHER_CLUSTER_RETRY),
                 }
             }
-            Err(error @ BeatError::Superseded) => {
+            Err(error @ ReporterError::Superseded) => {
                 tracing::error!("ignoring master {}: {error}", self.master);
                 (Outcome::Failed, OTHER_CLUSTER_RETRY)
             }
-            Err(BeatError::Refused(reason)) => {
+            Err(ReporterError::Refused(reason)) => {
                 tracing::error!("master {} refuses this server: {reason}", self.master);
                 // The master keeps nothing of a refused server, so it needs full reports.
                 self.base = None;
@@ -260,7 +260,7 @@ impl Reporter {
                 self.context.masters.learn_from(&self.master, &self.context.peers).await;
                 (Outcome::Refused(reason), REFUSED_RETRY)
             }
-            Err(BeatError::Master(error)) => {
+            Err(ReporterError::Master(error)) => {
                 log_failure(&self.master, &error);
                 (Outcome::Failed, RETRY)
             }
@@ -273,7 +273,7 @@ impl Reporter {
     }
 
     /// Sends a heartbeat and applies the response. Returns the delay before the next one.
-    async fn beat(&mut self, stopping: bool) -> Result<Duration, BeatError> {
+    async fn beat(&mut self, stopping: bool) -> Result<Duration, ReporterError> {
         let store = self.context.store.clone();
         let measure = |store: &Store| {
             store.measure();
@@ -292,9 +292,9 @@ impl Reporter {
         let sent = self.context.store.shared().clock.boot();
         let reply = heartbeat_request::send(&self.context, &cluster_port, &request).await;
         let HeartbeatResponse { answer: response, mut orders } =
-            reply.map_err(BeatError::Master)?.map_err(|refusal| self.refused(refusal))?;
+            reply.map_err(ReporterError::Master)?.map_err(|refusal| self.refused(refusal))?;
         if orders.timeline < self.context.store.level().timeline() {
-            return Err(BeatError::Superseded);
+            return Err(ReporterError::Superseded);
         }
         if response.acknowledged > self.context.numbers.last() {
             // The master has acknowledged a report that this process never sent, so its memory was
@@ -341,7 +341,7 @@ impl Reporter {
         }
         self.apply_volume_orders(response, is_ready).await;
         if let Some(position) = orders.catalog_position {
-            let record = move |store: &Store| Witness::of(store).record(position);
+            let record = move |store: &Store| StoredCatalogPosition::of(store).record(position);
             self.storing.run(&self.context.store, record).await;
         }
         Ok(pause)
@@ -365,14 +365,14 @@ impl Reporter {
         self.storing.run(&self.context.store, apply).await;
     }
 
-    fn refused(&self, refusal: Refusal) -> BeatError {
+    fn refused(&self, refusal: Refusal) -> ReporterError {
         match refusal {
             Refusal::OtherCluster(message) => {
                 let dir = self.first_dir();
-                BeatError::OtherCluster(format!("cannot use data directory {dir}: {message}"))
+                ReporterError::OtherCluster(format!("cannot use data directory {dir}: {message}"))
             }
-            Refusal::EmptyMaster(message) => BeatError::EmptyMaster(message),
-            Refusal::MustNotServe(message) => BeatError::Refused(message),
+            Refusal::EmptyMaster(message) => ReporterError::EmptyMaster(message),
+            Refusal::MustNotServe(message) => ReporterError::Refused(message),
         }
     }
 
@@ -415,11 +415,11 @@ impl Reporter {
     }
 
     /// Joins the master's cluster, and adopts its volume size limit.
-    fn join(&self, response: &HeartbeatAnswer) -> Result<(), BeatError> {
+    fn join(&self, response: &HeartbeatAnswer) -> Result<(), ReporterError> {
         let store = &self.context.store;
         if let Some(ours) = store.cluster().filter(|ours| *ours != response.cluster) {
             let dir = self.first_dir();
-            return Err(BeatError::OtherCluster(format!(
+            return Err(ReporterError::OtherCluster(format!(
                 "data directory {dir} belongs to cluster {ours}, but master {} belongs to cluster \
                  {}: pass a different --dir, or set --master to a master of the directory's \
                  cluster",
@@ -434,7 +434,7 @@ impl Reporter {
         })?;
         store.join(response.cluster).map_err(|error| match error {
             // A master of another cluster responded a moment earlier.
-            StoreError::OtherCluster { .. } => BeatError::OtherCluster(error.to_string()),
+            StoreError::OtherCluster { .. } => ReporterError::OtherCluster(error.to_string()),
             error => self.fail(error.to_string()),
         })?;
         store.shared().volume_size_limit_bytes.store(limit, Ordering::Relaxed);
@@ -442,7 +442,7 @@ impl Reporter {
     }
 
     /// Stores the feature level, the coding default and the timeline. Returns whether they are in effect.
-    async fn adopt_settings(&self, orders: &Orders) -> Result<bool, BeatError> {
+    async fn adopt_settings(&self, orders: &Orders) -> Result<bool, ReporterError> {
         let Orders { feature_level: level, codes_by_default, timeline, .. } = *orders;
         let supported = level.admit("this volume server", FeatureLevel::HIGHEST);
         supported.map_err(|problem| self.fail(problem.message))?;
@@ -473,9 +473,9 @@ impl Reporter {
         Ok(!has_news || self.storing.run(&self.context.store, save).await)
     }
 
-    fn fail(&self, reason: String) -> BeatError {
+    fn fail(&self, reason: String) -> ReporterError {
         self.context.tasks.fail(reason);
-        BeatError::Stopping
+        ReporterError::Stopping
     }
 
     /// The directory to name in an error about the server's identity, which all directories share.

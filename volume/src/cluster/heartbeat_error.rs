@@ -21,7 +21,7 @@ pub(super) fn log_failure(master: &ServerAddress, error: &PeerError) {
 
 /// Why a heartbeat failed.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum BeatError {
+pub(super) enum ReporterError {
     /// The volumes' status could not be collected. No heartbeat is sent, because it would report
     /// that there are no volumes.
     #[error("internal error while collecting volume status ({0}): see the preceding log messages")]

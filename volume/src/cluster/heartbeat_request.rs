@@ -20,7 +20,7 @@ use dulse_shared::{
 use super::heartbeat::ReportContext;
 use crate::{
     engine::marks::{commit_report, stale_in},
-    store::{Witness, disposal::set_aside},
+    store::{StoredCatalogPosition, disposal::set_aside},
 };
 
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -60,7 +60,7 @@ pub(super) fn facts(
         trash_bytes: dirs().map(|dir| dir.space().trash().purgeable_bytes()).sum(),
         certificate_expires_at_secs: tls.as_ref().and_then(PublicTls::expires_at_secs),
         follows_request_host: introduction.public_url.contains(HOST_PLACEHOLDER),
-        catalog_position: Witness::of(store).latest(),
+        catalog_position: StoredCatalogPosition::of(store).latest(),
     }
 }
 

@@ -29,10 +29,10 @@ const LIST_LIMIT: Duration = Duration::from_secs(2);
 /// The known masters, shared by all reporters.
 #[derive(Debug)]
 pub struct Masters {
-    list: Mutex<List>,
+    list: Mutex<MasterList>,
     /// The addresses of the masters to send heartbeats to.
     wanted: watch::Sender<HashSet<ServerAddress>>,
-    /// Whether the masters refuse this server. It mirrors `List::refusal` without the lock, because
+    /// Whether the masters refuse this server. It mirrors `MasterList::refusal` without the lock, because
     /// every request reads it.
     is_refused: AtomicBool,
     /// Whether the leader last said that it cannot call this server.
@@ -63,7 +63,7 @@ pub(crate) struct Contradiction {
 }
 
 #[derive(Debug, Default)]
-struct List {
+struct MasterList {
     /// The volumes that the leader rejected in its last response, including foreign volumes.
     refused: Vec<Contradiction>,
     configured: Vec<ServerAddress>,
@@ -81,7 +81,7 @@ struct List {
 impl Masters {
     /// Creates the set of masters from the configured addresses.
     pub fn new(configured: Vec<ServerAddress>) -> Self {
-        let list = List { configured, ..List::default() };
+        let list = MasterList { configured, ..MasterList::default() };
         let wanted = watch::Sender::new(list.wanted());
         Self {
             wanted,
@@ -195,7 +195,7 @@ impl Masters {
         self.wanted.subscribe()
     }
 
-    fn publish(&self, list: &List) {
+    fn publish(&self, list: &MasterList) {
         self.is_refused.store(list.refusal.is_some(), Ordering::Relaxed);
         let wanted = list.wanted();
         self.wanted.send_if_modified(|known| {
@@ -206,7 +206,7 @@ impl Masters {
     }
 }
 
-impl List {
+impl MasterList {
     /// Merges one master's list of all masters into the known set. Only the leader's list removes a
     /// master, because followers may lag. A master that responds at its known address keeps that
     /// address, whatever the list says.
@@ -266,8 +266,11 @@ mod tests {
         format!("{text}:9333").parse().unwrap()
     }
 
-    fn list(configured: &[&str]) -> List {
-        List { configured: configured.iter().map(|name| at(name)).collect(), ..List::default() }
+    fn list(configured: &[&str]) -> MasterList {
+        MasterList {
+            configured: configured.iter().map(|name| at(name)).collect(),
+            ..MasterList::default()
+        }
     }
 
     /// The masters `nodes`, each at an address of its name, as the one of them called `me` says.
@@ -283,12 +286,12 @@ mod tests {
         nodes.iter().map(report).collect()
     }
 
-    fn take(list: &mut List, from: &str, nodes: &[&str], me: &str, is_leader: bool) {
+    fn take(list: &mut MasterList, from: &str, nodes: &[&str], me: &str, is_leader: bool) {
         list.outcomes.insert(at(from), Outcome::Acknowledged);
         list.learn(&at(from), &known(nodes, me), is_leader);
     }
 
-    fn wanted(list: &List) -> Vec<String> {
+    fn wanted(list: &MasterList) -> Vec<String> {
         let mut wanted: Vec<String> = list.wanted().into_iter().map(|at| at.host).collect();
         wanted.sort();
         wanted

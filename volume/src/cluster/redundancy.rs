@@ -18,13 +18,13 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 const PAUSE_FACTOR: u32 = 4;
 
 #[derive(Debug, Default)]
-pub(crate) struct Redundancy {
+pub(crate) struct RedundancyCheck {
     /// The volumes that the last comparison found to be redundant.
     volumes: Mutex<Vec<VolumeId>>,
     comparing: Arc<tokio::sync::Mutex<()>>,
 }
 
-impl Redundancy {
+impl RedundancyCheck {
     /// The local volumes whose records are all in a member's replica too.
     pub(super) fn volumes(&self) -> Vec<VolumeId> {
         self.volumes.lock().clone()

@@ -27,7 +27,7 @@ use dulse_shared::{
 use parking_lot::Mutex;
 
 use crate::{
-    disk::{DataDir, JsonFile, log_ends::LogEnds, token_file::Tokens},
+    disk::{DataDir, JsonFile, log_ends::LogEnds, token_file::DirectoryTokens},
     engine::open::read_sidecar,
     io::blocking::on_blocking_pool,
     store::Store,
@@ -50,7 +50,7 @@ const MAX_OUTDATED: usize = 64;
 pub(crate) struct TokenKeeper {
     store: Store,
     /// The run tokens that heartbeats present. `None` until the directories have been read.
-    tokens: Mutex<Option<Tokens>>,
+    tokens: Mutex<Option<DirectoryTokens>>,
     is_contested: AtomicBool,
     /// The volumes whose files were replaced by older ones. No new token is stored until the
     /// masters accept that, so that the newer files can still be put back.
@@ -79,7 +79,7 @@ impl TokenKeeper {
         })
     }
 
-    pub(super) fn current(&self) -> Tokens {
+    pub(super) fn current(&self) -> DirectoryTokens {
         self.tokens.lock().clone().unwrap_or_default()
     }
 
@@ -183,7 +183,7 @@ impl TokenKeeper {
         let tokens = self.current();
         let Some(latest) = tokens.values.last() else { return };
         for dir in self.store.data_dirs().iter().filter(|dir| dir.is_in_place()) {
-            if !Tokens::read(dir).is_ok_and(|stored| stored.values.contains(latest))
+            if !DirectoryTokens::read(dir).is_ok_and(|stored| stored.values.contains(latest))
                 && let Err(error) = tokens.write(dir)
             {
                 tracing::warn!(
@@ -220,11 +220,11 @@ impl TokenKeeper {
 
     /// Reads the tokens of the directory that has the newest ones, because a directory that was
     /// added or was out of service has missed some.
-    fn read(&self) -> Tokens {
+    fn read(&self) -> DirectoryTokens {
         let read = |dir: &Arc<DataDir>| {
             let path = dir.path().display();
             let log = |error: &_| tracing::error!("cannot read the run tokens in {path}: {error}");
-            let tokens = Tokens::read(dir).inspect_err(log).ok()?;
+            let tokens = DirectoryTokens::read(dir).inspect_err(log).ok()?;
             Some((tokens, LogEnds::read(dir).inspect_err(log).unwrap_or_default()))
         };
         let all = self.dirs().filter_map(read);
@@ -240,7 +240,7 @@ impl TokenKeeper {
         }
         outdated.truncate(MAX_OUTDATED);
         *self.outdated.lock() = outdated;
-        Tokens { generation: 0, values: vec![rand::random()] }
+        DirectoryTokens { generation: 0, values: vec![rand::random()] }
     }
 }
 
@@ -267,12 +267,12 @@ fn digest(reports: &[VolumeReport]) -> u64 {
 }
 
 fn is_swapped(dir: &DataDir) -> bool {
-    !dir.is_in_place() && Tokens::read(dir).is_ok_and(|tokens| !tokens.values.is_empty())
+    !dir.is_in_place() && DirectoryTokens::read(dir).is_ok_and(|tokens| !tokens.values.is_empty())
 }
 
 /// Appends a token. A full list drops its middle token, because the masters have one of the oldest
 /// or one of the newest.
-fn add(tokens: &mut Tokens, value: u64) {
+fn add(tokens: &mut DirectoryTokens, value: u64) {
     if tokens.values.len() >= MAX_TOKENS {
         tokens.values.remove(MAX_TOKENS / 2);
     }

@@ -21,7 +21,7 @@ use super::{
 };
 use crate::{
     disk::ShardFile,
-    erasure::{Distance, PAGE_BYTES, ShardAccess, Trailer},
+    erasure::{PAGE_BYTES, ShardAccess, ShardProximity, Trailer},
     io::blocking::on_blocking_pool,
     store::{Neighbours, Store, shared_neighbours},
 };
@@ -148,14 +148,14 @@ impl ShardAccess for RemoteShards {
         Box::pin(self.ask(routes::SCRUB, ShardQuery::new(holder, shard, &pages)))
     }
 
-    fn distance(&self, holder: ServerId, _shard: ShardId) -> Distance {
+    fn distance(&self, holder: ServerId, _shard: ShardId) -> ShardProximity {
         let is_recent = |at: &BootTime| self.clock.since(*at) < SUSPECT_FOR;
         if self.failed_at.read().get(&holder).is_some_and(is_recent) {
-            Distance::Suspect
+            ShardProximity::Suspect
         } else if holder == self.me {
-            Distance::Local
+            ShardProximity::Local
         } else {
-            Distance::Remote
+            ShardProximity::Remote
         }
     }
 

@@ -171,7 +171,7 @@ async fn scrub(
 
 /// The disk type and the estimated size of a new shard.
 #[derive(Deserialize)]
-struct Placement {
+struct StoreQuery {
     disk: DiskType,
     bytes: u64,
 }
@@ -180,7 +180,7 @@ struct Placement {
 async fn store(
     State(service): Service,
     Query(query): Query<ShardQuery>,
-    Query(Placement { disk, bytes }): Query<Placement>,
+    Query(StoreQuery { disk, bytes }): Query<StoreQuery>,
     body: Body,
 ) -> Result<(), Problem> {
     let shard = query.shard(&service)?;

@@ -36,7 +36,7 @@ const UNSYNCED_BYTES: u64 = 32 << 20;
 pub(crate) struct ShardStore {
     dirs: Vec<Arc<DataDir>>,
     clock: Clock,
-    shards: RwLock<BTreeMap<ShardId, Stored>>,
+    shards: RwLock<BTreeMap<ShardId, StoredShard>>,
     /// Shards that are being written.
     writing: Mutex<BTreeSet<ShardId>>,
     /// Held while a shard is installed or discarded.
@@ -47,7 +47,7 @@ pub(crate) struct ShardStore {
 }
 
 #[derive(Clone, Debug)]
-struct Stored {
+struct StoredShard {
     dir: Arc<DataDir>,
     file: Arc<ShardFile>,
     /// When to restore the shard from its open file. Set only if its path no longer names that
@@ -55,7 +55,7 @@ struct Stored {
     restore_at: Option<BootTime>,
 }
 
-impl Stored {
+impl StoredShard {
     fn new(dir: &Arc<DataDir>, file: ShardFile) -> Self {
         Self { dir: dir.clone(), file: Arc::new(file), restore_at: None }
     }
@@ -70,7 +70,7 @@ impl ShardStore {
     /// Opens the shards in `dirs`. A shard that cannot be opened is left in place, and counts as
     /// missing.
     pub(crate) fn open(dirs: &[Arc<DataDir>], clock: Clock) -> Self {
-        let mut shards: BTreeMap<ShardId, Stored> = BTreeMap::new();
+        let mut shards: BTreeMap<ShardId, StoredShard> = BTreeMap::new();
         for dir in dirs.iter().filter(|dir| dir.failure().is_none()) {
             let entries = dir.files().list(dir.path()).unwrap_or_else(|error| {
                 tracing::error!("cannot list the shards in {}: {error}", dir.path().display());
@@ -78,9 +78,9 @@ impl ShardStore {
             });
             for file in entries.iter().filter_map(|entry| open_entry(dir, &entry.name)) {
                 let assigned_in = file.trailer.assigned_in;
-                let is_newest = |other: &Stored| other.file.trailer.assigned_in < assigned_in;
+                let is_newest = |other: &StoredShard| other.file.trailer.assigned_in < assigned_in;
                 if shards.get(&file.id).is_none_or(is_newest) {
-                    shards.insert(file.id, Stored::new(dir, file));
+                    shards.insert(file.id, StoredShard::new(dir, file));
                 }
             }
         }
@@ -133,7 +133,7 @@ impl ShardStore {
         let (dir, space) = self.claim_space(id, disk, bytes, replaces).map_err(|error| {
             io::Error::new(error.kind(), format!("cannot store {}: {error}", shard_name(id)))
         })?;
-        let staging = Staging::begin(self, dir, id)?;
+        let staging = StagedShard::begin(self, dir, id)?;
         let file = staging.dir.files().open(&staging.staged(), OpenMode::WriteOrCreate)?;
         file.truncate(0)?;
         Ok(NewShard { staging, space, file, len: 0, synced: 0 })
@@ -187,7 +187,7 @@ impl ShardStore {
     pub(crate) fn discard(&self, id: ShardId, decided_in: Epoch) -> io::Result<()> {
         let _changing = self.changing.lock();
         let stored = self.shards.read().get(&id).cloned();
-        let Some(Stored { dir, file, .. }) =
+        let Some(StoredShard { dir, file, .. }) =
             stored.filter(|at| at.file.trailer.assigned_in < decided_in)
         else {
             return Ok(());
@@ -232,13 +232,13 @@ fn path_of(dir: &DataDir, id: ShardId) -> PathBuf {
 /// The exclusive permission to write one shard. Dropping it removes the staged file, unless that
 /// was installed.
 #[derive(Debug)]
-struct Staging {
+struct StagedShard {
     store: Arc<ShardStore>,
     dir: Arc<DataDir>,
     id: ShardId,
 }
 
-impl Staging {
+impl StagedShard {
     fn begin(store: &Arc<ShardStore>, dir: Arc<DataDir>, id: ShardId) -> io::Result<Self> {
         if !store.writing.lock().insert(id) {
             return Err(io::Error::other(format!("{} is already being written", shard_name(id))));
@@ -251,7 +251,7 @@ impl Staging {
     }
 }
 
-impl Drop for Staging {
+impl Drop for StagedShard {
     fn drop(&mut self) {
         // If the removal fails, the file is removed by the next start, or overwritten.
         drop(self.dir.files().remove(&self.staged()));
@@ -262,7 +262,7 @@ impl Drop for Staging {
 /// A shard that is being written.
 #[derive(Debug)]
 pub(crate) struct NewShard {
-    staging: Staging,
+    staging: StagedShard,
     space: Claim,
     file: Arc<dyn VolumeFile>,
     len: u64,
@@ -285,7 +285,7 @@ impl NewShard {
 
     /// Syncs the shard's file, verifies it from the disk, and renames it into place.
     pub(crate) fn install(self) -> io::Result<()> {
-        let Staging { store, dir, id } = &self.staging;
+        let StagedShard { store, dir, id } = &self.staging;
         self.file.sync_data()?;
         let new = ShardFile::open(self.file.clone(), *id)?;
         if new.verify_all(&mut |_| {})? != new.trailer.lost_pages {
@@ -301,7 +301,7 @@ impl NewShard {
             }
         }
         replace_file(&**dir.files(), &self.staging.staged(), &path_of(dir, *id))?;
-        store.shards.write().insert(*id, Stored::new(dir, new));
+        store.shards.write().insert(*id, StoredShard::new(dir, new));
         Ok(())
     }
 }

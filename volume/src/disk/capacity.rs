@@ -35,7 +35,7 @@ impl FileSystems {
 /// The space accounting of one file system.
 #[derive(Debug, Default)]
 pub(super) struct FileSystemSpace {
-    counts: Mutex<Counts>,
+    counts: Mutex<SpaceCounters>,
     trashes: Mutex<Vec<Weak<TrashLedger>>>,
     /// Serializes measurements of the free space.
     measuring: Mutex<()>,
@@ -46,7 +46,7 @@ pub(super) struct FileSystemSpace {
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Counts {
+pub(super) struct SpaceCounters {
     pub(super) measured: Capacity,
     /// The bytes written, or about to be written, since the last measurement began.
     pub(super) taken_bytes: u64,
@@ -58,7 +58,7 @@ pub(super) struct Counts {
     pub(super) trash_bytes: u64,
 }
 
-impl Counts {
+impl SpaceCounters {
     /// A lower bound on the free bytes.
     pub(super) fn free_bytes(&self) -> u64 {
         self.measured.free_bytes.saturating_sub(self.taken_bytes)
@@ -72,7 +72,7 @@ impl Counts {
 
     /// The bytes of trash that must be purged so that `bytes` are free in addition to the claimed
     /// space.
-    pub(super) fn trash_in_the_way(&self, bytes: u64) -> u64 {
+    pub(super) fn trash_to_purge_for(&self, bytes: u64) -> u64 {
         let wanted = bytes.saturating_add(self.taken_bytes).saturating_add(self.claimed_bytes);
         wanted.saturating_sub(self.measured.free_bytes).min(self.trash_bytes)
     }
@@ -80,7 +80,7 @@ impl Counts {
 
 impl FileSystemSpace {
     /// Locks the space counters. Hold the guard only briefly.
-    pub(super) fn counts(&self) -> MutexGuard<'_, Counts> {
+    pub(super) fn counts(&self) -> MutexGuard<'_, SpaceCounters> {
         self.counts.lock()
     }
 

@@ -39,7 +39,7 @@ pub const IDENTITY_FILE: &str = "dulse.json";
 /// level, so that a program too old to enforce that level's rules refuses the directory.
 const FORMAT_VERSION: u32 = FeatureLevel::HIGHEST.0;
 /// How long a disk may keep returning errors before its directory counts as failed.
-const PATIENCE: Duration = Duration::from_millis(1500);
+const ERROR_GRACE_PERIOD: Duration = Duration::from_millis(1500);
 
 /// The server and the cluster that own a directory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -123,7 +123,7 @@ pub struct DataDir {
     limits: DirLimits,
     space: Arc<DirSpace>,
     /// When the disk began to fail its probes. `None` if the last probe succeeded.
-    troubled_since: Mutex<Option<BootTime>>,
+    failing_since: Mutex<Option<BootTime>>,
     failure: OnceLock<String>,
     /// The moving average of the sync latency, in microseconds.
     mean_sync: AtomicU64,
@@ -179,7 +179,7 @@ impl DataDir {
             limits: config.limits,
             progress: DiskProgress::of_device(space.device()),
             space: Arc::new(space),
-            troubled_since: Mutex::default(),
+            failing_since: Mutex::default(),
             failure: OnceLock::new(),
             mean_sync: AtomicU64::default(),
             lock: Mutex::new(lock),
@@ -303,13 +303,13 @@ impl DataDir {
             return;
         }
         let found = self.probe();
-        let mut since = self.troubled_since.lock();
+        let mut since = self.failing_since.lock();
         let path = self.path.display();
         let Err(reason) = found else {
             *since = None;
             return;
         };
-        if clock.since(*since.get_or_insert(clock.boot())) < PATIENCE {
+        if clock.since(*since.get_or_insert(clock.boot())) < ERROR_GRACE_PERIOD {
             return tracing::warn!("{path}: {reason}");
         }
         if self.restore_identity() {

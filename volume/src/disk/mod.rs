@@ -49,7 +49,7 @@ pub use presence::FileStamp;
 pub use real::{RealDisk, RealFile};
 pub(crate) use set_aside::{Entry as SetAsideEntry, SetAside};
 pub(crate) use shard_file::{ShardFile, parse_shard_name, shard_name};
-pub(crate) use space::{Claim, DirSpace, NoSpace, Shortage, SpoolClaim};
+pub(crate) use space::{Claim, DirSpace, NoSpace, SpaceShortage, SpoolClaim};
 pub(crate) use stub::Stub;
 #[cfg(test)]
 pub(crate) use test_dir::test_dir;

@@ -10,7 +10,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use dulse_protocol::replicas::{Contents, SetAsideReplica};
+use dulse_protocol::replicas::{ReplicaContents, SetAsideReplica};
 
 use super::{DataDir, Disk, VolumeName, read_small_file, trash::COMPANIONS, write_file};
 
@@ -43,7 +43,7 @@ impl<'a> SetAside<'a> {
     pub(crate) fn take(
         &self,
         volume: &VolumeName,
-        contents: Contents,
+        contents: ReplicaContents,
         now_ns: u64,
     ) -> io::Result<PathBuf> {
         let disk = self.disk();

@@ -20,7 +20,7 @@ use std::{
 };
 
 pub use fault::{EIO, ENOSPC, Fault, Operation};
-use fault::{Planned, failure};
+use fault::{PlannedFault, failure};
 use parking_lot::{Mutex, MutexGuard};
 use state::State;
 
@@ -62,7 +62,7 @@ impl SimulatedDisk {
     /// `extension` is given, only files with that extension match.
     pub fn plan(&self, operation: Operation, extension: Option<&str>, nth: u64, fault: Fault) {
         let extension = extension.map(str::to_owned);
-        self.0.lock().faults.push(Planned { operation, extension, countdown: nth, fault });
+        self.0.lock().faults.push(PlannedFault { operation, extension, countdown: nth, fault });
     }
 
     /// Drops the planned faults that have not occurred. Returns whether there were none.

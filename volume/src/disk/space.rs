@@ -19,9 +19,9 @@ use std::{
 use dulse_shared::capacity::Work;
 use parking_lot::{Mutex, MutexGuard};
 
-pub(crate) use self::spool::{Shortage, SpoolClaim};
+pub(crate) use self::spool::{SpaceShortage, SpoolClaim};
 use super::{
-    capacity::{Counts, FileSystemSpace, FileSystems},
+    capacity::{FileSystemSpace, FileSystems, SpaceCounters},
     file::{Capacity, Disk},
     trash::{Trash, TrashLedger, purge_oldest},
 };
@@ -85,7 +85,7 @@ impl DirSpace {
         self.device
     }
 
-    pub(super) fn counts(&self) -> Counts {
+    pub(super) fn counts(&self) -> SpaceCounters {
         *self.file_system.counts()
     }
 
@@ -165,7 +165,7 @@ impl DirSpace {
 
     /// Whether trash occupies the reserve. It never blocks.
     pub(crate) fn has_trash_in_reserve(&self) -> bool {
-        self.counts().trash_in_the_way(self.reserve_bytes()) > 0
+        self.counts().trash_to_purge_for(self.reserve_bytes()) > 0
     }
 
     /// Purges the trash that occupies the reserve, so that writes rarely have to wait for a purge, and the masters
@@ -207,7 +207,7 @@ impl DirSpace {
 
     /// Checks that writing `bytes` leaves `must_leave` available, and purges trash as needed.
     /// Returns the locked counters for the caller to update.
-    fn admit(&self, bytes: u64, must_leave: u64) -> Result<MutexGuard<'_, Counts>, NoSpace> {
+    fn admit(&self, bytes: u64, must_leave: u64) -> Result<MutexGuard<'_, SpaceCounters>, NoSpace> {
         let wanted = bytes.saturating_add(must_leave);
         if self.available_bytes() >= wanted {
             self.purge_until_free(wanted);
@@ -224,14 +224,14 @@ impl DirSpace {
     /// Purges this file system's trash until `bytes` are free in addition to the claimed space, or
     /// no trash is left.
     fn purge_until_free(&self, bytes: u64) {
-        if self.counts().trash_in_the_way(bytes) == 0 {
+        if self.counts().trash_to_purge_for(bytes) == 0 {
             return;
         }
         let _purging = self.file_system.purging.lock();
         self.refresh();
         // Go by file sizes instead of measuring after each file: some file systems free blocks with
         // a delay.
-        let missing_bytes = self.counts().trash_in_the_way(bytes);
+        let missing_bytes = self.counts().trash_to_purge_for(bytes);
         if missing_bytes > 0 {
             purge_oldest(&self.file_system.trashes(), missing_bytes);
             self.refresh();

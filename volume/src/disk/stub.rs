@@ -308,7 +308,7 @@ impl VolumeFile for Stub {
             // a backup or an export goes on with the others.
             self.base()?.wait_for(async move |base| {
                 let mut bytes = vec![0; len as usize];
-                base.read_remains(&mut bytes, offset).await.map(|_| bytes)
+                base.read_zeroing_lost_pages(&mut bytes, offset).await.map(|_| bytes)
             })?
         };
         io::Read::read(&mut bytes.as_slice(), buffer)

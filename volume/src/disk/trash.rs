@@ -120,7 +120,7 @@ fn kept_name(what: &str, now_ns: u64, kind: &str) -> String {
 
 /// The parsed name of a file in the trash: `what.since_ns.kind`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-struct KeptName<'a> {
+struct TrashFileName<'a> {
     /// When the file arrived in the trash, in nanoseconds since 1970.
     since_ns: u64,
     /// The file's original name, without its extension.
@@ -128,12 +128,12 @@ struct KeptName<'a> {
     kind: &'a str,
 }
 
-impl<'a> KeptName<'a> {
+impl<'a> TrashFileName<'a> {
     /// Parses the name of a file in the trash. `None` if dulse did not give it that name.
     fn parse(name: &'a str) -> Option<Self> {
         let (rest, kind) = name.rsplit_once('.')?;
         let (what, since_ns) = rest.rsplit_once('.')?;
-        let is_known = kind == TORN || deleted_volume::is_file_of_one(kind);
+        let is_known = kind == TORN || deleted_volume::is_volume_file_suffix(kind);
         let is_time = since_ns.bytes().all(|byte| byte.is_ascii_digit());
         let since_ns = since_ns.parse().ok()?;
         (is_known && is_time && !what.is_empty()).then_some(Self { since_ns, what, kind })
@@ -146,7 +146,7 @@ mod tests {
 
     #[test]
     fn a_name_says_what_it_was_and_since_when_it_is_there() {
-        let parsed = |since_ns, what, kind| Some(KeptName { since_ns, what, kind });
+        let parsed = |since_ns, what, kind| Some(TrashFileName { since_ns, what, kind });
         for (name, expected) in [
             ("7.1795305600000000000.torn", parsed(1_795_305_600_000_000_000, "7", "torn")),
             ("my_pics_7.12.dat", parsed(12, "my_pics_7", "dat")),
@@ -160,7 +160,7 @@ mod tests {
             ("7.12.", None),
             ("notes", None),
         ] {
-            assert_eq!(KeptName::parse(name), expected, "{name}");
+            assert_eq!(TrashFileName::parse(name), expected, "{name}");
         }
     }
 }

@@ -5,14 +5,14 @@ use std::io;
 
 use dulse_protocol::{
     marks::{CommitReport, Position, VolumeMark},
-    replicas::{ChosenReplica, Contents, ReplicaStatus},
+    replicas::{ChosenReplica, ReplicaContents, ReplicaStatus},
 };
 use dulse_shared::wire::{Condition, Epoch, LogReport, LogTip, VolumeState};
 
 use super::{
     base::base_of,
     log::Log,
-    volume::{Served, Volume},
+    volume::{ServingState, Volume},
 };
 use crate::{
     disk::SetAside,
@@ -77,7 +77,7 @@ pub(crate) fn learn_mark(volume: &Volume, mut mark: VolumeMark) -> io::Result<()
 /// Whether this member was already found not to be stale in this epoch, and has committed up to
 /// `mark` since. A busy volume thus needs no lock for the test.
 fn is_member_beyond(volume: &Volume, mark: &VolumeMark) -> bool {
-    let Served { config, marks, .. } = volume.served.read().clone();
+    let ServingState { config, marks, .. } = volume.served.read().clone();
     let has_passed = marks.tested_in == Some(mark.epoch) && !marks.is_stale;
     has_passed
         && config.epoch == mark.epoch
@@ -86,7 +86,7 @@ fn is_member_beyond(volume: &Volume, mark: &VolumeMark) -> bool {
 }
 
 fn publish(volume: &Volume, log: &Log) {
-    let served = Served::new(volume.config(), &log.replica, log.indexed);
+    let served = ServingState::new(volume.config(), &log.replica, log.indexed);
     *volume.served.write() = served;
 }
 
@@ -101,7 +101,7 @@ pub(crate) fn mark_of(volume: &Volume) -> Option<VolumeMark> {
 
 /// The epoch in which the replica was found to be stale. `None` if it is not stale.
 pub(crate) fn stale_in(volume: &Volume) -> Option<Epoch> {
-    let Served { config, marks, .. } = &*volume.served.read();
+    let ServingState { config, marks, .. } = &*volume.served.read();
     marks.is_stale.then(|| marks.tested_in.filter(|_| marks.lacks_mark).unwrap_or(config.epoch))
 }
 
@@ -109,7 +109,7 @@ pub(crate) fn stale_in(volume: &Volume) -> Option<Epoch> {
 /// first member and is undamaged.
 pub(crate) fn commit_report(volume: &Volume) -> Option<CommitReport> {
     // The epoch is read first: if a later one has written since, the masters ignore the report.
-    let Served { config, marks, .. } = volume.served.read().clone();
+    let ServingState { config, marks, .. } = volume.served.read().clone();
     let epoch = config.epoch;
     let mut position = marks.committed.filter(|_| !is_damaged(volume))?;
     let end = volume.published().log_end;
@@ -178,7 +178,8 @@ pub(crate) fn is_duplicate(volume: &Volume, member: &LogExtent, digest: u64) -> 
 /// Takes the replica out of service like [`Volume::withdraw`], but keeps its files under
 /// `set-aside/` instead of in the trash.
 pub(crate) fn set_aside(volume: &Volume) -> io::Result<()> {
-    let contents = Contents { base: base_of(volume), ..Contents::from(&volume.report()) };
+    let contents =
+        ReplicaContents { base: base_of(volume), ..ReplicaContents::from(&volume.report()) };
     let mut log = volume.log();
     log.repair_claim = None;
     volume.obstacle.set(Condition::Deleted, None);

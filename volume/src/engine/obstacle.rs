@@ -6,9 +6,9 @@ use parking_lot::RwLock;
 /// The most severe condition that has stopped a volume's writes, such as a disk failure or expiry,
 /// and its message.
 #[derive(Debug, Default)]
-pub(super) struct Obstacle(RwLock<Option<(Condition, Option<String>)>>);
+pub(super) struct WriteBlocker(RwLock<Option<(Condition, Option<String>)>>);
 
-impl Obstacle {
+impl WriteBlocker {
     /// Records a condition, unless an equally severe one came first: later failures are usually its
     /// consequences.
     pub(super) fn set(&self, condition: Condition, message: Option<&str>) {

@@ -10,7 +10,7 @@ use dulse_shared::id::{LogIndex, NeedleKey};
 
 use super::{
     counters::Counters,
-    log::Existing,
+    log::ExistingVersion,
     map::{Entry, NeedleMap},
     verified::Place,
 };
@@ -41,14 +41,14 @@ pub struct Published {
     pub(super) counters: Counters,
     /// The needles that have a newer, uncommitted version in the file. Only replicated volumes
     /// track them.
-    pub(super) newer: HashMap<NeedleKey, Newer>,
+    pub(super) newer: HashMap<NeedleKey, UncommittedVersion>,
 }
 
 /// An uncommitted version of a needle.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Newer {
+pub(super) struct UncommittedVersion {
     pub(super) index: LogIndex,
-    pub(super) existing: Existing,
+    pub(super) existing: ExistingVersion,
 }
 
 /// Where a needle's newest record is, and the file to read it from.

@@ -29,7 +29,7 @@ use super::{
     log::{Log, Outbox, Progress, Queue},
     marks::MarkStatus,
     metrics::EngineMetrics,
-    obstacle::Obstacle,
+    obstacle::WriteBlocker,
     records::Scanner,
     scrub::ScrubBook,
     verified::VerifiedLately,
@@ -77,7 +77,7 @@ pub struct Volume {
     pub(super) shared: Arc<Shared>,
     /// This server and its current run, as a volume's configuration names a member.
     pub(super) me: Member,
-    pub(super) served: RwLock<Served>,
+    pub(super) served: RwLock<ServingState>,
     pub(super) published: RwLock<Published>,
     /// The log's mutable state. Whoever changes the volume's files holds this lock, usually the
     /// writer thread.
@@ -86,7 +86,7 @@ pub struct Volume {
     pub(super) progress: Progress,
     /// The last epoch in which a message to another member was lost or not acknowledged.
     pub(super) stuck_in: AtomicU64,
-    pub(super) obstacle: Obstacle,
+    pub(super) obstacle: WriteBlocker,
     pub(super) displacement: Displacement,
     /// Allows one compaction at a time.
     pub(super) compaction: Mutex<()>,
@@ -101,7 +101,7 @@ pub struct Volume {
 
 /// The volume's current configuration and what it allows, readable without the log's lock.
 #[derive(Clone, Debug)]
-pub(super) struct Served {
+pub(super) struct ServingState {
     pub(super) config: Arc<VolumeConfig>,
     /// What reads may return: at index 0 without a lease, at index 1 with one.
     reads: [Reads; 2],
@@ -116,7 +116,7 @@ pub struct Refusal {
     pub condition: Condition,
 }
 
-impl Served {
+impl ServingState {
     /// Derives what the replica may serve under `config`. `indexed` is the end of the records that
     /// readers can find. After a restart it may be past the commit index, and reads are then
     /// refused.

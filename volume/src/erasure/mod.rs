@@ -21,8 +21,8 @@ pub(crate) use descriptor::{BLOCK_PAGES, Descriptor};
 pub(crate) use page::seal;
 pub(crate) use page::{PAGE_BYTES, PAYLOAD_BYTES, ShardChecksum, corrupt_pages, mark_lost};
 pub(crate) use reader::{
-    BaseReader, Distance, LOST, Pages, ShardAccess, UNAVAILABLE, confirm_shards, find_descriptor,
-    spare_shards,
+    BaseReader, LOST, Pages, ShardAccess, ShardProximity, UNAVAILABLE, confirm_shards,
+    find_descriptor, spare_shards,
 };
 pub(crate) use records::RecordStream;
 pub(crate) use row::{BaseRow, ROW_BYTES};

@@ -28,13 +28,13 @@ pub(crate) const UNAVAILABLE: io::ErrorKind = io::ErrorKind::HostUnreachable;
 /// The error kind for a read that reached all shards, and found a page corrupt in too many of them.
 pub(crate) const LOST: io::ErrorKind = io::ErrorKind::InvalidData;
 /// How long to wait for a shard's holder before other shards are requested as well.
-/// `PATIENCE_PER_PAGE` is added for each page.
-const PATIENCE: Duration = Duration::from_millis(200);
-const PATIENCE_PER_PAGE: Duration = Duration::from_millis(4);
+/// `HEDGE_DELAY_PER_PAGE` is added for each page.
+const HEDGE_DELAY: Duration = Duration::from_millis(200);
+const HEDGE_DELAY_PER_PAGE: Duration = Duration::from_millis(4);
 
 /// How cheaply a shard can be read. Reads prefer the lower values.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) enum Distance {
+pub(crate) enum ShardProximity {
     Local,
     Remote,
     /// The shard's holder has recently failed or been slow.
@@ -64,7 +64,7 @@ pub(crate) trait ShardAccess: Send + Sync + Debug {
         pages: Range<u64>,
     ) -> BoxFuture<'_, io::Result<Vec<u64>>>;
 
-    fn distance(&self, holder: ServerId, shard: ShardId) -> Distance;
+    fn distance(&self, holder: ServerId, shard: ShardId) -> ShardProximity;
 
     fn note_slow(&self, holder: ServerId);
 
@@ -168,7 +168,7 @@ impl BaseReader {
     /// Fills `buffer` with the erasure-coded data at `offset`. Fails if a page cannot be read or
     /// reconstructed.
     pub(crate) async fn read(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
-        match self.read_remains(buffer, offset).await? {
+        match self.read_zeroing_lost_pages(buffer, offset).await? {
             Some(page) => {
                 Err(io::Error::new(LOST, format!("page {page} is corrupt in too many shards")))
             }
@@ -178,7 +178,7 @@ impl BaseReader {
 
     /// Fills `buffer` like `read`, but with zeros for permanently lost pages. Returns the number of
     /// one such page, if any.
-    pub(crate) async fn read_remains(
+    pub(crate) async fn read_zeroing_lost_pages(
         &self,
         buffer: &mut [u8],
         offset: u64,
@@ -247,7 +247,7 @@ impl BaseReader {
     /// Reads pages of shard `target`, and reconstructs them where necessary. Pages that k reachable
     /// shards do not determine are listed as corrupt.
     pub(crate) async fn pages(&self, target: usize, pages: Range<u64>) -> io::Result<Pages> {
-        let patience = PATIENCE + PATIENCE_PER_PAGE * (pages.end - pages.start) as u32;
+        let patience = HEDGE_DELAY + HEDGE_DELAY_PER_PAGE * (pages.end - pages.start) as u32;
         let mut candidates = self.candidates(target).into_iter();
         let mut found = Vec::new();
         let mut awaited = Vec::new();
@@ -295,7 +295,7 @@ impl BaseReader {
         let distance = |n| self.access.distance(self.holder(n), self.descriptor.shard_id(n));
         numbers.sort_by_cached_key(|&number| {
             let distance = distance(number);
-            (distance == Distance::Suspect, number != target, distance)
+            (distance == ShardProximity::Suspect, number != target, distance)
         });
         numbers
     }

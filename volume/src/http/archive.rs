@@ -23,7 +23,7 @@ use super::{
     needle_path::{self, NeedlePath},
     query::Query,
     read::serve_found,
-    s3_guard::has_record,
+    s3_guard::has_s3_pair,
     source::{DataStream, NeedleSource},
 };
 pub use crate::io::archived::ArchivedVolume;
@@ -54,7 +54,7 @@ impl ArchivePort {
         let volume = self.archive.volume(fid.volume).await?;
         let found = volume.read(fid.key, fid.cookie).await;
         let found = found.map_err(|error| problem_of(fid, &error))?;
-        if self.caller == Caller::Public && volume.is_s3() && has_record(&found.meta().pairs) {
+        if self.caller == Caller::Public && volume.is_s3() && has_s3_pair(&found.meta().pairs) {
             let text = format!(
                 "needle {fid} belongs to an S3 object: read that over S3, from `dulse cluster \
                  serve-backup`"
@@ -78,13 +78,13 @@ impl ArchivePort {
         let path = NeedlePath::parse(&path)?;
         let query = Query::new(request.uri.query());
         content_headers::check_query(query)?;
-        let means_list = query.means_list()?;
+        let wants_raw_manifest = query.wants_raw_manifest()?;
         match self.find(path.fid).await {
             // Respond without a body, because some clients take any body for the file.
             Err(problem) if problem.code == Code::NotFound => {
                 Ok(StatusCode::NOT_FOUND.into_response())
             }
-            found => serve_found(self, request, path, found?, means_list).await,
+            found => serve_found(self, request, path, found?, wants_raw_manifest).await,
         }
     }
 

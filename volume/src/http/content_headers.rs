@@ -58,7 +58,7 @@ const HARMLESS: [&str; 21] = [
 
 /// The inputs for a needle's response headers: its metadata, and the request's path and query.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Described<'a> {
+pub(super) struct HeaderInputs<'a> {
     pub(super) meta: &'a NeedleMeta,
     /// The needle's quoted ETag and its modification time.
     pub(super) validators: Validators<'a>,
@@ -76,7 +76,7 @@ pub(super) fn etag(checksum: u32) -> String {
     etag
 }
 
-/// Fails if `dl` or a `response-*` parameter has a value that [`Described`] could not apply.
+/// Fails if `dl` or a `response-*` parameter has a value that [`HeaderInputs`] could not apply.
 pub(super) fn check_query(query: Query<'_>) -> Result<(), Problem> {
     if query.is_empty() {
         return Ok(());
@@ -91,7 +91,7 @@ pub(super) fn check_query(query: Query<'_>) -> Result<(), Problem> {
     Ok(())
 }
 
-impl Described<'_> {
+impl HeaderInputs<'_> {
     /// The headers of a response with content.
     pub(super) fn headers(&self) -> HeaderMap {
         let mut headers = HeaderMap::with_capacity(USUAL_HEADERS);
@@ -251,7 +251,7 @@ mod tests {
         let validators =
             Validators { etag: "\"3674085d\"", last_modified_secs: meta.last_modified_secs };
         let path = NeedlePath::parse(path).unwrap();
-        Described { meta, validators, path, query: Query::new(Some(query)) }.headers()
+        HeaderInputs { meta, validators, path, query: Query::new(Some(query)) }.headers()
     }
 
     fn named(name: &str, mime: &str) -> NeedleMeta {

@@ -48,7 +48,7 @@ pub(super) async fn delete(state: &PublicPort, request: &Parts) -> Result<Respon
     {
         return refused(problem);
     }
-    if !query.means_list()?
+    if !query.wants_raw_manifest()?
         && let Some(chunks) = chunks(&volume, path.fid).await?
     {
         let checked = volume.check_takes_deletes();

@@ -18,9 +18,9 @@ const MIN_INTERVAL: Duration = Duration::from_secs(1);
 const INTERVAL_PER_SERVER: Duration = Duration::from_millis(50);
 
 #[derive(Debug, Default)]
-pub(super) struct Directory(Mutex<Arc<[ServerPorts]>>);
+pub(super) struct ServerDirectory(Mutex<Arc<[ServerPorts]>>);
 
-impl Directory {
+impl ServerDirectory {
     pub(super) fn servers(&self) -> Arc<[ServerPorts]> {
         self.0.lock().clone()
     }

@@ -28,11 +28,11 @@ pub(super) async fn stream_needle(
     let checksum = needle.checksum();
     let verified = needle.stream_range(range.clone()).await;
     let verified = verified.map_err(|error| read_problem(fid, &error))?.boxed();
-    Ok(Remainder { port: port.clone(), fid, checksum, range }.after(verified).boxed())
+    Ok(UnsentRange { port: port.clone(), fid, checksum, range }.after(verified).boxed())
 }
 
 /// The part of a needle that a response has not sent yet.
-struct Remainder {
+struct UnsentRange {
     port: PublicPort,
     fid: Fid,
     /// The checksum of the whole needle, which identifies its version.
@@ -40,7 +40,7 @@ struct Remainder {
     range: Range<u64>,
 }
 
-impl Remainder {
+impl UnsentRange {
     /// Streams `verified`, and after its first error continues with the remaining bytes from
     /// another replica.
     fn after(

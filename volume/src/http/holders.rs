@@ -16,9 +16,9 @@ const TTL: Duration = Duration::from_secs(1);
 const MAX_ENTRIES: usize = 16 << 10;
 
 #[derive(Debug, Default)]
-pub(super) struct Holders(Mutex<HashMap<VolumeId, (BootTime, ServerPorts)>>);
+pub(super) struct HolderCache(Mutex<HashMap<VolumeId, (BootTime, ServerPorts)>>);
 
-impl Holders {
+impl HolderCache {
     pub(super) fn find(&self, volume: VolumeId, now: BootTime) -> Option<ServerPorts> {
         let entries = self.0.lock();
         let (noted, server) = entries.get(&volume)?;

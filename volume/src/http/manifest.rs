@@ -34,8 +34,8 @@ use crate::{
         gunzip,
         large_needle::{LargeNeedle, VersionId},
         reader::Found,
-        recent::Recent,
-        response_memory::Held,
+        recent::FifoCache,
+        response_memory::ResponseMemory,
     },
 };
 
@@ -49,7 +49,7 @@ const MAX_RESPONSE_BYTES: usize = 4 << 10;
 
 /// A cache of parsed chunk manifests. Range requests need the same manifest repeatedly, and a long
 /// one takes milliseconds to parse.
-static PARSED: LazyLock<Recent<VersionId, Manifest>> = LazyLock::new(Recent::in_half_of_pool);
+static PARSED: LazyLock<FifoCache<VersionId, Manifest>> = LazyLock::new(FifoCache::in_half_of_pool);
 
 /// A parsed chunk manifest: the list of a file's chunks, in order.
 #[derive(Debug)]
@@ -123,7 +123,7 @@ impl Manifest {
         let wanted = self.chunks[first..].iter().take_while(|chunk| chunk.offset < range.end);
         let wanted: Vec<_> = wanted.map(|chunk| Chunk { ..*chunk }).collect();
         // Count the chunk list as response memory, because a stalled client keeps it alive.
-        let held = Held::new(size_of_val(&wanted[..]));
+        let held = ResponseMemory::new(size_of_val(&wanted[..]));
         let source = source.clone();
         let parts = wanted.into_iter().filter_map(move |chunk| {
             let _until_the_end = &held;

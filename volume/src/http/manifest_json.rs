@@ -28,7 +28,7 @@ const MAX_EXACT_FLOAT: f64 = (1_u64 << 53) as f64;
 /// fault.
 pub(super) fn parse_upload(json: &[u8]) -> Result<ChunkList, String> {
     let json = text(json);
-    let object = Object::parse(&json)?;
+    let object = JsonObject::parse(&json)?;
     object.check_unambiguous(&FIELDS)?;
     let chunks = each_chunk(&object, |chunk| {
         chunk.check_unambiguous(&CHUNK_FIELDS)?;
@@ -38,7 +38,7 @@ pub(super) fn parse_upload(json: &[u8]) -> Result<ChunkList, String> {
     if let (None, Some(unknown)) = (object.field("chunks"), object.unknown_field()) {
         return Err(format!("the field chunks is missing, and {unknown:?} is unknown"));
     }
-    let Arranged { chunks, size, gap } = arrange(chunks)?;
+    let ContiguousChunks { chunks, size, gap } = arrange(chunks)?;
     gap.map_or(Ok(()), Err)?;
     check_size(object.number("size")?, size)?;
     let name = object.header_text("name", MAX_NAME_LEN)?;
@@ -53,12 +53,12 @@ pub(super) fn parse_upload(json: &[u8]) -> Result<ChunkList, String> {
 /// they suggest that data is missing or repeated.
 pub(super) fn parse_stored(json: &[u8]) -> Result<ChunkList, String> {
     let json = text(json);
-    let object = Object::parse(&json)?;
+    let object = JsonObject::parse(&json)?;
     let listed = each_chunk(&object, parse_chunk)?;
     // Some clients number their chunks in the field `offset`.
     let offsets: BTreeSet<u64> = listed.iter().map(|chunk| chunk.offset).collect();
     let are_numbered = offsets.into_iter().eq(0..listed.len() as u64);
-    let Arranged { chunks, size, gap } = arrange(listed)?;
+    let ContiguousChunks { chunks, size, gap } = arrange(listed)?;
     let declared = object.number("size").unwrap_or_default();
     if gap.is_some() || chunks.is_empty() {
         check_size(declared, size)?;
@@ -73,8 +73,9 @@ pub(super) fn parse_stored(json: &[u8]) -> Result<ChunkList, String> {
 /// Every valid fid in a manifest's list of chunks, even if the manifest is otherwise invalid.
 pub(super) fn listed_fids(json: &[u8]) -> Vec<Fid> {
     let json = text(json);
-    let chunks = Object::parse(&json).and_then(|object| object.list("chunks")).unwrap_or_default();
-    chunks.into_iter().filter_map(|chunk| Object::parse(chunk.get()).ok()?.fid().ok()).collect()
+    let chunks =
+        JsonObject::parse(&json).and_then(|object| object.list("chunks")).unwrap_or_default();
+    chunks.into_iter().filter_map(|chunk| JsonObject::parse(chunk.get()).ok()?.fid().ok()).collect()
 }
 
 /// Decodes a manifest as lossy UTF-8, without a byte order mark. .NET writes such a mark, and names
@@ -84,17 +85,17 @@ fn text(json: &[u8]) -> Cow<'_, str> {
 }
 
 fn each_chunk(
-    manifest: &Object<'_>,
-    parse: impl Fn(&Object<'_>) -> Result<Chunk, String>,
+    manifest: &JsonObject<'_>,
+    parse: impl Fn(&JsonObject<'_>) -> Result<Chunk, String>,
 ) -> Result<Vec<Chunk>, String> {
     let chunks = manifest.list("chunks")?.into_iter().enumerate().map(|(index, chunk)| {
-        let chunk = Object::parse(chunk.get()).and_then(|chunk| parse(&chunk));
+        let chunk = JsonObject::parse(chunk.get()).and_then(|chunk| parse(&chunk));
         chunk.map_err(|why| format!("chunks[{index}]: {why}"))
     });
     chunks.collect()
 }
 
-fn parse_chunk(chunk: &Object<'_>) -> Result<Chunk, String> {
+fn parse_chunk(chunk: &JsonObject<'_>) -> Result<Chunk, String> {
     Ok(Chunk {
         fid: chunk.fid()?,
         offset: chunk.number("offset")?.unwrap_or(0),
@@ -110,7 +111,7 @@ fn check_size(declared: Option<u64>, size: u64) -> Result<(), String> {
     }
 }
 
-struct Arranged {
+struct ContiguousChunks {
     /// The chunks, with offsets corrected so that each begins where the previous one ends.
     chunks: Vec<Chunk>,
     size: u64,
@@ -120,7 +121,7 @@ struct Arranged {
 
 /// Sorts the chunks by their declared offsets, and makes the offsets contiguous. If all offsets are
 /// 0, the list's order is kept.
-fn arrange(mut chunks: Vec<Chunk>) -> Result<Arranged, String> {
+fn arrange(mut chunks: Vec<Chunk>) -> Result<ContiguousChunks, String> {
     let has_offsets = chunks.iter().any(|chunk| chunk.offset != 0);
     if has_offsets {
         chunks.sort_by_key(|chunk| (chunk.offset, chunk.size != 0));
@@ -136,14 +137,14 @@ fn arrange(mut chunks: Vec<Chunk>) -> Result<Arranged, String> {
         *offset = size;
         size = size.checked_add(*chunk_size).ok_or("the chunks' total size exceeds 64 bits")?;
     }
-    Ok(Arranged { chunks, size, gap })
+    Ok(ContiguousChunks { chunks, size, gap })
 }
 
 /// The non-null fields of a JSON object, with unparsed values. Names are matched
 /// case-insensitively.
-struct Object<'a>(Vec<(String, &'a RawValue)>);
+struct JsonObject<'a>(Vec<(String, &'a RawValue)>);
 
-impl<'a> Object<'a> {
+impl<'a> JsonObject<'a> {
     fn parse(json: &'a str) -> Result<Self, String> {
         // Check this first, because serde's error would quote a value of any length.
         if !json.trim_start().starts_with('{') {
@@ -222,13 +223,13 @@ impl<'a> Object<'a> {
     }
 }
 
-impl<'de> Deserialize<'de> for Object<'de> {
+impl<'de> Deserialize<'de> for JsonObject<'de> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_map(Object(Vec::new()))
+        deserializer.deserialize_map(JsonObject(Vec::new()))
     }
 }
 
-impl<'de> Visitor<'de> for Object<'de> {
+impl<'de> Visitor<'de> for JsonObject<'de> {
     type Value = Self;
 
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -45,7 +45,7 @@ impl<'a> Query<'a> {
 
     /// Whether the request has `cm=false`, and so addresses a chunk manifest itself instead of the
     /// chunked file.
-    pub(super) fn means_list(self) -> Result<bool, Problem> {
+    pub(super) fn wants_raw_manifest(self) -> Result<bool, Problem> {
         Ok(self.flag("cm")? == Some(false))
     }
 

@@ -23,7 +23,7 @@ use futures_util::{StreamExt, stream};
 
 use super::{
     byte_ranges,
-    content_headers::{self, Described, etag},
+    content_headers::{self, HeaderInputs, etag},
     error::{read_problem, require_current, volume_not_here},
     forward::read_from_other_replica,
     image::{self, Transform},
@@ -40,7 +40,7 @@ use crate::{
         gunzip,
         large_needle::LargeNeedle,
         reader::{Found, ReadError, read_confirmed, read_needle},
-        response_memory::{self, Held, SMALL_BYTES},
+        response_memory::{self, ResponseMemory, SMALL_BYTES},
     },
 };
 
@@ -49,7 +49,7 @@ use crate::{
 const INLINE_GUNZIP_BYTES: usize = 4 << 10;
 /// The length of the gzip magic number.
 const GZIP_MAGIC_BYTES: u64 = 2;
-static READERS: gunzip::Cores = gunzip::Cores::new(gunzip::cores);
+static READERS: gunzip::CorePermits = gunzip::CorePermits::new(gunzip::cores);
 
 /// Serves the needle that the path names.
 pub(super) async fn read(state: &PublicPort, request: &Parts) -> Result<Response, Problem> {
@@ -57,7 +57,7 @@ pub(super) async fn read(state: &PublicPort, request: &Parts) -> Result<Response
     let path = NeedlePath::parse(&path)?;
     let query = Query::new(request.uri.query());
     content_headers::check_query(query)?;
-    let means_list = query.means_list()?;
+    let wants_raw_manifest = query.wants_raw_manifest()?;
     let wants_deleted = query.flag("readDeleted")?;
     let id = path.fid.volume;
     let store = &state.settings.store;
@@ -92,17 +92,17 @@ pub(super) async fn read(state: &PublicPort, request: &Parts) -> Result<Response
     if let Some(guard) = S3Guard::of(state, &volume, path.fid) {
         guard.check_stored(found.meta())?;
     }
-    serve_found(state, request, path, found, means_list).await
+    serve_found(state, request, path, found, wants_raw_manifest).await
 }
 
-/// Serves a needle that the caller may read. If `means_list` is set, a chunk manifest is served as
+/// Serves a needle that the caller may read. If `wants_raw_manifest` is set, a chunk manifest is served as
 /// it is stored, instead of the chunked file.
 pub(super) async fn serve_found(
     source: &impl NeedleSource,
     request: &Parts,
     path: NeedlePath<'_>,
     found: Found,
-    means_list: bool,
+    wants_raw_manifest: bool,
 ) -> Result<Response, Problem> {
     let etag = match &found {
         Found::Whole(needle) => etag(needle.checksum),
@@ -111,7 +111,7 @@ pub(super) async fn serve_found(
     if let Some(transform) = Transform::parse(Query::new(request.uri.query()))? {
         return Box::pin(read_image(source, request, path, found, &etag, transform)).await;
     }
-    if found.meta().is_chunk_manifest && !means_list {
+    if found.meta().is_chunk_manifest && !wants_raw_manifest {
         let manifest = Box::pin(Manifest::of(path.fid.volume, &found)).await?;
         let meta = manifest.describe(found.meta());
         return Box::pin(Responder::new(request, path, &meta, &etag).with_chunks(source, manifest))
@@ -138,7 +138,9 @@ async fn read_image(
     transform: Transform,
 ) -> Result<Response, Problem> {
     let (meta, len, stored) = match found {
-        _ if found.meta().is_chunk_manifest && !Query::new(request.uri.query()).means_list()? => {
+        _ if found.meta().is_chunk_manifest
+            && !Query::new(request.uri.query()).wants_raw_manifest()? =>
+        {
             let manifest = Manifest::of(path.fid.volume, &found).await?;
             let len = manifest.len();
             (manifest.describe(found.meta()), len, manifest.stream(source, 0..len).boxed())
@@ -161,14 +163,14 @@ async fn read_image(
 /// Builds the response to one request for one needle.
 struct Responder<'a> {
     request: &'a Parts,
-    described: Described<'a>,
+    described: HeaderInputs<'a>,
 }
 
 impl<'a> Responder<'a> {
     fn new(request: &'a Parts, path: NeedlePath<'a>, meta: &'a NeedleMeta, etag: &'a str) -> Self {
         let validators = Validators { etag, last_modified_secs: meta.last_modified_secs };
         let query = Query::new(request.uri.query());
-        Self { request, described: Described { meta, validators, path, query } }
+        Self { request, described: HeaderInputs { meta, validators, path, query } }
     }
 
     async fn with_data(&self, data: Bytes) -> Result<Response, Problem> {
@@ -191,10 +193,10 @@ impl<'a> Responder<'a> {
             let is_short = response_memory::is_short();
             let longest = if is_short { SMALL_BYTES as usize } else { gunzip::MAX_COLLECTED_BYTES };
             let plain = gunzip::collect(&zipped, longest)?;
-            Ok(plain.map(|plain| Held::new(plain.len()).with(plain)))
+            Ok(plain.map(|plain| ResponseMemory::new(plain.len()).with(plain)))
         };
         let is_fast = data.len() <= INLINE_GUNZIP_BYTES;
-        let plain = if is_fast { unzip() } else { gunzip::with_one_of(&READERS, unzip).await };
+        let plain = if is_fast { unzip() } else { gunzip::run_with_permit(&READERS, unzip).await };
         match plain.map_err(|error| self.broken_gzip(&error))? {
             Some(plain) => self.content(headers, plain),
             None => self.decompressed(headers, stream::iter([Ok(data)])).await,

@@ -49,7 +49,7 @@ impl<'a> S3Guard<'a> {
 
     /// Fails if the stored needle belongs to an S3 object.
     pub(super) fn check_stored(&self, meta: &NeedleMeta) -> Result<(), Problem> {
-        if has_record(&meta.pairs) {
+        if has_s3_pair(&meta.pairs) {
             Err(self.refusal("it belongs to an S3 object: use the S3 endpoint"))
         } else {
             Ok(())
@@ -57,7 +57,7 @@ impl<'a> S3Guard<'a> {
     }
 
     pub(super) async fn check_write(&self, headers: &HeaderMap) -> Result<(), Problem> {
-        if has_record(&upload::pairs(headers)) {
+        if has_s3_pair(&upload::pairs(headers)) {
             return Err(self.refusal("the header Seaweed-S3 is reserved in the collection s3"));
         }
         self.check_change().await.map_err(|problem| match problem.code {
@@ -91,7 +91,7 @@ impl<'a> S3Guard<'a> {
 
 /// Whether a needle's pairs mark it as part of an S3 object. Pairs that cannot be parsed count as
 /// such a mark.
-pub(super) fn has_record(pairs: &[u8]) -> bool {
+pub(super) fn has_s3_pair(pairs: &[u8]) -> bool {
     if pairs.is_empty() {
         return false;
     }

@@ -20,8 +20,8 @@ use dulse_shared::{
 };
 
 use super::{
-    changes::FeedToken, directory::Directory, holders::Holders, small_reads, startup::Startup,
-    upload::UploadBudget,
+    changes::FeedToken, directory::ServerDirectory, holders::HolderCache, small_reads,
+    startup::Startup, upload::UploadBudget,
 };
 use crate::{
     cluster::masters::Masters, config::ReadMode, maintenance::Maintenance, replication::Replicator,
@@ -72,9 +72,9 @@ pub struct PublicPort {
     pub(super) http: PeerClient,
     /// The client for calls to other servers on behalf of an S3 gateway.
     pub(super) gateway: Arc<GatewayClient>,
-    pub(super) holders: Arc<Holders>,
+    pub(super) holders: Arc<HolderCache>,
     pub(super) small_reads: Arc<CallClient>,
-    pub(super) directory: Arc<Directory>,
+    pub(super) directory: Arc<ServerDirectory>,
     pub(super) startup: Arc<Startup>,
     /// Whether this instance serves public callers or S3 gateways. Requests for a manifest's chunks
     /// inherit it.

@@ -59,7 +59,7 @@ struct VolumeInfo {
     disk_type: String,
     disk_id: u32,
     remote_storage_name: &'static str,
-    replica_placement: Placement,
+    replica_placement: ReplicationDigits,
     ttl: TtlParts,
     version: u8,
     file_count: u64,
@@ -86,7 +86,7 @@ struct VolumeInfo {
 
 /// A volume's replication setting in SeaweedFS's JSON form, which omits digits that are 0.
 #[derive(Debug, Serialize)]
-struct Placement {
+struct ReplicationDigits {
     #[serde(skip_serializing_if = "is_zero")]
     node: u8,
     #[serde(skip_serializing_if = "is_zero")]
@@ -161,7 +161,7 @@ impl VolumeInfo {
             disk_type: report.disk.0,
             disk_id: u32::try_from(disk_id).unwrap_or(0),
             remote_storage_name: "",
-            replica_placement: Placement::of(report.placement),
+            replica_placement: ReplicationDigits::of(report.placement),
             ttl: TtlParts::of(report.ttl),
             version: volume.version().as_byte(),
             // This counts uploads, so it includes needles that were since overwritten or deleted.
@@ -205,7 +205,7 @@ fn foreign_info(Foreign { volume, refused }: Foreign) -> Value {
     json!({ "Id": volume.id, "Collection": volume.collection, "State": state })
 }
 
-impl Placement {
+impl ReplicationDigits {
     fn of(placement: ReplicaPlacement) -> Self {
         Self {
             node: placement.same_rack(),
@@ -227,7 +227,7 @@ mod tests {
 
     #[test]
     fn names_are_spelled_as_clients_expect_them() {
-        let placement = Placement::of("110".parse().unwrap());
+        let placement = ReplicationDigits::of("110".parse().unwrap());
         assert_eq!(serde_json::to_string(&placement).unwrap(), r#"{"rack":1,"dc":1}"#);
         let ttl = TtlParts::of("3d".parse().unwrap());
         assert_eq!(serde_json::to_string(&ttl).unwrap(), r#"{"Count":3,"Unit":3}"#);

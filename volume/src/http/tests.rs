@@ -19,7 +19,7 @@ use proptest::{collection::vec, prelude::*, sample::Index};
 use tokio::runtime::{Builder, Runtime};
 
 use super::{
-    content_headers::{Described, OCTET_STREAM},
+    content_headers::{HeaderInputs, OCTET_STREAM},
     manifest::Manifest,
     needle_path::{self, NeedlePath},
     query::Query,
@@ -135,7 +135,7 @@ proptest! {
         };
         let validators = Validators { etag: "\"3674085d\"", last_modified_secs: None };
         let path = NeedlePath::parse("/3,01637037d6").unwrap();
-        let headers = Described { meta: &meta, validators, path, query: Query::new(None) }.headers();
+        let headers = HeaderInputs { meta: &meta, validators, path, query: Query::new(None) }.headers();
         // Whatever was stored: nothing a browser would run leaves the sandbox.
         let kind = headers[header::CONTENT_TYPE].as_bytes().trim_ascii().to_ascii_lowercase();
         let is_plain = (kind.starts_with(b"text/plain") && !kind.contains(&b','))

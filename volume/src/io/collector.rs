@@ -9,8 +9,8 @@ use dulse_shared::{net::body_budget::BodyBudget, wire::Problem};
 use tokio::sync::Semaphore;
 
 use super::{
-    large_buffer::{self, Lease},
-    spooler::{Sender, Spooler},
+    large_buffer::{self, BufferPermit},
+    spooler::{SpoolSource, Spooler},
 };
 use crate::{
     disk::DataDir,
@@ -38,14 +38,14 @@ pub(crate) fn large_above_bytes(expected: Option<u64>) -> u64 {
 pub(crate) struct Collector<'a> {
     /// The directory for a spool file.
     dir: &'a DataDir,
-    sender: Sender<'a>,
+    sender: SpoolSource<'a>,
     /// The body's total length, if it is known.
     expected: Option<u64>,
     first: Bytes,
     joined: BytesMut,
     hasher: BlockHasher,
     budget: &'static Semaphore,
-    lease: Option<Lease>,
+    lease: Option<BufferPermit>,
     spooler: Option<Spooler>,
 }
 
@@ -56,7 +56,7 @@ impl<'a> Collector<'a> {
         let joined = BytesMut::new();
         let budget = &*large_buffer::BUDGET;
         let hasher = BlockHasher::default();
-        let sender = Sender::Replica;
+        let sender = SpoolSource::Replica;
         Self { dir, sender, expected, first, joined, hasher, budget, lease: None, spooler: None }
     }
 
@@ -67,7 +67,7 @@ impl<'a> Collector<'a> {
         expected: Option<u64>,
         large_uploads: &'a BodyBudget,
     ) -> Self {
-        Self { sender: Sender::Client(large_uploads), ..Self::new(dir, expected) }
+        Self { sender: SpoolSource::Client(large_uploads), ..Self::new(dir, expected) }
     }
 
     pub(crate) async fn push(&mut self, chunk: Bytes) -> Result<(), Problem> {
@@ -79,7 +79,8 @@ impl<'a> Collector<'a> {
         // Take the buffer only now, so that a sender that declares much and sends little holds none
         // of the budget.
         if len > large_above_bytes(self.expected) && self.lease.is_none() {
-            self.lease = self.expected.and_then(|expected| Lease::take(self.budget, expected));
+            self.lease =
+                self.expected.and_then(|expected| BufferPermit::take(self.budget, expected));
             if let Some(lease) = &self.lease {
                 let received = std::mem::replace(&mut self.joined, lease.buffer());
                 self.joined.extend_from_slice(&received);
@@ -99,7 +100,7 @@ impl<'a> Collector<'a> {
     }
 
     fn memory_limit(&self) -> u64 {
-        self.lease.as_ref().map_or(large_above_bytes(self.expected), Lease::bytes)
+        self.lease.as_ref().map_or(large_above_bytes(self.expected), BufferPermit::bytes)
     }
 
     fn join(&mut self, chunk: Bytes) {

@@ -8,7 +8,7 @@ use std::{io, sync::Arc};
 use bytes::Bytes;
 use tokio::{runtime::Handle, task::JoinHandle};
 
-use super::{read_buffer::ReadBuffer, response_memory::Held};
+use super::{read_buffer::ReadBuffer, response_memory::ResponseMemory};
 use crate::{
     disk::{VolumeFile, read_exact_at},
     erasure::{BaseReader, Descriptor},
@@ -19,7 +19,7 @@ use crate::{
 pub(crate) struct FileRead {
     file: Arc<dyn VolumeFile>,
     offset: u64,
-    held: Held,
+    held: ResponseMemory,
     buffer: ReadBuffer,
     /// The number of bytes from `offset` to prefetch if the read goes to the disk.
     prefetch_bytes: u64,
@@ -32,7 +32,12 @@ pub(crate) enum Cached {
 
 impl FileRead {
     /// Prepares a read of `len` bytes at `offset`. `held` accounts for its memory.
-    pub(crate) fn new(file: Arc<dyn VolumeFile>, offset: u64, held: Held, len: usize) -> Self {
+    pub(crate) fn new(
+        file: Arc<dyn VolumeFile>,
+        offset: u64,
+        held: ResponseMemory,
+        len: usize,
+    ) -> Self {
         Self { file, offset, held, buffer: ReadBuffer::new(len), prefetch_bytes: 0 }
     }
 

@@ -16,7 +16,7 @@ use tokio::sync::Semaphore;
 
 use super::{
     blocking::on_blocking_pool,
-    response_memory::{self, Held},
+    response_memory::{self, ResponseMemory},
 };
 
 /// The maximum decompressed size of one needle. It is far above any real needle, and far below what
@@ -30,15 +30,15 @@ const PIECE_BYTES: usize = 64 << 10;
 
 /// Limits long decompressions to one per core. More would finish no sooner, and would take the
 /// blocking pool's threads from disk I/O.
-pub(crate) type Cores = LazyLock<Semaphore>;
+pub(crate) type CorePermits = LazyLock<Semaphore>;
 
 pub(crate) fn cores() -> Semaphore {
     Semaphore::new(std::thread::available_parallelism().map_or(1, std::num::NonZero::get))
 }
 
 /// Runs long work on the blocking pool, once one of the `cores` permits is free.
-pub(crate) async fn with_one_of<T: Send + 'static>(
-    cores: &'static Cores,
+pub(crate) async fn run_with_permit<T: Send + 'static>(
+    cores: &'static CorePermits,
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
     let core = cores.acquire().await.map_err(io::Error::other)?;
@@ -96,9 +96,10 @@ pub(crate) fn decompress<S>(input: S) -> impl Stream<Item = io::Result<Bytes>> +
 where
     S: Stream<Item = io::Result<Bytes>> + Send + 'static,
 {
-    let arrived = Arrived { pending: Bytes::new(), is_whole: false };
-    let walk = Walk { input: Box::pin(input), decoder: MultiGzDecoder::new(arrived), sent: 0 };
-    stream::try_unfold(walk, Walk::next)
+    let arrived = PendingInput { pending: Bytes::new(), is_whole: false };
+    let walk =
+        GunzipStream { input: Box::pin(input), decoder: MultiGzDecoder::new(arrived), sent: 0 };
+    stream::try_unfold(walk, GunzipStream::next)
 }
 
 /// Returns the decompressed length of a gzip stream.
@@ -113,12 +114,12 @@ where
 
 /// The input that has arrived for the gzip decoder. When it runs out, reads return `WouldBlock`
 /// unless the input is complete.
-struct Arrived {
+struct PendingInput {
     pending: Bytes,
     is_whole: bool,
 }
 
-impl Read for Arrived {
+impl Read for PendingInput {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         let len = self.fill_buf()?.read(into)?;
         self.consume(len);
@@ -126,7 +127,7 @@ impl Read for Arrived {
     }
 }
 
-impl BufRead for Arrived {
+impl BufRead for PendingInput {
     fn fill_buf(&mut self) -> io::Result<&[u8]> {
         if self.pending.is_empty() && !self.is_whole {
             return Err(io::ErrorKind::WouldBlock.into());
@@ -139,19 +140,19 @@ impl BufRead for Arrived {
     }
 }
 
-struct Walk<S> {
+struct GunzipStream<S> {
     input: std::pin::Pin<Box<S>>,
-    decoder: MultiGzDecoder<Arrived>,
+    decoder: MultiGzDecoder<PendingInput>,
     sent: u64,
 }
 
-impl<S: Stream<Item = io::Result<Bytes>>> Walk<S> {
+impl<S: Stream<Item = io::Result<Bytes>>> GunzipStream<S> {
     async fn next(mut self) -> io::Result<Option<(Bytes, Self)>> {
         // Let other tasks run: there may be a gigabyte of output, and no consumer that makes this
         // task wait.
         tokio::task::yield_now().await;
         let len = response_memory::share(PIECE_BYTES);
-        let held = Held::piece(len);
+        let held = ResponseMemory::piece(len);
         let mut piece = BytesMut::zeroed(len);
         loop {
             match self.decoder.read(&mut piece) {
@@ -238,10 +239,10 @@ mod tests {
         use std::sync::atomic::{AtomicUsize, Ordering};
         static RUNNING: AtomicUsize = AtomicUsize::new(0);
         static MOST: AtomicUsize = AtomicUsize::new(0);
-        static CORES: Cores = Cores::new(super::cores);
+        static CORES: CorePermits = CorePermits::new(super::cores);
         let cores = std::thread::available_parallelism().unwrap().get();
         let jobs = (0..4 * cores).map(|_| {
-            with_one_of(&CORES, || {
+            run_with_permit(&CORES, || {
                 MOST.fetch_max(RUNNING.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
                 std::thread::sleep(std::time::Duration::from_millis(20));
                 RUNNING.fetch_sub(1, Ordering::SeqCst);

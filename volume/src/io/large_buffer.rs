@@ -34,9 +34,9 @@ struct Reuse {
 
 /// A share of the budget for large buffers, which is released on drop.
 #[derive(Debug)]
-pub(super) struct Lease(SemaphorePermit<'static>);
+pub(super) struct BufferPermit(SemaphorePermit<'static>);
 
-impl Lease {
+impl BufferPermit {
     /// Takes `len` bytes from the budget without waiting. `None` if an upload of this length has to
     /// be spooled instead.
     pub(super) fn take(budget: &'static Semaphore, len: u64) -> Option<Self> {
@@ -69,7 +69,7 @@ impl Lease {
     }
 }
 
-impl Drop for Lease {
+impl Drop for BufferPermit {
     fn drop(&mut self) {
         let mut reuse = REUSE.lock();
         reuse.leases -= 1;
@@ -80,7 +80,7 @@ impl Drop for Lease {
 
 struct Leased {
     data: Bytes,
-    _lease: Lease,
+    _lease: BufferPermit,
 }
 
 impl AsRef<[u8]> for Leased {

@@ -19,9 +19,9 @@ use tokio::task::JoinHandle;
 use super::{
     blocking::on_blocking_pool,
     file_read::{Cached, FileRead},
-    reader::{Context, ReadError, ReadableVolume},
-    recent::Recent,
-    response_memory::{self, Held},
+    reader::{ReadContext, ReadError, ReadableVolume},
+    recent::FifoCache,
+    response_memory::{self, ResponseMemory},
 };
 use crate::{
     engine::{needle_data::NeedleData, volume::Located},
@@ -40,8 +40,8 @@ const MAX_PREFETCH_BYTES: u64 = 4 << 20;
 
 /// A cache of the block checksums that were computed for needles that store none. One MiB of it
 /// covers 6 GiB of S3's needles.
-static COMPUTED: LazyLock<Recent<VersionId, BlockChecksums>> =
-    LazyLock::new(Recent::in_half_of_pool);
+static COMPUTED: LazyLock<FifoCache<VersionId, BlockChecksums>> =
+    LazyLock::new(FifoCache::in_half_of_pool);
 
 /// Identifies the data of one version of a needle, wherever a compaction moves it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -115,7 +115,7 @@ impl LargeNeedle {
     pub fn stream(self) -> impl Stream<Item = io::Result<Bytes>> + Send + 'static {
         let blocks = self.known_blocks();
         let range = 0..self.data_len;
-        Walk::new(self, blocks, range).into_stream()
+        RangeStream::new(self, blocks, range).into_stream()
     }
 
     /// Streams a range of the data, of which every byte is verified before it is sent. The first
@@ -129,7 +129,7 @@ impl LargeNeedle {
             None => self.compute_blocks(None).await?,
         };
         let range = range.start..range.end.min(self.data_len);
-        let mut walk = Walk::new(self, Some(blocks), range);
+        let mut walk = RangeStream::new(self, Some(blocks), range);
         let first = walk.next().await?;
         Ok(stream::iter(first.map(Ok)).chain(walk.into_stream()))
     }
@@ -209,11 +209,11 @@ impl LargeNeedle {
     fn read(&self, range: Range<u64>) -> FileRead {
         let offset = self.data_start + range.start;
         let len = (range.end - range.start) as usize;
-        FileRead::new(self.located.dat.clone(), offset, Held::piece(len), len)
+        FileRead::new(self.located.dat.clone(), offset, ResponseMemory::piece(len), len)
     }
 
-    fn context(&self) -> Context<'_> {
-        Context { volume: &*self.volume, key: self.key }
+    fn context(&self) -> ReadContext<'_> {
+        ReadContext { volume: &*self.volume, key: self.key }
     }
 
     fn check_whole(&self, crc: u32) -> Result<(), ReadError> {
@@ -228,7 +228,7 @@ impl LargeNeedle {
 }
 
 /// The state of a stream over a range of a large needle's data.
-struct Walk {
+struct RangeStream {
     needle: LargeNeedle,
     /// The needle's block checksums. If `None`, the stream covers the whole needle, and is verified
     /// at its end.
@@ -242,7 +242,7 @@ struct Walk {
     reading: Option<JoinHandle<io::Result<Bytes>>>,
 }
 
-impl Walk {
+impl RangeStream {
     fn new(needle: LargeNeedle, blocks: Option<Arc<BlockChecksums>>, range: Range<u64>) -> Self {
         Self { needle, blocks, left: range, crc: 0, reading: None }
     }

@@ -10,7 +10,7 @@ use dulse_shared::id::{Cookie, NeedleKey, Ts, VolumeId};
 use super::{
     file_read::FileRead,
     large_needle::{LargeNeedle, VersionId},
-    response_memory::{self, Held},
+    response_memory::{self, ResponseMemory},
 };
 use crate::{
     engine::{
@@ -159,7 +159,7 @@ pub(crate) async fn read_confirmed(
     let located = locate(volume, key, is_confirmed).await?.ok_or(ReadError::NotFound)?;
     // A scrub found the needle corrupt. The page cache may still hold intact bytes, but not for long.
     if let Some(reason) = volume.scrubbed().reason_to_refuse(located.place()) {
-        return Err(Context { volume: &**volume, key }.corrupt(&reason));
+        return Err(ReadContext { volume: &**volume, key }.corrupt(&reason));
     }
     read_located(volume, key, cookie, located).await
 }
@@ -171,7 +171,7 @@ pub(crate) async fn read_located(
     cookie: Cookie,
     located: Located,
 ) -> Result<Found, ReadError> {
-    let context = Context { volume: &**volume, key };
+    let context = ReadContext { volume: &**volume, key };
     let is_small = located.body_len() <= response_memory::SMALL_BYTES;
     if located.body_len() > WHOLE_BODY_BYTES || (!is_small && response_memory::is_short()) {
         let needle = Box::pin(read_large(volume.clone(), key, located, Some(cookie))).await;
@@ -274,7 +274,7 @@ async fn read_large(
     located: Located,
     cookie: Option<Cookie>,
 ) -> Result<LargeNeedle, ReadError> {
-    let (head, tail) = read_frame(Context { volume: &*volume, key }, &located).await?;
+    let (head, tail) = read_frame(ReadContext { volume: &*volume, key }, &located).await?;
     let is_other = cookie.is_some_and(|cookie| cookie != head.header().cookie);
     if is_other || is_expired(&*volume, &tail.meta, tail.ts) {
         return Err(ReadError::NotFound);
@@ -284,7 +284,7 @@ async fn read_large(
 
 /// Reads and verifies a record's head and tail, without its data.
 pub(crate) async fn read_frame(
-    context: Context<'_>,
+    context: ReadContext<'_>,
     located: &Located,
 ) -> Result<(Head, Tail), ReadError> {
     let bytes = read_record(located, 0..HEAD_LEN as u64).await.map_err(|e| context.io(e))?;
@@ -304,7 +304,9 @@ async fn read_record(located: &Located, part: Range<u64>) -> io::Result<Bytes> {
     let len = part.end.saturating_sub(part.start);
     let capacity = usize::try_from(len).map_err(io::Error::other)?;
     let offset = located.offset + part.start;
-    FileRead::new(located.dat.clone(), offset, Held::new(capacity), capacity).finish().await
+    FileRead::new(located.dat.clone(), offset, ResponseMemory::new(capacity), capacity)
+        .finish()
+        .await
 }
 
 fn is_expired(volume: &dyn ReadableVolume, meta: &NeedleMeta, ts: Ts) -> bool {
@@ -314,12 +316,12 @@ fn is_expired(volume: &dyn ReadableVolume, meta: &NeedleMeta, ts: Ts) -> bool {
 /// Identifies the needle being read. Every read creates its errors through this type, which also
 /// reports the needle for verification and repair.
 #[derive(Clone, Copy)]
-pub(crate) struct Context<'a> {
+pub(crate) struct ReadContext<'a> {
     pub(crate) volume: &'a dyn ReadableVolume,
     pub(crate) key: NeedleKey,
 }
 
-impl Context<'_> {
+impl ReadContext<'_> {
     /// Checks that the record matches its index entry.
     fn check(&self, key: NeedleKey, size: u32, located: &Located) -> Result<(), ReadError> {
         if key == self.key && size == located.body_len() {

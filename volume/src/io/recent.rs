@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 /// The approximate size of a cache entry, excluding its value's heap memory.
 const ENTRY_BYTES: usize = 256;
 
-pub(crate) struct Recent<K, V> {
+pub(crate) struct FifoCache<K, V> {
     max_bytes: usize,
     entries: Mutex<Entries<K, V>>,
 }
@@ -23,7 +23,7 @@ struct Entries<K, V> {
     bytes: usize,
 }
 
-impl<K: Ord + Copy, V> Recent<K, V> {
+impl<K: Ord + Copy, V> FifoCache<K, V> {
     /// Creates a cache with half of [`Pool::ReadCaches`], because two caches share that pool.
     pub(crate) fn in_half_of_pool() -> Self {
         Self::new(Pool::ReadCaches.bytes() as usize / 2)
@@ -63,7 +63,7 @@ mod tests {
 
     #[test]
     fn the_oldest_entries_make_space_and_an_oversized_one_evicts_nothing() {
-        let cache = Recent::new(3 * ENTRY_BYTES);
+        let cache = FifoCache::new(3 * ENTRY_BYTES);
         let kept = || (0..9).filter(|key| cache.find(key).is_some()).collect::<Vec<_>>();
         [1, 2, 2, 3].into_iter().for_each(|key| cache.insert(key, Arc::new(()), 0));
         cache.insert(4, Arc::new(()), 3 * ENTRY_BYTES);

@@ -38,9 +38,9 @@ pub(crate) fn share(longest: usize) -> usize {
 
 /// A guard that counts memory as held by a response. It is created before the buffer is filled, so
 /// that concurrent readers see it.
-pub(crate) struct Held(usize);
+pub(crate) struct ResponseMemory(usize);
 
-impl Held {
+impl ResponseMemory {
     pub(crate) fn new(len: usize) -> Self {
         Self::piece(if len <= SMALL_BYTES as usize { 0 } else { len })
     }
@@ -58,7 +58,7 @@ impl Held {
     }
 }
 
-impl Drop for Held {
+impl Drop for ResponseMemory {
     fn drop(&mut self) {
         HELD_BYTES.fetch_sub(self.0, Ordering::Relaxed);
     }
@@ -67,7 +67,7 @@ impl Drop for Held {
 /// Response data whose memory is counted until it is dropped.
 struct Counted {
     data: Bytes,
-    _held: Held,
+    _held: ResponseMemory,
 }
 
 impl AsRef<[u8]> for Counted {
@@ -83,7 +83,7 @@ mod tests {
     #[test]
     fn what_nobody_has_any_more_is_not_counted() {
         let data = Bytes::from(vec![7; pool_bytes() + 1]);
-        let held = Held::new(data.len()).with(data.clone());
+        let held = ResponseMemory::new(data.len()).with(data.clone());
         let part = held.slice(1..2);
         drop(held);
         assert!(is_short());

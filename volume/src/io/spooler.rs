@@ -23,7 +23,7 @@ use tokio::{
 };
 
 use crate::{
-    disk::{DataDir, Shortage, SpoolClaim, VolumeFile, write_all_at},
+    disk::{DataDir, SpaceShortage, SpoolClaim, VolumeFile, write_all_at},
     engine::needle_data::{NeedleData, Spool},
 };
 
@@ -49,7 +49,7 @@ pub(crate) fn memory_bytes() -> u64 {
 
 /// Who sends the data that is spooled.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Sender<'a> {
+pub(crate) enum SpoolSource<'a> {
     /// A client, whose upload is refused unless it fits on the disk. While it waits for space, it
     /// evicts the slowest uploads of this budget.
     Client(&'a BodyBudget),
@@ -75,13 +75,13 @@ impl Spooler {
     /// them, it claims space as it grows.
     pub(super) async fn create(
         dir: &DataDir,
-        sender: Sender<'_>,
+        sender: SpoolSource<'_>,
         expected: u64,
     ) -> Result<Self, Problem> {
         let mut claim = SpoolClaim::new(dir.space());
         match sender {
-            Sender::Client(others) => claim = wait_for_space(claim, expected, others).await?,
-            Sender::Replica => claim.force(expected),
+            SpoolSource::Client(others) => claim = wait_for_space(claim, expected, others).await?,
+            SpoolSource::Replica => claim.force(expected),
         }
         let files = dir.files().clone();
         let created = spawn_blocking(move || match files.spool(claim.dir()) {
@@ -90,7 +90,7 @@ impl Spooler {
         });
         Ok(Self {
             file: Arc::new(created.await.map_err(aborted)??),
-            is_refusable: matches!(sender, Sender::Client(_)),
+            is_refusable: matches!(sender, SpoolSource::Client(_)),
             pending: Vec::new(),
             pending_bytes: 0,
             handed_over: 0,
@@ -165,7 +165,7 @@ async fn wait_for_space(
         (outcome, claim) = trying.await.map_err(aborted)?;
         match outcome {
             Ok(()) => return Ok(claim),
-            Err(Shortage::Temporary) if begun.elapsed() < SPACE_WAIT => others.evict_slowest(),
+            Err(SpaceShortage::Temporary) if begun.elapsed() < SPACE_WAIT => others.evict_slowest(),
             Err(shortage) => return Err(claim.refusal(shortage)),
         }
         sleep(SPACE_RETRY_PAUSE).await;
@@ -179,7 +179,7 @@ pub(crate) async fn check_space(dir: &DataDir, bytes: u64) -> Result<(), Problem
     }
     let mut claim = SpoolClaim::new(dir.space());
     let checking = spawn_blocking(move || match claim.try_grow_to(bytes) {
-        Ok(()) | Err(Shortage::Temporary) => Ok(()),
+        Ok(()) | Err(SpaceShortage::Temporary) => Ok(()),
         Err(shortage) => Err(claim.refusal(shortage)),
     });
     checking.await.map_err(aborted)?
@@ -225,7 +225,7 @@ mod tests {
     #[tokio::test]
     async fn chunks_of_any_length_come_out_as_one() {
         let (_, dir) = test_dir();
-        let mut spooler = Spooler::create(&dir, Sender::Replica, 0).await.unwrap();
+        let mut spooler = Spooler::create(&dir, SpoolSource::Replica, 0).await.unwrap();
         let mut whole = Vec::new();
         for len in [1, 0, PIECE_BYTES, 7, PIECE_BYTES - 1, 3 * PIECE_BYTES, 5] {
             let start = whole.len();
@@ -247,14 +247,14 @@ mod tests {
             (Fault::Tears, Code::VolumeFull),
             (Fault::Fails(5), Code::Internal),
         ] {
-            let mut spooler = Spooler::create(&dir, Sender::Replica, 0).await.unwrap();
+            let mut spooler = Spooler::create(&dir, SpoolSource::Replica, 0).await.unwrap();
             disk.plan(Operation::Write, None, 0, fault);
             spooler.push(Bytes::from_static(b"x")).await.unwrap();
             assert_eq!(spooler.finish().await.unwrap_err().code, code);
         }
         disk.plan(Operation::Create, None, 0, Fault::Fails(ENOSPC));
         assert_eq!(
-            Spooler::create(&dir, Sender::Replica, 0).await.unwrap_err().code,
+            Spooler::create(&dir, SpoolSource::Replica, 0).await.unwrap_err().code,
             Code::VolumeFull
         );
     }
@@ -267,7 +267,7 @@ mod tests {
         dir.measure(&dulse_shared::clock::Clock::System);
         assert_eq!(check_space(&dir, (4 << 20) + 1).await.unwrap_err().code, Code::VolumeFull);
         let budget = BodyBudget::new(0, 0, Duration::ZERO);
-        let create = |expected| Spooler::create(&dir, Sender::Client(&budget), expected);
+        let create = |expected| Spooler::create(&dir, SpoolSource::Client(&budget), expected);
         let first = create(3 << 20).await.unwrap();
         check_space(&dir, 4 << 20).await.unwrap();
         let mut second = std::pin::pin!(create(2 << 20));

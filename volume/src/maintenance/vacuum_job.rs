@@ -39,11 +39,11 @@ const MAX_REST: Duration = Duration::from_millis(250);
 const REENCODING_WAIT: Duration = Duration::from_secs(45);
 
 /// The vacuums of one directory's volumes in this run of the server.
-pub(super) type Vacuums = BTreeMap<VolumeId, Vacuumed>;
+pub(super) type Vacuums = BTreeMap<VolumeId, VacuumHistory>;
 
 /// The number of vacuums of one volume in this run of the server, and the last one's outcome.
 #[derive(Clone, Debug)]
-pub(super) struct Vacuumed {
+pub(super) struct VacuumHistory {
     pub(super) completed: u64,
     /// The outcome of the volume's last vacuum.
     pub(super) last: VacuumOutcome,
@@ -225,6 +225,6 @@ impl Worker {
         let mut vacuums = self.vacuums.lock();
         let completed = vacuums.get(&volume.id()).map_or(0, |before| before.completed) + 1;
         let ended_at = self.clock.boot();
-        vacuums.insert(volume.id(), Vacuumed { completed, last, ended_at });
+        vacuums.insert(volume.id(), VacuumHistory { completed, last, ended_at });
     }
 }

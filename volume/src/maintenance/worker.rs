@@ -90,7 +90,7 @@ impl Worker {
     /// Queues a requested job, unless it is queued or running already.
     pub(super) fn ask(&self, job: Job) {
         let mut state = self.state.lock();
-        if let Some(running) = state.running.iter_mut().find(|at| is_it(at, job)) {
+        if let Some(running) = state.running.iter_mut().find(|at| is_same_job(at, job)) {
             running.is_asked_for = true;
         } else if !state.requested.contains(&job) {
             state.requested.push_back(job);
@@ -105,7 +105,7 @@ impl Worker {
     /// A job's phase, and its progress if it is running.
     pub(super) fn phase(&self, job: Job) -> (JobPhase, Option<JobProgress>) {
         let state = self.state.lock();
-        if let Some(at) = state.running.iter().find(|at| is_it(at, job)) {
+        if let Some(at) = state.running.iter().find(|at| is_same_job(at, job)) {
             return (JobPhase::Running, Some(at.clone()));
         }
         (if state.requested.contains(&job) { JobPhase::Waiting } else { JobPhase::Idle }, None)
@@ -244,6 +244,6 @@ impl Worker {
     }
 }
 
-fn is_it(at: &JobProgress, job: Job) -> bool {
+fn is_same_job(at: &JobProgress, job: Job) -> bool {
     (at.kind, at.volume) == job
 }

@@ -18,7 +18,7 @@ use super::directory::OfflineError;
 use crate::{
     disk::{Disk, OpenMode, ShardFile, parse_shard_name},
     engine::check::Finding,
-    erasure::{BaseReader, Descriptor, Distance, ShardAccess, Trailer},
+    erasure::{BaseReader, Descriptor, ShardAccess, ShardProximity, Trailer},
 };
 
 /// The shard files of a directory.
@@ -163,8 +163,8 @@ impl ShardAccess for LocalShards {
         .boxed()
     }
 
-    fn distance(&self, _: ServerId, _: ShardId) -> Distance {
-        Distance::Local
+    fn distance(&self, _: ServerId, _: ShardId) -> ShardProximity {
+        ShardProximity::Local
     }
 
     fn note_slow(&self, _: ServerId) {}

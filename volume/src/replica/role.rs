@@ -18,7 +18,7 @@ pub(super) enum Role {
 
 /// Under which condition this member may serve reads.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub(super) enum Access {
+pub(super) enum ReadAccess {
     Nobody,
     WithLease,
     /// The member may serve reads without a lease, because there never was another replica. (An old
@@ -48,16 +48,16 @@ pub(super) fn role(me: Member, config: &VolumeConfig) -> Role {
 
 /// Decides whether `me` may serve reads under `config`. Only a run that was a member of the last
 /// writable epoch may, because any other may have an outdated replica.
-pub(super) fn access(me: Member, config: &VolumeConfig) -> Access {
+pub(super) fn access(me: Member, config: &VolumeConfig) -> ReadAccess {
     let last = config.last_writable.as_ref();
     let is_alone = matches!(config.members.as_slice(), [only] if only.server == me.server);
     let was_ever_alone = config.placement.copies() == 1 || last.is_none();
     let was_there = last.is_none_or(|last| last.members.contains(&me));
     if is_alone && was_ever_alone && begins_committed(config) {
-        Access::Always
+        ReadAccess::Always
     } else if was_there && config.members.contains(&me) {
-        Access::WithLease
+        ReadAccess::WithLease
     } else {
-        Access::Nobody
+        ReadAccess::Nobody
     }
 }

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::history::LogExtent;
 
-/// The part of a [`Standing`] that the sidecar stores: whether the replica was stale, and how far
+/// The part of a [`MarkState`] that the sidecar stores: whether the replica was stale, and how far
 /// its log is known to be committed.
 #[doc(hidden)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
@@ -37,14 +37,14 @@ pub enum Disposal {
 /// What a replica knows to decide whether it is stale: its volume's mark and its own commit index.
 /// Used from feature level 5 on.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
-pub(super) struct Standing {
+pub(super) struct MarkState {
     pub(super) stored: StoredStanding,
     /// The volume's last position known to be acknowledged. `None` until a master has sent it to
     /// this run of the server.
     pub(super) mark: Option<VolumeMark>,
 }
 
-impl Standing {
+impl MarkState {
     /// Records `mark`, unless a newer one is already known.
     pub(super) fn learn(&mut self, mark: VolumeMark) {
         let age = |known: VolumeMark| (known.epoch, known.mark.position.tip);

@@ -9,8 +9,8 @@ use dulse_shared::{
 use super::{
     event::{Action, Event, Message, MessageBody},
     history::{LogExtent, Segment},
-    role::{Access, Role, access, begins_committed, role},
-    standing::{Disposal, Standing, StoredStanding},
+    role::{ReadAccess, Role, access, begins_committed, role},
+    standing::{Disposal, MarkState, StoredStanding},
 };
 
 /// Which version of a needle a replica may return to a read, if any.
@@ -35,7 +35,7 @@ pub struct Replica {
     epoch: Epoch,
     members: Vec<Member>,
     role: Role,
-    access: Access,
+    access: ReadAccess,
     /// Whether the epoch and the history are durable.
     is_fenced: bool,
     has_failed: bool,
@@ -49,7 +49,7 @@ pub struct Replica {
     /// The `synced` index that each other member has acknowledged to this primary, like Raft's
     /// `matchIndex`.
     stored: Vec<LogIndex>,
-    standing: Option<Standing>,
+    standing: Option<MarkState>,
 }
 
 /// The rules for marks, which detect stale replicas. These methods are public only for the model
@@ -61,7 +61,7 @@ impl Replica {
     pub fn recover_standing(&mut self, stored: StoredStanding) {
         let committed = stored.committed.max(self.committed).min(self.log.end);
         self.standing =
-            Some(Standing { stored: StoredStanding { committed, ..stored }, mark: None });
+            Some(MarkState { stored: StoredStanding { committed, ..stored }, mark: None });
     }
 
     /// The staleness and commit index that [`Action::Fence`] and checkpoints must store. `None`
@@ -76,7 +76,7 @@ impl Replica {
     #[doc(hidden)]
     pub fn learn_mark(&mut self, mark: VolumeMark) {
         let stored = StoredStanding { was_stale: false, committed: self.committed };
-        self.standing.get_or_insert(Standing { stored, mark: None }).learn(mark);
+        self.standing.get_or_insert(MarkState { stored, mark: None }).learn(mark);
     }
 
     #[doc(hidden)]
@@ -159,7 +159,7 @@ impl Replica {
     /// Sets the stored flag `was_stale`. If that changes it, the sidecar must be written again by a
     /// fence.
     fn set_was_stale(&mut self, was_stale: bool) {
-        if let Some(Standing { stored, .. }) = &mut self.standing {
+        if let Some(MarkState { stored, .. }) = &mut self.standing {
             self.is_fenced &= stored.was_stale == was_stale;
             stored.was_stale = was_stale;
         }
@@ -176,7 +176,7 @@ impl Replica {
             epoch: config.epoch,
             members: Vec::new(),
             role: Role::Idle,
-            access: Access::Nobody,
+            access: ReadAccess::Nobody,
             is_fenced: true,
             has_failed: false,
             appended: log.end,
@@ -190,7 +190,8 @@ impl Replica {
         // A sole member's log is also fully committed if its files now belong to another server.
         let was_written_alone =
             config.members.len() == 1 && replica.log.history.newest() == Some(config.epoch);
-        if replica.access == Access::Always || (was_written_alone && !config.has_member(me.server))
+        if replica.access == ReadAccess::Always
+            || (was_written_alone && !config.has_member(me.server))
         {
             replica.committed = replica.log.end;
         }
@@ -226,8 +227,8 @@ impl Replica {
     pub fn reads(&self, has_lease: bool) -> Reads {
         match (self.access, self.role) {
             _ if self.is_stale() => Reads::Refused,
-            (Access::Nobody, _) => Reads::Refused,
-            (Access::WithLease, _) if !has_lease => Reads::Refused,
+            (ReadAccess::Nobody, _) => Reads::Refused,
+            (ReadAccess::WithLease, _) if !has_lease => Reads::Refused,
             (_, Role::Primary) => Reads::Committed,
             _ => Reads::UnlessNewer,
         }
@@ -338,7 +339,7 @@ impl Replica {
     fn store_first_commit(&self, before: LogIndex, actions: &mut Vec<Action>) {
         let is_own = |end| self.log.history.epoch_before(end) == Some(self.epoch);
         let is_first = !is_own(before) && is_own(self.committed);
-        if is_first && self.standing.is_some() && self.access != Access::Always {
+        if is_first && self.standing.is_some() && self.access != ReadAccess::Always {
             actions.push(Action::Fence);
         }
     }
@@ -348,7 +349,7 @@ impl Replica {
         let has_advanced = end > self.committed;
         if has_advanced {
             self.committed = end;
-            if let Some(Standing { stored, .. }) = &mut self.standing {
+            if let Some(MarkState { stored, .. }) = &mut self.standing {
                 stored.committed = stored.committed.max(end);
             }
             actions.push(Action::Commit(end));

@@ -13,7 +13,7 @@ use super::ahead::Buffers;
 use crate::{
     disk::{DataDir, VolumeFile, read_exact_at},
     engine::log::RecordBytes,
-    io::{collector::Collector, file_read::FileRead, response_memory::Held},
+    io::{collector::Collector, file_read::FileRead, response_memory::ResponseMemory},
     replica::{Message, MessageBody},
 };
 
@@ -65,7 +65,7 @@ pub(super) async fn next_piece(
     let len = (range.end - range.start).min(PIECE_BYTES);
     let piece = match dat.shared_bytes(offset..offset + len) {
         Some(bytes) => bytes,
-        None => FileRead::new(dat, offset, Held::new(0), len as usize).finish().await?,
+        None => FileRead::new(dat, offset, ResponseMemory::new(0), len as usize).finish().await?,
     };
     range.start += piece.len() as u64;
     Ok(piece)

@@ -77,7 +77,7 @@ pub(crate) fn routes(replicator: Replicator) -> Router {
 }
 
 #[derive(Deserialize)]
-struct Sender {
+struct LogStreamQuery {
     volume: VolumeId,
     from: ServerId,
 }
@@ -85,7 +85,7 @@ struct Sender {
 /// Passes a stream of messages to the volume's writer thread, in order.
 async fn receive_log(
     State(replicator): State<Replicator>,
-    Query(Sender { volume: id, from }): Query<Sender>,
+    Query(LogStreamQuery { volume: id, from }): Query<LogStreamQuery>,
     body: Body,
 ) -> Result<(), Problem> {
     let has_news = AtomicBool::new(false);

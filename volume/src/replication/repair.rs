@@ -29,7 +29,7 @@ const FIRST_PAUSE: Duration = Duration::from_millis(500);
 
 /// A request for a record that is corrupt on another replica; see [`BadRecord`].
 #[derive(Deserialize)]
-pub(super) struct Wanted {
+pub(super) struct RecordQuery {
     volume: VolumeId,
     key: NeedleKey,
     len: u64,
@@ -40,7 +40,7 @@ pub(super) struct Wanted {
 /// Sends an intact copy of the record, from the replica here or from one in the trash.
 pub(super) async fn send_record(
     State(replicator): State<Replicator>,
-    Query(Wanted { volume, key, len, ts, epoch }): Query<Wanted>,
+    Query(RecordQuery { volume, key, len, ts, epoch }): Query<RecordQuery>,
 ) -> Result<Body, Problem> {
     let store = replicator.store.clone();
     let bad = BadRecord { key, len, ts, epoch };

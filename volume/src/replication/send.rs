@@ -145,11 +145,12 @@ impl Replicator {
         };
         let path = format!("/replica/log?volume={volume}&from={}", self.store.server());
         let replicator = self.clone();
-        let sender = Sender { replicator: self.clone(), queue, records: None, left: None };
+        let sender = OutgoingStream { replicator: self.clone(), queue, records: None, left: None };
         // End the body when the server stops: the connection outlives this task, and would keep the
         // volume's files open.
         let stopped = async move { replicator.stopped().await };
-        let body = Body::from_stream(stream::try_unfold(sender, Sender::next).take_until(stopped));
+        let body =
+            Body::from_stream(stream::try_unfold(sender, OutgoingStream::next).take_until(stopped));
         let sent = tokio::select! {
             biased;
             () = overflow.cancelled() => Err("the send queue is full".to_owned()),
@@ -169,7 +170,7 @@ impl Replicator {
 type Part = (Message, Records);
 
 /// The state of one outgoing stream.
-struct Sender {
+struct OutgoingStream {
     replicator: Replicator,
     queue: SendQueue,
     /// The unsent bytes of the current message's records.
@@ -178,7 +179,7 @@ struct Sender {
     left: Option<Part>,
 }
 
-impl Sender {
+impl OutgoingStream {
     async fn next(mut self) -> io::Result<Option<(Bytes, Self)>> {
         if let Some(Records { dat, mut range }) = self.records.take() {
             let piece = frame::next_piece(dat.clone(), &mut range).await?;

@@ -23,7 +23,7 @@ const SUFFIXES: [&str; 4] = ["dat", "dulse", "idx", "vif"];
 const MAX_LEFT_OUT: usize = 1_000;
 
 #[derive(Default)]
-struct Found {
+struct FoundVolumes {
     configs: BTreeMap<VolumeId, VolumeConfig>,
     ids: BTreeSet<VolumeId>,
     left_out: Vec<String>,
@@ -33,7 +33,7 @@ impl Store {
     /// Reads all sidecars, and reports the volumes and ids that this server holds. `masters` lists
     /// the reachable masters, for the report.
     pub fn held_volumes(&self, masters: Vec<String>) -> HeldVolumes {
-        let mut found = Found::default();
+        let mut found = FoundVolumes::default();
         for dir in self.data_dirs() {
             scan_sidecars(self, dir, &mut found);
         }
@@ -57,7 +57,7 @@ impl Store {
     }
 }
 
-fn scan_sidecars(store: &Store, dir: &DataDir, found: &mut Found) {
+fn scan_sidecars(store: &Store, dir: &DataDir, found: &mut FoundVolumes) {
     let path = dir.path().display();
     if let Some(reason) = dir.failure() {
         found.left_out.push(format!("cannot use data directory {path}: {reason}"));
@@ -82,7 +82,7 @@ fn scan_sidecars(store: &Store, dir: &DataDir, found: &mut Found) {
     }
 }
 
-fn examine_sidecar(store: &Store, dir: &DataDir, name: &VolumeName, found: &mut Found) {
+fn examine_sidecar(store: &Store, dir: &DataDir, name: &VolumeName, found: &mut FoundVolumes) {
     let path = name.sidecar(dir.path());
     let sidecar = match read_sidecar(&**dir.files(), dir.path(), name) {
         Ok(Some(sidecar)) => sidecar,

@@ -20,14 +20,14 @@ const FILE_BYTES: usize = 21;
 const VERSION: u8 = 1;
 
 #[derive(Debug)]
-pub(crate) struct Witness {
+pub(crate) struct StoredCatalogPosition {
     dirs: Vec<Arc<DataDir>>,
     latest: Mutex<Option<CatalogPosition>>,
     /// The position that was last written to the files. The lock is held while they are written.
     stored: Mutex<Option<CatalogPosition>>,
 }
 
-impl Witness {
+impl StoredCatalogPosition {
     pub(super) fn open(dirs: &[Arc<DataDir>]) -> Self {
         let joined = dirs.iter().filter(|dir| dir.identity().cluster.is_some());
         let latest = joined.filter_map(|dir| read(dir)).max_by_key(|position| position.index);

@@ -6,7 +6,7 @@ use super::{
     file,
     merge::{CatalogRows, Merge},
 };
-use crate::{FileEntry, backup_file::BackupFile, files::at, names::Rows};
+use crate::{FileEntry, backup_file::BackupFile, files::at, names::LayerKind};
 
 /// The open files of a catalog, oldest first. All methods block, and may run on several threads at once.
 #[derive(Clone, Debug)]
@@ -20,7 +20,7 @@ impl CatalogFiles {
     /// Opens a base and its increments in a directory. Only their lengths are checked.
     pub fn open(dir: &Path, entries: &[FileEntry]) -> io::Result<Self> {
         let files = entries.iter().enumerate().map(|(number, entry)| {
-            BackupFile::open(&dir.join(Rows::Catalog.file_name(number)), *entry)
+            BackupFile::open(&dir.join(LayerKind::Catalog.file_name(number)), *entry)
         });
         files.collect::<io::Result<_>>().map(Self)
     }

@@ -17,7 +17,7 @@ use crate::{
     BackupDir, FileEntry,
     backup_file::BackupFile,
     files::{at, remove},
-    names::Rows,
+    names::LayerKind,
 };
 
 /// The size ratio that triggers a merge: a file is merged with all newer files unless it is more
@@ -30,7 +30,7 @@ const UNFINISHED: &str = "layer.tmp";
 /// block.
 #[derive(Clone, Debug)]
 pub struct Layers {
-    rows: Rows,
+    rows: LayerKind,
     /// The base file and the increments, oldest first.
     pub(crate) files: Vec<(PathBuf, FileEntry)>,
     /// The locked directory. Holding it keeps the next run out while a thread of a cancelled run
@@ -42,7 +42,7 @@ impl Layers {
     /// Opens existing files in `location`. Their lengths are checked, but not their checksums.
     pub(crate) fn open(
         dir: &Arc<BackupDir>,
-        rows: Rows,
+        rows: LayerKind,
         location: &Path,
         entries: &[FileEntry],
     ) -> io::Result<Self> {

@@ -5,13 +5,13 @@ use std::{collections::BTreeMap, fs, sync::Arc};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use super::Layers;
-use crate::{BackupDir, names::Rows};
+use crate::{BackupDir, names::LayerKind};
 
 fn empty() -> (tempfile::TempDir, Layers) {
     let temporary = tempfile::tempdir().unwrap();
     let dir = Arc::new(BackupDir::open(temporary.path()).unwrap());
     fs::create_dir(dir.staging()).unwrap();
-    let layers = Layers::open(&dir, Rows::Catalog, temporary.path(), &[]).unwrap();
+    let layers = Layers::open(&dir, LayerKind::Catalog, temporary.path(), &[]).unwrap();
     (temporary, layers)
 }
 

@@ -10,9 +10,9 @@ use crate::{
     catalog_state::CatalogState,
     damage::Damage,
     history::History,
-    manifest::Annex,
+    manifest::ManifestExtras,
     names::CATALOG,
-    publication::{Publication, Retained},
+    publication::{Publication, RetentionOutcome},
     retention::GenerationState,
 };
 
@@ -28,21 +28,21 @@ impl BackupWriter {
         mut self,
         catalog: Option<CatalogEntry>,
         is_catalog_complete: bool,
-    ) -> Result<(Manifest, Option<Retained>), ClientError> {
+    ) -> Result<(Manifest, Option<RetentionOutcome>), ClientError> {
         if catalog.is_none() {
             self.allow_volumes_only()?;
         }
         self.next.catalog = catalog;
         self.next.volumes = self.volumes().map(|(entry, _)| entry.clone()).collect();
         self.set.cursors.retain(|id, _| self.set.copies.contains_key(id));
-        let annex = Annex {
+        let extras = ManifestExtras {
             master_keys: self.master_keys.clone(),
             cursors: self.set.cursors.clone(),
             decisions: self.decisions.take(),
             increments: self.catalog_state.as_ref().map(CatalogState::increments),
             history: None,
         };
-        let state = if is_catalog_complete && self.next.is_complete(&annex) {
+        let state = if is_catalog_complete && self.next.is_complete(&extras) {
             GenerationState::Complete
         } else {
             GenerationState::Incomplete
@@ -52,7 +52,7 @@ impl BackupWriter {
             dir: &self.dir,
             previous: self.previous.as_ref(),
             manifest: &self.next,
-            annex,
+            extras,
             needed: self.needed_files(),
         };
         let published = match self.retention {
@@ -65,7 +65,7 @@ impl BackupWriter {
         };
         let retained = published.map_err(sink(self.dir.path()))?;
         let mut remaining = Damage { latest: 1, ..Damage::default() };
-        if let Some(Retained { number, kept, .. }) = &retained {
+        if let Some(RetentionOutcome { number, kept, .. }) = &retained {
             remaining.latest = *number;
             remaining.generations =
                 kept.iter().copied().filter(|it| damaged.contains(it)).collect();

@@ -34,7 +34,7 @@ const SALVAGE_LIMIT: Duration = Duration::from_secs(3_600);
 const LIST_LIMIT: Duration = Duration::from_secs(60);
 
 /// A volume, and the cluster addresses of the servers that hold it.
-pub type Held = (VolumeId, Vec<String>);
+pub type VolumeHolders = (VolumeId, Vec<String>);
 
 /// A client for the S3 catalog that the masters store.
 #[derive(Clone, Debug)]
@@ -77,7 +77,10 @@ impl S3Catalog {
 
     /// Lists the volumes of a collection, each with the running servers that have a complete
     /// replica.
-    pub async fn held_volumes(&self, collection: &Collection) -> Result<Vec<Held>, ClientError> {
+    pub async fn held_volumes(
+        &self,
+        collection: &Collection,
+    ) -> Result<Vec<VolumeHolders>, ClientError> {
         let mut held: BTreeMap<VolumeId, Vec<Replica>> = BTreeMap::new();
         for server in self.0.health().await?.servers {
             if server.state != "alive" {
@@ -99,7 +102,7 @@ impl S3Catalog {
     /// Tries the volume's servers in turn.
     pub async fn described_needles(
         &self,
-        (volume, servers): &Held,
+        (volume, servers): &VolumeHolders,
         first: Option<NeedleKey>,
     ) -> Result<DescribedNeedles, ClientError> {
         let first = first.map_or_else(String::new, |key| format!("&first={}", key.as_u64()));

@@ -99,12 +99,12 @@ impl HealthReport {
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Tolerance {
     #[serde(flatten)]
-    pub losses: Counts<Option<usize>>,
-    pub of: Counts<usize>,
+    pub losses: DomainCounts<Option<usize>>,
+    pub of: DomainCounts<usize>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub struct Counts<T> {
+pub struct DomainCounts<T> {
     pub servers: T,
     pub disks: T,
     pub machines: T,
@@ -176,8 +176,9 @@ impl ClusterHealth {
 
 /// Queries all masters concurrently. Returns the leader's report if possible, otherwise another master's.
 pub async fn fetch(client: &Client) -> Result<HealthReport, ClientError> {
-    let places = client.masters().places();
-    let mut asked: FuturesUnordered<_> = places.iter().map(|place| ask(client, place)).collect();
+    let addresses = client.masters().addresses();
+    let mut asked: FuturesUnordered<_> =
+        addresses.iter().map(|address| ask(client, address)).collect();
     let mut seen = Err(ClientError::NoMasters);
     while let Some(said) = asked.next().await {
         // Prefer a master that knows the cluster id: one that is still waiting to join knows
@@ -200,16 +201,16 @@ pub async fn fetch(client: &Client) -> Result<HealthReport, ClientError> {
     Ok(ask(client, &health.leader).await.unwrap_or(status))
 }
 
-pub(crate) async fn ask(client: &Client, place: &str) -> Result<HealthReport, ClientError> {
-    let report: Verbatim = client.http().fetch(place, "/cluster/health", LIMIT).await?;
+pub(crate) async fn ask(client: &Client, address: &str) -> Result<HealthReport, ClientError> {
+    let report: VerbatimReport = client.http().fetch(address, "/cluster/health", LIMIT).await?;
     Ok(report.0)
 }
 
 #[derive(Deserialize)]
 #[serde(try_from = "Map<String, Value>")]
-struct Verbatim(HealthReport);
+struct VerbatimReport(HealthReport);
 
-impl TryFrom<Map<String, Value>> for Verbatim {
+impl TryFrom<Map<String, Value>> for VerbatimReport {
     type Error = serde_json::Error;
 
     fn try_from(mut fields: Map<String, Value>) -> Result<Self, Self::Error> {

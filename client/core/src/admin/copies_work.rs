@@ -30,7 +30,7 @@ pub struct Comparison {
 }
 
 /// A cursor over one replica's needles.
-struct Reading {
+struct NeedleCursor {
     cluster_url: String,
     /// The keys and sizes of the needles that were fetched but not yet compared.
     read: BTreeMap<NeedleKey, u32>,
@@ -71,7 +71,7 @@ impl Client {
         let mut found = Comparison::default();
         let mut readings = Vec::new();
         for server in self.health().await?.servers {
-            let mut reading = Reading {
+            let mut reading = NeedleCursor {
                 cluster_url: server.cluster_url,
                 read: BTreeMap::new(),
                 next: NeedleKey::new(1),
@@ -95,7 +95,11 @@ impl Client {
     }
 
     /// Fetches the next page. Returns `false` if the server has no replica of the volume.
-    async fn fetch_page(&self, volume: VolumeId, copy: &mut Reading) -> Result<bool, ClientError> {
+    async fn fetch_page(
+        &self,
+        volume: VolumeId,
+        copy: &mut NeedleCursor,
+    ) -> Result<bool, ClientError> {
         let Some(first) = copy.next else { return Ok(true) };
         let path = format!("/replica/needles?volume={volume}&first={}", first.as_u64());
         let answer = self.peers().fetch::<CopyNeedles>(&copy.cluster_url, &path, LIST_LIMIT).await;
@@ -113,7 +117,7 @@ impl Client {
 
 impl Comparison {
     /// Compares only the keys that have been fetched from every replica.
-    fn compare(&mut self, readings: &mut [Reading]) {
+    fn compare(&mut self, readings: &mut [NeedleCursor]) {
         let end = readings.iter().filter_map(|reading| reading.next).min();
         let is_due = |key: NeedleKey| end.is_none_or(|end| key < end);
         while let Some(key) =

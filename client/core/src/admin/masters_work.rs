@@ -27,13 +27,13 @@ const RECOVERY_LIMIT: Duration = Duration::from_secs(240);
 impl Client {
     /// Lists all masters. Replication lag is included only if the leader responds.
     pub async fn list_masters(&self) -> Result<Vec<MasterReport>, ClientError> {
-        let named: Vec<String> = self.masters().cluster_addresses().collect();
+        let seeds: Vec<String> = self.masters().cluster_addresses().collect();
         let mut last = ClientError::NoMasters;
-        for address in &named {
+        for address in &seeds {
             match self.peers().fetch::<Masters>(address, route::MASTERS, LIST_LIMIT).await {
                 Ok(answer) => return Ok(answer.masters),
                 Err(PeerError::Unreachable { source, .. }) => {
-                    let tried = named.join(", ");
+                    let tried = seeds.join(", ");
                     let reason = source.to_string();
                     last = ClientError::NoMasterAnswers { tried, reason };
                 }
@@ -97,9 +97,9 @@ impl Client {
             let masters = self.list_masters().await?;
             let leader = masters.iter().find(|master| master.role == MasterRole::Leader);
             let leader = leader.and_then(|leader| leader.address.parse::<ServerAddress>().ok());
-            let named = self.masters().cluster_addresses();
+            let seeds = self.masters().cluster_addresses();
             let mut last = ClientError::NoMasters;
-            for address in leader.map(|leader| leader.cluster()).into_iter().chain(named) {
+            for address in leader.map(|leader| leader.cluster()).into_iter().chain(seeds) {
                 match call(address.clone()).await {
                     Ok(answer) => {
                         *self.leader().lock() = Some(address);

@@ -78,7 +78,7 @@ impl VolumeWork for VolumeVacuum {
 pub struct Work<W> {
     client: Client,
     volume: Option<VolumeId>,
-    servers: Vec<AskedServer>,
+    servers: Vec<JobServer>,
     missing: Vec<String>,
     /// The messages of the [`UNSERVED`] findings, which name skipped replicas. Empty unless the
     /// jobs cover all volumes.
@@ -88,7 +88,7 @@ pub struct Work<W> {
 
 /// A server that accepted the jobs, and the `completed` count at which each volume's job is done.
 #[derive(Debug)]
-struct AskedServer {
+struct JobServer {
     url: String,
     cluster_url: String,
     awaited: BTreeMap<VolumeId, u64>,
@@ -164,7 +164,7 @@ impl<W: VolumeWork> Work<W> {
         let report: JobReport<W> = peers.post(address, W::ROUTE, request, REPORT_LIMIT).await?;
         let jobs = report.volumes.iter().map(VolumeWork::job);
         let awaited = jobs.map(|job| (job.volume, job.completed + 1));
-        self.servers.push(AskedServer {
+        self.servers.push(JobServer {
             url: server.public_url,
             cluster_url: server.cluster_url,
             awaited: awaited.collect(),
@@ -220,7 +220,7 @@ impl<W: VolumeWork> Work<W> {
 
     /// Fetches a server's job reports. Returns only the volumes on which jobs were started, not
     /// volumes created since.
-    async fn report_of(&self, server: &AskedServer) -> Result<Vec<W>, ClientError> {
+    async fn report_of(&self, server: &JobServer) -> Result<Vec<W>, ClientError> {
         let path = match self.volume {
             Some(volume) => format!("{}?volume={volume}", W::ROUTE),
             None => W::ROUTE.to_owned(),
@@ -255,7 +255,7 @@ async fn absent_servers(client: &Client, id: VolumeId) -> Result<Vec<String>, Cl
     }
 }
 
-impl AskedServer {
+impl JobServer {
     /// Whether the awaited job on a volume has completed. Fails if the volume is idle without
     /// having completed it, which means that the job was lost.
     fn has_completed<W: VolumeWork>(&self, job: &VolumeJob) -> Result<bool, ClientError> {
@@ -326,7 +326,7 @@ mod tests {
     #[test]
     fn a_job_is_done_at_the_awaited_count_and_lost_if_idle_below_it() {
         let volume = VolumeId::new(3).unwrap();
-        let server = AskedServer {
+        let server = JobServer {
             url: "a:8080".to_owned(),
             cluster_url: "a:18080".to_owned(),
             awaited: BTreeMap::from([(volume, 2)]),

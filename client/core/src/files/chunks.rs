@@ -20,7 +20,7 @@ use super::{
     client::Client,
     download::Download,
     source::Source,
-    upload::{Stored, UploadOptions, WHOLE_BYTES},
+    upload::{MAX_UNCHUNKED_BYTES, Stored, UploadOptions},
 };
 use crate::{error::ClientError, retry::BACKOFF};
 
@@ -37,12 +37,12 @@ const DELETE_LIMIT: Duration = Duration::from_secs(10);
 
 /// The chunks of an incomplete upload. On drop, which includes cancellation, they are queued for
 /// [`Client::delete_leftovers`].
-struct Parts<'a> {
+struct OrphanGuard<'a> {
     client: &'a Client,
     fids: Mutex<Vec<Fid>>,
 }
 
-impl Drop for Parts<'_> {
+impl Drop for OrphanGuard<'_> {
     fn drop(&mut self) {
         self.client.orphaned_chunks().lock().append(self.fids.get_mut());
     }
@@ -56,7 +56,7 @@ impl Client {
         source: &Source,
         options: &UploadOptions,
     ) -> Result<Stored, ClientError> {
-        let parts = Parts { client: self, fids: Mutex::default() };
+        let parts = OrphanGuard { client: self, fids: Mutex::default() };
         let uploaded = self.upload_chunks(source, options, &parts.fids).await;
         if uploaded.is_ok() {
             parts.fids.lock().clear();
@@ -72,7 +72,7 @@ impl Client {
     /// be deleted, which the next call retries.
     pub async fn delete_leftovers(&self) -> Vec<Fid> {
         let fids = std::mem::take(&mut *self.orphaned_chunks().lock());
-        let left = Parts { client: self, fids: Mutex::new(fids.clone()) };
+        let left = OrphanGuard { client: self, fids: Mutex::new(fids.clone()) };
         let delete = async |fid| {
             if matches!(self.delete(fid).await, Ok(_) | Err(ClientError::NotFound(_))) {
                 left.fids.lock().retain(|other| *other != fid);
@@ -125,7 +125,7 @@ impl Client {
         let Some(mut list) = list.filter(|list| list.chunks.is_some()) else { return Ok(None) };
         let len = list.arrange();
         let chunks = list.chunks.unwrap_or_default();
-        let are_short = chunks.iter().all(|chunk| chunk.size <= WHOLE_BYTES);
+        let are_short = chunks.iter().all(|chunk| chunk.size <= MAX_UNCHUNKED_BYTES);
         let Some(len) = len.filter(|_| are_short) else { return Ok(None) };
         let client = self.clone();
         let fetch = move |chunk| {

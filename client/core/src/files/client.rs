@@ -73,7 +73,7 @@ struct Inner {
 
 /// The JWT in a master's lookup response.
 #[derive(Deserialize)]
-struct Signed {
+struct TokenResponse {
     auth: String,
 }
 
@@ -266,7 +266,7 @@ impl Client {
         }
         let purpose = if method == Method::GET { "&read=yes" } else { "" };
         let path = format!("/dir/lookup?fileId={fid}&verbose=true{purpose}");
-        let Signed { auth } = self.inner.masters.fetch(&path, LOOKUP_LIMIT).await?;
+        let TokenResponse { auth } = self.inner.masters.fetch(&path, LOOKUP_LIMIT).await?;
         ask(&auth).await
     }
 

@@ -30,9 +30,9 @@ const STATUS_LIMIT: Duration = Duration::from_secs(3);
 pub(crate) struct Masters {
     http: PeerClient,
     /// The configured seed addresses; never empty.
-    named: Vec<ServerAddress>,
+    seeds: Vec<ServerAddress>,
     /// The `host:port` of all known masters, in the order to try them.
-    places: Mutex<Vec<String>>,
+    addresses: Mutex<Vec<String>>,
     /// Whether the list of known masters is current: no request has failed since the last
     /// discovery.
     is_complete: AtomicBool,
@@ -48,13 +48,13 @@ struct Status {
 impl Masters {
     /// Parses the seed addresses in `texts`, each `host`, `host:port` or `host:port.clusterport`.
     pub(crate) fn new<T: AsRef<str>>(http: PeerClient, texts: &[T]) -> Result<Self, ClientError> {
-        let named = texts.iter().map(|text| master_address(text.as_ref().trim()));
-        let named = named.collect::<Result<Vec<_>, _>>()?;
-        if named.is_empty() {
+        let seeds = texts.iter().map(|text| master_address(text.as_ref().trim()));
+        let seeds = seeds.collect::<Result<Vec<_>, _>>()?;
+        if seeds.is_empty() {
             return Err(ClientError::NoMasters);
         }
-        let places = Mutex::new(named.iter().map(ServerAddress::public).collect());
-        Ok(Self { http, named, places, is_complete: AtomicBool::new(false) })
+        let addresses = Mutex::new(seeds.iter().map(ServerAddress::public).collect());
+        Ok(Self { http, seeds, addresses, is_complete: AtomicBool::new(false) })
     }
 
     /// Sends `GET path` with failover across all masters, and retries with backoff. An error that
@@ -67,10 +67,10 @@ impl Masters {
         let mut backoff = BACKOFF;
         loop {
             let mut last_error = ClientError::NoMasters;
-            for place in self.places() {
-                match self.http.fetch(&place, path, limit).await.map_err(ClientError::from) {
+            for address in self.addresses() {
+                match self.http.fetch(&address, path, limit).await.map_err(ClientError::from) {
                     Ok(answer) => {
-                        self.discover(&place).await;
+                        self.discover(&address).await;
                         return Ok(answer);
                     }
                     Err(error) if !is_worth_repeating(&error) => return Err(error),
@@ -87,34 +87,34 @@ impl Masters {
         }
     }
 
-    /// Refreshes the list of masters from the one at `place`, and puts that one first. Does so only
+    /// Refreshes the list of masters from the one at `address`, and puts that one first. Does so only
     /// on first use and after a failure.
-    async fn discover(&self, place: &str) {
+    async fn discover(&self, address: &str) {
         if self.is_complete.swap(true, Ordering::Relaxed) {
             return;
         }
-        let status = self.http.fetch::<Status>(place, "/cluster/status", STATUS_LIMIT).await;
+        let status = self.http.fetch::<Status>(address, "/cluster/status", STATUS_LIMIT).await;
         // If discovery fails, fall back to the seeds.
         let peers = status.map(|status| status.peers).unwrap_or_default();
         let mut seen = BTreeSet::new();
-        let named = self.named.iter().map(ServerAddress::public);
-        let places = [place.to_owned()].into_iter().chain(peers).chain(named);
-        *self.places.lock() = places.filter(|place| seen.insert(place.clone())).collect();
+        let seeds = self.seeds.iter().map(ServerAddress::public);
+        let addresses = [address.to_owned()].into_iter().chain(peers).chain(seeds);
+        *self.addresses.lock() = addresses.filter(|address| seen.insert(address.clone())).collect();
     }
 
-    pub(crate) fn places(&self) -> Vec<String> {
-        self.places.lock().clone()
+    pub(crate) fn addresses(&self) -> Vec<String> {
+        self.addresses.lock().clone()
     }
 
     /// The cluster addresses of the configured masters.
     pub(crate) fn cluster_addresses(&self) -> impl Iterator<Item = String> {
-        self.named.iter().map(ServerAddress::cluster)
+        self.seeds.iter().map(ServerAddress::cluster)
     }
 
     pub(crate) fn describe(&self, error: ClientError) -> ClientError {
         match error {
             ClientError::Peer(PeerError::Unreachable { source, .. }) => {
-                let tried = self.named.iter().map(ServerAddress::public).collect::<Vec<_>>();
+                let tried = self.seeds.iter().map(ServerAddress::public).collect::<Vec<_>>();
                 ClientError::NoMasterAnswers { tried: tried.join(", "), reason: source.to_string() }
             }
             other => other,
@@ -160,10 +160,10 @@ mod tests {
         let busy = serve("503 Busy", String::new()).await;
         let good = serve("200 OK", r#"{"Peers":["10.0.0.1:9333"]}"#.to_owned()).await;
         // An ephemeral port may be too high to have a default cluster port.
-        let named = [&busy, &good].map(|master| format!("{master}.1"));
-        let masters = Masters::new(PeerClient::new(None), &named).unwrap();
+        let seeds = [&busy, &good].map(|master| format!("{master}.1"));
+        let masters = Masters::new(PeerClient::new(None), &seeds).unwrap();
         let limit = Duration::from_secs(5);
         masters.fetch::<Status>("/a", limit).await.unwrap();
-        assert_eq!(masters.places(), [good, "10.0.0.1:9333".to_owned(), busy]);
+        assert_eq!(masters.addresses(), [good, "10.0.0.1:9333".to_owned(), busy]);
     }
 }

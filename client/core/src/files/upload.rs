@@ -35,7 +35,7 @@ const SLOWEST_LINK: u64 = 128 << 10;
 
 /// The largest file that is uploaded as a single needle. Larger files are chunked, which allows
 /// concurrent transfers and cheaper range reads.
-pub(crate) const WHOLE_BYTES: u64 = 32 << 20;
+pub(crate) const MAX_UNCHUNKED_BYTES: u64 = 32 << 20;
 
 /// A callback that receives the number of bytes sent so far. The count restarts from 0 when the
 /// upload is retried.
@@ -97,7 +97,7 @@ impl Client {
         source: &Source,
         options: &UploadOptions,
     ) -> Result<Stored, ClientError> {
-        if source.len() > WHOLE_BYTES {
+        if source.len() > MAX_UNCHUNKED_BYTES {
             return self.upload_in_chunks(source, options).await;
         }
         self.upload_whole(source, options, "", |_| {}).await

@@ -18,7 +18,7 @@ const FORMAT: u32 = 1;
 pub(super) type Cursors = BTreeMap<VolumeId, String>;
 
 #[derive(Serialize, Deserialize)]
-struct Stored {
+struct CursorDocument {
     format: u32,
     cursors: Vec<(VolumeId, String)>,
 }
@@ -44,7 +44,8 @@ impl CursorFile {
     }
 
     pub(super) fn save(&mut self, cursors: &Cursors) -> io::Result<()> {
-        let stored = Stored { format: FORMAT, cursors: cursors.clone().into_iter().collect() };
+        let stored =
+            CursorDocument { format: FORMAT, cursors: cursors.clone().into_iter().collect() };
         replace_file(&self.path, &serde_json::to_vec(&stored)?)?;
         self.saved.clone_from(cursors);
         Ok(())
@@ -53,7 +54,7 @@ impl CursorFile {
 
 fn decode(bytes: &[u8]) -> io::Result<Cursors> {
     match serde_json::from_slice(bytes) {
-        Ok(Stored { format: FORMAT, cursors }) => Ok(cursors.into_iter().collect()),
+        Ok(CursorDocument { format: FORMAT, cursors }) => Ok(cursors.into_iter().collect()),
         _ if bytes.is_empty() => Ok(Cursors::new()),
         _ => Err(io::Error::other("it is not a cursor file of this version: choose another name")),
     }

@@ -60,11 +60,11 @@ pub(super) enum FeedError {
 pub(super) struct Feed<'a> {
     client: &'a Client,
     token: &'a str,
-    servers: Mutex<Servers>,
+    servers: Mutex<ServerRotation>,
 }
 
 #[derive(Default)]
-struct Servers {
+struct ServerRotation {
     /// The addresses of the live volume servers. The first is in use, and a server that fails moves
     /// to the end.
     alive: Vec<String>,

@@ -129,21 +129,21 @@ struct Follower<'a> {
     reasons: BTreeMap<VolumeId, String>,
 }
 
-struct Reading {
+struct VolumeRead {
     volume: ListedVolume,
     /// The number of pages read from the volume in the current round.
     pages: usize,
 }
 
 struct Response {
-    reading: Reading,
+    reading: VolumeRead,
     cursor: String,
     page: Result<Page, FeedError>,
 }
 
 #[derive(Default)]
 struct Round {
-    waiting: VecDeque<Reading>,
+    waiting: VecDeque<VolumeRead>,
     has_backlog: bool,
     /// Why a volume could not be read in this round. Other volumes are still read.
     failure: Option<String>,
@@ -179,7 +179,7 @@ impl Follower<'_> {
         self.track(&volumes.iter().map(|volume| volume.id).collect())?;
         let is_due = |id| !self.finished.contains(&id) && !self.requested.contains(&id);
         let due = volumes.into_iter().filter(|volume| is_due(volume.id));
-        round.waiting = due.map(|volume| Reading { volume, pages: 0 }).collect();
+        round.waiting = due.map(|volume| VolumeRead { volume, pages: 0 }).collect();
         self.read_all(&mut round).await?;
         Ok(round)
     }
@@ -207,7 +207,7 @@ impl Follower<'_> {
         }
     }
 
-    fn request(&mut self, reading: Reading) {
+    fn request(&mut self, reading: VolumeRead) {
         let feed = self.feed;
         let id = reading.volume.id;
         let Some(cursor) = self.cursors.get(&id).cloned() else { return };
@@ -241,7 +241,7 @@ impl Follower<'_> {
     }
 
     fn receive(&mut self, response: Response, round: &mut Round) -> io::Result<()> {
-        let Response { reading: Reading { volume, pages }, cursor, page } = response;
+        let Response { reading: VolumeRead { volume, pages }, cursor, page } = response;
         let id = volume.id;
         self.requested.remove(&id);
         // The volume was deleted meanwhile.
@@ -273,7 +273,7 @@ impl Follower<'_> {
         }
         match pages + 1 {
             PAGES_PER_ROUND.. => round.has_backlog = true,
-            pages => round.waiting.push_back(Reading { volume, pages }),
+            pages => round.waiting.push_back(VolumeRead { volume, pages }),
         }
         Ok(())
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use dulse_master_core::cluster::{
     Cluster,
-    boards::{Colocation, Colocations, Permission},
+    boards::{Colocation, Colocations, MasterMovePermit},
 };
 use dulse_shared::{
     id::ServerId,
@@ -41,7 +41,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Whether a master can move off its disk now.
 #[derive(Clone, PartialEq, Eq, Debug)]
-enum Readiness {
+enum MoveReadiness {
     Ready,
     /// The master must wait, because another master is moving or joining.
     Later,
@@ -50,7 +50,7 @@ enum Readiness {
 
 /// The effect on the masters of shutting down a drained volume server.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Departure {
+pub(crate) enum ShutdownEffect {
     Unaffected,
     /// The master with this address is about to move to another disk.
     Moving(String),
@@ -67,18 +67,18 @@ pub(crate) async fn departure(
     cluster: &Cluster,
     peers: &PeerClient,
     server: ServerId,
-) -> Result<Departure, Problem> {
+) -> Result<ShutdownEffect, Problem> {
     let began = cluster.clock.boot();
     loop {
         let departure = match find(cluster, peers, server).await {
             Ok(colocation) => departure_for(cluster, colocation),
-            Err(silent) => Departure::Blocked(format!(
+            Err(silent) => ShutdownEffect::Blocked(format!(
                 "master {silent} on the same machine did not say whether it shares the process or \
                  the disk: check that before you shut the server down"
             )),
         };
         cluster.log.require_leadership()?;
-        if !matches!(departure, Departure::Blocked(_))
+        if !matches!(departure, ShutdownEffect::Blocked(_))
             || cluster.clock.since(began) >= OBSTACLE_GRACE
         {
             return Ok(departure);
@@ -115,7 +115,7 @@ async fn find(
     found
 }
 
-fn departure_for(cluster: &Cluster, colocation: Colocation) -> Departure {
+fn departure_for(cluster: &Cluster, colocation: Colocation) -> ShutdownEffect {
     let masters = cluster.log.masters();
     let is_member = |address: &str| masters.iter().any(|master| master.address == address);
     let removal = |master: &str| match masters.len() {
@@ -123,12 +123,11 @@ fn departure_for(cluster: &Cluster, colocation: Colocation) -> Departure {
         _ => format!("to shut it down for good, first run `dulse cluster masters remove {master}`"),
     };
     match colocation {
-        Colocation::SameProcess { master } if is_member(&master) => Departure::Remains(format!(
-            "its process also runs master {master}: {}",
-            removal(&master)
-        )),
+        Colocation::SameProcess { master } if is_member(&master) => ShutdownEffect::Remains(
+            format!("its process also runs master {master}: {}", removal(&master)),
+        ),
         Colocation::SameDisk { master, has_spare: false } if is_member(&master) => {
-            Departure::Remains(format!(
+            ShutdownEffect::Remains(format!(
                 "master {master} remains on its disk, because no other disk is free to take it: keep \
                  this --dir, or add a disk and drain again; to retire a machine of --peers, run \
                  `dulse cluster masters remove {master}`"
@@ -136,21 +135,21 @@ fn departure_for(cluster: &Cluster, colocation: Colocation) -> Departure {
         }
         Colocation::SameDisk { master, .. } if is_member(&master) => {
             match readiness(cluster, &master, &masters) {
-                Readiness::Ready | Readiness::Later => Departure::Moving(master),
-                Readiness::Blocked(why) => Departure::Blocked(format!(
+                MoveReadiness::Ready | MoveReadiness::Later => ShutdownEffect::Moving(master),
+                MoveReadiness::Blocked(why) => ShutdownEffect::Blocked(format!(
                     "master {master} remains on its disk, because {why}; keep this --dir until \
                      another drain finds the master gone"
                 )),
             }
         }
-        _ => Departure::Unaffected,
+        _ => ShutdownEffect::Unaffected,
     }
 }
 
-fn readiness(cluster: &Cluster, address: &str, masters: &[MasterReport]) -> Readiness {
+fn readiness(cluster: &Cluster, address: &str, masters: &[MasterReport]) -> MoveReadiness {
     if cluster.feature_level() < FeatureLevel::CONVERGENCE {
         let why = "the upgrade is not finalized: run `dulse cluster finalize-upgrade`";
-        return Readiness::Blocked(why.to_owned());
+        return MoveReadiness::Blocked(why.to_owned());
     }
     let is_taken = cluster.colocations.permission.lock().as_ref().is_some_and(|permission| {
         permission.address != address
@@ -158,28 +157,32 @@ fn readiness(cluster: &Cluster, address: &str, masters: &[MasterReport]) -> Read
             && masters.iter().any(|master| master.node == permission.node)
     });
     if is_taken {
-        return Readiness::Later;
+        return MoveReadiness::Later;
     }
     // The moving master discards its data, which may be the last intact copy of the catalog.
     if cluster.log.findings().iter().any(|finding| finding.code == "CATALOG_DAMAGED") {
-        return Readiness::Blocked("a master's catalog is damaged: see `dulse status`".to_owned());
+        return MoveReadiness::Blocked(
+            "a master's catalog is damaged: see `dulse status`".to_owned(),
+        );
     }
     readiness_of_others(address, masters)
 }
 
-fn readiness_of_others(address: &str, masters: &[MasterReport]) -> Readiness {
+fn readiness_of_others(address: &str, masters: &[MasterReport]) -> MoveReadiness {
     let others = || masters.iter().filter(|master| master.address != address);
     let is_heard = |master: &MasterReport| {
         master.is_this_one || master.heard_ms.is_some_and(|ms| ms <= MAX_SILENCE_MS)
     };
     if others().any(|master| master.role == MasterRole::Learner && is_heard(master)) {
-        Readiness::Later
+        MoveReadiness::Later
     } else if let Some(silent) = others().find(|master| !is_heard(master)) {
-        Readiness::Blocked(format!("master {} is unreachable: start it", silent.address))
+        MoveReadiness::Blocked(format!("master {} is unreachable: start it", silent.address))
     } else if others().count() + 1 < MIN_VOTERS {
-        Readiness::Blocked(format!("moving it needs {MIN_VOTERS} masters: add the missing ones"))
+        MoveReadiness::Blocked(format!(
+            "moving it needs {MIN_VOTERS} masters: add the missing ones"
+        ))
     } else {
-        Readiness::Ready
+        MoveReadiness::Ready
     }
 }
 
@@ -194,9 +197,9 @@ pub(crate) async fn permit_move(cluster: &Cluster, address: &str) -> Result<(), 
     let voter = masters.iter().find(|m| m.address == address && m.role != MasterRole::Learner);
     let voter = voter.ok_or_else(|| refused("it is not a voter of this cluster"))?;
     match readiness(cluster, address, &masters) {
-        Readiness::Ready => {}
-        Readiness::Later => return Err(refused("another master is moving or joining")),
-        Readiness::Blocked(why) => return Err(refused(&why)),
+        MoveReadiness::Ready => {}
+        MoveReadiness::Later => return Err(refused("another master is moving or joining")),
+        MoveReadiness::Blocked(why) => return Err(refused(&why)),
     }
     // The leader must hand over before it moves, because permissions exist only in its memory.
     if voter.is_this_one {
@@ -206,7 +209,7 @@ pub(crate) async fn permit_move(cluster: &Cluster, address: &str) -> Result<(), 
     let address = address.to_owned();
     let node = voter.node.clone();
     let renewed = cluster.clock.boot();
-    *cluster.colocations.permission.lock() = Some(Permission { address, node, renewed });
+    *cluster.colocations.permission.lock() = Some(MasterMovePermit { address, node, renewed });
     Ok(())
 }
 
@@ -227,9 +230,9 @@ mod tests {
                 [master("a", MasterRole::Leader, None), master("b", MasterRole::Follower, None)];
             readiness_of_others("b", &[&two, more].concat())
         };
-        let is_blocked_by = |more: &[MasterReport], cause: &str| matches!(with(more), Readiness::Blocked(why) if why.contains(cause));
-        assert_eq!(with(&[master("c", MasterRole::Follower, Some(50))]), Readiness::Ready);
-        assert_eq!(with(&[master("c", MasterRole::Learner, Some(50))]), Readiness::Later);
+        let is_blocked_by = |more: &[MasterReport], cause: &str| matches!(with(more), MoveReadiness::Blocked(why) if why.contains(cause));
+        assert_eq!(with(&[master("c", MasterRole::Follower, Some(50))]), MoveReadiness::Ready);
+        assert_eq!(with(&[master("c", MasterRole::Learner, Some(50))]), MoveReadiness::Later);
         assert!(is_blocked_by(
             &[master("c", MasterRole::Follower, Some(9_000))],
             "c is unreachable"

@@ -23,7 +23,7 @@ use dulse_shared::{
 };
 
 use super::{
-    reset::{Choice, reset_all},
+    reset::{ResetChoice, reset_all},
     response::{completed, unconfirmed},
 };
 
@@ -37,8 +37,8 @@ const RESETS_AT_ONCE: usize = 256;
 
 /// The effect of accepting a server's replicas.
 #[derive(Default)]
-struct Plan {
-    choices: Vec<Choice>,
+struct AcceptPlan {
+    choices: Vec<ResetChoice>,
     /// The volumes for which another server has a better replica, each with a description of that
     /// replica.
     surpassed: Vec<(VolumeId, String)>,
@@ -104,8 +104,8 @@ async fn accept_one(
         }
         await_tests(cluster, address).await;
     }
-    let Plan { choices, surpassed, absent } = plan(cluster, address)?;
-    let mut effect = loss(choices.iter().map(Choice::volume).collect());
+    let AcceptPlan { choices, surpassed, absent } = plan(cluster, address)?;
+    let mut effect = loss(choices.iter().map(ResetChoice::volume).collect());
     if let Some((id, better)) = surpassed.first() {
         let ids = named(surpassed.iter().map(|(id, _)| *id).collect());
         effect += &format!(
@@ -208,7 +208,7 @@ async fn await_tests(cluster: &Cluster, address: &str) {
     }
 }
 
-fn plan(cluster: &Cluster, address: &str) -> Result<Plan, Problem> {
+fn plan(cluster: &Cluster, address: &str) -> Result<AcceptPlan, Problem> {
     cluster.read_marks(|state, topology, marks| {
         let server = find_servers(topology, address)?[0];
         if !server.is_alive {
@@ -217,7 +217,7 @@ fn plan(cluster: &Cluster, address: &str) -> Result<Plan, Problem> {
                 format!("{address} is not running: start it first"),
             ));
         }
-        let mut plan = Plan::default();
+        let mut plan = AcceptPlan::default();
         for config in
             out_of_service(state, server).into_iter().filter_map(|id| marks.config(state, id))
         {
@@ -228,7 +228,7 @@ fn plan(cluster: &Cluster, address: &str) -> Result<Plan, Problem> {
                 Some((own, best)) if own.rank() < best.rank() => {
                     plan.surpassed.push((config.id, best.to_string()))
                 }
-                Some((own, _)) => plan.choices.push(Choice::of(config.id, own)),
+                Some((own, _)) => plan.choices.push(ResetChoice::of(config.id, own)),
                 None => {}
             }
         }

@@ -246,7 +246,7 @@ pub(crate) async fn forget(
         0 => "no volumes were lost".to_owned(),
         _ => format!("lost {}", lost.names()),
     };
-    delete_all(cluster, &lost, Motive::Lost).await?;
+    delete_all(cluster, &lost, DeletionReason::Lost).await?;
     for Member { server, run } in servers {
         cluster.log.propose(Command::ForgetServer { server, run }).await?;
     }
@@ -345,7 +345,7 @@ pub(crate) async fn delete(
     // A volume whose epoch changes meanwhile is skipped, so look again.
     let mut left = deletions;
     for _ in 0..ATTEMPTS {
-        delete_all(cluster, &left, Motive::Unwanted).await?;
+        delete_all(cluster, &left, DeletionReason::Unwanted).await?;
         left = look();
         if left.volumes.is_empty() {
             cluster.refresh();
@@ -361,7 +361,7 @@ pub(crate) async fn delete(
 /// The reason why volumes are deleted. A restore brings back only lost volumes, and any files of a
 /// lost volume that reappear are kept.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Motive {
+enum DeletionReason {
     Lost,
     Unwanted,
 }
@@ -369,7 +369,7 @@ enum Motive {
 async fn delete_all(
     cluster: &Cluster,
     deletions: &Deletions,
-    motive: Motive,
+    motive: DeletionReason,
 ) -> Result<(), Problem> {
     if deletions.may_hold_objects {
         record_data_loss(cluster).await?;
@@ -378,7 +378,9 @@ async fn delete_all(
         let ids = volumes.iter().map(|deletion| deletion.id).collect();
         tracing::info!("deleting {} at an operator's request", named(ids));
         let volumes = volumes.to_vec();
-        if motive == Motive::Unwanted && cluster.feature_level() >= FeatureLevel::VERIFIED_COPIES {
+        if motive == DeletionReason::Unwanted
+            && cluster.feature_level() >= FeatureLevel::VERIFIED_COPIES
+        {
             cluster.log.propose_desired(DesiredChange::DiscardVolumes { volumes }).await?;
         } else if cluster.feature_level() >= FeatureLevel::MARKS {
             cluster.log.propose_desired(MarkChange::Lose(volumes).into()).await?;

@@ -37,7 +37,7 @@ const ATTEMPTS: u32 = 10;
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// The replica to keep, and the state of the volume when it was chosen.
-struct Choice {
+struct RepairChoice {
     epoch: Epoch,
     good: Member,
     /// The live servers with other replicas, and their cluster addresses.
@@ -87,7 +87,7 @@ async fn discard_others(
         if choice.may_be_read {
             tokio::time::sleep(LEASE).await;
         }
-        let Choice { epoch, good, others, .. } = choice;
+        let RepairChoice { epoch, good, others, .. } = choice;
         let may_keep =
             |config: &VolumeConfig| cluster.coding.survey().may_keep_only(config, good.server);
         if !cluster.log.read(|state| state.volume(id).is_some_and(may_keep)) {
@@ -168,7 +168,7 @@ fn choose(
     id: VolumeId,
     address: &str,
     may_lose: bool,
-) -> Result<Choice, Problem> {
+) -> Result<RepairChoice, Problem> {
     let config = state.volume(id).ok_or_else(|| no_such_volume(id))?;
     let is_sound = |server: &VolumeServer| {
         let is_given = config.state == VolumeState::Repairing { target: server.id };
@@ -200,7 +200,7 @@ fn choose(
     let others =
         topology.alive().filter(is_other).map(|other| (other.id, other.cluster_url.clone()));
     let is_away = |holder: Member| topology.server(holder.server).is_none_or(|s| !s.is_alive);
-    Ok(Choice {
+    Ok(RepairChoice {
         epoch: config.epoch,
         good: Member { server: server.id, run: server.incarnation },
         others: others.collect(),

@@ -34,7 +34,7 @@ const REQUEST_LIMIT: Duration = Duration::from_secs(60);
 const CONFIGURE_LIMIT: Duration = Duration::from_secs(2);
 
 /// A replica that an operator has named.
-pub(super) struct Choice {
+pub(super) struct ResetChoice {
     volume: VolumeId,
     name: String,
     server: ServerId,
@@ -44,7 +44,7 @@ pub(super) struct Choice {
     is_current: bool,
 }
 
-impl Choice {
+impl ResetChoice {
     pub(super) fn of(volume: VolumeId, replica: &FoundReplica<'_>) -> Self {
         Self {
             volume,
@@ -116,7 +116,7 @@ pub(super) async fn continue_with(
                 alternative(topology, config, &found, chosen)
             )));
         }
-        Ok(Choice::of(id, chosen))
+        Ok(ResetChoice::of(id, chosen))
     })?;
     reset_all(cluster, peers, &[choice]).await?;
     Ok(format!(
@@ -150,7 +150,7 @@ pub(super) async fn discard(
                 other.as_deref().unwrap_or("its volume no longer exists")
             )));
         }
-        Ok(Choice::of(id, chosen))
+        Ok(ResetChoice::of(id, chosen))
     })?;
     choice.send::<()>(cluster, peers, NamedReplica::TRASH_ROUTE).await?;
     tracing::warn!("discarded the replica of volume {id} on {name} at an operator's request");
@@ -206,7 +206,7 @@ fn alternative(
 pub(super) async fn reset_all(
     cluster: &Cluster,
     peers: &PeerClient,
-    choices: &[Choice],
+    choices: &[ResetChoice],
 ) -> Result<(), Problem> {
     let may_be_read = cluster.read(|state, topology| {
         let configs = choices.iter().filter_map(|choice| state.volume(choice.volume));
@@ -218,11 +218,11 @@ pub(super) async fn reset_all(
     }
     let results = join_all(choices.iter().map(|choice| reset(cluster, peers, choice))).await;
     cluster.refresh();
-    fence(cluster, peers, &choices.iter().map(Choice::volume).collect::<Vec<_>>()).await?;
+    fence(cluster, peers, &choices.iter().map(ResetChoice::volume).collect::<Vec<_>>()).await?;
     results.into_iter().collect()
 }
 
-async fn reset(cluster: &Cluster, peers: &PeerClient, choice: &Choice) -> Result<(), Problem> {
+async fn reset(cluster: &Cluster, peers: &PeerClient, choice: &ResetChoice) -> Result<(), Problem> {
     let id = choice.volume;
     let config = cluster.log.read_marks(|state, marks| marks.config(state, id).cloned());
     let config = config.ok_or_else(|| no_such_volume(id))?;
@@ -254,7 +254,7 @@ async fn reset(cluster: &Cluster, peers: &PeerClient, choice: &Choice) -> Result
 fn require_shards(
     cluster: &Cluster,
     config: &VolumeConfig,
-    choice: &Choice,
+    choice: &ResetChoice,
     base: Option<GenerationId>,
 ) -> Result<(), Problem> {
     let (Some(base), survey) = (base, cluster.coding.survey()) else { return Ok(()) };

@@ -15,7 +15,7 @@ use dulse_shared::{
     wire::{Code, Condition, FeatureLevel, Problem, RestoreVolume},
 };
 
-use super::reset::Choice;
+use super::reset::ResetChoice;
 
 /// The maximum wait for a server to report that it has set its replica aside, which it normally
 /// does at once.
@@ -35,7 +35,7 @@ pub(crate) async fn set_aside_unused_replicas(
     let Some(config) = config.filter(|_| cluster.feature_level() >= FeatureLevel::MARKS) else {
         return Ok(());
     };
-    let unused = unused_replicas(cluster, id, |it| (Choice::of(id, it), refusal(id, it)));
+    let unused = unused_replicas(cluster, id, |it| (ResetChoice::of(id, it), refusal(id, it)));
     for (choice, refusal) in &unused {
         if !may_lose && !choice.lacks_shards(cluster, peers, &config).await {
             return Err(Problem::new(Code::Conflict, refusal.clone()));

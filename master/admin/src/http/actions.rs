@@ -13,8 +13,8 @@ use dulse_master_core::{
 };
 use dulse_shared::wire::{Code, Problem};
 
-use super::admin_auth::Claim;
-use crate::commands::actions::{ActionRequest, Outcome, Step, perform};
+use super::admin_auth::AdminCredential;
+use crate::commands::actions::{ActionOutcome, ActionRequest, Step, perform};
 
 /// The route on the leader's cluster port to which followers forward actions.
 pub(super) const LEADER_ROUTE: &str = "/leader/action";
@@ -24,8 +24,11 @@ pub(super) const MAX_ACTION_BYTES: usize = 2 << 20;
 /// The timeout for reading the request body, and also for the leader's response.
 const LIMIT: Duration = Duration::from_secs(30);
 
-pub(super) async fn act(State(state): State<HttpState>, request: Request) -> JsonReply<Outcome> {
-    let claim = Claim::of(&state, request.headers())?;
+pub(super) async fn act(
+    State(state): State<HttpState>,
+    request: Request,
+) -> JsonReply<ActionOutcome> {
+    let claim = AdminCredential::of(&state, request.headers())?;
     let body = tokio::time::timeout(LIMIT, to_bytes(request.into_body(), MAX_ACTION_BYTES)).await;
     let body = body
         .map_err(|_| Problem::new(Code::TooSlow, "the action's body did not arrive in time"))?
@@ -51,7 +54,7 @@ pub(super) async fn act(State(state): State<HttpState>, request: Request) -> Jso
 pub(super) async fn act_as_leader(
     State(state): State<HttpState>,
     body: JsonBody<ActionRequest>,
-) -> JsonReply<Outcome> {
+) -> JsonReply<ActionOutcome> {
     let Json(request) = body.map_err(invalid)?;
     perform(&state.cluster, &state.peers, &request).await.map(Json)
 }

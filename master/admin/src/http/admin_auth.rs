@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use axum::http::{HeaderMap, header};
-use dulse_master_core::http::state::Serving;
+use dulse_master_core::http::state::HandlerContext;
 use dulse_shared::{
     net::admin_key::AdminKey,
     wire::{Code, Problem, SignatureCheck},
@@ -23,11 +23,11 @@ const MAX_SESSION_TOKEN_BYTES: usize = 8 << 10;
 /// The maximum difference between a signature's time and the master's clock, as in S3.
 const MAX_SKEW_SECS: u64 = 15 * 60;
 /// The maximum wait for a gateway to verify a signature, which spans several of its reports.
-const VERDICT_LIMIT: Duration = Duration::from_secs(10);
+const VERIFICATION_LIMIT: Duration = Duration::from_secs(10);
 
 /// The credential that a request's headers present. A signature still has to be verified against
 /// the body.
-pub(super) enum Claim {
+pub(super) enum AdminCredential {
     /// The admin token, sent as a bearer token and already verified.
     Token,
     Signed {
@@ -38,8 +38,8 @@ pub(super) enum Claim {
     },
 }
 
-impl Claim {
-    pub(super) fn of(state: &Serving, headers: &HeaderMap) -> Result<Self, Problem> {
+impl AdminCredential {
+    pub(super) fn of(state: &HandlerContext, headers: &HeaderMap) -> Result<Self, Problem> {
         if headers.get("sec-fetch-site").is_some_and(|site| site != "same-origin") {
             return Err(forbidden("actions from a page of another origin are forbidden"));
         }
@@ -76,7 +76,11 @@ impl Claim {
 
     /// Verifies the credential against the request body, and returns the credential's name for the
     /// log.
-    pub(super) async fn verify(self, state: &Serving, body: &[u8]) -> Result<String, Problem> {
+    pub(super) async fn verify(
+        self,
+        state: &HandlerContext,
+        body: &[u8],
+    ) -> Result<String, Problem> {
         if let Self::Signed { at_secs, signature, access_key, session_token } = self {
             if state.cluster.clock.wall_secs().abs_diff(at_secs) > MAX_SKEW_SECS {
                 return Err(forbidden(
@@ -98,7 +102,7 @@ impl Claim {
 }
 
 /// Requires `Authorization: Bearer` with the admin token.
-pub(super) fn check_token(state: &Serving, headers: &HeaderMap) -> Result<(), Problem> {
+pub(super) fn check_token(state: &HandlerContext, headers: &HeaderMap) -> Result<(), Problem> {
     let value = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
     match value.and_then(|value| value.split_once(' ')) {
         Some((scheme, token)) if scheme.eq_ignore_ascii_case("bearer") => {
@@ -111,7 +115,10 @@ pub(super) fn check_token(state: &Serving, headers: &HeaderMap) -> Result<(), Pr
     }
 }
 
-fn check_admin_key(state: &Serving, matches: impl Fn(&AdminKey) -> bool) -> Result<(), Problem> {
+fn check_admin_key(
+    state: &HandlerContext,
+    matches: impl Fn(&AdminKey) -> bool,
+) -> Result<(), Problem> {
     match &state.admin_key {
         Some(key) if matches(key) => Ok(()),
         Some(_) => Err(forbidden("wrong admin token")),
@@ -122,13 +129,13 @@ fn check_admin_key(state: &Serving, matches: impl Fn(&AdminKey) -> bool) -> Resu
     }
 }
 
-async fn ask_gateways(state: &Serving, check: SignatureCheck) -> Result<(), Problem> {
+async fn ask_gateways(state: &HandlerContext, check: SignatureCheck) -> Result<(), Problem> {
     let refusal = match check.session_token {
         Some(_) => "the session has ended, or lacks the permission",
         None => "wrong access key or secret key, or not an administrator's",
     };
     let verdict = state.cluster.gateways.submit(check, state.cluster.clock.boot())?;
-    match tokio::time::timeout(VERDICT_LIMIT, verdict).await {
+    match tokio::time::timeout(VERIFICATION_LIMIT, verdict).await {
         Ok(Ok(true)) => Ok(()),
         Ok(Ok(false)) => Err(forbidden(refusal)),
         _ => {

@@ -4,7 +4,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use dulse_master_core::{cluster::boards::GatewayView, http::view::Information, topology::host_of};
+use dulse_master_core::{
+    cluster::boards::GatewayView, http::view::ClusterDetails, topology::host_of,
+};
 
 use super::{master_list::MasterRow, server_list::ServerRow};
 
@@ -22,14 +24,14 @@ pub(super) struct Machine<'a> {
 
 /// A machine's overall condition, ordered from worst to best.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Condition {
+enum MachineCondition {
     Down,
     Impaired,
     Working,
 }
 
 impl Machine<'_> {
-    fn condition(&self) -> Condition {
+    fn condition(&self) -> MachineCondition {
         let masters = self.masters.iter().map(|master| master.is_up);
         let servers = self.servers.iter().map(|server| server.is_up());
         let gateways = self.gateways.iter().map(|gateway| gateway.is_alive);
@@ -39,28 +41,28 @@ impl Machine<'_> {
             are_up.extend(gateways.clone());
         }
         if !are_up.contains(&true) {
-            Condition::Down
+            MachineCondition::Down
         } else if are_up.into_iter().chain(gateways).any(|is_up| !is_up)
             || self.servers.iter().any(|it| it.trouble().is_some())
         {
-            Condition::Impaired
+            MachineCondition::Impaired
         } else {
-            Condition::Working
+            MachineCondition::Working
         }
     }
 
     /// Whether a master or volume server on the machine responds. On a machine with neither, its
     /// gateways decide.
     pub(super) fn is_up(&self) -> bool {
-        self.condition() != Condition::Down
+        self.condition() != MachineCondition::Down
     }
 
     /// The CSS class that colours the machine by its condition.
-    pub(super) fn shade(&self) -> &'static str {
+    pub(super) fn css_class(&self) -> &'static str {
         match self.condition() {
-            Condition::Down => "bad",
-            Condition::Impaired => "warn",
-            Condition::Working => "good",
+            MachineCondition::Down => "bad",
+            MachineCondition::Impaired => "warn",
+            MachineCondition::Working => "good",
         }
     }
 
@@ -79,7 +81,7 @@ impl Machine<'_> {
 
 /// Groups masters, volume servers and gateways by machine. Machines that need attention come first.
 pub(super) fn machines<'a>(
-    information: &'a Information,
+    information: &'a ClusterDetails,
     masters: &'a [MasterRow],
     servers: &'a [ServerRow],
 ) -> Vec<Machine<'a>> {

@@ -1,7 +1,7 @@
 //! The masters as the pages show them, sorted by address.
 
 use dulse_master_core::{
-    http::{state::HttpState, view::Information},
+    http::{state::HttpState, view::ClusterDetails},
     topology::host_of,
 };
 use dulse_shared::{
@@ -33,7 +33,7 @@ impl MasterRow {
 
 /// Builds one table row for each master. Call this before `take_rows`, which removes the volume
 /// servers from `information`.
-pub(super) fn master_rows(state: &HttpState, information: &Information) -> Vec<MasterRow> {
+pub(super) fn master_rows(state: &HttpState, information: &ClusterDetails) -> Vec<MasterRow> {
     let has_links = !information.servers.iter().any(|server| server.follows_request_host);
     let row = |report: &MasterReport| {
         let process = information.versions.iter().find(|it| it.address == report.address);

@@ -40,7 +40,7 @@ pub(super) async fn volume(
 
 fn volume_server_address(state: &HttpState, headers: &HeaderMap) -> Option<String> {
     state.cluster.read(|_, topology| {
-        let server = *topology.by_place(|server| server.is_alive).first()?;
+        let server = *topology.sorted_by_location(|server| server.is_alive).first()?;
         Some(match request_host(headers).filter(|_| server.follows_request_host) {
             Some(host) => with_host(&server.public_url, host),
             None => server.public_url.clone(),

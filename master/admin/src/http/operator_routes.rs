@@ -11,7 +11,7 @@ use dulse_master_core::{
     http::{
         cluster::{JsonBody, MAX_SMALL_BYTES, masters, parsed},
         render::JsonReply,
-        state::{HttpState, Serving},
+        state::{HandlerContext, HttpState},
     },
 };
 use dulse_protocol::status::{CommandReport, LineDelivery};
@@ -90,7 +90,7 @@ async fn finalize_upgrade(
     body: JsonBody<()>,
 ) -> JsonReply<FinalizedUpgrade> {
     parsed(body, "upgrade finalization")?;
-    let Serving { cluster, peers, .. } = &*state;
+    let HandlerContext { cluster, peers, .. } = &*state;
     // Check leadership first: its error has the same code as an unknown outcome, and must not be
     // announced as one.
     cluster.log.require_leadership()?;
@@ -127,7 +127,7 @@ async fn change_replicas(
     if let ChangeCopies::Forget { server, is_sure } = &request
         && state.cluster.log.is_recovering()
     {
-        let Serving { cluster, peers, .. } = &*state;
+        let HandlerContext { cluster, peers, .. } = &*state;
         let result = continuation::forget(cluster, server, *is_sure).await;
         let command = format!("forget {server}");
         return announce_result(cluster, peers, &command, result, |it| !it.is_asked)
@@ -164,7 +164,7 @@ async fn recover(
     body: JsonBody<StartRecovery>,
 ) -> JsonReply<RecoveryOutcome> {
     let request: StartRecovery = parsed(body, "recovery")?;
-    let Serving { cluster, assigner, peers, .. } = &*state;
+    let HandlerContext { cluster, assigner, peers, .. } = &*state;
     let may_recover = cluster.log.is_elected() && !cluster.log.is_recovering();
     let result = takeover::recover(cluster, assigner, peers, &request).await;
     if request.dry_run || (!may_recover && result.is_err()) {

@@ -13,7 +13,7 @@ use dulse_master_core::http::{
     disk_usage::Usage,
     render::Reply,
     state::HttpState,
-    view::{Information, ServerView, health_view},
+    view::{ClusterDetails, ServerView, health_view},
 };
 use dulse_shared::net::{
     pages::{Frame, page},
@@ -40,7 +40,7 @@ struct ServersPage {
     table: Table<ServerRow>,
     has_locations: bool,
     masters: Vec<MasterRow>,
-    information: Information,
+    information: ClusterDetails,
 }
 
 impl ServerRow {
@@ -74,7 +74,7 @@ impl ServerRow {
 /// first.
 pub(super) fn take_rows(
     state: &HttpState,
-    information: &mut Information,
+    information: &mut ClusterDetails,
     headers: &HeaderMap,
 ) -> Vec<ServerRow> {
     adapt_to_client(&mut information.servers, headers);

@@ -19,9 +19,10 @@ use dulse_master_core::{
     cluster::Cluster,
     control::{growth::Provisioner, liveness::Watches},
     health::Assessor,
-    http::{Relay, Serving, cluster_routes, public_router},
+    http::{HandlerContext, Relay, cluster_routes, public_router},
     testing::{
-        LIMIT, LoneLog, cluster, dir, foreign, heartbeat, plain_layout, report, report_of, server,
+        InMemoryLog, LIMIT, cluster, dir, foreign, heartbeat, plain_layout, report, report_of,
+        server,
     },
 };
 use dulse_master_raft::cluster_state::{
@@ -163,7 +164,7 @@ async fn upload(State(fake): State<Arc<FakeVolumeServer>>, request: Request<Body
 struct Rig {
     public: Router,
     cluster_port: Router,
-    log: Arc<LoneLog>,
+    log: Arc<InMemoryLog>,
     cluster: Arc<Cluster>,
     provisioner: Arc<Provisioner>,
     fake: Arc<FakeVolumeServer>,
@@ -191,13 +192,13 @@ impl Rig {
         let tasks = Tasks::new();
         tasks.spawn_contained(async move { axum::serve(listener, routes).await.unwrap() });
         let clock = Clock::manual(1_000_000_000_000);
-        let log = Arc::new(LoneLog::founded(is_leader));
+        let log = Arc::new(InMemoryLog::founded(is_leader));
         let cluster = Arc::new(Cluster::new(log.clone(), Some(LIMIT), clock.clone()));
         let peers = PeerClient::new(None);
         let provisioner = Provisioner::new(cluster.clone(), peers.clone(), tasks.clone());
         let provisioner = Arc::new(provisioner);
         let assigner = Arc::new(Assigner::new(cluster.clone(), provisioner.clone()));
-        let state = Arc::new(Serving {
+        let state = Arc::new(HandlerContext {
             s3_only: false,
             cluster: cluster.clone(),
             assignments: CallClient::new(PeerClient::new(None), "/unused"),
@@ -789,7 +790,7 @@ async fn a_lookup_waits_for_the_layouts_to_list_a_reported_replica() {
         // As when the rebuild is deferred, or ends after the lookup has read the layouts.
         rig.cluster.update_topology(|topology, now| {
             topology.receive(reported, now).unwrap();
-            ((), dulse_master_core::topology::Change::Sizes)
+            ((), dulse_master_core::topology::TopologyChange::Sizes)
         });
         let rebuild = async { rig.cluster.tick() };
         let (found, ()) = tokio::join!(biased; rig.fetch("/dir/lookup?volumeId=1"), rebuild);

@@ -10,7 +10,7 @@ use axum::{
     response::Response,
 };
 use dulse_master_core::{
-    cluster::boards::Scope,
+    cluster::boards::EventScope,
     http::{
         overview::{Span, spans},
         render::Reply,
@@ -20,7 +20,7 @@ use dulse_master_core::{
     },
 };
 use dulse_master_raft::finding::Finding;
-use dulse_protocol::status::{Level, Statement};
+use dulse_protocol::status::{AttentionLevel, StatusLine};
 use dulse_shared::{
     history::Sample,
     net::{
@@ -68,7 +68,7 @@ impl<'a> FindingLine<'a> {
         } else if first.verdict.is_healthy() {
             ("notice", "faint")
         } else {
-            (first.verdict.words(), first.verdict.shade())
+            (first.verdict.words(), first.verdict.css_class())
         };
         let codes = findings.iter().map(|finding| &*finding.code).collect();
         Self { label, css_class, sentence: &first.sentence, codes }
@@ -131,12 +131,12 @@ impl ClusterPage<'_> {
     const MAX_PER_ROLE: usize = 4;
 
     /// The CSS class that colours a statement by its severity.
-    fn shade(&self, statement: &Statement) -> &'static str {
+    fn css_class(&self, statement: &StatusLine) -> &'static str {
         match statement.level {
-            Level::Good => "good",
-            Level::Info => "",
-            Level::Warning => "warn",
-            Level::Critical => "bad",
+            AttentionLevel::Good => "good",
+            AttentionLevel::Info => "",
+            AttentionLevel::Warning => "warn",
+            AttentionLevel::Critical => "bad",
         }
     }
 
@@ -179,7 +179,7 @@ pub(super) fn own_address(state: &HttpState, headers: &HeaderMap) -> String {
 }
 
 pub(super) async fn cluster(State(state): State<HttpState>, headers: HeaderMap) -> Reply {
-    let mut view = status_view(&state, Scope::All).await;
+    let mut view = status_view(&state, EventScope::All).await;
     let masters = master_rows(&state, &view.information);
     let rows = take_rows(&state, &mut view.information, &headers);
     let cluster_page = ClusterPage {
@@ -218,7 +218,7 @@ pub(super) async fn volumes(State(state): State<HttpState>, uri: Uri) -> Reply {
 }
 
 pub(super) async fn events(State(state): State<HttpState>, uri: Uri) -> Reply {
-    let events = event_views(&state, usize::MAX, Scope::All);
+    let events = event_views(&state, usize::MAX, EventScope::All);
     let table = Table::new(events, &[], &uri, |one| {
         format!("{} {}", one.event.kind_words(), one.event.text)
     });

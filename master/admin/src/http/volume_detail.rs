@@ -51,7 +51,7 @@ struct VolumePage {
 
 impl ReplicaView {
     /// The CSS class that colours the replica by whether it can be relied on for reads.
-    pub(super) fn shade(&self) -> &'static str {
+    pub(super) fn css_class(&self) -> &'static str {
         match self.state {
             "unreachable" | "missing" | "damaged" | "failed" => "bad",
             "corrupt" | "starting" | "stuck" => "warn",

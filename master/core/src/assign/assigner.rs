@@ -30,14 +30,17 @@ use super::{
 };
 use crate::{
     cluster::Cluster,
-    control::growth::{Demand, Progress, Provisioner},
+    control::growth::{GrowthOptions, GrowthProgress, Provisioner},
     placement::{LocationFilter, takes_volumes},
     plan::{
-        growth::{Need, expected_need_of, idle_server, is_built_in, may_be_preferred, need_of},
+        growth::{
+            GrowthUrgency, expected_need_of, idle_server, is_built_in, may_be_preferred, need_of,
+        },
         new_volumes::waiting_for_disk,
     },
     volume_layout::{
-        ExpectedBytes, LayoutKey, ServerLocation, Turn, VolumeLayout, Wanted, WritableVolume,
+        ExpectedBytes, LayoutKey, PickConstraints, ServerLocation, Turn, VolumeLayout,
+        WritableVolume,
     },
 };
 
@@ -87,8 +90,8 @@ pub struct AssignRequest {
 }
 
 impl AssignRequest {
-    pub(super) fn demand(&self, volumes: Option<usize>) -> Demand {
-        Demand { volumes, follows_default: self.follows_default }
+    pub(super) fn demand(&self, volumes: Option<usize>) -> GrowthOptions {
+        GrowthOptions { volumes, follows_default: self.follows_default }
     }
 }
 
@@ -241,7 +244,7 @@ impl Assigner {
             && local.data_node.as_ref() != Some(&picked.1.url)
             && holders.clone().any(|holder| local.data_node.as_ref() == Some(&holder.url))
         {
-            self.add_partner(request, &local);
+            self.add_local_volume(request, &local);
         }
         let holders: Vec<_> = holders.map(|holder| holder.server).collect();
         let is_any_starved = {
@@ -258,7 +261,7 @@ impl Assigner {
     /// Creates another volume whose primary is the `local` server, so that later requests can
     /// balance the disks through the other replicas. With a remote primary and a local replica, the
     /// data crosses the local server's link twice.
-    fn add_partner(&self, request: &AssignRequest, local: &LocationFilter) {
+    fn add_local_volume(&self, request: &AssignRequest, local: &LocationFilter) {
         let key = &request.key;
         let layouts = self.cluster.layouts();
         let has_few =
@@ -329,13 +332,17 @@ impl Assigner {
         let now = self.cluster.clock.boot();
         let layout = layouts.layouts.get(&request.key)?;
         let counts = layout.writable.counts(&request.location);
-        if need_of(counts) == Need::Soon {
+        if need_of(counts) == GrowthUrgency::Soon {
             self.grow_ahead(request);
         }
         let wanted_bytes = request.data_bytes.saturating_mul(request.count);
         let expected_bytes = |volume| self.expected.of(volume, now).saturating_add(wanted_bytes);
-        let wanted =
-            Wanted { avoid, location, turn: Turn::at(now), expected_bytes: &expected_bytes };
+        let wanted = PickConstraints {
+            avoid,
+            location,
+            turn: Turn::at(now),
+            expected_bytes: &expected_bytes,
+        };
         let is_allowed = |id| {
             layouts.volumes.get(&id).is_none_or(|volume| {
                 !volume.is_stalled && !volume.holders.iter().any(|it| spared.contains(&it.server))
@@ -353,8 +360,12 @@ impl Assigner {
     fn pick_stalled(&self, request: &AssignRequest) -> Option<(VolumeId, Arc<ServerLocation>)> {
         let layouts = self.cluster.layouts();
         let turn = Turn::at(self.cluster.clock.boot());
-        let wanted =
-            Wanted { avoid: &[], location: &request.location, turn, expected_bytes: &|_| 0 };
+        let wanted = PickConstraints {
+            avoid: &[],
+            location: &request.location,
+            turn,
+            expected_bytes: &|_| 0,
+        };
         let writable = &layouts.layouts.get(&request.key)?.writable;
         let (volume, place) =
             writable.pick_if(&wanted, &|id| layouts.is_stalled(id), &mut rand::rng())?;
@@ -398,7 +409,7 @@ impl Assigner {
             return;
         }
         let counts = layout.writable.counts(&request.location);
-        if expected_need_of(&layout.writable, counts, &expected_bytes) == Need::Soon {
+        if expected_need_of(&layout.writable, counts, &expected_bytes) == GrowthUrgency::Soon {
             self.grow_ahead(request);
         }
     }
@@ -482,12 +493,12 @@ fn fewer_and_fewer(count: usize) -> impl Iterator<Item = usize> {
 
 /// Waits for a layout's growth to end, and returns whether it created volumes. The growth task
 /// vanishes without a result only when the process stops.
-async fn end_of(progress: &mut watch::Receiver<Progress>) -> Result<bool, Problem> {
-    let is_over = |progress: &Progress| *progress != Progress::Running;
+async fn end_of(progress: &mut watch::Receiver<GrowthProgress>) -> Result<bool, Problem> {
+    let is_over = |progress: &GrowthProgress| *progress != GrowthProgress::Running;
     match progress.wait_for(is_over).await.as_deref() {
-        Ok(Progress::Ended(result)) => result.clone().map(|()| true),
-        Ok(Progress::Obsolete) => Ok(false),
-        Ok(Progress::Running) | Err(_) => {
+        Ok(GrowthProgress::Ended(result)) => result.clone().map(|()| true),
+        Ok(GrowthProgress::Obsolete) => Ok(false),
+        Ok(GrowthProgress::Running) | Err(_) => {
             let message = "cannot assign a fid: the master is shutting down; use another master, \
                            or try again";
             Err(Problem::new(Code::NotReady, message))

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use super::AssignRequest;
 use crate::{
     cluster::Cluster,
-    control::growth::{Progress, Provisioner},
+    control::growth::{GrowthProgress, Provisioner},
     placement::LocationFilter,
     plan::growth::newcomers,
     volume_layout::{LayoutKey, Layouts},
@@ -69,7 +69,9 @@ pub(super) async fn create_volumes(
     let grow = |server| provisioner.grow_ahead(&request.key, server, request.demand(Some(1)));
     let mut ends = Vec::new();
     for mut progress in servers.iter().filter_map(grow) {
-        ends.push(async move { drop(progress.wait_for(|it| *it != Progress::Running).await) });
+        ends.push(
+            async move { drop(progress.wait_for(|it| *it != GrowthProgress::Running).await) },
+        );
     }
     drop(tokio::time::timeout(CREATION_WAIT, join_all(ends)).await);
 }

@@ -11,8 +11,8 @@ use dulse_shared::{id::VolumeId, wire::Member};
 use crate::{
     cluster::Cluster,
     placement::LocationFilter,
-    plan::new_volumes::Growth,
-    volume_layout::{LayoutKey, Turn, Wanted},
+    plan::new_volumes::GrowthRequest,
+    volume_layout::{LayoutKey, PickConstraints, Turn},
 };
 
 /// Whether `volume` is stalled and an alternative on working disks is available, so that an upload
@@ -31,7 +31,7 @@ pub(crate) fn has_detour(cluster: &Cluster, volume: VolumeId, location: &Locatio
         ttl: config.ttl,
         disk: config.disk,
     };
-    let wanted = Wanted { avoid: &[], location, turn: Turn(0), expected_bytes: &|_| 0 };
+    let wanted = PickConstraints { avoid: &[], location, turn: Turn(0), expected_bytes: &|_| 0 };
     let has_volume = layouts.layouts.get(&key).is_some_and(|layout| {
         layout.writable.pick_if(&wanted, &|id| !layouts.is_stalled(id), &mut rand::rng()).is_some()
     });
@@ -46,7 +46,9 @@ pub(super) fn needed_disk(
     location: &LocationFilter,
     failing: &HashSet<Member>,
 ) -> Option<DiskStatus> {
-    cluster.read(|state, topology| Growth { key, location, failing }.needed_disk(state, topology))
+    cluster.read(|state, topology| {
+        GrowthRequest { key, location, failing }.needed_disk(state, topology)
+    })
 }
 
 pub(super) fn is_any_disk_stalled(cluster: &Cluster) -> bool {

@@ -38,9 +38,9 @@ const CROWDED_PAUSE: Duration = Duration::from_millis(20);
 
 /// The result of a commit: `Ok(true)` if its conditions held and it was applied, `Ok(false)` if
 /// they did not.
-pub(super) type Held = Result<bool, Problem>;
+pub(super) type CommitApplied = Result<bool, Problem>;
 
-pub(super) struct CommitQueue(Batcher<Commit, Held>);
+pub(super) struct CommitQueue(Batcher<Commit, CommitApplied>);
 
 impl CommitQueue {
     pub(super) fn start(raft: Raft, has_peers: bool, tasks: &Tasks) -> Self {
@@ -52,7 +52,7 @@ impl CommitQueue {
         }))
     }
 
-    pub(super) async fn submit(&self, commit: Commit) -> Held {
+    pub(super) async fn submit(&self, commit: Commit) -> CommitApplied {
         let weight = checked_weight(&commit)?;
         self.0.call(commit, weight).await.map_err(|error| match error {
             BatchError::Full => Problem::new(
@@ -77,9 +77,9 @@ pub(super) fn checked_weight(commit: &Commit) -> Result<usize, Problem> {
     Ok(weight)
 }
 
-async fn propose(raft: Raft, tasks: Tasks, commits: Vec<Commit>) -> Vec<Held> {
+async fn propose(raft: Raft, tasks: Tasks, commits: Vec<Commit>) -> Vec<CommitApplied> {
     // Do not wait during shutdown, because the flushes that would end the wait have stopped.
-    while raft.catalog.is_crowded() && !tasks.is_stopping() {
+    while raft.catalog.must_flush() && !tasks.is_stopping() {
         tokio::time::sleep(CROWDED_PAUSE).await;
     }
     let count = commits.len();
@@ -87,7 +87,7 @@ async fn propose(raft: Raft, tasks: Tasks, commits: Vec<Commit>) -> Vec<Held> {
     (0..count).map(|position| outcome_at(&proposed, position)).collect()
 }
 
-fn outcome_at(proposed: &Result<Outcome, ProposeError>, position: usize) -> Held {
+fn outcome_at(proposed: &Result<Outcome, ProposeError>, position: usize) -> CommitApplied {
     match proposed {
         Ok(Outcome::Committed { made }) if position < made.len() => Ok(made[position]),
         Ok(_) => Err(unknown_outcome("the leader could not evaluate its conditions")),

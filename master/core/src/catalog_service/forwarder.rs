@@ -12,7 +12,7 @@ use dulse_shared::{
     wire::{Code, Commit, Problem, Row},
 };
 
-use super::commit_queue::{Held, MAX_REQUEST_BYTES, checked_weight};
+use super::commit_queue::{CommitApplied, MAX_REQUEST_BYTES, checked_weight};
 use crate::cluster::{
     Cluster,
     forward::{ask_leader, forwarding_error, successor_leads, while_leading},
@@ -64,7 +64,7 @@ impl Forwarder {
         Ok(rows)
     }
 
-    pub(super) async fn commit(&self, leader: ServerAddress, commit: &Commit) -> Held {
+    pub(super) async fn commit(&self, leader: ServerAddress, commit: &Commit) -> CommitApplied {
         checked_weight(commit)?;
         tokio::select! {
             biased;
@@ -73,7 +73,7 @@ impl Forwarder {
         }
     }
 
-    async fn send_commit(&self, leader: &ServerAddress, commit: &Commit) -> Held {
+    async fn send_commit(&self, leader: &ServerAddress, commit: &Commit) -> CommitApplied {
         let failed = |error| {
             if protocol::may_be_applied(&error) {
                 unknown_outcome(error)

@@ -52,7 +52,7 @@ const BUCKET_ROWS: (&str, &str) = ("b", "c");
 /// The volume server runs whose stored lineage was already compared with the catalog, in one term
 /// and since one salvage.
 #[derive(Default)]
-struct Asked {
+struct CheckedServers {
     term: u64,
     /// The log entry of the catalog's last salvage. A salvage may lose the masters' lineage record,
     /// so all servers are asked again after one.
@@ -73,7 +73,7 @@ pub(super) struct LineageKeeper {
     anchored: AtomicU64,
     /// Wakes the background loop when an anchor is needed.
     wake: Notify,
-    asked: Mutex<Asked>,
+    asked: Mutex<CheckedServers>,
 }
 
 impl LineageKeeper {
@@ -208,7 +208,8 @@ impl LineageKeeper {
         let servers = LiveServers::of(self);
         let is_new_term = self.asked.lock().term != term;
         let result = self.exchange(&servers, must_anchor, is_new_term).await;
-        *self.asked.lock() = Asked { term, salvage_entry, servers: servers.runs().collect() };
+        *self.asked.lock() =
+            CheckedServers { term, salvage_entry, servers: servers.runs().collect() };
         result.inspect(|()| self.anchored.store(demanded, Ordering::SeqCst))
     }
 

@@ -189,7 +189,7 @@ impl CatalogService {
     }
 
     fn damaged(&self, reason: &str) -> Problem {
-        let (code, remedy) = match self.0.raft.status.leads_nobody() {
+        let (code, remedy) = match self.0.raft.status.is_lone_leader() {
             true => (Code::Corrupt, "run"),
             // Callers retry, and find the successor.
             false => (Code::NoLeader, "unless a healthy master takes over, run"),

@@ -13,7 +13,7 @@ use dulse_shared::{
     wire::{ClusterEvent, EventKind, Incarnation},
 };
 
-use crate::topology::{Loss, Topology, VolumeServer};
+use crate::topology::{DeathCause, Topology, VolumeServer};
 
 /// Remembers the last observed servers and leader, and turns changes into events. The events have
 /// no timestamp yet.
@@ -90,7 +90,7 @@ fn server_event(
 fn absence(server: &VolumeServer) -> &'static str {
     match server.loss {
         _ if server.stopping => "left: it is shutting down",
-        Some(Loss::Died) => {
+        Some(DeathCause::Died) => {
             "left: its process exited; its replicas are unavailable until it returns"
         }
         _ => "left: its heartbeats timed out; its replicas are unavailable until it returns",

@@ -101,7 +101,7 @@ where
             return done;
         }
         // Boxed, or the future of every request would be as large.
-        let patience = patience.get_or_insert_with(|| Box::pin(end_of_patience(cluster)));
+        let patience = patience.get_or_insert_with(|| Box::pin(leader_wait_expires(cluster)));
         tokio::select! {
             () = patience => return done,
             () = tokio::time::sleep(POLL_INTERVAL) => {}
@@ -110,7 +110,7 @@ where
 }
 
 /// Resolves when a request has waited long enough for a leader.
-async fn end_of_patience(cluster: &Cluster) {
+async fn leader_wait_expires(cluster: &Cluster) {
     tokio::time::sleep(LEADER_WAIT).await;
     // No election is coming if this master has not joined a cluster, or is the only master.
     if cluster.cluster_id().is_err() || cluster.log.masters().len() < 2 {

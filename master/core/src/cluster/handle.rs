@@ -37,7 +37,7 @@ use super::{
     rollback,
 };
 use crate::{
-    topology::{Change, SILENCE_LIMIT, Topology, contradiction::is_same_kind},
+    topology::{SILENCE_LIMIT, Topology, TopologyChange, contradiction::is_same_kind},
     volume_layout::{LayoutKey, Layouts},
 };
 
@@ -198,14 +198,14 @@ impl Cluster {
     /// rebuilds them, if the budget allows.
     pub fn update_topology<R>(
         &self,
-        update: impl FnOnce(&mut Topology, BootTime) -> (R, Change),
+        update: impl FnOnce(&mut Topology, BootTime) -> (R, TopologyChange),
     ) -> R {
         let mut topology = self.topology.lock();
         let (result, change) = update(&mut topology, self.clock.boot());
         match change {
-            Change::None => {}
-            Change::Sizes => self.is_stale.store(true, Ordering::Relaxed),
-            Change::Layout => self.rebuild_within_budget(&topology),
+            TopologyChange::None => {}
+            TopologyChange::Sizes => self.is_stale.store(true, Ordering::Relaxed),
+            TopologyChange::Layout => self.rebuild_within_budget(&topology),
         }
         result
     }

@@ -14,11 +14,11 @@ use dulse_shared::{
 use super::{
     begin::ClusterView,
     repair::is_rebuilding,
-    sites::{Sites, other_holders},
+    sites::{ShardSites, other_holders},
 };
 use crate::{
-    cluster::boards::{CodingBoard, Survey},
-    plan::balance::{Load, MAX_MOVES, TOLERANCE, loads},
+    cluster::boards::{CodingBoard, CodingSurvey},
+    plan::balance::{MAX_MOVES, ServerLoad, TOLERANCE, loads},
 };
 
 /// Returns the number of planned shard moves, after dropping those whose shards no longer exist.
@@ -43,7 +43,7 @@ pub(crate) fn has_shard_work(board: &CodingBoard) -> bool {
 /// The shards on a server whose volumes are neither being converted nor degraded.
 pub(crate) fn movable_shards<'a>(
     state: &'a ClusterState,
-    survey: &'a Survey,
+    survey: &'a CodingSurvey,
     server: ServerId,
 ) -> impl Iterator<Item = (&'a VolumeConfig, &'a ShardReport)> {
     let configs = survey.volumes.keys().filter_map(|id| state.volume(*id));
@@ -51,7 +51,7 @@ pub(crate) fn movable_shards<'a>(
 }
 
 fn movable_shard<'a>(
-    survey: &'a Survey,
+    survey: &'a CodingSurvey,
     config: &'a VolumeConfig,
     server: ServerId,
 ) -> Option<&'a ShardReport> {
@@ -75,7 +75,7 @@ pub(crate) fn shard_targets(
         generation.and_then(|generation| generation.holders.get(usize::from(shard.number)));
     let Some((generation, holder)) = generation.zip(holder) else { return Vec::new() };
     let others = other_holders(cluster_view.topology, generation, *holder);
-    let sites = Sites::of(cluster_view.state, cluster_view.topology, config);
+    let sites = ShardSites::of(cluster_view.state, cluster_view.topology, config);
     let capacities = sites.candidates(&others, bytes).into_iter().filter(|capacity| {
         let racks = others.iter().map(|(_, rack)| *rack).chain([&*capacity.rack]);
         let is_harmless = cluster_view.state.leaving.contains(holder)
@@ -89,7 +89,7 @@ pub(crate) fn shard_targets(
 /// fullest holder to the emptiest eligible server.
 pub fn plan_shard_moves(
     cluster_view: ClusterView<'_>,
-    survey: &Survey,
+    survey: &CodingSurvey,
 ) -> BTreeMap<ShardId, ServerId> {
     let ClusterView { state, topology } = cluster_view;
     let coded = || survey.volumes.keys().filter_map(|id| state.volume(*id));
@@ -107,9 +107,9 @@ pub fn plan_shard_moves(
 
 fn move_one(
     cluster_view: ClusterView<'_>,
-    survey: &Survey,
+    survey: &CodingSurvey,
     config: &VolumeConfig,
-    loads: &mut [Load],
+    loads: &mut [ServerLoad],
 ) -> Option<(ShardId, ServerId)> {
     loads.sort_by(|one, other| one.fullness().total_cmp(&other.fullness()));
     let from = loads.iter().rposition(|load| config.has_shard_on(load.server))?;
@@ -192,7 +192,8 @@ mod tests {
         for n in 1..=5 {
             topology.receive(heartbeat(n, Vec::new()), BootTime::default()).unwrap();
         }
-        let survey = Survey::new(&state, BTreeMap::new(), &Vec::from_iter((0..4).map(report)));
+        let survey =
+            CodingSurvey::new(&state, BTreeMap::new(), &Vec::from_iter((0..4).map(report)));
         plan_shard_moves(ClusterView { state: &state, topology: &topology }, &survey)
             .into_values()
             .collect()

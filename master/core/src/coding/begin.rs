@@ -13,7 +13,7 @@ use dulse_shared::{
 };
 
 use super::{
-    sites::{Sites, base_bytes},
+    sites::{ShardSites, base_bytes},
     stalled_decoding::StalledDecoding,
 };
 use crate::{
@@ -44,7 +44,7 @@ impl ClusterView<'_> {
         check_kind(config)?;
         let report = self.check_members(config)?;
         let base_bytes = base_bytes(report.live_bytes, report.live_needles);
-        let sites = Sites::of(self.state, self.topology, config);
+        let sites = ShardSites::of(self.state, self.topology, config);
         let (code, holders) = match code {
             Some(code) => (code, sites.place(code, base_bytes)?),
             None => sites.choose(base_bytes)?,
@@ -75,7 +75,7 @@ impl ClusterView<'_> {
         self,
         config: &VolumeConfig,
         coding: &Coding,
-        sites: &Sites,
+        sites: &ShardSites,
     ) -> Result<Recoding, String> {
         let can_encode =
             config.state == VolumeState::Writable && coding.stage == CodingStage::Coded;
@@ -150,7 +150,7 @@ impl ClusterView<'_> {
         config: &VolumeConfig,
         report: &VolumeReport,
         code: ErasureCode,
-        sites: &Sites,
+        sites: &ShardSites,
     ) -> Result<(), String> {
         let stub_bytes = report.live_needles * STUB_BYTES_PER_NEEDLE;
         let with_space =

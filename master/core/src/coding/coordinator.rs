@@ -14,10 +14,10 @@ use dulse_shared::{
 use futures_util::future::join_all;
 
 use super::{
-    planner::{CodingPlanner, Work},
+    planner::{CodingPlanner, CodingWork},
     poll::Poller,
 };
-use crate::cluster::{Cluster, boards::Survey};
+use crate::cluster::{Cluster, boards::CodingSurvey};
 
 /// The pause between rounds while volumes are being converted or repaired.
 const BUSY_PAUSE: Duration = Duration::from_millis(100);
@@ -101,7 +101,7 @@ impl Coordinator {
         }
     }
 
-    fn is_busy(&self, survey: &Survey) -> bool {
+    fn is_busy(&self, survey: &CodingSurvey) -> bool {
         let is_converted = |coding: &Coding| coding.stage != CodingStage::Coded;
         least_left_bytes(survey).is_some()
             || self.cluster.log.read(|state| {
@@ -109,8 +109,8 @@ impl Coordinator {
             })
     }
 
-    async fn perform(&self, work: Work, id: ClusterId) {
-        let Work { wanted_codes, recodings, orders, discards } = work;
+    async fn perform(&self, work: CodingWork, id: ClusterId) {
+        let CodingWork { wanted_codes, recodings, orders, discards } = work;
         for change in wanted_codes {
             if let Err(error) = self.cluster.log.propose_desired(change).await {
                 tracing::warn!(
@@ -158,7 +158,7 @@ impl Coordinator {
 
 /// The remaining bytes of the running job that is closest to finishing. `None` if no job is
 /// running.
-fn least_left_bytes(survey: &Survey) -> Option<u64> {
+fn least_left_bytes(survey: &CodingSurvey) -> Option<u64> {
     let jobs = survey.volumes.values().flat_map(|facts| &facts.jobs);
     let left = jobs.filter_map(|(_, job)| match job.state {
         CodingJobState::Running { done_bytes, total_bytes } => {

@@ -31,9 +31,11 @@ pub(crate) use metrics::register_metrics;
 pub(crate) use planner::CodingPlanner;
 pub(crate) use planner::is_short_of;
 pub(crate) use repair::drain_obstacle;
-pub(crate) use schedule::is_complete;
+pub(crate) use schedule::is_membership_stable;
 pub use sites::needs_narrower_code;
 pub(crate) use stalled_decoding::StalledDecoding;
 pub use status::coding_status;
 pub(crate) use status::{findings, notices};
-pub(crate) use tolerance::{DomainMap, Holdings, Scope, has_unrecorded_data, may_hold_data};
+pub(crate) use tolerance::{
+    DomainKind, DomainMap, VolumeHoldings, has_unrecorded_data, may_hold_data,
+};

@@ -14,12 +14,12 @@ use dulse_shared::{
 use super::{
     begin::ClusterView,
     recycle::is_empty,
-    repair::{Repair, Repairs},
-    schedule::{Schedule, deserved_code, is_strong_enough},
+    repair::{Repair, ShardRepairState},
+    schedule::{Schedule, is_strong_enough, policy_code},
     stalled_decoding::StalledDecoding,
 };
 use crate::{
-    cluster::{Cluster, boards::Survey},
+    cluster::{Cluster, boards::CodingSurvey},
     placement::has_left,
     plan::coding::{CodingStep, plan_coding, plan_discards},
     topology::replicas::has_other_replicas,
@@ -34,12 +34,12 @@ const FAILURES_SHOWN_FOR: Duration = Duration::from_secs(1_800);
 #[derive(Default)]
 pub(crate) struct CodingPlanner {
     schedule: Schedule,
-    repairs: Repairs,
+    repairs: ShardRepairState,
 }
 
 /// The Raft changes and the orders to volume servers that one round of erasure coding has planned.
 #[derive(Default)]
-pub(crate) struct Work {
+pub(crate) struct CodingWork {
     /// Changes to the codes that narrowed volumes should return to. They are committed first, so
     /// that no volume is narrowed without a record of its original code.
     pub(crate) wanted_codes: Vec<DesiredChange>,
@@ -49,7 +49,7 @@ pub(crate) struct Work {
 }
 
 impl CodingPlanner {
-    pub(crate) fn plan(&mut self, cluster: &Cluster, id: ClusterId) -> Work {
+    pub(crate) fn plan(&mut self, cluster: &Cluster, id: ClusterId) -> CodingWork {
         let survey = cluster.coding.survey();
         let desired = cluster.log.desired();
         cluster.read_marks(|state, topology, marks| {
@@ -114,12 +114,12 @@ fn continue_conversions(
     cluster: &Cluster,
     cluster_view: ClusterView<'_>,
     marks: &Marks,
-    survey: &Survey,
+    survey: &CodingSurvey,
     id: ClusterId,
-) -> Work {
+) -> CodingWork {
     let state = cluster_view.state;
     let board = &cluster.coding;
-    let mut work = Work::default();
+    let mut work = CodingWork::default();
     let now = cluster.clock.boot();
     board.failures.lock().retain(|volume, failure| {
         state.volumes.contains_key(volume) && now.since(failure.at) < FAILURES_SHOWN_FOR
@@ -160,7 +160,7 @@ fn continue_conversions(
     work
 }
 
-impl Work {
+impl CodingWork {
     /// Adds a change of a volume's coding, unless the round already has one for that volume. Both
     /// would be based on the same epoch.
     fn recode(&mut self, recoding: Recoding) {
@@ -216,7 +216,7 @@ fn given_up_code(
     let code = match present {
         _ if !begins => return None,
         Some(present) => present.active()?.code,
-        None => deserved_code(cluster_view, policy, config)?,
+        None => policy_code(cluster_view, policy, config)?,
     };
     let next_shards = next.pending().map_or(0, |generation| generation.code.total_shards());
     let is_given_up = next_shards < code.total_shards() && is_strong_enough(config, code);
@@ -248,7 +248,7 @@ pub(crate) fn is_short_of(config: &VolumeConfig, code: ErasureCode) -> bool {
 
 /// Whether a holder of the pending shard generation is alive but missed the poll. Its shard must
 /// not be treated as lost.
-fn awaits_holder(config: &VolumeConfig, survey: &Survey) -> bool {
+fn awaits_holder(config: &VolumeConfig, survey: &CodingSurvey) -> bool {
     let pending = config.coding.as_deref().and_then(Coding::pending);
     let mut holders = pending.iter().flat_map(|generation| &generation.holders);
     holders.any(|holder| survey.runs.contains_key(holder) && !survey.responded.contains(holder))

@@ -13,7 +13,7 @@ use dulse_shared::{
 use futures_util::future::join_all;
 use tokio::sync::Semaphore;
 
-use crate::cluster::{Cluster, boards::Survey};
+use crate::cluster::{Cluster, boards::CodingSurvey};
 
 /// The timeout for polling one server. A slower server counts as unreachable in this poll.
 const LIMIT: Duration = Duration::from_secs(3);
@@ -35,7 +35,7 @@ impl Poller {
         peers: &PeerClient,
         id: ClusterId,
         with_replicas: bool,
-    ) -> Survey {
+    ) -> CodingSurvey {
         let (servers, runs): (Vec<Neighbour>, BTreeMap<ServerId, Incarnation>) =
             cluster.read(|_, topology| {
                 topology.alive().map(|it| (it.as_neighbour(), (it.id, it.incarnation))).unzip()
@@ -64,7 +64,7 @@ impl Poller {
         let reports: Vec<CodingReport> = reports.into_iter().flatten().collect();
         self.told.extend(reports.iter().map(|report| (report.server, report.run)));
         cluster.read(|state, topology| {
-            let mut survey = Survey::new(state, runs, &reports);
+            let mut survey = CodingSurvey::new(state, runs, &reports);
             let troubled =
                 topology.alive().filter(|at| at.dirs.iter().any(|dir| dir.trouble.is_some()));
             survey.troubled = troubled.map(|server| server.id).collect();

@@ -9,9 +9,9 @@ use std::collections::HashMap;
 use dulse_master_raft::cluster_state::Recoding;
 use dulse_shared::wire::{CodingStage, Condition, FeatureLevel, VolumeConfig};
 
-use super::{begin::ClusterView, sites::Sites};
+use super::{begin::ClusterView, sites::ShardSites};
 use crate::{
-    cluster::boards::Survey,
+    cluster::boards::CodingSurvey,
     placement::{ServerCapacity, can_place},
 };
 
@@ -21,7 +21,7 @@ const MAX_OPEN_VOLUMES: usize = 8;
 
 /// Plans the decoding of one erasure-coded volume that has become empty, if its collection can use
 /// another writable volume.
-pub(super) fn recycle(cluster_view: ClusterView<'_>, survey: &Survey) -> Option<Recoding> {
+pub(super) fn recycle(cluster_view: ClusterView<'_>, survey: &CodingSurvey) -> Option<Recoding> {
     let ClusterView { state, topology } = cluster_view;
     let coded = survey.volumes.keys().filter_map(|id| state.volume(*id));
     let mut emptied = coded
@@ -62,7 +62,7 @@ pub(super) fn is_empty(cluster_view: ClusterView<'_>, config: &VolumeConfig) -> 
 fn decode_for_uploads(cluster_view: ClusterView<'_>, config: &VolumeConfig) -> Option<Recoding> {
     let coding = config.coding.as_deref().filter(|coding| coding.stage == CodingStage::Coded)?;
     let recoding = cluster_view.decode(config, coding).ok()?;
-    let sites = Sites::of(cluster_view.state, cluster_view.topology, config);
+    let sites = ShardSites::of(cluster_view.state, cluster_view.topology, config);
     let stays = |capacity: &&ServerCapacity| {
         config.has_member(capacity.server) && !recoding.dismissed.contains(&capacity.server)
     };

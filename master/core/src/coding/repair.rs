@@ -22,12 +22,12 @@ use dulse_shared::{
 use super::{
     balance::shard_targets,
     begin::ClusterView,
-    schedule::{has_capacity, is_complete},
-    sites::{Sites, other_holders},
+    schedule::{is_membership_stable, may_begin_conversion},
+    sites::{ShardSites, other_holders},
     stalled_decoding::StalledDecoding,
 };
 use crate::{
-    cluster::boards::{CodingBoard, Survey, spare_shards},
+    cluster::boards::{CodingBoard, CodingSurvey, spare_shards},
     placement::{ServerCapacity, is_forgotten},
     plan::coding::{CodingView, adopt_shard},
 };
@@ -50,7 +50,7 @@ pub(super) enum Repair {
 
 /// The reason for rebuilding a shard. The variants are ordered from most to least urgent.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-enum Need {
+enum RebuildReason {
     Lost,
     Corrupt,
     Draining,
@@ -59,7 +59,7 @@ enum Need {
 
 /// The leader's state for shard repair, kept between rounds.
 #[derive(Default)]
-pub(super) struct Repairs {
+pub(super) struct ShardRepairState {
     absent_since: BTreeMap<ServerId, BootTime>,
     ordered_at: BTreeMap<ShardId, BootTime>,
 }
@@ -67,23 +67,23 @@ pub(super) struct Repairs {
 /// The inputs and the working state for planning one round of shard repair.
 struct Planner<'a> {
     cluster_view: ClusterView<'a>,
-    survey: &'a Survey,
+    survey: &'a CodingSurvey,
     board: &'a CodingBoard,
     clock: &'a Clock,
-    memory: &'a mut Repairs,
+    memory: &'a mut ShardRepairState,
     rebuilding: HashMap<ServerId, usize>,
     /// Whether a volume may still be converted to a narrower code in this round. Only one may, so
     /// that the next sees the space that it takes.
     may_narrow: bool,
 }
 
-impl Repairs {
+impl ShardRepairState {
     /// Plans the next repair step for each volume that needs one, starting with the volumes that
     /// have the fewest spare shards.
     pub(super) fn plan(
         &mut self,
         cluster_view: ClusterView<'_>,
-        survey: &Survey,
+        survey: &CodingSurvey,
         board: &CodingBoard,
         clock: &Clock,
     ) -> Vec<(VolumeId, Repair)> {
@@ -102,8 +102,8 @@ impl Repairs {
             })
             .collect();
         generations.sort_by_key(|(spare, ..)| *spare);
-        let may_narrow =
-            has_capacity(cluster_view, survey) && is_complete(cluster_view, board.settings(), now);
+        let may_narrow = may_begin_conversion(cluster_view, survey)
+            && is_membership_stable(cluster_view, board.settings(), now);
         let mut planner =
             Planner { cluster_view, survey, board, clock, memory: self, rebuilding, may_narrow };
         let planned = generations.into_iter().filter_map(|(_, config, generation)| {
@@ -117,7 +117,7 @@ impl Repairs {
 /// code. `None` if nothing blocks the drain.
 pub(crate) fn drain_obstacle(
     cluster_view: ClusterView<'_>,
-    survey: &Survey,
+    survey: &CodingSurvey,
     config: &VolumeConfig,
     server: ServerId,
 ) -> Option<String> {
@@ -126,7 +126,7 @@ pub(crate) fn drain_obstacle(
     }
     let coding = config.coding.as_deref().filter(|coding| coding.stage == CodingStage::Coded)?;
     let generation = coding.active()?;
-    let sites = Sites::of(cluster_view.state, cluster_view.topology, config);
+    let sites = ShardSites::of(cluster_view.state, cluster_view.topology, config);
     if sites.domain_count() < generation.code.total_shards() {
         return cluster_view.narrow(config, coding, &sites).err();
     }
@@ -147,13 +147,14 @@ impl Planner<'_> {
         }
         let shard = |number| ShardId { volume: view.config.id, generation: generation.id, number };
         let shards = (0..generation.code.total_shards() as u8).map(shard);
-        let mut needs: Vec<(Need, ShardId)> =
+        let mut needs: Vec<(RebuildReason, ShardId)> =
             shards.filter_map(|shard| Some((self.need(view, generation, shard)?, shard))).collect();
         if needs.is_empty() || view.facts.jobs.iter().any(|(_, job)| is_rebuilding(job)) {
             return None;
         }
         needs.sort_unstable();
-        let sites = Sites::of(self.cluster_view.state, self.cluster_view.topology, view.config);
+        let sites =
+            ShardSites::of(self.cluster_view.state, self.cluster_view.topology, view.config);
         let placed = needs.iter().find_map(|(need, shard)| {
             Some((*shard, self.target(view, generation, &sites, *need, *shard)?))
         });
@@ -178,24 +179,24 @@ impl Planner<'_> {
         view: &CodingView<'_>,
         generation: &Generation,
         id: ShardId,
-    ) -> Option<Need> {
+    ) -> Option<RebuildReason> {
         let holder = *generation.holders.get(usize::from(id.number))?;
         let Some(shard) = view.shard(generation, id.number.into()) else {
             let is_lost = self.survey.responded.contains(&holder) || self.is_given_up(holder);
-            return is_lost.then_some(Need::Lost);
+            return is_lost.then_some(RebuildReason::Lost);
         };
         let mut moves = self.board.moves.lock();
         if moves.get(&id) == Some(&holder) {
             moves.remove(&id);
         }
         if self.cluster_view.state.leaving.contains(&holder) {
-            Some(Need::Draining)
+            Some(RebuildReason::Draining)
         } else if shard.is_corrupt
             || (shard.lost_pages > 0 && !self.memory.ordered_at.contains_key(&id))
         {
-            Some(Need::Corrupt)
+            Some(RebuildReason::Corrupt)
         } else {
-            moves.get(&id).copied().map(Need::Balancing)
+            moves.get(&id).copied().map(RebuildReason::Balancing)
         }
     }
 
@@ -224,8 +225,8 @@ impl Planner<'_> {
         &self,
         view: &CodingView<'_>,
         generation: &Generation,
-        sites: &Sites,
-        need: Need,
+        sites: &ShardSites,
+        need: RebuildReason,
         id: ShardId,
     ) -> Option<ServerId> {
         let holder = *generation.holders.get(usize::from(id.number))?;
@@ -245,8 +246,8 @@ impl Planner<'_> {
         let mut capacities = sites.ranked(&others);
         let usable_bytes = |capacity: &ServerCapacity| match need {
             // The new file replaces the corrupt one.
-            Need::Corrupt if capacity.server == holder => capacity.reclaim_bytes,
-            Need::Lost => capacity.repair_bytes,
+            RebuildReason::Corrupt if capacity.server == holder => capacity.reclaim_bytes,
+            RebuildReason::Lost => capacity.repair_bytes,
             _ => capacity.new_replica_bytes,
         };
 
@@ -254,9 +255,9 @@ impl Planner<'_> {
         capacities.retain(|capacity| {
             let racks = others.iter().map(|(_, rack)| *rack).chain([&*capacity.rack]);
             // A shard in the wrong rack is better than none.
-            let keeps_racks = need <= Need::Corrupt || sites.survives_racks(generation.code, racks);
+            let keeps_racks = need <= RebuildReason::Corrupt || sites.survives_racks(generation.code, racks);
             let is_meant =
-                !matches!(need, Need::Balancing(to) if to != capacity.server || has_failed(to));
+                !matches!(need, RebuildReason::Balancing(to) if to != capacity.server || has_failed(to));
             let is_free =
                 capacity.server == holder || !generation.holders.contains(&capacity.server);
             keeps_racks && is_meant && is_free && self.survey.responded.contains(&capacity.server)
@@ -284,8 +285,8 @@ impl Planner<'_> {
         &mut self,
         view: &CodingView<'_>,
         generation: &Generation,
-        sites: &Sites,
-        needs: &[(Need, ShardId)],
+        sites: &ShardSites,
+        needs: &[(RebuildReason, ShardId)],
     ) -> Option<Recoding> {
         let ClusterView { state, topology } = self.cluster_view;
         let config = view.config;
@@ -302,8 +303,8 @@ impl Planner<'_> {
         });
         let domains = sites.domain_count();
         let now = self.clock.boot();
-        let has_rested = self.board.has_rested(config.id, RETRY_PAUSE, now);
-        if !is_for_good || domains >= generation.code.total_shards() || !has_rested {
+        let is_backoff_over = self.board.is_backoff_over(config.id, RETRY_PAUSE, now);
+        if !is_for_good || domains >= generation.code.total_shards() || !is_backoff_over {
             return None;
         }
         // There are enough domains for the volume's missing members, so wait for their repair.

@@ -18,11 +18,11 @@ use super::{
     begin::{ClusterView, check_kind},
     recycle::recycle,
     repair::is_rebuilding,
-    sites::Sites,
+    sites::ShardSites,
     stalled_decoding::StalledDecoding,
 };
 use crate::{
-    cluster::boards::{CodingBoard, CodingSettings, Survey},
+    cluster::boards::{CodingBoard, CodingSettings, CodingSurvey},
     placement::is_forgotten,
     volume_layout::NEARLY_FULL_PERCENT,
 };
@@ -45,7 +45,7 @@ impl Schedule {
     pub(super) fn next(
         &mut self,
         cluster_view: ClusterView<'_>,
-        survey: &Survey,
+        survey: &CodingSurvey,
         board: &CodingBoard,
         wanted: &BTreeMap<VolumeId, ErasureCode>,
         limit_bytes: u64,
@@ -54,15 +54,16 @@ impl Schedule {
         let settings = board.settings();
         let now = clock.boot();
         self.note_full(cluster_view, settings, limit_bytes, now);
-        if !has_capacity(cluster_view, survey) {
+        if !may_begin_conversion(cluster_view, survey) {
             return None;
         }
-        let has_rested = |config: &VolumeConfig, pause| board.has_rested(config.id, pause, now);
+        let is_backoff_over =
+            |config: &VolumeConfig, pause| board.is_backoff_over(config.id, pause, now);
         let coded = survey.volumes.keys().filter_map(|id| cluster_view.state.volume(*id));
         let reencodings = coded
-            .filter(|config| has_rested(config, RETRY_PAUSE))
+            .filter(|config| is_backoff_over(config, RETRY_PAUSE))
             .filter_map(|config| Some((config.id, reencoding(cluster_view, survey, config)?)));
-        let may_begin = is_complete(cluster_view, settings, now);
+        let may_begin = is_membership_stable(cluster_view, settings, now);
         let due = self.full_since.iter().filter(|_| may_begin).filter_map(|(id, since)| {
             let config = cluster_view.state.volume(*id)?;
             let modified_at_secs = cluster_view.topology.last_report_of(config)?.modified_at_secs;
@@ -70,10 +71,10 @@ impl Schedule {
             // Deletes update the modification time, so the time since the volume filled counts too.
             let is_due = unchanged.max(now.since(*since)) >= settings.erasure_after;
             let pause = settings.erasure_after.clamp(Duration::from_secs(2), RETRY_PAUSE);
-            (is_due && has_rested(config, pause)).then_some(config)
+            (is_due && is_backoff_over(config, pause)).then_some(config)
         });
         let widest = due.clone().filter_map(|config| {
-            let code = deserved_code(cluster_view, settings.policy(cluster_view.state), config)?;
+            let code = policy_code(cluster_view, settings.policy(cluster_view.state), config)?;
             Some((config.id, cluster_view.encode(config, Some(code))))
         });
         // A conversion that is under way may be about to free the space for the widest code.
@@ -82,8 +83,10 @@ impl Schedule {
         let narrower =
             due.filter(|_| may_narrow).filter_map(|config| cluster_view.encode(config, None).ok());
         let widenings = wanted.iter().filter(|_| may_begin).filter_map(|(id, code)| {
-            let config =
-                cluster_view.state.volume(*id).filter(|config| has_rested(config, RETRY_PAUSE))?;
+            let config = cluster_view
+                .state
+                .volume(*id)
+                .filter(|config| is_backoff_over(config, RETRY_PAUSE))?;
             let is_allowed = config.coding.is_some()
                 || settings.policy(cluster_view.state) != ErasurePolicy::Off;
             widening(cluster_view, survey, config, *code).filter(|_| is_allowed)
@@ -144,7 +147,7 @@ fn is_full(state: &ClusterState, report: &VolumeReport, limit_bytes: u64) -> boo
 
 /// Whether another encoding or decoding may begin now. Each takes a volume's worth of space and
 /// traffic.
-pub(super) fn has_capacity(cluster_view: ClusterView<'_>, survey: &Survey) -> bool {
+pub(super) fn may_begin_conversion(cluster_view: ClusterView<'_>, survey: &CodingSurvey) -> bool {
     let stages = cluster_view.state.configs().filter_map(|config| {
         let stage = config.coding.as_deref()?.stage;
         // A conversion that waits for a replica or for space must not hold up the others.
@@ -159,7 +162,7 @@ pub(super) fn has_capacity(cluster_view: ClusterView<'_>, survey: &Survey) -> bo
 
 /// Whether the set of servers is stable: none has recently gone down or stalled. Otherwise a code
 /// would be chosen for too few failure domains.
-pub(crate) fn is_complete(
+pub(crate) fn is_membership_stable(
     cluster_view: ClusterView<'_>,
     settings: CodingSettings,
     now: BootTime,
@@ -183,7 +186,7 @@ fn is_converting(cluster_view: ClusterView<'_>) -> bool {
 
 /// The code that the policy calls for in a volume's first encoding, ignoring free space. `None` if
 /// the policy leaves the volume replicated.
-pub(super) fn deserved_code(
+pub(super) fn policy_code(
     cluster_view: ClusterView<'_>,
     policy: ErasurePolicy,
     config: &VolumeConfig,
@@ -192,7 +195,7 @@ pub(super) fn deserved_code(
         ErasurePolicy::Off => None,
         ErasurePolicy::Code(code) => Some(code),
         ErasurePolicy::Auto => {
-            Sites::of(cluster_view.state, cluster_view.topology, config).widest_code()
+            ShardSites::of(cluster_view.state, cluster_view.topology, config).widest_code()
         }
     }
 }
@@ -201,7 +204,7 @@ pub(super) fn deserved_code(
 /// failure domains and space for it again.
 fn widening(
     cluster_view: ClusterView<'_>,
-    survey: &Survey,
+    survey: &CodingSurvey,
     config: &VolumeConfig,
     code: ErasureCode,
 ) -> Option<Recoding> {
@@ -226,7 +229,7 @@ fn widening(
 /// begin.
 fn reencoding(
     cluster_view: ClusterView<'_>,
-    survey: &Survey,
+    survey: &CodingSurvey,
     config: &VolumeConfig,
 ) -> Option<Result<Recoding, String>> {
     let coding = config.coding.as_deref().filter(|coding| coding.stage == CodingStage::Coded)?;
@@ -252,7 +255,7 @@ fn reencoding(
     Some(cluster_view.encode(config, Some(active.code)).or_else(|error| {
         // A vacuum falls back to another code if a holder is full, but waits for an unreachable
         // holder.
-        let sites = Sites::of(cluster_view.state, cluster_view.topology, config);
+        let sites = ShardSites::of(cluster_view.state, cluster_view.topology, config);
         if wants_vacuum && sites.place(active.code, 0).is_err() {
             Err(error)
         } else {
@@ -275,6 +278,6 @@ fn survives_racks(
     let holders =
         generation.holders.iter().filter_map(|holder| cluster_view.topology.server(*holder));
     config.placement.other_racks() == 0
-        || Sites::of(cluster_view.state, cluster_view.topology, config)
+        || ShardSites::of(cluster_view.state, cluster_view.topology, config)
             .survives_racks(generation.code, holders.map(|server| &*server.rack))
 }

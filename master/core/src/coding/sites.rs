@@ -87,13 +87,13 @@ pub(super) fn base_bytes(record_bytes: u64, needles: u64) -> u64 {
 /// The servers that store a volume's data now, and how much each stores. A new shard generation
 /// frees that space.
 #[derive(Clone, Debug, Default)]
-struct Occupied {
+struct CurrentFootprint {
     servers: Vec<ServerId>,
     bytes_each: u64,
     are_shards: bool,
 }
 
-impl Occupied {
+impl CurrentFootprint {
     fn by(topology: &Topology, config: &VolumeConfig) -> Self {
         let bytes = topology.last_report_of(config).map_or(0, |report| {
             base_bytes(report.logical_bytes(), report.live_needles + report.garbage_needles)
@@ -114,17 +114,17 @@ impl Occupied {
 
 /// The candidate servers for one volume's shards, and the rules for choosing among them.
 #[derive(Clone, Debug)]
-pub(super) struct Sites {
+pub(super) struct ShardSites {
     pub(super) domains: Domains,
     placement: ReplicaPlacement,
     pub(super) capacities: Vec<ServerCapacity>,
-    occupied: Occupied,
+    occupied: CurrentFootprint,
     /// The machine that holds several of the volume's shards, if any. Such a volume keeps servers
     /// as its failure domains, so that adding a machine stops neither its vacuum nor its repair.
     home: Option<String>,
 }
 
-impl Sites {
+impl ShardSites {
     /// Collects the servers that have the volume's disk type and are in its data center.
     pub(super) fn of(state: &ClusterState, topology: &Topology, config: &VolumeConfig) -> Self {
         let member = config.members.iter().find_map(|member| topology.server(member.server));
@@ -133,7 +133,7 @@ impl Sites {
             member.is_some_and(|member| member.data_center == capacity.data_center)
         });
         let home = home_machine(topology, config);
-        let occupied = Occupied::by(topology, config);
+        let occupied = CurrentFootprint::by(topology, config);
         let domains =
             Domains { are_machines: home.is_none() && Domains::of(state, topology).are_machines };
         Self { domains, placement: config.placement, capacities, occupied, home }
@@ -219,7 +219,7 @@ impl Sites {
     /// least as much may borrow from its reserve, or a full cluster could neither vacuum nor
     /// encode.
     fn has_space_for_generation(&self, capacity: &ServerCapacity, shard_bytes: u64) -> bool {
-        let Occupied { servers, bytes_each, .. } = &self.occupied;
+        let CurrentFootprint { servers, bytes_each, .. } = &self.occupied;
         let may_borrow = servers.contains(&capacity.server) && shard_bytes <= *bytes_each;
         shard_bytes <= if may_borrow { capacity.reclaim_bytes } else { capacity.new_replica_bytes }
     }
@@ -305,7 +305,7 @@ pub fn needs_narrower_code(
     let Some(generation) = config.coding.as_deref().and_then(|coding| coding.active()) else {
         return false;
     };
-    let mut sites = Sites::of(state, topology, config);
+    let mut sites = ShardSites::of(state, topology, config);
     sites.capacities.retain(|capacity| capacity.server != server);
     sites.domain_count() < generation.code.total_shards()
 }
@@ -318,7 +318,7 @@ mod tests {
     use crate::testing::server;
 
     /// Servers as (machine, rack), each with 100 free bytes.
-    fn sites(placement: &str, servers: impl IntoIterator<Item = (u32, u32)>) -> Sites {
+    fn sites(placement: &str, servers: impl IntoIterator<Item = (u32, u32)>) -> ShardSites {
         let capacity = |(n, (machine, rack)): (u128, (u32, u32))| ServerCapacity {
             server: server(n),
             incarnation: Incarnation(1),
@@ -337,16 +337,16 @@ mod tests {
         let capacities: Vec<ServerCapacity> = (1..).zip(servers).map(capacity).collect();
         let are_machines =
             capacities.iter().any(|capacity| capacity.host() != capacities[0].host());
-        Sites {
+        ShardSites {
             domains: Domains { are_machines },
             placement: placement.parse().unwrap(),
             capacities,
-            occupied: Occupied::default(),
+            occupied: CurrentFootprint::default(),
             home: None,
         }
     }
 
-    fn auto(sites: &Sites) -> Option<String> {
+    fn auto(sites: &ShardSites) -> Option<String> {
         sites.choose(1).ok().map(|(code, _)| code.to_string())
     }
 
@@ -406,7 +406,8 @@ mod tests {
         sites.capacities[..6].iter_mut().for_each(|capacity| capacity.new_replica_bytes = 0);
         let holders = (1..=6).map(server).collect::<Vec<_>>();
         let code = "4+2".parse().unwrap();
-        sites.occupied = Occupied { servers: holders.clone(), bytes_each: 50, are_shards: true };
+        sites.occupied =
+            CurrentFootprint { servers: holders.clone(), bytes_each: 50, are_shards: true };
         assert_eq!(sites.place(code, 200).unwrap(), holders);
         assert!(sites.place(code, 204).is_err());
         sites.capacities[..2].iter_mut().for_each(|capacity| capacity.reclaim_bytes = 49);

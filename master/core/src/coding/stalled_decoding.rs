@@ -12,7 +12,7 @@ use dulse_shared::{
 
 use super::begin::ClusterView;
 use crate::{
-    cluster::boards::Survey,
+    cluster::boards::CodingSurvey,
     placement::{ServerCapacity, capacities, place_replica},
     topology::{VolumeServer, with_index},
 };
@@ -28,7 +28,7 @@ pub(crate) struct StalledDecoding<'a> {
 impl<'a> StalledDecoding<'a> {
     pub(crate) fn of(
         cluster_view: ClusterView<'a>,
-        survey: &Survey,
+        survey: &CodingSurvey,
         config: &'a VolumeConfig,
     ) -> Option<Self> {
         config.coding.as_deref().filter(|coding| coding.stage == CodingStage::Decoding)?;

@@ -13,10 +13,10 @@ use dulse_shared::{
 
 use super::{
     sites::Domains,
-    tolerance::{DomainMap, Holdings, Scope, has_unrecorded_data, may_hold_data},
+    tolerance::{DomainKind, DomainMap, VolumeHoldings, has_unrecorded_data, may_hold_data},
 };
 use crate::{
-    cluster::{Cluster, boards::Survey},
+    cluster::{Cluster, boards::CodingSurvey},
     plan::coding::CodingView,
     topology::Topology,
 };
@@ -30,9 +30,9 @@ pub fn coding_status(cluster: &Cluster) -> CodingStatus {
     let survey = cluster.coding.survey();
     let mut status = cluster.read(|state, topology| {
         let scope = if Domains::of(state, topology).are_machines() {
-            Scope::Machine
+            DomainKind::Machine
         } else {
-            Scope::Server
+            DomainKind::Server
         };
         let domains = DomainMap::new(topology, scope);
         let mut status = CodingStatus::new(cluster.coding.settings().policy(state));
@@ -42,7 +42,7 @@ pub fn coding_status(cluster: &Cluster) -> CodingStatus {
             .configs()
             .filter(|config| config.coding.is_some() || may_hold_data(state, topology, config))
         {
-            let tolerated = Holdings::of(config, topology, &survey).tolerates(&domains);
+            let tolerated = VolumeHoldings::of(config, topology, &survey).tolerates(&domains);
             if let Some(volume) = coded_volume(config, topology, &survey, tolerated) {
                 status.saved_bytes += saved_bytes(config, topology, &survey).unwrap_or(0);
                 status.volumes.push(volume);
@@ -68,7 +68,7 @@ pub fn coding_status(cluster: &Cluster) -> CodingStatus {
 
 /// The bytes that a coded volume saves over replication. All its shards and stubs are counted, so
 /// that a lost shard does not look like a saving.
-fn saved_bytes(config: &VolumeConfig, topology: &Topology, survey: &Survey) -> Option<i64> {
+fn saved_bytes(config: &VolumeConfig, topology: &Topology, survey: &CodingSurvey) -> Option<i64> {
     let coding = config.coding.as_deref().filter(|_| config.has_stubs())?;
     let generation = coding.active()?;
     let report = topology.last_report_of(config)?;
@@ -83,7 +83,7 @@ fn saved_bytes(config: &VolumeConfig, topology: &Topology, survey: &Survey) -> O
 fn coded_volume(
     config: &VolumeConfig,
     topology: &Topology,
-    survey: &Survey,
+    survey: &CodingSurvey,
     tolerated_failures: Option<usize>,
 ) -> Option<CodedVolume> {
     let coding = config.coding.as_deref()?;
@@ -117,7 +117,7 @@ fn shard_states(
     view: &CodingView<'_>,
     generation: &Generation,
     topology: &Topology,
-    survey: &Survey,
+    survey: &CodingSurvey,
 ) -> Vec<ShardStatus> {
     let is_polled = survey.volumes.contains_key(&view.config.id);
     let status = |(number, holder)| {

@@ -12,13 +12,13 @@ use dulse_shared::{
 };
 
 use crate::{
-    cluster::boards::Survey,
+    cluster::boards::CodingSurvey,
     topology::{Topology, VolumeServer, has_healthy_replica, host_of},
 };
 
 /// The kind of failure domain: the unit that is assumed to fail as a whole.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Scope {
+pub(crate) enum DomainKind {
     Server,
     /// A file system. Servers that share one count once.
     Disk,
@@ -29,7 +29,7 @@ pub(crate) enum Scope {
 pub(crate) struct DomainMap(HashMap<ServerId, usize>);
 
 impl DomainMap {
-    pub(crate) fn new(topology: &Topology, scope: Scope) -> Self {
+    pub(crate) fn new(topology: &Topology, scope: DomainKind) -> Self {
         let mut machines: BTreeMap<&str, Vec<&VolumeServer>> = BTreeMap::new();
         for server in topology.alive() {
             machines.entry(host_of(&server.url)).or_default().push(server);
@@ -37,9 +37,11 @@ impl DomainMap {
         let mut domains: Vec<Vec<&VolumeServer>> = Vec::new();
         for servers in machines.into_values() {
             match scope {
-                Scope::Server => domains.extend(servers.into_iter().map(|server| vec![server])),
-                Scope::Disk => domains.extend(group_by_disk(servers)),
-                Scope::Machine => domains.push(servers),
+                DomainKind::Server => {
+                    domains.extend(servers.into_iter().map(|server| vec![server]))
+                }
+                DomainKind::Disk => domains.extend(group_by_disk(servers)),
+                DomainKind::Machine => domains.push(servers),
             }
         }
         let numbered = domains.iter().enumerate();
@@ -121,7 +123,7 @@ struct Holder {
 }
 
 /// The running servers that hold one volume's replicas and shards.
-pub(crate) struct Holdings {
+pub(crate) struct VolumeHoldings {
     members: Vec<Holder>,
     /// The members that are not stubs.
     full_replicas: Vec<Holder>,
@@ -130,8 +132,8 @@ pub(crate) struct Holdings {
     shards: Option<(Vec<Holder>, usize)>,
 }
 
-impl Holdings {
-    pub(crate) fn of(config: &VolumeConfig, topology: &Topology, survey: &Survey) -> Self {
+impl VolumeHoldings {
+    pub(crate) fn of(config: &VolumeConfig, topology: &Topology, survey: &CodingSurvey) -> Self {
         let members = topology.reports_of(config).filter(|(server, _)| !server.is_stale(config));
         let members = members.map(|(server, report)| {
             let is_replaced = config.state == VolumeState::Repairing { target: server.id };
@@ -218,6 +220,9 @@ mod tests {
             topology.note_file_systems(server(n), file_systems);
         }
         let count = |scope| DomainMap::new(&topology, scope).count((1..=5).map(server));
-        assert_eq!([Scope::Server, Scope::Disk, Scope::Machine].map(count), [5, 3, 1]);
+        assert_eq!(
+            [DomainKind::Server, DomainKind::Disk, DomainKind::Machine].map(count),
+            [5, 3, 1]
+        );
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use dulse_master_raft::cluster_state::{
     desired::DesiredChange,
-    roster::{Claim, RosterEntry},
+    roster::{RosterEntry, TokenClaim},
 };
 use dulse_protocol::heartbeat::{HeartbeatError, Refusal, ServerFacts};
 use dulse_shared::{
@@ -22,7 +22,7 @@ use tokio::time::timeout;
 
 use crate::{
     cluster::{Cluster, volume_ids},
-    topology::{DirectoryFacts, Received, RefusedCopy, Rejection, Topology},
+    topology::{DirectoryFacts, HeartbeatReceipt, RefusedCopy, Rejection, Topology},
 };
 
 /// The longest that a heartbeat waits for a running server's new token to be committed. A slow Raft
@@ -46,8 +46,8 @@ pub(super) fn admit(
     heartbeat: Heartbeat,
     facts: &ServerFacts,
     now: BootTime,
-) -> Result<(Received, Option<Enrollment>), HeartbeatError> {
-    let claim = &Claim { generation: facts.generation, tokens: facts.tokens.clone() };
+) -> Result<(HeartbeatReceipt, Option<Enrollment>), HeartbeatError> {
+    let claim = &TokenClaim { generation: facts.generation, tokens: facts.tokens.clone() };
     let facts = DirectoryFacts {
         is_beside_master: facts.is_beside_master,
         outdated_volumes: facts.outdated_volumes.clone(),

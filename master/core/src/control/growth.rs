@@ -36,7 +36,7 @@ use crate::{
         creation::{Creation, creations_of, fully_created, plan_abandonment, plan_creations},
         expiry::plan_deletions,
         growth::volumes_to_grow,
-        new_volumes::{Growth, check_unused},
+        new_volumes::{GrowthRequest, check_unused},
     },
     topology::has_healthy_replica,
     volume_layout::{LayoutKey, Layouts},
@@ -68,7 +68,7 @@ const GROW_AHEAD_PAUSE: Duration = Duration::from_secs(2);
 
 /// The state of a task that adds volumes to a layout.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Progress {
+pub enum GrowthProgress {
     Running,
     Ended(Result<(), Problem>),
     /// The task created nothing, because the default replication that it was based on has changed.
@@ -77,7 +77,7 @@ pub enum Progress {
 
 /// The options with which an assignment asks for new volumes, besides the layout and the location.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Demand {
+pub struct GrowthOptions {
     /// How many volumes to create. `None` lets the planner decide.
     pub volumes: Option<usize>,
     /// Whether the layout's replication is the default, because the client specified none.
@@ -89,16 +89,16 @@ pub struct Provisioner {
     cluster: Arc<Cluster>,
     peers: PeerClient,
     tasks: Tasks,
-    work: Mutex<Work>,
+    work: Mutex<GrowthTracker>,
 }
 
 /// A layout, and the location in which it grows.
 type GrowthKey = (LayoutKey, LocationFilter);
 
 #[derive(Default)]
-struct Work {
+struct GrowthTracker {
     /// The running growth tasks.
-    growing: HashMap<GrowthKey, watch::Receiver<Progress>>,
+    growing: HashMap<GrowthKey, watch::Receiver<GrowthProgress>>,
     /// When each growth last failed, and how many volume slots were free then.
     failed_ahead: HashMap<GrowthKey, (BootTime, u64)>,
     /// The creations in flight.
@@ -113,7 +113,7 @@ struct Work {
 
 /// Removes a creation from the in-flight set when dropped, even if its future is cancelled.
 struct CreationGuard<'a> {
-    work: &'a Mutex<Work>,
+    work: &'a Mutex<GrowthTracker>,
     what: (VolumeId, Member),
 }
 
@@ -130,19 +130,19 @@ impl Provisioner {
 
     fn join_or_begin_growth(
         self: &Arc<Self>,
-        mut work: MutexGuard<'_, Work>,
+        mut work: MutexGuard<'_, GrowthTracker>,
         growth: GrowthKey,
-        demand: Demand,
-    ) -> watch::Receiver<Progress> {
+        demand: GrowthOptions,
+    ) -> watch::Receiver<GrowthProgress> {
         if let Some(progress) = work.growing.get(&growth) {
             return progress.clone();
         }
-        let (report, progress) = watch::channel(Progress::Running);
+        let (report, progress) = watch::channel(GrowthProgress::Running);
         work.growing.insert(growth.clone(), progress.clone());
         let provisioner = self.clone();
         self.tasks.spawn_in_background(async move {
             let progress = provisioner.grow_layout(&growth, demand).await;
-            let progress = progress.unwrap_or_else(|problem| Progress::Ended(Err(problem)));
+            let progress = progress.unwrap_or_else(|problem| GrowthProgress::Ended(Err(problem)));
             provisioner.note_growth(growth, &progress);
             report.send_replace(progress);
         });
@@ -157,8 +157,8 @@ impl Provisioner {
         seen: &Arc<Layouts>,
         key: &LayoutKey,
         location: &LocationFilter,
-        demand: Demand,
-    ) -> Option<watch::Receiver<Progress>> {
+        demand: GrowthOptions,
+    ) -> Option<watch::Receiver<GrowthProgress>> {
         let work = self.work.lock();
         let growth = (key.clone(), location.clone());
         (work.growing.contains_key(&growth) || Arc::ptr_eq(seen, &self.cluster.layouts()))
@@ -171,8 +171,8 @@ impl Provisioner {
         self: &Arc<Self>,
         key: &LayoutKey,
         location: &LocationFilter,
-        demand: Demand,
-    ) -> Option<watch::Receiver<Progress>> {
+        demand: GrowthOptions,
+    ) -> Option<watch::Receiver<GrowthProgress>> {
         let now = self.cluster.clock.boot();
         let failed = self.work.lock().failed_ahead.get(&(key.clone(), location.clone())).copied();
         let is_due = failed.is_none_or(|(failed, free_slots)| {
@@ -217,13 +217,13 @@ impl Provisioner {
         self.create_first_then_rest(creations).await.map(|()| replicas)
     }
 
-    fn note_growth(&self, growth: GrowthKey, progress: &Progress) {
+    fn note_growth(&self, growth: GrowthKey, progress: &GrowthProgress) {
         let now = self.cluster.clock.boot();
         let free_slots = self.cluster.layouts().capacity.free_slots;
         let mut work = self.work.lock();
         work.growing.remove(&growth);
         work.failed_ahead.retain(|_, (failed, _)| now.since(*failed) < GROW_AHEAD_PAUSE);
-        if matches!(progress, Progress::Ended(Err(_))) {
+        if matches!(progress, GrowthProgress::Ended(Err(_))) {
             work.failed_ahead.insert(growth, (now, free_slots));
         }
     }
@@ -231,18 +231,18 @@ impl Provisioner {
     async fn grow_layout(
         &self,
         (key, location): &GrowthKey,
-        demand: Demand,
-    ) -> Result<Progress, Problem> {
+        demand: GrowthOptions,
+    ) -> Result<GrowthProgress, Problem> {
         check_unused(&self.cluster.layouts(), key)?;
         let count = |servers| volumes_to_grow(key.placement, servers, demand.volumes);
         let planning = self.cluster.planning.lock().await;
         if demand.follows_default && key.placement != self.cluster.placement_of(&key.collection) {
-            return Ok(Progress::Obsolete);
+            return Ok(GrowthProgress::Obsolete);
         }
         let command = self.plan_growth(key, location, count)?;
         let creations = self.commit_growth(key, command).await?;
         drop(planning);
-        Ok(Progress::Ended(self.create_first_then_rest(creations).await))
+        Ok(GrowthProgress::Ended(self.create_first_then_rest(creations).await))
     }
 
     /// Commits the new volumes, and returns the replicas to create.
@@ -272,7 +272,7 @@ impl Provisioner {
         location: &LocationFilter,
         count: impl Fn(usize) -> usize,
     ) -> Result<Command, Problem> {
-        let growth = Growth { key, location, failing: &self.failing_servers() };
+        let growth = GrowthRequest { key, location, failing: &self.failing_servers() };
         self.cluster.read(|state, topology| {
             growth.check_disks(state, topology)?;
             Ok(growth.plan(state, topology, count, &mut rand::rng())?)
@@ -380,7 +380,7 @@ impl Provisioner {
                 let now = self.cluster.clock.boot();
                 let mut work = self.work.lock();
                 work.failed.retain(|_, at| now.since(*at) < FAILURE_PAUSE);
-                let Work { failed, interrupted, .. } = &mut *work;
+                let GrowthTracker { failed, interrupted, .. } = &mut *work;
                 interrupted.retain(|it| *it != what && failed.contains_key(it));
                 interrupted.extend(is_interrupted.then_some(what));
                 failed.insert(what, now);

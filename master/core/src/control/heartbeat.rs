@@ -31,7 +31,7 @@ use crate::{
     cluster::Cluster,
     plan::admission::{Admission, plan_admission},
     topology::{
-        Change, Received, ServerDetails, Topology, Unreachable, VolumeServer,
+        HeartbeatReceipt, ServerDetails, Topology, TopologyChange, Unreachable, VolumeServer,
         contradiction::is_removable,
         full_address,
         replicas::{may_be_replica, needs_sidecar},
@@ -50,7 +50,7 @@ const MAX_CONTRADICTIONS: usize = 64;
 
 /// What is known about the sender of a heartbeat, in addition to its report.
 #[derive(Default)]
-pub(crate) struct Sender {
+pub(crate) struct HeartbeatSender {
     pub(crate) facts: ServerFacts,
     /// The result of probing the sender's addresses: `None` if no probe was just made, and
     /// `Some(None)` if it is reachable.
@@ -62,7 +62,7 @@ pub(crate) struct Sender {
 pub(crate) async fn receive(
     cluster: &Cluster,
     heartbeat: Heartbeat,
-    Sender { mut facts, probed }: Sender,
+    HeartbeatSender { mut facts, probed }: HeartbeatSender,
 ) -> Result<HeartbeatResponse, HeartbeatError> {
     let cluster_id = check_cluster(cluster, &heartbeat)?;
     let server = heartbeat.server;
@@ -73,7 +73,8 @@ pub(crate) async fn receive(
     let probed = probed.map(|outcome| (Member { server, run: heartbeat.incarnation }, outcome));
     let admitted = cluster.update_topology(|topology, now| {
         let admitted = enrollment::admit(cluster, topology, heartbeat, &facts, now);
-        let mut change = admitted.as_ref().map_or(Change::None, |(received, _)| received.change);
+        let mut change =
+            admitted.as_ref().map_or(TopologyChange::None, |(received, _)| received.change);
         if admitted.as_ref().is_ok_and(|(received, _)| received.acknowledged <= seq) {
             change = change.max(topology.note_replicas(server, &facts));
             change = change.max(note_facts(topology, server, facts));
@@ -149,7 +150,7 @@ fn add_volume_orders(
     });
 }
 
-fn note_facts(topology: &mut Topology, server: ServerId, facts: ServerFacts) -> Change {
+fn note_facts(topology: &mut Topology, server: ServerId, facts: ServerFacts) -> TopologyChange {
     let ServerFacts { free_bytes, trash_bytes, certificate_expires_at_secs, boot_id, .. } = facts;
     let details = ServerDetails { free_bytes, trash_bytes, certificate_expires_at_secs, boot_id };
     topology.note_details(server, details);
@@ -219,7 +220,7 @@ fn build_response(
     cluster_id: ClusterId,
     server: ServerId,
     is_leader: bool,
-    received: Received,
+    received: HeartbeatReceipt,
     foreign: Admitted,
 ) -> HeartbeatAnswer {
     let layouts = cluster.layouts();

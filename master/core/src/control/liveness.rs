@@ -173,14 +173,14 @@ mod tests {
 
     use super::*;
     use crate::{
-        control::heartbeat::{Sender, receive},
-        testing::{LIMIT, LoneLog, heartbeat, plain_layout, report, server, volume},
+        control::heartbeat::{HeartbeatSender, receive},
+        testing::{InMemoryLog, LIMIT, heartbeat, plain_layout, report, server, volume},
     };
 
     const RUN: Incarnation = Incarnation(1);
 
     fn watches() -> Watches {
-        let log = Arc::new(LoneLog::founded(true));
+        let log = Arc::new(InMemoryLog::founded(true));
         let cluster = Arc::new(Cluster::new(log, Some(LIMIT), Clock::System));
         Watches::new(cluster, PeerClient::new(None), Tasks::new())
     }
@@ -219,7 +219,7 @@ mod tests {
         commit(&watches, create(2)).await;
         let mut beat = heartbeat(1, vec![report(1)]);
         beat.cluster_url = "127.0.0.1:9".to_owned();
-        receive(&watches.cluster, beat, Sender::default()).await.unwrap();
+        receive(&watches.cluster, beat, HeartbeatSender::default()).await.unwrap();
         assert!(!is_held(&watches, None), "at first");
         let since = Some(*watches.cluster.watch_layouts_index().borrow());
         assert!(is_held(&watches, since));
@@ -251,7 +251,7 @@ mod tests {
         let mut beat = heartbeat(1, Vec::new());
         beat.cluster_url = nobody.local_addr().unwrap().to_string();
         drop(nobody);
-        receive(&watches.cluster, beat, Sender::default()).await.unwrap();
+        receive(&watches.cluster, beat, HeartbeatSender::default()).await.unwrap();
         let is_alive =
             || watches.cluster.read(|_, topology| topology.server(server(1)).unwrap().is_alive);
         assert!(is_alive());

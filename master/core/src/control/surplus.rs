@@ -101,13 +101,13 @@ mod tests {
     use super::*;
     use crate::{
         cluster::Cluster,
-        control::heartbeat::{Sender, receive},
-        testing::{LIMIT, LoneLog, heartbeat, plain_layout, report_of, server, volume},
+        control::heartbeat::{HeartbeatSender, receive},
+        testing::{InMemoryLog, LIMIT, heartbeat, plain_layout, report_of, server, volume},
     };
 
     #[test]
     fn a_surplus_replica_stays_until_every_member_reports_no_corruption_in_this_epoch() {
-        let log = Arc::new(LoneLog::founded(true));
+        let log = Arc::new(InMemoryLog::founded(true));
         let layout = plain_layout();
         log.apply(&Command::CreateVolumes {
             collection: layout.collection,
@@ -149,7 +149,7 @@ mod tests {
     }
 
     fn treatment(level: FeatureLevel, is_leaving: bool, edit: fn(&mut VolumeReport)) -> Treatment {
-        let log = Arc::new(LoneLog::founded(true));
+        let log = Arc::new(InMemoryLog::founded(true));
         let layout = plain_layout();
         let run = Incarnation(1);
         log.apply(&Command::RaiseFeatureLevel { level });
@@ -166,7 +166,8 @@ mod tests {
         let mut report = cluster.read(|state, _| report_of(state.volume(volume(1)).unwrap()));
         report.live_needles = 1;
         let beat = |n, report| {
-            let response = receive(&cluster, heartbeat(n, vec![report]), Sender::default());
+            let response =
+                receive(&cluster, heartbeat(n, vec![report]), HeartbeatSender::default());
             response.now_or_never().unwrap().unwrap()
         };
         beat(1, report.clone());

@@ -19,8 +19,8 @@ use super::{
     space::{Movable, plan_space},
 };
 use crate::{
-    cluster::{Cluster, boards::Survey},
-    coding::{ClusterView, StalledDecoding, has_shard_work, is_complete},
+    cluster::{Cluster, boards::CodingSurvey},
+    coding::{ClusterView, StalledDecoding, has_shard_work, is_membership_stable},
     control::replication::is_being_created,
     placement::{TargetFinder, can_place, capacities},
     volume_layout::Layouts,
@@ -71,7 +71,7 @@ impl ConvergencePlanner {
             }
             self.await_last_move(cluster_view, &survey, now);
             let is_paused = self.last_move.is_some() || now < self.resumes_at;
-            if is_paused || !is_complete(cluster_view, cluster.coding.settings(), now) {
+            if is_paused || !is_membership_stable(cluster_view, cluster.coding.settings(), now) {
                 return None;
             }
             let raise = desired.default_replication.and_then(|default| {
@@ -99,7 +99,12 @@ impl ConvergencePlanner {
 
     /// Clears `last_move` once it has failed or its source has freed the space. A plan made before
     /// that would move one volume too many.
-    fn await_last_move(&mut self, cluster_view: ClusterView<'_>, survey: &Survey, now: BootTime) {
+    fn await_last_move(
+        &mut self,
+        cluster_view: ClusterView<'_>,
+        survey: &CodingSurvey,
+        now: BootTime,
+    ) {
         let Some((item, Move { from, .. }, seen_at)) = self.last_move else { return };
         let config = cluster_view.state.volume(item.volume());
         let (has_failed, has_files) = match item {
@@ -154,7 +159,7 @@ fn separate_replicas(
 }
 
 /// Plans the move of a stub off a server that has no space to decode it into a full replica.
-fn move_for_decoding(cluster_view: ClusterView<'_>, survey: &Survey) -> Option<Step> {
+fn move_for_decoding(cluster_view: ClusterView<'_>, survey: &CodingSurvey) -> Option<Step> {
     cluster_view.state.configs().find_map(|config| {
         let moved =
             StalledDecoding::of(cluster_view, survey, config)?.relief(cluster_view, config)?;
@@ -166,7 +171,7 @@ fn move_for_decoding(cluster_view: ClusterView<'_>, survey: &Survey) -> Option<S
 /// space while its last volume is still filling, so that uploads need not wait for the move.
 fn next_move(
     cluster_view: ClusterView<'_>,
-    survey: &Survey,
+    survey: &CodingSurvey,
     layouts: &Layouts,
     served: &ServedLayout,
 ) -> Option<Step> {

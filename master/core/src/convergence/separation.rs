@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// A volume that has several replicas on one machine, although another machine could take one.
-pub(crate) struct Crowded<'a> {
+pub(crate) struct ColocatedVolume<'a> {
     pub(crate) config: &'a VolumeConfig,
     /// The move that separates the replicas. `None` if no other machine has a running server with
     /// capacity.
@@ -35,7 +35,9 @@ pub(crate) fn machine_count(ClusterView { state, topology }: ClusterView<'_>) ->
 
 /// Returns the volumes with several replicas on one machine, in id order. There is capacity for all
 /// their proposed moves together.
-pub(crate) fn crowded_volumes(cluster_view: ClusterView<'_>) -> impl Iterator<Item = Crowded<'_>> {
+pub(crate) fn crowded_volumes(
+    cluster_view: ClusterView<'_>,
+) -> impl Iterator<Item = ColocatedVolume<'_>> {
     let ClusterView { state, topology } = cluster_view;
     let has_machines = machine_count(cluster_view) > 1;
     let mut by_disk = HashMap::<&DiskType, Vec<ServerCapacity>>::new();
@@ -65,7 +67,7 @@ pub(crate) fn crowded_volumes(cluster_view: ClusterView<'_>) -> impl Iterator<It
         };
         let bytes = topology.largest_replica_bytes(config);
         let to = place_replica(config.placement, &others, capacities, bytes, can_take);
-        Some(Crowded { config, relief: to.map(|to| Move { from, to }) })
+        Some(ColocatedVolume { config, relief: to.map(|to| Move { from, to }) })
     })
 }
 

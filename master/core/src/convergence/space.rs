@@ -14,7 +14,7 @@ use dulse_shared::{
 };
 
 use crate::{
-    cluster::boards::Survey,
+    cluster::boards::CodingSurvey,
     coding::{ClusterView, movable_shards, shard_targets},
     placement::{
         MIN_VOLUME_SPACE_BYTES, ReplicaTarget, ServerCapacity, TargetFinder, can_place, capacities,
@@ -49,39 +49,39 @@ impl Movable {
 /// A server's capacity for new volumes after the moves planned so far. The bytes are negative if
 /// the server is using its reserve.
 #[derive(Clone, Copy, Debug)]
-struct Balance {
+struct SpareCapacity {
     bytes: i64,
     slots: i64,
 }
 
 struct Search<'a> {
     cluster_view: ClusterView<'a>,
-    survey: &'a Survey,
+    survey: &'a CodingSurvey,
     key: &'a LayoutKey,
     wanted_bytes: i64,
     capacities: Vec<ServerCapacity>,
     /// Each server's remaining capacity, indexed like `capacities`.
-    balances: Vec<Balance>,
+    balances: Vec<SpareCapacity>,
 }
 
 /// Plans the moves after which a volume of the layout can be created and take `wanted_bytes`. The
 /// list is empty if that is already possible, and the result is `None` if no plan is found.
 pub(crate) fn plan_space(
     cluster_view: ClusterView<'_>,
-    survey: &Survey,
+    survey: &CodingSurvey,
     key: &LayoutKey,
     wanted_bytes: u64,
 ) -> Option<Vec<(Movable, Move)>> {
     let capacities = capacities(cluster_view.topology, cluster_view.state, &key.disk).ok()?;
     let balance = |capacity: &ServerCapacity| {
-        Some(Balance::of(cluster_view.topology.server(capacity.server)?, capacity, key))
+        Some(SpareCapacity::of(cluster_view.topology.server(capacity.server)?, capacity, key))
     };
     let balances = capacities.iter().map(balance).collect::<Option<_>>()?;
     let wanted_bytes = wanted_bytes.max(MIN_VOLUME_SPACE_BYTES).cast_signed();
     Search { cluster_view, survey, key, wanted_bytes, capacities, balances }.run()
 }
 
-impl Balance {
+impl SpareCapacity {
     fn of(server: &VolumeServer, capacity: &ServerCapacity, key: &LayoutKey) -> Self {
         let dirs =
             || server.dirs.iter().filter(|dir| dir.disk == key.disk && dir.trouble.is_none());
@@ -138,7 +138,7 @@ impl Search<'_> {
         (moves.len() <= MAX_MOVES).then_some(moves)
     }
 
-    fn is_enough(&self, balance: Balance) -> bool {
+    fn is_enough(&self, balance: SpareCapacity) -> bool {
         balance.bytes >= self.wanted_bytes && balance.slots > 0
     }
 
@@ -232,7 +232,7 @@ impl Search<'_> {
 
     /// The replicas and shards that can leave a server, with their sizes: largest first if it lacks
     /// space, and smallest first if it lacks only a volume slot.
-    fn candidates(&self, from: &VolumeServer, balance: Balance) -> Vec<(Movable, u64)> {
+    fn candidates(&self, from: &VolumeServer, balance: SpareCapacity) -> Vec<(Movable, u64)> {
         let ClusterView { state, topology } = self.cluster_view;
         let targets: Vec<ServerId> =
             self.targets().into_iter().map(|at| self.capacities[at].server).collect();

@@ -20,7 +20,7 @@ use dulse_shared::{
 use serde::{Deserialize, Serialize};
 use tokio::{task::spawn_blocking, time::timeout};
 
-use crate::http::{HttpState, Serving};
+use crate::http::{HandlerContext, HttpState};
 
 const FILE: &str = "graphs.json";
 const FORMAT: u32 = 1;
@@ -36,7 +36,7 @@ const MAX_FILE_BYTES: u64 = 2 << 20;
 const MIN_FREE_BYTES: u64 = 64 << 20;
 
 #[derive(Serialize, Deserialize)]
-struct Contents<C> {
+struct GraphData<C> {
     format: u32,
     volume_servers: Spans<C>,
     s3: Spans<C>,
@@ -85,7 +85,7 @@ pub(crate) async fn keep(state: HttpState) {
     }
 }
 
-fn last_request_secs(state: &Serving) -> Option<u64> {
+fn last_request_secs(state: &HandlerContext) -> Option<u64> {
     state.history.last_request_secs().max(state.s3_history.last_request_secs())
 }
 
@@ -120,7 +120,7 @@ impl GraphFile {
         };
         let mut bytes = Vec::new();
         file.take(MAX_FILE_BYTES).read_to_end(&mut bytes)?;
-        let Contents::<StoredColumns> { format, volume_servers, s3 } =
+        let GraphData::<StoredColumns> { format, volume_servers, s3 } =
             serde_json::from_slice(&bytes)?;
         if format != FORMAT {
             return Err(io::Error::other(format!("unknown format {format}")));
@@ -136,13 +136,13 @@ impl GraphFile {
     }
 
     fn save(&self) -> io::Result<()> {
-        let Serving { cluster, dir, history, s3_history, .. } = &*self.state;
+        let HandlerContext { cluster, dir, history, s3_history, .. } = &*self.state;
         if cluster.feature_level() < FeatureLevel::SAVED_GRAPHS {
             return Ok(());
         }
         let spans = |it: &History| Spans { hour: it.of(Span::Hour), day: it.of(Span::Day) };
         let contents =
-            Contents { format: FORMAT, volume_servers: spans(history), s3: spans(s3_history) };
+            GraphData { format: FORMAT, volume_servers: spans(history), s3: spans(s3_history) };
         let bytes = serde_json::to_vec(&contents)?;
         self.database.check()?;
         if space_at(dir)?.free_bytes < MIN_FREE_BYTES {

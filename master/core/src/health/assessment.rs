@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Health, Report, copies, disks, event_targets, machines, masters, mirrors, outages, processes,
-    progress, racks, replicas, report::Redundancy, restart, s3_status, safety::Protection, servers,
-    tolerance::Tolerance, uploads, volumes,
+    progress, racks, replicas, report::Redundancy, restart, s3_status, safety::ProtectionFacts,
+    servers, tolerance::Tolerance, uploads, volumes,
 };
 use crate::{
     cluster::{Cluster, upgrade},
@@ -42,7 +42,7 @@ pub struct Assessment {
     pub unreachable_masters: Vec<String>,
     /// The inputs for the statements on data safety. `None` if the leader runs an earlier release.
     #[serde(default)]
-    pub(super) protection: Option<Protection>,
+    pub(super) protection: Option<ProtectionFacts>,
     pub(crate) unavailable_volumes: usize,
     pub(crate) under_replicated_volumes: usize,
     /// The number of assignments that the assessing master has refused since it started.
@@ -54,7 +54,7 @@ pub struct Assessment {
 }
 
 /// The role of the master that assesses the cluster, which determines what it can know.
-pub(crate) enum Vantage<'a> {
+pub(crate) enum AssessorRole<'a> {
     /// This master is the leader. `failing` lists the servers that recently failed to create a
     /// volume.
     Leader {
@@ -71,7 +71,7 @@ pub(crate) enum Vantage<'a> {
     },
 }
 
-pub(crate) fn assess(cluster: &Cluster, vantage: &Vantage<'_>) -> Assessment {
+pub(crate) fn assess(cluster: &Cluster, vantage: &AssessorRole<'_>) -> Assessment {
     refresh(cluster);
     let layouts = cluster.layouts();
     let masters = cluster.log.masters();
@@ -80,7 +80,7 @@ pub(crate) fn assess(cluster: &Cluster, vantage: &Vantage<'_>) -> Assessment {
     let served = served_layouts(cluster);
     let survey = cluster.coding.survey();
     let mut erasure_coding = coding::coding_status(cluster);
-    let has_leader = !matches!(vantage, Vantage::Leaderless { .. });
+    let has_leader = !matches!(vantage, AssessorRole::Leaderless { .. });
 
     let mut report = Report::default();
     let with_full_disks = cluster.log.masters_with_full_disks();
@@ -133,12 +133,12 @@ pub(crate) fn assess(cluster: &Cluster, vantage: &Vantage<'_>) -> Assessment {
         mirrors,
         unreachable_masters: masters::unreachable(&masters, vantage),
         masters,
-        protection: Some(Protection::of(cluster)),
+        protection: Some(ProtectionFacts::of(cluster)),
         unavailable_volumes: counts.unavailable,
         under_replicated_volumes: counts.under_replicated,
         stop_turn: restart::turn_holder(cluster),
         refused_assigns: cluster.convergence.refused_assigns(),
-        is_from_leader: matches!(vantage, Vantage::Leader { .. }),
+        is_from_leader: matches!(vantage, AssessorRole::Leader { .. }),
     }
 }
 
@@ -154,16 +154,16 @@ fn examine_servers(
     layouts: &Layouts,
     masters: &[MasterReport],
     with_full_disks: &[String],
-    vantage: &Vantage<'_>,
+    vantage: &AssessorRole<'_>,
 ) {
     let mut gone_masters = masters::unreachable(masters, vantage);
     // A full disk has its own finding, and a restart would not help.
     gone_masters.retain(|address| !with_full_disks.contains(address));
-    let has_leader = !matches!(vantage, Vantage::Leaderless { .. });
+    let has_leader = !matches!(vantage, AssessorRole::Leaderless { .. });
     outages::examine(report, cluster_view, masters, &gone_masters, has_leader);
     servers::examine(report, cluster_view, layouts);
     // A master that does not lead may have missed the changes that the servers report, as after a pause.
-    if masters.len() > 1 && !matches!(vantage, Vantage::Leader { .. }) {
+    if masters.len() > 1 && !matches!(vantage, AssessorRole::Leader { .. }) {
         report.findings.retain(|finding| !finding.is(FindingCode::Contradiction));
     }
 }
@@ -174,16 +174,20 @@ fn examine_storage(
     marks: &Marks,
     layouts: &Layouts,
     erasure_coding: &CodingStatus,
-    vantage: &Vantage<'_>,
+    vantage: &AssessorRole<'_>,
 ) -> volumes::Counts {
     let need = |id| match layouts.volumes.get(&id) {
-        Some(volume) if !volume.holders.is_empty() => disks::Need::Replica,
-        None if cluster_view.state.deleted.contains(id) => disks::Need::None,
-        _ => disks::Need::LastReplica,
+        Some(volume) if !volume.holders.is_empty() => disks::FileImportance::Replica,
+        None if cluster_view.state.deleted.contains(id) => disks::FileImportance::None,
+        _ => disks::FileImportance::LastReplica,
     };
-    let explained =
-        replicas::examine(report, cluster_view, marks, matches!(vantage, Vantage::Leader { .. }));
-    let has_leader = !matches!(vantage, Vantage::Leaderless { .. });
+    let explained = replicas::examine(
+        report,
+        cluster_view,
+        marks,
+        matches!(vantage, AssessorRole::Leader { .. }),
+    );
+    let has_leader = !matches!(vantage, AssessorRole::Leaderless { .. });
     let counts =
         volumes::examine(report, cluster_view, layouts, erasure_coding, &explained, has_leader);
     report.extend(disks::findings(cluster_view.topology, need));

@@ -12,7 +12,7 @@ use dulse_shared::{
 };
 use parking_lot::Mutex;
 
-use super::assessment::{Assessment, Vantage, assess};
+use super::assessment::{Assessment, AssessorRole, assess};
 use crate::{cluster::Cluster, control::growth::Provisioner};
 
 /// `POST` with a `null` body to the leader's cluster port. Returns its [`Assessment`].
@@ -82,7 +82,8 @@ impl Assessor {
             return Ok(assessment.clone());
         }
         let failing = self.provisioner.failing_servers();
-        let assessment = Arc::new(assess(&self.cluster, &Vantage::Leader { failing: &failing }));
+        let assessment =
+            Arc::new(assess(&self.cluster, &AssessorRole::Leader { failing: &failing }));
         let took = self.cluster.clock.since(began);
         let is_large = self.cluster.layouts().volumes.len() > MANY_VOLUMES;
         *computed = is_large.then(|| (assessment.clone(), began.plus(took * REUSE_FACTOR)));
@@ -124,8 +125,8 @@ impl Assessor {
 
     fn alone(&self, reachable: &[(String, bool)]) -> Assessment {
         match self.cluster.log.why_leaderless() {
-            Some(why) => assess(&self.cluster, &Vantage::Leaderless { why: &why, reachable }),
-            None => assess(&self.cluster, &Vantage::Follower { reachable }),
+            Some(why) => assess(&self.cluster, &AssessorRole::Leaderless { why: &why, reachable }),
+            None => assess(&self.cluster, &AssessorRole::Follower { reachable }),
         }
     }
 }

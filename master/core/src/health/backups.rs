@@ -41,7 +41,7 @@ struct Row {
 #[serde(tag = "is", rename_all = "snake_case")]
 pub(super) enum LastBackup {
     None,
-    Complete(Round),
+    Complete(BackupAge),
     /// The cluster's feature level is too low to record backups.
     AwaitsUpgrade,
     #[serde(other)]
@@ -49,7 +49,7 @@ pub(super) enum LastBackup {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) struct Round {
+pub(super) struct BackupAge {
     /// The time since the backup began. It may lack any writes made since then.
     pub(super) age_secs: u64,
     pub(super) is_mirror: bool,
@@ -60,9 +60,9 @@ pub(super) struct Round {
 /// with the data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Unsound {
+pub(super) struct UnreliableBackups {
     /// The newest backup that shares a file system with a volume server's data.
-    pub(super) on_shared_file_system: Option<Round>,
+    pub(super) on_shared_file_system: Option<BackupAge>,
     /// Whether a recent unnamed backup found its directory damaged, and none has completed since.
     pub(super) is_unnamed_damaged: bool,
 }
@@ -91,13 +91,13 @@ pub async fn record(cluster: &Cluster, report: BackupReport) -> Result<(), Probl
 
 /// Returns the newest reliable backup, and the backups that cannot be relied on. Do not call it
 /// inside [`Cluster::read`].
-pub(super) fn last(cluster: &Cluster) -> (LastBackup, Unsound) {
+pub(super) fn last(cluster: &Cluster) -> (LastBackup, UnreliableBackups) {
     let now_ms = cluster.wall_ms();
     let round = |began_at_ms: u64, late_secs, is_mirror| {
         let age_secs = now_ms.saturating_sub(began_at_ms) / 1_000;
         // Ignore a backup dated in the future, which would look new until the clock caught up.
         let is_past = began_at_ms <= now_ms.saturating_add(MAX_SKEW_MS);
-        is_past.then_some(Round { age_secs, is_mirror, is_late: age_secs > late_secs })
+        is_past.then_some(BackupAge { age_secs, is_mirror, is_late: age_secs > late_secs })
     };
     let mut protecting = Vec::new();
     let mut shared = Vec::new();
@@ -133,10 +133,10 @@ pub(super) fn last(cluster: &Cluster) -> (LastBackup, Unsound) {
         None if cluster.feature_level() < FeatureLevel::MARKS => LastBackup::AwaitsUpgrade,
         None => LastBackup::None,
     };
-    (last, Unsound { on_shared_file_system: newest(&shared), is_unnamed_damaged })
+    (last, UnreliableBackups { on_shared_file_system: newest(&shared), is_unnamed_damaged })
 }
 
-fn newest(rounds: &[Option<Round>]) -> Option<Round> {
+fn newest(rounds: &[Option<BackupAge>]) -> Option<BackupAge> {
     rounds.iter().flatten().min_by_key(|round| round.age_secs).copied()
 }
 

@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// The volumes whose last intact data may be in the refused directory `copy`.
-fn at_stake(
+fn possibly_unique_volumes(
     cluster_view: ClusterView<'_>,
     coding: &CodingStatus,
     copy: &RefusedCopy,
@@ -73,7 +73,7 @@ fn valuable_copy_finding(
                 .on_host(host_of(url)),
         );
     }
-    let unique = at_stake(cluster_view, coding, copy);
+    let unique = possibly_unique_volumes(cluster_view, coding, copy);
     (!unique.is_empty()).then(|| {
         let sentence = format!(
             "{fact}. It may have data of {} that the cluster lacks: to keep that, {separation}. If it is \

@@ -18,7 +18,7 @@ const MAX_NAMED: usize = 10;
 
 /// How much the cluster still needs the files of a volume that a server does not serve.
 #[derive(Clone, Copy)]
-pub(crate) enum Need {
+pub(crate) enum FileImportance {
     /// No other server has the volume.
     LastReplica,
     Replica,
@@ -27,7 +27,10 @@ pub(crate) enum Need {
 }
 
 /// Returns the findings about the disks of all live servers.
-pub(crate) fn findings(topology: &Topology, need: impl Fn(VolumeId) -> Need) -> Vec<Finding> {
+pub(crate) fn findings(
+    topology: &Topology,
+    need: impl Fn(VolumeId) -> FileImportance,
+) -> Vec<Finding> {
     let mut findings = Vec::new();
     for server in topology.alive() {
         findings.extend(of_dirs(server));
@@ -86,18 +89,18 @@ fn of_troubled_volumes(server: &VolumeServer) -> impl Iterator<Item = Finding> {
 
 fn of_unserved_volumes(
     server: &VolumeServer,
-    need: impl Fn(VolumeId) -> Need,
+    need: impl Fn(VolumeId) -> FileImportance,
 ) -> impl Iterator<Item = Finding> {
     server.unserved.iter().take(MAX_NAMED).map(move |volume| {
         let (verdict, hint) = match need(volume.id) {
-            Need::None => {
+            FileImportance::None => {
                 (Verdict::AtRisk, "; it was deleted, so its remaining files can be moved away")
             }
-            Need::Replica => (
+            FileImportance::Replica => (
                 Verdict::AtRisk,
                 "; other servers have replicas, so its remaining files can be moved away",
             ),
-            Need::LastReplica => (Verdict::Unavailable, ""),
+            FileImportance::LastReplica => (Verdict::Unavailable, ""),
         };
         let UnservedVolume { id, reason, .. } = volume;
         let hint = if reason.contains(OF_OTHER_CLUSTER) { "" } else { hint };
@@ -134,7 +137,7 @@ mod tests {
         };
         let mut topology = Topology::default();
         topology.receive(heartbeat, BootTime::default()).unwrap();
-        let found = findings(&topology, |_| Need::LastReplica).into_iter();
+        let found = findings(&topology, |_| FileImportance::LastReplica).into_iter();
         let found: Vec<(String, String)> = found.map(|f| (f.code.into(), f.sentence)).collect();
         let expected = [
             (
@@ -147,7 +150,7 @@ mod tests {
             ("VOLUME_NOT_SERVED", "volume 4 on 127.0.0.1:8081 is not served: 4.dat is missing"),
         ];
         assert_eq!(found, expected.map(|(code, text)| (code.to_owned(), text.to_owned())));
-        let of_deleted = findings(&topology, |_| Need::None).pop().unwrap().sentence;
+        let of_deleted = findings(&topology, |_| FileImportance::None).pop().unwrap().sentence;
         assert!(of_deleted.ends_with("was deleted, so its remaining files can be moved away"));
     }
 }

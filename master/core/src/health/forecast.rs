@@ -25,7 +25,7 @@ const BURST_HORIZON: u64 = 60;
 /// The total data in all volumes, according to their last reports. Each volume counts as one
 /// replica.
 #[derive(Clone, Copy, Default)]
-pub struct Contents {
+pub struct StoredTotals {
     pub live_bytes: u64,
     /// The number of live needles outside the S3 collection.
     pub files: u64,
@@ -51,14 +51,14 @@ struct Total {
 
 #[derive(Default)]
 struct Series {
-    last: Option<(BootTime, Contents)>,
+    last: Option<(BootTime, StoredTotals)>,
     totals: VecDeque<Total>,
 }
 
 #[derive(Default)]
 pub struct Forecaster(Mutex<Series>);
 
-impl Contents {
+impl StoredTotals {
     pub(crate) fn of(cluster: &Cluster) -> Self {
         let mut sum = Self::default();
         cluster.read(|state, topology| {
@@ -83,11 +83,11 @@ impl Forecaster {
         while tasks.pause(INTERVAL).await {
             // Without a cluster id and a leader, this master may not know all volumes yet.
             let is_current = cluster.cluster_id().is_ok() && cluster.log.why_leaderless().is_none();
-            self.note(cluster.clock.boot(), is_current.then(|| Contents::of(cluster)));
+            self.note(cluster.clock.boot(), is_current.then(|| StoredTotals::of(cluster)));
         }
     }
 
-    fn note(&self, now: BootTime, contents: Option<Contents>) {
+    fn note(&self, now: BootTime, contents: Option<StoredTotals>) {
         let mut series = self.0.lock();
         let last = std::mem::replace(&mut series.last, contents.map(|contents| (now, contents)));
         let (Some((then, before)), Some(after)) = (last, contents) else { return };
@@ -153,12 +153,12 @@ mod tests {
     struct Observed {
         forecaster: Forecaster,
         clock: Clock,
-        contents: Contents,
+        contents: StoredTotals,
     }
 
     impl Observed {
         fn new() -> Self {
-            let contents = Contents { live_bytes: 1 << 40, ..Contents::default() };
+            let contents = StoredTotals { live_bytes: 1 << 40, ..StoredTotals::default() };
             let forecaster = Forecaster::default();
             let clock = Clock::manual(0);
             forecaster.note(clock.boot(), Some(contents));

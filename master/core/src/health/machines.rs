@@ -11,8 +11,8 @@ use dulse_shared::{
 
 use super::Report;
 use crate::{
-    cluster::boards::Survey,
-    coding::{ClusterView, DomainMap, Holdings, Scope},
+    cluster::boards::CodingSurvey,
+    coding::{ClusterView, DomainKind, DomainMap, VolumeHoldings},
     convergence::{crowded_volumes, machine_count},
 };
 
@@ -20,7 +20,7 @@ pub(super) fn examine(
     report: &mut Report,
     cluster_view: ClusterView<'_>,
     desired: &DesiredState,
-    survey: &Survey,
+    survey: &CodingSurvey,
 ) {
     let ClusterView { state, topology } = cluster_view;
     let mut moving = Vec::new();
@@ -69,17 +69,17 @@ fn finding(ids: Vec<VolumeId>, remedy: &str) -> Option<Finding> {
 
 /// Reports the coded volumes that would be lost with one machine. A volume that was encoded across
 /// one machine's disks stays there, although as replicas it would survive that machine.
-fn examine_shards(report: &mut Report, cluster_view: ClusterView<'_>, survey: &Survey) {
+fn examine_shards(report: &mut Report, cluster_view: ClusterView<'_>, survey: &CodingSurvey) {
     let ClusterView { state, topology } = cluster_view;
     if machine_count(cluster_view) < 2 {
         return;
     }
     let [servers, machines] =
-        [Scope::Server, Scope::Machine].map(|it| DomainMap::new(topology, it));
+        [DomainKind::Server, DomainKind::Machine].map(|it| DomainMap::new(topology, it));
     let depends_on_a_machine = |config: &&VolumeConfig| {
         let is_coded = config.coding.as_deref().is_some_and(|it| it.stage == CodingStage::Coded);
         is_coded && config.placement.copies() > 1 && {
-            let holdings = Holdings::of(config, topology, survey);
+            let holdings = VolumeHoldings::of(config, topology, survey);
             holdings.tolerates(&machines) == Some(0) && holdings.tolerates(&servers) > Some(0)
         }
     };

@@ -4,7 +4,7 @@ use dulse_master_raft::finding::{Finding, Verdict};
 use dulse_protocol::status::is_silent;
 use dulse_shared::wire::{FindingCode, MasterReport, MasterRole};
 
-use super::{Report, assessment::Vantage};
+use super::{Report, assessment::AssessorRole};
 
 /// The number of log entries by which a master may lag without a finding.
 const MAX_BEHIND: u64 = 1_000;
@@ -14,9 +14,9 @@ pub(super) fn examine(
     report: &mut Report,
     masters: &[MasterReport],
     with_full_disks: &[String],
-    vantage: &Vantage<'_>,
+    vantage: &AssessorRole<'_>,
 ) -> usize {
-    if let Vantage::Leaderless { why, .. } = vantage {
+    if let AssessorRole::Leaderless { why, .. } = vantage {
         report.find(FindingCode::NoLeader, *why);
         let sentence = "without a leader, this master shows only what it sees itself: it does not know the latest \
                         changes to volumes, whether uploads would fit, or how many more failures the data survives";
@@ -35,26 +35,28 @@ pub(super) fn examine(
     }
     let reachable = voters().filter(|master| is_reachable(master, vantage) == Some(true)).count();
     match vantage {
-        Vantage::Leaderless { .. } => 0,
+        AssessorRole::Leaderless { .. } => 0,
         _ => reachable.saturating_sub(voters().count() / 2 + 1),
     }
 }
 
 /// The addresses of the masters that are known not to respond.
-pub(super) fn unreachable(masters: &[MasterReport], vantage: &Vantage<'_>) -> Vec<String> {
+pub(super) fn unreachable(masters: &[MasterReport], vantage: &AssessorRole<'_>) -> Vec<String> {
     let silent = masters.iter().filter(|master| is_reachable(master, vantage) == Some(false));
     silent.map(|master| master.address.clone()).collect()
 }
 
 /// Whether `master` responds. `None` if it was not probed.
-fn is_reachable(master: &MasterReport, vantage: &Vantage<'_>) -> Option<bool> {
+fn is_reachable(master: &MasterReport, vantage: &AssessorRole<'_>) -> Option<bool> {
     match vantage {
         _ if master.is_this_one => Some(true),
-        Vantage::Leader { .. } => Some(!is_silent(master)),
-        Vantage::Follower { reachable } | Vantage::Leaderless { reachable, .. } => reachable
-            .iter()
-            .find(|(address, _)| *address == master.address)
-            .map(|(_, responds)| *responds),
+        AssessorRole::Leader { .. } => Some(!is_silent(master)),
+        AssessorRole::Follower { reachable } | AssessorRole::Leaderless { reachable, .. } => {
+            reachable
+                .iter()
+                .find(|(address, _)| *address == master.address)
+                .map(|(_, responds)| *responds)
+        }
     }
 }
 

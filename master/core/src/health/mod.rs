@@ -44,7 +44,7 @@ mod volumes;
 
 pub(crate) use assessment::Assessment;
 #[cfg(test)]
-pub(crate) use assessment::{Vantage, assess};
+pub(crate) use assessment::{AssessorRole, assess};
 pub(crate) use assessor::ASSESSMENT_ROUTE;
 pub use assessor::Assessor;
 use report::Report;

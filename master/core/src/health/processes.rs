@@ -35,7 +35,7 @@ pub(crate) fn list(cluster: &Cluster) -> Vec<Process> {
         });
     }
     cluster.read(|_, topology| {
-        for server in topology.by_place(|server| server.is_alive) {
+        for server in topology.sorted_by_location(|server| server.is_alive) {
             let info = ProcessInfo {
                 version: Some(server.version.clone()),
                 certificate_expires_at_secs: server.details.certificate_expires_at_secs,

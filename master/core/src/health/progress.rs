@@ -18,7 +18,7 @@ use dulse_shared::{
 use super::Report;
 use crate::{
     cluster::Cluster,
-    coding::{ClusterView, drain_obstacle, is_complete, is_short_of},
+    coding::{ClusterView, drain_obstacle, is_membership_stable, is_short_of},
     convergence::{next_raise, pending_raises},
     placement::TargetFinder,
     plan::new_volumes::listed,
@@ -71,7 +71,8 @@ fn examine_replication(
     });
     let pending = pending_raises(cluster_view, desired, default);
     if !pending.is_empty() {
-        let is_all_up = is_complete(cluster_view, cluster.coding.settings(), cluster.clock.boot());
+        let is_all_up =
+            is_membership_stable(cluster_view, cluster.coding.settings(), cluster.clock.boot());
         let awaited =
             "they are copied once every stopped or unreachable server is restarted or forgotten";
         let obstacle = dissent

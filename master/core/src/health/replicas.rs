@@ -18,8 +18,8 @@ use crate::{
     topology::{
         contradiction::is_removable,
         replicas::{
-            FoundReplica, Standing, absent_holders, find_replicas, find_set_aside, needed_from,
-            needs_sidecar, out_of_service,
+            FoundReplica, ReplicaStanding, absent_holders, find_replicas, find_set_aside,
+            needed_from, needs_sidecar, out_of_service,
         },
     },
 };
@@ -71,26 +71,32 @@ pub(super) fn examine(
         for replica in &found {
             let is_best = best.is_some_and(|best| std::ptr::eq(best, replica));
             let cause = match replica.standing {
-                Standing::Current => continue,
+                ReplicaStanding::Current => continue,
                 // This master may have missed the epoch that excluded the replica.
-                Standing::Stale if !is_leader && replica.has_sidecar => continue,
+                ReplicaStanding::Stale if !is_leader && replica.has_sidecar => continue,
                 // This master may have missed the epoch that made the replica a member.
-                Standing::Unassigned if !is_leader && is_ahead(config, replica) => continue,
+                ReplicaStanding::Unassigned if !is_leader && is_ahead(config, replica) => continue,
                 // The replica is about to be imported.
-                Standing::Stale if !replica.has_sidecar && !needs_sidecar(marks, id) => continue,
-                Standing::Stale if current.is_some() => Cause::AwaitsRepair,
-                Standing::Stale | Standing::Unassigned if waits_for_disk(cluster_view, id) => {
+                ReplicaStanding::Stale if !replica.has_sidecar && !needs_sidecar(marks, id) => {
                     continue;
                 }
-                Standing::Stale if is_best && replica.has_sidecar => Cause::Stale,
-                Standing::Stale if is_best => Cause::LacksSidecar,
-                Standing::Unassigned if is_best && state.volume(id).is_none() => Cause::Lost,
-                Standing::Unassigned if is_best => Cause::Unassigned,
-                Standing::Stale => continue,
-                Standing::Unassigned if current.is_none() || is_routine(state, config, replica) => {
+                ReplicaStanding::Stale if current.is_some() => Cause::AwaitsRepair,
+                ReplicaStanding::Stale | ReplicaStanding::Unassigned
+                    if waits_for_disk(cluster_view, id) =>
+                {
                     continue;
                 }
-                Standing::Unassigned | Standing::SetAside(_) => {
+                ReplicaStanding::Stale if is_best && replica.has_sidecar => Cause::Stale,
+                ReplicaStanding::Stale if is_best => Cause::LacksSidecar,
+                ReplicaStanding::Unassigned if is_best && state.volume(id).is_none() => Cause::Lost,
+                ReplicaStanding::Unassigned if is_best => Cause::Unassigned,
+                ReplicaStanding::Stale => continue,
+                ReplicaStanding::Unassigned
+                    if current.is_none() || is_routine(state, config, replica) =>
+                {
+                    continue;
+                }
+                ReplicaStanding::Unassigned | ReplicaStanding::SetAside(_) => {
                     choices.push(choice(id, replica, current));
                     continue;
                 }

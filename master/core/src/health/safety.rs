@@ -5,7 +5,7 @@
 //! reported as unknown.
 
 use dulse_master_raft::finding::Verdict;
-use dulse_protocol::status::{DestinationStatus, Level, Safety, Statement};
+use dulse_protocol::status::{AttentionLevel, DestinationStatus, Safety, StatusLine};
 use dulse_shared::{
     net::pages::in_words,
     plural::counted,
@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Assessment, Health, Tolerance,
-    backups::{self, LastBackup, Round, Unsound},
+    backups::{self, BackupAge, LastBackup, UnreliableBackups},
     uploads,
 };
 use crate::{cluster::Cluster, coding::may_hold_data, topology::host_of};
@@ -23,20 +23,20 @@ use crate::{cluster::Cluster, coding::may_hold_data, topology::host_of};
 /// The facts about redundancy and backups that the safety summary needs, besides the findings and
 /// the failure tolerance.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(super) struct Protection {
+pub(super) struct ProtectionFacts {
     /// Whether any volume is unreplicated and not erasure-coded.
     has_single_copies: bool,
     uploads_outlast_any_machine: bool,
     /// The newest backup that is undamaged and on a different file system from the data.
     last_backup: LastBackup,
     #[serde(default)]
-    unsound_backups: Unsound,
+    unsound_backups: UnreliableBackups,
     /// Whether the feature level allows `cluster backup --name`.
     #[serde(default)]
     can_name_backups: bool,
 }
 
-impl Protection {
+impl ProtectionFacts {
     /// Collects the cluster's redundancy and backup facts. Do not call it inside [`Cluster::read`].
     pub(super) fn of(cluster: &Cluster) -> Self {
         let has_single_copies = cluster.read(|state, topology| {
@@ -68,21 +68,21 @@ impl Assessment {
         let verdict = self.health.verdict;
         let (level, headline) = match verdict {
             // "Unavailable" would suggest that stored data cannot be read.
-            _ if is_only_full(&self.health) => (Level::Warning, "readable, but full"),
+            _ if is_only_full(&self.health) => (AttentionLevel::Warning, "readable, but full"),
             Verdict::Healthy if is_unprotected => match last_backup {
-                LastBackup::None => (Level::Warning, "one copy, no backup"),
-                LastBackup::Complete(_) => (Level::Warning, "one copy, old backup"),
-                _ => (Level::Warning, "one copy, backup unknown"),
+                LastBackup::None => (AttentionLevel::Warning, "one copy, no backup"),
+                LastBackup::Complete(_) => (AttentionLevel::Warning, "one copy, old backup"),
+                _ => (AttentionLevel::Warning, "one copy, backup unknown"),
             },
-            Verdict::Healthy => (Level::Good, verdict.words()),
+            Verdict::Healthy => (AttentionLevel::Good, verdict.words()),
             Verdict::AtRisk if self.health.findings.iter().all(|it| it.in_progress) => {
-                (Level::Info, "work in progress")
+                (AttentionLevel::Info, "work in progress")
             }
-            Verdict::AtRisk => (Level::Warning, verdict.words()),
-            Verdict::Unavailable => (Level::Critical, verdict.words()),
+            Verdict::AtRisk => (AttentionLevel::Warning, verdict.words()),
+            Verdict::Unavailable => (AttentionLevel::Critical, verdict.words()),
         };
         Safety {
-            headline: Statement::new(level, headline),
+            headline: StatusLine::new(level, headline),
             next_step: is_unprotected.then(|| self.next_step()),
             data: data(self),
             service: present_outage(&self.health).unwrap_or_else(|| next_outage(self)),
@@ -115,18 +115,18 @@ fn lacks_state(health: &Health) -> bool {
     codes.into_iter().any(|code| health.count(code) > 0)
 }
 
-fn data(assessment: &Assessment) -> Statement {
+fn data(assessment: &Assessment) -> StatusLine {
     let Tolerance { servers, disks, machines, of, .. } = assessment.tolerance;
-    let warning = |text| Statement::new(Level::Warning, text);
+    let warning = |text| StatusLine::new(AttentionLevel::Warning, text);
     let (Some(servers), Some(disks), Some(machines)) = (servers, disks, machines) else {
         return if lacks_state(&assessment.health) {
             warning("It is unknown how many failures the data would survive.")
         } else {
-            Statement::new(Level::Info, "Nothing is stored yet.")
+            StatusLine::new(AttentionLevel::Info, "Nothing is stored yet.")
         };
     };
     if assessment.unavailable_volumes > 0 {
-        Statement::new(Level::Critical, "Some data has no usable replica.")
+        StatusLine::new(AttentionLevel::Critical, "Some data has no usable replica.")
     } else if servers > 0 {
         let mut statement = survivable(servers, disks, machines);
         if of.masters == 1 {
@@ -144,59 +144,68 @@ fn data(assessment: &Assessment) -> Statement {
 
 /// States the largest failure domain whose loss all data survives, and the next larger one if its
 /// loss is not survived.
-fn survivable(servers: usize, disks: usize, machines: usize) -> Statement {
+fn survivable(servers: usize, disks: usize, machines: usize) -> StatusLine {
     let any = |count: usize, noun: &str| match count {
         1 => format!("any one {noun}"),
         _ => format!("any {}", counted(count, noun)),
     };
     let (loss, level) = match (machines, disks) {
-        (0, 0) => (format!("{}, but not a shared disk", any(servers, "server")), Level::Warning),
-        (0, _) => (format!("{}, but not a whole machine", any(disks, "disk")), Level::Info),
-        _ if disks > machines => {
-            (format!("{} or {}", any(machines, "machine"), any(disks, "disk")), Level::Info)
+        (0, 0) => {
+            (format!("{}, but not a shared disk", any(servers, "server")), AttentionLevel::Warning)
         }
-        _ => (any(machines, "machine"), Level::Info),
+        (0, _) => {
+            (format!("{}, but not a whole machine", any(disks, "disk")), AttentionLevel::Info)
+        }
+        _ if disks > machines => (
+            format!("{} or {}", any(machines, "machine"), any(disks, "disk")),
+            AttentionLevel::Info,
+        ),
+        _ => (any(machines, "machine"), AttentionLevel::Info),
     };
-    Statement::new(level, format!("All data survives losing {loss}."))
+    StatusLine::new(level, format!("All data survives losing {loss}."))
 }
 
-fn present_outage(health: &Health) -> Option<Statement> {
+fn present_outage(health: &Health) -> Option<StatusLine> {
     let (level, text) = if is_only_full(health) {
-        (Level::Warning, "Reads and deletes work, but uploads lack space.")
+        (AttentionLevel::Warning, "Reads and deletes work, but uploads lack space.")
     } else if health.count(FindingCode::NoLeader) > 0 {
-        (Level::Critical, "The masters have no leader, which stops uploads and can stop reads.")
+        (
+            AttentionLevel::Critical,
+            "The masters have no leader, which stops uploads and can stop reads.",
+        )
     } else if health.verdict == Verdict::Unavailable {
-        (Level::Critical, &*health.summary)
+        (AttentionLevel::Critical, &*health.summary)
     } else if health.count(FindingCode::DiskStalled) > 0 {
-        (Level::Warning, "A disk is slow or hangs, so requests that need it wait.")
+        (AttentionLevel::Warning, "A disk is slow or hangs, so requests that need it wait.")
     } else {
         return None;
     };
-    Some(Statement::new(level, text))
+    Some(StatusLine::new(level, text))
 }
 
 /// States the worst effect that one more failure would have on requests.
-fn next_outage(assessment: &Assessment) -> Statement {
+fn next_outage(assessment: &Assessment) -> StatusLine {
     let Assessment { tolerance, protection, .. } = assessment;
     let without_quorum = |level, loss: &str| {
-        Statement::new(level, format!("Losing {loss} stops uploads, and can stop reads."))
+        StatusLine::new(level, format!("Losing {loss} stops uploads, and can stop reads."))
     };
     // The operator chose a single machine or master, so that needs no warning.
-    let level = if tolerance.of.machines > 1 { Level::Warning } else { Level::Info };
+    let level =
+        if tolerance.of.machines > 1 { AttentionLevel::Warning } else { AttentionLevel::Info };
     if tolerance.of.masters == 1 {
-        return without_quorum(Level::Info, "the only master");
+        return without_quorum(AttentionLevel::Info, "the only master");
     } else if tolerance.masters == 0 {
-        return without_quorum(Level::Warning, "one more master");
+        return without_quorum(AttentionLevel::Warning, "one more master");
     } else if let Some(machine) = machine_with_quorum(assessment) {
         return without_quorum(level, &format!("the machine {machine}"));
     }
     let (level, text) = match protection.map(|it| it.uploads_outlast_any_machine) {
         _ if tolerance.machines == Some(0) => (level, "Losing one machine can stop reads."),
-        Some(true) => (Level::Info, "Reads and uploads continue without any one machine."),
+        Some(true) => (AttentionLevel::Info, "Reads and uploads continue without any one machine."),
         Some(false) => (level, "Losing one machine can stop uploads, but not reads."),
-        None => (Level::Warning, "It is unknown whether uploads would outlast a failure."),
+        None => (AttentionLevel::Warning, "It is unknown whether uploads would outlast a failure."),
     };
-    Statement::new(level, text)
+    StatusLine::new(level, text)
 }
 
 /// Finds a machine whose loss would cost the masters their quorum.
@@ -211,12 +220,17 @@ fn machine_with_quorum(assessment: &Assessment) -> Option<&str> {
 }
 
 /// States the age of the newest backup, followed by warnings about damaged, failing or late ones.
-fn backup(last: LastBackup, unsound: Unsound, destinations: &[DestinationStatus]) -> Statement {
+fn backup(
+    last: LastBackup,
+    unsound: UnreliableBackups,
+    destinations: &[DestinationStatus],
+) -> StatusLine {
     let mut statement = newest_backup(last, unsound.on_shared_file_system);
     let damage =
         unsound.is_unnamed_damaged.then(|| "A backup without a name is damaged.".to_owned());
     for warning in damage.into_iter().chain(troubled_destinations(destinations)) {
-        statement = Statement::new(Level::Warning, format!("{} {warning}", statement.text));
+        statement =
+            StatusLine::new(AttentionLevel::Warning, format!("{} {warning}", statement.text));
     }
     statement
 }
@@ -234,7 +248,7 @@ fn troubled_destinations(destinations: &[DestinationStatus]) -> Option<String> {
     Some(format!("The {} {} is {}{others}.", kind.noun(), status.name, status.state))
 }
 
-fn newest_backup(protecting: LastBackup, on_shared_file_system: Option<Round>) -> Statement {
+fn newest_backup(protecting: LastBackup, on_shared_file_system: Option<BackupAge>) -> StatusLine {
     let statement = protecting_backup(protecting);
     let Some(shared) = on_shared_file_system else { return statement };
     let text = format!("{}, but it shares a file system with the data.", age_of(shared));
@@ -243,28 +257,28 @@ fn newest_backup(protecting: LastBackup, on_shared_file_system: Option<Round>) -
         LastBackup::Complete(round) => {
             let text =
                 format!("{text} The last one elsewhere is {} old.", in_words(round.age_secs));
-            Statement::new(statement.level, text)
+            StatusLine::new(statement.level, text)
         }
-        _ => Statement::new(Level::Warning, text),
+        _ => StatusLine::new(AttentionLevel::Warning, text),
     }
 }
 
-fn age_of(round: Round) -> String {
+fn age_of(round: BackupAge) -> String {
     let kind = if round.is_mirror { "mirror round" } else { "backup" };
     format!("The last {kind} is {} old", in_words(round.age_secs))
 }
 
-fn protecting_backup(last: LastBackup) -> Statement {
+fn protecting_backup(last: LastBackup) -> StatusLine {
     match last {
         LastBackup::Complete(round) => {
-            let level = if round.is_late { Level::Warning } else { Level::Info };
-            Statement::new(level, format!("{}.", age_of(round)))
+            let level = if round.is_late { AttentionLevel::Warning } else { AttentionLevel::Info };
+            StatusLine::new(level, format!("{}.", age_of(round)))
         }
-        LastBackup::None => Statement::new(Level::Info, "None is recorded."),
+        LastBackup::None => StatusLine::new(AttentionLevel::Info, "None is recorded."),
         LastBackup::AwaitsUpgrade => {
-            Statement::new(Level::Warning, "Unknown until the upgrade is finalized.")
+            StatusLine::new(AttentionLevel::Warning, "Unknown until the upgrade is finalized.")
         }
-        LastBackup::Unknown => Statement::new(Level::Warning, "Its age is unknown."),
+        LastBackup::Unknown => StatusLine::new(AttentionLevel::Warning, "Its age is unknown."),
     }
 }
 
@@ -275,8 +289,8 @@ mod tests {
 
     use super::*;
 
-    fn round(age_secs: u64) -> Round {
-        Round { age_secs, is_mirror: false, is_late: age_secs > 30 }
+    fn round(age_secs: u64) -> BackupAge {
+        BackupAge { age_secs, is_mirror: false, is_late: age_secs > 30 }
     }
 
     #[test]
@@ -284,12 +298,16 @@ mod tests {
         let shared = "The last backup is 9 s old, but it shares a file system with the data.";
         let elsewhere = |secs| format!("{shared} The last one elsewhere is {secs} s old.");
         for (last, level, text) in [
-            (LastBackup::None, Level::Warning, shared.to_owned()),
-            (LastBackup::Complete(round(40)), Level::Warning, elsewhere(40)),
-            (LastBackup::Complete(round(20)), Level::Info, elsewhere(20)),
-            (LastBackup::Complete(round(5)), Level::Info, "The last backup is 5 s old.".to_owned()),
+            (LastBackup::None, AttentionLevel::Warning, shared.to_owned()),
+            (LastBackup::Complete(round(40)), AttentionLevel::Warning, elsewhere(40)),
+            (LastBackup::Complete(round(20)), AttentionLevel::Info, elsewhere(20)),
+            (
+                LastBackup::Complete(round(5)),
+                AttentionLevel::Info,
+                "The last backup is 5 s old.".to_owned(),
+            ),
         ] {
-            assert_eq!(newest_backup(last, Some(round(9))), Statement::new(level, text));
+            assert_eq!(newest_backup(last, Some(round(9))), StatusLine::new(level, text));
         }
     }
 
@@ -305,11 +323,12 @@ mod tests {
             };
             DestinationStatus { status, kind: DestinationKind::Backup, shares_file_system: false }
         });
-        let unsound = Unsound { is_unnamed_damaged: true, ..Unsound::default() };
+        let unsound =
+            UnreliableBackups { is_unnamed_damaged: true, ..UnreliableBackups::default() };
         let text = "The last backup is 5 s old. A backup without a name is damaged. The backup \
                     offsite is failing; see the notices for 1 more.";
         let statement = backup(LastBackup::Complete(round(5)), unsound, &destinations);
-        assert_eq!(statement, Statement::new(Level::Warning, text));
+        assert_eq!(statement, StatusLine::new(AttentionLevel::Warning, text));
     }
 
     #[test]

@@ -18,8 +18,8 @@ use futures_util::FutureExt;
 
 use super::*;
 use crate::{
-    cluster::{Cluster, boards::Settings},
-    testing::{LIMIT, LoneLog, dir, heartbeat, plain_layout, report, server, volume},
+    cluster::{Cluster, boards::ConvergenceSettings},
+    testing::{InMemoryLog, LIMIT, dir, heartbeat, plain_layout, report, server, volume},
 };
 
 /// Volume 1 with this replication on the first servers, each of which has one directory and reports `of_volume`.
@@ -29,7 +29,7 @@ fn cluster(
     dirs: &[DirReport],
     of_volume: VolumeReport,
 ) -> Cluster {
-    let log = Arc::new(LoneLog::founded(true));
+    let log = Arc::new(InMemoryLog::founded(true));
     let clock = Clock::manual(1);
     let key = plain_layout();
     let placement = replication.parse().unwrap();
@@ -43,7 +43,7 @@ fn cluster(
     });
     log.apply(&Command::NoteMade { volumes: vec![volume(1)] });
     let cluster = Cluster::new(log, Some(LIMIT), clock.clone());
-    cluster.convergence.configure(Settings {
+    cluster.convergence.configure(ConvergenceSettings {
         default_replication: DefaultReplication { placement, is_implicit: false },
         s3_only: false,
     });
@@ -62,7 +62,7 @@ fn cluster(
 }
 
 fn assessed(cluster: &Cluster) -> Assessment {
-    assess(cluster, &Vantage::Leader { failing: &HashSet::new() })
+    assess(cluster, &AssessorRole::Leader { failing: &HashSet::new() })
 }
 
 fn codes(cluster: &Cluster) -> Vec<String> {
@@ -94,9 +94,11 @@ fn refused_uploads_name_their_cause() {
     assert!(sentence(cluster("001", 1, &[dir(9, 1)], full())).contains("needs 2 volume servers"));
 
     let failing = HashSet::from([Member { server: server(1), run: Incarnation(1) }]);
-    let health =
-        assess(&cluster("000", 1, &[dir(9, 1)], full()), &Vantage::Leader { failing: &failing })
-            .health;
+    let health = assess(
+        &cluster("000", 1, &[dir(9, 1)], full()),
+        &AssessorRole::Leader { failing: &failing },
+    )
+    .health;
     assert_eq!(health.findings[0].code, "VOLUME_CREATION_FAILED");
 }
 
@@ -186,5 +188,5 @@ fn only_the_leader_calls_a_replica_stale() {
     let has_finding =
         |it: Assessment| it.health.findings.iter().any(|it| it.code == "VOLUME_STALE");
     assert!(has_finding(assessed(&cluster)));
-    assert!(!has_finding(assess(&cluster, &Vantage::Follower { reachable: &[] })));
+    assert!(!has_finding(assess(&cluster, &AssessorRole::Follower { reachable: &[] })));
 }

@@ -4,8 +4,10 @@ use dulse_shared::wire::{MasterReport, MasterRole};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    cluster::boards::Survey,
-    coding::{ClusterView, DomainMap, Holdings, Scope, has_unrecorded_data, may_hold_data},
+    cluster::boards::CodingSurvey,
+    coding::{
+        ClusterView, DomainKind, DomainMap, VolumeHoldings, has_unrecorded_data, may_hold_data,
+    },
 };
 
 /// How many more servers, disks or machines can fail at once while every volume stays readable.
@@ -33,16 +35,16 @@ pub(crate) struct Totals {
 impl Tolerance {
     pub(super) fn of(
         cluster_view: ClusterView<'_>,
-        survey: &Survey,
+        survey: &CodingSurvey,
         masters: &[MasterReport],
         tolerated_masters: usize,
     ) -> Self {
         let ClusterView { state, topology } = cluster_view;
-        let scopes = [Scope::Server, Scope::Disk, Scope::Machine]
+        let scopes = [DomainKind::Server, DomainKind::Disk, DomainKind::Machine]
             .map(|scope| DomainMap::new(topology, scope));
         let mut least = [None; 3];
         for config in state.configs().filter(|config| may_hold_data(state, topology, config)) {
-            let holdings = Holdings::of(config, topology, survey);
+            let holdings = VolumeHoldings::of(config, topology, survey);
             for (least, domains) in least.iter_mut().zip(&scopes) {
                 let tolerated = holdings.tolerates(domains).unwrap_or(0);
                 *least = Some(least.map_or(tolerated, |least: usize| least.min(tolerated)));

@@ -8,15 +8,15 @@ use dulse_shared::{
     wire::{DiskType, FeatureLevel, FindingCode, Member},
 };
 
-use super::{Report, assessment::Vantage};
+use super::{Report, assessment::AssessorRole};
 use crate::{
     cluster::Cluster,
-    coding::{ClusterView, is_complete},
+    coding::{ClusterView, is_membership_stable},
     convergence::{ServedLayout, plan_space, served_layouts},
     placement::{LocationFilter, can_place, capacities, place_volumes},
-    plan::new_volumes::{Growth, GrowthError},
+    plan::new_volumes::{GrowthError, GrowthRequest},
     topology::{VolumeServer, host_of},
-    volume_layout::{LayoutKey, Layouts, Turn, VolumeStatus, Wanted},
+    volume_layout::{LayoutKey, Layouts, PickConstraints, Turn, VolumeStatus},
 };
 
 /// The maximum number of layouts that one finding names.
@@ -28,10 +28,10 @@ pub(super) fn examine(
     cluster: &Cluster,
     cluster_view: ClusterView<'_>,
     served: &[ServedLayout],
-    vantage: &Vantage<'_>,
+    vantage: &AssessorRole<'_>,
 ) -> bool {
     let failing = match vantage {
-        Vantage::Leader { failing } => *failing,
+        AssessorRole::Leader { failing } => *failing,
         _ => &HashSet::new(),
     };
     if cluster_view.topology.alive().next().is_none() {
@@ -42,7 +42,7 @@ pub(super) fn examine(
     let mut blocked: Vec<(GrowthError, Vec<&LayoutKey>)> = Vec::new();
     let mut limited = None;
     for ServedLayout { key, .. } in served {
-        let growth = Growth { key, location, failing };
+        let growth = GrowthRequest { key, location, failing };
         let Err(error) =
             growth.plan(cluster_view.state, cluster_view.topology, |_| 1, &mut rand::rng())
         else {
@@ -135,7 +135,7 @@ fn has_volume(
     key: &LayoutKey,
     failing: &HashSet<Member>,
 ) -> bool {
-    let wanted = Wanted {
+    let wanted = PickConstraints {
         avoid: &[],
         location: &LocationFilter::default(),
         turn: Turn(0),
@@ -174,7 +174,11 @@ fn when_full(
     if plan_space(cluster_view, &cluster.coding.survey(), key, 0).is_some() {
         let next = if state.feature_level < FeatureLevel::CONVERGENCE {
             "run `dulse cluster finalize-upgrade`, after which data moves to them automatically"
-        } else if is_complete(cluster_view, cluster.coding.settings(), cluster.clock.boot()) {
+        } else if is_membership_stable(
+            cluster_view,
+            cluster.coding.settings(),
+            cluster.clock.boot(),
+        ) {
             "data is being moved to them, and uploads then resume by themselves"
         } else {
             "data moves to them once every stopped or unreachable server is restarted or forgotten"

@@ -19,7 +19,7 @@ use crate::{
     placement::TargetFinder,
     plan::new_volumes::listed,
     topology::has_healthy_replica,
-    volume_layout::{Layouts, PlacedVolume, Repairs, VolumeStatus},
+    volume_layout::{Layouts, PlacedVolume, RepairProgressTotals, VolumeStatus},
 };
 
 #[derive(Clone, Copy, Default)]
@@ -31,7 +31,7 @@ pub(super) struct Counts {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-enum Trouble {
+enum VolumeProblem {
     /// No running server has a usable replica of the volume.
     Unreadable(VolumeStatus),
     /// No replica is in service, but a running server has files that an operator can put in
@@ -63,7 +63,7 @@ pub(super) fn examine(
 ) -> Counts {
     let ClusterView { state, topology } = cluster_view;
     let mut finder = TargetFinder::new(state, topology, std::iter::empty());
-    let mut groups = BTreeMap::<Trouble, Vec<VolumeId>>::new();
+    let mut groups = BTreeMap::<VolumeProblem, Vec<VolumeId>>::new();
     let mut counts = Counts::default();
     for config in state.configs() {
         let Some(placed) = layouts.volumes.get(&config.id) else { continue };
@@ -71,10 +71,10 @@ pub(super) fn examine(
         for trouble in availability.into_iter().chain(condition(cluster_view, config, placed)) {
             let is_on_running_server = matches!(
                 trouble,
-                Trouble::Unreadable(VolumeStatus::Stale | VolumeStatus::NotThere)
+                VolumeProblem::Unreadable(VolumeStatus::Stale | VolumeStatus::NotThere)
             );
             let is_explained = is_on_running_server && explained.contains(&config.id);
-            let trouble = if is_explained { Trouble::OutOfService } else { trouble };
+            let trouble = if is_explained { VolumeProblem::OutOfService } else { trouble };
             groups.entry(trouble).or_default().push(config.id);
         }
         let lacks_shards = || {
@@ -82,9 +82,11 @@ pub(super) fn examine(
             found.is_ok_and(|at| coding.volumes[at].tolerated_failures.is_none())
         };
         match availability {
-            Some(Trouble::Unreadable(_) | Trouble::NeedsLeader) => counts.unavailable += 1,
+            Some(VolumeProblem::Unreadable(_) | VolumeProblem::NeedsLeader) => {
+                counts.unavailable += 1
+            }
             _ if lacks_shards() => counts.unavailable += 1,
-            Some(Trouble::UnderReplicated { .. }) => counts.under_replicated += 1,
+            Some(VolumeProblem::UnderReplicated { .. }) => counts.under_replicated += 1,
             _ => {}
         }
         counts.with_one_replica += usize::from(config.placement.copies() == 1);
@@ -101,14 +103,14 @@ fn availability(
     placed: &PlacedVolume,
     finder: &mut TargetFinder<'_>,
     has_leader: bool,
-) -> Option<Trouble> {
+) -> Option<VolumeProblem> {
     let ClusterView { state, topology } = cluster_view;
     let is_missing = matches!(placed.status, VolumeStatus::NotThere | VolumeStatus::OtherKind);
     if is_being_created(state, topology, config) && !is_missing {
         return None;
     }
     if placed.holders.is_empty() {
-        return Some(Trouble::Unreadable(placed.status));
+        return Some(VolumeProblem::Unreadable(placed.status));
     }
     let is_running = |server| {
         topology
@@ -119,7 +121,7 @@ fn availability(
         && config.is_shared()
         && !config.holders().all(|holder| is_running(holder.server))
     {
-        return Some(Trouble::NeedsLeader);
+        return Some(VolumeProblem::NeedsLeader);
     }
     let sound = placed.holders.iter().filter(|place| {
         topology.server(place.server).is_some_and(|server| has_healthy_replica(server, config.id))
@@ -127,15 +129,15 @@ fn availability(
     let is_copied = matches!(config.state, VolumeState::Repairing { .. });
     if config.log_copies() > 1 && sound.count() < config.log_copies() {
         let has_target = is_copied || finder.has_target(config);
-        return Some(Trouble::UnderReplicated { has_target });
+        return Some(VolumeProblem::UnderReplicated { has_target });
     }
     if is_copied {
         let is_moved =
             config.members.iter().any(|member| state.is_leaving(config.id, member.server));
         return Some(if is_moved {
-            Trouble::Moving
+            VolumeProblem::Moving
         } else {
-            Trouble::UnderReplicated { has_target: true }
+            VolumeProblem::UnderReplicated { has_target: true }
         });
     }
     let is_waiting = topology.reports_of(config).any(|(_, report)| {
@@ -145,25 +147,26 @@ fn availability(
                 Condition::Starting | Condition::Stuck | Condition::Sealed
             )
     });
-    (is_waiting || config.state != VolumeState::Writable).then_some(Trouble::Resuming)
+    (is_waiting || config.state != VolumeState::Writable).then_some(VolumeProblem::Resuming)
 }
 
 fn condition(
     cluster_view: ClusterView<'_>,
     config: &VolumeConfig,
     placed: &PlacedVolume,
-) -> Option<Trouble> {
+) -> Option<VolumeProblem> {
     match placed.status {
         VolumeStatus::Diverged | VolumeStatus::OnServer(Condition::Damaged | Condition::Failed) => {
-            Some(Trouble::Reported(placed.status))
+            Some(VolumeProblem::Reported(placed.status))
         }
-        VolumeStatus::OnServer(Condition::OldFormat) => Some(Trouble::OldFormat),
+        VolumeStatus::OnServer(Condition::OldFormat) => Some(VolumeProblem::OldFormat),
         _ => {
             let mut reports = cluster_view.topology.reports_of(config);
             let is_corrupt = reports.any(|(_, report)| {
                 report.has_bad_needles || report.condition == Condition::Corrupt
             });
-            is_corrupt.then_some(Trouble::Reported(VolumeStatus::OnServer(Condition::Corrupt)))
+            is_corrupt
+                .then_some(VolumeProblem::Reported(VolumeStatus::OnServer(Condition::Corrupt)))
         }
     }
 }
@@ -171,46 +174,46 @@ fn condition(
 fn describe(
     report: &mut Report,
     cluster_view: ClusterView<'_>,
-    trouble: Trouble,
+    trouble: VolumeProblem,
     ids: Vec<VolumeId>,
-    repairs: Repairs,
+    repairs: RepairProgressTotals,
 ) {
     let subject = format!("{} {}", named(ids.clone()), if ids.len() == 1 { "is" } else { "are" });
     let (code, predicate) = match trouble {
-        Trouble::Unreadable(status) | Trouble::Reported(status) => {
+        VolumeProblem::Unreadable(status) | VolumeProblem::Reported(status) => {
             let Some(code) = finding_code(status) else { return };
             let mut predicate = status.sentence().trim_start_matches("is ").to_owned();
-            if matches!(trouble, Trouble::Unreadable(_)) {
+            if matches!(trouble, VolumeProblem::Unreadable(_)) {
                 predicate += &format!("; last held by {}", last_holders(cluster_view, &ids));
             }
             (code, predicate)
         }
-        Trouble::OutOfService => (
+        VolumeProblem::OutOfService => (
             FindingCode::VolumeUnavailable,
             "unavailable until the files that another finding names are put in service".to_owned(),
         ),
-        Trouble::NeedsLeader => (
+        VolumeProblem::NeedsLeader => (
             FindingCode::VolumeUnavailable,
             "unavailable until the masters have a leader or all replicas are back; a running server has a \
              replica of each, so nothing needs to be restored"
                 .to_owned(),
         ),
-        Trouble::UnderReplicated { has_target } => {
+        VolumeProblem::UnderReplicated { has_target } => {
             let remedy = if has_target { format!("the missing replicas are restored automatically{}", progress(repairs)) } else { "no other server can take a replica, so restart the missing server, delete files \
                           of other volumes, or add a volume server"
                     .to_owned() };
             (FindingCode::VolumeUnderReplicated, format!("under-replicated and read-only, also for deletes: {remedy}"))
         }
-        Trouble::Moving => {
+        VolumeProblem::Moving => {
             (FindingCode::VolumeMoving, format!("read-only while a replica is moved{}", progress(repairs)))
         }
-        Trouble::Resuming => (
+        VolumeProblem::Resuming => (
             FindingCode::VolumeBehind,
             "read-only until every replica has applied the latest configuration: check the volume servers' logs \
              if this persists"
                 .to_owned(),
         ),
-        Trouble::OldFormat => {
+        VolumeProblem::OldFormat => {
             let sentence = format!("{subject} in an older file format, which is readable but takes no deletes: upload a \
                  file again if it must be deletable");
             return report.find(FindingCode::VolumeOldFormat, sentence);
@@ -222,7 +225,7 @@ fn describe(
         ids.iter().map(move |id| command.replace("ID", &id.to_string()))
     });
     let finding = Finding::new(code, format!("{subject} {predicate}")).with_commands(commands);
-    let is_repaired = trouble == Trouble::UnderReplicated { has_target: true };
+    let is_repaired = trouble == VolumeProblem::UnderReplicated { has_target: true };
     report.add(if is_repaired { finding.in_progress() } else { finding });
 }
 
@@ -237,7 +240,9 @@ fn last_holders(cluster_view: ClusterView<'_>, ids: &[VolumeId]) -> String {
     listed(servers.into_iter().map(|server| cluster_view.topology.name_of(server)).collect())
 }
 
-fn progress(Repairs { copies: replicas, done_bytes, total_bytes }: Repairs) -> String {
+fn progress(
+    RepairProgressTotals { copies: replicas, done_bytes, total_bytes }: RepairProgressTotals,
+) -> String {
     match replicas {
         0 => String::new(),
         _ => format!(

@@ -47,7 +47,7 @@ impl DiskUsage {
     pub fn of(cluster: &Cluster) -> Self {
         let survey = cluster.coding.survey();
         cluster.read(|_, topology| {
-            let alive = topology.by_place(|server| server.is_alive);
+            let alive = topology.sorted_by_location(|server| server.is_alive);
             let mut total = Usage { free_bytes: free_bytes(&alive), ..Usage::default() };
             let size_bytes =
                 sum_file_systems(&alive, |server, index| server.dirs[index].total_bytes);

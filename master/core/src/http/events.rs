@@ -9,7 +9,7 @@ use super::{
     render::Reply,
     state::HttpState,
 };
-use crate::cluster::boards::{NumberedEvent, Scope};
+use crate::cluster::boards::{EventScope, NumberedEvent};
 
 #[derive(Serialize)]
 struct EventsResponse {
@@ -32,8 +32,8 @@ pub(super) async fn events(
         ))
     })?;
     let scope = match params.value("kinds") {
-        None => Scope::Released,
-        Some("all") => Scope::All,
+        None => EventScope::Released,
+        Some("all") => EventScope::All,
         Some(kinds) => return Err(bad_request(format!("invalid kinds={kinds}: expected `all`"))),
     };
     let board = &state.cluster.events;

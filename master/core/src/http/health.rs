@@ -12,7 +12,7 @@ use super::{
     state::HttpState,
     view::{StatusView, all_volumes, health_view, status_view},
 };
-use crate::cluster::boards::Scope;
+use crate::cluster::boards::EventScope;
 
 pub(super) async fn healthz(params: Params) -> Reply {
     params.reply(&json!({ "status": "alive" }))
@@ -67,7 +67,9 @@ pub(super) async fn metrics(State(state): State<HttpState>) -> Response {
 
 /// Serves `/ui/status.json`: the data of the status pages.
 pub(super) async fn status_json(State(state): State<HttpState>, params: Params) -> Reply {
-    let view =
-        StatusView { volumes: all_volumes(&state), ..status_view(&state, Scope::Released).await };
+    let view = StatusView {
+        volumes: all_volumes(&state),
+        ..status_view(&state, EventScope::Released).await
+    };
     params.reply(&with_layouts(&state, view))
 }

@@ -22,7 +22,7 @@ use super::{render::JsonReply, state::HttpState};
 use crate::{
     cluster::rollback,
     control::{
-        heartbeat::{self, Sender},
+        heartbeat::{self, HeartbeatSender},
         reachability,
     },
 };
@@ -79,7 +79,7 @@ async fn respond(
     let seen = facts.catalog_position;
     let tenure = rollback::examine(&state.cluster, seen).await;
     let probed = reachability::probe_newcomer(&state.cluster, &state.peers, &heartbeat).await;
-    let sender = Sender { facts, probed };
+    let sender = HeartbeatSender { facts, probed };
     let mut response = heartbeat::receive(&state.cluster, heartbeat, sender).await?;
     response.orders.catalog_position =
         tenure.and_then(|tenure| rollback::position_for(&state.cluster, tenure, server, seen));

@@ -31,4 +31,4 @@ pub use cluster::cluster_routes;
 pub use local_server::LocalServer;
 pub use relay::Relay;
 pub use routes::public_router;
-pub use state::{HttpState, Serving};
+pub use state::{HandlerContext, HttpState};

@@ -11,9 +11,9 @@ use super::state::HttpState;
 use crate::{
     health::{
         Assessment,
-        forecast::{Contents, Forecast, MIN_OBSERVED_SECS},
+        forecast::{Forecast, MIN_OBSERVED_SECS, StoredTotals},
     },
-    volume_layout::Usable,
+    volume_layout::UsableCapacity,
 };
 
 const DAY_SECS: u64 = 86_400;
@@ -25,7 +25,7 @@ const WARNING_SECS: u64 = 14 * DAY_SECS;
 
 pub struct Overview {
     /// The totals of the stored data. `None` while this master belongs to no cluster.
-    pub contents: Option<Contents>,
+    pub contents: Option<StoredTotals>,
     pub has_s3: bool,
     /// The totals of S3 buckets and objects. `None` unless a gateway has counted them recently.
     pub s3: Option<S3Totals>,
@@ -37,17 +37,17 @@ pub struct Overview {
     pub is_left_known: bool,
     /// `left_bytes` without the limit of `--max-volumes`.
     pub usable_bytes: u64,
-    pub full: Answer,
+    pub full: OverviewTile,
     pub masters_up: usize,
     pub gateways_up: usize,
 }
 
 /// A short headline for a tile on the cluster page, and a sentence that explains it.
 #[derive(PartialEq, Eq, Debug)]
-pub struct Answer {
+pub struct OverviewTile {
     pub headline: String,
     /// The CSS class that sets the headline's colour.
-    pub shade: &'static str,
+    pub css_class: &'static str,
     pub detail: String,
 }
 
@@ -62,10 +62,10 @@ impl Overview {
     pub(super) fn of(state: &HttpState, assessment: &Assessment) -> Self {
         let cluster = &state.cluster;
         let placement = state.default_replication();
-        let contents = cluster.cluster_id().ok().map(|_| Contents::of(cluster));
+        let contents = cluster.cluster_id().ok().map(|_| StoredTotals::of(cluster));
         let layouts = cluster.layouts();
         let usable = cluster.read(|replicated, topology| {
-            Usable::of(replicated, topology, placement, &layouts.default_disk)
+            UsableCapacity::of(replicated, topology, placement, &layouts.default_disk)
         });
         let in_slots = usable
             .volumes
@@ -79,12 +79,16 @@ impl Overview {
         let is_left_known = left_bytes > 0 || is_full;
         let full = if is_full {
             let which = if left_bytes == 0 { "Uploads" } else { "Some uploads" };
-            Answer::new("now", "bad", format!("{which} are refused. Delete files or add space."))
+            OverviewTile::new(
+                "now",
+                "bad",
+                format!("{which} are refused. Delete files or add space."),
+            )
         } else if is_left_known {
             when_full(state.forecaster.forecast(left_bytes))
         } else {
             let detail = format!("Too few servers take uploads for replication {placement}.");
-            Answer::new("unknown", "", detail)
+            OverviewTile::new("unknown", "", detail)
         };
         let masters_gone = assessment.health.count(FindingCode::MasterGone);
         Self {
@@ -105,7 +109,7 @@ impl Overview {
 
     /// The live data of one replica, in words.
     pub fn stored(&self) -> String {
-        let Some(Contents { live_bytes, unreported, .. }) = self.contents else {
+        let Some(StoredTotals { live_bytes, unreported, .. }) = self.contents else {
             return "unknown".to_owned();
         };
         let size = Frame::default().bytes(&live_bytes);
@@ -124,33 +128,37 @@ impl Overview {
     }
 }
 
-impl Answer {
-    fn new(headline: impl Into<String>, shade: &'static str, detail: impl Into<String>) -> Self {
-        Self { headline: headline.into(), shade, detail: detail.into() }
+impl OverviewTile {
+    fn new(
+        headline: impl Into<String>,
+        css_class: &'static str,
+        detail: impl Into<String>,
+    ) -> Self {
+        Self { headline: headline.into(), css_class, detail: detail.into() }
     }
 }
 
-fn when_full(forecast: Forecast) -> Answer {
+fn when_full(forecast: Forecast) -> OverviewTile {
     match forecast {
         Forecast::Unknown => {
             let needed = period(MIN_OBSERVED_SECS);
-            Answer::new("unknown", "", format!("An estimate needs {needed} of history."))
+            OverviewTile::new("unknown", "", format!("An estimate needs {needed} of history."))
         }
         Forecast::NoGrowth { observed_secs } => {
             let detail = format!("No growth in the last {}.", period(observed_secs));
-            Answer::new("not filling up", "", detail)
+            OverviewTile::new("not filling up", "", detail)
         }
         Forecast::Full { in_secs, grown_bytes, observed_secs } => {
             let grown = Frame::default().bytes(&grown_bytes);
             let observed = period(observed_secs);
-            let shade = match in_secs {
+            let css_class = match in_secs {
                 ..DAY_SECS => "bad",
                 DAY_SECS..WARNING_SECS => "warn",
                 _ => "",
             };
-            Answer::new(
+            OverviewTile::new(
                 time_until(in_secs),
-                shade,
+                css_class,
                 format!("Grew by {grown} in the last {observed}."),
             )
         }
@@ -206,9 +214,9 @@ mod tests {
             when_full(Forecast::Full { in_secs, grown_bytes: 3 << 29, observed_secs: 600 })
         };
         let detail = "Grew by 1.5 GB in the last 10\u{a0}min.";
-        assert_eq!(answer(1_800), Answer::new("in about 30 min", "bad", detail));
-        assert_eq!(answer(3 * DAY_SECS), Answer::new("in about 3 days", "warn", detail));
-        assert_eq!(answer(YEAR_SECS), Answer::new("in about 12 months", "", detail));
+        assert_eq!(answer(1_800), OverviewTile::new("in about 30 min", "bad", detail));
+        assert_eq!(answer(3 * DAY_SECS), OverviewTile::new("in about 3 days", "warn", detail));
+        assert_eq!(answer(YEAR_SECS), OverviewTile::new("in about 12 months", "", detail));
         assert_eq!(answer(u64::MAX).headline, "in over 10 years");
     }
 

@@ -32,7 +32,7 @@ pub fn public_router(state: HttpState, administration: Router<HttpState>) -> Rou
     Router::new()
         .route("/dir/assign", any(assign::assign))
         .route_layer(from_fn(refuse_pages))
-        .merge(for_friends(&state))
+        .merge(token_routes(&state))
         .merge(administration)
         .route("/dir/status", any(status::dir_status))
         .route("/vol/status", any(status::volume_status))
@@ -65,7 +65,7 @@ fn long_polling(state: &HttpState) -> Router<HttpState> {
 
 /// The routes that issue tokens or bypass them. If clients need tokens, these refuse requests from
 /// web pages, which could otherwise use a trusted user's browser.
-fn for_friends(state: &HttpState) -> Router<HttpState> {
+fn token_routes(state: &HttpState) -> Router<HttpState> {
     let routes = Router::new()
         .route("/dir/lookup", any(lookup::lookup))
         .route("/submit", post(submit::submit).route_layer(from_fn(refuse_other_pages)));

@@ -32,9 +32,9 @@ use crate::{
 
 /// The state that all HTTP handlers share. It is a single `Arc`, because each request clones it
 /// several times.
-pub type HttpState = Arc<Serving>;
+pub type HttpState = Arc<HandlerContext>;
 
-pub struct Serving {
+pub struct HandlerContext {
     pub cluster: Arc<Cluster>,
     pub assigner: Arc<Assigner>,
     /// The client that forwards assignments to the leader.
@@ -67,7 +67,7 @@ pub struct Serving {
     pub watches: Watches,
 }
 
-impl Serving {
+impl HandlerContext {
     /// Whether clients need a token to read or to write. The status pages have no tokens.
     pub(super) fn needs_tokens(&self) -> bool {
         self.tokens.write.is_some() || self.tokens.read.is_some()

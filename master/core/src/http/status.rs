@@ -59,7 +59,7 @@ pub async fn dir_status(State(state): State<HttpState>, params: Params) -> Reply
 }
 
 fn dir_status_of(replicated: &ClusterState, topology: &Topology, layouts: &Layouts) -> Value {
-    let servers = topology.by_place(|server| server.is_alive);
+    let servers = topology.sorted_by_location(|server| server.is_alive);
     let in_centers = servers.chunk_by(|a, b| a.data_center == b.data_center);
     let centers = in_centers.map(|servers| {
         let in_racks = servers.chunk_by(|a, b| a.rack == b.rack);
@@ -96,7 +96,7 @@ fn dir_status_of(replicated: &ClusterState, topology: &Topology, layouts: &Layou
 pub(super) async fn volume_status(State(state): State<HttpState>, params: Params) -> Reply {
     let payload = state.cluster.read(|_, topology| {
         let mut centers = json!({});
-        let servers = topology.by_place(|server| server.is_alive);
+        let servers = topology.sorted_by_location(|server| server.is_alive);
         for server in &servers {
             let volumes: Vec<Value> = server.volumes.values().map(volume_info).collect();
             centers[&server.data_center][&server.rack][&server.url] = volumes.into();

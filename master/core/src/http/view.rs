@@ -21,7 +21,7 @@ use serde::Serialize;
 
 use super::{disk_usage::DiskUsage, overview::Overview, state::HttpState, status};
 use crate::{
-    cluster::boards::{GatewayView, NumberedEvent, Scope},
+    cluster::boards::{EventScope, GatewayView, NumberedEvent},
     health::{
         Assessment, Health, Tolerance, absences, disks, finding_code,
         processes::{self, Process},
@@ -29,7 +29,7 @@ use crate::{
     placement::{has_left, is_forgotten},
     plan::admission::{Admission, plan_admission},
     topology::{Topology, VolumeServer},
-    volume_layout::{Capacity, Layouts, Repairs, VolumeStatus},
+    volume_layout::{Capacity, Layouts, RepairProgressTotals, VolumeStatus},
 };
 
 /// The number of events on the cluster page. The events page shows them all.
@@ -41,11 +41,11 @@ pub struct StatusView {
     pub version: &'static str,
     pub health: Health,
     #[serde(flatten)]
-    pub information: Information,
+    pub information: ClusterDetails,
     pub dir: String,
     pub volume_size_limit_bytes: u64,
     pub default_replication: String,
-    pub capacity: Sums,
+    pub capacity: ClusterTotals,
     pub volumes: Vec<VolumeView>,
     /// The reason why each refused foreign volume is not imported into the cluster.
     pub refused: Vec<String>,
@@ -61,7 +61,7 @@ pub struct HealthView {
     #[serde(flatten)]
     health: Health,
     #[serde(flatten)]
-    pub information: Information,
+    pub information: ClusterDetails,
     /// The number of volumes with each status.
     volumes: BTreeMap<&'static str, usize>,
 }
@@ -69,7 +69,7 @@ pub struct HealthView {
 /// The details of the cluster that both the status page and the health response show, besides the
 /// verdict.
 #[derive(Serialize)]
-pub struct Information {
+pub struct ClusterDetails {
     /// The cluster's id, or `None` until the cluster is initialized.
     pub cluster: Option<ClusterId>,
     /// The leader's public address, or an empty string if there is no leader.
@@ -102,7 +102,7 @@ pub struct Information {
 
 /// The cluster's totals.
 #[derive(Serialize)]
-pub struct Sums {
+pub struct ClusterTotals {
     pub servers: usize,
     pub volumes: usize,
     #[serde(flatten)]
@@ -116,7 +116,7 @@ pub struct Sums {
     pub under_replicated: usize,
     /// The number of volumes that cannot be read.
     pub unavailable: usize,
-    pub repairs: Repairs,
+    pub repairs: RepairProgressTotals,
 }
 
 #[derive(Serialize)]
@@ -189,7 +189,7 @@ pub struct VolumeView {
     /// The CSS class that sets the colour of the volume's state.
     #[serde(skip)]
     #[doc(hidden)]
-    pub shade: &'static str,
+    pub css_class: &'static str,
     /// The number of replicas on live servers.
     #[doc(hidden)]
     pub copies: usize,
@@ -217,10 +217,10 @@ pub struct VolumeView {
 }
 
 /// Builds the data of the status page, without the list of volumes.
-pub async fn status_view(state: &HttpState, events: Scope) -> StatusView {
+pub async fn status_view(state: &HttpState, events: EventScope) -> StatusView {
     let assessment = state.assessor.current().await;
     let layouts = state.cluster.layouts();
-    let information = Information::of(state, &assessment);
+    let information = ClusterDetails::of(state, &assessment);
     state.cluster.read(|replicated, topology| StatusView {
         version: status::VERSION,
         health: assessment.health.clone(),
@@ -237,7 +237,7 @@ pub async fn status_view(state: &HttpState, events: Scope) -> StatusView {
 }
 
 /// The last events, newest first.
-pub fn event_views(state: &HttpState, most: usize, scope: Scope) -> Vec<EventView> {
+pub fn event_views(state: &HttpState, most: usize, scope: EventScope) -> Vec<EventView> {
     let now_ms = state.cluster.clock.wall_ns() / 1_000_000;
     let view = |event: NumberedEvent| EventView {
         secs_ago: now_ms.saturating_sub(event.at_ms) / 1_000,
@@ -254,11 +254,11 @@ pub async fn health_view(state: &HttpState) -> HealthView {
     for volume in state.cluster.layouts().volumes.values() {
         *volumes.entry(volume.status.word()).or_default() += 1;
     }
-    let information = Information::of(state, &assessment);
+    let information = ClusterDetails::of(state, &assessment);
     HealthView { health: assessment.health.clone(), information, volumes }
 }
 
-impl Information {
+impl ClusterDetails {
     fn of(state: &HttpState, assessment: &Assessment) -> Self {
         let Leadership { leader, is_leader, term } = state.cluster.log.leadership();
         let (cluster, servers) = state.cluster.read(|replicated, topology| {
@@ -298,11 +298,11 @@ fn sums(
     topology: &Topology,
     layouts: &Layouts,
     assessment: &Assessment,
-) -> Sums {
+) -> ClusterTotals {
     let reports: Vec<&VolumeReport> =
         replicated.configs().filter_map(|config| topology.last_report_of(config)).collect();
     let sum = |of: fn(&VolumeReport) -> u64| reports.iter().copied().map(of).sum();
-    Sums {
+    ClusterTotals {
         servers: topology.alive().count(),
         volumes: layouts.volumes.len(),
         left: layouts.capacity,
@@ -368,7 +368,7 @@ fn server_views(replicated: &ClusterState, topology: &Topology, clock: &Clock) -
         volumes_behind: volumes_behind(server, replicated),
         dirs: server.dirs.clone(),
     };
-    let servers = topology.by_place(|server| {
+    let servers = topology.sorted_by_location(|server| {
         // A drained server is listed until it is forgotten, or a master that never heard from it
         // takes over.
         let is_over = is_forgotten(replicated, topology, server.id)
@@ -409,8 +409,8 @@ pub fn volume_view(config: &VolumeConfig, topology: &Topology, layouts: &Layouts
         disk: config.disk.0.clone(),
         state: status.word(),
         reason: reason_in_words(effect, config, topology),
-        shade: match finding_code(effect) {
-            Some(code) => Verdict::from(code.severity()).shade(),
+        css_class: match finding_code(effect) {
+            Some(code) => Verdict::from(code.severity()).css_class(),
             None if status == VolumeStatus::Writable => "good",
             None => "",
         },

@@ -27,7 +27,7 @@ pub type Members = Vec<(ServerId, Incarnation)>;
 type RackName<'a> = (&'a str, &'a str);
 
 /// The servers with a free slot by rack, as indexes into `capacities`.
-struct Sites<'a> {
+struct ServersByRack<'a> {
     capacities: &'a [ServerCapacity],
     racks: BTreeMap<RackName<'a>, Vec<usize>>,
 }
@@ -87,7 +87,7 @@ pub fn place_volumes(
 
 /// Whether [`place_volumes`] would succeed without a location filter.
 pub(crate) fn can_place(placement: ReplicaPlacement, capacities: &[ServerCapacity]) -> bool {
-    let sites = Sites::of(capacities);
+    let sites = ServersByRack::of(capacities);
     sites.racks.keys().any(|rack| sites.suffice(placement, *rack))
 }
 
@@ -196,7 +196,7 @@ fn place_one(
     capacities: &[ServerCapacity],
     rng: &mut impl Rng,
 ) -> Option<Vec<usize>> {
-    let sites = Sites::of(capacities);
+    let sites = ServersByRack::of(capacities);
     let mut choice = Choice { capacities, chosen: Vec::with_capacity(placement.copies()), rng };
     let first = choice.draw(&main_candidates(placement, location, capacities, &sites))?;
     let main = capacities.get(first)?;
@@ -232,7 +232,7 @@ fn main_candidates(
     placement: ReplicaPlacement,
     location: &LocationFilter,
     capacities: &[ServerCapacity],
-    sites: &Sites<'_>,
+    sites: &ServersByRack<'_>,
 ) -> Vec<usize> {
     let mut best = (0, Vec::new());
     let suited = sites.racks.iter().filter(|(rack, _)| sites.suffice(placement, **rack));
@@ -254,7 +254,7 @@ fn main_candidates(
     best.1
 }
 
-impl<'a> Sites<'a> {
+impl<'a> ServersByRack<'a> {
     fn of(capacities: &'a [ServerCapacity]) -> Self {
         let mut racks: BTreeMap<RackName<'a>, Vec<usize>> = BTreeMap::new();
         for (index, capacity) in

@@ -20,7 +20,7 @@ pub(crate) const TOLERANCE: f64 = 0.05;
 pub(crate) const MAX_MOVES: usize = 100;
 
 /// The usage of a server's disks of one type.
-pub(crate) struct Load {
+pub(crate) struct ServerLoad {
     pub(crate) server: ServerId,
     pub(crate) used_bytes: u64,
     total_bytes: u64,
@@ -28,7 +28,7 @@ pub(crate) struct Load {
     replicas: Vec<(VolumeId, u64)>,
 }
 
-impl Load {
+impl ServerLoad {
     #[expect(clippy::cast_precision_loss, reason = "a ratio")]
     pub(crate) fn part(&self, bytes: u64) -> f64 {
         bytes as f64 / self.total_bytes.max(1) as f64
@@ -68,7 +68,7 @@ pub(crate) fn loads(
     topology: &Topology,
     disk: &DiskType,
     shard_bytes: &BTreeMap<ServerId, u64>,
-) -> Vec<Load> {
+) -> Vec<ServerLoad> {
     let servers = topology.alive().filter(|server| takes_volumes(state, server));
     let of_disk = servers.filter(|server| server.dirs.iter().any(|dir| dir.disk == *disk));
     let load = of_disk.map(|server| {
@@ -92,7 +92,7 @@ pub(crate) fn loads(
         replicas.sort_unstable_by_key(|(id, bytes)| (std::cmp::Reverse(*bytes), *id));
         let dirs = server.dirs.iter().filter(|dir| dir.disk == *disk);
         let total_bytes = dirs.map(|dir| dir.total_bytes).sum();
-        Load { server: server.id, used_bytes, total_bytes, replicas }
+        ServerLoad { server: server.id, used_bytes, total_bytes, replicas }
     });
     load.collect()
 }
@@ -102,7 +102,7 @@ pub(crate) fn loads(
 fn next_move(
     state: &ClusterState,
     finder: &mut TargetFinder<'_>,
-    loads: &mut [Load],
+    loads: &mut [ServerLoad],
 ) -> Option<(VolumeId, Move)> {
     loads.sort_by(|one, other| one.fullness().total_cmp(&other.fullness()));
     let mut left = loads;
@@ -118,8 +118,8 @@ fn next_move(
 fn move_one(
     state: &ClusterState,
     finder: &mut TargetFinder<'_>,
-    from: &mut Load,
-    to: &mut Load,
+    from: &mut ServerLoad,
+    to: &mut ServerLoad,
 ) -> Option<(VolumeId, Move)> {
     if from.fullness() - to.fullness() < TOLERANCE {
         return None;

@@ -29,7 +29,7 @@ pub const MAX_REQUESTED: usize = 1_000;
 
 /// How urgently a layout needs volumes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Need {
+pub(crate) enum GrowthUrgency {
     None,
     /// The layout will soon have too few volumes with space. No assignment is waiting yet.
     Soon,
@@ -38,11 +38,11 @@ pub(crate) enum Need {
 }
 
 /// How urgently a layout with these counts of writable volumes needs more.
-pub(crate) fn need_of(counts: VolumeCounts) -> Need {
+pub(crate) fn need_of(counts: VolumeCounts) -> GrowthUrgency {
     match (counts.volumes, counts.volumes.saturating_sub(counts.nearly_full)) {
-        (0, _) => Need::Now,
-        (all, with_space) if with_space < all && with_space < MIN_WITH_SPACE => Need::Soon,
-        _ => Need::None,
+        (0, _) => GrowthUrgency::Now,
+        (all, with_space) if with_space < all && with_space < MIN_WITH_SPACE => GrowthUrgency::Soon,
+        _ => GrowthUrgency::None,
     }
 }
 
@@ -52,9 +52,9 @@ pub(crate) fn expected_need_of(
     writable: &Writable,
     counts: VolumeCounts,
     expected_bytes: &dyn Fn(VolumeId) -> u64,
-) -> Need {
+) -> GrowthUrgency {
     let with_space = counts.volumes.saturating_sub(counts.nearly_full);
-    if need_of(counts) != Need::None || with_space > ENOUGH_WITH_SPACE {
+    if need_of(counts) != GrowthUrgency::None || with_space > ENOUGH_WITH_SPACE {
         return need_of(counts);
     }
     let by_then = writable.volumes().filter(|v| expected_bytes(v.id) >= v.until_nearly_full_bytes);
@@ -162,13 +162,13 @@ mod tests {
 
     #[test]
     fn a_layout_grows_at_once_when_empty_and_ahead_when_few_have_space() {
-        assert_eq!(need_of(counts(0, 0)), Need::Now);
-        assert_eq!(need_of(counts(1, 0)), Need::None);
-        assert_eq!(need_of(counts(1, 1)), Need::Soon);
-        assert_eq!(need_of(counts(7, 6)), Need::Soon);
-        assert_eq!(need_of(counts(7, 7)), Need::Soon);
-        assert_eq!(need_of(counts(7, 5)), Need::None);
-        assert_eq!(need_of(counts(2, 0)), Need::None);
+        assert_eq!(need_of(counts(0, 0)), GrowthUrgency::Now);
+        assert_eq!(need_of(counts(1, 0)), GrowthUrgency::None);
+        assert_eq!(need_of(counts(1, 1)), GrowthUrgency::Soon);
+        assert_eq!(need_of(counts(7, 6)), GrowthUrgency::Soon);
+        assert_eq!(need_of(counts(7, 7)), GrowthUrgency::Soon);
+        assert_eq!(need_of(counts(7, 5)), GrowthUrgency::None);
+        assert_eq!(need_of(counts(2, 0)), GrowthUrgency::None);
     }
 
     #[test]
@@ -184,12 +184,12 @@ mod tests {
             let counts = writable.counts(&Default::default());
             expected_need_of(&writable, counts, expected)
         };
-        assert_eq!(need(7, &|_| 89), Need::None);
-        assert_eq!(need(7, &|_| 90), Need::Soon);
-        assert_eq!(need(7, &|id| if id.as_u32() > 2 { 90 } else { 0 }), Need::None);
-        assert_eq!(need(7, &|id| if id.as_u32() > 1 { 90 } else { 0 }), Need::Soon);
-        assert_eq!(need(14, &|_| 90), Need::Soon);
-        assert_eq!(need(15, &|_| 90), Need::None, "they may come to nothing");
+        assert_eq!(need(7, &|_| 89), GrowthUrgency::None);
+        assert_eq!(need(7, &|_| 90), GrowthUrgency::Soon);
+        assert_eq!(need(7, &|id| if id.as_u32() > 2 { 90 } else { 0 }), GrowthUrgency::None);
+        assert_eq!(need(7, &|id| if id.as_u32() > 1 { 90 } else { 0 }), GrowthUrgency::Soon);
+        assert_eq!(need(14, &|_| 90), GrowthUrgency::Soon);
+        assert_eq!(need(15, &|_| 90), GrowthUrgency::None, "they may come to nothing");
     }
 
     fn grown(placement: &str, servers: usize, requested: Option<usize>) -> usize {

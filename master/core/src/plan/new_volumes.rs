@@ -52,14 +52,14 @@ impl From<GrowthError> for Problem {
 }
 
 /// A request to add volumes to one layout, at one location.
-pub(crate) struct Growth<'a> {
+pub(crate) struct GrowthRequest<'a> {
     pub(crate) key: &'a LayoutKey,
     pub(crate) location: &'a LocationFilter,
     /// Servers that recently failed to create a volume.
     pub(crate) failing: &'a HashSet<Member>,
 }
 
-impl Growth<'_> {
+impl GrowthRequest<'_> {
     /// Plans up to `count(servers with a free slot)` volumes, and at least one. Stalled disks get them only
     /// if the others cannot.
     pub(crate) fn plan(

@@ -22,7 +22,7 @@ use crate::{
         admission::{Admission, plan_admission},
         creation::plan_creations,
         expiry::plan_deletions,
-        growth::{Need, need_of, volumes_to_grow},
+        growth::{GrowthUrgency, need_of, volumes_to_grow},
         replication::{CopyView, VolumeView, plan_epoch},
     },
     topology::Topology,
@@ -58,7 +58,7 @@ impl World {
         for key in self.keys.clone() {
             let layout = self.layouts.layouts.get(&key);
             let counts = layout.map(|layout| layout.writable.counts(&LocationFilter::default()));
-            if need_of(counts.unwrap_or_default()) != Need::None {
+            if need_of(counts.unwrap_or_default()) != GrowthUrgency::None {
                 done.grown += self.grow(&key, &LocationFilter::default())?;
             }
         }

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use dulse_master_raft::cluster_state::roster::{Claim, RosterEntry};
+use dulse_master_raft::cluster_state::roster::{RosterEntry, TokenClaim};
 use dulse_shared::{
     clock::BootTime,
     id::{ServerId, VolumeId},
@@ -36,7 +36,7 @@ pub struct RefusedCopy {
     pub server: ServerId,
     /// The roster entry that the server would get if it were accepted.
     pub entry: RosterEntry,
-    pub(crate) claim: Claim,
+    pub(crate) claim: TokenClaim,
     /// The paths of the refused server's data directories.
     pub dirs: Vec<String>,
     pub(crate) facts: DirectoryFacts,
@@ -48,7 +48,7 @@ pub struct RefusedCopy {
 
 /// Two running copies of one server's directory that have diverged. Each may have files that the
 /// other lacks, so neither is served.
-pub(crate) struct Fork<'a> {
+pub(crate) struct DivergedCopies<'a> {
     /// The copy that has the roster's token.
     pub(crate) recorded: &'a RefusedCopy,
     pub(crate) other: &'a RefusedCopy,
@@ -59,7 +59,12 @@ pub(crate) struct Fork<'a> {
 pub struct RefusedCopies(BTreeMap<String, RefusedCopy>);
 
 impl RefusedCopy {
-    pub fn of(heartbeat: &Heartbeat, claim: &Claim, facts: DirectoryFacts, now: BootTime) -> Self {
+    pub fn of(
+        heartbeat: &Heartbeat,
+        claim: &TokenClaim,
+        facts: DirectoryFacts,
+        now: BootTime,
+    ) -> Self {
         let written =
             heartbeat.volumes.iter().filter(|it| heartbeat.since == 0 && !it.was_never_written());
         let mut volumes = facts.set_aside.clone();
@@ -108,11 +113,11 @@ impl RefusedCopies {
         &'a self,
         copy: &'a RefusedCopy,
         known: &RosterEntry,
-    ) -> Option<Fork<'a>> {
+    ) -> Option<DivergedCopies<'a>> {
         let is_rival =
             |other: &&RefusedCopy| other.server == copy.server && other.entry.url != copy.entry.url;
         let pairs = self.iter().filter(is_rival).flat_map(|other| [(copy, other), (other, copy)]);
-        let mut forks = pairs.map(|(recorded, other)| Fork { recorded, other });
+        let mut forks = pairs.map(|(recorded, other)| DivergedCopies { recorded, other });
         forks.find(|fork| known.has_diverged(&fork.recorded.claim, &fork.other.claim))
     }
 

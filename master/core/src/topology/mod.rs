@@ -17,13 +17,13 @@ mod servers;
 mod stalls;
 mod ticks;
 
-pub(crate) use copies::{DirectoryFacts, Fork, RefusedCopy};
+pub(crate) use copies::{DirectoryFacts, DivergedCopies, RefusedCopy};
 pub use dulse_shared::net::public_url::host_of;
-pub use server::{Change, VolumeServer, has_healthy_replica};
 pub(crate) use server::{
-    Loss, ServerDetails, Unreachable, full_address, replica_bytes, usable_bytes, with_index,
+    DeathCause, ServerDetails, Unreachable, full_address, replica_bytes, usable_bytes, with_index,
 };
+pub use server::{TopologyChange, VolumeServer, has_healthy_replica};
 pub use servers::Topology;
-pub(crate) use servers::{Received, Rejection, SILENCE_LIMIT};
+pub(crate) use servers::{HeartbeatReceipt, Rejection, SILENCE_LIMIT};
 #[cfg(test)]
 pub(crate) use ticks::SILENT_TICKS;

@@ -8,7 +8,7 @@ use std::{
 };
 
 use dulse_master_raft::cluster_state::{ClusterState, marks::Marks};
-use dulse_protocol::replicas::{Contents, SetAsideReplica};
+use dulse_protocol::replicas::{ReplicaContents, SetAsideReplica};
 use dulse_shared::{
     id::VolumeId,
     plural::counted,
@@ -23,7 +23,7 @@ use super::{
 const END_OF_DATES_SECS: u64 = 253_402_300_799;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Standing<'a> {
+pub(crate) enum ReplicaStanding<'a> {
     /// The replica belongs to a member of the current or the last writable epoch, and has all
     /// acknowledged writes.
     Current,
@@ -39,8 +39,8 @@ pub(crate) enum Standing<'a> {
 #[derive(Clone, Copy, Debug)]
 pub struct FoundReplica<'a> {
     pub server: &'a VolumeServer,
-    pub(crate) standing: Standing<'a>,
-    pub contents: Contents,
+    pub(crate) standing: ReplicaStanding<'a>,
+    pub contents: ReplicaContents,
     pub has_sidecar: bool,
     /// Whether the replica has found that it lacks the volume's mark, and so some acknowledged
     /// writes.
@@ -49,17 +49,17 @@ pub struct FoundReplica<'a> {
 
 impl<'a> FoundReplica<'a> {
     fn of_set_aside(server: &'a VolumeServer, replica: &'a SetAsideReplica) -> Self {
-        let standing = Standing::SetAside(replica);
+        let standing = ReplicaStanding::SetAside(replica);
         let contents = replica.contents;
         Self { server, standing, contents, has_sidecar: true, lacks_mark: false }
     }
 
     pub fn is_current(&self) -> bool {
-        self.standing == Standing::Current
+        self.standing == ReplicaStanding::Current
     }
 
     pub fn set_aside(&self) -> Option<&'a SetAsideReplica> {
-        if let Standing::SetAside(replica) = self.standing { Some(replica) } else { None }
+        if let ReplicaStanding::SetAside(replica) = self.standing { Some(replica) } else { None }
     }
 
     /// The name by which commands refer to this replica: its server's address, plus its own name if
@@ -74,13 +74,13 @@ impl<'a> FoundReplica<'a> {
     /// A sort key that orders replicas by their last write. Epochs cannot do that, because two
     /// histories may reuse them.
     pub(crate) fn recency(&self) -> (u64, u64, u64) {
-        let Contents { modified_at_secs, records, live_needles, .. } = self.contents;
+        let ReplicaContents { modified_at_secs, records, live_needles, .. } = self.contents;
         (modified_at_secs, records, live_needles)
     }
 
     /// Whether the replica is worth listing: all are, except an unassigned one without records.
     fn counts(&self) -> bool {
-        self.standing != Standing::Unassigned || self.recency() != (0, 0, 0)
+        self.standing != ReplicaStanding::Unassigned || self.recency() != (0, 0, 0)
     }
 
     /// A sort key that is higher for a replica that probably has more of the acknowledged writes.
@@ -92,7 +92,7 @@ impl<'a> FoundReplica<'a> {
 
 impl fmt::Display for FoundReplica<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Contents { live_needles, records, modified_at_secs, .. } = self.contents;
+        let ReplicaContents { live_needles, records, modified_at_secs, .. } = self.contents;
         // The replica has records, but has not learned that they are committed.
         if (live_needles, records) == (0, 0) && modified_at_secs > 0 {
             write!(f, "{} (an unknown number of files", self.name())?;
@@ -162,7 +162,7 @@ fn in_place<'a>(
 ) -> Option<FoundReplica<'a>> {
     let (contents, has_sidecar) = match server.volumes.get(&config.id) {
         Some(report) if is_same_kind(config, report) && has_healthy_replica(server, config.id) => {
-            let mut contents = Contents::from(report);
+            let mut contents = ReplicaContents::from(report);
             if config.closed && contents.records <= 1 {
                 // Imported and restored files count as one record, with the time of their arrival.
                 contents.modified_at_secs = 0;
@@ -172,15 +172,18 @@ fn in_place<'a>(
         Some(_) => return None,
         None => {
             let file = server.foreign.iter().find(|file| may_be_replica(config, file))?;
-            (Contents { live_needles: file.live_needles, ..Contents::default() }, false)
+            (
+                ReplicaContents { live_needles: file.live_needles, ..ReplicaContents::default() },
+                false,
+            )
         }
     };
     let lacks_mark = server.is_stale(config);
     let standing = match is_holder(state, config, server) {
-        true if has_sidecar && !lacks_mark => Standing::Current,
-        true if has_sidecar && is_joining(config, server) => Standing::Unassigned,
-        true => Standing::Stale,
-        false => Standing::Unassigned,
+        true if has_sidecar && !lacks_mark => ReplicaStanding::Current,
+        true if has_sidecar && is_joining(config, server) => ReplicaStanding::Unassigned,
+        true => ReplicaStanding::Stale,
+        false => ReplicaStanding::Unassigned,
     };
     Some(FoundReplica { server, standing, contents, has_sidecar, lacks_mark })
 }
@@ -283,7 +286,7 @@ mod tests {
             let mut known = VolumeServer::new(server(n), run, now);
             known.apply(heartbeat(n, vec![report(1)]), now);
             known.stale.insert(config.id, config.epoch);
-            in_place(&state, &known, &config).unwrap().standing == Standing::Stale
+            in_place(&state, &known, &config).unwrap().standing == ReplicaStanding::Stale
         };
         assert_eq!([2, 3].map(is_stale), [true, false]);
     }

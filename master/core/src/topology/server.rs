@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use dulse_master_raft::cluster_state::roster::{Claim, RosterEntry};
+use dulse_master_raft::cluster_state::roster::{RosterEntry, TokenClaim};
 use dulse_protocol::{heartbeat::DiskState, replicas::SetAsideReplica};
 use dulse_shared::{
     capacity::Work,
@@ -31,7 +31,7 @@ const INDEX_ENTRY_BYTES: u64 = 17;
 
 /// What a heartbeat has changed, which decides how soon the layouts are rebuilt.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Change {
+pub enum TopologyChange {
     None,
     /// Only sizes, needle counts or free space have changed.
     Sizes,
@@ -42,7 +42,7 @@ pub enum Change {
 
 /// Why a server was declared dead.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Loss {
+pub(crate) enum DeathCause {
     /// A probe found that the server's process is gone.
     Died,
     /// The server's heartbeats timed out.
@@ -121,7 +121,7 @@ pub struct VolumeServer {
     /// last heartbeat.
     pub is_alive: bool,
     /// Why the server was declared dead, if it was.
-    pub(crate) loss: Option<Loss>,
+    pub(crate) loss: Option<DeathCause>,
     pub(crate) unreachable: Option<Unreachable>,
     /// Whether the server gets no uploads, because its cluster port is unreachable while those of
     /// other servers are not.
@@ -182,13 +182,15 @@ impl VolumeServer {
     }
 
     /// Applies a heartbeat. The caller has checked its sequence number, and the base of a delta.
-    pub(super) fn apply(&mut self, heartbeat: Heartbeat, now: BootTime) -> Change {
+    pub(super) fn apply(&mut self, heartbeat: Heartbeat, now: BootTime) -> TopologyChange {
         let about_server = self.describe(&heartbeat);
         let Heartbeat {
             seq, since, dirs, volumes, gone, foreign, unserved, warnings, traffic, ..
         } = heartbeat;
-        let about_foreign = if self.foreign == foreign { Change::None } else { Change::Layout };
-        let about_space = if self.dirs == dirs { Change::None } else { Change::Sizes };
+        let about_foreign =
+            if self.foreign == foreign { TopologyChange::None } else { TopologyChange::Layout };
+        let about_space =
+            if self.dirs == dirs { TopologyChange::None } else { TopologyChange::Sizes };
         self.dirs = dirs;
         self.foreign = foreign;
         self.unserved = bounded(unserved);
@@ -204,7 +206,7 @@ impl VolumeServer {
     }
 
     /// Updates the version, addresses and location.
-    fn describe(&mut self, heartbeat: &Heartbeat) -> Change {
+    fn describe(&mut self, heartbeat: &Heartbeat) -> TopologyChange {
         let before = self.clone_identity();
         self.version.clone_from(&heartbeat.version);
         self.url.clone_from(&heartbeat.url);
@@ -217,7 +219,7 @@ impl VolumeServer {
         self.data_center = or_default(&heartbeat.data_center, DEFAULT_DATA_CENTER);
         self.rack = or_default(&heartbeat.rack, DEFAULT_RACK);
         self.stopping = heartbeat.stopping;
-        if before == self.clone_identity() { Change::None } else { Change::Layout }
+        if before == self.clone_identity() { TopologyChange::None } else { TopologyChange::Layout }
     }
 
     fn clone_identity(&self) -> ([String; 5], bool) {
@@ -233,12 +235,12 @@ impl VolumeServer {
 
     /// Applies the volume list of a full report. Volumes that were created while the report was in
     /// transit are kept.
-    fn replace_volumes(&mut self, volumes: Vec<VolumeReport>, now: BootTime) -> Change {
+    fn replace_volumes(&mut self, volumes: Vec<VolumeReport>, now: BootTime) -> TopologyChange {
         if self.volumes.is_empty() && !volumes.is_empty() {
             // A map that is collected at once is packed. Single inserts would leave its nodes half
             // empty.
             self.volumes = volumes.into_iter().map(|report| (report.id, report)).collect();
-            return Change::Layout;
+            return TopologyChange::Layout;
         }
         let listed: BTreeSet<VolumeId> = volumes.iter().map(|v| v.id).collect();
         let vanished: Vec<VolumeId> = self
@@ -252,20 +254,20 @@ impl VolumeServer {
 
     /// Drops new volumes that no heartbeat has listed in time. They were lost before their first
     /// report, so no delta will ever remove them.
-    fn forget_unmentioned(&mut self, now: BootTime) -> Change {
+    fn forget_unmentioned(&mut self, now: BootTime) -> TopologyChange {
         let ids: Vec<VolumeId> = self.unmentioned.keys().copied().collect();
         let lost: Vec<VolumeId> =
             ids.into_iter().filter(|id| !self.is_trusted_unmentioned(*id, now)).collect();
         self.update_volumes(Vec::new(), &lost)
     }
 
-    fn update_volumes(&mut self, volumes: Vec<VolumeReport>, gone: &[VolumeId]) -> Change {
-        let mut change = Change::None;
+    fn update_volumes(&mut self, volumes: Vec<VolumeReport>, gone: &[VolumeId]) -> TopologyChange {
+        let mut change = TopologyChange::None;
         for id in gone {
             self.unmentioned.remove(id);
             if self.volumes.remove(id).is_some() {
                 self.withdrawn.insert(*id);
-                change = Change::Layout;
+                change = TopologyChange::Layout;
             }
         }
         for report in volumes {
@@ -275,24 +277,28 @@ impl VolumeServer {
         change
     }
 
-    fn put_report(&mut self, report: VolumeReport) -> Change {
+    fn put_report(&mut self, report: VolumeReport) -> TopologyChange {
         let change = match self.volumes.get(&report.id) {
-            Some(old) if *old == report => Change::None,
+            Some(old) if *old == report => TopologyChange::None,
             Some(old) if old.epoch == report.epoch && old.condition == report.condition => {
-                Change::Sizes
+                TopologyChange::Sizes
             }
-            _ => Change::Layout,
+            _ => TopologyChange::Layout,
         };
-        if change > Change::None {
+        if change > TopologyChange::None {
             self.volumes.insert(report.id, report);
         }
         change
     }
 
     /// Records the response to a creation, so that the volume is usable before the next heartbeat.
-    pub(super) fn record_creation(&mut self, report: VolumeReport, now: BootTime) -> Change {
+    pub(super) fn record_creation(
+        &mut self,
+        report: VolumeReport,
+        now: BootTime,
+    ) -> TopologyChange {
         if self.volumes.contains_key(&report.id) {
-            return Change::None;
+            return TopologyChange::None;
         }
         self.unmentioned.insert(report.id, now);
         self.put_report(report)
@@ -402,7 +408,7 @@ impl VolumeServer {
 }
 
 /// The roster's entry for the sender of a heartbeat.
-pub(super) fn entry_of(heartbeat: &Heartbeat, claim: &Claim) -> RosterEntry {
+pub(super) fn entry_of(heartbeat: &Heartbeat, claim: &TokenClaim) -> RosterEntry {
     RosterEntry {
         url: heartbeat.url.clone(),
         cluster_url: heartbeat.cluster_url.clone(),

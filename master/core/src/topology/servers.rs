@@ -17,7 +17,7 @@ use dulse_shared::{
 
 use super::{
     copies::RefusedCopies,
-    server::{Change, Loss, ServerDetails, Unreachable, VolumeServer, replica_bytes},
+    server::{DeathCause, ServerDetails, TopologyChange, Unreachable, VolumeServer, replica_bytes},
     ticks::Ticks,
 };
 
@@ -41,10 +41,10 @@ pub struct Topology {
 
 /// The result of recording a heartbeat.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Received {
+pub struct HeartbeatReceipt {
     /// The sequence number of the last applied report. 0 asks the server for a full report.
     pub acknowledged: u64,
-    pub change: Change,
+    pub change: TopologyChange,
 }
 
 /// Why a heartbeat was rejected.
@@ -66,11 +66,15 @@ pub enum Rejection {
 
 impl Topology {
     /// Records a heartbeat.
-    pub fn receive(&mut self, heartbeat: Heartbeat, now: BootTime) -> Result<Received, Rejection> {
+    pub fn receive(
+        &mut self,
+        heartbeat: Heartbeat,
+        now: BootTime,
+    ) -> Result<HeartbeatReceipt, Rejection> {
         let is_full = heartbeat.since == 0;
         let Some(server) = self.servers.get_mut(&heartbeat.server) else {
             if !is_full {
-                return Ok(Received::asking_for_all(Change::None));
+                return Ok(HeartbeatReceipt::asking_for_all(TopologyChange::None));
             }
             if self.servers.len() >= MAX_SERVERS {
                 return Err(Rejection::TooMany);
@@ -85,11 +89,11 @@ impl Topology {
         if server.seq != 0 && heartbeat.seq <= server.seq {
             let acknowledged = server.seq;
             let change = restarted;
-            return Ok(Received { acknowledged, change });
+            return Ok(HeartbeatReceipt { acknowledged, change });
         }
         if !is_full && heartbeat.since != server.seq {
             let change = restarted.max(mark_seen(server, now));
-            return Ok(Received::asking_for_all(change));
+            return Ok(HeartbeatReceipt::asking_for_all(change));
         }
         let mut received = take_report(server, heartbeat, now);
         received.change = received.change.max(restarted);
@@ -126,7 +130,7 @@ impl Topology {
     pub(crate) fn note_reachability(
         &mut self,
         outcomes: impl IntoIterator<Item = (Member, Option<Unreachable>)>,
-    ) -> Change {
+    ) -> TopologyChange {
         for (member, unreachable) in outcomes {
             let server = self.servers.get_mut(&member.server);
             if let Some(server) = server.filter(|server| server.incarnation == member.run) {
@@ -140,11 +144,11 @@ impl Topology {
         // If all servers are unreachable, the fault is probably this master's, and avoiding them
         // would not help.
         let reaches_one = !self.alive().all(is_cut_off);
-        let mut change = Change::None;
+        let mut change = TopologyChange::None;
         for server in self.servers.values_mut() {
             let is_avoided = reaches_one && is_cut_off(server);
             if std::mem::replace(&mut server.is_avoided, is_avoided) != is_avoided {
-                change = Change::Layout;
+                change = TopologyChange::Layout;
             }
         }
         change
@@ -156,10 +160,10 @@ impl Topology {
         member: Member,
         report: VolumeReport,
         now: BootTime,
-    ) -> Change {
+    ) -> TopologyChange {
         match self.servers.get_mut(&member.server) {
             Some(known) if known.incarnation == member.run => known.record_creation(report, now),
-            _ => Change::None,
+            _ => TopologyChange::None,
         }
     }
 
@@ -178,45 +182,65 @@ impl Topology {
         });
         silent
             .map(|server| {
-                lose(server, Loss::Silent);
+                lose(server, DeathCause::Silent);
                 server.id
             })
             .collect()
     }
 
     /// Declares one run of a server dead, because a probe found its process gone.
-    pub(crate) fn declare_dead(&mut self, server: ServerId, incarnation: Incarnation) -> Change {
+    pub(crate) fn declare_dead(
+        &mut self,
+        server: ServerId,
+        incarnation: Incarnation,
+    ) -> TopologyChange {
         match self.servers.get_mut(&server) {
             Some(known) if known.incarnation == incarnation && known.is_alive => {
-                lose(known, Loss::Died);
-                Change::Layout
+                lose(known, DeathCause::Died);
+                TopologyChange::Layout
             }
-            _ => Change::None,
+            _ => TopologyChange::None,
         }
     }
 
     /// Records the device numbers that came with a heartbeat, if there is one for each directory.
-    pub(crate) fn note_file_systems(&mut self, server: ServerId, devices: Vec<u64>) -> Change {
-        let Some(server) = self.servers.get_mut(&server) else { return Change::None };
+    pub(crate) fn note_file_systems(
+        &mut self,
+        server: ServerId,
+        devices: Vec<u64>,
+    ) -> TopologyChange {
+        let Some(server) = self.servers.get_mut(&server) else { return TopologyChange::None };
         let devices = if devices.len() == server.dirs.len() { devices } else { Vec::new() };
-        let change = if server.file_systems == devices { Change::None } else { Change::Sizes };
+        let change = if server.file_systems == devices {
+            TopologyChange::None
+        } else {
+            TopologyChange::Sizes
+        };
         server.file_systems = devices;
         change
     }
 
     /// Records which of a server's replicas are stale or set aside.
-    pub(crate) fn note_replicas(&mut self, server: ServerId, facts: &ServerFacts) -> Change {
-        let Some(server) = self.servers.get_mut(&server) else { return Change::None };
+    pub(crate) fn note_replicas(
+        &mut self,
+        server: ServerId,
+        facts: &ServerFacts,
+    ) -> TopologyChange {
+        let Some(server) = self.servers.get_mut(&server) else { return TopologyChange::None };
         server.set_aside.clone_from(&facts.set_aside);
         let before = std::mem::replace(&mut server.stale, facts.stale.iter().copied().collect());
-        if before == server.stale { Change::None } else { Change::Layout }
+        if before == server.stale { TopologyChange::None } else { TopologyChange::Layout }
     }
 
-    pub(crate) fn note_disks(&mut self, server: ServerId, mut disks: Vec<DiskState>) -> Change {
-        let Some(server) = self.servers.get_mut(&server) else { return Change::None };
+    pub(crate) fn note_disks(
+        &mut self,
+        server: ServerId,
+        mut disks: Vec<DiskState>,
+    ) -> TopologyChange {
+        let Some(server) = self.servers.get_mut(&server) else { return TopologyChange::None };
         disks.truncate(server.dirs.len());
         let before = std::mem::replace(&mut server.disks, disks);
-        if before == server.disks { Change::None } else { Change::Layout }
+        if before == server.disks { TopologyChange::None } else { TopologyChange::Layout }
     }
 
     pub(crate) fn note_details(&mut self, server: ServerId, details: ServerDetails) {
@@ -247,7 +271,10 @@ impl Topology {
     }
 
     /// The servers for which `is_shown` holds, sorted by data center, rack and address.
-    pub fn by_place(&self, is_shown: impl Fn(&VolumeServer) -> bool) -> Vec<&VolumeServer> {
+    pub fn sorted_by_location(
+        &self,
+        is_shown: impl Fn(&VolumeServer) -> bool,
+    ) -> Vec<&VolumeServer> {
         let mut servers: Vec<_> = self.servers().filter(|server| is_shown(server)).collect();
         servers.sort_by(|a, b| {
             (&a.data_center, &a.rack, &a.url).cmp(&(&b.data_center, &b.rack, &b.url))
@@ -302,8 +329,8 @@ impl Topology {
     }
 }
 
-impl Received {
-    fn asking_for_all(change: Change) -> Self {
+impl HeartbeatReceipt {
+    fn asking_for_all(change: TopologyChange) -> Self {
         Self { acknowledged: 0, change }
     }
 }
@@ -317,37 +344,37 @@ fn begin_incarnation(
     server: &mut VolumeServer,
     heartbeat: &Heartbeat,
     now: BootTime,
-) -> Result<Change, Rejection> {
+) -> Result<TopologyChange, Rejection> {
     if heartbeat.incarnation == server.incarnation {
-        return Ok(Change::None);
+        return Ok(TopologyChange::None);
     }
     let is_doubtful = heartbeat.incarnation < server.incarnation || heartbeat.url != server.url;
     if is_doubtful && server.is_alive {
         return Err(Rejection::Twin { server: server.id, url: server.url.clone() });
     }
     *server = VolumeServer::new(heartbeat.server, heartbeat.incarnation, now);
-    Ok(Change::Layout)
+    Ok(TopologyChange::Layout)
 }
 
-fn mark_seen(server: &mut VolumeServer, now: BootTime) -> Change {
+fn mark_seen(server: &mut VolumeServer, now: BootTime) -> TopologyChange {
     server.last_seen = now;
     // A server is not used until its first full report has been applied.
     if server.is_alive || server.seq == 0 {
-        return Change::None;
+        return TopologyChange::None;
     }
     server.is_alive = true;
     server.loss = None;
-    Change::Layout
+    TopologyChange::Layout
 }
 
-fn lose(server: &mut VolumeServer, loss: Loss) {
+fn lose(server: &mut VolumeServer, loss: DeathCause) {
     server.is_alive = false;
     server.loss = Some(loss);
 }
 
-fn take_report(server: &mut VolumeServer, heartbeat: Heartbeat, now: BootTime) -> Received {
+fn take_report(server: &mut VolumeServer, heartbeat: Heartbeat, now: BootTime) -> HeartbeatReceipt {
     let change = server.apply(heartbeat, now).max(mark_seen(server, now));
-    Received { acknowledged: server.seq, change }
+    HeartbeatReceipt { acknowledged: server.seq, change }
 }
 
 #[cfg(test)]

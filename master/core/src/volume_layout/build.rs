@@ -14,8 +14,8 @@ use dulse_shared::{
 };
 
 use super::{
-    Capacity, DiskId, LayoutKey, Layouts, PlacedVolume, Repairs, ServerLocation, VolumeLayout,
-    VolumeStatus, WritableVolume, writable::WritableBuilder,
+    Capacity, DiskId, LayoutKey, Layouts, PlacedVolume, RepairProgressTotals, ServerLocation,
+    VolumeLayout, VolumeStatus, WritableVolume, writable::WritableBuilder,
 };
 use crate::{
     placement::{default_disk, is_to_be_created},
@@ -82,7 +82,7 @@ struct MemberView<'a> {
 struct Builder<'a> {
     servers: HashMap<ServerId, ServerEntry<'a>>,
     limit_bytes: u64,
-    layouts: HashMap<BorrowedKey<'a>, Draft>,
+    layouts: HashMap<BorrowedKey<'a>, LayoutDraft>,
     built: Layouts,
 }
 
@@ -91,7 +91,7 @@ type BorrowedKey<'a> = (&'a Collection, ReplicaPlacement, Ttl, &'a DiskType);
 
 /// A layout under construction.
 #[derive(Default)]
-struct Draft {
+struct LayoutDraft {
     writable: WritableBuilder,
     unreported: usize,
     returning: usize,
@@ -221,7 +221,7 @@ impl<'a> Builder<'a> {
     }
 }
 
-impl Draft {
+impl LayoutDraft {
     fn finish(self, limit_bytes: u64) -> VolumeLayout {
         let seen = self.needle_bytes.checked_div(self.needles).unwrap_or(UNSEEN_NEEDLE_BYTES);
         let writable = self.writable.finish();
@@ -307,7 +307,7 @@ fn have_diverged(config: &VolumeConfig, members: &[MemberView<'_>]) -> bool {
     counted().enumerate().any(|(n, one)| counted().skip(n + 1).any(|other| differ(one, other)))
 }
 
-impl Repairs {
+impl RepairProgressTotals {
     fn add(
         &mut self,
         config: &VolumeConfig,

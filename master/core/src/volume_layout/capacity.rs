@@ -55,13 +55,13 @@ impl Capacity {
 /// How much can still be stored, after replication, on the servers that a replication setting can
 /// use.
 #[derive(Clone, Copy)]
-pub(crate) struct Usable {
+pub(crate) struct UsableCapacity {
     pub(crate) bytes: u64,
     /// The number of new volumes for which there are slots for all replicas.
     pub(crate) volumes: u64,
 }
 
-impl Usable {
+impl UsableCapacity {
     pub(crate) fn of(
         state: &ClusterState,
         topology: &Topology,

@@ -143,7 +143,7 @@ pub struct PlacedVolume {
 
 /// The progress of the running repairs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
-pub struct Repairs {
+pub struct RepairProgressTotals {
     pub copies: usize,
     pub done_bytes: u64,
     pub total_bytes: u64,
@@ -178,7 +178,7 @@ pub struct Layouts {
     pub(super) status_counts: BTreeMap<VolumeStatus, usize>,
     /// The number of volumes that were never written.
     pub(crate) unused: usize,
-    pub repairs: Repairs,
+    pub repairs: RepairProgressTotals,
     /// The replica placement of collections that have one of their own.
     pub placements: BTreeMap<Collection, ReplicaPlacement>,
     /// The disk type for requests that name none.

@@ -14,8 +14,10 @@ mod tests;
 mod writable;
 
 pub(crate) use build::NEARLY_FULL_PERCENT;
-pub(crate) use capacity::{Capacity, Usable};
+pub(crate) use capacity::{Capacity, UsableCapacity};
 pub(crate) use expected::ExpectedBytes;
-pub(crate) use layouts::{LayoutKey, PlacedVolume, Repairs, ServerLocation, VolumeLayout};
+pub(crate) use layouts::{
+    LayoutKey, PlacedVolume, RepairProgressTotals, ServerLocation, VolumeLayout,
+};
 pub use layouts::{Layouts, VolumeStatus};
-pub(crate) use writable::{DiskId, Turn, VolumeCounts, Wanted, Writable, WritableVolume};
+pub(crate) use writable::{DiskId, PickConstraints, Turn, VolumeCounts, Writable, WritableVolume};

@@ -197,7 +197,7 @@ fn exactly_the_volumes_that_take_writes_are_picked() {
         for turn in 0..20 {
             let avoid: Vec<VolumeId> = expected.iter().take(2).copied().collect();
             let location = LocationFilter::default();
-            let wanted = Wanted {
+            let wanted = PickConstraints {
                 avoid: &avoid,
                 location: &location,
                 turn: Turn(turn),

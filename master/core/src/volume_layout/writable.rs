@@ -87,7 +87,7 @@ pub(crate) struct VolumeCounts {
 }
 
 /// The constraints on picking a volume within a layout.
-pub struct Wanted<'a> {
+pub struct PickConstraints<'a> {
     /// Volumes that have just refused a write.
     pub(crate) avoid: &'a [VolumeId],
     /// Restricts the location of the volume's primary.
@@ -178,7 +178,7 @@ impl Writable {
     /// a location filter this takes logarithmic time.
     pub fn pick(
         &self,
-        wanted: &Wanted<'_>,
+        wanted: &PickConstraints<'_>,
         rng: &mut impl Rng,
     ) -> Option<(WritableVolume, &Arc<ServerLocation>)> {
         self.pick_if(wanted, &|_| true, rng)
@@ -187,7 +187,7 @@ impl Writable {
     /// Like [`Writable::pick`], among the volumes that are allowed.
     pub(crate) fn pick_if(
         &self,
-        wanted: &Wanted<'_>,
+        wanted: &PickConstraints<'_>,
         is_allowed: &dyn Fn(VolumeId) -> bool,
         rng: &mut impl Rng,
     ) -> Option<(WritableVolume, &Arc<ServerLocation>)> {
@@ -243,7 +243,7 @@ fn total_counts<'a>(disks: impl Iterator<Item = &'a Disk>) -> VolumeCounts {
 /// back to the first allowed one.
 fn pick_among<'a>(
     disks: impl Iterator<Item = &'a Disk>,
-    wanted: &Wanted<'_>,
+    wanted: &PickConstraints<'_>,
     is_allowed: &dyn Fn(VolumeId) -> bool,
 ) -> Option<(WritableVolume, &'a Arc<ServerLocation>)> {
     let of_disk =
@@ -330,7 +330,7 @@ mod tests {
         let mut picked = BTreeMap::new();
         for turn in turns {
             for _ in 0..100 {
-                let wanted = Wanted { avoid, location, turn: Turn(turn), expected_bytes };
+                let wanted = PickConstraints { avoid, location, turn: Turn(turn), expected_bytes };
                 if let Some((volume, _)) = writable.pick(&wanted, &mut rng) {
                     *picked.entry(volume.id).or_default() += 1;
                 }

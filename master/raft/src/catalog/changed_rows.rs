@@ -7,19 +7,19 @@ use dulse_catalog_changes::{Step, Walk, log};
 
 use super::{
     file::KeyedRow,
-    merge::{Merge, Window},
+    merge::{MergedRows, UnflushedRows},
     view::View,
 };
 
 pub(super) struct ChangedRows {
     walk: Walk,
-    changed: Window,
+    changed: UnflushedRows,
     view: View,
     found: Vec<KeyedRow>,
 }
 
 impl ChangedRows {
-    pub(super) fn new(changed: Window, view: &View, segment: u64) -> Self {
+    pub(super) fn new(changed: UnflushedRows, view: &View, segment: u64) -> Self {
         Self { walk: Walk::since(segment), changed, view: view.clone(), found: Vec::new() }
     }
 
@@ -38,7 +38,7 @@ impl ChangedRows {
     }
 
     fn records(&mut self, from: &str, limit: usize) -> io::Result<Vec<KeyedRow>> {
-        let mut rows = Merge::new(self.changed.clone(), &self.view, from)?;
+        let mut rows = MergedRows::new(self.changed.clone(), &self.view, from)?;
         let mut records = Vec::new();
         while records.len() < limit
             && let Some(record) = rows.next()?.filter(|(key, _)| &**key < log::END)

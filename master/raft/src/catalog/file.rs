@@ -22,7 +22,7 @@ use redb::{
 use super::{
     checked_file::CheckedFile,
     corruption::{corrupt, failed, guarded},
-    shadow::Shadow,
+    shadow::ShadowFile,
 };
 use crate::storage::full_disk::Retries;
 
@@ -107,7 +107,7 @@ fn header_checksum(version: u64, applied: u64, digest: Digest) -> u64 {
 pub(super) struct CatalogFile {
     /// The database, which is `None` only during drop.
     database: Option<Database>,
-    shadow: Option<Shadow>,
+    shadow: Option<ShadowFile>,
     /// Controls whether writes wait for space on a full disk. Disabled while the file is staged,
     /// because deleting a staged file frees its space.
     pub(super) retries: Retries,
@@ -137,7 +137,7 @@ impl CatalogFile {
     /// Opens the file without locking or changing it: redb's writes stay in memory. Nothing may
     /// write to the file during this call.
     pub(super) fn open_shadow(path: &Path) -> io::Result<Self> {
-        let shadow = Shadow::open(path).map_err(failed)?;
+        let shadow = ShadowFile::open(path).map_err(failed)?;
         let mut file = Self::open_on(shadow.clone())?;
         file.shadow = Some(shadow);
         Ok(file)
@@ -196,7 +196,7 @@ impl CatalogFile {
 
 impl Drop for CatalogFile {
     fn drop(&mut self) {
-        self.shadow.iter().for_each(Shadow::detach);
+        self.shadow.iter().for_each(ShadowFile::detach);
         let closed = guarded(|| {
             drop(self.database.take());
             Ok(())

@@ -10,19 +10,19 @@ use super::{
 };
 
 /// Unflushed rows in key order; `None` is a deletion.
-pub(super) type Window = Arc<[(Arc<str>, Option<Row>)]>;
+pub(super) type UnflushedRows = Arc<[(Arc<str>, Option<Row>)]>;
 
 /// An iterator over the file's rows with the unflushed changes applied, in key order, up to the end
 /// of the file.
-pub(super) struct Merge {
-    changed: Window,
+pub(super) struct MergedRows {
+    changed: UnflushedRows,
     next_changed: usize,
     stored: Cursor,
     next_stored: Option<KeyedRow>,
 }
 
-impl Merge {
-    pub(super) fn new(changed: Window, view: &View, from: &str) -> io::Result<Self> {
+impl MergedRows {
+    pub(super) fn new(changed: UnflushedRows, view: &View, from: &str) -> io::Result<Self> {
         let next_changed = changed.partition_point(|(key, _)| &**key < from);
         let mut stored = view.cursor(from)?;
         Ok(Self { changed, next_changed, next_stored: stored.next()?, stored })

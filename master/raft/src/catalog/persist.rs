@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use super::{
     corruption::corrupt,
     file::{CatalogFile, Format, Header, Writer},
-    merge::Window,
+    merge::UnflushedRows,
     rows::Catalog,
     shrink::ROW_OVERHEAD_BYTES,
     state::State,
@@ -183,7 +183,7 @@ impl Catalog {
 }
 
 /// Commits changes to the file whose latest state is `view`.
-pub(super) fn update(view: &View, applied: u64, changed: &Window) -> io::Result<View> {
+pub(super) fn update(view: &View, applied: u64, changed: &UnflushedRows) -> io::Result<View> {
     let file = view.file.clone().ok_or(io::ErrorKind::NotFound)?;
     // Verify each key's lookup first: a write misdirected by a corrupt key would leave the old row
     // in place.
@@ -192,7 +192,7 @@ pub(super) fn update(view: &View, applied: u64, changed: &Window) -> io::Result<
     View::of(file)
 }
 
-fn write_all(writer: &mut Writer, changed: &Window) -> io::Result<()> {
+fn write_all(writer: &mut Writer, changed: &UnflushedRows) -> io::Result<()> {
     changed.iter().try_for_each(|(key, row)| writer.set(key, row.as_ref()))
 }
 

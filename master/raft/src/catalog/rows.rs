@@ -21,7 +21,7 @@ use tokio::sync::{Notify, Semaphore};
 use super::{
     corruption::{corrupt, is_corrupt},
     file::CatalogFile,
-    merge::{Merge, Window},
+    merge::{MergedRows, UnflushedRows},
     persist::remove_staged,
     state::{Change, State, between},
     view::View,
@@ -123,7 +123,7 @@ impl Catalog {
 
     /// Whether commits have to wait for a flush, because the unflushed rows exceed their memory
     /// budget.
-    pub fn is_crowded(&self) -> bool {
+    pub fn must_flush(&self) -> bool {
         let state = self.0.state.read();
         state.changed_bytes as u64 > Pool::CatalogChanges.bytes() && state.damage.is_none()
     }
@@ -151,7 +151,8 @@ impl Catalog {
             let copy = |state: &State| {
                 let mut range = between(&state.changed, &from, &scan.to);
                 let rows = range.by_ref().take(WINDOW);
-                let rows: Window = rows.map(|(key, change)| (key.clone(), change.row())).collect();
+                let rows: UnflushedRows =
+                    rows.map(|(key, change)| (key.clone(), change.row())).collect();
                 (rows, range.next().map(|(key, _)| key.to_string()))
             };
             next = self.read(copy, |(changed, end), view| {
@@ -229,12 +230,12 @@ fn scan_window(
     scan: &Scan,
     from: &str,
     end: Option<String>,
-    changed: &Window,
+    changed: &UnflushedRows,
     view: &View,
     items: &mut Vec<Item>,
 ) -> io::Result<Option<String>> {
     let to = end.as_deref().unwrap_or(&scan.to);
-    let mut rows = Merge::new(changed.clone(), view, from)?;
+    let mut rows = MergedRows::new(changed.clone(), view, from)?;
     let mut next = None;
     while items.len() < scan.limit {
         let Some((key, mut row)) = rows.next()?.filter(|(key, _)| &**key < to) else {
@@ -254,7 +255,7 @@ fn scan_window(
         next = behind_all(prefix);
         items.push(Item::Prefix(prefix.to_owned()));
         let Some(after) = &next else { return Ok(None) };
-        rows = Merge::new(changed.clone(), view, after)?;
+        rows = MergedRows::new(changed.clone(), view, after)?;
     }
     Ok(next)
 }

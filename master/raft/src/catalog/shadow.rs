@@ -8,7 +8,7 @@ use std::{fs::File, io, os::unix::fs::FileExt, path::Path, sync::Arc};
 use parking_lot::Mutex;
 
 #[derive(Clone, Debug)]
-pub(super) struct Shadow(Arc<Mutex<Option<Attached>>>);
+pub(super) struct ShadowFile(Arc<Mutex<Option<Attached>>>);
 
 #[derive(Debug)]
 struct Attached {
@@ -18,7 +18,7 @@ struct Attached {
     writes: Vec<(u64, Vec<u8>)>,
 }
 
-impl Shadow {
+impl ShadowFile {
     pub(super) fn open(path: &Path) -> io::Result<Self> {
         let file = File::open(path)?;
         let attached = Attached { len: file.metadata()?.len(), file, writes: Vec::new() };
@@ -38,7 +38,7 @@ impl Shadow {
     }
 }
 
-impl redb::StorageBackend for Shadow {
+impl redb::StorageBackend for ShadowFile {
     fn len(&self) -> io::Result<u64> {
         self.with(|attached| attached.len)
     }

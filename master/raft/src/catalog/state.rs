@@ -14,7 +14,7 @@ use dulse_catalog::counter;
 use dulse_catalog_changes::log::{self, SEGMENT_KEY};
 use dulse_shared::wire::{Commit, Row};
 
-use super::{corruption::corrupt, file::Format, merge::Window, view::View};
+use super::{corruption::corrupt, file::Format, merge::UnflushedRows, view::View};
 
 /// The bytes that an unflushed row takes in memory besides its key and value.
 const ROW_OVERHEAD_BYTES: usize = 128;
@@ -111,7 +111,7 @@ impl State {
         std::mem::replace(&mut self.view, view)
     }
 
-    pub(super) fn all_changed(&self) -> Window {
+    pub(super) fn all_changed(&self) -> UnflushedRows {
         self.changed.iter().map(|(key, change)| (key.clone(), change.row())).collect()
     }
 

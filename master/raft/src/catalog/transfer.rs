@@ -15,7 +15,9 @@ use tokio::{
     task::spawn_blocking,
 };
 
-use super::{changed_rows::ChangedRows, file::KeyedRow, merge::Merge, rows::Catalog, state::State};
+use super::{
+    changed_rows::ChangedRows, file::KeyedRow, merge::MergedRows, rows::Catalog, state::State,
+};
 
 /// The size of a chunk that is sent, or passed to the writing thread.
 const CHUNK_BYTES: usize = 256 << 10;
@@ -93,7 +95,7 @@ impl Catalog {
                     Box::new(move || rows.next())
                 }
                 None => {
-                    let mut rows = Merge::new(changed, view, "")?;
+                    let mut rows = MergedRows::new(changed, view, "")?;
                     Box::new(move || rows.next())
                 }
             };

@@ -47,7 +47,7 @@ pub struct RosterEntry {
 /// The tokens that a server presents with each heartbeat, to prove that its data directory is not
 /// an older copy.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Claim {
+pub struct TokenClaim {
     /// The token generation of the last token that the server knows the roster to have recorded.
     pub generation: u64,
     /// The last token known to be in the roster, and the tokens that the server has generated
@@ -78,7 +78,7 @@ impl Roster {
 impl RosterEntry {
     /// Whether the directory that presents `claim` has all the history that this entry records. It
     /// may have more, if this master lags or was restored.
-    pub fn is_met_by(&self, claim: &Claim) -> bool {
+    pub fn is_met_by(&self, claim: &TokenClaim) -> bool {
         self.token.is_none_or(|token| claim.tokens.contains(&token))
             || (claim.generation > self.generation && !self.is_rival(claim))
     }
@@ -86,14 +86,14 @@ impl RosterEntry {
     /// Whether the directory that presents `other` has history unknown both to this entry and to
     /// `recorded`, the directory with the entry's token. This happens when the masters are restored
     /// together with an older copy of the directory.
-    pub fn has_diverged(&self, recorded: &Claim, other: &Claim) -> bool {
+    pub fn has_diverged(&self, recorded: &TokenClaim, other: &TokenClaim) -> bool {
         self.token
             .is_some_and(|token| recorded.tokens.contains(&token) && !other.tokens.contains(&token))
             && (other.generation >= self.generation.max(recorded.generation)
                 || self.is_rival(other))
     }
 
-    fn is_rival(&self, claim: &Claim) -> bool {
+    fn is_rival(&self, claim: &TokenClaim) -> bool {
         self.rival_generation == Some(claim.generation)
     }
 }
@@ -103,11 +103,11 @@ mod tests {
     use super::*;
     use crate::testing::server;
 
-    fn claim(generation: u64, tokens: &[u64]) -> Claim {
-        Claim { generation, tokens: tokens.to_vec() }
+    fn claim(generation: u64, tokens: &[u64]) -> TokenClaim {
+        TokenClaim { generation, tokens: tokens.to_vec() }
     }
 
-    fn enroll(roster: &mut Roster, claim: &Claim, replaces: Option<u64>) {
+    fn enroll(roster: &mut Roster, claim: &TokenClaim, replaces: Option<u64>) {
         let entry = RosterEntry {
             rival_generation: None,
             url: String::new(),
@@ -122,7 +122,7 @@ mod tests {
         roster.enroll(server(1), &entry, replaces);
     }
 
-    fn accepts(roster: &Roster, claim: &Claim) -> bool {
+    fn accepts(roster: &Roster, claim: &TokenClaim) -> bool {
         roster.entry(server(1)).unwrap().is_met_by(claim)
     }
 
@@ -135,7 +135,7 @@ mod tests {
         assert!(accepts(&roster, &original) && accepts(&roster, &copy));
         enroll(&mut roster, &original, Some(1));
         enroll(&mut roster, &copy, Some(1));
-        assert!(!accepts(&roster, &copy) && !accepts(&roster, &Claim::default()));
+        assert!(!accepts(&roster, &copy) && !accepts(&roster, &TokenClaim::default()));
         // It crashed before it learned that its token was recorded.
         assert!(accepts(&roster, &claim(1, &[10, 11, 13])));
     }

@@ -20,7 +20,7 @@ use super::{
 };
 
 /// The cluster's current id, feature level and membership, as one member knows them.
-pub(super) struct Current {
+pub(super) struct CurrentCluster {
     pub(super) cluster: Option<ClusterId>,
     pub(super) level: FeatureLevel,
     pub(super) membership: Membership,
@@ -29,7 +29,7 @@ pub(super) struct Current {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Plan {
+pub(super) enum AdmissionPlan {
     /// No master needs to be added: the voters already satisfy `--peers`.
     Complete,
     /// Do nothing yet, because it is unclear whether `--peers` asks for more masters.
@@ -82,33 +82,38 @@ pub(super) fn missing(
 
 /// Decides the next step in adding masters for the member `me`, given the other masters'
 /// `responses`.
-pub(super) fn plan(me: &Introduction, current: &Current, responses: &Responses) -> Plan {
+pub(super) fn plan(
+    me: &Introduction,
+    current: &CurrentCluster,
+    responses: &Responses,
+) -> AdmissionPlan {
     let voters: BTreeSet<NodeId> = current.membership.voter_ids().collect();
     if voters.len() >= me.peers.len() {
-        return Plan::Complete;
+        return AdmissionPlan::Complete;
     }
-    let listed: Vec<Listed> = me.peers.iter().map(|peer| Listed::of(peer, me, responses)).collect();
+    let listed: Vec<ListedMaster> =
+        me.peers.iter().map(|peer| ListedMaster::of(peer, me, responses)).collect();
     // If voters disagree, a rolling restart is changing `--peers`. It waits for health after each
     // master, so do not report an obstacle.
     let disagrees = |introduction: &Introduction| {
         voters.contains(&introduction.node) && introduction.peers != me.peers
     };
     if responses.values().flatten().any(disagrees) {
-        return Plan::Undecided;
+        return AdmissionPlan::Undecided;
     }
-    let absent: Vec<&Listed> = listed.iter().filter(|one| !one.is_voter(current)).collect();
+    let absent: Vec<&ListedMaster> = listed.iter().filter(|one| !one.is_voter(current)).collect();
     if !absent.iter().any(|one| one.is_empty()) {
         if absent.iter().all(|one| current.removed.contains(&one.address)) {
-            return Plan::Complete;
+            return AdmissionPlan::Complete;
         }
         // Removals are not recorded at this feature level, so the absent masters may have been
         // removed.
         if current.level < FeatureLevel::CONVERGENCE && voters.len() > 1 {
-            return Plan::Undecided;
+            return AdmissionPlan::Undecided;
         }
     }
     if let Some(obstacle) = find_obstacle(me, current, &listed) {
-        return Plan::Blocked(obstacle);
+        return AdmissionPlan::Blocked(obstacle);
     }
     let introduction = listed.iter().filter_map(|one| one.introduction);
     let newcomers: BTreeMap<NodeId, Peer> = introduction
@@ -116,10 +121,18 @@ pub(super) fn plan(me: &Introduction, current: &Current, responses: &Responses) 
         .map(|introduction| (introduction.node, introduction.address.clone()))
         .collect();
     let learners: BTreeSet<NodeId> = current.membership.learner_ids().collect();
-    if learners.iter().eq(newcomers.keys()) { Plan::Promote } else { Plan::AddLearners(newcomers) }
+    if learners.iter().eq(newcomers.keys()) {
+        AdmissionPlan::Promote
+    } else {
+        AdmissionPlan::AddLearners(newcomers)
+    }
 }
 
-fn find_obstacle(me: &Introduction, current: &Current, listed: &[Listed]) -> Option<Obstacle> {
+fn find_obstacle(
+    me: &Introduction,
+    current: &CurrentCluster,
+    listed: &[ListedMaster],
+) -> Option<Obstacle> {
     let is_listed = |node: &NodeId, peer: &Peer| {
         me.peers.contains(peer) || listed.iter().any(|one| one.node() == Some(*node))
     };
@@ -136,13 +149,13 @@ fn find_obstacle(me: &Introduction, current: &Current, listed: &[Listed]) -> Opt
 }
 
 /// One entry of `--peers`, and that master's response.
-struct Listed<'a> {
+struct ListedMaster<'a> {
     peer: &'a Peer,
     address: String,
     introduction: Option<&'a Introduction>,
 }
 
-impl<'a> Listed<'a> {
+impl<'a> ListedMaster<'a> {
     fn of(peer: &'a Peer, me: &'a Introduction, responses: &'a Responses) -> Self {
         let address = peer.address.to_string();
         let introduction = if *peer == me.address {
@@ -159,7 +172,7 @@ impl<'a> Listed<'a> {
 
     /// Whether this listed master is a voter. It is matched by node id, because it may have moved,
     /// or by address, because it may be down.
-    fn is_voter(&self, current: &Current) -> bool {
+    fn is_voter(&self, current: &CurrentCluster) -> bool {
         let membership = &current.membership;
         let is_here = |voter| membership.get_node(&voter) == Some(self.peer);
         membership.voter_ids().any(|voter| self.node() == Some(voter) || is_here(voter))
@@ -169,7 +182,7 @@ impl<'a> Listed<'a> {
         self.introduction.is_some_and(|introduction| introduction.state == MasterState::New)
     }
 
-    fn obstacle(&self, me: &Introduction, current: &Current) -> Option<Obstacle> {
+    fn obstacle(&self, me: &Introduction, current: &CurrentCluster) -> Option<Obstacle> {
         let master = self.address.clone();
         let is_voter = self.is_voter(current);
         if !is_voter && current.removed.contains(&master) {
@@ -207,7 +220,7 @@ impl<'a> Listed<'a> {
 
 /// Whether the introduced master was made a learner by a leader of this cluster that lost
 /// leadership before the change was committed.
-fn was_being_added(introduction: &Introduction, current: &Current) -> bool {
+fn was_being_added(introduction: &Introduction, current: &CurrentCluster) -> bool {
     let MasterState::Member { members, .. } = &introduction.state else {
         return false;
     };

@@ -24,15 +24,15 @@ use super::{
     error::{ProposeError, RaftStartError},
     log_store::LogStore,
     membership::Members,
-    naming::Naming,
+    naming::ClusterIdGuard,
     network::Network,
     node::{Node, Raft, RaftConfig},
     peers::Peers,
     proposals::Proposals,
-    retention::Retention,
+    retention::LogRetention,
     runtime::RaftRuntime,
     sole_voter::SoleVoterGuard,
-    state_machine::{Applied, StateMachine},
+    state_machine::{AppliedState, StateMachine},
     status::Status,
     storage_thread::Storage,
     timing::{Timing, VOTE_DELAY},
@@ -63,12 +63,12 @@ pub(super) async fn open(config: RaftConfig) -> Result<Raft, RaftStartError> {
     let (database, contents, catalog) = open_files(&config.dir).await?;
     let timing = prepare_timing(&config, contents.voters()).await?;
     let RaftConfig { dir, address, peers: given, client, beside, options } = config;
-    let naming = Naming::new(dir, beside, !given.is_empty());
+    let naming = ClusterIdGuard::new(dir, beside, !given.is_empty());
     let path = database.path().to_owned();
     let failed = |reason: String| RaftStartError::Failed { path: path.clone(), reason };
     let runtime = RaftRuntime::start().map_err(|error| failed(error.to_string()))?;
     let address_book = AddressBook::default();
-    let retention = Retention::default();
+    let retention = LogRetention::default();
     let network = Network {
         from: database.node(),
         client: client.clone(),
@@ -142,7 +142,7 @@ struct Started {
     id: NodeId,
     core: Core,
     log: LogStore,
-    applied: Applied,
+    applied: AppliedState,
     storage: Storage,
 }
 
@@ -155,7 +155,7 @@ async fn start_core(
 ) -> Result<Started, String> {
     let id = database.node();
     let storage = Storage::spawn(database).map_err(|error| error.to_string())?;
-    let applied = Applied::new(contents.snapshot.take());
+    let applied = AppliedState::new(contents.snapshot.take());
     let state_machine =
         StateMachine::new(applied.clone(), catalog, storage.clone(), network.retention.clone());
     let log = LogStore::new(contents, storage.clone());
@@ -234,7 +234,7 @@ pub(super) async fn lead_alone(raft: &Raft) -> Result<(), RaftStartError> {
     elected.map_err(|error| raft.failed(error))?;
     let leading = async {
         raft.status.wait_until(Status::is_elected).await;
-        name_cluster(raft).await
+        assign_cluster_id(raft).await
     };
     match tokio::time::timeout(LEAD_LIMIT, leading).await {
         Ok(led) => led.map_err(|error| raft.failed(error)),
@@ -257,8 +257,8 @@ async fn is_alone(raft: &Raft) -> Result<bool, Fatal<TypeConfig>> {
 
 /// Gives the cluster its id and its initial feature level, if it has no id yet and nothing prevents
 /// it from getting one.
-pub(super) async fn name_cluster(raft: &Raft) -> Result<(), ProposeError> {
-    if !raft.applied.is_named() && raft.naming.is_due() {
+pub(super) async fn assign_cluster_id(raft: &Raft) -> Result<(), ProposeError> {
+    if !raft.applied.has_cluster_id() && raft.naming.is_due() {
         // A member that supports only the initial level could not decode the command.
         let common = raft.peers.common_level().await;
         raft.naming.await_founder(common.as_ref().err());

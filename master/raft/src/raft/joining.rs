@@ -14,7 +14,7 @@ use dulse_shared::{
 use parking_lot::Mutex;
 
 use super::{
-    admission::{Current, Obstacle, Plan, missing, plan},
+    admission::{AdmissionPlan, CurrentCluster, Obstacle, missing, plan},
     founding::{Responses, list},
     hello::{Introduction, MasterState},
     node::Raft,
@@ -27,9 +27,9 @@ use crate::finding::Finding;
 const REMEMBER_APPLICANT: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
-pub(super) struct Joining {
+pub(super) struct JoinState {
     /// The decision of the last discovery round.
-    plan: Mutex<Option<Plan>>,
+    plan: Mutex<Option<AdmissionPlan>>,
     /// The last empty master that introduced itself although this master's `--peers` omits it, and
     /// when it did so.
     applicant: Mutex<Option<(Introduction, BootTime)>>,
@@ -38,7 +38,7 @@ pub(super) struct Joining {
 /// Plans the addition of masters from one round of responses, and takes the next step if this
 /// master leads. Returns whether more masters are still expected.
 pub(super) async fn advance(raft: &Raft, me: &Introduction, responses: &Responses) -> bool {
-    let current = Current {
+    let current = CurrentCluster {
         cluster: raft.applied.read(|state| state.cluster),
         level: raft.applied.feature_level(),
         membership: raft.status.membership(),
@@ -48,17 +48,17 @@ pub(super) async fn advance(raft: &Raft, me: &Introduction, responses: &Response
     let previous = raft.joining.plan.lock().replace(next.clone());
     let is_leader = raft.status.confirmed_term().is_some();
     let stepped = match &next {
-        Plan::Complete => return false,
-        Plan::Undecided => Ok(()),
+        AdmissionPlan::Complete => return false,
+        AdmissionPlan::Undecided => Ok(()),
         _ if !is_leader => Ok(()),
-        Plan::Blocked(obstacle) => {
+        AdmissionPlan::Blocked(obstacle) => {
             if previous.as_ref() != Some(&next) {
                 tracing::warn!("cannot add the masters that --peers lists: {obstacle}");
             }
             Ok(())
         }
-        Plan::AddLearners(newcomers) => raft.members.set_learners(newcomers).await,
-        Plan::Promote => raft.members.promote_learners().await.map(drop),
+        AdmissionPlan::AddLearners(newcomers) => raft.members.set_learners(newcomers).await,
+        AdmissionPlan::Promote => raft.members.promote_learners().await.map(drop),
     };
     if let Err(problem) = stepped {
         tracing::warn!("cannot add the masters that --peers lists, will retry: {problem}");
@@ -75,12 +75,14 @@ pub(super) fn hear(raft: &Raft, other: &Introduction) {
 
 /// Returns a finding, with the cause, if the cluster has fewer voters than `--peers` asks for.
 pub(super) fn finding(raft: &Raft) -> Option<Finding> {
-    if !raft.applied.is_named() {
+    if !raft.applied.has_cluster_id() {
         return None;
     }
     let message = missing_from_list(raft).or_else(|| unlisted_applicant(raft))?;
-    let in_progress =
-        matches!(*raft.joining.plan.lock(), Some(Plan::AddLearners(_) | Plan::Promote));
+    let in_progress = matches!(
+        *raft.joining.plan.lock(),
+        Some(AdmissionPlan::AddLearners(_) | AdmissionPlan::Promote)
+    );
     Some(Finding { in_progress, ..Finding::new(FindingCode::MastersMissing, message) })
 }
 
@@ -89,13 +91,15 @@ fn missing_from_list(raft: &Raft) -> Option<String> {
     let voters = settled_voters(raft);
     let missing = missing(&listed, &voters, &raft.applied.desired().removed_masters);
     let cause = match &*raft.joining.plan.lock() {
-        Some(Plan::Undecided) if voters.len() > 1 => return None,
+        Some(AdmissionPlan::Undecided) if voters.len() > 1 => return None,
         // A removed master was started again, although it is not expected to join.
-        Some(Plan::Blocked(removed @ Obstacle::Removed(_))) if voters.len() < listed.len() => {
+        Some(AdmissionPlan::Blocked(removed @ Obstacle::Removed(_)))
+            if voters.len() < listed.len() =>
+        {
             removed.to_string()
         }
         _ if missing.is_empty() => return None,
-        Some(Plan::Blocked(obstacle)) => obstacle.to_string(),
+        Some(AdmissionPlan::Blocked(obstacle)) => obstacle.to_string(),
         _ => format!("waiting for {} to join; do not stop a master yet", missing.join(" and ")),
     };
     Some(format!(

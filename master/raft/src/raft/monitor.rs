@@ -35,7 +35,7 @@ const SUCCESSOR_LIMIT: Duration = Duration::from_secs(1);
 
 /// What a master reports about its catalog and its disk.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
-pub(super) struct CatalogReport {
+pub(super) struct MasterHealthReport {
     pub(super) damage: Option<String>,
     pub(super) transfer_failure: Option<String>,
     #[serde(default)]
@@ -48,7 +48,7 @@ pub(super) struct CatalogReport {
 /// The results of the latest monitoring rounds.
 #[derive(Default)]
 pub(super) struct Observations {
-    reports: Vec<(NodeId, CatalogReport)>,
+    reports: Vec<(NodeId, MasterHealthReport)>,
     /// The end of the leader's log in each round, oldest first.
     log_ends: VecDeque<u64>,
 }
@@ -83,7 +83,10 @@ async fn observe(raft: &Raft) {
 
 /// Fetches the reports of the other members that `is_asked` selects, and omits those that do not
 /// respond.
-async fn reports(raft: &Raft, is_asked: impl Fn(NodeId) -> bool) -> Vec<(NodeId, CatalogReport)> {
+async fn reports(
+    raft: &Raft,
+    is_asked: impl Fn(NodeId) -> bool,
+) -> Vec<(NodeId, MasterHealthReport)> {
     let selected = raft.status.others().into_iter().filter(|(node, _)| is_asked(*node));
     let asked = selected
         .map(|(node, address)| async move { Some((node, ask(raft, node, &address).await.ok()?)) });
@@ -96,10 +99,10 @@ pub(super) async fn ask(
     raft: &Raft,
     node: NodeId,
     address: &ServerAddress,
-) -> Result<CatalogReport, PeerError> {
+) -> Result<MasterHealthReport, PeerError> {
     let path = format!("{}?node={node}", rpc::CATALOG_REPORT);
     match raft.peers.client.fetch(&address.cluster(), &path, REPORT_LIMIT).await {
-        Err(PeerError::Refused { status: 404, .. }) => Ok(CatalogReport::default()),
+        Err(PeerError::Refused { status: 404, .. }) => Ok(MasterHealthReport::default()),
         report => report,
     }
 }

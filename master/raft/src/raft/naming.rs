@@ -38,7 +38,7 @@ const LISTEN_FIRST: Duration = Duration::from_millis(1_500);
 /// The state that decides whether a new cluster may get its id: mainly the volume servers of other
 /// clusters that have reported.
 #[derive(Debug)]
-pub struct Naming {
+pub struct ClusterIdGuard {
     dir: PathBuf,
     beside: Option<VolumesBeside>,
     /// When this master began to receive reports, if it has peers.
@@ -50,7 +50,7 @@ pub struct Naming {
     silent_founder: Mutex<Option<ServerAddress>>,
 }
 
-impl Naming {
+impl ClusterIdGuard {
     pub(super) fn new(dir: PathBuf, beside: Option<VolumesBeside>, has_peers: bool) -> Self {
         let listens_since = has_peers.then(|| Clock::default().boot());
         Self {

@@ -30,7 +30,7 @@ use super::{
     commit_index::defer_commit_index,
     format::{FormatError, SnapshotJson, Version, decode, encode},
     log_store::entry_bytes,
-    retention::Retention,
+    retention::LogRetention,
     rpc::{self, Addressed, SnapshotRequest},
     timing::Timing,
     type_config::{NodeId, Peer, TypeConfig, Vote},
@@ -50,7 +50,7 @@ pub(super) struct Network {
     pub(super) client: PeerClient,
     pub(super) address_book: AddressBook,
     pub(super) timing: Timing,
-    pub(super) retention: Retention,
+    pub(super) retention: LogRetention,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {

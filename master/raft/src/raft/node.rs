@@ -23,24 +23,24 @@ use super::{
     bootstrap,
     discovery::Discovery,
     error::{ProposeError, RaftStartError},
-    joining::Joining,
+    joining::JoinState,
     log_store::LogStore,
     maintenance,
     membership::Members,
     metrics::Counters,
     monitor::{self, Observations},
-    naming::Naming,
+    naming::ClusterIdGuard,
     peers::Peers,
     proposals::Proposals,
     resync::{self, Resync},
-    retention::Retention,
+    retention::LogRetention,
     routes,
     runtime::RaftRuntime,
     sole_voter::SoleVoterGuard,
-    state_machine::Applied,
+    state_machine::AppliedState,
     status::Status,
     storage_thread::Storage,
-    stray::Strays,
+    stray::StrayDetector,
     ticker,
     timing::LEASE,
     type_config::Core,
@@ -78,15 +78,15 @@ pub struct Node {
     /// This node's view of the leadership and the membership.
     pub status: Arc<Status>,
     /// The replicated state, as of the last applied log entry.
-    pub applied: Applied,
+    pub applied: AppliedState,
     /// This master's copy of the embedded catalog.
     pub catalog: Catalog,
     pub proposals: Proposals,
     pub members: Members,
     /// Decides when a new cluster gets its id.
-    pub naming: Naming,
-    pub(super) joining: Joining,
-    pub(super) strays: Strays,
+    pub naming: ClusterIdGuard,
+    pub(super) joining: JoinState,
+    pub(super) strays: StrayDetector,
     pub(super) sole_voter: SoleVoterGuard,
     pub(super) peers: Arc<Peers>,
     pub(super) core: Core,
@@ -99,7 +99,7 @@ pub struct Node {
     pub(super) file_identity: Option<u64>,
     pub(super) storage: Storage,
     pub(super) runtime: RaftRuntime,
-    pub(super) retention: Retention,
+    pub(super) retention: LogRetention,
     pub(super) resync: Resync,
     pub(super) observations: Mutex<Observations>,
     pub(super) counters: Counters,
@@ -277,18 +277,21 @@ impl Raft {
                 );
             }
             // A lone master needs no timer wake-ups.
-            self.core.runtime_config().tick(!self.status.leads_nobody());
+            self.core.runtime_config().tick(!self.status.is_lone_leader());
             if self.status.is_elected()
-                && let Err(error) = bootstrap::name_cluster(self).await
+                && let Err(error) = bootstrap::assign_cluster_id(self).await
             {
                 tracing::warn!("cannot assign the cluster ID, will retry: {error}");
             }
-            let is_named = self.applied.is_named();
-            let pause =
-                if is_named { Clock::System.until_tick(WATCH_INTERVAL) } else { NAMING_PAUSE };
+            let has_cluster_id = self.applied.has_cluster_id();
+            let pause = if has_cluster_id {
+                Clock::System.until_tick(WATCH_INTERVAL)
+            } else {
+                NAMING_PAUSE
+            };
             has_ended = tokio::select! {
                 changed = role.changed() => changed.is_err(),
-                changed = metrics.changed(), if !is_named => changed.is_err(),
+                changed = metrics.changed(), if !has_cluster_id => changed.is_err(),
                 () = tokio::time::sleep(pause) => false,
             };
         }
@@ -318,7 +321,7 @@ impl Raft {
                 || "this master is recovering from the volume servers; try again".to_owned();
             return Some(self.recovery_obstacle.lock().clone().unwrap_or_else(brief));
         }
-        if self.applied.is_named() {
+        if self.applied.has_cluster_id() {
             return self.sole_voter.obstacle();
         }
         let noted = self.obstacle.lock().clone();

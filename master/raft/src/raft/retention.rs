@@ -21,7 +21,7 @@ const HOLD: Duration = Duration::from_secs(5);
 /// The state that decides when a snapshot is due, and when a catalog transfer postpones it. Clones
 /// share the state.
 #[derive(Clone, Default)]
-pub(super) struct Retention(Arc<Mutex<State>>);
+pub(super) struct LogRetention(Arc<Mutex<State>>);
 
 #[derive(Default)]
 struct State {
@@ -30,7 +30,7 @@ struct State {
     is_requested: bool,
 }
 
-impl Retention {
+impl LogRetention {
     /// Adds the size of an applied entry, and returns the log's size since the last snapshot.
     pub(super) fn count(&self, bytes: usize) -> usize {
         let mut state = self.0.lock();

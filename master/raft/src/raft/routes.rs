@@ -36,7 +36,7 @@ use super::{
     format::{FormatError, Version, decode, encode},
     hello::{HELLO, Introduction, JOIN, JoinRequest, Joined},
     joining,
-    monitor::CatalogReport,
+    monitor::MasterHealthReport,
     node::Raft,
     resync,
     rpc::{self, Addressed, SnapshotRequest},
@@ -231,11 +231,11 @@ async fn snapshot(
 /// The query of a catalog `GET` request, which names the intended node. Masters that support only
 /// feature level 1 send none.
 #[derive(Deserialize)]
-struct Target {
+struct TargetQuery {
     node: Option<NodeId>,
 }
 
-impl Target {
+impl TargetQuery {
     fn check(&self, raft: &Raft) -> Result<(), Problem> {
         let id = raft.status.id;
         match self.node.filter(|node| *node != id) {
@@ -253,7 +253,7 @@ impl Target {
 
 async fn catalog(
     State(raft): State<Raft>,
-    Query(target): Query<Target>,
+    Query(target): Query<TargetQuery>,
     headers: HeaderMap,
 ) -> Result<Body, Problem> {
     target.check(&raft)?;
@@ -266,12 +266,12 @@ async fn catalog(
 
 async fn catalog_report(
     State(raft): State<Raft>,
-    Query(target): Query<Target>,
-) -> JsonResult<CatalogReport> {
+    Query(target): Query<TargetQuery>,
+) -> JsonResult<MasterHealthReport> {
     target.check(&raft)?;
     let transfer_failure = raft.resync.failure.lock().clone();
     let is_disk_full = raft.status.full_disk.is_full();
-    Ok(Json(CatalogReport {
+    Ok(Json(MasterHealthReport {
         damage: raft.catalog.damage(),
         transfer_failure,
         is_disk_full,

@@ -24,7 +24,7 @@ use tokio::sync::watch;
 use super::{
     format::SnapshotJson,
     log_store::entry_bytes,
-    retention::{MAX_HELD_BYTES, Retention},
+    retention::{LogRetention, MAX_HELD_BYTES},
     storage_thread::Storage,
     type_config::{Entry, LogId, SnapshotMeta, StoredMembership, TypeConfig},
 };
@@ -42,13 +42,13 @@ type Snapshot = alias::SnapshotOf<TypeConfig, ReplicatedState>;
 /// The replicated state as of the last applied log entry, and that entry's position. Clones share
 /// them.
 #[derive(Clone)]
-pub struct Applied {
+pub struct AppliedState {
     inner: Arc<RwLock<Inner>>,
     /// The index of the last applied entry, 0 before the first.
     index: watch::Sender<u64>,
     /// Whether the cluster has an id. It is kept outside the lock because every assignment checks
     /// it.
-    is_named: Arc<AtomicBool>,
+    has_cluster_id: Arc<AtomicBool>,
     /// Whether this master survived a lost quorum and has yet to catch up from the volume servers.
     /// It is kept outside the lock because every assignment checks it.
     is_recovering: Arc<AtomicBool>,
@@ -61,14 +61,14 @@ struct Inner {
     membership: StoredMembership,
 }
 
-impl Applied {
+impl AppliedState {
     /// Creates the applied state from `snapshot`, or an empty state if there is none.
     pub(super) fn new(snapshot: Option<(SnapshotMeta, ReplicatedState)>) -> Self {
         let inner = snapshot.map_or_else(Inner::default, |(meta, state)| Inner::of(&meta, state));
         let (index, _) = watch::channel(inner.index());
-        let is_named = Arc::new(AtomicBool::new(inner.state.cluster.cluster.is_some()));
+        let has_cluster_id = Arc::new(AtomicBool::new(inner.state.cluster.cluster.is_some()));
         let is_recovering = Arc::new(AtomicBool::new(inner.state.desired.is_recovering()));
-        Self { inner: Arc::new(RwLock::new(inner)), index, is_named, is_recovering }
+        Self { inner: Arc::new(RwLock::new(inner)), index, has_cluster_id, is_recovering }
     }
 
     /// Runs `read` on the state. It must be quick, because nothing is applied meanwhile.
@@ -83,7 +83,7 @@ impl Applied {
         read(&self.inner.read().state);
     }
 
-    /// Returns the applied desired state. Do not call this inside [`Applied::read`], which holds
+    /// Returns the applied desired state. Do not call this inside [`AppliedState::read`], which holds
     /// the same lock.
     pub fn desired(&self) -> Arc<DesiredState> {
         self.inner.read().state.desired.clone()
@@ -99,8 +99,8 @@ impl Applied {
     }
 
     /// Whether the cluster has an id.
-    pub(super) fn is_named(&self) -> bool {
-        self.is_named.load(Ordering::Acquire)
+    pub(super) fn has_cluster_id(&self) -> bool {
+        self.has_cluster_id.load(Ordering::Acquire)
     }
 
     pub fn is_recovering(&self) -> bool {
@@ -133,7 +133,7 @@ impl Applied {
         let mut inner = self.inner.write();
         let result = change(&mut inner);
         let index = inner.index();
-        self.is_named.store(inner.state.cluster.cluster.is_some(), Ordering::Release);
+        self.has_cluster_id.store(inner.state.cluster.cluster.is_some(), Ordering::Release);
         self.is_recovering.store(inner.state.desired.is_recovering(), Ordering::Release);
         drop(inner);
         self.index.send_replace(index);
@@ -174,20 +174,20 @@ impl Inner {
 /// concurrently.
 #[derive(Clone)]
 pub(super) struct StateMachine {
-    applied: Applied,
+    applied: AppliedState,
     catalog: Catalog,
     storage: Storage,
-    retention: Retention,
+    retention: LogRetention,
 }
 
 impl StateMachine {
     /// Creates a state machine that applies entries to `applied` and `catalog`, and saves snapshots
     /// to `storage`.
     pub(super) fn new(
-        applied: Applied,
+        applied: AppliedState,
         catalog: Catalog,
         storage: Storage,
-        retention: Retention,
+        retention: LogRetention,
     ) -> Self {
         catalog.raise_level(applied.feature_level());
         Self { applied, catalog, storage, retention }
@@ -203,7 +203,7 @@ impl StateMachine {
                          repaired: move the master directory aside, and start this master again",
                     ));
                 }
-                if self.catalog.is_crowded() {
+                if self.catalog.must_flush() {
                     flush(&self.catalog, &self.storage).await?;
                 }
                 let made = self.catalog.apply(entry.log_id.index, commits)?;
@@ -331,9 +331,9 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let storage = Storage::spawn(Database::open(dir.path()).unwrap()).unwrap();
         let catalog = Catalog::open(dir.path(), 0..=0).unwrap();
-        let retention = Retention::default();
+        let retention = LogRetention::default();
         let mut machine =
-            StateMachine::new(Applied::new(None), catalog, storage, retention.clone());
+            StateMachine::new(AppliedState::new(None), catalog, storage, retention.clone());
         let (mut meta, snapshot) = machine.applied.snapshot();
         meta.last_log_id = Some(LogId::new_term_index(1, 9));
         machine.applied.change(|inner| *inner = Inner::of(&meta, snapshot));
@@ -351,7 +351,7 @@ mod tests {
         let rows = vec![("key".into(), Some("value".into()))];
         catalog.apply(5, &[Commit { rows, ..Commit::default() }]).unwrap();
         let mut machine =
-            StateMachine::new(Applied::new(None), catalog, storage, Retention::default());
+            StateMachine::new(AppliedState::new(None), catalog, storage, LogRetention::default());
         let (mut meta, mut snapshot) = machine.applied.snapshot();
         (meta.last_log_id, snapshot.cluster.catalog) = (Some(LogId::new_term_index(1, 9)), 5);
         machine.install_snapshot(&meta, snapshot).await.unwrap();

@@ -26,7 +26,7 @@ use parking_lot::Mutex;
 
 use super::{
     address_book::AddressBook,
-    state_machine::Applied,
+    state_machine::AppliedState,
     timing::{LEASE, MIN_ELECTION_TIMEOUT, Timing},
     type_config::{LeaderId, Membership, Metrics, NodeId, Peer, TypeConfig},
 };
@@ -58,7 +58,7 @@ pub struct Status {
     pub(super) id: NodeId,
     pub(super) address: ServerAddress,
     pub(super) address_book: AddressBook,
-    pub(super) applied: Applied,
+    pub(super) applied: AppliedState,
     pub(super) timing: Timing,
     pub(super) metrics: WatchReceiverOf<TypeConfig, Metrics>,
     /// When the last message from a leader arrived.
@@ -127,7 +127,7 @@ impl Status {
     }
 
     /// Whether this node leads and has no other member, not even a learner.
-    pub fn leads_nobody(&self) -> bool {
+    pub fn is_lone_leader(&self) -> bool {
         let metrics = self.metrics.borrow_watched();
         let mut nodes = metrics.membership_config.membership().nodes();
         metrics.state == ServerState::Leader && nodes.nth(1).is_none()
@@ -246,7 +246,9 @@ impl Status {
     }
 
     fn is_confirmed(&self, metrics: &Metrics) -> bool {
-        self.applied.is_named() && !self.applied.is_recovering() && self.is_elected_by(metrics)
+        self.applied.has_cluster_id()
+            && !self.applied.is_recovering()
+            && self.is_elected_by(metrics)
     }
 
     fn is_elected_by(&self, metrics: &Metrics) -> bool {

@@ -43,13 +43,13 @@ pub(super) struct Storage {
 }
 
 enum Request {
-    Write(Change, Done),
+    Write(Change, WriteNotifier),
     ReadSnapshot(oneshot::Sender<io::Result<Option<Snapshot>>>),
     Close(oneshot::Sender<()>),
 }
 
 /// Who is notified when a write is durable or has failed.
-enum Done {
+enum WriteNotifier {
     /// Nobody waits for the write. Losing it only costs repeated work, and a failure surfaces with
     /// the next write.
     Nobody,
@@ -78,7 +78,7 @@ impl Storage {
         entries: Vec<Entry>,
         flushed: IOFlushed<TypeConfig>,
     ) -> io::Result<()> {
-        self.send(Request::Write(Change::Append(entries), Done::Raft(flushed))).await
+        self.send(Request::Write(Change::Append(entries), WriteNotifier::Raft(flushed))).await
     }
 
     /// Stores the vote; durable on return.
@@ -93,7 +93,7 @@ impl Storage {
 
     /// Removes the entries up to `log_id`, without waiting.
     pub(super) async fn purge(&self, log_id: LogId) -> io::Result<()> {
-        self.send(Request::Write(Change::Purge(log_id), Done::Nobody)).await
+        self.send(Request::Write(Change::Purge(log_id), WriteNotifier::Nobody)).await
     }
 
     /// Notes the commit index. It is written with the next other write: its own sync would double
@@ -124,14 +124,17 @@ impl Storage {
 
     async fn write(&self, change: Change) -> io::Result<()> {
         let (done, wait) = oneshot::channel();
-        self.send(Request::Write(change, Done::Waiting(done))).await?;
+        self.send(Request::Write(change, WriteNotifier::Waiting(done))).await?;
         wait.await.map_err(|_| stopped())?
     }
 
     async fn send(&self, request: Request) -> io::Result<()> {
         let committed = self.unsent.lock().take();
         if let Some(change) = committed {
-            self.queue.send(Request::Write(change, Done::Nobody)).await.map_err(|_| stopped())?;
+            self.queue
+                .send(Request::Write(change, WriteNotifier::Nobody))
+                .await
+                .map_err(|_| stopped())?;
         }
         self.queue.send(request).await.map_err(|_| stopped())
     }
@@ -146,7 +149,7 @@ struct Worker {
     /// The latest committed position, not yet written.
     committed: Option<Change>,
     changes: Vec<Change>,
-    done: Vec<Done>,
+    done: Vec<WriteNotifier>,
 }
 
 impl Worker {
@@ -180,7 +183,7 @@ impl Worker {
     fn collect(
         &mut self,
         change: Change,
-        done: Done,
+        done: WriteNotifier,
         requests: &mut mpsc::Receiver<Request>,
     ) -> Option<Request> {
         match change {
@@ -234,7 +237,7 @@ impl Worker {
     }
 }
 
-impl Done {
+impl WriteNotifier {
     fn tell(self, result: io::Result<()>) {
         match self {
             Self::Nobody => {}

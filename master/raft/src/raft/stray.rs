@@ -28,7 +28,7 @@ use crate::finding::{Finding, Verdict, move_aside, shell_word};
 const MAX_FOREIGN: usize = 32;
 
 #[derive(Default)]
-pub(super) struct Strays {
+pub(super) struct StrayDetector {
     /// The latest introduction of each master that belongs to another cluster, by its address.
     foreign: Mutex<BTreeMap<String, Introduction>>,
     /// The findings by which other masters reported themselves as strays or as removed in the last

@@ -25,8 +25,8 @@ use super::{
     divergence,
     error::RaftStartError,
     format::SnapshotJson,
-    retention::Retention,
-    state_machine::{Applied, StateMachine, flush},
+    retention::LogRetention,
+    state_machine::{AppliedState, StateMachine, flush},
     storage_thread::Storage,
     type_config::{Entry, LogId, Membership, NodeId, Peer, SnapshotMeta, StoredMembership, Vote},
 };
@@ -123,9 +123,13 @@ impl Survivor {
         let catalog = open_catalog(&dir, &contents)?;
         let storage = Storage::spawn(database).map_err(failed)?;
         let flushed = async {
-            let applied = Applied::new(contents.snapshot.clone());
-            let machine =
-                StateMachine::new(applied, catalog.clone(), storage.clone(), Retention::default());
+            let applied = AppliedState::new(contents.snapshot.clone());
+            let machine = StateMachine::new(
+                applied,
+                catalog.clone(),
+                storage.clone(),
+                LogRetention::default(),
+            );
             for entry in unapplied(&contents) {
                 machine.apply_one(entry.clone()).await?;
             }

@@ -15,7 +15,7 @@ use super::{node::Raft, type_config::TypeConfig};
 /// Sends heartbeats while this node leads, and otherwise calls elections when they are due. Runs
 /// until the node stops.
 pub(super) async fn run(raft: &Raft) -> Result<(), Fatal<TypeConfig>> {
-    while raft.status.wait_until(|status| !status.leads_nobody()).await {
+    while raft.status.wait_until(|status| !status.is_lone_leader()).await {
         if is_leader(raft) {
             // Silence lets the others elect a leader that can write.
             if !raft.status.is_sidelined() {

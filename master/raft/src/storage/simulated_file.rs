@@ -55,7 +55,7 @@ enum Change {
 /// How many of the unsynced changes survive a power cut. The two extremes together are as likely as
 /// a partial result.
 #[derive(Clone, Copy)]
-enum Mood {
+enum CrashOutcome {
     Nothing,
     Everything,
     Some,
@@ -180,7 +180,7 @@ impl State {
     /// Writes a random part of the unsynced changes to the disk, and discards the rest.
     fn settle(&mut self) {
         let pending = std::mem::take(&mut self.pending);
-        let mood = Mood::draw(&mut self.random);
+        let mood = CrashOutcome::draw(&mut self.random);
         let mut torn = self.disk.clone();
         for sector in touched_sectors(&pending, self.disk.len()) {
             let mut bytes = sector_of(&self.disk, sector);
@@ -262,7 +262,7 @@ fn sector_of(file: &[u8], sector: usize) -> [u8; SECTOR_BYTES] {
     bytes
 }
 
-impl Mood {
+impl CrashOutcome {
     fn draw(random: &mut SmallRng) -> Self {
         match random.random_range(0..4) {
             0 => Self::Nothing,

@@ -12,7 +12,7 @@ use dulse_s3_store::metadata::{
     buckets, codec,
     encryption::secret_keys::{Owner, SealedSecret, StoredSecret},
     events::{
-        listeners::{self, Expiry},
+        listeners::{self, ListenerReaper},
         queue::{self, Counts, PAGE_ENTRIES},
         subscriptions,
         targets::{self, Pause, TargetEndpoint, TargetSettings},
@@ -454,7 +454,7 @@ async fn the_stored_fixture_gives_the_same_messages_and_goes_on() {
         assert_eq!(token.open(&store.keyring, Owner::Target(name)).unwrap(), "token");
     }
     // Its listener has no gateway.
-    let mut expiry = Expiry::default();
+    let mut expiry = ListenerReaper::default();
     for is_left in [true, false] {
         expiry.remove_abandoned(store).await.unwrap();
         assert_eq!(cluster.has_listener_rows(), is_left);

@@ -15,13 +15,13 @@ use dulse_s3_store::{
 
 use self::Outcome::{ForAccount, ForUser, NoLoginProfile};
 use super::{
-    call::{Call, Names},
+    call::{Call, ParameterNames},
     elements::page,
 };
 
-pub(super) struct Absent {
+pub(super) struct StubOperation {
     name: &'static str,
-    parameters: Names,
+    parameters: ParameterNames,
     outcome: Outcome,
 }
 
@@ -32,10 +32,10 @@ enum Outcome {
     NoLoginProfile,
 }
 
-const OF_USER: Names = &["Marker", "MaxItems", "UserName"];
-const BY_PATH: Names = &["Marker", "MaxItems", "PathPrefix"];
+const OF_USER: ParameterNames = &["Marker", "MaxItems", "UserName"];
+const BY_PATH: ParameterNames = &["Marker", "MaxItems", "PathPrefix"];
 
-const OPERATIONS: &[Absent] = &[
+const OPERATIONS: &[StubOperation] = &[
     absent("ListMFADevices", OF_USER, ForUser("MFADevices")),
     absent("ListSSHPublicKeys", OF_USER, ForUser("SSHPublicKeys")),
     absent("ListSigningCertificates", OF_USER, ForUser("Certificates")),
@@ -57,16 +57,16 @@ const OPERATIONS: &[Absent] = &[
     ),
 ];
 
-const fn absent(name: &'static str, parameters: Names, outcome: Outcome) -> Absent {
-    Absent { name, parameters, outcome }
+const fn absent(name: &'static str, parameters: ParameterNames, outcome: Outcome) -> StubOperation {
+    StubOperation { name, parameters, outcome }
 }
 
 /// The name and the accepted parameters of each operation in this file.
-pub(super) fn operations() -> impl Iterator<Item = (&'static str, Names)> {
+pub(super) fn operations() -> impl Iterator<Item = (&'static str, ParameterNames)> {
     OPERATIONS.iter().map(|operation| (operation.name, operation.parameters))
 }
 
-impl Absent {
+impl StubOperation {
     pub(super) fn named(name: &str) -> Option<&'static Self> {
         OPERATIONS.iter().find(|operation| operation.name == name)
     }

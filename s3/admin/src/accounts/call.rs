@@ -9,7 +9,7 @@ use dulse_s3_gateway::{
         errors::{S3Error, S3Result},
         request::{
             head::Head,
-            origin::{LOOKUP_STEPS, Origin},
+            origin::{LOOKUP_STEPS, RequestOrigin},
         },
     },
     gateway::Gateway,
@@ -37,12 +37,12 @@ use dulse_s3_store::{
 };
 
 /// A list of the names of request parameters.
-pub(super) type Names = &'static [&'static str];
+pub(super) type ParameterNames = &'static [&'static str];
 
 pub(crate) struct Call<'a> {
     pub(crate) gateway: &'a Gateway,
     pub(crate) head: &'a Head,
-    pub(crate) origin: Origin,
+    pub(crate) origin: RequestOrigin,
     pub(crate) principal: Principal,
     pub(crate) parameters: BTreeMap<String, String>,
     pub(crate) work: Work,

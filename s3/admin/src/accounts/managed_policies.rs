@@ -4,7 +4,7 @@ use dulse_s3_gateway::api::{errors::S3Result, request::origin::format_time, resp
 use dulse_s3_store::{
     auth::{
         built_in_policies,
-        managed_policies::{self, Holder},
+        managed_policies::{self, PolicyHolder},
         policy::{action::Action, arn::iam_arn},
     },
     error::{AccountFault, Error},
@@ -132,16 +132,16 @@ async fn list_holders(call: &Call<'_>, policy: &str) -> S3Result<Xml> {
     Ok(xml)
 }
 
-fn attachments(name: &str, holders: &[Holder]) -> usize {
+fn attachments(name: &str, holders: &[PolicyHolder]) -> usize {
     holders.iter().filter(|holder| holder.entity.attached.contains(name)).count()
 }
 
-fn policy_element(name: &str, policy: &ManagedPolicy, holders: &[Holder]) -> Xml {
+fn policy_element(name: &str, policy: &ManagedPolicy, holders: &[PolicyHolder]) -> Xml {
     wrapped("Policy", describe(name, policy, holders).append(&tags::element(&policy.tags)))
 }
 
 /// Builds the XML that describes a managed policy. `Dialect` is a dulse extension.
-fn describe(name: &str, policy: &ManagedPolicy, holders: &[Holder]) -> Xml {
+fn describe(name: &str, policy: &ManagedPolicy, holders: &[PolicyHolder]) -> Xml {
     let mut xml = Xml::default();
     xml.text("PolicyName", name)
         .value("PolicyId", format_args!("ANPA{:016X}", policy.id))

@@ -17,4 +17,4 @@ mod users;
 pub(crate) use call::Call;
 #[cfg(test)]
 pub(crate) use operations::OPERATIONS;
-pub(crate) use service::{is_open_to_pages, read_signed_body, serve};
+pub(crate) use service::{allows_cors, read_signed_body, serve};

@@ -1,14 +1,14 @@
 //! The operations of the query APIs, each with the parameters that it honours.
 
-use super::{absent, call::Names};
+use super::{absent, call::ParameterNames};
 
 pub(super) const PROVIDER: &str = "OpenIDConnectProviderArn";
 /// The parameters that are lists, which clients send as `NAME.member.1` and so on.
-const LISTS: Names = &["ClientIDList", "TagKeys", "Tags", "ThumbprintList"];
+const LISTS: ParameterNames = &["ClientIDList", "TagKeys", "Tags", "ThumbprintList"];
 
 /// The operations that need no signature, with their parameters. `ListSignInProviders` is a dulse
 /// extension.
-pub(super) const UNSIGNED: &[(&str, Names)] = &[
+pub(super) const UNSIGNED: &[(&str, ParameterNames)] = &[
     (
         "AssumeRoleWithWebIdentity",
         &["DurationSeconds", "Policy", "RoleArn", "RoleSessionName", "WebIdentityToken"],
@@ -16,7 +16,7 @@ pub(super) const UNSIGNED: &[(&str, Names)] = &[
     ("ListSignInProviders", &[]),
 ];
 
-pub(crate) const OPERATIONS: &[(&str, Names)] = &[
+pub(crate) const OPERATIONS: &[(&str, ParameterNames)] = &[
     ("AssumeRole", &["DurationSeconds", "Policy", "RoleArn", "RoleSessionName"]),
     ("GetCallerIdentity", &[]),
     ("ListUsers", &["Marker", "MaxItems", "PathPrefix"]),
@@ -108,12 +108,12 @@ pub(crate) const OPERATIONS: &[(&str, Names)] = &[
     ("UntagOpenIDConnectProvider", &["TagKeys", PROVIDER]),
 ];
 
-pub(super) fn find(name: &str) -> Option<(&'static str, Names)> {
+pub(super) fn find(name: &str) -> Option<(&'static str, ParameterNames)> {
     let mut all = OPERATIONS.iter().chain(UNSIGNED).copied().chain(absent::operations());
     all.find(|(known, _)| *known == name)
 }
 
-pub(super) fn is_known(parameter: &str, known: Names) -> bool {
+pub(super) fn is_known(parameter: &str, known: ParameterNames) -> bool {
     let list =
         parameter.split_once(".member.").map(|(list, _)| list).filter(|list| LISTS.contains(list));
     known.contains(&list.unwrap_or(parameter))

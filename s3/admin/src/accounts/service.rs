@@ -10,7 +10,7 @@ use dulse_s3_gateway::{
         request::{
             body::{RequestBody, in_time},
             head::Head,
-            origin::Origin,
+            origin::RequestOrigin,
             query::{Query, is_tracking},
         },
         response::{
@@ -32,7 +32,7 @@ use dulse_s3_store::{
 use http::HeaderValue;
 
 use super::{
-    absent::Absent,
+    absent::StubOperation,
     call::{Call, invalid},
     iam,
     operations::{self, UNSIGNED},
@@ -45,7 +45,7 @@ const MAX_BODY_BYTES: usize = 64 << 10;
 
 /// Whether CORS lets any web page read this operation's response. That is safe for unsigned
 /// operations, which use no credential that a browser adds by itself.
-pub(crate) fn is_open_to_pages(operation: &str) -> bool {
+pub(crate) fn allows_cors(operation: &str) -> bool {
     UNSIGNED.iter().any(|(name, _)| *name == operation)
 }
 
@@ -53,7 +53,7 @@ pub(crate) async fn serve(
     gateway: &Gateway,
     mut head: Head,
     body: &RequestBody,
-    mut origin: Origin,
+    mut origin: RequestOrigin,
     entry: &mut Entry,
 ) -> S3Result<Response> {
     entry.api = Api::Query;
@@ -68,7 +68,7 @@ pub(crate) async fn serve(
     head.normalize()?;
     let (operation, parameters) = parse(&head, form)?;
     entry.operation = operation;
-    if principal.access_key().is_none() && !is_open_to_pages(operation) {
+    if principal.access_key().is_none() && !allows_cors(operation) {
         return Err(s3_error!(
             AccessDenied,
             "access denied: {operation} requires a signed request"
@@ -98,7 +98,7 @@ pub(crate) async fn serve(
 }
 
 async fn administer(call: &Call<'_>, operation: &str) -> S3Result<Xml> {
-    match (Action::named(&format!("iam:{operation}")), Absent::named(operation)) {
+    match (Action::named(&format!("iam:{operation}")), StubOperation::named(operation)) {
         (Some(action), _) => iam::perform(call, action).await,
         (None, Some(absent)) => absent.perform(call).await,
         (None, None) => Err(s3_error!(InternalError, "{operation} has no handler")),

@@ -13,7 +13,7 @@ use dulse_s3_gateway::api::{
 use dulse_s3_store::{
     auth::{
         admission,
-        assumption::{Requested, find_role, refusal_of_token, trust_in_key},
+        assumption::{RequestedRole, find_role, refusal_of_token, trust_in_key},
         authorize::{Resource, authorize},
         decision::Decision,
         managed_policies,
@@ -23,7 +23,7 @@ use dulse_s3_store::{
             arn::{ACCOUNT, iam_arn, split_principal, user_arn},
             trust::Trust,
         },
-        policy_claim::{self, SelectedPolicies, Selection},
+        policy_claim::{self, PolicySelection, SelectedPolicies},
         principals::{Credential, Principal},
         registry::check_name,
         role_sessions::RoleClaims,
@@ -56,13 +56,14 @@ pub(super) async fn assume_role(call: &Call<'_>) -> S3Result<Xml> {
             "access denied: temporary credentials cannot ask for further ones"
         ));
     };
-    let (name, role) = match find_role(call.store(), call.optional("RoleArn").unwrap_or_default())
-        .await?
-    {
-        Requested::Role(name, role) => (name, role),
-        Requested::Placeholder => return assume_own_permissions(call, parent).await,
-        Requested::Missing(cause) => return Err(s3_error!(AccessDenied, "access denied: {cause}")),
-    };
+    let (name, role) =
+        match find_role(call.store(), call.optional("RoleArn").unwrap_or_default()).await? {
+            RequestedRole::Role(name, role) => (name, role),
+            RequestedRole::Placeholder => return assume_own_permissions(call, parent).await,
+            RequestedRole::Missing(cause) => {
+                return Err(s3_error!(AccessDenied, "access denied: {cause}"));
+            }
+        };
     let resource = Resource::identity(Role, &name);
     match trust_in_key(&name, &role, &call.principal, call)? {
         Trust::Named => call.require_unless_unmentioned(Action::AssumeRole, resource)?,
@@ -137,7 +138,7 @@ pub(super) async fn assume_role_with_web_identity(
             return Err(refusal(asked, &identity, &cause));
         }
         policies = format!("; it has the policies {:?}", selected.keys());
-        claims.selection = Some(Selection {
+        claims.selection = Some(PolicySelection {
             claim: claim.name.clone(),
             audience: token.audience.clone(),
             policies: selected,
@@ -177,14 +178,14 @@ async fn role_for<'a>(
     let mut requested =
         find_role(call.store(), call.optional("RoleArn").unwrap_or_default()).await?;
     let asked = match (&requested, &identity.provider.policy_claim) {
-        (Requested::Placeholder, Some(claim)) => {
+        (RequestedRole::Placeholder, Some(claim)) => {
             requested = find_role(call.store(), &iam_arn(Role, &claim.role)).await?;
             &claim.role
         }
         _ => call.named_by("RoleArn", Role)?,
     };
     match requested {
-        Requested::Role(name, role) => Ok((asked, name, role)),
+        RequestedRole::Role(name, role) => Ok((asked, name, role)),
         _ => Err(refusal(asked, identity, "it does not exist")),
     }
 }

@@ -4,7 +4,7 @@ use dulse_s3_gateway::api::{errors::S3Result, request::origin::format_time, resp
 use dulse_s3_store::{
     auth::{
         self,
-        accounts::{self, Holder, KeyChange},
+        accounts::{self, KeyChange, NewKeyOwner},
         policy::action::Action,
     },
     error::{AccountFault, Error},
@@ -72,7 +72,7 @@ async fn list_groups(call: &Call<'_>, user: &str) -> S3Result<Xml> {
 
 async fn create_key(call: &Call<'_>, user: &str) -> S3Result<Xml> {
     let lifetime = call.duration(accounts::MAX_LIFETIME.as_secs())?;
-    let (id, key) = accounts::create_key(call.store(), Holder::User(user), lifetime).await?;
+    let (id, key) = accounts::create_key(call.store(), NewKeyOwner::User(user), lifetime).await?;
     let mut xml = Xml::default();
     xml.open("AccessKey")
         .append(&describe_key(user, &id, &key))

@@ -20,7 +20,7 @@ use super::{
         DeclaredTarget, DeclaredUser,
     },
     diff,
-    entity::Plan,
+    entity::EntryPlan,
     origins, user,
 };
 
@@ -68,7 +68,7 @@ impl<'a> Entry<'a> {
         store: &Store,
         identities: &Identities,
         all: &Declaration,
-    ) -> Result<Plan, Problem> {
+    ) -> Result<EntryPlan, Problem> {
         if !matches!(self, Self::User(_) | Self::Bucket(_) | Self::Target(_)) {
             require_identities(store.catalog()).await?;
         }

@@ -21,7 +21,7 @@ use dulse_shared::wire::Code;
 
 use super::{
     declared::{Declaration, DeclaredBucket},
-    entity::those_that_hold,
+    entity::applicable_labels,
     rules::{CORS, LIFECYCLE},
 };
 
@@ -94,7 +94,7 @@ pub(super) async fn plan(
         (website::of(&wanted) != website::of(&stored), "set website"),
     ];
     let changes = changes.into_iter().filter_map(|(is_due, change)| is_due.then_some(change));
-    let undeclared = those_that_hold([
+    let undeclared = applicable_labels([
         (declared.policy.is_none() && policy.is_some(), "policy"),
         (declared.cors.is_none() && CORS.of(&stored).is_some(), "CORS rules"),
         (declared.lifecycle.is_none() && LIFECYCLE.of(&stored).is_some(), "lifecycle rules"),

@@ -17,15 +17,15 @@ use super::declared::Declaration;
 
 /// The changes that applying an entry would make, and the entry's undeclared settings, which are
 /// kept.
-pub(super) type Plan = (Vec<&'static str>, Vec<String>);
+pub(super) type EntryPlan = (Vec<&'static str>, Vec<String>);
 
-pub(super) struct Access<'a> {
+pub(super) struct DeclaredAccess<'a> {
     pub(super) policies: &'a Option<BTreeMap<String, String>>,
     pub(super) managed_policies: &'a Option<BTreeSet<String>>,
     pub(super) groups: &'a Option<BTreeSet<String>>,
 }
 
-impl Access<'_> {
+impl DeclaredAccess<'_> {
     pub(super) fn set(&self, entity: &mut Entity) {
         self.policies.iter().for_each(|policies| entity.policies.clone_from(policies));
         self.managed_policies.iter().for_each(|names| entity.attached.clone_from(names));
@@ -38,7 +38,7 @@ impl Access<'_> {
         all: &Declaration,
         kind: IdentityKind,
         stored: &Entity,
-    ) -> Result<Plan> {
+    ) -> Result<EntryPlan> {
         for text in self.policies.iter().flat_map(BTreeMap::values) {
             admission::for_identity(store, text).await?;
         }
@@ -70,13 +70,13 @@ impl Access<'_> {
             (stored.is_disabled, "disabled"),
         ];
         Ok((
-            those_that_hold(changes).collect(),
-            those_that_hold(undeclared).map(str::to_owned).collect(),
+            applicable_labels(changes).collect(),
+            applicable_labels(undeclared).map(str::to_owned).collect(),
         ))
     }
 }
 
-pub(super) fn those_that_hold<const N: usize>(
+pub(super) fn applicable_labels<const N: usize>(
     cases: [(bool, &'static str); N],
 ) -> impl Iterator<Item = &'static str> {
     cases.into_iter().filter_map(|(holds, text)| holds.then_some(text))

@@ -11,7 +11,7 @@ use dulse_s3_store::{
     },
     error::{Error, Result},
     metadata::{
-        generations::Bindings,
+        generations::PrincipalBindings,
         identity::{
             self, Entity,
             IdentityKind::{Group, Role},
@@ -24,10 +24,10 @@ use dulse_s3_store::{
 use super::{
     declared::{Declaration, DeclaredGroup, DeclaredPolicy, DeclaredRole},
     diff::{self, Settings},
-    entity::{Access, Plan, those_that_hold},
+    entity::{DeclaredAccess, EntryPlan, applicable_labels},
 };
 
-pub(super) fn creation() -> Plan {
+pub(super) fn creation() -> EntryPlan {
     (vec!["create"], Vec::new())
 }
 
@@ -42,13 +42,13 @@ pub(super) fn set_tag(tags: &mut Tags, key: &str, declared: Option<&String>) {
 }
 
 impl DeclaredPolicy {
-    pub(super) async fn plan(&self, store: &Store) -> Result<Plan> {
+    pub(super) async fn plan(&self, store: &Store) -> Result<EntryPlan> {
         let stored = managed_policies::find(store, &self.name).await?;
         let dialect = stored.as_ref().map(|policy| policy.dialect).unwrap_or_default();
         managed_policies::check(store, &self.name, &self.document, dialect).await?;
         let Some(stored) = stored else { return Ok(creation()) };
         Ok((
-            those_that_hold([(stored.document != self.document, "set document")]).collect(),
+            applicable_labels([(stored.document != self.document, "set document")]).collect(),
             Vec::new(),
         ))
     }
@@ -64,11 +64,15 @@ impl DeclaredPolicy {
 }
 
 impl DeclaredGroup {
-    fn access(&self) -> Access<'_> {
-        Access { policies: &self.policies, managed_policies: &self.managed_policies, groups: &None }
+    fn access(&self) -> DeclaredAccess<'_> {
+        DeclaredAccess {
+            policies: &self.policies,
+            managed_policies: &self.managed_policies,
+            groups: &None,
+        }
     }
 
-    pub(super) async fn plan(&self, store: &Store, all: &Declaration) -> Result<Plan> {
+    pub(super) async fn plan(&self, store: &Store, all: &Declaration) -> Result<EntryPlan> {
         check_name(Group, &self.name)?;
         let stored = identity::find::<Entity>(store.catalog(), Group, &self.name).await?;
         let plan =
@@ -99,8 +103,12 @@ impl DeclaredGroup {
 }
 
 impl DeclaredRole {
-    fn access(&self) -> Access<'_> {
-        Access { policies: &self.policies, managed_policies: &self.managed_policies, groups: &None }
+    fn access(&self) -> DeclaredAccess<'_> {
+        DeclaredAccess {
+            policies: &self.policies,
+            managed_policies: &self.managed_policies,
+            groups: &None,
+        }
     }
 
     fn settings(&self) -> RoleChange<'_> {
@@ -108,7 +116,7 @@ impl DeclaredRole {
         RoleChange { trust: self.trust.as_deref(), max_session_secs, description: None }
     }
 
-    fn set(&self, role: &mut Entity, bindings: &Bindings) {
+    fn set(&self, role: &mut Entity, bindings: &PrincipalBindings) {
         self.access().set(role);
         set_tag(&mut role.tags, GROUPS_CLAIM_TAG, self.groups_claim.as_ref());
         self.group_mapping.iter().for_each(|mapping| group_mapping::replace(role, mapping));
@@ -120,7 +128,7 @@ impl DeclaredRole {
         store: &Store,
         identities: &Identities,
         all: &Declaration,
-    ) -> Result<Plan> {
+    ) -> Result<EntryPlan> {
         check_name(Role, &self.name)?;
         self.settings().check()?;
         if let Some(text) = &self.trust {
@@ -163,7 +171,7 @@ impl DeclaredRole {
             ),
             (group_mapping::of(&wanted) != group_mapping::of(&stored), "set group mapping"),
         ];
-        changes.extend(those_that_hold(settings));
+        changes.extend(applicable_labels(settings));
         Ok((changes, undeclared))
     }
 

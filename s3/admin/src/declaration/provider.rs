@@ -20,7 +20,7 @@ use dulse_s3_store::{
 use super::{
     declared::{Declaration, DeclaredProvider, DeclaredRole},
     diff::Settings,
-    entity::{Plan, those_that_hold},
+    entity::{EntryPlan, applicable_labels},
     identities::{creation, set_tag},
 };
 
@@ -83,7 +83,7 @@ impl DeclaredProvider {
         }
     }
 
-    pub(super) async fn plan(&self, store: &Store, all: &Declaration) -> Result<Plan> {
+    pub(super) async fn plan(&self, store: &Store, all: &Declaration) -> Result<EntryPlan> {
         let stored = self.stored(store).await?;
         let mut wanted = stored.clone().unwrap_or_default();
         self.set(&mut wanted, self.wanted_claim(store, &all.roles).await?);
@@ -104,7 +104,10 @@ impl DeclaredProvider {
         providers::check_rotation(&stored, &wanted)?;
         let keeps_claim = self.policy_claim.is_none() && stored.policy_claim.is_some();
         let undeclared = keeps_claim.then(|| "policy claim".to_owned());
-        Ok((those_that_hold([(wanted != stored, "update")]).collect(), Vec::from_iter(undeclared)))
+        Ok((
+            applicable_labels([(wanted != stored, "update")]).collect(),
+            Vec::from_iter(undeclared),
+        ))
     }
 
     pub(super) async fn diff(&self, store: &Store, all: &Declaration) -> Result<Vec<String>> {

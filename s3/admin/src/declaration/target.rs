@@ -11,7 +11,7 @@ use dulse_s3_store::{
         buckets, codec,
         encryption::secret_keys::Owner,
         events::targets::{self, MAX_TARGETS, Target, TargetSettings},
-        generations::Bindings,
+        generations::PrincipalBindings,
         keys::{self, Table},
         level::require_events,
         store::Store,
@@ -21,7 +21,7 @@ use dulse_s3_store::{
 use super::{
     declared::{Declaration, DeclaredTarget},
     diff::Settings,
-    entity::{Plan, those_that_hold},
+    entity::{EntryPlan, applicable_labels},
 };
 
 // With these limits, the rows of a bucket's four targets fit one commit.
@@ -47,7 +47,7 @@ impl DeclaredTarget {
         store: &Store,
         identities: &Identities,
         all: &Declaration,
-    ) -> Result<Plan> {
+    ) -> Result<EntryPlan> {
         let stored = find_target(store, &self.name).await?;
         validate_target(&self.settings, self.token.as_deref()).map_err(Error::EventSetting)?;
         require_events(store.catalog()).await?;
@@ -62,13 +62,13 @@ impl DeclaredTarget {
             return Ok((vec!["create"], Vec::new()));
         };
         let present = Self::of(store, &self.name, &stored)?;
-        let is_outdated = has_outlived(store, identities, all, &stored).await?;
+        let is_outdated = has_stale_references(store, identities, all, &stored).await?;
         let changes = [
             (present.settings != self.settings || is_outdated, "update"),
             (present.token != self.token, "set token"),
         ];
         let pause = stored.paused_by.map(|_| "paused".to_owned());
-        Ok((those_that_hold(changes).collect(), Vec::from_iter(pause)))
+        Ok((applicable_labels(changes).collect(), Vec::from_iter(pause)))
     }
 
     pub(super) async fn diff(&self, store: &Store) -> Result<Vec<String>> {
@@ -89,7 +89,7 @@ pub(crate) async fn find_target(store: &Store, name: &str) -> Result<Option<Targ
 
 /// Whether one of the target's users, or its source bucket, has been deleted since the target was
 /// stored.
-async fn has_outlived(
+async fn has_stale_references(
     store: &Store,
     identities: &Identities,
     all: &Declaration,
@@ -107,7 +107,7 @@ async fn has_outlived(
         };
     }
     let users = target.settings.users.iter().map(String::as_str).collect();
-    Ok(Bindings::read(store.catalog(), users).await? != target.bindings)
+    Ok(PrincipalBindings::read(store.catalog(), users).await? != target.bindings)
 }
 
 async fn check_count(store: &Store, all: &Declaration) -> Result<()> {

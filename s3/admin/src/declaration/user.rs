@@ -23,7 +23,7 @@ use dulse_s3_store::{
 use super::{
     declared::{Declaration, DeclaredUser},
     diff,
-    entity::{Access, Plan},
+    entity::{DeclaredAccess, EntryPlan},
 };
 
 const SECRET_KEY_BYTES: RangeInclusive<usize> = 8..=128;
@@ -31,16 +31,16 @@ const SECRET_KEY_BYTES: RangeInclusive<usize> = 8..=128;
 /// fits in one commit.
 pub(crate) const MAX_PERMISSIONS: usize = 200;
 
-fn access(declared: &DeclaredUser) -> Access<'_> {
+fn access(declared: &DeclaredUser) -> DeclaredAccess<'_> {
     let DeclaredUser { policies, managed_policies, groups, .. } = declared;
-    Access { policies, managed_policies, groups }
+    DeclaredAccess { policies, managed_policies, groups }
 }
 
 pub(super) async fn plan(
     store: &Store,
     all: &Declaration,
     declared: &DeclaredUser,
-) -> Result<Plan> {
+) -> Result<EntryPlan> {
     let DeclaredUser { name, key, permissions, .. } = declared;
     let stored = identity::find_user(store.catalog(), name).await?;
     let mut changes = Vec::new();

@@ -17,7 +17,7 @@ use super::request::{Reply, Request, parse};
 /// A bucket quota as `mc quota set` sends it. In each number, 0 means no limit.
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-struct Limits {
+struct QuotaRequest {
     size: u64,
     /// The former name of `size`, which `mc` still sends.
     quota: u64,
@@ -28,7 +28,7 @@ struct Limits {
 
 pub(super) async fn set(request: &Request<'_>) -> S3Result<Reply> {
     let (bucket, mut quota) = authorized_quota(request).await?;
-    let limits: Limits = parse(&request.body)?;
+    let limits: QuotaRequest = parse(&request.body)?;
     if limits.rate > 0 || limits.requests > 0 || !["", "hard"].contains(&&*limits.quotatype) {
         return Err(s3_error!(NotImplemented, "only a hard quota on the size is implemented"));
     }

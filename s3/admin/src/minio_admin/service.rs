@@ -10,7 +10,7 @@ use dulse_s3_gateway::{
     api::{
         error_codes::ErrorCode,
         errors::{S3Error, S3Result, s3_error},
-        request::{body::RequestBody, head::Head, origin::Origin, query::is_tracking},
+        request::{body::RequestBody, head::Head, origin::RequestOrigin, query::is_tracking},
         response::access_log::{Api, Entry},
         signing::authenticate::authenticate,
     },
@@ -30,7 +30,7 @@ pub(crate) async fn serve(
     gateway: &Gateway,
     mut head: Head,
     body: &RequestBody,
-    mut origin: Origin,
+    mut origin: RequestOrigin,
     entry: &mut Entry,
 ) -> S3Result<Response> {
     let route = routes::find(&head).ok_or_else(|| s3_error!(NotImplemented))?;

@@ -7,7 +7,7 @@ use dulse_s3_store::{
         entities::{self, Dependents},
         policy::action::Action,
         registry,
-        service_accounts::{self, Existing},
+        service_accounts::{self, IfUserExists},
     },
     metadata::{
         access_keys::Keys,
@@ -49,7 +49,7 @@ pub(super) async fn add(request: &Request<'_>) -> S3Result<Reply> {
     }
     // Whoever replaces a secret key can act as that user.
     let may_replace = request.require(Action::CreateAccessKey, User, name).is_ok();
-    let existing = if may_replace { Existing::Update } else { Existing::Refuse };
+    let existing = if may_replace { IfUserExists::Update } else { IfUserExists::Refuse };
     let change = |user: &mut Entity| {
         user.is_disabled = is_disabled;
         user.attached.extend(split(&policy));

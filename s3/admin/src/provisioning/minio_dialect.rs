@@ -10,7 +10,7 @@ use dulse_s3_store::{
     metadata::{dialect, identity::Dialect},
 };
 
-use super::retry::{FEW_REFUSALS, persist};
+use super::retry::{MAX_CONFLICTS, retry_transient};
 
 /// How long to wait for the feature level that MinIO's dialect needs. A single server finalizes its
 /// upgrade by itself, shortly after it starts.
@@ -26,7 +26,7 @@ pub fn request(gateway: &Gateway) {
 /// Waits until a new store's dialect is recorded. An existing store keeps its dialect.
 pub async fn settle(gateway: &Gateway) -> Result<(), String> {
     let store = gateway.store();
-    persist(FEW_REFUSALS, || async {
+    retry_transient(MAX_CONFLICTS, || async {
         if dialect::settle(store).await? == Dialect::Aws && !dialect::is_chosen(store).await? {
             tracing::info!(
                 "this store follows AWS where MinIO differs: `dulse s3 dialect minio` shows what \
@@ -50,7 +50,7 @@ pub async fn adopt(gateway: &Gateway) -> Result<(), String> {
     if tokio::time::timeout(FINALIZE_LIMIT, finalized).await.is_err() {
         tracing::warn!("importing without MinIO's dialect and names, which need feature level 6");
     }
-    persist(FEW_REFUSALS, || async {
+    retry_transient(MAX_CONFLICTS, || async {
         match dialect::set(gateway.store(), Dialect::Minio).await {
             // If the feature level is too low for the dialect, the import continues under the rules
             // with which it began.
@@ -63,5 +63,8 @@ pub async fn adopt(gateway: &Gateway) -> Result<(), String> {
 
 pub async fn set_upload_expiry(gateway: &Gateway, expiry: Duration) -> Result<(), String> {
     let store = gateway.store();
-    persist(FEW_REFUSALS, || async { Ok(dialect::set_upload_expiry(store, expiry).await?) }).await
+    retry_transient(MAX_CONFLICTS, || async {
+        Ok(dialect::set_upload_expiry(store, expiry).await?)
+    })
+    .await
 }

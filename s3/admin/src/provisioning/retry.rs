@@ -7,11 +7,14 @@ use dulse_catalog::Problem;
 const PAUSE: Duration = Duration::from_secs(1);
 /// How many identical conflicts in a row count as a permanent failure. Fewer may be caused by
 /// another gateway that creates the same entry.
-pub(super) const FEW_REFUSALS: usize = 3;
+pub(super) const MAX_CONFLICTS: usize = 3;
 
 /// Retries `step` until it succeeds. An unavailable catalog is retried forever, and a conflict
 /// until it has repeated `max_refusals` times. Any other error fails at once.
-pub(super) async fn persist<F>(max_refusals: usize, step: impl Fn() -> F) -> Result<(), String>
+pub(super) async fn retry_transient<F>(
+    max_refusals: usize,
+    step: impl Fn() -> F,
+) -> Result<(), String>
 where
     F: Future<Output = Result<(), Problem>>,
 {

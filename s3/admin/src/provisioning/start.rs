@@ -10,7 +10,7 @@ use dulse_s3_store::{
 };
 
 use super::{
-    retry::{FEW_REFUSALS, persist},
+    retry::{MAX_CONFLICTS, retry_transient},
     variables,
 };
 use crate::declaration::{self, Declaration, DeclaredBucket, adapt_to_start, apply_and_log};
@@ -48,10 +48,10 @@ impl Provisioning {
         let mut in_file = BTreeSet::new();
         if let Some(mut file) = self.file {
             file.root_key.clone_from(&self.root_key);
-            let applied = persist(FEW_REFUSALS, || apply_file(store, file.clone())).await;
+            let applied = retry_transient(MAX_CONFLICTS, || apply_file(store, file.clone())).await;
             applied.map_err(|cause| format!("cannot apply the file of --s3-apply: {cause}"))?;
             in_file = variables::entries(&file);
-            persist(FEW_REFUSALS, || variables::release(store, &in_file)).await?;
+            retry_transient(MAX_CONFLICTS, || variables::release(store, &in_file)).await?;
         }
         if let Some(declared) = self.variables {
             variables::follow(store, variables::without(declared, &in_file)).await?;
@@ -60,7 +60,7 @@ impl Provisioning {
         let buckets = self.buckets.into_iter().map(bucket).collect();
         let listed = Declaration { buckets, root_key: self.root_key, ..Declaration::default() };
         // The bucket names are valid, so any conflict is temporary, such as during a restore.
-        persist(usize::MAX, || async {
+        retry_transient(usize::MAX, || async {
             declaration::apply(store, &listed, false, &mut drop).await
         })
         .await?;

@@ -26,7 +26,7 @@ use dulse_s3_store::{
 };
 use dulse_shared::wire::Code;
 
-use super::retry::{FEW_REFUSALS, persist};
+use super::retry::{MAX_CONFLICTS, retry_transient};
 use crate::declaration::{Declaration, apply_and_log, find_target};
 
 /// Applies what MinIO's variables declare, and withdraws what they no longer declare. As on MinIO,
@@ -38,7 +38,7 @@ pub(super) async fn follow(store: &Store, mut declared: Declaration) -> Result<(
     parts.retain(|part| !entries(part).is_empty());
     let mut applied = BTreeSet::new();
     for part in &parts {
-        match persist(FEW_REFUSALS, || apply(store, part)).await {
+        match retry_transient(MAX_CONFLICTS, || apply(store, part)).await {
             Ok(()) => applied.extend(entries(part)),
             Err(cause) => {
                 let family =
@@ -47,7 +47,7 @@ pub(super) async fn follow(store: &Store, mut declared: Declaration) -> Result<(
             }
         }
     }
-    let withdrawn = persist(FEW_REFUSALS, || withdraw_others(store, &applied)).await;
+    let withdrawn = retry_transient(MAX_CONFLICTS, || withdraw_others(store, &applied)).await;
     withdrawn.map_err(|cause| {
         format!("cannot withdraw what MinIO's variables no longer declare: {cause}")
     })

@@ -17,8 +17,8 @@ pub(super) struct Archive {
     pub(super) users: BTreeMap<String, User>,
     pub(super) groups: BTreeMap<String, Group>,
     pub(super) service_accounts: BTreeMap<String, ServiceAccount>,
-    pub(super) user_policies: BTreeMap<String, Mapping>,
-    pub(super) group_policies: BTreeMap<String, Mapping>,
+    pub(super) user_policies: BTreeMap<String, PolicyMapping>,
+    pub(super) group_policies: BTreeMap<String, PolicyMapping>,
 }
 
 #[derive(Deserialize)]
@@ -54,7 +54,7 @@ pub(super) struct ServiceAccount {
 }
 
 #[derive(Deserialize)]
-pub(super) struct Mapping {
+pub(super) struct PolicyMapping {
     /// The names of the attached policies, separated by commas.
     pub(super) policy: String,
 }

@@ -17,7 +17,7 @@ use dulse_s3_store::{
             minio_differences::{ALWAYS_STRICTER, stricter_operations},
         },
         registry::invalid,
-        service_accounts::{self, Existing, is_empty_policy, parse_expiration},
+        service_accounts::{self, IfUserExists, is_empty_policy, parse_expiration},
     },
     error::{Error, Result},
     metadata::{
@@ -32,9 +32,9 @@ use http::Method;
 use serde_json::Value;
 
 use super::{
-    archive::{Archive, Group, Mapping, ServiceAccount, User},
+    archive::{Archive, Group, PolicyMapping, ServiceAccount, User},
     directory,
-    reduction::{Reduced, may_deny, reduce, truncate},
+    reduction::{ReducedPolicy, may_deny, reduce, truncate},
 };
 
 /// A deny-all policy that is stored in place of a policy that cannot be copied. Otherwise a token
@@ -46,7 +46,7 @@ const PLACEHOLDER: &str = r#"{"Version":"2012-10-17","Statement":[{"Sid":"NotImp
 pub(crate) async fn import(
     store: &Store,
     source: &ImportSource,
-    existing: Existing,
+    existing: IfUserExists,
     report: &mut (dyn FnMut(String) + Send),
 ) -> Result<u64, String> {
     require_identities(store.catalog()).await.map_err(|error| error.to_string())?;
@@ -75,7 +75,7 @@ async fn copy(
     store: &Store,
     archive: &Archive,
     root: &str,
-    existing: Existing,
+    existing: IfUserExists,
     report: &mut (dyn FnMut(String) + Send),
 ) -> Result<u64> {
     access_keys::ensure_first(store.catalog(), &store.keyring).await?;
@@ -88,7 +88,7 @@ async fn copy(
         users: BTreeSet::new(),
         omissions: Vec::new(),
     };
-    let mut tally = Tally { report, failures: 0 };
+    let mut tally = ImportReporter { report, failures: 0 };
     for (name, document) in &archive.policies {
         let outcome = copier.policy(name, document).await;
         tally.add("policy", name, outcome, take(&mut copier.omissions))?;
@@ -133,12 +133,12 @@ enum Outcome {
     Suspended(String),
 }
 
-struct Tally<'a> {
+struct ImportReporter<'a> {
     report: &'a mut (dyn FnMut(String) + Send),
     failures: u64,
 }
 
-impl Tally<'_> {
+impl ImportReporter<'_> {
     /// Reports the cases in which dulse may evaluate this policy differently from MinIO.
     fn add_differences(&mut self, kind: &str, name: &str, document: &Value) {
         let text = document.to_string();
@@ -201,7 +201,7 @@ struct Copier<'a> {
     archive: &'a Archive,
     /// Whether to update or refuse an existing user or group whose access differs from the
     /// source's.
-    existing: Existing,
+    existing: IfUserExists,
     /// The policies that have an equivalent in the catalog, as a map from the source's name to the
     /// local name.
     policies: BTreeMap<&'a str, String>,
@@ -257,14 +257,14 @@ impl<'a> Copier<'a> {
     /// Returns a policy's text without the Allow statements that cannot be copied. If no statement
     /// would remain, returns the original, which is then refused as a whole.
     async fn reduced(&mut self, original: &Value) -> Result<String> {
-        let Reduced { document, omissions } = reduce(self.store, original).await?;
+        let ReducedPolicy { document, omissions } = reduce(self.store, original).await?;
         self.omissions.extend(omissions);
         Ok(document.as_ref().unwrap_or(original).to_string())
     }
 
     /// The source's names of the policies that `mapping` attaches. Like MinIO, it ignores names of
     /// policies that do not exist.
-    fn policies_of(&self, mapping: Option<&Mapping>) -> BTreeSet<String> {
+    fn policies_of(&self, mapping: Option<&PolicyMapping>) -> BTreeSet<String> {
         let names = mapping.iter().flat_map(|it| it.policy.split(',')).map(str::trim);
         names.filter(|name| self.archive.policies.contains_key(*name)).map(str::to_owned).collect()
     }
@@ -280,7 +280,10 @@ impl<'a> Copier<'a> {
 
     /// Returns the local names of the policies that `mapping` attaches. The second value describes
     /// a policy that was not copied and may deny access, if there is one.
-    fn attachments(&mut self, mapping: Option<&Mapping>) -> (BTreeSet<String>, Option<String>) {
+    fn attachments(
+        &mut self,
+        mapping: Option<&PolicyMapping>,
+    ) -> (BTreeSet<String>, Option<String>) {
         let names = self.policies_of(mapping).into_iter();
         let (mut copied, lacking): (BTreeSet<_>, _) =
             names.partition(|name| self.policies.contains_key(name.as_str()));
@@ -368,7 +371,7 @@ impl<'a> Copier<'a> {
             None => {
                 let keys =
                     Keys { access_key: name.to_owned(), secret_key: source.secret_key.clone() };
-                service_accounts::put_user(self.store, &keys, Existing::Refuse, |new| {
+                service_accounts::put_user(self.store, &keys, IfUserExists::Refuse, |new| {
                     new.clone_from(&user)
                 })
                 .await?;
@@ -402,7 +405,7 @@ impl<'a> Copier<'a> {
         if has_same_access(stored, wanted) {
             return Ok(Outcome::Unchanged);
         }
-        if self.existing == Existing::Refuse {
+        if self.existing == IfUserExists::Refuse {
             return Err(conflict());
         }
         entities::edit(self.store, kind, name, |entity| {

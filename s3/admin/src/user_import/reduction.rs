@@ -11,7 +11,7 @@ use dulse_s3_store::{
 };
 use serde_json::Value;
 
-pub(super) struct Reduced {
+pub(super) struct ReducedPolicy {
     /// The policy without the omitted statements. None if no statement is left.
     pub(super) document: Option<Value>,
     /// The position of each omitted statement, and why it was omitted.
@@ -25,8 +25,8 @@ pub(super) fn may_deny(document: &Value) -> bool {
 
 /// Removes the Allow statements that dulse rejects from a policy. The remaining policy may still be
 /// invalid.
-pub(super) async fn reduce(store: &Store, document: &Value) -> Result<Reduced> {
-    let mut reduced = Reduced { document: Some(document.clone()), omissions: Vec::new() };
+pub(super) async fn reduce(store: &Store, document: &Value) -> Result<ReducedPolicy> {
+    let mut reduced = ReducedPolicy { document: Some(document.clone()), omissions: Vec::new() };
     let Some(statements) = document["Statement"].as_array() else { return Ok(reduced) };
     if refusal(store, document).await?.is_none() {
         return Ok(reduced);

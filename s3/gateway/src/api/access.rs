@@ -59,10 +59,13 @@ pub(super) async fn check(cx: &mut Context) -> S3Result<()> {
         Access::Version(action) => Box::pin(check_version(cx, action)).await?,
         Access::Delete => Box::pin(check_delete(cx)).await?,
     }
-    if ["if-match", "if-none-match"].iter().any(|name| cx.member(name).is_some_and(compares_etag)) {
+    if ["if-match", "if-none-match"]
+        .iter()
+        .any(|name| cx.declared_header(name).is_some_and(compares_etag))
+    {
         Box::pin(require_reading(cx, &cx.head.key, cx.version_id())).await?;
     }
-    check_owner(cx, &cx.head.bucket, &cx.grounds.rules.bucket, "x-amz-expected-bucket-owner")
+    check_owner(cx, &cx.head.bucket, &cx.auth_state.rules.bucket, "x-amz-expected-bucket-owner")
 }
 
 async fn read_rules(cx: &Context, name: &str) -> Result<BucketRules> {
@@ -72,7 +75,7 @@ async fn read_rules(cx: &Context, name: &str) -> Result<BucketRules> {
 async fn check_bucket(cx: &mut Context, action: Action) -> S3Result<()> {
     let bucket = buckets::find(cx.store(), &cx.head.bucket).await?;
     // A caller who may replace the policy can do so even if the stored policy cannot be parsed.
-    cx.grounds.rules = if is_exempt_from_bucket_policy(&cx.principal, action, &bucket) {
+    cx.auth_state.rules = if is_exempt_from_bucket_policy(&cx.principal, action, &bucket) {
         BucketRules { bucket, policy: None }
     } else {
         cx.gateway.policies.rules(cx.store(), &cx.head.bucket, bucket).await?
@@ -80,10 +83,10 @@ async fn check_bucket(cx: &mut Context, action: Action) -> S3Result<()> {
     // Tools describe a bucket with only the permission of HeadBucket, and an empty configuration
     // reveals no more than HeadBucket does.
     let reads_nothing = match action {
-        Action::GetBucketNotification => cx.grounds.rules.bucket.notifications.is_empty(),
-        Action::GetReplicationConfiguration => cx.grounds.rules.bucket.replication.is_none(),
+        Action::GetBucketNotification => cx.auth_state.rules.bucket.notifications.is_empty(),
+        Action::GetReplicationConfiguration => cx.auth_state.rules.bucket.replication.is_none(),
         Action::GetBucketWebsite => {
-            !cx.grounds.rules.bucket.settings.contains_key(website::SETTING)
+            !cx.auth_state.rules.bucket.settings.contains_key(website::SETTING)
         }
         _ => false,
     };
@@ -115,8 +118,8 @@ fn check_new_bucket(cx: &Context) -> S3Result<()> {
 async fn check_new_object(cx: &mut Context) -> S3Result<()> {
     let rows = UploadRows::read(cx.store(), cx.path()).await?;
     let bucket = rows.current[0].decode::<Bucket>()?.ok_or(Error::NoSuchBucket)?.value;
-    cx.grounds.rules = cx.gateway.policies.rules(cx.store(), &cx.head.bucket, bucket).await?;
-    *cx.grounds.rows.get_mut() = Some(rows);
+    cx.auth_state.rules = cx.gateway.policies.rules(cx.store(), &cx.head.bucket, bucket).await?;
+    *cx.auth_state.rows.get_mut() = Some(rows);
     let keys = RequestKeys::of(cx);
     require_with(cx, Action::PutObject, cx.resource(), &keys)?;
     require_implied(cx, Action::PutObject, cx.resource(), &keys)
@@ -150,7 +153,7 @@ async fn require_reading(cx: &Context, key: &str, version_id: Option<&str>) -> S
 /// Authorizes a request on a multipart upload. A bucket's ACL lets a writer use only the uploads
 /// that the writer initiated.
 async fn check_upload(cx: &mut Context, action: Action) -> S3Result<()> {
-    cx.grounds.rules = read_rules(cx, &cx.head.bucket).await?;
+    cx.auth_state.rules = read_rules(cx, &cx.head.bucket).await?;
     let without_acl = |cx: &Context| {
         require(cx, action, Resource { acl_need: Some(AclNeed::Never), ..cx.resource() })
     };
@@ -159,7 +162,7 @@ async fn check_upload(cx: &mut Context, action: Action) -> S3Result<()> {
     }
     match uploads::find(cx.store(), cx.path(), cx.upload_id()).await {
         Ok(upload) => {
-            cx.grounds.upload_headers = upload.value.condition_headers;
+            cx.auth_state.upload_headers = upload.value.condition_headers;
             let caller = (cx.principal.user_name().unwrap_or_default(), cx.principal.generation());
             if (&*upload.value.initiator, upload.value.initiator_generation) != caller {
                 return without_acl(cx);
@@ -184,16 +187,16 @@ async fn check_version(cx: &mut Context, action: Action) -> S3Result<()> {
         match objects::find_with_bucket(cx.store(), cx.path(), cx.version_id()).await {
             Ok(found) => found,
             Err(error) => {
-                cx.grounds.rules = read_rules(cx, &cx.head.bucket).await?;
+                cx.auth_state.rules = read_rules(cx, &cx.head.bucket).await?;
                 require(cx, action, cx.resource())?;
                 // The handler reports this error, after it has validated the request.
-                cx.grounds.version = Some(Box::new(Err(error)));
+                cx.auth_state.version = Some(Box::new(Err(error)));
                 return Ok(());
             }
         };
-    cx.grounds.rules = cx.gateway.policies.rules(cx.store(), &cx.head.bucket, bucket).await?;
+    cx.auth_state.rules = cx.gateway.policies.rules(cx.store(), &cx.head.bucket, bucket).await?;
     require_on_version(cx, action, &version.value.metadata)?;
-    cx.grounds.version = Some(Box::new(Ok(version.value)));
+    cx.auth_state.version = Some(Box::new(Ok(version.value)));
     Ok(())
 }
 
@@ -229,7 +232,7 @@ pub(super) async fn edit_version(
 /// Authorizes DeleteObject or DeleteObjects. Without a policy all keys of DeleteObjects get the
 /// same decision, so the request can be denied before its body is read.
 async fn check_delete(cx: &mut Context) -> S3Result<()> {
-    cx.grounds.rules = read_rules(cx, &cx.head.bucket).await?;
+    cx.auth_state.rules = read_rules(cx, &cx.head.bucket).await?;
     match cx.head.method {
         Method::DELETE => require_deleting(cx, &cx.head.key, cx.version_id(), None),
         _ if cx.has_policies() => Ok(()),
@@ -275,7 +278,7 @@ fn require_deleting(
 }
 
 fn is_on(cx: &Context, header: &str) -> bool {
-    cx.member(header).is_some_and(|value| !value.eq_ignore_ascii_case("false"))
+    cx.declared_header(header).is_some_and(|value| !value.eq_ignore_ascii_case("false"))
 }
 
 pub(super) fn check_owner(cx: &Context, name: &str, bucket: &Bucket, header: &str) -> S3Result<()> {

@@ -19,7 +19,7 @@ use super::{
 };
 
 pub(super) async fn put_bucket_acl(cx: &Context) -> S3Result<Response> {
-    let authorized = &cx.grounds.rules.bucket;
+    let authorized = &cx.auth_state.rules.bucket;
     let acl = grants::in_request(cx, &authorized.owner, authorized).await?;
     if acl.shares_more_than(&authorized.acl, &authorized.owner) {
         access::require(cx, Action::PutBucketAcl, cx.resource().to_be_shared())?;
@@ -34,12 +34,12 @@ pub(super) async fn put_bucket_acl(cx: &Context) -> S3Result<Response> {
 }
 
 pub(super) async fn bucket_acl(cx: &Context) -> S3Result<Response> {
-    let bucket = &cx.grounds.rules.bucket;
+    let bucket = &cx.auth_state.rules.bucket;
     shown(cx, &bucket.acl, &bucket.owner).await
 }
 
 pub(super) async fn put_object_acl(cx: &Context) -> S3Result<Response> {
-    let bucket = &cx.grounds.rules.bucket;
+    let bucket = &cx.auth_state.rules.bucket;
     let object_owner = bucket.owner_of(&cx.version()?.metadata);
     let acl = grants::in_request(cx, object_owner, bucket).await?;
     if acl.shares_more_than(&cx.version()?.metadata.acl, object_owner) {
@@ -60,14 +60,14 @@ pub(super) async fn put_object_acl(cx: &Context) -> S3Result<Response> {
 }
 
 pub(super) async fn object_acl(cx: &Context) -> S3Result<Response> {
-    let bucket = &cx.grounds.rules.bucket;
+    let bucket = &cx.auth_state.rules.bucket;
     let metadata = &cx.version()?.metadata;
     shown(cx, &metadata.acl, bucket.owner_of(metadata)).await
 }
 
 /// Builds the response of GetBucketAcl or GetObjectAcl, with only the grants that are in effect.
 async fn shown(cx: &Context, acl: &Acl, owner: &str) -> S3Result<Response> {
-    let bucket = &cx.grounds.rules.bucket;
+    let bucket = &cx.auth_state.rules.bucket;
     let mut grants = Vec::new();
     for (grantee, permission) in if bucket.has_acls() { acl } else { &Acl::Private }.grants(owner) {
         let is_in_force = match grantee.user() {

@@ -11,7 +11,7 @@ use http::Method;
 
 use super::{
     errors::S3Result,
-    request::{body::RequestBody, head::Head, origin::Origin},
+    request::{body::RequestBody, head::Head, origin::RequestOrigin},
     response::access_log::Entry,
 };
 use crate::gateway::Gateway;
@@ -22,7 +22,7 @@ pub type AdminHandler = for<'a> fn(
     &'a Gateway,
     Head,
     &'a RequestBody,
-    Origin,
+    RequestOrigin,
     &'a mut Entry,
 ) -> BoxFuture<'a, S3Result<Response>>;
 
@@ -32,7 +32,7 @@ pub struct AdminApi {
     pub serve_query: AdminHandler,
     /// Whether the named operation allows CORS from any origin, so that any web page may read its
     /// response.
-    pub is_open_to_pages: fn(&str) -> bool,
+    pub allows_cors: fn(&str) -> bool,
     pub serve_minio: AdminHandler,
     pub has_minio_route: fn(&Head) -> bool,
 }

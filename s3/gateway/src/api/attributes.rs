@@ -32,7 +32,7 @@ pub(super) async fn attributes(cx: &Context) -> S3Result<Response> {
     let mut object = find_readable(cx, cx.path(), cx.version_id()).await?.version.value;
     let key = encryption::unlock(cx, &mut object)?;
     check_read(&cx.head, &object)?;
-    let requested = cx.member(HEADER).unwrap_or_default().split(',');
+    let requested = cx.declared_header(HEADER).unwrap_or_default().split(',');
     let requested: Vec<&str> = requested.map(str::trim).collect();
     if let Some(name) = requested.iter().find(|name| !ATTRIBUTES.contains(name)) {
         return Err(s3_error!(

@@ -74,8 +74,8 @@ pub(super) async fn delete_policy(cx: &Context) -> S3Result<Response> {
 }
 
 pub(super) async fn policy_status(cx: &Context) -> S3Result<Response> {
-    let bucket = &cx.grounds.rules.bucket;
-    let policy = &cx.grounds.rules.policy;
+    let bucket = &cx.auth_state.rules.bucket;
+    let policy = &cx.auth_state.rules.policy;
     let by_acl = bucket.acl.is_public() && !bucket.blocks().ignore_public_acls;
     Ok(respond("PolicyStatus", |xml| {
         xml.value("IsPublic", by_acl || policy.as_ref().is_some_and(|policy| policy.is_public()));
@@ -123,7 +123,7 @@ pub(super) async fn delete_ownership(cx: &Context) -> S3Result<Response> {
 }
 
 pub(super) async fn ownership(cx: &Context) -> S3Result<Response> {
-    let stored = cx.grounds.rules.bucket.ownership;
+    let stored = cx.auth_state.rules.bucket.ownership;
     let (name, _) =
         OWNERSHIPS.into_iter().find(|(_, it)| Some(*it) == stored).ok_or_else(|| {
             s3_error!(OwnershipControlsNotFoundError, "the bucket has no ownership controls")
@@ -161,7 +161,7 @@ async fn set_block(cx: &Context, block: Option<PublicAccessBlock>) -> S3Result<(
 }
 
 pub(super) async fn block(cx: &Context) -> S3Result<Response> {
-    let block = cx.grounds.rules.bucket.public_access_block;
+    let block = cx.auth_state.rules.bucket.public_access_block;
     let block = block.ok_or_else(|| s3_error!(NoSuchPublicAccessBlockConfiguration))?;
     Ok(respond(BLOCK.name, |xml| {
         xml.value("BlockPublicAcls", block.block_public_acls)

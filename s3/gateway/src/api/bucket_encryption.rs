@@ -45,7 +45,7 @@ pub(super) async fn put(cx: &Context) -> S3Result<Response> {
     // A rule can be empty, for example if it only says that no encryption type is blocked. Such a
     // rule must not remove an existing default.
     let is_empty = matches!(&configuration.children[..], [rule] if rule.children.is_empty());
-    if is_empty && bucket_default::of(&cx.grounds.rules.bucket)?.is_none() {
+    if is_empty && bucket_default::of(&cx.auth_state.rules.bucket)?.is_none() {
         return Ok(Response::default());
     }
     let sse = default_of(&configuration)?;

@@ -49,7 +49,7 @@ pub(super) async fn create(cx: &Context) -> S3Result<Response> {
     if may_share(cx, Action::CreateBucket, Resource::bucket(&cx.head.bucket, &rules))? {
         bucket.acl = grants::in_headers(cx, &bucket.owner, &bucket).await?;
     }
-    if let Some(name) = cx.member("x-amz-object-ownership") {
+    if let Some(name) = cx.declared_header("x-amz-object-ownership") {
         apply_ownership(&mut bucket, Some(parse_ownership(name)?))?;
         match require_access_control(cx.store().catalog()).await {
             // Earlier releases accept, and ignore, the ownership settings that keep ACLs enabled.
@@ -223,7 +223,7 @@ pub(super) async fn put_versioning(cx: &Context) -> S3Result<Response> {
 }
 
 pub(super) async fn versioning(cx: &Context) -> S3Result<Response> {
-    let status = cx.grounds.rules.bucket.versioning.map(|versioning| match versioning {
+    let status = cx.auth_state.rules.bucket.versioning.map(|versioning| match versioning {
         Versioning::Enabled => "Enabled",
         Versioning::Suspended => "Suspended",
     });

@@ -68,25 +68,25 @@ impl<'a> RequestKeys<'a> {
     fn header(&self, name: &str) -> Option<&'a str> {
         let cx = self.cx;
         // Charge for the value's length: a lookup validates the value, and some lookups parse it.
-        cx.grounds.work.spend(cx.head.headers.get(name).map_or(0, |value| 4 * value.len()));
+        cx.auth_state.work.spend(cx.head.headers.get(name).map_or(0, |value| 4 * value.len()));
         match name {
-            "if-match" => self.if_match.or_else(|| cx.member(name)),
+            "if-match" => self.if_match.or_else(|| cx.declared_header(name)),
             CONTENT_SHA256 => cx.head.header(name).or_else(|| {
                 let is_presigned = cx.origin.signing?.place == PRESIGNED;
                 is_presigned.then_some(UNSIGNED_PAYLOAD)
             }),
             // Only `*` counts: with an ETag, an overwrite would satisfy a write-once policy.
-            "if-none-match" => cx.member(name).filter(|value| *value == "*"),
+            "if-none-match" => cx.declared_header(name).filter(|value| *value == "*"),
             _ if matches!(cx.operation.access, Access::Upload(_))
                 && !PER_REQUEST.contains(&name) =>
             {
-                cx.grounds.upload_headers.get(name).map(String::as_str)
+                cx.auth_state.upload_headers.get(name).map(String::as_str)
             }
             "x-amz-storage-class" if cx.operation.access == Access::NewObject => {
                 cx.head.header(name)
             }
             TAGGING if cx.operation.name == "CopyObject" && !cx.replaces_tags() => None,
-            _ => cx.member(name),
+            _ => cx.declared_header(name),
         }
     }
 
@@ -95,7 +95,7 @@ impl<'a> RequestKeys<'a> {
     fn element_or_header(&self, root: &str, child: &str, header: &str) -> Option<&'a str> {
         match &self.cx.document {
             Some(document) if document.name.ends_with(root) => {
-                self.cx.grounds.work.spend(10 * document.children.len());
+                self.cx.auth_state.work.spend(10 * document.children.len());
                 document.text_of(child)
             }
             _ => self.header(header),
@@ -104,7 +104,7 @@ impl<'a> RequestKeys<'a> {
 
     fn retain_until_secs(&self) -> Option<u64> {
         let text = self.element_or_header("Retention", "RetainUntilDate", RETAIN_UNTIL)?;
-        self.cx.grounds.work.spend(LOOKUP_STEPS + text.len());
+        self.cx.auth_state.work.spend(LOOKUP_STEPS + text.len());
         Timestamp::parse(text)?.unix_secs()
     }
 
@@ -119,15 +119,15 @@ impl<'a> RequestKeys<'a> {
     }
 
     fn look_up(&self, key: &Key) -> Option<Cow<'a, str>> {
-        let Context { head, operation, origin, grounds, .. } = self.cx;
-        grounds.work.spend(LOOKUP_STEPS);
+        let Context { head, operation, origin, auth_state, .. } = self.cx;
+        auth_state.work.spend(LOOKUP_STEPS);
         match key {
             Key::VersionId => self.version_id.map(Cow::from),
             Key::Parameter("prefix") if self.prefix.is_some() => self.prefix.map(Cow::from),
             Key::Parameter("prefix") if self.lists_top_level => Some("".into()),
             Key::Parameter("delimiter") if self.lists_top_level => Some("/".into()),
             Key::Parameter(name) => {
-                grounds.work.spend(4 * head.query.0.len());
+                auth_state.work.spend(4 * head.query.0.len());
                 head.query.get(name).filter(|_| operation.takes_parameter(name)).map(Cow::from)
             }
             // Use the parsed source without its version id, so that each source has only one
@@ -152,7 +152,7 @@ impl<'a> RequestKeys<'a> {
                 let secs = self.retain_until_secs()?.saturating_sub(origin.now_secs);
                 Some(secs.div_ceil(86_400).to_string().into())
             }
-            _ => origin.value(head, key, &grounds.work),
+            _ => origin.value(head, key, &auth_state.work),
         }
     }
 }
@@ -168,7 +168,8 @@ impl key::Context for RequestKeys<'_> {
     }
 
     fn request_tags(&self) -> &[(String, String)] {
-        self.copied_tags.unwrap_or_else(|| self.cx.grounds.request_tags.get_or_init(|| self.tags()))
+        self.copied_tags
+            .unwrap_or_else(|| self.cx.auth_state.request_tags.get_or_init(|| self.tags()))
     }
 
     fn values_on_minio(&self, key: &Key, existing: Option<&Tags>) -> Option<Vec<String>> {
@@ -176,7 +177,7 @@ impl key::Context for RequestKeys<'_> {
     }
 
     fn work(&self) -> &Work {
-        &self.cx.grounds.work
+        &self.cx.auth_state.work
     }
 }
 

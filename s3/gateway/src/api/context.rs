@@ -23,9 +23,9 @@ use super::{
     request::{
         head::Head,
         operation::{Access, Operation},
-        origin::Origin,
+        origin::RequestOrigin,
     },
-    response::additions::Additions,
+    response::additions::ExtraHeaders,
 };
 use crate::gateway::Gateway;
 
@@ -36,20 +36,20 @@ pub struct Context {
     pub head: Head,
     pub operation: &'static Operation,
     pub principal: Principal,
-    pub origin: Origin,
+    pub origin: RequestOrigin,
     /// Who sent the request, as event notifications report it. Moved into the confined store after
     /// authorization.
     pub(super) requester: Option<Box<Requester>>,
-    pub(super) grounds: Grounds,
+    pub(super) auth_state: AuthState,
     /// The verified XML body.
     pub document: Option<Element>,
-    pub(super) additions: Arc<Additions>,
+    pub(super) additions: Arc<ExtraHeaders>,
 }
 
 /// The data that authorization read for a request. Empty for operations whose handlers authorize
 /// them.
 #[derive(Default)]
-pub(super) struct Grounds {
+pub(super) struct AuthState {
     pub(super) rules: BucketRules,
     /// The catalog rows that an upload needs, if the request creates an object.
     pub(super) rows: Mutex<Option<Box<UploadRows>>>,
@@ -67,16 +67,16 @@ impl Context {
     /// The request's bucket, or its object if it names one.
     pub(super) fn resource(&self) -> Resource<'_> {
         let key = Some(&*self.head.key).filter(|key| !key.is_empty());
-        Resource { key, ..Resource::bucket(&self.head.bucket, &self.grounds.rules) }
+        Resource { key, ..Resource::bucket(&self.head.bucket, &self.auth_state.rules) }
     }
 
     pub(super) fn has_policies(&self) -> bool {
-        self.grounds.rules.policy.is_some() || self.principal.has_policies()
+        self.auth_state.rules.policy.is_some() || self.principal.has_policies()
     }
 
     /// The version that the request was authorized for.
     pub(super) fn version(&self) -> Result<&Object> {
-        let found = self.grounds.version.as_deref();
+        let found = self.auth_state.version.as_deref();
         found.ok_or_else(|| Error::internal("no version was read"))?.as_ref().map_err(Error::clone)
     }
 
@@ -88,16 +88,16 @@ impl Context {
         if matches!(self.operation.access, Access::Signed | Access::NewBucket | Access::Read) {
             return;
         }
-        let rows = self.grounds.rows.get_mut().as_deref();
+        let rows = self.auth_state.rows.get_mut().as_deref();
         let revision = rows.and_then(|rows| Some(rows.current[0].row.as_ref()?.revision));
         let mut store =
-            self.store().confined_to(&self.head.bucket, &self.grounds.rules.bucket, revision);
+            self.store().confined_to(&self.head.bucket, &self.auth_state.rules.bucket, revision);
         store.requester = self.requester.take();
         self.gateway.storage = Arc::new(self.gateway.storage.with_store(store));
     }
 
     pub(super) fn replaces_tags(&self) -> bool {
-        self.member("x-amz-tagging-directive") == Some("REPLACE")
+        self.declared_header("x-amz-tagging-directive") == Some("REPLACE")
     }
 
     pub fn store(&self) -> &Store {
@@ -113,7 +113,7 @@ impl Context {
     }
 
     /// The value of a request header, but only if the operation's route declares that header.
-    pub(super) fn member(&self, name: &str) -> Option<&str> {
+    pub(super) fn declared_header(&self, name: &str) -> Option<&str> {
         self.head.header(name).filter(|_| self.operation.takes_header(name))
     }
 
@@ -140,6 +140,6 @@ impl Context {
                 s3_error!(InvalidArgument, "{name} {complaint}").with_argument(name, text)
             })
         };
-        parameter.or_else(|| self.member(name)).map(parse).transpose()
+        parameter.or_else(|| self.declared_header(name)).map(parse).transpose()
     }
 }

@@ -37,7 +37,7 @@ const ENTRY_BYTES: usize = 512;
 
 /// An `Object` element of the request.
 #[derive(PartialEq, Debug)]
-struct Listed<'a> {
+struct ObjectToDelete<'a> {
     key: &'a str,
     version_id: Option<&'a str>,
     if_match: Option<EtagPattern>,
@@ -61,7 +61,7 @@ pub(super) async fn delete_objects(cx: &Context) -> S3Result<Response> {
     }))
 }
 
-fn write_result(xml: &mut Xml, object: &Listed<'_>, outcome: S3Result<Option<String>>) {
+fn write_result(xml: &mut Xml, object: &ObjectToDelete<'_>, outcome: S3Result<Option<String>>) {
     let name = if outcome.is_ok() { "Deleted" } else { "Error" };
     xml.open(name).text("Key", object.key).optional("VersionId", object.version_id);
     match outcome {
@@ -78,7 +78,7 @@ fn write_result(xml: &mut Xml, object: &Listed<'_>, outcome: S3Result<Option<Str
 
 /// Parses the request body into the objects to delete and the `Quiet` flag, which limits the
 /// response to errors.
-fn read_request(root: &Element) -> Result<(Vec<Listed<'_>>, bool), String> {
+fn read_request(root: &Element) -> Result<(Vec<ObjectToDelete<'_>>, bool), String> {
     if root.name != "Delete" || !root.text.trim().is_empty() {
         return Err("it must be a Delete with Object elements".to_owned());
     }
@@ -101,12 +101,12 @@ fn read_request(root: &Element) -> Result<(Vec<Listed<'_>>, bool), String> {
     }
 }
 
-fn read_object(object: &Element) -> Result<Listed<'_>, String> {
+fn read_object(object: &Element) -> Result<ObjectToDelete<'_>, String> {
     object.check_children(&["Key", "VersionId", "ETag", "LastModifiedTime", "Size"])?;
     if let Some(nested) = object.children.iter().find(|child| !child.children.is_empty()) {
         return Err(format!("{} must contain only text", nested.name));
     }
-    Ok(Listed {
+    Ok(ObjectToDelete {
         key: object.text_of("Key").ok_or("an Object has no Key")?,
         version_id: object.text_of("VersionId"),
         if_match: object.text_of("ETag").map(read_etag).transpose()?,
@@ -125,10 +125,10 @@ fn read_etag(text: &str) -> Result<EtagPattern, String> {
 /// marker that was added or removed.
 async fn delete_listed(
     cx: &Context,
-    object: &Listed<'_>,
+    object: &ObjectToDelete<'_>,
     governance: Governance,
 ) -> S3Result<Option<String>> {
-    let &Listed { key, version_id, ref if_match, has_other_condition } = object;
+    let &ObjectToDelete { key, version_id, ref if_match, has_other_condition } = object;
     if key.is_empty() && version_id.is_none() {
         return Err(s3_error!(
             InvalidArgument,
@@ -152,7 +152,7 @@ async fn delete_listed(
 
 async fn delete_authorized(
     cx: &Context,
-    object: &Listed<'_>,
+    object: &ObjectToDelete<'_>,
     governance: Governance,
 ) -> S3Result<Option<String>> {
     let path = ObjectPath { key: object.key, ..cx.path() };
@@ -185,8 +185,13 @@ mod tests {
         );
         let if_match = Some(EtagPattern::OneOf(vec!["e".to_owned()]));
         let expected = vec![
-            Listed { key: " a ", version_id: None, if_match, has_other_condition: false },
-            Listed { key: "b", version_id: Some("v"), if_match: None, has_other_condition: true },
+            ObjectToDelete { key: " a ", version_id: None, if_match, has_other_condition: false },
+            ObjectToDelete {
+                key: "b",
+                version_id: Some("v"),
+                if_match: None,
+                has_other_condition: true,
+            },
         ];
         assert_eq!(read_request(&root), Ok((expected, true)));
     }

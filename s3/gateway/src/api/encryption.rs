@@ -25,7 +25,7 @@ use super::{
     context::Context,
     errors::{S3Result, s3_error},
     request::head::Head,
-    response::additions::Additions,
+    response::additions::ExtraHeaders,
 };
 
 /// The header that names the encryption algorithm. Also the prefix of the other encryption headers.
@@ -188,7 +188,7 @@ impl ResponseHeaders {
         }
     }
 
-    pub(super) fn add(&self, additions: &Additions, envelope: Option<&Envelope>) -> Result<()> {
+    pub(super) fn add(&self, additions: &ExtraHeaders, envelope: Option<&Envelope>) -> Result<()> {
         let mut headers = envelope.into_iter().flat_map(|envelope| self.of(envelope));
         headers.try_for_each(|(name, value)| additions.set_header(name, Some(value)))
     }

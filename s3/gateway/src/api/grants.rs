@@ -32,13 +32,13 @@ const GRANT_HEADERS: [(&str, AclPermission); 5] = [
 type Grants = Vec<(Grantee, AclPermission)>;
 
 fn has_grant_headers(cx: &Context) -> bool {
-    GRANT_HEADERS.iter().any(|(name, _)| cx.member(name).is_some())
+    GRANT_HEADERS.iter().any(|(name, _)| cx.declared_header(name).is_some())
 }
 
 /// Parses the ACL in the request's headers. `owner` owns the object or bucket that the ACL is for.
 pub(super) async fn in_headers(cx: &Context, owner: &str, bucket: &Bucket) -> S3Result<Acl> {
     let mut grants = Grants::new();
-    match cx.member("x-amz-acl") {
+    match cx.declared_header("x-amz-acl") {
         Some(_) if has_grant_headers(cx) => {
             return Err(s3_error!(
                 InvalidRequest,
@@ -50,7 +50,7 @@ pub(super) async fn in_headers(cx: &Context, owner: &str, bucket: &Bucket) -> S3
         None => {}
     }
     for (name, permission) in GRANT_HEADERS {
-        for entry in cx.member(name).into_iter().flat_map(split_list) {
+        for entry in cx.declared_header(name).into_iter().flat_map(split_list) {
             let (kind, value) = entry.trim().split_once('=').unwrap_or(("", entry));
             grants.push((grantee(kind, value.trim().trim_matches('"'))?, permission));
         }
@@ -91,7 +91,7 @@ fn canned(name: &str, owner: &str, bucket_owner: &str) -> S3Result<Grants> {
 
 /// Parses the ACL of a PutBucketAcl or PutObjectAcl request, from either its headers or its body.
 pub(super) async fn in_request(cx: &Context, owner: &str, bucket: &Bucket) -> S3Result<Acl> {
-    let has_header = cx.member("x-amz-acl").is_some() || has_grant_headers(cx);
+    let has_header = cx.declared_header("x-amz-acl").is_some() || has_grant_headers(cx);
     match &cx.document {
         None if has_header => in_headers(cx, owner, bucket).await,
         // Some SDKs always send the root element.
@@ -190,8 +190,8 @@ pub(super) fn check_permitted(acl: &Acl, bucket: &Bucket) -> Result<()> {
 /// The ACL of a new object, and its owner's name and id. The owner is `None` if the bucket's owner
 /// owns the object.
 pub(super) async fn for_new_object(cx: &Context) -> S3Result<(Acl, Option<(String, u64)>)> {
-    let bucket = &cx.grounds.rules.bucket;
-    let canned = cx.member("x-amz-acl");
+    let bucket = &cx.auth_state.rules.bucket;
+    let canned = cx.declared_header("x-amz-acl");
     let is_handed_over = canned == Some(OWNER_FULL_CONTROL);
     let writer_owns = match bucket.ownership {
         Some(Ownership::ObjectWriter) => true,
@@ -204,7 +204,7 @@ pub(super) async fn for_new_object(cx: &Context) -> S3Result<(Acl, Option<(Strin
         .filter(|user| writer_owns && user.name != bucket.owner && user.may_own_objects());
     let stored_owner = owner.map(|user| (user.name.clone(), user.id));
     let expects_minio =
-        cx.principal.is_from_minio() || cx.grounds.rules.has_minio_policy_for(&cx.principal);
+        cx.principal.is_from_minio() || cx.auth_state.rules.has_minio_policy_for(&cx.principal);
     if expects_minio && !may_share(cx, Action::PutObject, cx.resource())? {
         return Ok((Acl::Private, stored_owner));
     }

@@ -23,7 +23,7 @@ use super::{
     error_codes::ErrorCode,
     errors::{S3Result, s3_error},
     request::query::COMPONENT,
-    response::{additions::Additions, object_headers::insert},
+    response::{additions::ExtraHeaders, object_headers::insert},
     schema::{Schema, int32, parent, text, time},
     settings::{Setting, stored_form},
     tagging::TAG,
@@ -70,7 +70,7 @@ pub(super) const LIFECYCLE: Setting = Setting {
 pub(super) async fn put(cx: &Context) -> S3Result<Response> {
     let mut configuration = document(cx, &LIFECYCLE.schema)?;
     validate(cx.store(), &mut configuration)?;
-    let minimum = cx.member(MINIMUM_SIZE_HEADER).unwrap_or(DEFAULT_MINIMUM_SIZE);
+    let minimum = cx.declared_header(MINIMUM_SIZE_HEADER).unwrap_or(DEFAULT_MINIMUM_SIZE);
     let stored = [configuration, Element::leaf(MINIMUM_SIZE, minimum)]
         .map(|document| (document.name.clone(), stored_form(document)));
     let change = |bucket: &mut Bucket| {
@@ -108,7 +108,7 @@ pub(super) fn validate(store: &Store, configuration: &mut Element) -> S3Result<(
 
 pub(super) async fn get(cx: &Context) -> S3Result<Response> {
     let mut response = LIFECYCLE.get(cx).await?;
-    let minimum = match cx.grounds.rules.bucket.settings.get(MINIMUM_SIZE) {
+    let minimum = match cx.auth_state.rules.bucket.settings.get(MINIMUM_SIZE) {
         Some(xml) => Element::parse(xml.as_bytes()).map_err(Error::Corrupt)?.text,
         None => DEFAULT_MINIMUM_SIZE.to_owned(),
     };
@@ -139,7 +139,7 @@ pub(super) fn with_abort_rule(
     initiated_ms: u64,
     mut response: Response,
 ) -> S3Result<Response> {
-    let rules = cx.gateway.lifecycle_rules.of(&cx.grounds.rules.bucket).unwrap_or_default();
+    let rules = cx.gateway.lifecycle_rules.of(&cx.auth_state.rules.bucket).unwrap_or_default();
     let due = rules
         .iter()
         .filter_map(|rule| Some((rule.abort_ms(&cx.head.key, initiated_ms)?, &rule.id)));
@@ -153,7 +153,7 @@ pub(super) fn with_abort_rule(
 }
 
 pub(super) fn add_expiration(
-    additions: &Additions,
+    additions: &ExtraHeaders,
     rules: &lifecycle::RuleCache,
     bucket: &Bucket,
     key: &str,

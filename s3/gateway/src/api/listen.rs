@@ -204,11 +204,11 @@ impl Connection {
         let cx = &mut self.cx;
         cx.principal = reauthenticate(&cx.gateway, &cx.head, &cx.principal).await?;
         cx.origin.now_secs = cx.store().clock.wall_secs();
-        cx.grounds.work = Work::default();
+        cx.auth_state.work = Work::default();
         access::check(cx).await?;
         let store = cx.store();
         let name = &self.rule.queue;
-        let is_complete = cx.grounds.rules.bucket.listeners.contains(&self.rule)
+        let is_complete = cx.auth_state.rules.bucket.listeners.contains(&self.rule)
             && Counts::read(store, name).await?.dropped == 0
             && listeners::renew(store, name).await?;
         if !is_complete {
@@ -222,7 +222,7 @@ impl Connection {
     /// object.
     fn visible(&mut self, entry: &Queued) -> S3Result<Event> {
         let mut event = Event::decode(entry)?;
-        self.cx.grounds.work = Work::default();
+        self.cx.auth_state.work = Work::default();
         if let Some(metadata) = &event.entry.metadata {
             let resource = self.cx.resource().with_key(&event.entry.key).with_object(metadata);
             if access::require(&self.cx, Action::GetObject, resource).is_err() {

@@ -29,7 +29,7 @@ pub(super) fn values(
     key: &Key,
     existing: Option<&Tags>,
 ) -> Option<Vec<String>> {
-    cx.grounds.work.spend(LOOKUP_STEPS + 4 * cx.head.query.0.len());
+    cx.auth_state.work.spend(LOOKUP_STEPS + 4 * cx.head.query.0.len());
     let operation = cx.operation.name;
     let of_header = |name: &str| header(cx, request, name).into_iter().map(str::to_owned).collect();
     Some(match key {
@@ -71,7 +71,7 @@ fn principal_type(credential: &Credential) -> &'static str {
 
 fn header<'a>(cx: &'a Context, request: &dyn key::Context, name: &str) -> Option<&'a str> {
     let is_form = request.value(&Key::AuthType).is_some_and(|place| place == "POST");
-    cx.head.header(name).filter(|value| !is_form && cx.grounds.work.spend(4 * value.len()))
+    cx.head.header(name).filter(|value| !is_form && cx.auth_state.work.spend(4 * value.len()))
 }
 
 /// The tags that MinIO's conditions see. MinIO does not distinguish an object's existing tags from
@@ -89,7 +89,7 @@ fn tags(cx: &Context, request: &dyn key::Context, existing: Option<&Tags>) -> Ta
             .into_iter()
             .collect(),
     };
-    cx.grounds
+    cx.auth_state
         .work
         .spend(tags.iter().map(|(name, value)| LOOKUP_STEPS + name.len() + value.len()).sum());
     tags

@@ -4,7 +4,7 @@ use axum::response::{IntoResponse, Response};
 use dulse_catalog::FeatureLevel;
 use dulse_s3_store::{
     data::{
-        completion::{self, Completion, Expected, ListedPart},
+        completion::{self, Completion, ExpectedObject, ListedPart},
         encryption::{completion::unlock, read::read_plaintext},
         ingest::Payload,
         write::put_part,
@@ -72,7 +72,7 @@ pub(super) async fn create(cx: &Context) -> S3Result<Response> {
     let sse = encryption::requested(&cx.head)?;
     // MinIO's clients send their preconditions with CreateMultipartUpload, to be checked when the
     // upload begins.
-    if cx.member("if-match").or(cx.member("if-none-match")).is_some() {
+    if cx.declared_header("if-match").or(cx.declared_header("if-none-match")).is_some() {
         let history = read_history(&mut cx.store().begin(), cx.path(), Purpose::Put).await?;
         preconditions(&cx.head).check(history.current.as_ref(), &cx.store().keyring)?;
     }
@@ -101,8 +101,9 @@ pub(super) async fn create(cx: &Context) -> S3Result<Response> {
 /// The checksum algorithm that CreateMultipartUpload requests, and whether the checksum is
 /// composite instead of full-object.
 fn requested_checksum(cx: &Context) -> S3Result<Option<(String, bool)>> {
-    let algorithm = cx.member("x-amz-checksum-algorithm").map(parse_algorithm).transpose()?;
-    let is_composite = match (algorithm.as_deref(), cx.member("x-amz-checksum-type")) {
+    let algorithm =
+        cx.declared_header("x-amz-checksum-algorithm").map(parse_algorithm).transpose()?;
+    let is_composite = match (algorithm.as_deref(), cx.declared_header("x-amz-checksum-type")) {
         (None, Some(_)) => {
             return Err(s3_error!(
                 InvalidRequest,
@@ -137,7 +138,7 @@ pub(super) async fn copy_part(cx: &Context) -> S3Result<Response> {
     let named = named_source(cx)?;
     let number = cx.integer("partNumber")?.unwrap_or(0);
     let (source, key) = read_source(cx, &named).await?;
-    let range = match cx.member(SOURCE_RANGE) {
+    let range = match cx.declared_header(SOURCE_RANGE) {
         Some(header) => parse_range(header, source.size)?,
         None => 0..source.size,
     };
@@ -178,16 +179,18 @@ pub(super) async fn complete(cx: &Context) -> S3Result<Response> {
         parts,
         preconditions: preconditions(&cx.head),
         customer_key: sse.as_ref().and_then(Sse::customer_key).cloned(),
-        expected: Expected {
-            checksums: collect_checksums(|algorithm| cx.member(&checksum_header(algorithm))),
-            is_composite: cx.member("x-amz-checksum-type").map(|kind| kind == COMPOSITE),
+        expected: ExpectedObject {
+            checksums: collect_checksums(|algorithm| {
+                cx.declared_header(&checksum_header(algorithm))
+            }),
+            is_composite: cx.declared_header("x-amz-checksum-type").map(|kind| kind == COMPOSITE),
             size,
         },
     };
     if completion.parts.is_empty() {
         return Err(s3_error!(MalformedXML, "CompleteMultipartUpload requires at least one part"));
     }
-    let bucket = &cx.grounds.rules.bucket;
+    let bucket = &cx.auth_state.rules.bucket;
     let object = completion::complete(&cx.gateway.storage, &completion).await?;
     add_expiration(&cx.additions, &cx.gateway.lifecycle_rules, bucket, &cx.head.key, &object)?;
     ResponseHeaders::new(&cx.head).add(&cx.additions, object.encryption.as_deref())?;
@@ -249,7 +252,7 @@ pub(super) async fn list_parts(cx: &Context) -> S3Result<Response> {
             .text("Key", &cx.head.key)
             .text("UploadId", cx.upload_id())
             .user("Initiator", &upload.initiator)
-            .user("Owner", cx.grounds.rules.bucket.owner_of_upload(&upload))
+            .user("Owner", cx.auth_state.rules.bucket.owner_of_upload(&upload))
             .storage_class();
         if let Some((algorithm, is_composite)) = &upload.checksum {
             xml.text("ChecksumAlgorithm", algorithm)

@@ -56,7 +56,7 @@ pub(super) fn requester(head: &Head, entry: &Entry) -> Option<Box<Requester>> {
 }
 
 pub(super) async fn get(cx: &Context) -> S3Result<Response> {
-    let rules = &cx.grounds.rules.bucket.notifications;
+    let rules = &cx.auth_state.rules.bucket.notifications;
     Ok(respond(ROOT, |xml| rules.iter().for_each(|rule| write_rule(xml, rule))))
 }
 

@@ -81,7 +81,7 @@ pub(super) async fn put_retention(cx: &Context) -> S3Result<Response> {
             ));
         }
     };
-    object_lock::require_enabled(&cx.grounds.rules.bucket)?;
+    object_lock::require_enabled(&cx.auth_state.rules.bucket)?;
     let now = cx.store().now().await?;
     object_lock::require_future(retention, now)?;
     let change =
@@ -91,7 +91,7 @@ pub(super) async fn put_retention(cx: &Context) -> S3Result<Response> {
 }
 
 pub(super) async fn retention(cx: &Context) -> S3Result<Response> {
-    object_lock::require_enabled(&cx.grounds.rules.bucket)?;
+    object_lock::require_enabled(&cx.auth_state.rules.bucket)?;
     let object = cx.version()?;
     let retention = object.metadata.retention.ok_or_else(|| {
         s3_error!(NoSuchObjectLockConfiguration, "the object version has no retention period")
@@ -104,7 +104,7 @@ pub(super) async fn retention(cx: &Context) -> S3Result<Response> {
 
 pub(super) async fn put_legal_hold(cx: &Context) -> S3Result<Response> {
     let is_on = parse_legal_hold(document(cx, &LEGAL_HOLD)?.text_of("Status").unwrap_or_default())?;
-    object_lock::require_enabled(&cx.grounds.rules.bucket)?;
+    object_lock::require_enabled(&cx.auth_state.rules.bucket)?;
     let change = |metadata: &mut ObjectMetadata| {
         metadata.has_legal_hold = is_on;
         Ok(())
@@ -114,7 +114,7 @@ pub(super) async fn put_legal_hold(cx: &Context) -> S3Result<Response> {
 }
 
 pub(super) async fn legal_hold(cx: &Context) -> S3Result<Response> {
-    object_lock::require_enabled(&cx.grounds.rules.bucket)?;
+    object_lock::require_enabled(&cx.auth_state.rules.bucket)?;
     let is_on = cx.version()?.metadata.has_legal_hold;
     Ok(respond(LEGAL_HOLD.name, |xml| {
         xml.text("Status", if is_on { "ON" } else { "OFF" });

@@ -16,12 +16,12 @@ use futures_util::{StreamExt, TryStreamExt};
 use super::{
     access,
     admin_api::{AdminApi, is_query},
-    context::{Context, Grounds},
+    context::{AuthState, Context},
     errors::{S3Result, s3_error},
     handler::{Handler, Plain, Route},
     listen::listen,
     notifications,
-    post::Success,
+    post::SuccessAction,
     put, quota, replication,
     request::{
         body::{RequestBody, in_time},
@@ -30,7 +30,7 @@ use super::{
         head::Head,
         members,
         operation::{BodyKind, Operation},
-        origin::Origin,
+        origin::RequestOrigin,
         payload::{Content, Data},
         post_policy, slashes,
         spooling::{self, DiskBudget},
@@ -123,7 +123,7 @@ impl Pipeline {
         entry.key.clone_from(&put.key);
         let caller = authenticate_form(&self.gateway, &form).await?;
         let sizes = post_policy::check(&form, &put.bucket, self.gateway.store().clock.wall_secs())?;
-        let success = Success::of(&form, &put, entry.is_tls)?;
+        let success = SuccessAction::of(&form, &put, entry.is_tls)?;
         let Route { operation, handler } = routes::find(&put)?;
         let context = self.admit(put, operation, caller, entry).await?;
 
@@ -167,9 +167,9 @@ impl Pipeline {
         spooling::receive(data, body, spool, charge, |size| quota::check_part(context, size)).await
     }
 
-    fn origin(&self, entry: &Entry) -> Origin {
+    fn origin(&self, entry: &Entry) -> RequestOrigin {
         let now_secs = self.gateway.store().clock.wall_secs();
-        Origin { remote: entry.remote, is_tls: entry.is_tls, now_secs, signing: None }
+        RequestOrigin { remote: entry.remote, is_tls: entry.is_tls, now_secs, signing: None }
     }
 
     pub(super) async fn admit(
@@ -193,8 +193,8 @@ impl Pipeline {
             head,
             operation,
             principal,
-            origin: Origin { signing, ..self.origin(entry) },
-            grounds: Grounds::default(),
+            origin: RequestOrigin { signing, ..self.origin(entry) },
+            auth_state: AuthState::default(),
             document: None,
             additions: Arc::default(),
         };

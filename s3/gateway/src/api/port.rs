@@ -246,7 +246,7 @@ impl GatewayPort {
                 .await;
         }
         if matches!(observation.entry.api, Api::Query)
-            && (self.pipeline.admin.is_open_to_pages)(observation.entry.operation)
+            && (self.pipeline.admin.allows_cors)(observation.entry.operation)
         {
             response
                 .headers_mut()

@@ -13,7 +13,7 @@ use super::{
     response::xml::respond_in,
 };
 
-pub(super) struct Success {
+pub(super) struct SuccessAction {
     bucket: String,
     key: String,
     location: String,
@@ -21,7 +21,7 @@ pub(super) struct Success {
     status: StatusCode,
 }
 
-impl Success {
+impl SuccessAction {
     /// Parses the form's `success_action_*` fields, so that an invalid one is rejected before
     /// anything is stored.
     pub(super) fn of(form: &Form, put: &Head, is_tls: bool) -> S3Result<Self> {

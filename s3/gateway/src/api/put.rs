@@ -59,7 +59,7 @@ pub(super) async fn copy_object(cx: &Context) -> S3Result<Response> {
     let mut metadata = metadata_of(cx).await?;
     let from = named.path();
     let (source, key) = read_source(cx, &named).await?;
-    let replaces_metadata = cx.member("x-amz-metadata-directive") == Some("REPLACE");
+    let replaces_metadata = cx.declared_header("x-amz-metadata-directive") == Some("REPLACE");
     let replaces_tags = cx.replaces_tags();
     let has_effect = from != cx.path()
         || named.version_id.is_some()
@@ -121,7 +121,7 @@ async fn amend(
     source: &Object,
     metadata: &ObjectMetadata,
 ) -> S3Result<Option<Object>> {
-    if let Some(algorithm) = cx.member("x-amz-checksum-algorithm") {
+    if let Some(algorithm) = cx.declared_header("x-amz-checksum-algorithm") {
         // A real copy would have only the requested checksum, and not a composite one. Amend only
         // if the source is already like that.
         let known = source.checksums.get(&parse_algorithm(algorithm)?);
@@ -152,7 +152,7 @@ async fn copy_payload(
     if from == cx.path() {
         payload.sse = inherited_sse(cx, source)?;
     }
-    payload.algorithms = match cx.member("x-amz-checksum-algorithm") {
+    payload.algorithms = match cx.declared_header("x-amz-checksum-algorithm") {
         Some(algorithm) => vec![parse_algorithm(algorithm)?],
         None => source.checksums.keys().cloned().collect(),
     };
@@ -162,7 +162,7 @@ async fn copy_payload(
 /// The encryption that a copy onto itself keeps, because changing an object's metadata must not
 /// decrypt it. `None` if the bucket's default encryption applies instead.
 fn inherited_sse(cx: &Context, source: &Object) -> S3Result<Option<Sse>> {
-    Ok(match bucket_default::of(&cx.grounds.rules.bucket)? {
+    Ok(match bucket_default::of(&cx.auth_state.rules.bucket)? {
         Some(_) => None,
         None => source.encryption.as_ref().and_then(|envelope| envelope.managed_mode()),
     })
@@ -183,7 +183,7 @@ fn response_headers(cx: &Context) -> VersionHook {
 }
 
 async fn store(cx: &Context, mut payload: Payload, metadata: &ObjectMetadata) -> S3Result<Object> {
-    payload.authorized_rows = cx.grounds.rows.lock().take();
+    payload.authorized_rows = cx.auth_state.rows.lock().take();
     payload.sse = encryption::requested(&cx.head)?.or(payload.sse);
     payload.on_version = Some(response_headers(cx));
     Ok(write::put_object(
@@ -202,7 +202,8 @@ async fn store(cx: &Context, mut payload: Payload, metadata: &ObjectMetadata) ->
 /// `+` means a space only if the literal key does not exist and the caller may copy the other one.
 /// So a caller without that permission learns nothing about the other object.
 pub(super) async fn resolve_plus_in_source(cx: &mut Context) -> S3Result<()> {
-    let Some(sent) = cx.member(SOURCE).filter(|it| it.contains('+')).map(str::to_owned) else {
+    let Some(sent) = cx.declared_header(SOURCE).filter(|it| it.contains('+')).map(str::to_owned)
+    else {
         return Ok(());
     };
     let respelled = sent.replace('+', "%20");
@@ -229,7 +230,7 @@ pub(super) async fn resolve_plus_in_source(cx: &mut Context) -> S3Result<()> {
 }
 
 pub(super) fn named_source(cx: &Context) -> S3Result<CopySource> {
-    CopySource::parse(cx.member(SOURCE).unwrap_or_default())
+    CopySource::parse(cx.declared_header(SOURCE).unwrap_or_default())
 }
 
 /// Finds the source of a copy and its data key, after checking that the caller may read it and that

@@ -48,7 +48,7 @@ pub(super) async fn set(cx: &Context, quota: Option<Quota>) -> S3Result<Response
 /// Rejects a part of `size` bytes that could not fit within the bucket's quota. Parts count towards
 /// usage only once their upload is completed.
 pub(super) async fn check_part(cx: &Context, size: u64) -> S3Result<()> {
-    let Some(quota) = cx.grounds.rules.bucket.quota else { return Ok(()) };
+    let Some(quota) = cx.auth_state.rules.bucket.quota else { return Ok(()) };
     let mut txn = cx.store().begin();
     let history = read_history(&mut txn, cx.path(), Purpose::Put).await?;
     let growth = history.growth(&history.next_version(Object { size, ..Object::default() }));

@@ -53,7 +53,8 @@ pub(super) fn status_header(bucket: &Bucket, key: &str, version: &Object) -> Opt
 /// Rejects a replicated write to a bucket that has its own replication configuration, which could
 /// form a loop. Call it only after authorization.
 pub(super) fn refuse_loop(cx: &Context) -> S3Result<()> {
-    if cx.grounds.rules.bucket.replication.is_some() && cx.head.header(REPLICA_HEADER).is_some() {
+    if cx.auth_state.rules.bucket.replication.is_some() && cx.head.header(REPLICA_HEADER).is_some()
+    {
         return Err(s3_error!(
             InvalidBucketState,
             "a bucket with a replication configuration cannot be the destination of another"
@@ -63,7 +64,7 @@ pub(super) fn refuse_loop(cx: &Context) -> S3Result<()> {
 }
 
 pub(super) async fn get(cx: &Context) -> S3Result<Response> {
-    let replication = cx.grounds.rules.bucket.replication.as_deref();
+    let replication = cx.auth_state.rules.bucket.replication.as_deref();
     let Replication { role, destination_bucket, rules, .. } =
         replication.ok_or_else(|| s3_error!(ReplicationConfigurationNotFoundError))?;
     Ok(respond(ROOT, |xml| {

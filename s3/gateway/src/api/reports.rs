@@ -9,7 +9,7 @@ use dulse_s3_store::{
     auth::{
         authorize::{Resource, authorize},
         decision::Decision,
-        dry_run::Described,
+        dry_run::DryRunContext,
         policy::action::Action,
         principals::Principal,
     },
@@ -181,7 +181,7 @@ impl Reporter {
             return Ok(false);
         }
         let principal = Principal::Signed(credential.clone());
-        let mut request = Described::default();
+        let mut request = DryRunContext::default();
         request.assume_usual_keys(&principal, store.clock.wall_secs())?;
         let decide = |action, resource| authorize(&principal, action, resource, &request);
         // A `Deny` that the caller cannot lift, such as one that suspends it, applies here too.

@@ -9,13 +9,13 @@ use super::response::xml::Xml;
 #[derive(Clone, Copy)]
 pub(super) struct Schema {
     pub(super) name: &'static str,
-    content: Content,
+    content: ElementContent,
     is_required: bool,
     is_repeated: bool,
 }
 
 #[derive(Clone, Copy)]
-enum Content {
+enum ElementContent {
     /// Any text. Also used for booleans and 64-bit integers, which `request::spelling` has already
     /// validated.
     Text,
@@ -26,24 +26,24 @@ enum Content {
 }
 
 /// The schema of an optional element that occurs at most once.
-const fn member(name: &'static str, content: Content) -> Schema {
+const fn member(name: &'static str, content: ElementContent) -> Schema {
     Schema { name, content, is_required: false, is_repeated: false }
 }
 
 pub(super) const fn text(name: &'static str) -> Schema {
-    member(name, Content::Text)
+    member(name, ElementContent::Text)
 }
 
 pub(super) const fn int32(name: &'static str) -> Schema {
-    member(name, Content::Int32)
+    member(name, ElementContent::Int32)
 }
 
 pub(super) const fn time(name: &'static str) -> Schema {
-    member(name, Content::Time)
+    member(name, ElementContent::Time)
 }
 
 pub(super) const fn parent(name: &'static str, members: &'static [Schema]) -> Schema {
-    member(name, Content::Elements(members))
+    member(name, ElementContent::Elements(members))
 }
 
 impl Schema {
@@ -67,20 +67,22 @@ impl Schema {
     fn read_element(&self, element: &Element, is_root: bool) -> Result<Element, String> {
         let name = self.name;
         let text = match self.content {
-            Content::Elements(members) => return read_members(members, element, is_root),
+            ElementContent::Elements(members) => return read_members(members, element, is_root),
             _ if !element.children.is_empty() => {
                 return Err(format!("{name} must contain only text"));
             }
-            Content::Text => Some(element.text.clone()),
-            Content::Int32 => element.text.parse::<i32>().ok().map(|number| number.to_string()),
-            Content::Time => Timestamp::parse(&element.text).map(|time| time.to_string()),
+            ElementContent::Text => Some(element.text.clone()),
+            ElementContent::Int32 => {
+                element.text.parse::<i32>().ok().map(|number| number.to_string())
+            }
+            ElementContent::Time => Timestamp::parse(&element.text).map(|time| time.to_string()),
         };
         Ok(Element::leaf(name, &text.ok_or_else(|| format!("invalid {name}"))?))
     }
 
     /// Writes the children of an element that has this schema.
     pub(super) fn write_children(&self, xml: &mut Xml, element: &Element) {
-        let Content::Elements(members) = self.content else {
+        let ElementContent::Elements(members) = self.content else {
             xml.escape(&element.text);
             return;
         };

@@ -32,7 +32,7 @@ impl Setting {
     }
 
     pub(super) async fn get(&self, cx: &Context) -> S3Result<Response> {
-        let document = self.of(&cx.head.bucket, &cx.grounds.rules.bucket)?;
+        let document = self.of(&cx.head.bucket, &cx.auth_state.rules.bucket)?;
         Ok(respond(self.schema.name, |xml| self.schema.write_children(xml, &document)))
     }
 

@@ -17,7 +17,7 @@ use dulse_catalog::MemoryCatalog;
 use dulse_s3_store::{
     data::{
         amendment::{self, SelfCopy},
-        completion::{self, Completion, Expected, ListedPart},
+        completion::{self, Completion, ExpectedObject, ListedPart},
         encryption::{read::read_plaintext, segments::SEGMENT_BYTES},
         ingest::Payload,
         needles::{FidRequest, Needle, NeedleStore},
@@ -218,7 +218,7 @@ impl Cluster {
     ) -> Result<Object> {
         let path = path(key);
         let preconditions = Preconditions::default();
-        let expected = Expected::default();
+        let expected = ExpectedObject::default();
         let request = Completion { path, upload_id, parts, preconditions, expected, customer_key };
         completion::complete(&self.storage, &request).await
     }

@@ -2,12 +2,12 @@
 
 use dulse_s3_store::{
     auth::{
-        accounts::{self, Holder},
+        accounts::{self, NewKeyOwner},
         entities,
         identities::Identities,
         role_sessions::RoleClaims,
         roles::{self, RoleChange},
-        service_accounts::{self, Existing},
+        service_accounts::{self, IfUserExists},
     },
     error::{Error, Result},
     metadata::{
@@ -27,7 +27,8 @@ impl Cluster {
 
     /// Returns the access key and its secret.
     async fn create_key(&self) -> Result<(String, String)> {
-        let created = accounts::create_key(self.store(), Holder::Itself(&Vec::new()), None).await;
+        let created =
+            accounts::create_key(self.store(), NewKeyOwner::Itself(&Vec::new()), None).await;
         created.map(|(access_key, row)| (access_key, row.secret_key))
     }
 
@@ -120,8 +121,9 @@ async fn a_revoked_key_whose_secret_cannot_be_read_is_not_revived() {
     let cluster = Cluster::new().await;
     cluster.activate(&[("default", 1)]).await;
     let keys = Keys { access_key: "app".to_owned(), secret_key: "the same secret".to_owned() };
-    let add =
-        async || service_accounts::put_user(cluster.store(), &keys, Existing::Update, |_| ()).await;
+    let add = async || {
+        service_accounts::put_user(cluster.store(), &keys, IfUserExists::Update, |_| ()).await
+    };
     add().await.unwrap();
     let revoke = |key| Some(AccessKey { is_inactive: true, ..key });
     service_accounts::edit(cluster.store(), ("app", "app"), None, revoke).await.unwrap();

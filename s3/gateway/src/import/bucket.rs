@@ -5,10 +5,10 @@ use futures_util::{StreamExt, stream};
 use tokio::sync::mpsc;
 
 use super::{
-    failure::{Failure, Outcome},
+    failure::{ImportFailure, ImportResult},
     histories::LocalKeys,
     job::Job,
-    key::{self, Pair},
+    key::{self, KeyHistories},
     removal::Removals,
     source::SourceKeys,
 };
@@ -17,7 +17,7 @@ use super::{
 /// the next is fetched. A key waits for as many free slots as it has versions.
 const QUEUED_VERSIONS: usize = 1_000;
 
-pub(super) async fn import(job: &Job<'_>) -> Outcome<()> {
+pub(super) async fn import(job: &Job<'_>) -> ImportResult<()> {
     let (queue, mut queued) = mpsc::channel(QUEUED_VERSIONS);
     let copy = async {
         let mut outcomes = stream::poll_fn(|context| queued.poll_recv(context))
@@ -34,7 +34,7 @@ pub(super) async fn import(job: &Job<'_>) -> Outcome<()> {
     removals.apply(job).await
 }
 
-async fn join(job: &Job<'_>, queue: mpsc::Sender<Pair>) -> Outcome<()> {
+async fn join(job: &Job<'_>, queue: mpsc::Sender<KeyHistories>) -> ImportResult<()> {
     let mut source = SourceKeys::new(job);
     let mut local = LocalKeys::new(job);
     let mut greatest = String::new();
@@ -49,23 +49,23 @@ async fn join(job: &Job<'_>, queue: mpsc::Sender<Pair>) -> Outcome<()> {
             if local_key == key {
                 found = Some(versions);
             } else {
-                enqueue(&queue, Pair::unlisted(local_key, versions)).await
+                enqueue(&queue, KeyHistories::unlisted(local_key, versions)).await
             }
         }
-        enqueue(&queue, Pair { key, history, local: found }).await;
+        enqueue(&queue, KeyHistories { key, history, local: found }).await;
     }
     if let Some(prefix) = job.options.prefix.as_ref().filter(|_| !has_work) {
-        return Err(Failure::Refused(format!(
+        return Err(ImportFailure::Refused(format!(
             "the source has no object with the prefix {prefix:?}: check it, or use an older backup"
         )));
     }
     while let Some((key, versions)) = local.next_up_to(None).await? {
-        enqueue(&queue, Pair::unlisted(key, versions)).await;
+        enqueue(&queue, KeyHistories::unlisted(key, versions)).await;
     }
     Ok(())
 }
 
-async fn enqueue(queue: &mpsc::Sender<Pair>, pair: Pair) {
+async fn enqueue(queue: &mpsc::Sender<KeyHistories>, pair: KeyHistories) {
     // The receiver outlives the join.
     let room = queue.reserve_many(pair.history.listed.len().clamp(1, QUEUED_VERSIONS)).await;
     if let Some(permit) = room.ok().and_then(|mut permits| permits.next()) {

@@ -27,12 +27,12 @@ use dulse_s3_store::{
 use http::Method;
 
 use super::{
-    failure::{Failure, Outcome},
+    failure::{ImportFailure, ImportResult},
     job::Job,
     parts::{self, MAX_PART_BYTES},
     plan::{Local, Plan},
     report::Subject,
-    source::{Opened, SourceVersion},
+    source::{OpenedVersion, SourceVersion},
 };
 
 /// Copies the listed version at `index`, and records that in the plan.
@@ -41,12 +41,12 @@ pub(super) async fn copy(
     source: &SourceVersion<'_>,
     plan: &mut Plan<'_>,
     index: usize,
-) -> Outcome<Local> {
+) -> ImportResult<Local> {
     let version = &plan.listed[index];
     let slot = plan.slot(index);
     if slot.is_empty() {
         let text = "it does not fit between the key's imported versions: delete them here, and repeat the import";
-        return Err(Failure::Refused(text.to_owned()));
+        return Err(ImportFailure::Refused(text.to_owned()));
     }
     let stamp = slot.start + job.store().random() % (slot.end - slot.start);
     let newest = plan.newest;
@@ -65,7 +65,7 @@ pub(super) async fn copy(
         add_marker(job, &version.key, &imported()).await?
     } else {
         match Box::pin(copy_object(job, source, Some(imported()))).await {
-            Err(Failure::Local(cause @ Error::BadDigest { .. })) if job.reads_directory() => {
+            Err(ImportFailure::Local(cause @ Error::BadDigest { .. })) if job.reads_directory() => {
                 let copy = Box::pin(write(job, source, Some(imported()), Checksums::Drop)).await?;
                 let text =
                     format!("its blocks are intact, but its checksum is not copied: {cause}");
@@ -86,7 +86,7 @@ pub(super) async fn copy_object(
     job: &Job<'_>,
     source: &SourceVersion<'_>,
     imported: Option<Imported>,
-) -> Outcome<Object> {
+) -> ImportResult<Object> {
     let checksums = if job.options.ignores_checksums { Checksums::Drop } else { Checksums::Verify };
     write(job, source, imported, checksums).await
 }
@@ -103,7 +103,7 @@ async fn write(
     source: &SourceVersion<'_>,
     mut imported: Option<Imported>,
     checksums: Checksums,
-) -> Outcome<Object> {
+) -> ImportResult<Object> {
     if job.options.reads_before_writing {
         source.verify_blocks().await?;
     }
@@ -114,7 +114,7 @@ async fn write(
     if has_parts(&version.etag) && !has_parts(&opened.found.etag) {
         opened = source.open(Method::GET).await?;
     }
-    let Opened { mut found, sse, body } = opened;
+    let OpenedVersion { mut found, sse, body } = opened;
     if let Some(imported) = &mut imported {
         imported.metadata = std::mem::take(&mut found.metadata);
     } else {

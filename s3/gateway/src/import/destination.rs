@@ -15,7 +15,7 @@ use dulse_s3_store::{
 };
 
 use super::{
-    failure::{Failure, Outcome},
+    failure::{ImportFailure, ImportResult},
     job::Job,
     parts,
     report::Subject,
@@ -28,7 +28,7 @@ pub(super) async fn prepare(
     job: &mut Job<'_>,
     identities: &Identities,
     is_unused: bool,
-) -> Outcome<()> {
+) -> ImportResult<()> {
     let settings = job.retry(async |_| SourceSettings::fetch(job).await).await?;
     let mut bucket = job.retry(async |_| find_or_create(job, identities, &settings).await).await?;
     job.is_same_source |= bucket.accepted_source_ms == Some(job.created_ms);
@@ -64,7 +64,7 @@ async fn find_or_create(
     job: &Job<'_>,
     identities: &Identities,
     settings: &SourceSettings,
-) -> Outcome<Bucket> {
+) -> ImportResult<Bucket> {
     let store = job.store();
     if buckets::find(store, job.bucket).await == Err(Error::NoSuchBucket) {
         let owner = match &job.options.owner {
@@ -91,7 +91,7 @@ async fn find_or_create(
     Ok(bucket)
 }
 
-async fn configure(job: &Job<'_>, settings: &SourceSettings) -> Outcome<Bucket> {
+async fn configure(job: &Job<'_>, settings: &SourceSettings) -> ImportResult<Bucket> {
     let change = |bucket: &mut Bucket| {
         settings.apply(bucket);
         if job.is_same_source && job.store().has_level(FeatureLevel::VERIFIED_COPIES) {
@@ -105,7 +105,7 @@ async fn configure(job: &Job<'_>, settings: &SourceSettings) -> Outcome<Bucket> 
 
 /// Checks that the local bucket belongs to the intended owner. Otherwise a tenant who created a
 /// bucket with that name first would get the objects.
-async fn check_owner(job: &Job<'_>, owner: &str) -> Outcome<()> {
+async fn check_owner(job: &Job<'_>, owner: &str) -> ImportResult<()> {
     let is_meant = match &job.options.owner {
         Some(meant) => meant == owner,
         // The root key in a gateway's configuration has no user row.
@@ -114,7 +114,7 @@ async fn check_owner(job: &Job<'_>, owner: &str) -> Outcome<()> {
     if is_meant {
         Ok(())
     } else {
-        Err(Failure::Refused(format!(
+        Err(ImportFailure::Refused(format!(
             "the bucket exists here and belongs to {owner:?}: name that user with --owner to import into it, or another bucket with --to"
         )))
     }
@@ -122,7 +122,7 @@ async fn check_owner(job: &Job<'_>, owner: &str) -> Outcome<()> {
 
 /// Checks, before anything is changed, that the bucket's first imported version came from this
 /// source. Each key is checked again later.
-async fn check_earlier_source(job: &Job<'_>) -> Outcome<()> {
+async fn check_earlier_source(job: &Job<'_>) -> ImportResult<()> {
     for table in [Table::Objects, Table::Versions] {
         let mut walk = job.walk(table);
         while let Some(row) = walk.next::<Object>().await? {

@@ -9,10 +9,10 @@ use http::StatusCode;
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const MAX_PAUSE: Duration = Duration::from_secs(30);
 
-pub(super) type Outcome<T> = Result<T, Failure>;
+pub(super) type ImportResult<T> = Result<T, ImportFailure>;
 
 #[derive(Clone, Debug, thiserror::Error)]
-pub(super) enum Failure {
+pub(super) enum ImportFailure {
     #[error("the source: {0}")]
     Source(#[from] RemoteError),
     #[error(transparent)]
@@ -26,10 +26,10 @@ pub(super) enum Failure {
     /// A transient failure whose retries are exhausted. It is wrapped so that enclosing steps do
     /// not retry it again.
     #[error(transparent)]
-    Lasting(Box<Failure>),
+    RetriesExhausted(Box<ImportFailure>),
 }
 
-impl Failure {
+impl ImportFailure {
     /// Classifies an error from reading a version that the source has listed.
     pub(super) fn of_read(error: RemoteError) -> Self {
         match error.status() {
@@ -54,7 +54,9 @@ impl Failure {
                     | Error::QueueFull
                     | Error::NoSuchUpload
             ),
-            Self::Changed | Self::Directory(_) | Self::Refused(_) | Self::Lasting(_) => false,
+            Self::Changed | Self::Directory(_) | Self::Refused(_) | Self::RetriesExhausted(_) => {
+                false
+            }
         }
     }
 
@@ -65,7 +67,7 @@ impl Failure {
             Self::Local(error) => {
                 matches!(error, Error::QuotaExceeded(_) | Error::NoSuchBucket | Error::QueueFull)
             }
-            Self::Lasting(failure) => failure.ends_bucket(),
+            Self::RetriesExhausted(failure) => failure.ends_bucket(),
             Self::Changed | Self::Directory(_) | Self::Refused(_) => false,
         }
     }
@@ -75,8 +77,8 @@ impl Failure {
 /// retry.
 pub(super) async fn retry<T>(
     retries: u16,
-    mut step: impl AsyncFnMut(bool) -> Outcome<T>,
-) -> Outcome<T> {
+    mut step: impl AsyncFnMut(bool) -> ImportResult<T>,
+) -> ImportResult<T> {
     let mut backoff = Backoff::exponential(retries.into(), FIRST_PAUSE, MAX_PAUSE);
     let mut is_repeated = false;
     loop {
@@ -85,7 +87,7 @@ pub(super) async fn retry<T>(
             Err(failure) if failure.is_transient() => {
                 tracing::debug!("a step of the import failed: {failure}");
                 if !backoff.pause().await {
-                    return Err(Failure::Lasting(Box::new(failure)));
+                    return Err(ImportFailure::RetriesExhausted(Box::new(failure)));
                 }
             }
             outcome => return outcome,

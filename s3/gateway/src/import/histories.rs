@@ -14,7 +14,7 @@ use dulse_s3_store::{
     },
 };
 
-use super::{failure::Outcome, job::Job, plan::Local};
+use super::{failure::ImportResult, job::Job, plan::Local};
 
 pub(super) struct LocalKeys<'a> {
     job: &'a Job<'a>,
@@ -31,7 +31,7 @@ impl<'a> LocalKeys<'a> {
     pub(super) async fn next_up_to(
         &mut self,
         last: Option<&str>,
-    ) -> Outcome<Option<(String, Vec<Local>)>> {
+    ) -> ImportResult<Option<(String, Vec<Local>)>> {
         let [objects, versions] = &mut self.tables;
         let heads = [next_key(self.job, objects).await?, next_key(self.job, versions).await?];
         let first = heads.into_iter().flatten().min();
@@ -49,7 +49,7 @@ impl<'a> LocalKeys<'a> {
     }
 }
 
-async fn next_key(job: &Job<'_>, table: &mut Walk<'_>) -> Outcome<Option<String>> {
+async fn next_key(job: &Job<'_>, table: &mut Walk<'_>) -> ImportResult<Option<String>> {
     let peek = async |_| match table.peek().await? {
         Some(Item::Row(key, _)) => Ok(Some(ObjectPath::of_row(key).key.to_owned())),
         Some(Item::Prefix(_)) | None => Ok(None),

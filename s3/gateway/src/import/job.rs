@@ -23,7 +23,7 @@ use dulse_s3_store::{
 use futures_util::TryStreamExt;
 
 use super::{
-    failure::{Failure, Outcome, retry},
+    failure::{ImportFailure, ImportResult, retry},
     options::ImportOptions,
     report::{Report, Subject},
     source::{ByteStream, Source},
@@ -93,11 +93,14 @@ impl Job<'_> {
         self.store().walk(table.in_bucket(self.bucket) + self.prefix())
     }
 
-    pub(super) async fn retry<T>(&self, step: impl AsyncFnMut(bool) -> Outcome<T>) -> Outcome<T> {
+    pub(super) async fn retry<T>(
+        &self,
+        step: impl AsyncFnMut(bool) -> ImportResult<T>,
+    ) -> ImportResult<T> {
         retry(self.options.retries, step).await
     }
 
-    pub(super) fn check_source(&self, origin: &Origin) -> Outcome<()> {
+    pub(super) fn check_source(&self, origin: &Origin) -> ImportResult<()> {
         if origin.bucket_created_ms == self.created_ms || self.is_same_source {
             return Ok(());
         }
@@ -108,11 +111,11 @@ impl Job<'_> {
 
     /// The failure for a bucket or key whose local history differs from the source's. Adds advice
     /// on restoring, if the source is a URL.
-    pub(super) fn conflict(&self, text: &str) -> Failure {
+    pub(super) fn conflict(&self, text: &str) -> ImportFailure {
         if self.reads_directory() {
-            return Failure::Refused(text.to_owned());
+            return ImportFailure::Refused(text.to_owned());
         }
-        Failure::Refused(format!(
+        ImportFailure::Refused(format!(
             "{text}. To restore it, --overwrite writes the source's current version as a new one, \
              and --to BUCKET copies the history into another bucket"
         ))
@@ -161,13 +164,17 @@ impl Job<'_> {
 
     /// Reports a failure that affects only `subject`, so that the import continues. Returns any
     /// wider failure as an error.
-    pub(super) async fn tolerate(&self, subject: Subject<'_>, failure: Failure) -> Outcome<()> {
+    pub(super) async fn tolerate(
+        &self,
+        subject: Subject<'_>,
+        failure: ImportFailure,
+    ) -> ImportResult<()> {
         if failure.ends_bucket() || self.is_outage(&failure).await {
             return Err(failure);
         }
         match failure {
-            Failure::Changed => self.differ(subject, failure),
-            Failure::Local(Error::BadDigest { .. }) => {
+            ImportFailure::Changed => self.differ(subject, failure),
+            ImportFailure::Local(Error::BadDigest { .. }) => {
                 let advice = "it may be damaged in the source; `dulse s3 import` with --ignore-checksums copies it as it is";
                 self.fail(subject, format!("{failure}: {advice}"));
             }
@@ -178,11 +185,11 @@ impl Job<'_> {
 
     /// Whether a failure means that the cluster is full, or that the cluster or the source is down.
     /// The source is probed first, because it can also fail on a single corrupt version.
-    pub(super) async fn is_outage(&self, failure: &Failure) -> bool {
-        let Failure::Lasting(failure) = failure else { return false };
+    pub(super) async fn is_outage(&self, failure: &ImportFailure) -> bool {
+        let ImportFailure::RetriesExhausted(failure) = failure else { return false };
         match **failure {
-            Failure::Source(_) => self.source.list_buckets().await.is_err(),
-            Failure::Local(Error::Cluster(_) | Error::OutcomeUnknown(_)) => true,
+            ImportFailure::Source(_) => self.source.list_buckets().await.is_err(),
+            ImportFailure::Local(Error::Cluster(_) | Error::OutcomeUnknown(_)) => true,
             _ => false,
         }
     }
@@ -194,7 +201,7 @@ impl Job<'_> {
         body: ByteStream,
         size: u64,
         write: impl AsyncFnOnce(Payload) -> Result<T>,
-    ) -> Outcome<T> {
+    ) -> ImportResult<T> {
         let broken = Arc::new(OnceLock::new());
         let counts = self.report.counts.clone();
         let cause = broken.clone();
@@ -202,6 +209,6 @@ impl Job<'_> {
             .inspect_ok(move |bytes| counts.lock().read_bytes += bytes.len() as u64)
             .map_err(move |error| io::Error::other(cause.get_or_init(|| error).clone()));
         let written = Box::pin(write(Payload::new(Body::from_stream(body), size))).await;
-        written.map_err(|error| broken.get().cloned().unwrap_or(Failure::Local(error)))
+        written.map_err(|error| broken.get().cloned().unwrap_or(ImportFailure::Local(error)))
     }
 }

@@ -7,7 +7,7 @@ use dulse_s3_store::{
 
 use super::{
     copy,
-    failure::{Failure, Outcome},
+    failure::{ImportFailure, ImportResult},
     histories::local_versions,
     job::Job,
     overwrite,
@@ -24,14 +24,14 @@ const LEADING_SLASH: &str = "the key begins with a slash, which this store drops
                              with an S3 client, or run `dulse s3 dialect aws` first";
 
 /// One key's versions in the source and in the local bucket.
-pub(super) struct Pair {
+pub(super) struct KeyHistories {
     pub(super) key: String,
     pub(super) history: History,
     /// The key's local versions. `None` if they have not been read yet.
     pub(super) local: Option<Vec<Local>>,
 }
 
-impl Pair {
+impl KeyHistories {
     pub(super) fn unlisted(key: String, local: Vec<Local>) -> Self {
         Self { key, history: History::default(), local: Some(local) }
     }
@@ -39,8 +39,8 @@ impl Pair {
 
 /// Imports one key's missing versions, and returns the local versions that the source no longer
 /// has. Fails only if the bucket's import cannot continue.
-pub(super) async fn import(job: &Job<'_>, pair: Pair) -> Outcome<PendingDeletes> {
-    let Pair { key, history, local } = pair;
+pub(super) async fn import(job: &Job<'_>, pair: KeyHistories) -> ImportResult<PendingDeletes> {
+    let KeyHistories { key, history, local } = pair;
     let listed = &history.listed;
     job.report.counts.lock().listed += listed.len() as u64;
     let has_imports = local.iter().flatten().any(|version| version.origin.is_some());
@@ -48,9 +48,9 @@ pub(super) async fn import(job: &Job<'_>, pair: Pair) -> Outcome<PendingDeletes>
         return Ok(PendingDeletes::default());
     }
     let planned = match (check_key(&key), local) {
-        (Err(cause), _) => Err(Failure::Refused(cause)),
+        (Err(cause), _) => Err(ImportFailure::Refused(cause)),
         (Ok(()), _) if !dialect::is_reachable(job.dialect, &key) => {
-            Err(Failure::Refused(LEADING_SLASH.to_owned()))
+            Err(ImportFailure::Refused(LEADING_SLASH.to_owned()))
         }
         (Ok(()), _) if job.options.overwrites => {
             Box::pin(overwrite::import(job, &history)).await?;
@@ -89,7 +89,7 @@ pub(super) async fn import(job: &Job<'_>, pair: Pair) -> Outcome<PendingDeletes>
 
 /// Pairs the source's versions of a key with the local ones. Fails if a local version did not come
 /// from this source.
-fn plan<'a>(job: &Job<'_>, listed: &'a [Listed], local: Vec<Local>) -> Outcome<Plan<'a>> {
+fn plan<'a>(job: &Job<'_>, listed: &'a [Listed], local: Vec<Local>) -> ImportResult<Plan<'a>> {
     if job.options.restores() {
         let plan = Plan::for_restore(listed, local, job.created_ms);
         return plan.ok_or_else(|| job.conflict(WRITTEN_HERE));
@@ -106,7 +106,7 @@ async fn import_version(
     current: &mut Plan<'_>,
     index: usize,
     is_repeated: bool,
-) -> Outcome<()> {
+) -> ImportResult<()> {
     let version = &current.listed[index];
     if is_repeated {
         // Plan again: the failed attempt may have committed, or may have conflicted with another
@@ -132,5 +132,5 @@ async fn import_version(
     }
     let text = "its bytes differ from the source's, or are missing here: if the source is right, delete \
                 the copy and repeat the import";
-    Err(Failure::Refused(text.to_owned()))
+    Err(ImportFailure::Refused(text.to_owned()))
 }

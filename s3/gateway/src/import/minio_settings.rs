@@ -15,7 +15,7 @@ use dulse_s3_store::{
 use serde_json::{Value, json};
 
 use super::{
-    failure::{Failure, Outcome},
+    failure::{ImportFailure, ImportResult},
     job::Job,
     lifecycle_rules, notification_rules,
     report::Subject,
@@ -39,9 +39,13 @@ const ANONYMOUS_KEYS: [&str; 8] = [
 
 /// Runs a step that copies one setting, and reports its failure as a finding. Only an outage fails
 /// the bucket's import.
-async fn copy(job: &Job<'_>, name: &str, step: impl AsyncFn() -> Outcome<()>) -> Outcome<()> {
+async fn copy(
+    job: &Job<'_>,
+    name: &str,
+    step: impl AsyncFn() -> ImportResult<()>,
+) -> ImportResult<()> {
     match job.retry(async |_| step().await).await {
-        Err(failure @ Failure::Lasting(_)) => return Err(failure),
+        Err(failure @ ImportFailure::RetriesExhausted(_)) => return Err(failure),
         Err(cause) if name == "policy" => {
             job.lose_protection(format!("the policy setting is not copied: {cause}"));
         }
@@ -55,7 +59,7 @@ async fn copy(job: &Job<'_>, name: &str, step: impl AsyncFn() -> Outcome<()>) ->
 
 /// Copies the bucket policy, but only if `is_unused`: a bucket that clients have used may have
 /// private objects, or a policy that was deleted on purpose.
-pub(super) async fn copy_policy(job: &Job<'_>, is_unused: bool) -> Outcome<()> {
+pub(super) async fn copy_policy(job: &Job<'_>, is_unused: bool) -> ImportResult<()> {
     let store = job.store();
     copy(job, "policy", async || {
         let theirs = job.source.subresource(job.bucket, "policy").await?;
@@ -64,7 +68,7 @@ pub(super) async fn copy_policy(job: &Job<'_>, is_unused: bool) -> Outcome<()> {
         if job.dialect == Dialect::Minio
             && let Some(text) = &theirs
         {
-            let adopted = minio_adoption::adopt(text, job.bucket).map_err(Failure::Refused)?;
+            let adopted = minio_adoption::adopt(text, job.bucket).map_err(ImportFailure::Refused)?;
             adopted.warnings.iter().for_each(|warning| job.warn(Subject::Bucket, warning));
             theirs = adopted.text;
         }
@@ -96,8 +100,8 @@ fn keep(job: &Job<'_>, name: &str) {
     job.warn(Subject::Bucket, format!("the {name} setting differs from the source's, and is kept"));
 }
 
-fn refused(cause: &str) -> Failure {
-    Failure::Refused(cause.to_owned())
+fn refused(cause: &str) -> ImportFailure {
+    ImportFailure::Refused(cause.to_owned())
 }
 
 /// Whether a bucket policy has only Allow statements that apply equally to everyone, like the
@@ -117,7 +121,7 @@ fn is_plainly_public(text: &str) -> bool {
 
 /// Copies the bucket's quota. Runs after the objects are copied, because a MinIO bucket can exceed
 /// its quota.
-pub(super) async fn copy_quota(job: &Job<'_>) -> Outcome<()> {
+pub(super) async fn copy_quota(job: &Job<'_>) -> ImportResult<()> {
     copy(job, "quota", async || {
         let Some(json) = job.source.subresource(job.bucket, "quota").await? else { return Ok(()) };
         let stored: Value = serde_json::from_slice(&json).map_err(|_| refused("it is invalid"))?;
@@ -138,7 +142,7 @@ pub(super) async fn copy_quota(job: &Job<'_>) -> Outcome<()> {
 /// Reports every lifecycle and notification rule that cannot be copied, but installs none yet.
 /// Lifecycle rules would delete versions that the next run copies again, and notification rules
 /// would announce every copied object.
-pub(super) async fn check_rules(job: &Job<'_>) -> Outcome<()> {
+pub(super) async fn check_rules(job: &Job<'_>) -> ImportResult<()> {
     let warn = |omission: String| job.warn(Subject::Bucket, omission);
     copy(job, "lifecycle", async || lifecycle_xml(job, warn).await.map(drop)).await?;
     copy(job, "notification", async || {
@@ -151,16 +155,16 @@ pub(super) async fn check_rules(job: &Job<'_>) -> Outcome<()> {
 
 /// Copies the notification rules, after the objects. Skipped rules are not reported again, because
 /// [`check_rules`] has done so.
-pub(super) async fn copy_notifications(job: &Job<'_>) -> Outcome<()> {
+pub(super) async fn copy_notifications(job: &Job<'_>) -> ImportResult<()> {
     match job.retry(async |_| notification_rules::copy(job).await).await {
-        Err(failure @ Failure::Lasting(_)) => Err(failure),
+        Err(failure @ ImportFailure::RetriesExhausted(_)) => Err(failure),
         _ => Ok(()),
     }
 }
 
 /// Installs the source's quota and lifecycle rules. Skipped rules are not reported again, because
 /// [`check_rules`] has done so.
-pub(super) async fn cut_over(job: &Job<'_>) -> Outcome<()> {
+pub(super) async fn cut_over(job: &Job<'_>) -> ImportResult<()> {
     let bucket = match buckets::find(job.store(), job.bucket).await {
         Err(Error::NoSuchBucket) => return Ok(()),
         found => found?,
@@ -175,11 +179,11 @@ pub(super) async fn cut_over(job: &Job<'_>) -> Outcome<()> {
     Ok(())
 }
 
-async fn lifecycle_xml(job: &Job<'_>, omit: impl FnMut(String)) -> Outcome<Option<String>> {
+async fn lifecycle_xml(job: &Job<'_>, omit: impl FnMut(String)) -> ImportResult<Option<String>> {
     let rules = job.source.setting(job.bucket, "lifecycle", lifecycle::SETTING).await?;
     let rules = rules.map(|rules| lifecycle_rules::supported(job, adapted(rules), omit));
     let rules = rules.filter(|it| !it.children.is_empty());
-    rules.map(|rules| admit_setting(job.store(), rules).map_err(Failure::Refused)).transpose()
+    rules.map(|rules| admit_setting(job.store(), rules).map_err(ImportFailure::Refused)).transpose()
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use dulse_s3_store::{
     },
 };
 
-use super::{failure::Outcome, job::Job};
+use super::{failure::ImportResult, job::Job};
 use crate::api::foreign::admit_notifications;
 
 const ROOT: &str = "NotificationConfiguration";
@@ -17,7 +17,7 @@ const READS: &str = "s3:ObjectAccessed:";
 
 /// Replaces the bucket's notification rules with the source's, and returns a message for each
 /// omission.
-pub(super) async fn copy(job: &Job<'_>) -> Outcome<Vec<String>> {
+pub(super) async fn copy(job: &Job<'_>) -> ImportResult<Vec<String>> {
     let document = job.source.setting(job.bucket, "notification", ROOT).await?.unwrap_or_default();
     let mut omissions = Vec::new();
     let mut rules: Vec<Rule> = Vec::new();
@@ -36,7 +36,7 @@ pub(super) async fn copy(job: &Job<'_>) -> Outcome<Vec<String>> {
     Ok(omissions)
 }
 
-pub(super) async fn remove(job: &Job<'_>) -> Outcome<()> {
+pub(super) async fn remove(job: &Job<'_>) -> ImportResult<()> {
     Ok(subscriptions::configure(job.store(), job.bucket, &[], true).await?)
 }
 
@@ -46,7 +46,7 @@ async fn add_one_by_one(
     job: &Job<'_>,
     mut rules: Vec<Rule>,
     omissions: &mut Vec<String>,
-) -> Outcome<Vec<Rule>> {
+) -> ImportResult<Vec<Rule>> {
     let has_family = |rule: &Rule| rule.events.iter().any(|event| event.ends_with('*'));
     rules.sort_by_key(|rule| (rule.prefix.len() + rule.suffix.len(), !has_family(rule)));
     let mut kept: Vec<Rule> = Vec::new();
@@ -71,7 +71,7 @@ async fn add_one_by_one(
 
 /// Sets the bucket's notification rules. The inner error says why the bucket cannot have these
 /// rules.
-async fn configure(job: &Job<'_>, rules: &[Rule]) -> Outcome<Result<(), String>> {
+async fn configure(job: &Job<'_>, rules: &[Rule]) -> ImportResult<Result<(), String>> {
     match subscriptions::configure(job.store(), job.bucket, rules, true).await {
         Err(Error::EventSetting(cause)) => Ok(Err(cause)),
         configured => Ok(Ok(configured?)),

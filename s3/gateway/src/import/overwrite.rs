@@ -11,7 +11,7 @@ use http::Method;
 
 use super::{
     copy::copy_object,
-    failure::{Failure, Outcome},
+    failure::{ImportFailure, ImportResult},
     job::Job,
     report::Subject,
     source::{History, SourceVersion},
@@ -20,7 +20,7 @@ use super::{
 
 /// Uploads the source's current version of a key, unless the local one equals it. Fails only if the
 /// bucket's import cannot continue.
-pub(super) async fn import(job: &Job<'_>, history: &History) -> Outcome<()> {
+pub(super) async fn import(job: &Job<'_>, history: &History) -> ImportResult<()> {
     let Some(index) = history.current() else { return Ok(()) };
     let source = SourceVersion::new(job, history, index);
     if let Err(failure) = job.retry(async |_| make_current(job, &source).await).await {
@@ -30,13 +30,13 @@ pub(super) async fn import(job: &Job<'_>, history: &History) -> Outcome<()> {
     Ok(())
 }
 
-async fn make_current(job: &Job<'_>, source: &SourceVersion<'_>) -> Outcome<()> {
+async fn make_current(job: &Job<'_>, source: &SourceVersion<'_>) -> ImportResult<()> {
     if !Box::pin(is_current(job, source)).await? {
         Box::pin(copy_object(job, source, None)).await?;
         job.report.counts.lock().copied += 1;
         if job.options.verifies && !Box::pin(is_current(job, source)).await? {
             let text = "the new version differs from the source's, or a client has replaced it";
-            return Err(Failure::Refused(text.to_owned()));
+            return Err(ImportFailure::Refused(text.to_owned()));
         }
     }
     if job.options.verifies {
@@ -47,7 +47,7 @@ async fn make_current(job: &Job<'_>, source: &SourceVersion<'_>) -> Outcome<()> 
 }
 
 /// Whether the key's current version has the source's bytes, metadata and tags.
-async fn is_current(job: &Job<'_>, source: &SourceVersion<'_>) -> Outcome<bool> {
+async fn is_current(job: &Job<'_>, source: &SourceVersion<'_>) -> ImportResult<bool> {
     let key = &source.listed().key;
     let ours = match objects::find(job.store(), job.path(key), None).await {
         Err(Error::NoSuchKey { .. }) => return Ok(false),

@@ -7,7 +7,7 @@ use dulse_s3_store::{
     data::{
         arrival::Imported,
         checksums::verify_one,
-        completion::{self, Completion, Expected, ListedPart},
+        completion::{self, Completion, ExpectedObject, ListedPart},
         write::put_part,
     },
     error::Error,
@@ -23,7 +23,7 @@ use dulse_s3_store::{
 use futures_util::{StreamExt, TryStreamExt, stream};
 
 use super::{
-    failure::{Failure, Outcome},
+    failure::{ImportFailure, ImportResult},
     job::Job,
     options::{CONCURRENT_PARTS, MAX_PARTS},
     report::Subject,
@@ -51,7 +51,7 @@ pub(super) async fn copy(
     found: &Description,
     sse: Option<Sse>,
     imported: Option<&Imported>,
-) -> Outcome<Object> {
+) -> ImportResult<Object> {
     let version = source.listed();
     let transfer = Transfer { job, source, found };
     let path = job.path(&version.key);
@@ -91,7 +91,7 @@ pub(super) async fn copy(
             upload_id: &upload_id,
             parts: parts.into_iter().map(listed).collect(),
             preconditions: Preconditions::default(),
-            expected: Expected {
+            expected: ExpectedObject {
                 checksums: checksum.into_iter().collect(),
                 is_composite: None,
                 size: Some(found.size),
@@ -115,7 +115,7 @@ pub(super) async fn copy(
 impl Transfer<'_> {
     /// The sizes of the version's parts in the source. `None` if the source does not report them,
     /// or if they are invalid for an upload.
-    async fn original_sizes(&self) -> Outcome<Option<Vec<u64>>> {
+    async fn original_sizes(&self) -> ImportResult<Option<Vec<u64>>> {
         let is_valid = |sizes: &Vec<u64>| {
             sizes.iter().all(|size| *size <= MAX_PART_BYTES)
                 && sizes
@@ -128,7 +128,7 @@ impl Transfer<'_> {
         Ok(self.source.part_sizes(self.found).await?.filter(is_valid))
     }
 
-    async fn copy_parts(&self, upload_id: &str, sizes: Vec<u64>) -> Outcome<Parts> {
+    async fn copy_parts(&self, upload_id: &str, sizes: Vec<u64>) -> ImportResult<Parts> {
         let ranges = sizes.into_iter().scan(0, |end, size| {
             *end += size;
             Some(*end - size..*end)
@@ -144,7 +144,12 @@ impl Transfer<'_> {
             .await
     }
 
-    async fn copy_part(&self, upload_id: &str, number: u32, range: &Range<u64>) -> Outcome<Part> {
+    async fn copy_part(
+        &self,
+        upload_id: &str,
+        number: u32,
+        range: &Range<u64>,
+    ) -> ImportResult<Part> {
         let job = self.job;
         let key = &self.source.listed().key;
         let body = self.source.read(self.found, range).await?;
@@ -154,16 +159,16 @@ impl Transfer<'_> {
     }
 }
 
-fn even_sizes(size: u64) -> Outcome<Vec<u64>> {
+fn even_sizes(size: u64) -> ImportResult<Vec<u64>> {
     let each = USUAL_PART_BYTES.max(size.div_ceil(MAX_PARTS.into()));
     if each > MAX_PART_BYTES {
-        return Err(Failure::Refused(format!("it exceeds {MAX_PARTS} parts of 5 GiB")));
+        return Err(ImportFailure::Refused(format!("it exceeds {MAX_PARTS} parts of 5 GiB")));
     }
     Ok((0..size.div_ceil(each).max(1)).map(|index| each.min(size - index * each)).collect())
 }
 
 /// Aborts the multipart uploads that an interrupted import left behind, which frees their parts.
-pub(super) async fn abort_interrupted(job: &Job<'_>) -> Outcome<()> {
+pub(super) async fn abort_interrupted(job: &Job<'_>) -> ImportResult<()> {
     let mut walk = job.walk(Table::Uploads);
     while let Some(upload) = walk.next::<Upload>().await? {
         if upload.value.initiator == INITIATOR {
@@ -173,7 +178,7 @@ pub(super) async fn abort_interrupted(job: &Job<'_>) -> Outcome<()> {
     Ok(())
 }
 
-async fn abort(job: &Job<'_>, path: ObjectPath<'_>, upload_id: &str) -> Outcome<()> {
+async fn abort(job: &Job<'_>, path: ObjectPath<'_>, upload_id: &str) -> ImportResult<()> {
     match uploads::abort(job.store(), path, upload_id).await {
         Ok(()) | Err(Error::NoSuchUpload) => Ok(()),
         Err(error) => Err(error.into()),

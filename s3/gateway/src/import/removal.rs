@@ -11,7 +11,7 @@ use dulse_s3_store::metadata::{
 use futures_util::{StreamExt, TryStreamExt, stream};
 
 use super::{
-    failure::{Failure, Outcome},
+    failure::{ImportFailure, ImportResult},
     histories::row_of,
     job::Job,
     plan::{Local, Plan},
@@ -34,7 +34,7 @@ pub(super) struct PendingDeletes {
 
 /// Returns the unlisted local versions of a key that may be deleted: those that the source confirms
 /// are gone, and duplicates that two runs both copied.
-pub(super) async fn confirm(job: &Job<'_>, key: &str, plan: Plan<'_>) -> Outcome<Vec<Local>> {
+pub(super) async fn confirm(job: &Job<'_>, key: &str, plan: Plan<'_>) -> ImportResult<Vec<Local>> {
     let mut gone = Vec::new();
     for local in plan.unlisted {
         let id = local.source_id();
@@ -70,7 +70,7 @@ impl Removals {
         self.gone += count;
     }
 
-    pub(super) async fn apply(self, job: &Job<'_>) -> Outcome<()> {
+    pub(super) async fn apply(self, job: &Job<'_>) -> ImportResult<()> {
         let Self { pending, gone, postponed, imported_before } = self;
         if gone == 0 {
             return Ok(());
@@ -82,7 +82,7 @@ impl Removals {
             return Ok(());
         }
         if gone > job.options.max_delete.unwrap_or(imported_before / 2) {
-            return Err(Failure::Refused(format!(
+            return Err(ImportFailure::Refused(format!(
                 "{finding}, so none is deleted: if it has not lost data, pass --max-delete {gone}"
             )));
         }
@@ -104,7 +104,7 @@ impl Removals {
 async fn remove_all(
     job: &Job<'_>,
     PendingDeletes { key, gone, .. }: &PendingDeletes,
-) -> Outcome<()> {
+) -> ImportResult<()> {
     for local in gone {
         if let Err(failure) = job.retry(async |_| remove(job, key, local).await).await {
             job.tolerate(Subject::Version(key, local.source_id()), failure).await?;
@@ -113,7 +113,7 @@ async fn remove_all(
     Ok(())
 }
 
-async fn remove(job: &Job<'_>, key: &str, local: &Local) -> Outcome<()> {
+async fn remove(job: &Job<'_>, key: &str, local: &Local) -> ImportResult<()> {
     let store = job.store();
     // Anchor the commit, because an older version may become current and so escape a lifecycle
     // rule.

@@ -24,7 +24,7 @@ use dulse_s3_store::{
 
 use super::{
     bucket, destination,
-    failure::{Failure, Outcome},
+    failure::{ImportFailure, ImportResult},
     job::Job,
     minio_settings,
     options::{ImportOptions, ImportSource},
@@ -150,14 +150,14 @@ impl Import {
         &self,
         named: &[String],
         may_copy: impl FnOnce() -> Result<(), String>,
-    ) -> Outcome<()> {
+    ) -> ImportResult<()> {
         let mut buckets = self.source.0.list_buckets().await?;
         let named: BTreeSet<&String> = named.iter().collect();
         if let Some(missing) = named.iter().find(|name| !buckets.contains_key(**name)) {
-            return Err(Failure::Refused(format!("the source lists no bucket {missing}")));
+            return Err(ImportFailure::Refused(format!("the source lists no bucket {missing}")));
         }
         if buckets.is_empty() && !self.options.accepts_empty_source {
-            return Err(Failure::Refused(
+            return Err(ImportFailure::Refused(
                 "the source lists no bucket for this access key".to_owned(),
             ));
         }
@@ -177,7 +177,7 @@ impl Import {
                 Err(failure) => give_up(&job, failure).await?,
             }
         }
-        may_copy().map_err(Failure::Refused)?;
+        may_copy().map_err(ImportFailure::Refused)?;
         for job in &jobs {
             if let Err(failure) = copy_objects(job).await {
                 give_up(job, failure).await?;
@@ -204,7 +204,7 @@ impl Import {
     }
 
     /// Creates the local bucket with its settings, and reports the settings that cannot be copied.
-    async fn prepare(&self, job: &mut Job<'_>) -> Outcome<Preparation> {
+    async fn prepare(&self, job: &mut Job<'_>) -> ImportResult<Preparation> {
         if let Err(cause) = check_bucket_name(job.bucket) {
             if self.source.0.is_empty_directory(job.source_bucket).await? {
                 job.warn(
@@ -215,7 +215,7 @@ impl Import {
             }
             let advice =
                 if job.reads_directory() { ". Rename its directory to import it" } else { "" };
-            return Err(Failure::Refused(format!("{cause}{advice}")));
+            return Err(ImportFailure::Refused(format!("{cause}{advice}")));
         }
         let is_unused = self.options.precedes_cut_over
             || buckets::find(job.store(), job.bucket).await == Err(Error::NoSuchBucket);
@@ -251,7 +251,7 @@ impl Import {
     }
 }
 
-async fn copy_objects(job: &Job<'_>) -> Outcome<()> {
+async fn copy_objects(job: &Job<'_>) -> ImportResult<()> {
     bucket::import(job).await?;
     if job.options.precedes_cut_over {
         minio_settings::copy_notifications(job).await?;
@@ -263,10 +263,10 @@ async fn copy_objects(job: &Job<'_>) -> Outcome<()> {
 
 /// Reports the failure of one bucket's import. Returns an error if the other buckets would fail
 /// too.
-async fn give_up(job: &Job<'_>, failure: Failure) -> Outcome<()> {
+async fn give_up(job: &Job<'_>, failure: ImportFailure) -> ImportResult<()> {
     job.fail(Subject::Bucket, &failure);
     if job.is_outage(&failure).await {
-        return Err(Failure::Refused(format!(
+        return Err(ImportFailure::Refused(format!(
             "the import has stopped, and resumes when it is repeated: {failure}"
         )));
     }

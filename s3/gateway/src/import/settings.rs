@@ -11,11 +11,11 @@ use dulse_s3_store::metadata::{
 };
 
 use super::{
-    failure::{Failure, Outcome},
+    failure::{ImportFailure, ImportResult},
     job::Job,
     lifecycle_rules,
     report::Subject,
-    source::Needs,
+    source::RequiredFeatures,
 };
 use crate::api::foreign::admit_setting;
 
@@ -74,11 +74,11 @@ pub(super) struct SourceSettings {
 }
 
 impl SourceSettings {
-    pub(super) async fn fetch(job: &Job<'_>) -> Outcome<Self> {
+    pub(super) async fn fetch(job: &Job<'_>) -> ImportResult<Self> {
         let mut settings = Self { replaces_all: job.options.precedes_cut_over, ..Self::default() };
         match job.source.setting(job.source_bucket, "versioning", "VersioningConfiguration").await {
             Ok(document) => settings.set_versioning(&document.unwrap_or_default()),
-            Err(cause @ Failure::Directory(_)) if job.options.precedes_cut_over => {
+            Err(cause @ ImportFailure::Directory(_)) if job.options.precedes_cut_over => {
                 settings.lost_protection.push(format!("none of its settings is copied: {cause}"));
                 settings.provide(job.source.needs(job.source_bucket).await?);
                 return Ok(settings);
@@ -125,7 +125,7 @@ impl SourceSettings {
     }
 
     /// Enables versioning and object lock if the source's objects cannot be stored without them.
-    fn provide(&mut self, needs: Needs) {
+    fn provide(&mut self, needs: RequiredFeatures) {
         if needs.versioning {
             self.versioning = Some(Versioning::Enabled);
             self.warnings
@@ -183,13 +183,13 @@ impl SourceSettings {
 
     /// Fails if the object lock or encryption setting cannot be copied. Before a cut-over it never
     /// fails: an operator is asked instead, and the objects are copied without the setting.
-    pub(super) fn check_essentials(&self, job: &Job<'_>, bucket: &Bucket) -> Outcome<()> {
+    pub(super) fn check_essentials(&self, job: &Job<'_>, bucket: &Bucket) -> ImportResult<()> {
         if job.options.precedes_cut_over {
             return Ok(());
         }
         for root in ESSENTIAL.into_iter().filter(|root| !bucket.settings.contains_key(*root)) {
             if let Some(Err(cause)) = self.documents.get(root) {
-                return Err(Failure::Refused(format!("cannot copy the {root}: {cause}")));
+                return Err(ImportFailure::Refused(format!("cannot copy the {root}: {cause}")));
             }
         }
         Ok(())
@@ -197,7 +197,7 @@ impl SourceSettings {
 
     /// Checks that the local bucket already has the versioning and object lock that the source's
     /// versions need, because a restore changes no setting.
-    pub(super) fn check_restorable(&self, bucket: &Bucket, overwrites: bool) -> Outcome<()> {
+    pub(super) fn check_restorable(&self, bucket: &Bucket, overwrites: bool) -> ImportResult<()> {
         let has_locks = self.documents.contains_key(object_lock::SETTING);
         let lacking = if has_locks && !object_lock::is_enabled(bucket) {
             "object lock"
@@ -206,7 +206,7 @@ impl SourceSettings {
         } else {
             return Ok(());
         };
-        Err(Failure::Refused(format!(
+        Err(ImportFailure::Refused(format!(
             "the source's bucket has {lacking}, and this one does not: enable it, or name a new \
              bucket with --to"
         )))

@@ -19,11 +19,11 @@ use futures_util::TryStreamExt;
 use http::Method;
 
 use super::{
-    failure::{Failure, Outcome},
+    failure::{ImportFailure, ImportResult},
     histories::row_of,
     job::Job,
     plan::Local,
-    source::{ByteStream, Opened, SourceVersion},
+    source::{ByteStream, OpenedVersion, SourceVersion},
 };
 
 /// Returns whether a local copy has the same bytes as the source's version. If so, it also updates
@@ -32,11 +32,11 @@ pub(super) async fn verify(
     job: &Job<'_>,
     source: &SourceVersion<'_>,
     local: &Local,
-) -> Outcome<bool> {
+) -> ImportResult<bool> {
     let version = source.listed();
     if !version.is_marker {
         let copy = row_of(job, &version.key, local).await?.ok_or(Error::Contention)?.value;
-        let Opened { found, body, .. } = source.open(Method::GET).await?;
+        let OpenedVersion { found, body, .. } = source.open(Method::GET).await?;
         if found.size != copy.size || !has_same_bytes(job, &version.key, &copy, body).await? {
             return Ok(false);
         }
@@ -53,10 +53,10 @@ pub(super) async fn verify(
 
 /// Fails if a version's metadata, tags or locks differ from the source's. A restore updates none of
 /// them, because it could release a lock that was placed since.
-fn require_same_attributes(ours: &Object, found: &Description) -> Outcome<()> {
+fn require_same_attributes(ours: &Object, found: &Description) -> ImportResult<()> {
     let mut differences = Description::of_object(ours).differences(found).into_iter();
     match differences.find(|it| !matches!(it, Difference::Etag | Difference::Checksum)) {
-        Some(aspect) => Err(Failure::Refused(format!(
+        Some(aspect) => Err(ImportFailure::Refused(format!(
             "it differs from the source's in its {aspect}, and is left as it is"
         ))),
         None => Ok(()),
@@ -68,7 +68,7 @@ pub(super) async fn has_same_bytes(
     key: &str,
     copy: &Object,
     mut theirs: ByteStream,
-) -> Outcome<bool> {
+) -> ImportResult<bool> {
     let path = job.path(key);
     let data_key = envelope::unlock(&job.store().keyring, path, copy.encryption.as_deref(), None)?;
     let ours = read_plaintext(&job.storage, path, copy, data_key.as_ref(), 0..copy.size).await;
@@ -89,7 +89,9 @@ pub(super) async fn has_same_bytes(
                 let next = match ours.try_next().await {
                     Ok(Some(next)) => next,
                     Err(cause) if !job.options.overwrites => {
-                        return Err(Failure::Refused(format!("cannot read the copy: {cause}")));
+                        return Err(ImportFailure::Refused(format!(
+                            "cannot read the copy: {cause}"
+                        )));
                     }
                     Ok(None) | Err(_) => return Ok(false),
                 };

@@ -131,7 +131,7 @@ pub(crate) async fn add(store: &Store, needles: Vec<Needle>) -> Result<()> {
 /// It looks ahead at many rows, so that they share one scan of the garbage queue. The result stays
 /// valid while a row is unchanged, because any commit that references or releases its needle claims
 /// the row.
-pub(crate) struct Confirmed<'a> {
+pub(crate) struct UnreferencedRows<'a> {
     storage: &'a Storage,
     ahead: Walk<'a>,
     /// A second scan that trails `ahead`, over the rows that were already examined.
@@ -142,7 +142,7 @@ pub(crate) struct Confirmed<'a> {
     unreferenced: HashSet<Fid>,
 }
 
-impl<'a> Confirmed<'a> {
+impl<'a> UnreferencedRows<'a> {
     pub(crate) fn new(storage: &'a Storage) -> Self {
         Self {
             storage,
@@ -257,7 +257,7 @@ pub(crate) async fn purge(storage: &Storage) -> Result<PurgeReport> {
     let mut locks = Locks::new(now);
     add_aborted_parts(storage).await?;
     purge_retained(storage, &mut locks, &mut report).await?;
-    let mut confirmed = Confirmed::new(storage);
+    let mut confirmed = UnreferencedRows::new(storage);
     while let Some(rows) = confirmed.next_page().await? {
         rows.iter().for_each(|row| locks.note(&row.value));
         let (locked, unlocked): (Vec<_>, _) =

@@ -23,9 +23,9 @@ use dulse_s3_store::{
 
 pub use super::rebuild_adoption::OnConflict;
 use super::{
-    quarantine::{self, Confirmed, Quarantined},
-    rebuild_adoption::{self, Candidate, Choices, Outcome},
-    rebuild_buckets::{self, Needs},
+    quarantine::{self, Quarantined, UnreferencedRows},
+    rebuild_adoption::{self, AdoptionOutcome, Candidate, RebuildOptions},
+    rebuild_buckets::{self, RequiredSettings},
     rebuild_outdated, recount,
     references::filter_map,
     retained,
@@ -88,24 +88,26 @@ impl RebuildReport {
             || self.has_transient_failure
     }
 
-    fn record(&mut self, name: String, outcome: Result<Outcome>) {
+    fn record(&mut self, name: String, outcome: Result<AdoptionOutcome>) {
         self.has_transient_failure |= outcome.as_ref().is_err_and(|error| {
             matches!(error, Error::Contention | Error::OutcomeUnknown(_) | Error::Cluster(_))
                 && !error.is_corruption()
         });
         match outcome {
-            Ok(Outcome::Adopted) => self.adopted += 1,
-            Ok(Outcome::Conflict) if self.conflicts.len() >= MAX_NAMED => self.more_conflicts += 1,
-            Ok(Outcome::Conflict) => self.conflicts.push(name),
-            Ok(Outcome::BucketConflict(bucket)) => {
+            Ok(AdoptionOutcome::Adopted) => self.adopted += 1,
+            Ok(AdoptionOutcome::Conflict) if self.conflicts.len() >= MAX_NAMED => {
+                self.more_conflicts += 1
+            }
+            Ok(AdoptionOutcome::Conflict) => self.conflicts.push(name),
+            Ok(AdoptionOutcome::BucketConflict(bucket)) => {
                 *self.bucket_conflicts.entry(bucket).or_default() += 1
             }
-            Ok(Outcome::Incomplete) => self.skipped += 1,
-            Ok(Outcome::Superseded) => {
+            Ok(AdoptionOutcome::Incomplete) => self.skipped += 1,
+            Ok(AdoptionOutcome::Superseded) => {
                 self.skipped += 1;
                 self.overwritten += 1;
             }
-            Ok(Outcome::Declined) => self.declined += 1,
+            Ok(AdoptionOutcome::Declined) => self.declined += 1,
             Err(_) if self.failures.len() >= MAX_NAMED => self.more_failures += 1,
             Err(error) => self.failures.push(format!("{name}: {error}")),
         }
@@ -170,7 +172,7 @@ impl RebuildRun {
             result => result?,
         }
         report.undeleted = self.undelete(storage).await?;
-        let mut confirmed = Confirmed::new(storage);
+        let mut confirmed = UnreferencedRows::new(storage);
         while let Some(rows) = confirmed.next_page().await? {
             self.decide_page(storage, rows, &mut report).await?;
         }
@@ -201,8 +203,8 @@ impl RebuildRun {
         Ok(report)
     }
 
-    fn choices(&self) -> Choices<'_> {
-        Choices {
+    fn choices(&self) -> RebuildOptions<'_> {
+        RebuildOptions {
             on_conflict: self.on_conflict,
             into_buckets: &self.into_buckets,
             restores_nothing: self.restores_nothing,
@@ -266,7 +268,8 @@ impl RebuildRun {
             if let Some(bucket) = codec::get(store.catalog(), keys::bucket(name)).await? {
                 records.retain(|record| self.choices().may_enter(&bucket.value, record));
             }
-            if let Some(needs) = records.iter().map(|record| Needs::of(&record.object)).max()
+            if let Some(needs) =
+                records.iter().map(|record| RequiredSettings::of(&record.object)).max()
                 && rebuild_buckets::ensure(store, name, needs).await?
             {
                 created.push(name.to_owned());
@@ -293,7 +296,7 @@ mod tests {
     fn a_report_counts_what_it_has_no_room_to_name() {
         let mut report = RebuildReport::default();
         for n in 0..MAX_NAMED + 3 {
-            report.record(n.to_string(), Ok(Outcome::Conflict));
+            report.record(n.to_string(), Ok(AdoptionOutcome::Conflict));
             report.record(n.to_string(), Err(Error::Contention));
         }
         assert_eq!((report.conflicts.len(), report.more_conflicts), (MAX_NAMED, 3));

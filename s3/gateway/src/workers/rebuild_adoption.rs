@@ -38,7 +38,7 @@ use md5::{Digest, Md5};
 
 use super::{
     quarantine::Quarantined,
-    rebuild_parts::{MultipartPlan, Obstacle, commit_once},
+    rebuild_parts::{MultipartPlan, PartsObstacle, commit_once},
     references::{self, filter_map},
     retained,
 };
@@ -60,13 +60,13 @@ pub enum OnConflict {
 
 /// The options that the operator has chosen for a rebuild.
 #[derive(Clone, Copy)]
-pub(super) struct Choices<'a> {
+pub(super) struct RebuildOptions<'a> {
     pub(super) on_conflict: OnConflict,
     pub(super) into_buckets: &'a [String],
     pub(super) restores_nothing: bool,
 }
 
-impl Choices<'_> {
+impl RebuildOptions<'_> {
     /// Whether the upload in `record` may be restored into `bucket`. A different bucket with the
     /// same name may have another owner, so it needs the operator's consent, unless a rebuild
     /// created it without an owner.
@@ -77,7 +77,7 @@ impl Choices<'_> {
     }
 }
 
-pub(super) enum Outcome {
+pub(super) enum AdoptionOutcome {
     Adopted,
     Conflict,
     BucketConflict(String),
@@ -125,8 +125,8 @@ pub(super) async fn assemble_key<'a>(
 pub(super) async fn decide_key(
     storage: &Storage,
     candidates: Vec<Candidate<'_>>,
-    choices: Choices<'_>,
-) -> Result<Option<Vec<(String, Result<Outcome>)>>> {
+    choices: RebuildOptions<'_>,
+) -> Result<Option<Vec<(String, Result<AdoptionOutcome>)>>> {
     let mut outcomes = Vec::new();
     for mut candidate in candidates {
         if let Err(error) = candidate.retain_older_amendments(storage).await {
@@ -188,18 +188,22 @@ impl<'a> Candidate<'a> {
         first.map(|row| &row.value.record)
     }
 
-    async fn decide(mut self, storage: &Storage, choices: Choices<'_>) -> Result<Outcome> {
+    async fn decide(
+        mut self,
+        storage: &Storage,
+        choices: RebuildOptions<'_>,
+    ) -> Result<AdoptionOutcome> {
         let outcome = match self.chunks.clone()? {
-            _ if choices.restores_nothing => Outcome::Declined,
+            _ if choices.restores_nothing => AdoptionOutcome::Declined,
             chunks => match (self.amend_existing(storage, choices).await?, chunks) {
                 (Some(outcome), _) => outcome,
                 (None, Some(chunks)) => self.adopt(storage, &chunks, choices).await?,
-                (None, None) => Outcome::Incomplete,
+                (None, None) => AdoptionOutcome::Incomplete,
             },
         };
         // Retain it as garbage. Otherwise a later rebuild would restore it once the version in its
         // way is deleted.
-        if matches!(outcome, Outcome::Superseded | Outcome::Declined) {
+        if matches!(outcome, AdoptionOutcome::Superseded | AdoptionOutcome::Declined) {
             let mut rows = self.data_rows();
             rows.extend(self.amendments.last());
             let mut txn = storage.store.begin();
@@ -231,8 +235,8 @@ impl<'a> Candidate<'a> {
     async fn amend_existing(
         &self,
         storage: &Storage,
-        choices: Choices<'_>,
-    ) -> Result<Option<Outcome>> {
+        choices: RebuildOptions<'_>,
+    ) -> Result<Option<AdoptionOutcome>> {
         let Some(newest) = self.amendments.last() else { return Ok(None) };
         let mut txn = storage.store.begin();
         let history = match read_history(&mut txn, self.path, Purpose::InsertNull).await {
@@ -245,10 +249,10 @@ impl<'a> Candidate<'a> {
         };
         let object = amended(existing, newest);
         if existing.stamp >= object.stamp || is_taken(&mut txn, &history, object.stamp).await? {
-            return Ok(Some(Outcome::Superseded));
+            return Ok(Some(AdoptionOutcome::Superseded));
         }
         if choices.on_conflict == OnConflict::Keep {
-            return Ok(Some(Outcome::Conflict));
+            return Ok(Some(AdoptionOutcome::Conflict));
         }
         let earlier = history.amend(&mut txn.writes, &object, storage.store.now().await?)?;
         retained::stage(storage, &mut txn.writes, earlier).await?;
@@ -256,15 +260,15 @@ impl<'a> Candidate<'a> {
         retained::stage_rows(&mut txn, &self.data_rows())?;
         txn.claim(*newest);
         commit_once(&mut txn).await?;
-        Ok(Some(Outcome::Adopted))
+        Ok(Some(AdoptionOutcome::Adopted))
     }
 
     async fn adopt(
         &mut self,
         storage: &Storage,
         chunks: &[Piece],
-        choices: Choices<'_>,
-    ) -> Result<Outcome> {
+        choices: RebuildOptions<'_>,
+    ) -> Result<AdoptionOutcome> {
         let store = &storage.store;
         let record_stamp = self.object.stamp;
         let mut txn = store.begin();
@@ -280,10 +284,10 @@ impl<'a> Candidate<'a> {
             match MultipartPlan::new(storage, path, &upload.id, envelope, chunks, self.siblings)
                 .await?
             {
-                Err(Obstacle::Owned) => return Ok(Outcome::Superseded),
-                Err(Obstacle::Missing) => return Ok(Outcome::Incomplete),
+                Err(PartsObstacle::Owned) => return Ok(AdoptionOutcome::Superseded),
+                Err(PartsObstacle::Missing) => return Ok(AdoptionOutcome::Incomplete),
                 Ok(plan) if plan.is_still_open() && choices.on_conflict == OnConflict::Keep => {
-                    return Ok(Outcome::Conflict);
+                    return Ok(AdoptionOutcome::Conflict);
                 }
                 Ok(plan) => upload_row = Some(plan.restore_parts(storage).await?),
             }
@@ -308,7 +312,7 @@ impl<'a> Candidate<'a> {
             self.needles.values().chain(self.amendments.last()).for_each(|row| txn.claim(row));
             retained::stage_rows(&mut txn, &self.copies)?;
             if txn.commit().await? {
-                return Ok(Outcome::Adopted);
+                return Ok(AdoptionOutcome::Adopted);
             }
             // Try again, because counting a recreated bucket's usage changes its row.
             self.object.stamp = record_stamp;
@@ -368,13 +372,13 @@ impl<'a> Candidate<'a> {
         &mut self,
         storage: &Storage,
         txn: &mut Transaction<'_>,
-        choices: Choices<'_>,
-    ) -> Result<Result<History<'a>, Outcome>> {
+        choices: RebuildOptions<'_>,
+    ) -> Result<Result<History<'a>, AdoptionOutcome>> {
         let Object { stamp, is_versioned, .. } = self.object;
         let purpose = if is_versioned { Purpose::Put } else { Purpose::InsertNull };
         let history = read_history(txn, self.path, purpose).await?;
         if !self.needles.values().all(|row| choices.may_enter(&history.bucket, &row.value.record)) {
-            return Ok(Err(Outcome::BucketConflict(self.path.bucket.to_owned())));
+            return Ok(Err(AdoptionOutcome::BucketConflict(self.path.bucket.to_owned())));
         }
         if is_versioned && history.bucket.versioning.is_none() {
             return Err(Error::Contention);
@@ -384,17 +388,17 @@ impl<'a> Candidate<'a> {
         let is_taken = is_taken(txn, &history, stamp).await?;
         if let Some(null) = null.filter(|null| null.stamp >= stamp) {
             if !lacks_data(storage, null).await? {
-                return Ok(Err(Outcome::Superseded));
+                return Ok(Err(AdoptionOutcome::Superseded));
             }
             // A record's stamp is the start of its upload, so a slow upload may have overwritten a
             // version with a later stamp.
             self.object.stamp = null.stamp;
         } else if is_taken {
-            return Ok(Err(Outcome::Superseded));
+            return Ok(Err(AdoptionOutcome::Superseded));
         }
         let displaces = null.is_some() || newest.is_some_and(|newest| newest < stamp);
         Ok(if displaces && choices.on_conflict == OnConflict::Keep {
-            Err(Outcome::Conflict)
+            Err(AdoptionOutcome::Conflict)
         } else {
             Ok(history)
         })

@@ -19,13 +19,13 @@ use dulse_s3_store::{
 
 /// The bucket settings that an object requires. Each variant includes those before it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Needs {
+pub(super) enum RequiredSettings {
     Nothing,
     Versioning,
     ObjectLock,
 }
 
-impl Needs {
+impl RequiredSettings {
     pub(super) fn of(object: &Object) -> Self {
         match object.is_versioned {
             _ if object_lock::is_used_by(&object.metadata) => Self::ObjectLock,
@@ -38,7 +38,7 @@ impl Needs {
 /// Ensures that a bucket exists with the settings in `needs`, and returns whether it had to be
 /// created. A created bucket has no owner, so only access keys with an explicit permission can use
 /// it.
-pub(super) async fn ensure(store: &Store, name: &str, needs: Needs) -> Result<bool> {
+pub(super) async fn ensure(store: &Store, name: &str, needs: RequiredSettings) -> Result<bool> {
     let created_ms = store.now().await?.latest_ms();
     let mut txn = store.begin();
     loop {
@@ -50,10 +50,10 @@ pub(super) async fn ensure(store: &Store, name: &str, needs: Needs) -> Result<bo
                 needs.max(needs_of_rows(store, name).await?),
             ),
         };
-        if needs >= Needs::Versioning {
+        if needs >= RequiredSettings::Versioning {
             bucket.versioning.get_or_insert(Versioning::Enabled);
         }
-        if needs == Needs::ObjectLock && !object_lock::is_enabled(&bucket) {
+        if needs == RequiredSettings::ObjectLock && !object_lock::is_enabled(&bucket) {
             object_lock::enable(&mut bucket);
         }
         txn.writes.put(keys::bucket(name), &bucket)?;
@@ -86,14 +86,17 @@ async fn protections(store: &Store, txn: &mut Transaction<'_>, name: &str) -> Re
 }
 
 /// The bucket settings required by the object rows that survived the loss of their bucket's row.
-async fn needs_of_rows(store: &Store, name: &str) -> Result<Needs> {
-    let mut needs = Needs::Nothing;
-    for (table, least) in [(Table::Objects, Needs::Nothing), (Table::Versions, Needs::Versioning)] {
+async fn needs_of_rows(store: &Store, name: &str) -> Result<RequiredSettings> {
+    let mut needs = RequiredSettings::Nothing;
+    for (table, least) in [
+        (Table::Objects, RequiredSettings::Nothing),
+        (Table::Versions, RequiredSettings::Versioning),
+    ] {
         let mut walk = store.walk(table.in_bucket(name));
-        while needs < Needs::ObjectLock
+        while needs < RequiredSettings::ObjectLock
             && let Some(row) = walk.next::<Object>().await?
         {
-            needs = needs.max(least).max(Needs::of(&row.value));
+            needs = needs.max(least).max(RequiredSettings::of(&row.value));
         }
     }
     Ok(needs)
@@ -102,7 +105,10 @@ async fn needs_of_rows(store: &Store, name: &str) -> Result<Needs> {
 /// Creates the buckets that object rows name but whose own rows were lost, and returns their names.
 pub(super) async fn restore_lost(store: &Store) -> Result<BTreeSet<String>> {
     let mut created = BTreeSet::new();
-    for (table, needs) in [(Table::Objects, Needs::Nothing), (Table::Versions, Needs::Versioning)] {
+    for (table, needs) in [
+        (Table::Objects, RequiredSettings::Nothing),
+        (Table::Versions, RequiredSettings::Versioning),
+    ] {
         let mut from = String::new();
         while let Some((key, _)) =
             store.walk(table.prefix()).starting_at(from).page_size(1).next_row().await?

@@ -38,7 +38,7 @@ pub(super) struct MultipartPlan<'a> {
 }
 
 /// Why the parts that a manifest lists cannot be restored.
-pub(super) enum Obstacle {
+pub(super) enum PartsObstacle {
     /// The catalog already has a version from another completion of the same upload.
     Owned,
     /// A part is garbage, or is neither in quarantine nor in a part row.
@@ -53,7 +53,7 @@ impl<'a> MultipartPlan<'a> {
         encryption: Option<Box<Envelope>>,
         chunks: &[Piece],
         quarantined: &'a [Quarantined],
-    ) -> Result<Result<Self, Obstacle>> {
+    ) -> Result<Result<Self, PartsObstacle>> {
         let store = &storage.store;
         let mut closing = store.begin();
         objects::read_history(&mut closing, path, objects::Purpose::Put).await?;
@@ -61,10 +61,10 @@ impl<'a> MultipartPlan<'a> {
         let upload = codec::get(store.catalog(), keys::upload(path, upload_id)).await?;
         let is_owner = |object: &Object| object.is_from_upload(upload_id);
         if objects::search(store, path, 0, &is_owner).await?.is_some() {
-            return Ok(Err(Obstacle::Owned));
+            return Ok(Err(PartsObstacle::Owned));
         }
         if garbage::has_upload(store, upload_id).await? {
-            return Ok(Err(Obstacle::Missing));
+            return Ok(Err(PartsObstacle::Missing));
         }
         let existing = uploads::parts(store, upload_id).await?;
         let mut sources: HashMap<Fid, (u32, Option<&Quarantined>)> = HashMap::new();
@@ -81,7 +81,7 @@ impl<'a> MultipartPlan<'a> {
         let mut wanted: BTreeMap<u32, (Part, Vec<&Quarantined>)> = BTreeMap::new();
         for chunk in chunks {
             let Some((number, row)) = sources.get(&chunk.fid) else {
-                return Ok(Err(Obstacle::Missing));
+                return Ok(Err(PartsObstacle::Missing));
             };
             let (part, rows) = wanted.entry(*number).or_default();
             part.size += if encryption.is_some() {

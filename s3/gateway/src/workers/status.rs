@@ -26,16 +26,16 @@ const MAX_CLOCK_GAP_MS: u64 = 10 * 60_000;
 
 /// The status row that gateways publish in the catalog. Older readers ignore `event_targets`.
 #[derive(PartialEq, Default, Serialize, Deserialize)]
-pub(crate) struct Published {
+pub(crate) struct StatusRow {
     #[serde(flatten)]
     pub(crate) status: S3Status,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) event_targets: Vec<EventTargetStatus>,
 }
 
-impl RowValue for Published {}
+impl RowValue for StatusRow {}
 
-pub(crate) async fn read(store: &Store) -> Result<Published> {
+pub(crate) async fn read(store: &Store) -> Result<StatusRow> {
     Ok(codec::get(store.catalog(), Table::Status.prefix())
         .await?
         .map(|row| row.value)
@@ -62,7 +62,7 @@ pub(crate) async fn publish(store: &Store) -> Result<()> {
         status.quarantined_bytes += bytes;
     }
     status.findings = findings(store, &status, unheld).await?;
-    let status = Published { status, event_targets: events::status::measure_all(store).await? };
+    let status = StatusRow { status, event_targets: events::status::measure_all(store).await? };
     if status != read(store).await? {
         let mut txn = store.begin();
         txn.writes.put(Table::Status.prefix(), &status)?;

@@ -132,7 +132,7 @@ pub async fn keys_of(store: &Store, user: &str) -> Result<Vec<(String, AccessKey
 
 /// Who a new access key belongs to.
 #[derive(Clone, Copy)]
-pub enum Holder<'a> {
+pub enum NewKeyOwner<'a> {
     User(&'a str),
     /// The key is its own user, with these built-in permissions.
     Itself(&'a Rights),
@@ -144,22 +144,22 @@ pub enum Holder<'a> {
 /// Creates an access key. Returns its id and its row, with the secret in plaintext.
 pub async fn create_key(
     store: &Store,
-    holder: Holder<'_>,
+    holder: NewKeyOwner<'_>,
     lifetime: Option<Duration>,
 ) -> Result<(String, AccessKey)> {
     let Keys { access_key, secret_key } = Keys::random();
     let expires_ms = lifetime.map(|lifetime| end_ms(store, lifetime)).transpose()?;
     let mut key = AccessKey { secret_key, expires_ms, ..AccessKey::default() };
-    if lifetime.is_some() || !matches!(holder, Holder::Itself(_)) {
+    if lifetime.is_some() || !matches!(holder, NewKeyOwner::Itself(_)) {
         require_access_control(store.catalog()).await?;
         key.created_ms = Some(now_ms(store));
     }
     let mut txn = store.begin();
     loop {
         match holder {
-            Holder::Itself(rights) => key.rights.clone_from(rights),
-            Holder::User(name) => key.user = Some(stage_member(store, &mut txn, name).await?),
-            Holder::SuccessorOf(old, grace) => {
+            NewKeyOwner::Itself(rights) => key.rights.clone_from(rights),
+            NewKeyOwner::User(name) => key.user = Some(stage_member(store, &mut txn, name).await?),
+            NewKeyOwner::SuccessorOf(old, grace) => {
                 let retired = stage_retirement(store, &mut txn, old, grace, lifetime).await?;
                 let AccessKey { user, root, rights, policy, name, description, .. } = retired;
                 key = AccessKey { user, root, rights, policy, name, description, ..key };

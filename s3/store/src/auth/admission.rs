@@ -9,7 +9,7 @@ use super::policy::{
 use crate::{
     error::{Error, Result},
     metadata::{
-        bucket_policies::PolicyRow, dialect, generations::Bindings, identity::Dialect,
+        bucket_policies::PolicyRow, dialect, generations::PrincipalBindings, identity::Dialect,
         level::require_identities, rows::Bucket, store::Store,
     },
 };
@@ -28,7 +28,7 @@ pub(crate) async fn in_dialect(store: &Store, text: &str, dialect: Dialect) -> R
 pub async fn for_bucket(store: &Store, text: &str, bucket: &str) -> Result<(Policy, PolicyRow)> {
     let policy = Policy::for_bucket_in(text, bucket, dialect::read(store).await?);
     let policy = admit(store, policy.map_err(Error::MalformedPolicy)?).await?;
-    let bindings = Bindings::read(store.catalog(), policy.principals()).await?;
+    let bindings = PrincipalBindings::read(store.catalog(), policy.principals()).await?;
     Ok((policy, PolicyRow { text: text.to_owned(), bindings }))
 }
 

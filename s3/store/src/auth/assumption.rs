@@ -31,7 +31,7 @@ use crate::{
 };
 
 /// What the `RoleArn` of an STS request refers to.
-pub enum Requested {
+pub enum RequestedRole {
     Role(String, Box<Entity>),
     /// The ARN is only a placeholder. As on MinIO, applications send an arbitrary ARN to get a
     /// session with their own permissions.
@@ -43,10 +43,10 @@ pub enum Requested {
 }
 
 /// Resolves a `RoleArn`. As on AWS, the case of the role's name and any path before it are ignored.
-pub async fn find_role(store: &Store, arn: &str) -> Result<Requested> {
+pub async fn find_role(store: &Store, arn: &str) -> Result<RequestedRole> {
     let lowercase = arn.to_ascii_lowercase();
     let Some((before, _)) = lowercase.split_once("role/") else {
-        return Ok(Requested::Placeholder);
+        return Ok(RequestedRole::Placeholder);
     };
     let name = arn.trim().trim_end_matches('/').rsplit('/').next().unwrap_or_default();
     if let Some(found) = exactly(store, name).await? {
@@ -63,16 +63,18 @@ pub async fn find_role(store: &Store, arn: &str) -> Result<Requested> {
             Some(found) => return Ok(found),
             None => "was deleted",
         },
-        [] if roles.is_empty() || !before.contains(ACCOUNT) => return Ok(Requested::Placeholder),
+        [] if roles.is_empty() || !before.contains(ACCOUNT) => {
+            return Ok(RequestedRole::Placeholder);
+        }
         [] => "does not exist",
         _ => "could be one of several whose names differ only in case",
     };
-    Ok(Requested::Missing(format!("the role {} {cause}", name.escape_debug())))
+    Ok(RequestedRole::Missing(format!("the role {} {cause}", name.escape_debug())))
 }
 
-async fn exactly(store: &Store, name: &str) -> Result<Option<Requested>> {
+async fn exactly(store: &Store, name: &str) -> Result<Option<RequestedRole>> {
     let role = identity::find::<Entity>(store.catalog(), Role, name).await?;
-    Ok(role.map(|role| Requested::Role(name.to_owned(), Box::new(role))))
+    Ok(role.map(|role| RequestedRole::Role(name.to_owned(), Box::new(role))))
 }
 
 pub fn trust_in_key(

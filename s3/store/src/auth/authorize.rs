@@ -170,7 +170,7 @@ fn by_policies<'a>(
     for (source, policy, is_enabled) in granting {
         let may_grant =
             |it: &Statement| is_enabled && grant.is_none() && !(is_restricted && it.is_public);
-        match policy.deciding(query, may_grant) {
+        match policy.deciding_statement(query, may_grant) {
             Some(it) if it.effect == Effect::Deny => return Decision::Denied(source, it),
             Some(it) => grant = Some(Grant::Statement(source, it)),
             None => {}
@@ -181,7 +181,7 @@ fn by_policies<'a>(
         (principal.session_policy(), Source::Session, Decision::OutsideSession),
     ];
     for (policy, source, outside) in limits {
-        match policy.map(|policy| policy.deciding(query, |_| true)) {
+        match policy.map(|policy| policy.deciding_statement(query, |_| true)) {
             Some(None) => return outside,
             Some(Some(it)) if it.effect == Effect::Deny => return Decision::Denied(source, it),
             _ => {}

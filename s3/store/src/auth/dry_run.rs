@@ -39,7 +39,7 @@ const CONNECTION_KEYS: [(Key, &str); 2] =
 
 /// The condition keys of a hypothetical request. If a key is given twice, its first value counts.
 #[derive(Default)]
-pub struct Described {
+pub struct DryRunContext {
     values: Vec<(Key, String)>,
     request_tags: Vec<(String, String)>,
     /// The tags to assume for the object if it does not exist.
@@ -49,7 +49,7 @@ pub struct Described {
     work: Work,
 }
 
-impl Described {
+impl DryRunContext {
     pub fn parse<'a>(pairs: impl Iterator<Item = (&'a str, &'a str)>) -> Result<Self, String> {
         let mut described = Self::default();
         for (name, value) in pairs {
@@ -86,7 +86,7 @@ impl Described {
     }
 }
 
-impl Context for Described {
+impl Context for DryRunContext {
     fn value(&self, key: &Key) -> Option<Cow<'_, str>> {
         let value = self.given(key);
         let connection_key = CONNECTION_KEYS.iter().find(|(known, _)| known == key);
@@ -109,13 +109,13 @@ pub struct DryRun<'a> {
     action: Action,
     /// The resource that the request names, without its stored state.
     target: Resource<'a>,
-    keys: Described,
+    keys: DryRunContext,
 }
 
 impl<'a> DryRun<'a> {
     /// Parses a hypothetical request from an action's name and a resource. For a listing, the key
     /// in `BUCKET/KEY` is the prefix.
-    pub fn parse(name: &str, target: &'a str, mut keys: Described) -> Result<Self, String> {
+    pub fn parse(name: &str, target: &'a str, mut keys: DryRunContext) -> Result<Self, String> {
         let action = Action::named(name).or_else(|| Action::named(&format!("s3:{name}")));
         let action =
             action.filter(|action| !action.name().starts_with("sts:")).ok_or_else(|| {
@@ -229,7 +229,7 @@ impl<'a> DryRun<'a> {
         store: &Store,
         principal: &Principal,
         Resource { bucket: name, key, .. }: Resource<'_>,
-    ) -> Result<Stored> {
+    ) -> Result<StoredResource> {
         let rules = match self.action {
             _ if name.is_empty() => None,
             Action::CreateBucket => Some(BucketRules::of_new_bucket(principal)),
@@ -241,7 +241,7 @@ impl<'a> DryRun<'a> {
                 found => Some(PolicyCache::default().rules(store, name, found?).await?),
             },
         };
-        let Some(key) = key else { return Ok(Stored { rules, object: None }) };
+        let Some(key) = key else { return Ok(StoredResource { rules, object: None }) };
         let path = ObjectPath { bucket: name, key };
         let object = match objects::find(store, path, self.keys.given(&Key::VersionId)).await {
             Err(error) if error.is_absence() => {
@@ -250,7 +250,7 @@ impl<'a> DryRun<'a> {
             }
             found => Some(found?.value.metadata),
         };
-        Ok(Stored { rules, object })
+        Ok(StoredResource { rules, object })
     }
 
     /// Checks all required permissions. Returns whether all are granted, with the reason for the
@@ -275,12 +275,12 @@ impl<'a> DryRun<'a> {
 }
 
 /// The stored state of a resource: its bucket's rules and its object's metadata.
-struct Stored {
+struct StoredResource {
     rules: Option<BucketRules>,
     object: Option<ObjectMetadata>,
 }
 
-impl Stored {
+impl StoredResource {
     fn complete<'a>(&'a self, names: Resource<'a>) -> Resource<'a> {
         Resource { rules: self.rules.as_ref(), object: self.object.as_ref(), ..names }
     }

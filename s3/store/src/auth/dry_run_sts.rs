@@ -4,11 +4,11 @@
 use serde_json::{Map, Value};
 
 use super::{
-    assumption::{Requested, find_role, refusal_of_token, trust_in_key},
+    assumption::{RequestedRole, find_role, refusal_of_token, trust_in_key},
     authorize::{Resource, authorize},
     decision::Decision,
-    dry_run::Described,
-    oidc::{claims::Verified, web_identity::WebIdentity},
+    dry_run::DryRunContext,
+    oidc::{claims::VerifiedToken, web_identity::WebIdentity},
     policy::{
         action::Action,
         arn::{iam_arn, split_principal},
@@ -30,7 +30,7 @@ use crate::{
 };
 
 /// Resolves the role that `target` names, which is an ARN, `role/NAME` or a plain name.
-async fn requested(store: &Store, target: &str) -> Result<Requested> {
+async fn requested(store: &Store, target: &str) -> Result<RequestedRole> {
     if target.starts_with("arn:") {
         find_role(store, target).await
     } else {
@@ -42,7 +42,7 @@ pub async fn by_key(
     store: &Store,
     caller: &Principal,
     target: &str,
-    mut keys: Described,
+    mut keys: DryRunContext,
 ) -> Result<(bool, String)> {
     let Some(user) = caller.user().filter(|user| !user.is_role() && !caller.is_session()) else {
         return Ok((false, "denied: only an access key can call AssumeRole".to_owned()));
@@ -50,13 +50,13 @@ pub async fn by_key(
     keys.assume_usual_keys(caller, store.clock.wall_secs())?;
     let requested = requested(store, target).await?;
     let (resource, trust, grant) = match &requested {
-        Requested::Missing(cause) => return Ok((false, format!("denied: {cause}"))),
-        Requested::Placeholder => (
+        RequestedRole::Missing(cause) => return Ok((false, format!("denied: {cause}"))),
+        RequestedRole::Placeholder => (
             Resource::user(&user.name),
             Trust::Named,
             "allowed: no role is meant, so the session has the caller's own permissions",
         ),
-        Requested::Role(name, role) => (
+        RequestedRole::Role(name, role) => (
             Resource::identity(Role, name),
             trust_in_key(name, role, caller, &keys)?,
             "allowed by the trust policy",
@@ -84,13 +84,13 @@ pub async fn by_token(
         registry::require(store, IdentityKind::Provider, &provider_name).await?;
     let pairs = context.iter().map(|(key, value)| (&**key, &**value));
     let mut keys =
-        Described::parse(pairs.filter(|(key, _)| !key.starts_with("jwt:"))).map_err(invalid)?;
+        DryRunContext::parse(pairs.filter(|(key, _)| !key.starts_with("jwt:"))).map_err(invalid)?;
     keys.assume_usual_keys(&Principal::Anonymous, store.clock.wall_secs())?;
-    let Requested::Role(name, role) = requested(store, target).await? else {
+    let RequestedRole::Role(name, role) = requested(store, target).await? else {
         return Ok((false, format!("denied: the role {target:?} does not exist")));
     };
     let verdict = async {
-        let token = Verified::new("", &claims(context, &provider)?, &provider)?;
+        let token = VerifiedToken::new("", &claims(context, &provider)?, &provider)?;
         let identity = WebIdentity { provider_name, provider, token };
         identity.session_claims()?;
         if let Some(cause) = refusal_of_token(&name, &role, &identity, &keys)? {

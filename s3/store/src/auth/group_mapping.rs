@@ -40,7 +40,7 @@ pub fn replace(role: &mut Entity, mapping: &BTreeMap<String, String>) {
 
 /// Whether the role's sessions join every local group that has the same name as a group in the
 /// token. A role from before feature level 5 does so until it gets a mapping.
-fn joins_namesakes(role: &Entity) -> bool {
+fn joins_same_named_groups(role: &Entity) -> bool {
     role.tags.contains_key(GROUPS_CLAIM_TAG) && role.role.as_ref().is_some_and(|it| !it.maps_groups)
 }
 
@@ -55,7 +55,7 @@ pub(crate) fn joined<'a>(
     role: &'a Entity,
     claimed: impl Iterator<Item = &'a str>,
 ) -> BTreeSet<&'a str> {
-    if joins_namesakes(role) {
+    if joins_same_named_groups(role) {
         // Keycloak sends groups as paths by default, with a leading slash.
         let names = claimed.map(|name| name.strip_prefix('/').unwrap_or(name));
         return names.filter(|name| check_name(Group, name).is_ok()).collect();
@@ -70,7 +70,7 @@ fn maps_to(role: &Entity, group: &str) -> bool {
 
 /// Whether the role's sessions can join this group.
 pub(super) fn reaches(role: &Entity, group: &str) -> bool {
-    joins_namesakes(role) || maps_to(role, group)
+    joins_same_named_groups(role) || maps_to(role, group)
 }
 
 /// Fails if any role maps to the group. Call this before deleting a group: otherwise sessions would
@@ -86,7 +86,7 @@ pub(super) async fn refuse_mapped(store: &Store, group: &str) -> Result<()> {
 }
 
 pub(crate) fn notice(role: &Entity) -> Option<&'static str> {
-    if joins_namesakes(role) {
+    if joins_same_named_groups(role) {
         return Some(
             "its sessions join any group that the provider names: limit them with `dulse s3 role set --map-group`",
         );
@@ -118,7 +118,7 @@ pub(super) async fn stage(
         require_level(txn.catalog).await?;
         registry::read::<Entity>(txn, Group, group).await?;
     }
-    let is_kept = new.is_empty() && joins_namesakes(before);
+    let is_kept = new.is_empty() && joins_same_named_groups(before);
     if claim(role).is_some() && !is_kept && has_bound_principals(txn.catalog).await? {
         role.role.iter_mut().for_each(|settings| settings.maps_groups = true);
     }

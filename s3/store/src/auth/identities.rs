@@ -6,7 +6,7 @@ use dulse_shared::clock::BootTime;
 use parking_lot::Mutex;
 
 use super::{
-    loading::{Acquired, load},
+    loading::{SessionGrants, load},
     policy::{arn::split_principal, document::Policy},
     principals::{Credential, User},
     registry,
@@ -267,7 +267,7 @@ fn insert(
 /// Loads the user that an access key acts as, or returns `None` if that user does not exist.
 pub async fn user_of(store: &Store, access_key: &str, row: &AccessKey) -> Result<Option<User>> {
     let user = match &row.user {
-        Some(name) => load(store, IdentityKind::User, name, &Acquired::default()).await?,
+        Some(name) => load(store, IdentityKind::User, name, &SessionGrants::default()).await?,
         None => Some(User::of_key(access_key, row.rights.clone())),
     };
     // A service account takes the root key's name, so that whatever denies the root key denies it
@@ -293,7 +293,7 @@ pub fn policy_of(access_key: &str, row: &AccessKey) -> Result<Option<Arc<Policy>
 pub async fn find_user(store: &Store, name: &str) -> Result<Option<User>> {
     let (kind, plain_name) = split_principal(name);
     if kind != IdentityKind::Provider
-        && let Some(user) = load(store, kind, plain_name, &Acquired::default()).await?
+        && let Some(user) = load(store, kind, plain_name, &SessionGrants::default()).await?
     {
         return Ok(Some(user));
     }

@@ -30,7 +30,7 @@ pub type Memberships = BTreeMap<String, u64>;
 /// The groups and managed policies that a session got from its identity token, in addition to its
 /// role's policies.
 #[derive(Default)]
-pub(crate) struct Acquired {
+pub(crate) struct SessionGrants {
     pub(crate) groups: Memberships,
     pub(crate) policies: SelectedPolicies,
 }
@@ -41,7 +41,7 @@ pub(crate) async fn load(
     store: &Store,
     kind: IdentityKind,
     name: &str,
-    acquired: &Acquired,
+    acquired: &SessionGrants,
 ) -> Result<Option<User>> {
     if name.len() > MAX_NAME_BYTES {
         return Ok(None);
@@ -116,7 +116,7 @@ impl Snapshot {
         &mut self,
         kind: IdentityKind,
         name: &str,
-        acquired: &Acquired,
+        acquired: &SessionGrants,
     ) -> Result<Option<Flattened>> {
         let Some(own) = self.get::<Entity>(kind.key(name))? else { return Ok(None) };
         let mut groups = Vec::new();

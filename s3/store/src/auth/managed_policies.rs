@@ -145,7 +145,7 @@ pub async fn put(
 }
 
 /// A user, group or role that has managed policies attached.
-pub struct Holder {
+pub struct PolicyHolder {
     pub kind: IdentityKind,
     pub name: String,
     pub entity: Entity,
@@ -153,12 +153,12 @@ pub struct Holder {
 
 /// Returns every identity that has a managed policy attached: users, then groups, then roles, each
 /// sorted by name.
-pub async fn holders(store: &Store) -> Result<Vec<Holder>> {
+pub async fn holders(store: &Store) -> Result<Vec<PolicyHolder>> {
     let mut holders = Vec::new();
     for kind in IdentityKind::ENTITIES {
         let entities = registry::all::<Entity>(store, kind).await?.into_iter();
         let entities = entities.filter(|(_, entity)| !entity.attached.is_empty());
-        holders.extend(entities.map(|(name, entity)| Holder { kind, name, entity }));
+        holders.extend(entities.map(|(name, entity)| PolicyHolder { kind, name, entity }));
     }
     Ok(holders)
 }
@@ -170,7 +170,7 @@ pub async fn delete(store: &Store, name: &str) -> Result<()> {
         registry::read::<ManagedPolicy>(&mut txn, Policy, name).await?;
         registry::serialize(&mut txn).await?;
         let holders = holders(store).await?;
-        if let Some(Holder { kind, name: holder, .. }) =
+        if let Some(PolicyHolder { kind, name: holder, .. }) =
             holders.iter().find(|it| it.entity.attached.contains(name))
         {
             return Err(in_use(format!(

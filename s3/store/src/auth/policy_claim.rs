@@ -30,13 +30,13 @@ pub type SelectedPolicies = BTreeMap<String, u64>;
 /// This is part of the session token, and so a stored format.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Selection {
+pub struct PolicySelection {
     pub claim: String,
     pub audience: String,
     pub policies: SelectedPolicies,
 }
 
-impl Selection {
+impl PolicySelection {
     /// Whether the provider still has the audience and the policy claim under which the session was
     /// issued.
     pub(super) fn holds(&self, provider: &Provider, role: &Entity) -> bool {

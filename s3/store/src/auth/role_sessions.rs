@@ -10,9 +10,9 @@ use std::{collections::BTreeMap, sync::Arc};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    loading::{self, Acquired, Memberships},
+    loading::{self, Memberships, SessionGrants},
     policy::query::RoleSession,
-    policy_claim::Selection,
+    policy_claim::PolicySelection,
     principals::{Credential, Session},
     registry::{self, over_limit},
     roles::settings_of,
@@ -56,7 +56,7 @@ pub struct RoleClaims {
     /// The managed policies that the identity token's policy claim selected. Written from feature
     /// level 5 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub selection: Option<Selection>,
+    pub selection: Option<PolicySelection>,
 }
 
 /// Formats a role's id as IAM shows it.
@@ -107,7 +107,7 @@ impl RoleClaims {
             }
         }
         let policies = self.selection.map(|it| it.policies).unwrap_or_default();
-        let acquired = Acquired { groups: self.groups, policies };
+        let acquired = SessionGrants { groups: self.groups, policies };
         let user = loading::load(store, IdentityKind::Role, &self.role, &acquired).await?;
         let Some((user, salt)) =
             user.filter(|it| it.id == role.id).zip(session_salt::find(store).await?)

@@ -11,7 +11,7 @@ use crate::{
     error::{Error, Result},
     metadata::{
         encryption::secret_keys::{Owner, StoredSecret},
-        generations::Bindings,
+        generations::PrincipalBindings,
         identity::{Entity, IdentityKind::Role, RoleSettings},
         store::Store,
     },
@@ -42,14 +42,17 @@ impl RoleChange<'_> {
     }
 
     /// Binds the principal names in the new trust policy to their current principal generations.
-    pub async fn bindings(self, store: &Store) -> Result<Bindings> {
+    pub async fn bindings(self, store: &Store) -> Result<PrincipalBindings> {
         let trust =
             self.trust.map(TrustPolicy::parse).transpose().map_err(Error::MalformedPolicy)?;
-        Bindings::read(store.catalog(), trust.iter().flat_map(TrustPolicy::principals).collect())
-            .await
+        PrincipalBindings::read(
+            store.catalog(),
+            trust.iter().flat_map(TrustPolicy::principals).collect(),
+        )
+        .await
     }
 
-    pub fn apply(self, settings: &mut RoleSettings, bindings: &Bindings) {
+    pub fn apply(self, settings: &mut RoleSettings, bindings: &PrincipalBindings) {
         if let Some(trust) = self.trust {
             trust.clone_into(&mut settings.trust);
             settings.bindings.clone_from(bindings);

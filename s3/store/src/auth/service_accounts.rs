@@ -190,7 +190,7 @@ pub async fn edit(
 
 /// What [`put_user`] does if the user already exists.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Existing {
+pub enum IfUserExists {
     Refuse,
     Update,
 }
@@ -221,7 +221,7 @@ fn with_secret(store: &Store, name: &str, key: AccessKey, secret_key: &str) -> R
 pub async fn put_user(
     store: &Store,
     Keys { access_key: name, secret_key }: &Keys,
-    existing: Existing,
+    existing: IfUserExists,
     change: impl Fn(&mut Entity),
 ) -> Result<()> {
     admit_access_key(store, name).await?;
@@ -236,7 +236,7 @@ pub async fn put_user(
             None => accounts::check_unused(store, &mut txn, name)
                 .await
                 .map(|()| entities::blank(store))?,
-            Some(_) if existing == Existing::Refuse => return Err(taken(name)),
+            Some(_) if existing == IfUserExists::Refuse => return Err(taken(name)),
             Some(_) if key.as_ref().is_some_and(|key| key.user.as_ref() != Some(name)) => {
                 return Err(taken(name));
             }

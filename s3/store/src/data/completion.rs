@@ -50,20 +50,20 @@ pub struct Completion<'a> {
     pub upload_id: &'a str,
     pub parts: Vec<ListedPart>,
     pub preconditions: Preconditions,
-    pub expected: Expected,
+    pub expected: ExpectedObject,
     pub customer_key: Option<Secret>,
 }
 
 /// The checksums and size that the client declares for the whole object when it completes an
 /// upload.
 #[derive(Default)]
-pub struct Expected {
+pub struct ExpectedObject {
     pub checksums: Checksums,
     pub is_composite: Option<bool>,
     pub size: Option<u64>,
 }
 
-impl Expected {
+impl ExpectedObject {
     /// Returns the algorithms of the object's checksums, each with whether the checksum is
     /// composite.
     fn kinds<'a>(&'a self, upload: &'a Upload) -> Result<Vec<(&'a str, bool)>> {
@@ -197,7 +197,7 @@ async fn assemble(
         Object { stamp, is_versioned, metadata, checksums, ..describe(upload_id, &parts) };
     request.expected.verify(&object)?;
     check_quota(store, &mut store.begin(), &history, &object).await?;
-    outbox::check_room(store, Change::new(Kind::Multipart, &history, &object)).await?;
+    outbox::check_queue_capacity(store, Change::new(Kind::Multipart, &history, &object)).await?;
     let part_table = encrypted::conceal(&mut object, &closed.value, &parts, key.as_ref())?;
 
     let record = Record::new(*path, object.clone()).in_bucket(&history.bucket);

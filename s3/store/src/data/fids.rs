@@ -20,7 +20,7 @@ use super::needles::{FidRequest, NeedleStore};
 use crate::{
     error::{Error, Result},
     metadata::{
-        batches::{self, Batch, Fence},
+        batches::{self, Batch, BatchFence},
         garbage::Garbage,
         store::Store,
         transaction::Transaction,
@@ -71,27 +71,27 @@ pub enum SizeClass {
 }
 
 struct OpenBatch {
-    fence: Fence,
+    fence: BatchFence,
     class: SizeClass,
     /// The number of bytes that the masters were told to expect. A batch for large needles is
     /// replaced once it has received this much.
     total_bytes: u64,
     opened_at: BootTime,
-    usage: Mutex<Usage>,
+    usage: Mutex<BatchUsage>,
 }
 
 #[derive(Default)]
-struct Usage {
+struct BatchUsage {
     handed_out: u64,
     bytes: u64,
     /// The needles of failed uploads that are yet to be queued for deletion, with at most one entry
     /// per fid.
-    rejected: Vec<(Fid, Stage)>,
+    rejected: Vec<(Fid, NeedleState)>,
     needs_examination: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Stage {
+enum NeedleState {
     /// The write is unacknowledged, and may still arrive.
     Writing,
     Written,
@@ -106,7 +106,7 @@ enum Stage {
 pub struct NewNeedle {
     pub fid: Fid,
     batch: Arc<OpenBatch>,
-    stage: Stage,
+    stage: NeedleState,
     /// Earlier writes of the same bytes, which failed but may each have left a needle. The commit
     /// that references this needle queues them for deletion, because a rebuild could otherwise
     /// bring the object back after it is deleted.
@@ -115,7 +115,7 @@ pub struct NewNeedle {
 
 impl NewNeedle {
     pub(crate) fn mark_written(&mut self, failed_attempts: Vec<Self>) {
-        self.stage = Stage::Written;
+        self.stage = NeedleState::Written;
         self.failed_attempts = failed_attempts;
     }
 
@@ -131,7 +131,7 @@ pub(crate) async fn make_incomplete(
     needles: &dyn NeedleStore,
     upload: &mut [NewNeedle],
 ) -> Result<()> {
-    if upload.first().is_none_or(|needle| needle.stage != Stage::Written) {
+    if upload.first().is_none_or(|needle| needle.stage != NeedleState::Written) {
         return Ok(());
     }
     // Choose a needle without failed attempts: such a write may still arrive, and take the deleted
@@ -147,27 +147,29 @@ pub(crate) async fn make_incomplete(
     if !txn.commit().await? {
         return Err(Error::BatchSealed);
     }
-    needle.stage = Stage::Referenced;
+    needle.stage = NeedleState::Referenced;
     needles.delete(needle.fid).await
 }
 
 impl Drop for NewNeedle {
     fn drop(&mut self) {
-        if self.stage == Stage::Referenced {
-            self.failed_attempts.iter_mut().for_each(|released| released.stage = Stage::Referenced);
+        if self.stage == NeedleState::Referenced {
+            self.failed_attempts
+                .iter_mut()
+                .for_each(|released| released.stage = NeedleState::Referenced);
         }
         match self.stage {
-            Stage::Writing | Stage::Written => {
+            NeedleState::Writing | NeedleState::Written => {
                 self.batch.usage.lock().rejected.push((self.fid, self.stage))
             }
-            Stage::Committing => self.batch.usage.lock().needs_examination = true,
-            Stage::Referenced => {}
+            NeedleState::Committing => self.batch.usage.lock().needs_examination = true,
+            NeedleState::Referenced => {}
         }
     }
 }
 
 /// One gateway's fid batches, from which it allocates the fids of new needles.
-pub struct Fids {
+pub struct FidAllocator {
     pub gateway: String,
     /// A random id that distinguishes this process from earlier runs of the same gateway.
     pub run: u64,
@@ -185,20 +187,20 @@ struct Pool {
     locality_paused_until: BootTime,
     opening_paused_until: BootTime,
     /// The most recent opening of a batch, indexed by [`SizeClass`].
-    last_openings: [Opening; 2],
+    last_openings: [LastOpening; 2],
     /// The total size of the large needles that this process has allocated fids for.
     large_bytes: u64,
 }
 
 #[derive(Clone, Copy, Default)]
-struct Opening {
+struct LastOpening {
     at: BootTime,
     needles_since: u64,
 }
 
 impl Pool {
     fn is_renewal_due(&self, class: SizeClass, now: BootTime) -> bool {
-        let Opening { at, needles_since } = self.last_openings[class as usize];
+        let LastOpening { at, needles_since } = self.last_openings[class as usize];
         needles_since >= RENEWAL_NEEDLES && now.since(at) >= RENEWAL_INTERVAL
     }
 
@@ -211,9 +213,9 @@ impl Pool {
             self.retire(|other| Some(other.fence.batch.first) == oldest);
         }
         if class == SizeClass::Large {
-            self.retire(OpenBatch::is_overdrawn);
+            self.retire(OpenBatch::has_reached_its_size);
         }
-        self.last_openings[class as usize] = Opening { at, needles_since: 0 };
+        self.last_openings[class as usize] = LastOpening { at, needles_since: 0 };
         self.active.push(Arc::new(batch));
     }
 
@@ -242,7 +244,7 @@ impl Pool {
         match (class, &batches[..]) {
             _ if self.is_renewal_due(class, now) => true,
             (SizeClass::Large, _) => {
-                batches.iter().filter(|batch| !batch.is_overdrawn()).count() < LARGE_BATCHES
+                batches.iter().filter(|batch| !batch.has_reached_its_size()).count() < LARGE_BATCHES
             }
             (SizeClass::Small, [only]) => {
                 let count = only.fence.batch.count;
@@ -283,13 +285,13 @@ impl Pool {
         Some(NewNeedle {
             fid,
             batch: batch.clone(),
-            stage: Stage::Writing,
+            stage: NeedleState::Writing,
             failed_attempts: Vec::new(),
         })
     }
 }
 
-impl Fids {
+impl FidAllocator {
     pub(crate) fn new(gateway: String, run: u64) -> Self {
         Self { gateway, run, pool: Mutex::default(), opening: tokio::sync::Semaphore::new(1) }
     }
@@ -390,12 +392,12 @@ impl Fids {
             .map(|needle| needle.fid)
             .collect();
         Garbage::of_needles(failed).enqueue(&mut txn.writes, store.now().await?.garbage_due_ms)?;
-        needles.iter_mut().for_each(|needle| needle.stage = Stage::Committing);
+        needles.iter_mut().for_each(|needle| needle.stage = NeedleState::Committing);
         let outcome = txn.commit().await;
         let stage = match outcome {
-            Ok(true) => Stage::Referenced,
-            Err(Error::OutcomeUnknown(_)) => Stage::Committing,
-            Ok(false) | Err(_) => Stage::Written,
+            Ok(true) => NeedleState::Referenced,
+            Err(Error::OutcomeUnknown(_)) => NeedleState::Committing,
+            Ok(false) | Err(_) => NeedleState::Written,
         };
         needles.iter_mut().for_each(|needle| needle.stage = stage);
         if outcome == Ok(false) && self.retire_if_sealed(store, batches).await? {
@@ -464,7 +466,7 @@ impl OpenBatch {
     /// Whether this batch for large needles has received all the bytes that it was opened for. It
     /// is then used only until another can be opened, so that uploads continue through an outage of
     /// the masters.
-    fn is_overdrawn(&self) -> bool {
+    fn has_reached_its_size(&self) -> bool {
         self.class == SizeClass::Large && self.usage.lock().bytes >= self.total_bytes
     }
 
@@ -479,7 +481,8 @@ impl OpenBatch {
         let mut txn = store.begin();
         self.fence.require(&mut txn);
         for (fid, stage) in &rejected {
-            let due_ms = if *stage == Stage::Written { now.trusted_ms } else { now.garbage_due_ms };
+            let due_ms =
+                if *stage == NeedleState::Written { now.trusted_ms } else { now.garbage_due_ms };
             Garbage::of_needles(vec![*fid]).enqueue(&mut txn.writes, due_ms)?;
         }
         let is_released = txn.commit().await?;

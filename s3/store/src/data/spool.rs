@@ -39,7 +39,7 @@ const MAX_SPARED_BYTES: u64 = 1 << 30;
 
 pub struct Spool {
     /// The file and directory to which the next block is written. `None` after a failure.
-    disk: Option<Disk>,
+    disk: Option<SpoolWriter>,
     /// The file and offset of each block that has been written to disk.
     blocks: Vec<(Arc<BlockFile>, u64)>,
     /// The spool's encryption key, which is created when the first block is written.
@@ -50,7 +50,7 @@ pub struct Spool {
 
 /// The file that a spool is appending to, with its disk space. It moves to a blocking thread for
 /// each write.
-struct Disk {
+struct SpoolWriter {
     file: Option<Arc<BlockFile>>,
     len: u64,
     space: Box<dyn SpoolSpace>,
@@ -70,7 +70,12 @@ impl Spool {
     }
 
     fn in_space(space: Box<dyn SpoolSpace>) -> Self {
-        Self { disk: Some(Disk::new(space)), blocks: Vec::new(), cipher: None, tail: Vec::new() }
+        Self {
+            disk: Some(SpoolWriter::new(space)),
+            blocks: Vec::new(),
+            cipher: None,
+            tail: Vec::new(),
+        }
     }
 
     pub fn size(&self) -> u64 {
@@ -99,7 +104,7 @@ impl Spool {
         let stalled = disk.space.stalled();
         let elsewhere = async {
             stalled.await;
-            let temporary = Disk::new(Box::new(TemporaryDirectory::find()));
+            let temporary = SpoolWriter::new(Box::new(TemporaryDirectory::find()));
             match temporary.write(block.clone()).await {
                 Ok(written) => written,
                 // There is no other place, so keep waiting for the stalled disk.
@@ -153,7 +158,7 @@ impl Spool {
     }
 }
 
-impl Disk {
+impl SpoolWriter {
     fn new(space: Box<dyn SpoolSpace>) -> Self {
         Self { file: None, len: 0, space }
     }

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use super::{downloads::Downloads, fids::Fids, needles::NeedleStore};
+use super::{downloads::Downloads, fids::FidAllocator, needles::NeedleStore};
 use crate::metadata::store::Store;
 
 pub struct Storage {
     pub store: Store,
     pub needles: Arc<dyn NeedleStore>,
-    pub fids: Arc<Fids>,
+    pub fids: Arc<FidAllocator>,
     pub downloads: Downloads,
     pub sizes: Sizes,
 }
@@ -39,7 +39,7 @@ impl Sizes {
 
 impl Storage {
     pub fn new(store: Store, needles: Arc<dyn NeedleStore>, gateway: String, sizes: Sizes) -> Self {
-        let fids = Arc::new(Fids::new(gateway, store.random()));
+        let fids = Arc::new(FidAllocator::new(gateway, store.random()));
         Self { store, needles, fids, downloads: Downloads::default(), sizes }
     }
 

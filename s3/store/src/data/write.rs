@@ -67,7 +67,7 @@ pub async fn put_version(
     let follows_default = payload.sse.is_none();
     let object = Object { size: payload.size, encryption, ..arrival.admit(store, &history, now)? };
     check_quota(store, &mut store.begin(), &history, &object).await?;
-    outbox::check_room(store, Change::new(store.creation(), &history, &object)).await?;
+    outbox::check_queue_capacity(store, Change::new(store.creation(), &history, &object)).await?;
     let on_version = payload.on_version.take().unwrap_or_else(|| Box::new(|_, _| Ok(())));
     on_version(&history.bucket, &history.next_version(object.clone()))?;
     let record = Record::new(path, object).in_bucket(&history.bucket);

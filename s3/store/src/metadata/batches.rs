@@ -47,13 +47,13 @@ impl Batch {
 
 /// The row of an open fid batch, which commits that use its needles require to be unchanged. The
 /// row is never rewritten, but a migration of the catalog changes its revision.
-pub(crate) struct Fence {
+pub(crate) struct BatchFence {
     pub(crate) key: String,
     pub(crate) batch: Batch,
     revision: AtomicU64,
 }
 
-impl Fence {
+impl BatchFence {
     pub(crate) fn require(&self, txn: &mut Transaction<'_>) {
         let revision = self.revision.load(Ordering::Relaxed);
         txn.require(&Stored { key: self.key.clone(), revision, value: () });
@@ -71,7 +71,7 @@ impl Fence {
 }
 
 /// Stores the row of a new fid batch, and returns the fence for commits that use its needles.
-pub(crate) async fn open(store: &Store, batch: &Batch) -> Result<Fence> {
+pub(crate) async fn open(store: &Store, batch: &Batch) -> Result<BatchFence> {
     let key = Table::OpenBatches.key(batch.first);
     let mut txn = store.begin();
     txn.require_absent(key.clone());
@@ -81,11 +81,11 @@ pub(crate) async fn open(store: &Store, batch: &Batch) -> Result<Fence> {
     }
     let Stored { key, revision, value } =
         codec::get(store.catalog(), key).await?.ok_or(Error::BatchSealed)?;
-    Ok(Fence { key, batch: value, revision: AtomicU64::new(revision) })
+    Ok(BatchFence { key, batch: value, revision: AtomicU64::new(revision) })
 }
 
 /// Deletes the row of a batch whose needles are all referenced or queued for deletion.
-pub(crate) async fn close(store: &Store, fence: &Fence) -> Result<()> {
+pub(crate) async fn close(store: &Store, fence: &BatchFence) -> Result<()> {
     let mut txn = store.begin();
     fence.require(&mut txn);
     txn.writes.delete(fence.key.clone());

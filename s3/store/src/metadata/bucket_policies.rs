@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     codec::{self, RowValue},
-    generations::{self, Bindings},
+    generations::{self, PrincipalBindings},
     keys::{self, Table},
     rows::Bucket,
     store::Store,
@@ -24,8 +24,8 @@ pub struct PolicyRow {
     /// The policy document as the client sent it.
     pub text: String,
     /// The principal generation that each name in the policy refers to. It needs row format 5.
-    #[serde(default, skip_serializing_if = "Bindings::is_empty")]
-    pub bindings: Bindings,
+    #[serde(default, skip_serializing_if = "PrincipalBindings::is_empty")]
+    pub bindings: PrincipalBindings,
 }
 
 impl RowValue for PolicyRow {

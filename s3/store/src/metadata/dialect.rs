@@ -28,24 +28,24 @@ const UPLOAD_EXPIRY: Duration = Duration::from_secs(24 * 3_600);
 
 #[derive(Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Record {
+struct DialectRow {
     dialect: Dialect,
     /// The time after which an idle multipart upload expires, or `None` for MinIO's default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     upload_expiry_secs: Option<u64>,
 }
 
-impl RowValue for Record {
+impl RowValue for DialectRow {
     const NEWEST_FORMAT: u32 = 6;
 }
 
-impl Record {
+impl DialectRow {
     fn upload_expiry(self) -> Duration {
         self.upload_expiry_secs.map_or(UPLOAD_EXPIRY, Duration::from_secs)
     }
 }
 
-async fn find(store: &Store) -> Result<Option<Stored<Record>>> {
+async fn find(store: &Store) -> Result<Option<Stored<DialectRow>>> {
     codec::get(store.catalog(), Table::Dialect.prefix()).await
 }
 
@@ -89,7 +89,7 @@ pub async fn record_if_new(store: &Store) -> Result<()> {
         {
             return Ok(());
         }
-        let record = Record { dialect: Dialect::Minio, ..Record::default() };
+        let record = DialectRow { dialect: Dialect::Minio, ..DialectRow::default() };
         txn.writes.put(Table::Dialect.prefix(), &record)?;
         if txn.commit().await? {
             return Ok(());
@@ -113,22 +113,25 @@ pub async fn set(store: &Store, dialect: Dialect) -> Result<()> {
              cluster finalize-upgrade`",
         ));
     }
-    edit(store, |record| Some(Record { dialect, ..record.unwrap_or_default() })).await
+    edit(store, |record| Some(DialectRow { dialect, ..record.unwrap_or_default() })).await
 }
 
 /// Sets the time after which idle multipart uploads expire, which applies only in MinIO's dialect.
 /// Does nothing if the store has no dialect row.
 pub async fn set_upload_expiry(store: &Store, expiry: Duration) -> Result<()> {
     let upload_expiry_secs = Some(expiry.as_secs());
-    edit(store, |record| Some(Record { upload_expiry_secs, ..record? })).await
+    edit(store, |record| Some(DialectRow { upload_expiry_secs, ..record? })).await
 }
 
 /// Applies `change` to the dialect row, unless it returns `None`. The commit is anchored against a
 /// rollback, because a new dialect or expiry can keep uploads longer.
-async fn edit(store: &Store, change: impl Fn(Option<Record>) -> Option<Record>) -> Result<()> {
+async fn edit(
+    store: &Store,
+    change: impl Fn(Option<DialectRow>) -> Option<DialectRow>,
+) -> Result<()> {
     let mut txn = store.begin().anchored();
     loop {
-        let before = txn.get::<Record>(Table::Dialect.prefix()).await?.map(|row| row.value);
+        let before = txn.get::<DialectRow>(Table::Dialect.prefix()).await?.map(|row| row.value);
         let Some(record) = change(before) else { return Ok(()) };
         if Some(record) != before {
             txn.writes.put(Table::Dialect.prefix(), &record)?;

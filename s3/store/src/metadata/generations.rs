@@ -42,9 +42,9 @@ impl RowValue for NameRow {
 /// was stored. Names in their first principal generation are omitted.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct Bindings(pub(super) BTreeMap<String, u64>);
+pub struct PrincipalBindings(pub(super) BTreeMap<String, u64>);
 
-impl Bindings {
+impl PrincipalBindings {
     pub async fn read(catalog: &dyn Catalog, mut names: Vec<&str>) -> Result<Self> {
         names.retain(|name| name.len() <= MAX_NAME_BYTES);
         let mut bindings = BTreeMap::new();

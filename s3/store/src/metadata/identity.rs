@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     codec::{self, RowValue},
     encryption::secret_keys::StoredSecret,
-    generations::{self, Bindings},
+    generations::{self, PrincipalBindings},
     keys::Table,
     permissions::Rights,
     rows::{Tags, is_default},
@@ -122,7 +122,7 @@ pub struct RoleSettings {
     /// The principal generation that each name in the trust policy refers to. This field and the
     /// next need row format 5.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub bindings: Bindings,
+    pub bindings: PrincipalBindings,
     /// Whether the role's sessions join only the groups that it maps. Otherwise they join every
     /// group that their token's claim names.
     #[serde(default, skip_serializing_if = "is_default")]

@@ -18,12 +18,15 @@ use super::{
     bucket_scope::BucketScope,
     clock::{ClockRow, Time, TrustedClock},
     encryption::keyring::Keyring,
-    events::{entry::Requester, kind::Kind, room::Room, subscribed_buckets::SubscribedBuckets},
+    events::{
+        entry::Requester, kind::Kind, room::QueueCapacityCache,
+        subscribed_buckets::SubscribedBuckets,
+    },
     keys::Table,
     progress::Progress,
     rows::Bucket,
     transaction::Transaction,
-    turns::Turns,
+    turns::WriterQueues,
     walk::Walk,
 };
 use crate::error::{Error, Result};
@@ -59,10 +62,10 @@ pub struct Shared {
     /// Whether a new catalog gets MinIO's dialect.
     pub(super) is_for_minio: AtomicBool,
     random: Mutex<StdRng>,
-    pub(crate) turns: Turns,
+    pub(crate) turns: WriterQueues,
     pub keyring: Keyring,
     pub progress: Progress,
-    pub(crate) event_room: Room,
+    pub(crate) queue_capacity: QueueCapacityCache,
     pub(crate) subscribed_buckets: SubscribedBuckets,
 }
 
@@ -93,10 +96,10 @@ impl Store {
             is_only_gateway: AtomicBool::new(false),
             is_for_minio: AtomicBool::new(false),
             random: Mutex::new(random),
-            turns: Turns::default(),
+            turns: WriterQueues::default(),
             keyring: Keyring::default(),
             progress: Progress::default(),
-            event_room: Room::default(),
+            queue_capacity: QueueCapacityCache::default(),
             subscribed_buckets: SubscribedBuckets::default(),
         };
         Self { catalog, shared: Arc::new(shared), requester: None }

@@ -13,15 +13,15 @@ use super::keys::ObjectPath;
 /// already had a conflict.
 const QUEUES: usize = 64;
 
-pub(crate) struct Turns([Semaphore; QUEUES]);
+pub(crate) struct WriterQueues([Semaphore; QUEUES]);
 
-impl Default for Turns {
+impl Default for WriterQueues {
     fn default() -> Self {
         Self(std::array::from_fn(|_| Semaphore::new(1)))
     }
 }
 
-impl Turns {
+impl WriterQueues {
     /// Waits for the caller's turn to write `path`, and stores the permit in `turn`. Returns at
     /// once if `turn` already has one.
     pub(crate) async fn wait<'a>(

@@ -51,23 +51,23 @@ pub struct CallClient {
     peers: PeerClient,
     path: &'static str,
     /// The open connections, by runtime and by the server's cluster address.
-    connections: RwLock<HashMap<runtime::Id, HashMap<String, Arc<Link>>>>,
+    connections: RwLock<HashMap<runtime::Id, HashMap<String, Arc<ConnectionHandle>>>>,
 }
 
 /// The callers' handle to a [`Connection`]. The connection closes when the handle is dropped.
 #[derive(Debug)]
-struct Link {
+struct ConnectionHandle {
     calls: mpsc::Sender<Call>,
     is_open: Arc<AtomicBool>,
 }
 
 struct Call {
     body: Bytes,
-    reply: oneshot::Sender<Outcome>,
+    reply: oneshot::Sender<CallOutcome>,
 }
 
 #[derive(Clone)]
-enum Outcome {
+enum CallOutcome {
     Returned(CallResult),
     /// The connection ended before the server executed the call.
     NotExecuted,
@@ -95,7 +95,7 @@ impl CallClient {
         let attempts = async move {
             // Try twice, because the server may just have closed an idle connection.
             for _ in 0..2 {
-                if let Outcome::Returned(result) = self.attempt(address, body.clone()).await {
+                if let CallOutcome::Returned(result) = self.attempt(address, body.clone()).await {
                     return result;
                 }
             }
@@ -106,7 +106,7 @@ impl CallClient {
         timeout(limit, attempts).map(move |result| result.unwrap_or_else(slow)).boxed()
     }
 
-    async fn attempt(&self, address: &str, body: Bytes) -> Outcome {
+    async fn attempt(&self, address: &str, body: Bytes) -> CallOutcome {
         let (reply, outcome) = oneshot::channel();
         let link = self.link(address);
         // Abandoning a call keeps a connection that is still opening: on a slow network, opening
@@ -114,14 +114,14 @@ impl CallClient {
         let was_open = link.is_open.load(Ordering::Relaxed);
         let mut guard = AbandonGuard { client: self, link: was_open.then_some(&link) };
         if link.calls.send(Call { body, reply }).await.is_err() {
-            return Outcome::NotExecuted;
+            return CallOutcome::NotExecuted;
         }
         let outcome = outcome.await.unwrap_or_else(|_| broken(address, "the runtime has stopped"));
         guard.link = None;
         outcome
     }
 
-    fn link(&self, address: &str) -> Arc<Link> {
+    fn link(&self, address: &str) -> Arc<ConnectionHandle> {
         let runtime = Handle::current();
         if let Some(servers) = self.connections.read().get(&runtime.id())
             && let Some(link) = servers.get(address).filter(|link| !link.calls.is_closed())
@@ -130,7 +130,7 @@ impl CallClient {
         }
         self.remove(&|link| link.calls.is_closed());
         let (calls, queue) = mpsc::channel(MAX_QUEUED_CALLS);
-        let link = Arc::new(Link { calls, is_open: Arc::default() });
+        let link = Arc::new(ConnectionHandle { calls, is_open: Arc::default() });
         let connection = Connection {
             is_open: link.is_open.clone(),
             peers: self.peers.clone(),
@@ -145,7 +145,7 @@ impl CallClient {
         link
     }
 
-    fn remove(&self, is_meant: &dyn Fn(&Arc<Link>) -> bool) {
+    fn remove(&self, is_meant: &dyn Fn(&Arc<ConnectionHandle>) -> bool) {
         self.connections.write().retain(|_, servers| {
             servers.retain(|_, link| !is_meant(link));
             !servers.is_empty()
@@ -157,7 +157,7 @@ struct AbandonGuard<'a> {
     client: &'a CallClient,
     /// The connection to take out of use if the call is abandoned. `None` once the call has its
     /// outcome.
-    link: Option<&'a Arc<Link>>,
+    link: Option<&'a Arc<ConnectionHandle>>,
 }
 
 impl Drop for AbandonGuard<'_> {
@@ -174,7 +174,7 @@ struct Connection {
     address: String,
     path: &'static str,
     /// The calls that may have been sent and have no response yet, by id.
-    unanswered: Mutex<HashMap<u64, oneshot::Sender<Outcome>>>,
+    unanswered: Mutex<HashMap<u64, oneshot::Sender<CallOutcome>>>,
 }
 
 impl Connection {
@@ -188,14 +188,14 @@ impl Connection {
                 for (_, reply) in self.unanswered.lock().drain() {
                     drop(reply.send(sent.clone()));
                 }
-                Outcome::NotExecuted
+                CallOutcome::NotExecuted
             }
             Err(PeerError::Refused { status: 404 | 405, .. }) => {
-                let unsupported = Outcome::Returned(Ok(None));
+                let unsupported = CallOutcome::Returned(Ok(None));
                 drop(timeout(UNSUPPORTED_FOR, reply_to_all(&mut queue, &unsupported)).await);
                 unsupported
             }
-            Err(error) => Outcome::Returned(Err(self.never_sent(error))),
+            Err(error) => CallOutcome::Returned(Err(self.never_sent(error))),
         };
         queue.close();
         reply_to_all(&mut queue, &unsent).await;
@@ -224,7 +224,11 @@ impl Connection {
 
     /// Sends calls and delivers responses until the connection ends. Returns the outcome for the
     /// calls that got no response.
-    async fn exchange(&self, connection: Upgraded, queue: &mut mpsc::Receiver<Call>) -> Outcome {
+    async fn exchange(
+        &self,
+        connection: Upgraded,
+        queue: &mut mpsc::Receiver<Call>,
+    ) -> CallOutcome {
         let (reader, writer) = FrameCodec::new(MAX_RESPONSE_BYTES).attach(connection);
         let mut id = 0;
         let calls = stream::poll_fn(|context| queue.poll_recv(context));
@@ -240,7 +244,7 @@ impl Connection {
             // Writing ends without an error only when no caller is left.
             ended = requests.forward(writer) => ended,
         };
-        ended.map_or_else(|error| broken(&self.address, error), |()| Outcome::NotExecuted)
+        ended.map_or_else(|error| broken(&self.address, error), |()| CallOutcome::NotExecuted)
     }
 
     /// Delivers responses until the server's last frame.
@@ -258,21 +262,21 @@ impl Connection {
             };
             if let Some(reply) = self.unanswered.lock().remove(&id) {
                 // The caller may be gone.
-                drop(reply.send(Outcome::Returned(result)));
+                drop(reply.send(CallOutcome::Returned(result)));
             }
         }
         Err(io::ErrorKind::UnexpectedEof.into())
     }
 }
 
-async fn reply_to_all(queue: &mut mpsc::Receiver<Call>, outcome: &Outcome) {
+async fn reply_to_all(queue: &mut mpsc::Receiver<Call>, outcome: &CallOutcome) {
     while let Some(call) = queue.recv().await {
         drop(call.reply.send(outcome.clone()));
     }
 }
 
-fn broken(address: &str, cause: impl ToString) -> Outcome {
-    Outcome::Returned(Err(unreachable(address, CallError::Broken(cause.to_string()))))
+fn broken(address: &str, cause: impl ToString) -> CallOutcome {
+    CallOutcome::Returned(Err(unreachable(address, CallError::Broken(cause.to_string()))))
 }
 
 fn unreachable(address: &str, source: CallError) -> PeerError {

@@ -48,7 +48,7 @@ const MEMBER_WRITE_BYTES: usize = 256 << 10;
 
 /// How the peer is authenticated.
 #[derive(Clone)]
-enum Expected {
+enum PeerAuthentication {
     /// No authentication: plain TCP.
     Any,
     /// Mutual TLS, which proves that the peer is a member of the cluster.
@@ -60,23 +60,24 @@ enum Expected {
 #[derive(Clone)]
 pub(super) struct Connector {
     tcp: HttpConnector,
-    expected: Expected,
+    expected: PeerAuthentication,
 }
 
 impl Connector {
     pub(super) fn to_members(identity: Option<&ClusterIdentity>) -> Self {
-        let expected = identity.map_or(Expected::Any, |identity| {
-            Expected::Member(identity.connector(), identity.expected_name())
+        let expected = identity.map_or(PeerAuthentication::Any, |identity| {
+            PeerAuthentication::Member(identity.connector(), identity.expected_name())
         });
         Self::new(expected, 3 * KEEPALIVE_INTERVAL)
     }
 
     pub(super) fn to_public(authorities: Option<&Authorities>) -> Self {
-        let expected = authorities.map_or(Expected::Any, |a| Expected::Named(a.connector()));
+        let expected = authorities
+            .map_or(PeerAuthentication::Any, |a| PeerAuthentication::Named(a.connector()));
         Self::new(expected, PUBLIC_USER_TIMEOUT)
     }
 
-    fn new(expected: Expected, most_unread: Duration) -> Self {
+    fn new(expected: PeerAuthentication, most_unread: Duration) -> Self {
         let mut tcp = HttpConnector::new();
         tcp.set_nodelay(true);
         // The timeout is divided among a name's addresses, so an unresponsive one leaves time for the others.
@@ -113,15 +114,15 @@ impl Service<Uri> for Connector {
                 let stream = connecting.await.map_err(|error| no_connection(&address, &error))?;
                 let stream = BudgetedStream::new(stream.into_inner());
                 let secure = match expected {
-                    Expected::Any => return Ok(Box::new(stream) as Box<dyn PeerStream>),
-                    Expected::Member(tls, name) => {
+                    PeerAuthentication::Any => return Ok(Box::new(stream) as Box<dyn PeerStream>),
+                    PeerAuthentication::Member(tls, name) => {
                         let shaken = tls.connect_with(name, stream, |connection| {
                             connection.set_buffer_limit(Some(MEMBER_WRITE_BYTES));
                         });
                         let shaken = shaken.await;
                         shaken.map_err(|error| no_handshake(&address, &error))?
                     }
-                    Expected::Named(tls) => {
+                    PeerAuthentication::Named(tls) => {
                         let shaken = async { tls.connect(name_of(&host)?, stream).await }.await;
                         shaken.map_err(|error| tls_error(&address, &error))?
                     }

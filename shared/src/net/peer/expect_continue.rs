@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 
 /// The largest body that is sent without waiting for `100 Continue`. It is not worth the round
 /// trip, and S3 gateways can resend it.
-const UNHELD_BYTES: u64 = 64 << 10;
+const MAX_EAGER_BODY_BYTES: u64 = 64 << 10;
 /// How long to wait for `100 Continue`. A peer decides from the request head alone, so one that
 /// takes this long is frozen.
 const CONTINUE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -27,7 +27,7 @@ const CONTINUE_TIMEOUT: Duration = Duration::from_secs(15);
 pub(super) fn hold_back_body(mut request: Request<Body>) -> Request<Body> {
     let expect = request.headers().get(header::EXPECT);
     if !expect.is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"100-continue"))
-        || request.body().size_hint().upper().is_some_and(|len| len <= UNHELD_BYTES)
+        || request.body().size_hint().upper().is_some_and(|len| len <= MAX_EAGER_BODY_BYTES)
     {
         return request;
     }

@@ -19,7 +19,7 @@ use dulse_volume::{
     },
 };
 
-use super::roster::{ROSTER_FILE, Roster};
+use super::roster::{DiskRoster, ROSTER_FILE};
 use crate::roles::mounts::{self, REPLACEMENT_FILE};
 
 /// The subdirectory of a disk that holds a master's state.
@@ -29,15 +29,15 @@ const PROBE_FILE: &str = "disks.probe";
 /// What identifies the disk at a data directory: its identity file, its device number and its copy
 /// of the roster.
 #[derive(Clone, Debug)]
-pub(super) struct Contents {
+pub(super) struct DiskIdentity {
     pub(super) identity: Identity,
     pub(super) device: u64,
-    pub(super) roster: Option<Roster>,
+    pub(super) roster: Option<DiskRoster>,
 }
 
 /// Reads a directory's identity and roster. `None` if it has no identity file. Fails if it is
 /// inaccessible or read-only.
-pub(super) fn read(dir: &Path) -> Result<Option<Contents>, String> {
+pub(super) fn read(dir: &Path) -> Result<Option<DiskIdentity>, String> {
     let Some(identity) = identity_of(dir).map_err(|error| error.to_string())? else {
         return Ok(None);
     };
@@ -47,17 +47,20 @@ pub(super) fn read(dir: &Path) -> Result<Option<Contents>, String> {
     }
     let stored = read_small_file(&RealDisk, &dir.join(ROSTER_FILE));
     let stored = stored.map_err(|error| format!("cannot read {ROSTER_FILE}: {error}"))?;
-    let roster = stored.map(|bytes| Roster::decode(&bytes)).transpose()?.flatten();
-    Ok(Some(Contents { identity, device: space.device, roster }))
+    let roster = stored.map(|bytes| DiskRoster::decode(&bytes)).transpose()?.flatten();
+    Ok(Some(DiskIdentity { identity, device: space.device, roster }))
 }
 
 /// Gives a directory a new identity.
-pub(super) fn initialize(dir: &Path) -> Result<Contents, String> {
+pub(super) fn initialize(dir: &Path) -> Result<DiskIdentity, String> {
     let files: Arc<dyn Disk> = Arc::new(RealDisk);
     let opened =
         open_data_dirs(&files, &[DirConfig::at(dir)]).map_err(|error| error.to_string())?;
-    let contents =
-        |dir: &DataDir| Contents { identity: dir.identity(), device: dir.device(), roster: None };
+    let contents = |dir: &DataDir| DiskIdentity {
+        identity: dir.identity(),
+        device: dir.device(),
+        roster: None,
+    };
     opened.first().map(contents).ok_or_else(|| format!("cannot open {}", dir.display()))
 }
 
@@ -67,7 +70,7 @@ pub(super) fn adopt(
     dir: &Path,
     all: &[PathBuf],
     last_mount_point: Option<&Path>,
-) -> Result<Contents, String> {
+) -> Result<DiskIdentity, String> {
     let names = list(dir).map_err(|error| format!("cannot list it: {error}"))?;
     if names.iter().any(|name| name == IDENTITY_FILE) {
         return Err("it has just been mounted".to_owned());
@@ -133,7 +136,7 @@ fn shares_file_system<'a>(dir: &Path, all: &'a [PathBuf]) -> Option<&'a Path> {
     others.filter(|path| device(path) == own).last()
 }
 
-pub(super) fn store_roster(dir: &Path, roster: &Roster) -> io::Result<()> {
+pub(super) fn store_roster(dir: &Path, roster: &DiskRoster) -> io::Result<()> {
     durable_replace(&RealDisk, &dir.join(ROSTER_FILE), &serde_json::to_vec_pretty(roster)?)
 }
 

@@ -16,21 +16,21 @@ use dulse_shared::{disk::lock_dir, id::ServerId};
 use dulse_volume::disk::DataDirError;
 
 use super::{
-    directory::{self, Contents, MASTER_DIR},
-    ownership::{AmbiguousOwner, Claim, own_roster},
-    roster::{ROSTER_FILE, Roster},
-    state::State,
+    directory::{self, DiskIdentity, MASTER_DIR},
+    ownership::{AmbiguousOwner, OwnerEvidence, own_roster},
+    roster::{DiskRoster, ROSTER_FILE},
+    state::MachineState,
 };
 use crate::roles::mounts;
 
 /// The data directories that could be read, each with its identity and roster.
-type Found<'a> = Vec<(&'a Path, Contents)>;
+type ReadableDirs<'a> = Vec<(&'a Path, DiskIdentity)>;
 
 /// Identifies the disks, and initializes those that were never seen. `masters` is the number of
 /// masters that this process runs.
-pub(super) fn discover(dirs: &[PathBuf], masters: usize) -> Result<State, Exit> {
+pub(super) fn discover(dirs: &[PathBuf], masters: usize) -> Result<MachineState, Exit> {
     let locks = lock_all(dirs)?;
-    let mut found = Found::new();
+    let mut found = ReadableDirs::new();
     let mut absent = Vec::new();
     for dir in dirs {
         refuse_backup(dir)?;
@@ -64,7 +64,7 @@ pub(super) fn discover(dirs: &[PathBuf], masters: usize) -> Result<State, Exit> 
         found.push((dir, directory::initialize(dir).map_err(Exit::Failed)?));
     }
     warn_of_shared_file_systems(&found);
-    let mut roster = stored.unwrap_or_else(|| Roster::new(first_masters(&found, masters)));
+    let mut roster = stored.unwrap_or_else(|| DiskRoster::new(first_masters(&found, masters)));
     roster.keep_only(&dirs.iter().map(|dir| name_of(dir)).collect::<Vec<_>>());
     for (dir, contents) in &found {
         roster.note_disk(&name_of(dir), contents.identity.server);
@@ -74,11 +74,11 @@ pub(super) fn discover(dirs: &[PathBuf], masters: usize) -> Result<State, Exit> 
         stored.map_err(|error| failed(dir, format!("cannot write {ROSTER_FILE}: {error}")))?;
     }
     let cluster = found.iter().find_map(|(_, contents)| contents.identity.cluster);
-    Ok(State::new(roster, cluster, dirs.len()))
+    Ok(MachineState::new(roster, cluster, dirs.len()))
 }
 
-fn stored_roster(found: &Found<'_>) -> Result<Option<Roster>, Exit> {
-    let claims = found.iter().map(|(dir, Contents { identity, roster, .. })| Claim {
+fn stored_roster(found: &ReadableDirs<'_>) -> Result<Option<DiskRoster>, Exit> {
+    let claims = found.iter().map(|(dir, DiskIdentity { identity, roster, .. })| OwnerEvidence {
         dir,
         disk: identity.server,
         roster: roster.as_ref(),
@@ -98,7 +98,7 @@ fn stored_roster(found: &Found<'_>) -> Result<Option<Roster>, Exit> {
 
 /// Refuses a new directory whose disk seems not to be mounted. The check for a shared file system
 /// is skipped on a first start, and in a trial with all directories on one file system.
-fn check_added(dir: &Path, all: &[PathBuf], found: &Found<'_>) -> Result<(), String> {
+fn check_added(dir: &Path, all: &[PathBuf], found: &ReadableDirs<'_>) -> Result<(), String> {
     mounts::check(dir, None)?;
     let device = directory::device_of(dir);
     if found.iter().all(|(_, contents)| Some(contents.device) == device) {
@@ -150,9 +150,9 @@ fn refuse_backup(dir: &Path) -> Result<(), Exit> {
     )))
 }
 
-fn refuse_mixture(found: &Found<'_>) -> Result<(), Exit> {
-    for (index, (second, Contents { identity: other, .. })) in found.iter().enumerate() {
-        for (first, Contents { identity, .. }) in &found[..index] {
+fn refuse_mixture(found: &ReadableDirs<'_>) -> Result<(), Exit> {
+    for (index, (second, DiskIdentity { identity: other, .. })) in found.iter().enumerate() {
+        for (first, DiskIdentity { identity, .. }) in &found[..index] {
             let problem = match identity.cluster.zip(other.cluster) {
                 Some((one, other)) if one != other => "belong to different clusters: remove one",
                 _ if identity.server == other.server => {
@@ -169,7 +169,11 @@ fn refuse_mixture(found: &Found<'_>) -> Result<(), Exit> {
     Ok(())
 }
 
-fn check_masters(stored: Option<&Roster>, found: &Found<'_>, wanted: usize) -> Result<(), Exit> {
+fn check_masters(
+    stored: Option<&DiskRoster>,
+    found: &ReadableDirs<'_>,
+    wanted: usize,
+) -> Result<(), Exit> {
     let with_master = found.iter().filter(|(dir, _)| has_master(dir)).count();
     let problem = match stored.map(|roster| roster.masters().len()) {
         Some(had) if had > wanted => {
@@ -192,13 +196,13 @@ fn has_master(dir: &Path) -> bool {
 
 /// Chooses the disks for the masters at a first start. A disk that already has a master comes
 /// first, so the master of a formerly single-directory server stays where it is.
-fn first_masters(found: &Found<'_>, masters: usize) -> Vec<ServerId> {
+fn first_masters(found: &ReadableDirs<'_>, masters: usize) -> Vec<ServerId> {
     let mut disks: Vec<_> = found.iter().collect();
     disks.sort_by_key(|(dir, _)| !has_master(dir));
     disks.iter().take(masters).map(|(_, contents)| contents.identity.server).collect()
 }
 
-fn warn_of_shared_file_systems(found: &Found<'_>) {
+fn warn_of_shared_file_systems(found: &ReadableDirs<'_>) {
     for (index, (dir, contents)) in found.iter().enumerate() {
         let mut earlier = found[..index].iter();
         if let Some((other, _)) = earlier.find(|(_, other)| other.device == contents.device) {

@@ -8,7 +8,7 @@ use dulse_shared::net::{address::ServerAddress, metrics::Metrics};
 use dulse_volume::{VolumeServerConfig, server::VolumeOptions};
 use parking_lot::Mutex;
 
-use super::state::{Condition, State};
+use super::state::{DiskCondition, MachineState};
 
 /// The interval at which tasks poll the shared state of the disks.
 pub(super) const TICK: Duration = Duration::from_millis(100);
@@ -24,7 +24,7 @@ pub(super) struct Machine {
     pub(super) master_options: MasterOptions,
     pub(super) volume_options: VolumeOptions,
     pub(super) metrics: Metrics,
-    pub(super) state: Mutex<State>,
+    pub(super) state: Mutex<MachineState>,
     pub(super) live: Arc<LiveRoles>,
 }
 
@@ -43,7 +43,7 @@ impl Machine {
         let state = self.state.lock();
         let disk = &state.disks[disk];
         match &disk.condition {
-            Condition::Failed(why) => Some(why.clone()),
+            DiskCondition::Failed(why) => Some(why.clone()),
             _ => disk.volume_failure.clone().or_else(|| disk.master_failure.clone()),
         }
     }

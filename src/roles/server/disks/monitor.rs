@@ -10,11 +10,11 @@ use dulse_volume::disk::IDENTITY_FILE;
 use tokio::{task::spawn_blocking, time::timeout};
 
 use super::{
-    directory::{self, Contents},
+    directory::{self, DiskIdentity},
     discovery::name_of,
     machine::Machine,
-    roster::Roster,
-    state::{Condition, Mount},
+    roster::DiskRoster,
+    state::{DiskCondition, Mount},
 };
 use crate::roles::mounts;
 
@@ -40,7 +40,7 @@ pub(super) async fn monitor(machine: Arc<Machine>, disk: usize, tasks: Tasks) {
                     break found.unwrap_or_else(|error| Err(error.to_string()));
                 }
             }
-            if machine.state.lock().disks[disk].condition == Condition::Unexamined {
+            if machine.state.lock().disks[disk].condition == DiskCondition::Unexamined {
                 let reason = format!("it has not responded for {START_LIMIT:?}");
                 set_condition(&machine, disk, Err(reason));
             }
@@ -97,7 +97,7 @@ fn examine(machine: &Machine, disk: usize, is_probed: bool) -> Result<Mount, Str
     Ok(Mount { server: contents.identity.server, device: contents.device })
 }
 
-fn identify(machine: &Machine, disk: usize) -> Result<Contents, String> {
+fn identify(machine: &Machine, disk: usize) -> Result<DiskIdentity, String> {
     let dir = &machine.dirs[disk];
     if let Some(contents) = directory::read(dir)? {
         return Ok(contents);
@@ -114,7 +114,11 @@ fn identify(machine: &Machine, disk: usize) -> Result<Contents, String> {
 }
 
 /// Ensures that a disk from another machine does not bring that machine's master with it.
-fn take_over_if_foreign(dir: &Path, contents: &Contents, own: &Roster) -> Result<(), String> {
+fn take_over_if_foreign(
+    dir: &Path,
+    contents: &DiskIdentity,
+    own: &DiskRoster,
+) -> Result<(), String> {
     let Some(foreign) = contents.roster.as_ref().filter(|stored| !stored.has_same_owner(own))
     else {
         return Ok(());
@@ -142,7 +146,7 @@ fn unless_full(written: io::Result<()>) -> Result<(), String> {
 }
 
 fn set_condition(machine: &Machine, disk: usize, found: Result<Mount, String>) {
-    let now = found.map_or_else(Condition::Failed, Condition::Working);
+    let now = found.map_or_else(DiskCondition::Failed, DiskCondition::Working);
     let mut state = machine.state.lock();
     let before = std::mem::replace(&mut state.disks[disk].condition, now.clone());
     state.disks[disk].has_refused_master &= before == now;
@@ -150,8 +154,8 @@ fn set_condition(machine: &Machine, disk: usize, found: Result<Mount, String>) {
     let dir = machine.dirs[disk].display();
     match (&before, &now) {
         _ if before == now => {}
-        (_, Condition::Failed(why)) => tracing::error!("disk {dir} is out of service: {why}"),
-        (Condition::Failed(_), _) => tracing::info!("disk {dir} is back in service"),
+        (_, DiskCondition::Failed(why)) => tracing::error!("disk {dir} is out of service: {why}"),
+        (DiskCondition::Failed(_), _) => tracing::info!("disk {dir} is back in service"),
         _ => {}
     }
 }

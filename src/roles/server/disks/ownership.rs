@@ -7,13 +7,13 @@ use std::path::Path;
 
 use dulse_shared::id::ServerId;
 
-use super::roster::Roster;
+use super::roster::DiskRoster;
 
 /// The evidence in one data directory about which server owns it.
-pub(super) struct Claim<'a> {
+pub(super) struct OwnerEvidence<'a> {
     pub(super) dir: &'a Path,
     pub(super) disk: ServerId,
-    pub(super) roster: Option<&'a Roster>,
+    pub(super) roster: Option<&'a DiskRoster>,
     pub(super) has_master: bool,
 }
 
@@ -25,17 +25,18 @@ pub(super) struct AmbiguousOwner<'a>(pub(super) &'a Path, pub(super) &'a Path);
 /// Selects the newest roster of the server that owns the most directories. `None` if no directory
 /// has a roster.
 pub(super) fn own_roster<'a>(
-    claims: &[Claim<'a>],
-) -> Result<Option<&'a Roster>, AmbiguousOwner<'a>> {
+    claims: &[OwnerEvidence<'a>],
+) -> Result<Option<&'a DiskRoster>, AmbiguousOwner<'a>> {
     let rosters = || claims.iter().filter_map(|claim| Some((claim.dir, claim.roster?)));
-    let disks_of = |roster: &Roster| -> Vec<ServerId> {
-        let agrees = |claim: &&Claim<'_>| claim.roster.is_some_and(|r| r.has_same_owner(roster));
+    let disks_of = |roster: &DiskRoster| -> Vec<ServerId> {
+        let agrees =
+            |claim: &&OwnerEvidence<'_>| claim.roster.is_some_and(|r| r.has_same_owner(roster));
         claims.iter().filter(agrees).map(|claim| claim.disk).collect()
     };
     let best = rosters().max_by_key(|(_, roster)| (disks_of(roster).len(), roster.generation));
     let Some((dir, own)) = best else { return Ok(None) };
     // An owner whose disks are all here may be this machine, however many were added to them.
-    let is_candidate = |claim: &&Claim<'_>| match claim.roster {
+    let is_candidate = |claim: &&OwnerEvidence<'_>| match claim.roster {
         Some(other) if other.has_same_owner(own) => false,
         Some(other) => {
             let present = disks_of(other);
@@ -54,8 +55,8 @@ mod tests {
     use super::*;
 
     /// With its master on the first disk.
-    fn roster(disks: &[u128], owner: Option<u128>) -> Roster {
-        let mut roster = Roster::new(vec![disks[0].into()]);
+    fn roster(disks: &[u128], owner: Option<u128>) -> DiskRoster {
+        let mut roster = DiskRoster::new(vec![disks[0].into()]);
         for (index, disk) in disks.iter().enumerate() {
             roster.note_disk(&format!("/disk{index}"), (*disk).into());
         }
@@ -64,8 +65,8 @@ mod tests {
     }
 
     /// A disk without a roster is that of a server with one directory.
-    fn choose<'a>(disks: &[(u128, Option<&'a Roster>)]) -> Option<&'a Roster> {
-        let claim = |(disk, roster): &(u128, Option<&'a Roster>)| Claim {
+    fn choose<'a>(disks: &[(u128, Option<&'a DiskRoster>)]) -> Option<&'a DiskRoster> {
+        let claim = |(disk, roster): &(u128, Option<&'a DiskRoster>)| OwnerEvidence {
             dir: Path::new("/"),
             disk: (*disk).into(),
             roster: *roster,

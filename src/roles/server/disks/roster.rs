@@ -22,7 +22,7 @@ const VERSION: u32 = 2;
 /// The list of a server's disks, and of those that hold its masters. A disk is identified by the id
 /// of its volume server, wherever it is mounted.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) struct Roster {
+pub(super) struct DiskRoster {
     version: u32,
     /// A random id of the server that these disks belong to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -45,7 +45,7 @@ struct Header {
     version: u32,
 }
 
-impl Roster {
+impl DiskRoster {
     pub(super) fn new(masters: Vec<ServerId>) -> Self {
         let (owner, disks, replaced, mount_points) = Default::default();
         let version = FIRST_VERSION;
@@ -163,8 +163,8 @@ impl Roster {
 mod tests {
     use super::*;
 
-    fn roster() -> Roster {
-        let mut roster = Roster::new(vec![1.into()]);
+    fn roster() -> DiskRoster {
+        let mut roster = DiskRoster::new(vec![1.into()]);
         roster.note_disk("/a", 1.into());
         roster.note_disk("/b", 2.into());
         roster
@@ -197,8 +197,8 @@ mod tests {
 
     #[test]
     fn formats_1_and_2_are_read_and_written_and_a_newer_one_refused() {
-        let assert_stored = |expected: &Roster, stored: &str| {
-            assert_eq!(Roster::decode(stored.as_bytes()), Ok(Some(expected.clone())));
+        let assert_stored = |expected: &DiskRoster, stored: &str| {
+            assert_eq!(DiskRoster::decode(stored.as_bytes()), Ok(Some(expected.clone())));
             assert_eq!(serde_json::to_string_pretty(expected).unwrap(), stored.trim_end());
         };
         let mut roster = roster();
@@ -208,7 +208,7 @@ mod tests {
         roster.upgrade(9.into());
         roster.note_mount_point("/a", "/a".to_owned());
         assert_stored(&roster, include_str!("../../../../tests/fixtures/disks-format-2.json"));
-        assert!(Roster::decode(br#"{"version":3}"#).unwrap_err().contains("newer dulse"));
-        assert_eq!(Roster::decode(b"{"), Ok(None));
+        assert!(DiskRoster::decode(br#"{"version":3}"#).unwrap_err().contains("newer dulse"));
+        assert_eq!(DiskRoster::decode(b"{"), Ok(None));
     }
 }

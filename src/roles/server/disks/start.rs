@@ -9,7 +9,7 @@ use std::{
 
 use dulse_process::{Exit, one_line};
 use dulse_routing::{
-    disks::{self, AnyMaster, LiveRoles, LocalDisks},
+    disks::{self, LiveRoles, LocalDisks, LocalOrRemoteMaster},
     remote::remote_masters,
 };
 use dulse_s3::GatewayConfig;
@@ -31,7 +31,7 @@ use super::{
 use crate::{
     flags::AdminArgs,
     roles::{
-        lifetime::Running,
+        lifetime::RunningRoles,
         ready::ReadyText,
         server::{
             plan::ServerPlan,
@@ -51,7 +51,7 @@ pub(in crate::roles::server) struct SeveralDisks {
     ports: BoundPorts,
     replication: ReplicaPlacement,
     /// Routes the S3 gateway's calls to a running master.
-    any_master: Arc<AnyMaster>,
+    any_master: Arc<LocalOrRemoteMaster>,
     local_disks: Arc<LocalDisks>,
 }
 
@@ -85,7 +85,8 @@ impl SeveralDisks {
         process_ports.serve(&machine, tasks);
         await_roles(&machine).await?;
         let (remote_catalog, remote) = remote_masters(client, http, &plan.peers);
-        let any_master = Arc::new(AnyMaster { live: machine.live.clone(), remote_catalog, remote });
+        let any_master =
+            Arc::new(LocalOrRemoteMaster { live: machine.live.clone(), remote_catalog, remote });
         let local_disks = Arc::new(LocalDisks {
             live: machine.live.clone(),
             urls: plan.volumes.iter().map(ServerAddress::public).collect(),
@@ -129,7 +130,7 @@ impl Storage for SeveralDisks {
     }
 }
 
-impl Running for SeveralDisks {
+impl RunningRoles for SeveralDisks {
     async fn hand_over_leadership(&self) {
         self.supervisor.hand_over_leadership().await;
     }

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use dulse_shared::id::{ClusterId, ServerId};
 
-use super::roster::Roster;
+use super::roster::DiskRoster;
 
 /// The identity of the working disk at a directory: its volume server's id and its device number.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -19,7 +19,7 @@ pub(super) struct Mount {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) enum Condition {
+pub(super) enum DiskCondition {
     #[default]
     Unexamined,
     Working(Mount),
@@ -28,7 +28,7 @@ pub(super) enum Condition {
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct DiskState {
-    pub(super) condition: Condition,
+    pub(super) condition: DiskCondition,
     /// Whether the disk's volume server finds that it is slow or hangs.
     pub(super) is_stalled: bool,
     /// Why the disk's volume server failed. Cleared when it next starts.
@@ -51,8 +51,8 @@ pub(super) struct MountedDisk {
 }
 
 #[derive(Debug)]
-pub(super) struct State {
-    pub(super) roster: Roster,
+pub(super) struct MachineState {
+    pub(super) roster: DiskRoster,
     /// The cluster's id, known once any disk has joined a cluster.
     pub(super) cluster: Option<ClusterId>,
     /// The state of each disk, in the order of `--dir`.
@@ -63,8 +63,8 @@ pub(super) struct State {
     pub(super) departing: Option<usize>,
 }
 
-impl State {
-    pub(super) fn new(roster: Roster, cluster: Option<ClusterId>, disks: usize) -> Self {
+impl MachineState {
+    pub(super) fn new(roster: DiskRoster, cluster: Option<ClusterId>, disks: usize) -> Self {
         let disks = vec![DiskState::default(); disks];
         Self { roster, cluster, disks, drained: BTreeSet::new(), departing: None }
     }
@@ -72,8 +72,8 @@ impl State {
     /// The disk with this index in `--dir`. `None` unless it is working.
     pub(super) fn mounted(&self, disk: usize) -> Option<MountedDisk> {
         match self.disks[disk].condition {
-            Condition::Working(mount) => Some(MountedDisk { disk, mount }),
-            Condition::Unexamined | Condition::Failed(_) => None,
+            DiskCondition::Working(mount) => Some(MountedDisk { disk, mount }),
+            DiskCondition::Unexamined | DiskCondition::Failed(_) => None,
         }
     }
 
@@ -82,7 +82,7 @@ impl State {
     }
 
     pub(super) fn is_examined(&self) -> bool {
-        self.disks.iter().all(|disk| disk.condition != Condition::Unexamined)
+        self.disks.iter().all(|disk| disk.condition != DiskCondition::Unexamined)
     }
 
     /// The disk on which the roster places a master. None unless that disk is working.
@@ -93,7 +93,7 @@ impl State {
     /// Whether a role may still write to the disk's directory.
     pub(super) fn is_in_use(&self, disk: usize) -> bool {
         let disk = &self.disks[disk];
-        matches!(disk.condition, Condition::Working(_))
+        matches!(disk.condition, DiskCondition::Working(_))
             || disk.has_volume_server
             || disk.master.is_some()
     }
@@ -182,20 +182,21 @@ impl State {
 mod tests {
     use super::*;
 
-    fn working(server: u128) -> Condition {
-        Condition::Working(Mount { server: server.into(), device: 0 })
+    fn working(server: u128) -> DiskCondition {
+        DiskCondition::Working(Mount { server: server.into(), device: 0 })
     }
 
     #[test]
     fn a_master_takes_a_spare_disk_only_while_its_own_is_known_to_be_gone() {
-        let mut state = State::new(Roster::new([1, 2, 3].map(Into::into).into()), None, 4);
-        let reserved = |state: &mut State, master| {
+        let mut state =
+            MachineState::new(DiskRoster::new([1, 2, 3].map(Into::into).into()), None, 4);
+        let reserved = |state: &mut MachineState, master| {
             state.reserve_for_master(master).map(|mounted| mounted.disk)
         };
         (state.disks[2].condition, state.disks[3].condition) = (working(3), working(4));
         assert_eq!(reserved(&mut state, 0), None, "its disk may work");
-        state.disks[0].condition = Condition::Failed(String::new());
-        state.disks[1].condition = Condition::Failed(String::new());
+        state.disks[0].condition = DiskCondition::Failed(String::new());
+        state.disks[1].condition = DiskCondition::Failed(String::new());
         assert_eq!([0, 1, 2].map(|master| reserved(&mut state, master)), [Some(3), None, Some(2)]);
         state.disks[1].condition = working(1);
         assert_eq!([0, 1].map(|master| reserved(&mut state, master)), [Some(1), Some(3)]);
@@ -203,12 +204,13 @@ mod tests {
 
     #[test]
     fn a_drained_disk_is_needed_until_the_new_one_has_stored_the_move() {
-        let mut state = State::new(Roster::new(vec![1.into()]), None, 3);
+        let mut state = MachineState::new(DiskRoster::new(vec![1.into()]), None, 3);
         for (disk, server) in state.disks.iter_mut().zip(1..) {
             (disk.condition, disk.stored_masters) = (working(server), vec![1.into()]);
         }
         state.drained = [1, 2].map(Into::into).into();
-        let reserved = |state: &mut State| state.reserve_for_master(0).map(|mounted| mounted.disk);
+        let reserved =
+            |state: &mut MachineState| state.reserve_for_master(0).map(|mounted| mounted.disk);
         assert_eq!((reserved(&mut state), state.master_to_move()), (Some(0), Some(0)));
         state.departing = Some(0);
         assert_eq!(reserved(&mut state), Some(2), "the other spare disk is drained too");
@@ -222,7 +224,7 @@ mod tests {
 
     #[test]
     fn a_master_returns_to_its_drained_disk_if_no_other_takes_it() {
-        let mut state = State::new(Roster::new(vec![1.into()]), None, 2);
+        let mut state = MachineState::new(DiskRoster::new(vec![1.into()]), None, 2);
         (state.disks[0].condition, state.disks[1].condition) = (working(1), working(2));
         (state.drained, state.departing) = ([1.into()].into(), Some(0));
         state.disks[1].has_refused_master = true;

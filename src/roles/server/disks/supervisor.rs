@@ -24,7 +24,7 @@ use super::{
     evacuation,
     machine::{Machine, TICK},
     monitor::monitor,
-    state::{MountedDisk, State},
+    state::{MachineState, MountedDisk},
 };
 use crate::roles::{master::start_master, server::plan, volume::start_volume};
 
@@ -279,7 +279,7 @@ fn volumes_beside(machine: &Machine) -> Option<VolumesBeside> {
 async fn wait_for(
     machine: &Machine,
     supervisor: &Tasks,
-    find: impl Fn(&mut State) -> Option<MountedDisk>,
+    find: impl Fn(&mut MachineState) -> Option<MountedDisk>,
 ) -> Option<MountedDisk> {
     while !supervisor.is_stopping() {
         if let Some(mounted) = find(&mut machine.state.lock()) {

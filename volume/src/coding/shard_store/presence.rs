@@ -7,7 +7,7 @@ use std::{io, ops::Bound, sync::Arc};
 
 use dulse_shared::{capacity::Work, wire::ShardId};
 
-use super::{ShardStore, Staging, Stored, path_of};
+use super::{ShardStore, StagedShard, StoredShard, path_of};
 use crate::disk::{
     OpenMode,
     presence::{RESTORE_DELAY, RESTORE_RETRY, copy_file, is_displaced},
@@ -43,7 +43,7 @@ impl ShardStore {
         if is_displaced(&**stored.dir.files(), &path, stored.file.stored_file()) {
             tracing::error!("{} was removed, moved or replaced: restoring it", path.display());
             let restore_at = Some(self.clock.boot().plus(RESTORE_DELAY));
-            self.shards.write().insert(id, Stored { restore_at, ..stored });
+            self.shards.write().insert(id, StoredShard { restore_at, ..stored });
         }
     }
 
@@ -61,12 +61,12 @@ impl ShardStore {
         self.restore_if(|stored| stored.restore_at.is_some());
     }
 
-    fn stored(&self, id: ShardId) -> Option<Stored> {
+    fn stored(&self, id: ShardId) -> Option<StoredShard> {
         self.shards.read().get(&id).cloned()
     }
 
-    fn restore_if(self: &Arc<Self>, is_due: impl Fn(&Stored) -> bool) {
-        let due: Vec<Stored> =
+    fn restore_if(self: &Arc<Self>, is_due: impl Fn(&StoredShard) -> bool) {
+        let due: Vec<StoredShard> =
             self.shards.read().values().filter(|stored| is_due(stored)).cloned().collect();
         for stored in due {
             let id = stored.file.id;
@@ -79,11 +79,14 @@ impl ShardStore {
         }
     }
 
-    fn restore(self: &Arc<Self>, Stored { dir, file: old, .. }: &Stored) -> io::Result<()> {
+    fn restore(
+        self: &Arc<Self>,
+        StoredShard { dir, file: old, .. }: &StoredShard,
+    ) -> io::Result<()> {
         let id = old.id;
         let disk = &**dir.files();
         let claim = dir.space().claim(Work::Reclaim, old.report().size_bytes)?;
-        let staging = Staging::begin(self, dir.clone(), id)?;
+        let staging = StagedShard::begin(self, dir.clone(), id)?;
         let copy = disk.open(&staging.staged(), OpenMode::WriteOrCreate)?;
         copy_file(old.stored_file(), &*copy, &claim, &|| Ok(()))?;
         let file = Arc::new(old.copied_to(copy)?);
@@ -98,7 +101,7 @@ impl ShardStore {
             dir.space().move_to_trash(|trash| trash.take_shard(&shard_name(id), now_ns))?;
         }
         replace_file(disk, &staging.staged(), &path)?;
-        self.shards.write().insert(id, Stored { dir: dir.clone(), file, restore_at: None });
+        self.shards.write().insert(id, StoredShard { dir: dir.clone(), file, restore_at: None });
         tracing::info!("restored {}", path.display());
         Ok(())
     }

@@ -57,8 +57,8 @@ impl ShardAccess for Memory {
         unreachable!("reads do not scrub")
     }
 
-    fn distance(&self, _: ServerId, _: ShardId) -> Distance {
-        Distance::Remote
+    fn distance(&self, _: ServerId, _: ShardId) -> ShardProximity {
+        ShardProximity::Remote
     }
 
     fn note_slow(&self, _: ServerId) {}

@@ -11,15 +11,15 @@ use dulse_protocol::{
 use super::DataDir;
 
 /// A view of a data directory that tells whether its disk is working, stalled or hung.
-pub(crate) struct Liveness<'a>(&'a DataDir);
+pub(crate) struct DiskLiveness<'a>(&'a DataDir);
 
 impl DataDir {
-    pub(crate) fn liveness(&self) -> Liveness<'_> {
-        Liveness(self)
+    pub(crate) fn liveness(&self) -> DiskLiveness<'_> {
+        DiskLiveness(self)
     }
 }
 
-impl<'a> Liveness<'a> {
+impl<'a> DiskLiveness<'a> {
     pub(crate) fn progress(&self) -> &'a DiskProgress {
         &self.0.progress
     }

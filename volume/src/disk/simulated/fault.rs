@@ -48,7 +48,7 @@ pub const ENOSPC: i32 = 28;
 
 /// A fault that will be injected into a future operation.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Planned {
+pub(super) struct PlannedFault {
     pub(super) operation: Operation,
     /// If set, the fault applies only to files with this extension.
     pub(super) extension: Option<String>,
@@ -57,7 +57,7 @@ pub(super) struct Planned {
     pub(super) fault: Fault,
 }
 
-impl Planned {
+impl PlannedFault {
     pub(super) fn concerns(&self, operation: Operation, path: &Path) -> bool {
         let has = path.extension().and_then(|extension| extension.to_str());
         self.operation == operation

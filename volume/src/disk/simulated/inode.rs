@@ -97,7 +97,7 @@ impl Inode {
         if pending.is_empty() {
             return;
         }
-        let mood = Mood::draw(random);
+        let mood = CrashSurvival::draw(random);
         let len = self.some_len(&pending, mood, random);
         let mut torn = self.disk.clone();
         for sector in touched_sectors(&pending, self.disk.len()) {
@@ -115,7 +115,7 @@ impl Inode {
     }
 
     /// The file's length after a random prefix of the `pending` changes.
-    fn some_len(&self, pending: &[Change], mood: Mood, random: &mut Random) -> usize {
+    fn some_len(&self, pending: &[Change], mood: CrashSurvival, random: &mut Random) -> usize {
         let mut len = self.disk.len();
         for change in &pending[..mood.some_of(pending.len(), random)] {
             len = match change {
@@ -130,13 +130,13 @@ impl Inode {
 /// How much of the pending changes survives a crash. `Nothing` and `Everything` together are drawn
 /// as often as `Some`.
 #[derive(Clone, Copy)]
-enum Mood {
+enum CrashSurvival {
     Nothing,
     Everything,
     Some,
 }
 
-impl Mood {
+impl CrashSurvival {
     fn draw(random: &mut Random) -> Self {
         match random.below(4) {
             0 => Self::Nothing,

@@ -8,7 +8,7 @@ use std::{
 
 use super::{
     super::file::{DirEntry, OpenMode},
-    fault::{EIO, ENOSPC, Fault, Operation, Planned, failure},
+    fault::{EIO, ENOSPC, Fault, Operation, PlannedFault, failure},
     inode::{Inode, SECTOR_BYTES},
     random::Random,
 };
@@ -38,7 +38,7 @@ pub(super) struct State {
     pub(super) capacity: u64,
     /// The device number of the mounted file system, and whether it is read-only.
     pub(super) mounted: (u64, bool),
-    pub(super) faults: Vec<Planned>,
+    pub(super) faults: Vec<PlannedFault>,
     pub(super) operations: Vec<Operation>,
     pub(super) stop_at: Option<u64>,
     pub(super) is_stopped: bool,

@@ -14,11 +14,11 @@ use dulse_shared::{
 };
 use futures_util::future::BoxFuture;
 
-use super::{Counts, DirSpace};
+use super::{DirSpace, SpaceCounters};
 
 /// Why a spool file cannot get disk space.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Shortage {
+pub(crate) enum SpaceShortage {
     /// The spool may fit once other uploads have released their spools.
     Temporary,
     Lasting,
@@ -38,7 +38,7 @@ impl SpoolClaim {
     }
 
     /// Raises the claim to `bytes`, if an upload of that size fits twice beside the other spools. Blocks.
-    pub(crate) fn try_grow_to(&mut self, bytes: u64) -> Result<(), Shortage> {
+    pub(crate) fn try_grow_to(&mut self, bytes: u64) -> Result<(), SpaceShortage> {
         let more = bytes.saturating_sub(self.bytes);
         if more == 0 {
             return Ok(());
@@ -55,9 +55,9 @@ impl SpoolClaim {
         }
         let others = counts.spool_bytes.max(spools_before) - self.bytes;
         if counts.available_bytes().saturating_add(others) >= wanted.saturating_add(self.bytes) {
-            Err(Shortage::Temporary)
+            Err(SpaceShortage::Temporary)
         } else {
-            Err(Shortage::Lasting)
+            Err(SpaceShortage::Lasting)
         }
     }
 
@@ -80,17 +80,17 @@ impl SpoolClaim {
     }
 
     /// The response to an upload that gets no space.
-    pub(crate) fn refusal(&self, shortage: Shortage) -> Problem {
+    pub(crate) fn refusal(&self, shortage: SpaceShortage) -> Problem {
         let dir = self.space.path.display();
         match shortage {
-            Shortage::Temporary => Problem::new(
+            SpaceShortage::Temporary => Problem::new(
                 Code::Overloaded,
                 format!(
                     "other uploads have claimed the free space in {dir}; nothing was stored: \
                      retry later"
                 ),
             ),
-            Shortage::Lasting => Problem::new(
+            SpaceShortage::Lasting => Problem::new(
                 Code::VolumeFull,
                 format!(
                     "not enough free space in {dir} for this upload; nothing was stored: free \
@@ -103,7 +103,7 @@ impl SpoolClaim {
     /// The response to an upload whose spool file failed.
     pub(crate) fn failure(&self, error: &io::Error) -> Problem {
         if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) {
-            return self.refusal(Shortage::Lasting);
+            return self.refusal(SpaceShortage::Lasting);
         }
         let dir = self.space.path.display();
         let text = format!(
@@ -112,7 +112,7 @@ impl SpoolClaim {
         Problem::new(Code::Internal, text)
     }
 
-    fn add(&mut self, counts: &mut Counts, bytes: u64) {
+    fn add(&mut self, counts: &mut SpaceCounters, bytes: u64) {
         counts.claimed_bytes += bytes;
         counts.spool_bytes += bytes;
         self.unwritten_bytes += bytes;

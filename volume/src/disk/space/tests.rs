@@ -204,11 +204,11 @@ fn a_spool_claims_its_file_and_keeps_other_spools_from_the_space_of_its_copy() {
     process.leave_free(&dir, 1_300);
     let mut first = SpoolClaim::new(dir.space());
     let mut second = SpoolClaim::new(dir.space());
-    assert_eq!(first.try_grow_to(501), Err(Shortage::Lasting));
+    assert_eq!(first.try_grow_to(501), Err(SpaceShortage::Lasting));
     first.try_grow_to(300).unwrap();
     assert_eq!(dir.space().available_bytes(), 1_000);
-    assert_eq!(second.try_grow_to(201), Err(Shortage::Temporary));
-    assert_eq!(second.try_grow_to(501), Err(Shortage::Lasting));
+    assert_eq!(second.try_grow_to(201), Err(SpaceShortage::Temporary));
+    assert_eq!(second.try_grow_to(501), Err(SpaceShortage::Lasting));
     second.try_grow_to(200).unwrap();
     first.consume(100);
     assert_eq!(dir.space().available_bytes(), 800);

@@ -9,7 +9,7 @@ use std::{io, path::PathBuf};
 
 use dulse_shared::id::VolumeId;
 
-use super::{KeptName, SHARD, Trash, kept_name};
+use super::{SHARD, Trash, TrashFileName, kept_name};
 use crate::disk::VolumeName;
 
 const VOLUME_FILE: &str = "dat";
@@ -18,7 +18,7 @@ const VOLUME_FILE: &str = "dat";
 pub(in crate::disk) const COMPANIONS: [&str; 6] = ["dulse", "idx", "vif", "cpc", "cpd", "cpx"];
 
 /// Whether a deleted volume can have a file with this suffix.
-pub(super) fn is_file_of_one(kind: &str) -> bool {
+pub(super) fn is_volume_file_suffix(kind: &str) -> bool {
     kind == VOLUME_FILE || kind == SHARD || COMPANIONS.contains(&kind)
 }
 
@@ -81,7 +81,7 @@ impl Trash {
     /// The ids of the volumes in the trash.
     pub fn deleted_volumes(&self) -> io::Result<Vec<VolumeId>> {
         let kept = self.names()?;
-        let parsed = kept.iter().filter_map(|kept| KeptName::parse(kept));
+        let parsed = kept.iter().filter_map(|kept| TrashFileName::parse(kept));
         let of_volumes = parsed.filter(|kept| kept.kind == VOLUME_FILE);
         let names = of_volumes
             .filter_map(|kept| VolumeName::parse_dat(&format!("{}.{VOLUME_FILE}", kept.what)));
@@ -91,7 +91,7 @@ impl Trash {
     /// The replicas of volume `id` that are in the trash.
     pub fn replicas_of(&self, id: VolumeId) -> io::Result<Vec<TrashedVolume>> {
         let kept = self.names()?;
-        let parsed = kept.iter().filter_map(|kept| KeptName::parse(kept));
+        let parsed = kept.iter().filter_map(|kept| TrashFileName::parse(kept));
         let of_it = parsed.filter(|kept| {
             let name = VolumeName::parse_dat(&format!("{}.{}", kept.what, kept.kind));
             name.is_some_and(|name| name.id == id)
@@ -135,7 +135,7 @@ impl Trash {
 /// When the volume's `.dat` last arrived in the trash.
 fn time_of(kept: &[String], name: &VolumeName) -> Option<u64> {
     let stem = name.stem();
-    let parsed = kept.iter().filter_map(|kept| KeptName::parse(kept));
+    let parsed = kept.iter().filter_map(|kept| TrashFileName::parse(kept));
     let of_it = parsed.filter(|kept| kept.what == stem && kept.kind == VOLUME_FILE);
     of_it.map(|kept| kept.since_ns).max()
 }

@@ -7,7 +7,7 @@
 
 use std::{collections::BTreeMap, io, time::Duration};
 
-use super::{KeptName, SHARD, TORN, Trash};
+use super::{SHARD, TORN, Trash, TrashFileName};
 
 /// How long a deleted volume is kept while there is free space.
 const KEEP_VOLUME: Duration = Duration::from_secs(24 * 3600);
@@ -43,7 +43,9 @@ impl Trash {
         let names = self.names()?;
         let mut grouped: BTreeMap<_, Vec<String>> = BTreeMap::new();
         for name in &names {
-            let Some(KeptName { since_ns, what, kind }) = KeptName::parse(name) else { continue };
+            let Some(TrashFileName { since_ns, what, kind }) = TrashFileName::parse(name) else {
+                continue;
+            };
             let kind = match kind {
                 SHARD => EntryKind::Shard,
                 TORN => EntryKind::Evidence,

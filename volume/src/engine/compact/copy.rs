@@ -62,7 +62,7 @@ pub(super) struct Copy<'a> {
     copied_index: LogIndex,
     is_primary: bool,
     synced_len: u64,
-    pending: Pending,
+    pending: PendingCopies,
     round: RoundDigest,
 }
 
@@ -77,7 +77,7 @@ struct Source {
 
 /// Records that are selected but not yet written: ranges of the old file, and their new rows.
 #[derive(Debug, Default)]
-struct Pending {
+struct PendingCopies {
     ranges: Vec<Range<u64>>,
     bytes: u64,
     rows: Vec<IndexRow>,
@@ -138,7 +138,7 @@ impl<'a> Copy<'a> {
             copied_index: index,
             is_primary,
             synced_len: 0,
-            pending: Pending::default(),
+            pending: PendingCopies::default(),
             round: RoundDigest { from: first, ..RoundDigest::default() },
         })
     }
@@ -169,7 +169,7 @@ impl<'a> Copy<'a> {
         let mut scanner = self.scanner(&*dat, 0..self.copied_to);
         let mut from = 0;
         let mut expired = Vec::new();
-        let mut steps = Steps { pace, reached: 0 };
+        let mut steps = ScanThrottle { pace, reached: 0 };
         while from < self.copied_to {
             let range = from..self.copied_to;
             let live = live_entries(self.volume, self.source.revision, range);
@@ -303,7 +303,7 @@ impl<'a> Copy<'a> {
     }
 
     fn write_pending(&mut self) -> io::Result<()> {
-        let Pending { ranges, rows, .. } = std::mem::take(&mut self.pending);
+        let PendingCopies { ranges, rows, .. } = std::mem::take(&mut self.pending);
         let mut buffer = Vec::new();
         for range in ranges {
             let mut position = range.start;
@@ -356,7 +356,7 @@ impl<'a> Copy<'a> {
         let own_from = self.own_from.unwrap_or(u64::MAX);
         let mut scanner = Scanner::new(&*self.dat, self.source.version, own_from, from, self.len)
             .in_small_steps();
-        let mut steps = Steps { pace, reached: from };
+        let mut steps = ScanThrottle { pace, reached: from };
         while let Some(record) = scanner.advance()? {
             let record = record.map_err(|_| CompactionError::Differs)?;
             let entry = self.map.lookup(record.key);
@@ -375,7 +375,7 @@ impl<'a> Copy<'a> {
     }
 }
 
-impl Pending {
+impl PendingCopies {
     fn add(&mut self, range: Range<u64>, row: IndexRow) {
         self.bytes += range.end - range.start;
         self.rows.push(row);
@@ -394,13 +394,13 @@ impl RoundDigest {
 }
 
 /// Paces a scan, with a pause after every `STEP_BYTES`.
-struct Steps<'a> {
+struct ScanThrottle<'a> {
     pace: &'a mut dyn FnMut(u64) -> bool,
     /// The offset of the last pause.
     reached: u64,
 }
 
-impl Steps<'_> {
+impl ScanThrottle<'_> {
     fn is_due(&self, position: u64) -> bool {
         position.saturating_sub(self.reached) >= STEP_BYTES
     }

@@ -26,7 +26,7 @@ use crate::{
 /// The files that a compaction replaced, to be dropped after writes have resumed. Closing a large
 /// deleted file frees its blocks and pages, which takes 0.1 s for the index of 30 million needles
 /// alone.
-pub(super) struct Replaced {
+pub(super) struct ReplacedFiles {
     _published: Published,
     _idx: IndexFile,
 }
@@ -34,7 +34,7 @@ pub(super) struct Replaced {
 impl Copy<'_> {
     /// Replaces the volume's files by the new ones, on disk and in memory. The caller holds the
     /// log's lock, and the sidecar must describe both the old and the new files.
-    pub(super) fn swap(mut self, log: &mut Log) -> Result<Replaced, CompactionError> {
+    pub(super) fn swap(mut self, log: &mut Log) -> Result<ReplacedFiles, CompactionError> {
         let facts = self.facts(log);
         let volume = self.volume.clone();
         // The digest covers exactly the live needles and their sizes.
@@ -57,7 +57,7 @@ impl Copy<'_> {
         Ok(replaced)
     }
 
-    fn take_over(self, log: &mut Log, facts: FileFacts, end: u64) -> Replaced {
+    fn take_over(self, log: &mut Log, facts: FileFacts, end: u64) -> ReplacedFiles {
         // The checkpoint that the stored sidecar has for the new file.
         log.checkpoint = log.next.take().map_or(facts.checkpoint, |next| next.checkpoint);
         log.sidecar_is_unknown = true;
@@ -86,7 +86,7 @@ impl Copy<'_> {
             repair_end: 0,
             newer: std::mem::take(&mut published.newer),
         };
-        Replaced { _published: std::mem::replace(&mut *published, new), _idx: idx }
+        ReplacedFiles { _published: std::mem::replace(&mut *published, new), _idx: idx }
     }
 }
 

@@ -34,11 +34,11 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 pub(in crate::engine) struct Displacement {
     /// Whether `found` is set. Every write checks this, so it needs no lock.
     is_found: AtomicBool,
-    found: Mutex<Option<Found>>,
+    found: Mutex<Option<DisplacedFile>>,
 }
 
 #[derive(Debug)]
-struct Found {
+struct DisplacedFile {
     /// The name of the first file that was found removed, moved or replaced.
     file: String,
     /// Why the last attempt to restore the files failed.
@@ -51,7 +51,7 @@ impl Displacement {
     /// files are in place.
     pub(in crate::engine) fn message(&self) -> Option<String> {
         let found = self.found.lock();
-        let Found { file, error, .. } = found.as_ref()?;
+        let DisplacedFile { file, error, .. } = found.as_ref()?;
         let state = match error {
             None => "it is being restored from the open volume file".to_owned(),
             Some(error) => format!("restoring it failed and is retried: {error}"),
@@ -74,7 +74,7 @@ impl Displacement {
         })
     }
 
-    fn set(&self, found: Option<Found>) {
+    fn set(&self, found: Option<DisplacedFile>) {
         let mut known = self.found.lock();
         self.is_found.store(found.is_some(), Ordering::Relaxed);
         *known = found;
@@ -139,7 +139,7 @@ impl Log {
              restored from the open volume file"
         );
         let restore_at = self.probed_at.plus(RESTORE_DELAY);
-        volume.displacement.set(Some(Found { file, error: None, restore_at }));
+        volume.displacement.set(Some(DisplacedFile { file, error: None, restore_at }));
         true
     }
 

@@ -23,7 +23,7 @@ use crate::{
     engine::{
         base::conversion_of,
         displaced::is_displaced,
-        volume::{Served, Volume},
+        volume::{ServingState, Volume},
     },
     replica::Event,
 };
@@ -122,7 +122,7 @@ fn adopt_config(
     if let Some(stub) = volume.published().dat.stub() {
         stub.follow(&config);
     }
-    let served = Served::new(log.config.clone(), &log.replica, log.indexed);
+    let served = ServingState::new(log.config.clone(), &log.replica, log.indexed);
     *volume.served.write() = served;
     let report = log.replica.report();
     let responses = std::mem::take(&mut log.responses);

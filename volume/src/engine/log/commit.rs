@@ -20,7 +20,7 @@ use tokio::sync::oneshot;
 
 use super::{
     append::{RecordBytes, is_out_of_space},
-    queue::{Client, Incoming, Outcome, Queued},
+    queue::{Client, Incoming, Outcome, QueuedWrite},
     validate::Batch,
     volume_log::Log,
     write::{Write, WriteError, Written},
@@ -32,7 +32,7 @@ use crate::{
 
 /// Why an action of the state machine failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-pub(super) enum Failure {
+pub(super) enum ActionFailure {
     #[error("the write was rejected because this replica is not currently the volume's primary")]
     Refused,
     #[error("the write failed because the disk is out of space")]
@@ -75,7 +75,7 @@ impl Volume {
             writes.iter().map(|_| Client::new(None)).unzip();
         let at = self.clock().boot();
         let queued = writes.into_iter().zip(clients);
-        let queued = queued.map(|(write, client)| Queued { write, client, at }).collect();
+        let queued = queued.map(|(write, client)| QueuedWrite { write, client, at }).collect();
         let responses = self.log().commit_batch(self, queued);
         send_all(responses);
         receivers
@@ -94,7 +94,7 @@ impl Log {
     pub(super) fn commit_batch(
         &mut self,
         volume: &Volume,
-        writes: Vec<Queued>,
+        writes: Vec<QueuedWrite>,
     ) -> Vec<(Client, Outcome)> {
         let (writes, clients): (Vec<Write>, Vec<Client>) =
             writes.into_iter().map(|queued| (queued.write, queued.client)).unzip();
@@ -118,7 +118,7 @@ impl Log {
         std::mem::take(&mut self.responses)
     }
 
-    fn write(&mut self, volume: &Volume, batch: &Batch) -> Result<(), Failure> {
+    fn write(&mut self, volume: &Volume, batch: &Batch) -> Result<(), ActionFailure> {
         if batch.records.is_empty() {
             return Ok(());
         }
@@ -167,12 +167,12 @@ impl Log {
         event: Event,
         volume: &Volume,
         payload: &Payload<'_>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ActionFailure> {
         let mut actions = Vec::with_capacity(4);
         self.replica.step(event, &mut actions);
         let mut has_committed = false;
         let done = actions.into_iter().try_for_each(|action| match action {
-            Action::Refuse => Err(Failure::Refused),
+            Action::Refuse => Err(ActionFailure::Refused),
             // A commit cannot be taken back. The next checkpoint records it instead.
             Action::Fence if has_committed => self.fence(volume).or(Ok(())),
             Action::Fence => self.fence(volume),
@@ -196,8 +196,8 @@ impl Log {
         // Committed records are published even if an earlier action failed.
         self.publish(volume, self.replica.committed());
         match done {
-            Ok(()) | Err(Failure::Refused) => {}
-            Err(Failure::Disk) => {
+            Ok(()) | Err(ActionFailure::Refused) => {}
+            Err(ActionFailure::Disk) => {
                 self.replica.step(Event::DiskFailed, &mut Vec::new());
                 self.fail_waiters(volume, LogIndex::default());
             }
@@ -228,13 +228,13 @@ impl Log {
     }
 
     /// Makes the accepted configuration and the epoch history durable.
-    fn fence(&mut self, volume: &Volume) -> Result<(), Failure> {
+    fn fence(&mut self, volume: &Volume) -> Result<(), ActionFailure> {
         self.write_sidecar(volume).map_err(|error: io::Error| {
             tracing::error!(
                 volume = %volume.id(),
                 "cannot write the volume's metadata file: {error}; nothing was stored"
             );
-            if is_out_of_space(&error) { Failure::NoRoom } else { Failure::RolledBack }
+            if is_out_of_space(&error) { ActionFailure::NoRoom } else { ActionFailure::RolledBack }
         })
     }
 }
@@ -261,7 +261,7 @@ fn refuse_stale_outcomes(volume: &Volume, batch: &Batch, outcomes: &mut [Outcome
     }
 }
 
-impl Failure {
+impl ActionFailure {
     fn into_error(self, volume: &Volume) -> WriteError {
         let id: VolumeId = volume.id();
         match self {

@@ -21,14 +21,14 @@ use crate::{
 
 /// The current version of a needle, which a write would replace.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::engine) struct Existing {
+pub(in crate::engine) struct ExistingVersion {
     pub(super) size: RowSize,
     pub(super) cookie: Cookie,
     pub(super) ts: Ts,
     pub(super) is_committed: bool,
 }
 
-impl Existing {
+impl ExistingVersion {
     /// Describes the needle version in an appended but uncommitted record.
     pub(super) fn of(record: &NewRecord) -> Self {
         let NewRecord { row, cookie, ts } = *record;
@@ -54,7 +54,11 @@ impl Volume {
     /// The newest version of `key`, committed or not. Tombstones count, because their cookie still
     /// protects the fid. A corrupt record is assumed to have the caller's `cookie`, unless its
     /// header still shows another.
-    pub(super) fn existing(&self, key: NeedleKey, cookie: Cookie) -> io::Result<Option<Existing>> {
+    pub(super) fn existing(
+        &self,
+        key: NeedleKey,
+        cookie: Cookie,
+    ) -> io::Result<Option<ExistingVersion>> {
         let located = {
             let published = self.published();
             if let Some(newer) = published.newer.get(&key) {
@@ -82,7 +86,7 @@ impl Volume {
                 "overwriting or deleting an unreadable needle: {failure}"
             );
         }
-        Ok(Some(Existing {
+        Ok(Some(ExistingVersion {
             size: record.size,
             cookie: stored,
             ts: Ts::default(),
@@ -96,11 +100,11 @@ pub(super) fn read_ends(
     volume: &Volume,
     key: NeedleKey,
     record: &Located,
-) -> Result<Existing, RecordError> {
+) -> Result<ExistingVersion, RecordError> {
     if let Some(stub) = record.dat.stub().filter(|stub| stub.is_in_base(record.offset)) {
         let size = record.size;
         let cookie = stub.row_at(record.offset)?.cookie;
-        return Ok(Existing { size, cookie, ts: Ts::default(), is_committed: true });
+        return Ok(ExistingVersion { size, cookie, ts: Ts::default(), is_committed: true });
     }
     let mut bytes = [0; HEAD_LEN];
     read_exact_at(&*record.dat, &mut bytes, record.offset)?;
@@ -114,7 +118,7 @@ pub(super) fn read_ends(
         return Err(RecordError::Corrupt(bytes));
     }
     let tail = read_tail(&head, record)?.map_err(corrupt)?;
-    Ok(Existing { size: record.size, cookie, ts: tail.ts, is_committed: true })
+    Ok(ExistingVersion { size: record.size, cookie, ts: tail.ts, is_committed: true })
 }
 
 /// Recovers the cookie of a corrupt record. Returns `claimed` if that differs from the stored

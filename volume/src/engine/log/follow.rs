@@ -1,6 +1,6 @@
 //! Follows a volume's log from a position that a consumer keeps. Only committed records are returned.
 //!
-//! A position is valid on every replica, and holds back no compaction: one that is overtaken gets a [`Gap`].
+//! A position is valid on every replica, and holds back no compaction: one that is overtaken gets a [`LogGap`].
 
 use std::io;
 
@@ -26,7 +26,7 @@ pub(crate) struct LogPosition {
 
 /// Why the log does not continue from a position.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Gap {
+pub(crate) enum LogGap {
     /// A vacuum or erasure coding has removed the next record.
     Compacted,
     /// The position belongs to another history, as after a restore.
@@ -53,7 +53,7 @@ pub(crate) fn follow(
     volume: &Volume,
     position: Option<LogPosition>,
     limit: u64,
-) -> io::Result<Result<LogPage, Gap>> {
+) -> io::Result<Result<LogPage, LogGap>> {
     let log = volume.try_lock_log()?;
     let extent = log.replica.log();
     let committed = log.indexed;
@@ -61,10 +61,10 @@ pub(crate) fn follow(
     // At the start of a log, a compaction changes the history too.
     let is_same_history = from.next <= extent.end && from == position_at(&log, from.next);
     if from.next < extent.begin && (is_same_history || from.next == LogIndex::default()) {
-        return Ok(Err(Gap::Compacted));
+        return Ok(Err(LogGap::Compacted));
     }
     if !is_same_history {
-        return Ok(Err(Gap::Diverged));
+        return Ok(Err(LogGap::Diverged));
     }
     let count = committed.0.saturating_sub(from.next.0).min(limit);
     let previous = if extent.begin < from.next && from.next <= committed {

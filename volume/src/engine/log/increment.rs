@@ -37,7 +37,7 @@ pub(crate) struct Committed {
 }
 
 /// How a volume's log relates to a backup's copy of it.
-enum Descent {
+enum BackupRelation {
     /// The backup lacks exactly the records from this file offset on.
     From(u64),
     Compacted,
@@ -66,19 +66,22 @@ impl Committed {
     /// Works out what the backup that sent `request` lacks. Blocks on the disk.
     pub(crate) fn increment(self, request: &TailRequest) -> io::Result<Increment> {
         let Snapshot { dat_len, idx_len, .. } = self.snapshot;
-        let descent = request.copy.map_or(Ok(Descent::Compacted), |copy| self.descent(&copy))?;
+        let descent =
+            request.copy.map_or(Ok(BackupRelation::Compacted), |copy| self.descent(&copy))?;
         let cursor = self.cursor()?;
         let (header, ranges) = match descent {
-            Descent::Diverged => (TailHeader::Diverged, Vec::new()),
+            BackupRelation::Diverged => (TailHeader::Diverged, Vec::new()),
             _ if request.whole => (
                 TailHeader::Whole { snapshot: serde_json::to_string(&self.snapshot)?, cursor },
                 vec![(self.dat, 0..dat_len), (self.idx, 0..idx_len)],
             ),
-            Descent::From(start) if start <= dat_len => (
+            BackupRelation::From(start) if start <= dat_len => (
                 TailHeader::Records { bytes: dat_len - start, cursor, volume_bytes: dat_len },
                 vec![(self.dat, start..dat_len)],
             ),
-            Descent::From(_) | Descent::Compacted => (TailHeader::Compacted, Vec::new()),
+            BackupRelation::From(_) | BackupRelation::Compacted => {
+                (TailHeader::Compacted, Vec::new())
+            }
         };
         Ok(Increment { header, ranges })
     }
@@ -93,37 +96,37 @@ impl Committed {
         })
     }
 
-    fn descent(&self, copy: &KnownCopy) -> io::Result<Descent> {
+    fn descent(&self, copy: &KnownCopy) -> io::Result<BackupRelation> {
         let by_log = self.descent_by_log(&copy.cursor)?;
-        let (Descent::Diverged, Some((len, ending))) = (&by_log, copy.file) else {
+        let (BackupRelation::Diverged, Some((len, ending))) = (&by_log, copy.file) else {
             return Ok(by_log);
         };
         // A restored volume has a new log, but has lost nothing if its file begins with the
         // backup's copy.
         let log_start = self.snapshot.file.log.offset;
         if len > log_start || self.ending_at(len)? != Some(ending) {
-            return Ok(Descent::Diverged);
+            return Ok(BackupRelation::Diverged);
         }
-        Ok(if len == log_start { Descent::From(len) } else { Descent::Compacted })
+        Ok(if len == log_start { BackupRelation::From(len) } else { BackupRelation::Compacted })
     }
 
-    fn descent_by_log(&self, cursor: &TailCursor) -> io::Result<Descent> {
+    fn descent_by_log(&self, cursor: &TailCursor) -> io::Result<BackupRelation> {
         let log = &self.snapshot.log;
         let next = cursor.next;
         if next > log.end
             || log.history.epoch_before(next) != cursor.epoch
             || (next == log.end && contradicts(cursor.digest, self.digest))
         {
-            return Ok(Descent::Diverged);
+            return Ok(BackupRelation::Diverged);
         }
         if next < log.begin || self.digest.is_none() {
-            return Ok(Descent::Compacted);
+            return Ok(BackupRelation::Compacted);
         }
         let offset = self.offset_of(next)?;
         if next > log.begin && contradicts(cursor.ending, self.ending_at(offset)?) {
-            return Ok(Descent::Diverged);
+            return Ok(BackupRelation::Diverged);
         }
-        Ok(Descent::From(offset))
+        Ok(BackupRelation::From(offset))
     }
 
     /// The file offset of the record at log index `index`. This relies on the index file ending

@@ -39,7 +39,7 @@ mod validate;
 mod volume_log;
 mod write;
 
-pub(crate) use self::follow::{Gap, LogPage, LogPosition, follow};
+pub(crate) use self::follow::{LogGap, LogPage, LogPosition, follow};
 pub use self::{
     append::RecordBytes,
     fill::end_of_data,
@@ -52,8 +52,8 @@ pub use self::{
     write::{Write, WriteError, Written},
 };
 pub(in crate::engine) use self::{
-    existing::Existing, fill::FillAhead, pending::Pending, progress::Progress, thread::enqueue_all,
-    volume_log::Log,
+    existing::ExistingVersion, fill::FillAhead, pending::Pending, progress::Progress,
+    thread::enqueue_all, volume_log::Log,
 };
 pub(crate) use self::{increment::Committed, progress::report_receiving};
 

@@ -11,7 +11,7 @@ use dulse_shared::{
 };
 
 use super::{
-    batching::Window,
+    batching::AppendWindow,
     buffered::BufferedRecords,
     queue::{Client, Outcome},
     write::LARGE_ABOVE_BYTES,
@@ -22,7 +22,7 @@ use crate::format::{IndexRow, Offset};
 pub(in crate::engine) struct Pending {
     /// The appended but uncommitted records, in log order.
     records: VecDeque<NewRecord>,
-    load: Load,
+    load: UncommittedLoad,
     /// The last seen value of the volume's progress counter, and when that value was first seen
     /// while records were waiting.
     since: Option<(u64, BootTime)>,
@@ -32,12 +32,12 @@ pub(in crate::engine) struct Pending {
 
 /// The amount of uncommitted data, with large and small records counted separately.
 #[derive(Clone, Copy, Debug, Default)]
-struct Load {
+struct UncommittedLoad {
     large_records: usize,
     small_bytes: u64,
 }
 
-impl Load {
+impl UncommittedLoad {
     fn add(&mut self, record: &NewRecord) {
         match u64::from(record.row.size.body_len()) {
             bytes if bytes > LARGE_ABOVE_BYTES => self.large_records += 1,
@@ -93,8 +93,8 @@ impl Pending {
     }
 
     /// Which kinds of writes may be appended now, given how much is uncommitted.
-    pub(super) fn window(&self) -> Window {
-        Window::after(self.load.large_records, self.load.small_bytes)
+    pub(super) fn window(&self) -> AppendWindow {
+        AppendWindow::after(self.load.large_records, self.load.small_bytes)
     }
 
     /// How long uncommitted records have waited without a change of the counter `progress`,

@@ -7,7 +7,7 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::{
     append::RecordBytes,
-    batching::{Waiting, Window},
+    batching::{AppendWindow, QueuedWrites},
     write::{Write, WriteError, Written},
 };
 use crate::replica::Message;
@@ -32,7 +32,7 @@ pub struct Queue {
 
 #[derive(Debug, Default)]
 struct QueueState {
-    waiting: Waiting,
+    waiting: QueuedWrites,
     incoming: Vec<Incoming>,
     /// The number of queued writes at which to wake the writer thread. `None` while the thread is
     /// not asleep.
@@ -42,7 +42,7 @@ struct QueueState {
 }
 
 #[derive(Debug)]
-pub(super) struct Queued {
+pub(super) struct QueuedWrite {
     pub(super) write: Write,
     pub(super) client: Client,
     pub(super) at: BootTime,
@@ -61,8 +61,8 @@ pub struct Incoming {
 }
 
 /// The writer thread's next piece of work.
-pub(super) enum Next {
-    Batch(Vec<Queued>),
+pub(super) enum NextWork {
+    Batch(Vec<QueuedWrite>),
     Incoming(Vec<Incoming>),
     /// The idle timeout has passed.
     Rest,
@@ -79,7 +79,7 @@ impl Queue {
     /// Queues a write, and starts the writer thread if none is running.
     pub(super) fn push(
         &self,
-        queued: Queued,
+        queued: QueuedWrite,
         spawn_thread: impl FnOnce() -> std::io::Result<()>,
     ) -> Result<(), NotQueued> {
         let mut state = self.state.lock();
@@ -131,11 +131,11 @@ impl Queue {
     /// Writes that `window` does not admit stay queued, unless the queue is closed.
     pub(super) fn next(
         &self,
-        window: Window,
+        window: AppendWindow,
         expected: usize,
         delay: Duration,
         idle: Duration,
-    ) -> Next {
+    ) -> NextWork {
         let mut state = self.state.lock();
         // A single sleep for all expected writes, so that the first one does not cause a wakeup.
         self.sleep(&mut state, window, expected, delay);
@@ -148,19 +148,19 @@ impl Queue {
             }
         }
         if !state.incoming.is_empty() {
-            return Next::Incoming(std::mem::take(&mut state.incoming));
+            return NextWork::Incoming(std::mem::take(&mut state.incoming));
         }
-        let window = if state.is_closed { Window::OPEN } else { window };
+        let window = if state.is_closed { AppendWindow::OPEN } else { window };
         if state.waiting.admitted(window) == 0 {
-            return if state.is_closed { Next::End } else { Next::Rest };
+            return if state.is_closed { NextWork::End } else { NextWork::Rest };
         }
-        Next::Batch(state.waiting.take_batch(window))
+        NextWork::Batch(state.waiting.take_batch(window))
     }
 
     /// Waits up to `limit` for replication messages, and leaves the writes queued.
     pub(super) fn next_incoming(&self, limit: Duration) -> Vec<Incoming> {
         let mut state = self.state.lock();
-        self.sleep(&mut state, Window::OPEN, usize::MAX, limit);
+        self.sleep(&mut state, AppendWindow::OPEN, usize::MAX, limit);
         std::mem::take(&mut state.incoming)
     }
 
@@ -169,7 +169,7 @@ impl Queue {
     fn sleep(
         &self,
         state: &mut MutexGuard<'_, QueueState>,
-        window: Window,
+        window: AppendWindow,
         wanted: usize,
         limit: Duration,
     ) {

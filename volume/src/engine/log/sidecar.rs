@@ -99,7 +99,7 @@ pub struct Checkpoint {
 /// A sidecar as it is serialized, with the `standing` field that cannot be added to the released
 /// `Sidecar` type.
 #[derive(Serialize)]
-struct Extended<'a> {
+struct SidecarWithStanding<'a> {
     #[serde(flatten)]
     sidecar: &'a Sidecar,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -169,7 +169,7 @@ impl Sidecar {
     }
 
     fn encode_with(&self, standing: Option<StoredStanding>) -> io::Result<Vec<u8>> {
-        let mut bytes = serde_json::to_vec(&Extended { sidecar: self, standing })?;
+        let mut bytes = serde_json::to_vec(&SidecarWithStanding { sidecar: self, standing })?;
         let crc = crc32c::crc32c(&bytes);
         bytes.extend_from_slice(format!("\n{crc:08x}\n").as_bytes());
         Ok(bytes)

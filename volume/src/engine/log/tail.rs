@@ -12,8 +12,8 @@ use dulse_shared::{
 use super::{
     append::{AppendError, RecordBytes, append_records, is_out_of_space},
     buffered::{BufferedRecords, Overlay},
-    commit::{Failure, Payload},
-    existing::Existing,
+    commit::{ActionFailure, Payload},
+    existing::ExistingVersion,
     fill::FillAhead,
     outbox::{Outgoing, Records},
     pending::NewRecord,
@@ -21,7 +21,10 @@ use super::{
 };
 use crate::{
     disk::{FileRange, VolumeFile},
-    engine::{map::Entry, published::Newer, records::Scanner, verified::Place, volume::Volume},
+    engine::{
+        map::Entry, published::UncommittedVersion, records::Scanner, verified::Place,
+        volume::Volume,
+    },
     format::{CURRENT_VERSION, IndexRow, Offset, RowSize},
     replica::{Message, MessageBody},
 };
@@ -38,14 +41,14 @@ impl Log {
         volume: &Volume,
         first: LogIndex,
         payload: &Payload<'_>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ActionFailure> {
         self.idx.reopen(volume).map_err(|error| {
             tracing::error!(volume = %volume.id(), "cannot open the index file: {error}; nothing was stored");
             self.probe_files(volume);
-            Failure::RolledBack
+            ActionFailure::RolledBack
         })?;
         let (added, end) = match payload {
-            Payload::Nothing => return Err(Failure::Corrupt),
+            Payload::Nothing => return Err(ActionFailure::Corrupt),
             Payload::Writes(batch) => {
                 let records: Vec<_> = batch.records.iter().map(|record| &record.bytes).collect();
                 self.write_records(volume, &records, batch.end)?;
@@ -57,10 +60,12 @@ impl Log {
                 let count = self.replica.log().end.0 - first.0;
                 let found = self.verify_replicated(volume, records, count).map_err(|error| {
                     tracing::error!(volume = %volume.id(), "invalid replicated records: {error}; nothing was stored");
-                    Failure::Corrupt
+                    ActionFailure::Corrupt
                 })?;
                 match &self.repair_claim {
-                    Some(claim) => claim.consume(records.len()).map_err(|_| Failure::NoRoom)?,
+                    Some(claim) => {
+                        claim.consume(records.len()).map_err(|_| ActionFailure::NoRoom)?
+                    }
                     None => volume.dir.take_room(records.len()),
                 }
                 self.write_records(volume, &[records], end)?;
@@ -85,7 +90,13 @@ impl Log {
     fn publish_uncommitted(&self, volume: &Volume, number: usize) {
         let first = self.indexed.0 + number as u64;
         let newer = self.pending.records().skip(number).zip(first..).map(|(record, index)| {
-            (record.row.key, Newer { index: LogIndex(index), existing: Existing::of(record) })
+            (
+                record.row.key,
+                UncommittedVersion {
+                    index: LogIndex(index),
+                    existing: ExistingVersion::of(record),
+                },
+            )
         });
         let mut published = volume.published.write();
         published.newer.extend(newer);
@@ -103,7 +114,7 @@ impl Log {
         volume: &Volume,
         records: &[&RecordBytes],
         end: u64,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ActionFailure> {
         let start = self.end;
         let dat = volume.published().dat.clone();
         if self.fill.is_beyond(start) && records.iter().any(|record| record.is_direct()) {
@@ -128,18 +139,18 @@ impl Log {
 
     /// Truncates a partial or failed append. If that succeeds, nothing was stored; otherwise the
     /// volume fails.
-    fn roll_back(&mut self, volume: &Volume, error: AppendError) -> Failure {
+    fn roll_back(&mut self, volume: &Volume, error: AppendError) -> ActionFailure {
         let (error, failure) = match error {
-            AppendError::Volume(error) if is_out_of_space(&error) => (error, Failure::NoRoom),
-            AppendError::Volume(error) => (error, Failure::RolledBack),
-            AppendError::Spool(error) => (error, Failure::Corrupt),
+            AppendError::Volume(error) if is_out_of_space(&error) => (error, ActionFailure::NoRoom),
+            AppendError::Volume(error) => (error, ActionFailure::RolledBack),
+            AppendError::Spool(error) => (error, ActionFailure::Corrupt),
         };
         let dat = volume.published().dat.clone();
         let start = self.end;
         if let Err(truncate) = dat.truncate(start).and_then(|()| dat.sync_data()) {
             tracing::error!(volume = %volume.id(), "cannot roll back a failed write: {truncate}");
             volume.fail("writing the volume file", &error);
-            return Failure::Disk;
+            return ActionFailure::Disk;
         }
         self.fill = FillAhead::at_rest(start);
         tracing::error!(
@@ -180,12 +191,12 @@ impl Log {
     }
 
     /// Makes all appended records durable. If the sync fails, the volume is marked as failed.
-    pub(super) fn sync(&self, volume: &Volume) -> Result<(), Failure> {
+    pub(super) fn sync(&self, volume: &Volume) -> Result<(), ActionFailure> {
         let before_sync = volume.clock().boot();
         let dat = volume.published().dat.clone();
         dat.sync_data().map_err(|error| {
             volume.fail("syncing the volume file", &error);
-            Failure::Disk
+            ActionFailure::Disk
         })?;
         let took = volume.clock().since(before_sync);
         let metrics = &volume.shared.metrics;
@@ -242,7 +253,7 @@ impl Log {
         to: ServerId,
         message: Message,
         payload: &Payload<'_>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ActionFailure> {
         let records = match &message.word {
             MessageBody::Batch { run, .. } if run.count > 0 => {
                 let range = self.offset_of(volume, run.first).and_then(|start| {
@@ -251,7 +262,7 @@ impl Log {
                 });
                 let range: Range<u64> = range.map_err(|error| {
                     volume.fail("reading the index file", &error);
-                    Failure::Disk
+                    ActionFailure::Disk
                 })?;
                 Some(Records { dat: self.file_to_send(volume, payload), range })
             }
@@ -292,10 +303,10 @@ impl Log {
 
     /// Truncates the log at `end` to match the epoch's first member. That member lacks the later
     /// records, so none of them was committed, unless it restarted on an old copy of its disk.
-    pub(super) fn truncate(&mut self, volume: &Volume, end: LogIndex) -> Result<(), Failure> {
+    pub(super) fn truncate(&mut self, volume: &Volume, end: LogIndex) -> Result<(), ActionFailure> {
         self.truncate_files(volume, end).map_err(|error| {
             volume.fail("truncating unreplicated records", &error);
-            Failure::Disk
+            ActionFailure::Disk
         })?;
         self.fail_waiters(volume, end);
         Ok(())

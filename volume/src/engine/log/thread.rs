@@ -3,7 +3,7 @@
 //! This is group commit: while one batch is synced, the next gathers in the queue. Clients that
 //! were just acknowledged tend to write again at once, so the thread waits for as many writers as
 //! it last saw. It never waits longer than a commit takes, and not at all for a single writer: see
-//! `Pace`.
+//! `BatchPacing`.
 //!
 //! The thread starts on demand and exits when idle. A queued write completes even if its client
 //! disconnects.
@@ -26,9 +26,9 @@ use tokio::{
 };
 
 use super::{
-    batching::{BATCH_WRITES, Window},
+    batching::{AppendWindow, BATCH_WRITES},
     progress::{CHECK_INTERVAL, StallTimer, note_message},
-    queue::{Client, Incoming, Next, NotQueued, Outcome, Queued},
+    queue::{Client, Incoming, NextWork, NotQueued, Outcome, QueuedWrite},
     volume_log::Log,
     write::{Write, WriteError, Written},
 };
@@ -116,7 +116,7 @@ fn commit_inline(
     let _panic_guard = PanicGuard(volume);
     let (client, receiver) = Client::new(None);
     let at = volume.clock().boot();
-    let responses = log.commit_batch(volume, vec![Queued { write, client, at }]);
+    let responses = log.commit_batch(volume, vec![QueuedWrite { write, client, at }]);
     drop(log);
     send_all(responses);
     Ok(receiver)
@@ -147,7 +147,7 @@ fn push(
     runtime: Option<Handle>,
 ) -> Result<oneshot::Receiver<Outcome>, WriteError> {
     let (client, receiver) = Client::new(runtime);
-    let queued = Queued { write, client, at: volume.clock().boot() };
+    let queued = QueuedWrite { write, client, at: volume.clock().boot() };
     let pushed = volume.queue.push(queued, || spawn_thread(volume.clone()));
     if pushed.is_err() {
         volume.check_takes_deletes()?;
@@ -179,7 +179,7 @@ pub fn close(volume: &Volume) {
 /// Without this wait the clients split into two groups that alternate, each queueing during the
 /// other's sync, which doubles the number of syncs.
 #[derive(Debug, Default)]
-struct Pace {
+struct BatchPacing {
     /// The number of writes to wait for: those that were unacknowledged or queued when the last
     /// batch ended. 0 means no wait.
     expected: usize,
@@ -187,7 +187,7 @@ struct Pace {
     commit: Duration,
 }
 
-impl Pace {
+impl BatchPacing {
     /// The estimate after a batch of `bytes` that took `commit`, with `seen` concurrent writers.
     fn after(seen: usize, bytes: u64, commit: Duration) -> Self {
         // A batch that is full, by count or by bytes, gains nothing from more writes.
@@ -213,18 +213,18 @@ fn spawn_thread(volume: Arc<Volume>) -> io::Result<()> {
 /// The writer thread's main loop.
 fn run(volume: &Volume) {
     let _panic_guard = PanicGuard(volume);
-    let mut pace = Pace::default();
+    let mut pace = BatchPacing::default();
     loop {
         let (has_pending, window, delay) = {
             let log = volume.log();
             (log.pending.len() > 0, log.pending.window(), pace.delay(!log.replica.is_alone()))
         };
         // A volume that cannot commit refuses its queued writes at once.
-        let is_stopped = window != Window::OPEN && !volume.condition().takes_deletes();
-        let window = if is_stopped { Window::OPEN } else { window };
+        let is_stopped = window != AppendWindow::OPEN && !volume.condition().takes_deletes();
+        let window = if is_stopped { AppendWindow::OPEN } else { window };
         let idle = if has_pending { IDLE_WITH_PENDING } else { IDLE };
         match volume.queue.next(window, pace.expected, delay, idle) {
-            Next::Batch(batch) => {
+            NextWork::Batch(batch) => {
                 let len = batch.len();
                 let start = volume.clock().boot();
                 observe_waits(volume, &batch, start);
@@ -234,18 +234,18 @@ fn run(volume: &Volume) {
                 let commit = volume.clock().since(start);
                 // The writers of earlier batches may still wait for other members.
                 let unacknowledged = len.max(volume.log().pending.len());
-                pace = Pace::after(unacknowledged + volume.queue.len(), bytes, commit);
+                pace = BatchPacing::after(unacknowledged + volume.queue.len(), bytes, commit);
                 if commit > SLOW_COMMIT && bytes < FULL_BATCH_BYTES {
                     await_acknowledgements(volume, commit);
                 }
                 detect_stalled_replica(volume);
                 checkpoint_if_due(volume);
             }
-            Next::Incoming(incoming) => {
+            NextWork::Incoming(incoming) => {
                 volume.hear(incoming);
                 checkpoint_if_due(volume);
             }
-            Next::Rest | Next::End => {
+            NextWork::Rest | NextWork::End => {
                 detect_stalled_replica(volume);
                 // Records that were appended outside this loop may still be waiting for other
                 // members.
@@ -289,7 +289,7 @@ impl Drop for PanicGuard<'_> {
     }
 }
 
-fn observe_waits(volume: &Volume, batch: &[Queued], taken_at: BootTime) {
+fn observe_waits(volume: &Volume, batch: &[QueuedWrite], taken_at: BootTime) {
     let waits = &volume.shared.metrics.queue_wait_seconds;
     for queued in batch {
         waits.observe(taken_at.since(queued.at).as_secs_f64());

@@ -12,7 +12,7 @@ use dulse_shared::{
 
 use super::{
     append::RecordBytes,
-    existing::Existing,
+    existing::ExistingVersion,
     pending::NewRecord,
     volume_log::Log,
     write::{Write, WriteError, Written},
@@ -28,9 +28,9 @@ use crate::{
 pub(super) struct Batch {
     /// The file offset at which the batch's records will end.
     pub(super) end: u64,
-    pub(super) records: Vec<Accepted>,
+    pub(super) records: Vec<AcceptedWrite>,
     /// The newest version of each key in the batch.
-    newest: HashMap<NeedleKey, Existing>,
+    newest: HashMap<NeedleKey, ExistingVersion>,
     /// For each write, whether its response depends on an uncommitted record: its own, or the one
     /// that it was validated against. Such a write shares that record's fate, even if it stores
     /// nothing itself.
@@ -38,7 +38,7 @@ pub(super) struct Batch {
 }
 
 /// An accepted write: its index row and its encoded bytes.
-pub(super) struct Accepted {
+pub(super) struct AcceptedWrite {
     pub(super) new: NewRecord,
     pub(super) bytes: RecordBytes,
 }
@@ -112,8 +112,8 @@ impl Batch {
         log.last_ts = ts;
         self.waits[index] = true;
         let new = NewRecord { row: IndexRow { key, offset, size }, cookie, ts };
-        self.newest.insert(key, Existing::of(&new));
-        self.records.push(Accepted { new, bytes });
+        self.newest.insert(key, ExistingVersion::of(&new));
+        self.records.push(AcceptedWrite { new, bytes });
         Ok(written)
     }
 
@@ -151,7 +151,7 @@ fn take_space(volume: &Volume, condition: Condition, write: &Write) -> Result<()
 fn delete(
     key: NeedleKey,
     cookie: Cookie,
-    existing: Option<Existing>,
+    existing: Option<ExistingVersion>,
     ts: Ts,
 ) -> Result<(RecordBytes, RowSize, Cookie, Written), WriteError> {
     let body_bytes = deletable(existing, cookie)?;
@@ -163,11 +163,11 @@ fn delete(
 /// Checks that `existing` can be deleted with `cookie`, and returns the size that the delete
 /// reports. An empty needle written by another program reports its record length, because some
 /// clients read a size of 0 as "not found".
-fn deletable(existing: Option<Existing>, cookie: Cookie) -> Result<u64, WriteError> {
+fn deletable(existing: Option<ExistingVersion>, cookie: Cookie) -> Result<u64, WriteError> {
     match existing {
-        None | Some(Existing { size: RowSize::Tombstone, .. }) => Err(WriteError::NotFound),
+        None | Some(ExistingVersion { size: RowSize::Tombstone, .. }) => Err(WriteError::NotFound),
         Some(existing) if existing.cookie != cookie => Err(WriteError::CookieMismatch),
-        Some(Existing { size: RowSize::Live(0), .. }) => Ok(record_len(0, CURRENT_VERSION)),
-        Some(Existing { size: RowSize::Live(size), .. }) => Ok(u64::from(size)),
+        Some(ExistingVersion { size: RowSize::Live(0), .. }) => Ok(record_len(0, CURRENT_VERSION)),
+        Some(ExistingVersion { size: RowSize::Live(size), .. }) => Ok(u64::from(size)),
     }
 }

@@ -30,7 +30,7 @@ pub(super) struct Leaf {
 
 /// The position of a block. Any change to the directory invalidates it.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Place {
+pub(super) struct BlockPosition {
     leaf: usize,
     block: usize,
     /// The block's lowest key.
@@ -65,23 +65,23 @@ impl Directory {
 
     /// The position of the block that holds `key`, or would receive it. `None` if there are no
     /// blocks.
-    pub(super) fn place_of(&self, key: u64) -> Option<Place> {
+    pub(super) fn place_of(&self, key: u64) -> Option<BlockPosition> {
         let leaf = self.first_keys.part_of(key);
         let first_keys = &self.leaves.get(leaf)?.first_keys;
         let block = first_keys.part_of(key);
         let blocks = first_keys.as_slice();
         let leaves = self.first_keys.as_slice();
         let next = blocks.get(block + 1).or_else(|| leaves.get(leaf + 1));
-        Some(Place { leaf, block, first_key: blocks[block], end_key: next.copied() })
+        Some(BlockPosition { leaf, block, first_key: blocks[block], end_key: next.copied() })
     }
 
     /// The block at `place`.
-    pub(super) fn block(&self, place: Place) -> &Block {
+    pub(super) fn block(&self, place: BlockPosition) -> &Block {
         &self.leaves[place.leaf].blocks[place.block]
     }
 
     /// The block at `place`, for changing its rows in place.
-    pub(super) fn block_mut(&mut self, place: Place) -> &mut Block {
+    pub(super) fn block_mut(&mut self, place: BlockPosition) -> &mut Block {
         &mut self.leaves[place.leaf].blocks[place.block]
     }
 
@@ -102,7 +102,7 @@ impl Directory {
 
     /// Replaces the block at `place` by `rows`: one block if they fit, and otherwise several of
     /// about equal length.
-    pub(super) fn replace(&mut self, place: Place, rows: &[Row]) {
+    pub(super) fn replace(&mut self, place: BlockPosition, rows: &[Row]) {
         let leaf = &mut self.leaves[place.leaf];
         let count = rows.len().div_ceil(BLOCK_LEN).max(1);
         let pieces = || rows.chunks(rows.len().div_ceil(count).max(1));

@@ -9,7 +9,7 @@ use dulse_shared::id::NeedleKey;
 
 use super::{
     block::BLOCK_LEN,
-    directory::{Directory, Place},
+    directory::{BlockPosition, Directory},
     entry::{Entry, Row},
 };
 
@@ -106,7 +106,7 @@ impl NeedleMap {
 
     fn merge_run(
         &mut self,
-        place: Place,
+        place: BlockPosition,
         run: &[Row],
         replaced: &mut impl FnMut(Option<Row>, Row),
     ) {
@@ -117,7 +117,7 @@ impl NeedleMap {
         self.packed.replace(place, &self.merged);
     }
 
-    fn insert_packed(&mut self, place: Place, row: Row) -> Option<Row> {
+    fn insert_packed(&mut self, place: BlockPosition, row: Row) -> Option<Row> {
         let block = self.packed.block_mut(place);
         let first_key = place.first_key;
         if row.key >= first_key {

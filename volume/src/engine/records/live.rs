@@ -29,7 +29,7 @@ pub(in crate::engine) fn live_entries(
     revision: u16,
     range: Range<u64>,
 ) -> Option<(Vec<LiveEntry>, u64)> {
-    let mut picked = Picked { entries: Vec::new(), range, limit: MAX_ENTRIES };
+    let mut picked = LowestOffsets { entries: Vec::new(), range, limit: MAX_ENTRIES };
     let mut next = NeedleKey::new(1);
     while let Some(first) = next {
         let piece = volume.published().piece(first);
@@ -47,13 +47,13 @@ pub(in crate::engine) fn live_entries(
 }
 
 /// Selects the entries with the lowest offsets in a range, from entries in any order.
-struct Picked {
+struct LowestOffsets {
     entries: Vec<LiveEntry>,
     range: Range<u64>,
     limit: usize,
 }
 
-impl Picked {
+impl LowestOffsets {
     fn push(&mut self, entry: LiveEntry) {
         if self.range.contains(&entry.offset) {
             self.entries.push(entry);
@@ -92,7 +92,7 @@ mod tests {
         let mut found = Vec::new();
         let mut from = 80;
         while from < 3_200 {
-            let mut picked = Picked { entries: Vec::new(), range: from..3_200, limit: 7 };
+            let mut picked = LowestOffsets { entries: Vec::new(), range: from..3_200, limit: 7 };
             for offset in &offsets {
                 picked.push(LiveEntry {
                     offset: *offset,

@@ -33,7 +33,7 @@ use crate::{
 const PIECE_BYTES: u64 = 256 << 10;
 
 /// A record of the received file that does not verify.
-struct Corrupt {
+struct CorruptRecord {
     key: NeedleKey,
     body_len: u32,
     range: Range<u64>,
@@ -63,7 +63,7 @@ pub fn repair_staged(old: &Volume, dirs: &[Arc<DataDir>], snapshot: &Snapshot) -
     let files = Files::staged(old.dir.files(), old.dir.path(), &old.name, snapshot.width());
     let files = files.map_err(io::Error::other)?;
     let subject = files.subject(Some(files.check_superblock(&sidecar).map_err(io::Error::other)?));
-    let staged = Staged { subject, own_from: snapshot.file.own_from };
+    let staged = ReceivedFiles { subject, own_from: snapshot.file.own_from };
     let mut corrupt = staged.verify(snapshot, shared.map(|(index, _)| index))?;
     let found = corrupt.len();
     if found == 0 {
@@ -88,15 +88,19 @@ pub fn repair_staged(old: &Volume, dirs: &[Arc<DataDir>], snapshot: &Snapshot) -
 }
 
 /// The files received from another server, which are not installed yet.
-struct Staged<'a> {
+struct ReceivedFiles<'a> {
     subject: Subject<'a>,
     own_from: u64,
 }
 
-impl Staged<'_> {
+impl ReceivedFiles<'_> {
     /// Reads all received records from the disk, and returns the corrupt ones. The local and the
     /// received log are equal before index `shared`.
-    fn verify(&self, snapshot: &Snapshot, shared: Option<LogIndex>) -> io::Result<Vec<Corrupt>> {
+    fn verify(
+        &self,
+        snapshot: &Snapshot,
+        shared: Option<LogIndex>,
+    ) -> io::Result<Vec<CorruptRecord>> {
         let subject = &self.subject;
         let start = snapshot.file.log;
         self.flush()?;
@@ -122,7 +126,7 @@ impl Staged<'_> {
         let rows: Vec<IndexRow> = walked.bad.iter().map(|bad| bad.row).collect();
         let (_, _, live) = walked.into_map(subject.superblock.version);
         let live: HashSet<IndexRow> = live.into_iter().map(|bad| bad.row).collect();
-        let mut corrupt = Vec::<Corrupt>::new();
+        let mut corrupt = Vec::<CorruptRecord>::new();
         let mut scanner = self.scanner();
         for row in rows.iter().rev() {
             let range = self.range_of(row);
@@ -134,7 +138,7 @@ impl Staged<'_> {
             let body_len = row.size.body_len();
             let is_live = live.contains(row);
             let is_shared = range.end <= shared_end;
-            corrupt.push(Corrupt { key, body_len, range, is_live, is_shared, successor });
+            corrupt.push(CorruptRecord { key, body_len, range, is_live, is_shared, successor });
         }
         corrupt.reverse();
         Ok(corrupt)
@@ -145,10 +149,10 @@ impl Staged<'_> {
     /// the log ends.
     fn repair(
         &self,
-        corrupt: Vec<Corrupt>,
+        corrupt: Vec<CorruptRecord>,
         donor: &Donor,
         shared_end: Option<u64>,
-    ) -> io::Result<Vec<Corrupt>> {
+    ) -> io::Result<Vec<CorruptRecord>> {
         let mut repaired = Vec::new();
         let mut left = Vec::new();
         for record in corrupt {
@@ -179,7 +183,7 @@ impl Staged<'_> {
     /// position or by equal contents.
     fn same_version(
         &self,
-        record: &Corrupt,
+        record: &CorruptRecord,
         donor: &Donor,
         shared_end: Option<u64>,
     ) -> io::Result<Option<Scanned>> {

@@ -34,7 +34,7 @@ pub struct ScrubBook {
 
 #[derive(Debug, Default)]
 struct State {
-    bad: BTreeMap<Place, (NeedleKey, Badness)>,
+    bad: BTreeMap<Place, (NeedleKey, NeedleDefect)>,
     last: ScrubSummary,
 }
 
@@ -50,14 +50,14 @@ pub struct ScrubSummary {
 
 /// Whether a live needle is corrupt or unreadable, and why.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Badness {
+pub(super) enum NeedleDefect {
     /// The record does not verify.
     Corrupt(String),
     /// The read failed. The next attempt may succeed, and is then verified as usual.
     Unreadable(String),
 }
 
-impl fmt::Display for Badness {
+impl fmt::Display for NeedleDefect {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (Self::Corrupt(reason) | Self::Unreadable(reason)) = self;
         f.write_str(reason)
@@ -88,8 +88,8 @@ impl ScrubBook {
             return None;
         }
         match self.state.lock().bad.get(&place) {
-            Some((_, Badness::Corrupt(reason))) => Some(reason.clone()),
-            Some((_, Badness::Unreadable(_))) | None => None,
+            Some((_, NeedleDefect::Corrupt(reason))) => Some(reason.clone()),
+            Some((_, NeedleDefect::Unreadable(_))) | None => None,
         }
     }
 
@@ -105,12 +105,13 @@ impl ScrubBook {
 
     /// The first `limit` needles that are known to be corrupt or unreadable, in file order.
     pub(crate) fn bad_needles(&self, limit: usize) -> Vec<ScrubFinding> {
-        let finding = |(place, (key, badness)): (&Place, &(NeedleKey, Badness))| ScrubFinding {
-            offset: place.offset,
-            key: Some(*key),
-            fid: None,
-            reason: badness.to_string(),
-        };
+        let finding =
+            |(place, (key, badness)): (&Place, &(NeedleKey, NeedleDefect))| ScrubFinding {
+                offset: place.offset,
+                key: Some(*key),
+                fid: None,
+                reason: badness.to_string(),
+            };
         self.state.lock().bad.iter().take(limit).map(finding).collect()
     }
 
@@ -148,12 +149,12 @@ impl ScrubBook {
     }
 
     pub(in crate::engine) fn mark_corrupt(&self, place: Place, key: NeedleKey, reason: String) {
-        self.mark_bad(place, key, Badness::Corrupt(reason));
+        self.mark_bad(place, key, NeedleDefect::Corrupt(reason));
     }
 
     /// Records the needle at `place` as corrupt or unreadable. The caller must have checked that it
     /// is still live.
-    pub(super) fn mark_bad(&self, place: Place, key: NeedleKey, badness: Badness) {
+    pub(super) fn mark_bad(&self, place: Place, key: NeedleKey, badness: NeedleDefect) {
         let mut state = self.state.lock();
         if state.bad.len() < MAX_BAD || state.bad.contains_key(&place) {
             state.bad.insert(place, (key, badness));
@@ -192,8 +193,8 @@ mod tests {
     #[test]
     fn only_what_is_corrupt_in_this_very_file_is_refused() {
         let book = ScrubBook::default();
-        book.mark_bad(at(1, 8), key(), Badness::Corrupt("why".to_owned()));
-        book.mark_bad(at(1, 64), key(), Badness::Unreadable(String::new()));
+        book.mark_bad(at(1, 8), key(), NeedleDefect::Corrupt("why".to_owned()));
+        book.mark_bad(at(1, 64), key(), NeedleDefect::Unreadable(String::new()));
         assert_eq!(book.reason_to_refuse(at(1, 8)).as_deref(), Some("why"));
         assert_eq!(book.reason_to_refuse(at(1, 64)), None, "the disk may give it after all");
         assert_eq!(book.reason_to_refuse(at(2, 8)), None, "another file");
@@ -205,7 +206,7 @@ mod tests {
     fn a_place_is_cleared_and_few_are_kept() {
         let book = ScrubBook::default();
         for offset in 0..=MAX_BAD as u64 {
-            book.mark_bad(at(0, offset), key(), Badness::Unreadable(String::new()));
+            book.mark_bad(at(0, offset), key(), NeedleDefect::Unreadable(String::new()));
         }
         for offset in 0..MAX_BAD as u64 {
             assert!(book.has_bad_needles());

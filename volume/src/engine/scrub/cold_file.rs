@@ -27,7 +27,7 @@ pub(super) struct ColdFile<'a> {
     file: &'a dyn VolumeFile,
     end: u64,
     pace: &'a Pace<'a>,
-    held: Mutex<Held>,
+    held: Mutex<RecentBlocks>,
     is_halted: AtomicBool,
 }
 
@@ -40,7 +40,7 @@ impl std::fmt::Debug for ColdFile<'_> {
 /// The last two blocks that were read. Both are kept, because a record that spans them is not read
 /// sequentially.
 #[derive(Default)]
-struct Held {
+struct RecentBlocks {
     block: Block,
     other: Block,
     /// The offset of the next block, and whether it was cached before the current one was read.
@@ -75,8 +75,8 @@ impl<'a> ColdFile<'a> {
         self.is_halted.load(Ordering::Relaxed)
     }
 
-    fn load(&self, held: &mut Held, start: u64) -> io::Result<()> {
-        let Held { block, next, .. } = held;
+    fn load(&self, held: &mut RecentBlocks, start: u64) -> io::Result<()> {
+        let RecentBlocks { block, next, .. } = held;
         let range = start..self.end.min(start + BLOCK_BYTES);
         let len = range.end - range.start;
         (block.is_cut, block.start) = (false, start);
@@ -129,7 +129,7 @@ impl VolumeFile for ColdFile<'_> {
         let mut held = self.held.lock();
         let start = offset / BLOCK_BYTES * BLOCK_BYTES;
         if !held.block.is_at(start) {
-            let Held { block, other, .. } = &mut *held;
+            let RecentBlocks { block, other, .. } = &mut *held;
             std::mem::swap(block, other);
         }
         if !held.block.is_at(start) {

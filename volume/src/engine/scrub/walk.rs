@@ -13,7 +13,7 @@ use dulse_shared::{
 
 use super::{
     ScrubFindings,
-    book::Badness,
+    book::NeedleDefect,
     coded::scrub_coded,
     cold_file::{ColdFile, Pace},
 };
@@ -47,7 +47,7 @@ pub enum ScrubEnd {
 
 /// Why a scrub ended early.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Halt {
+enum ScrubHalt {
     Stopped,
     Replaced,
     Unreadable,
@@ -61,7 +61,7 @@ impl Volume {
     /// `pace` is called with the number of bytes about to be read. It may sleep, or return `false`
     /// to stop.
     pub fn scrub(&self, pace: &Pace<'_>) -> ScrubEnd {
-        let subject = Subject::of(self);
+        let subject = ScrubbedFile::of(self);
         self.scrubbed.keep_revision(subject.revision);
         let end = match subject.dat.stub() {
             Some(stub) => scrub_coded(self, stub, pace),
@@ -81,8 +81,8 @@ impl Volume {
 
     /// Verifies the given needles from the disk, and records the bad ones.
     pub fn scrub_needles(&self, keys: &[NeedleKey], pace: &Pace<'_>) {
-        let some = |walk: &mut Walk<'_>| keys.iter().try_for_each(|key| walk.needle(*key));
-        let (_, findings) = Subject::of(self).walk(self, pace, some);
+        let some = |walk: &mut ScrubPass<'_>| keys.iter().try_for_each(|key| walk.needle(*key));
+        let (_, findings) = ScrubbedFile::of(self).walk(self, pace, some);
         if findings.len() > MAX_LOGGED {
             let count = findings.len();
             tracing::error!(
@@ -95,16 +95,16 @@ impl Volume {
 }
 
 /// The volume file that a scrub reads, as it was when the scrub began.
-struct Subject {
+struct ScrubbedFile {
     dat: Arc<dyn VolumeFile>,
     revision: u16,
     own_from: u64,
     end: u64,
 }
 
-struct Walk<'a> {
+struct ScrubPass<'a> {
     volume: &'a Volume,
-    subject: &'a Subject,
+    subject: &'a ScrubbedFile,
     cold: &'a ColdFile<'a>,
     scanner: Scanner<'a>,
     findings: ScrubFindings,
@@ -112,7 +112,7 @@ struct Walk<'a> {
     unreadable: u32,
 }
 
-impl Subject {
+impl ScrubbedFile {
     fn of(volume: &Volume) -> Self {
         let published = volume.published();
         Self {
@@ -126,9 +126,9 @@ impl Subject {
     fn scrub(&self, volume: &Volume, pace: &Pace<'_>) -> ScrubEnd {
         let (halt, findings) = self.walk(volume, pace, |walk| walk.all());
         match halt {
-            Err(Halt::Replaced) => return ScrubEnd::Replaced,
-            Err(Halt::Stopped) => return ScrubEnd::Stopped,
-            Err(Halt::Unreadable) => {}
+            Err(ScrubHalt::Replaced) => return ScrubEnd::Replaced,
+            Err(ScrubHalt::Stopped) => return ScrubEnd::Stopped,
+            Err(ScrubHalt::Unreadable) => {}
             Ok(()) => volume.scrubbed.note_all_read(findings.len()),
         }
         ScrubEnd::Complete(findings)
@@ -138,13 +138,13 @@ impl Subject {
         &self,
         volume: &Volume,
         pace: &Pace<'_>,
-        work: impl FnOnce(&mut Walk<'_>) -> Result<(), Halt>,
-    ) -> (Result<(), Halt>, ScrubFindings) {
+        work: impl FnOnce(&mut ScrubPass<'_>) -> Result<(), ScrubHalt>,
+    ) -> (Result<(), ScrubHalt>, ScrubFindings) {
         let is_current = || volume.published().revision == self.revision;
         let go_on = |bytes| is_current() && pace(bytes);
         let cold = ColdFile::new(&*self.dat, self.end, &go_on);
         let scanner = Scanner::new(&cold, volume.version(), self.own_from, 0, self.end);
-        let mut walk = Walk {
+        let mut walk = ScrubPass {
             volume,
             subject: self,
             cold: &cold,
@@ -154,24 +154,24 @@ impl Subject {
         };
         let halt = work(&mut walk);
         let findings = walk.findings;
-        if is_current() { (halt, findings) } else { (Err(Halt::Replaced), findings) }
+        if is_current() { (halt, findings) } else { (Err(ScrubHalt::Replaced), findings) }
     }
 }
 
-impl Walk<'_> {
-    fn all(&mut self) -> Result<(), Halt> {
+impl ScrubPass<'_> {
+    fn all(&mut self) -> Result<(), ScrubHalt> {
         let mut from = 0;
         while from < self.subject.end {
             let range = from..self.subject.end;
             let live = live_entries(self.volume, self.subject.revision, range);
-            let (entries, end) = live.ok_or(Halt::Replaced)?;
+            let (entries, end) = live.ok_or(ScrubHalt::Replaced)?;
             entries.into_iter().try_for_each(|entry| self.verify(entry))?;
             from = end;
         }
         Ok(())
     }
 
-    fn needle(&mut self, key: NeedleKey) -> Result<(), Halt> {
+    fn needle(&mut self, key: NeedleKey) -> Result<(), ScrubHalt> {
         let entry = self.volume.published().map.lookup(key);
         let stub = self.subject.dat.stub();
         match entry {
@@ -187,11 +187,11 @@ impl Walk<'_> {
     }
 
     /// Verifies the record of a live needle, and records the result.
-    fn verify(&mut self, entry: LiveEntry) -> Result<(), Halt> {
+    fn verify(&mut self, entry: LiveEntry) -> Result<(), ScrubHalt> {
         let place = Place { revision: self.subject.revision, offset: entry.offset };
         let read = self.badness_of(entry);
         if read.is_err() && self.cold.is_halted() {
-            return Err(Halt::Stopped);
+            return Err(ScrubHalt::Stopped);
         }
         let badness = match read {
             Ok(None) => {
@@ -199,10 +199,10 @@ impl Walk<'_> {
                 self.volume.scrubbed.clear(place);
                 return Ok(());
             }
-            Ok(Some(reason)) => Badness::Corrupt(reason),
-            Err(error) => Badness::Unreadable(format!("disk read failed: {error}")),
+            Ok(Some(reason)) => NeedleDefect::Corrupt(reason),
+            Err(error) => NeedleDefect::Unreadable(format!("disk read failed: {error}")),
         };
-        let is_unreadable = matches!(badness, Badness::Unreadable(_));
+        let is_unreadable = matches!(badness, NeedleDefect::Unreadable(_));
         self.unreadable = if is_unreadable { self.unreadable + 1 } else { 0 };
         let reason = badness.to_string();
         if self.mark_bad(entry, place, badness) {
@@ -220,7 +220,7 @@ impl Walk<'_> {
         );
         tracing::error!(volume = %self.volume.id(), offset = entry.offset, "{reason}");
         self.findings.push(ScrubFinding { offset: entry.offset, key: None, fid: None, reason });
-        Err(Halt::Unreadable)
+        Err(ScrubHalt::Unreadable)
     }
 
     /// Why a needle is corrupt, if it is. Fails if the disk cannot be read.
@@ -240,7 +240,7 @@ impl Walk<'_> {
     }
 
     /// Marks the needle as bad if it is still live at that location. Returns whether it was.
-    fn mark_bad(&self, entry: LiveEntry, place: Place, badness: Badness) -> bool {
+    fn mark_bad(&self, entry: LiveEntry, place: Place, badness: NeedleDefect) -> bool {
         let published = self.volume.published();
         let now = published.map.lookup(entry.key);
         let lives = published.revision == place.revision

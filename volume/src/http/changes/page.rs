@@ -15,13 +15,13 @@ use serde::Serialize;
 use super::cursor::Cursor;
 use crate::{
     engine::{
-        log::{Gap, LogPage, follow},
+        log::{LogGap, LogPage, follow},
         volume::{Located, Volume},
     },
     format::RowSize,
     io::{
         blocking::on_blocking_pool,
-        reader::{Context, ReadError, read_frame},
+        reader::{ReadContext, ReadError, read_frame},
     },
     replica::Reads,
 };
@@ -68,8 +68,8 @@ pub(super) async fn read(
     let position = cursor.map(|cursor| cursor.position);
     let log = match on_blocking_pool(move || follow(&followed, position, limit)).await {
         Ok(Ok(log)) => log,
-        Ok(Err(Gap::Compacted)) => return Err(FeedError::Missed("compacted")),
-        Ok(Err(Gap::Diverged)) => return Err(FeedError::Missed("diverged")),
+        Ok(Err(LogGap::Compacted)) => return Err(FeedError::Missed("compacted")),
+        Ok(Err(LogGap::Diverged)) => return Err(FeedError::Missed("diverged")),
         Err(error) => return Err(unavailable(volume, &error)),
     };
     let mut time_ms = check_previous(volume, &log, cursor).await?;
@@ -139,7 +139,7 @@ async fn describe(
     key: NeedleKey,
     located: &Located,
 ) -> Result<Change, ReadError> {
-    let (head, tail) = read_frame(Context { volume: &**volume, key }, located).await?;
+    let (head, tail) = read_frame(ReadContext { volume: &**volume, key }, located).await?;
     Ok(Change {
         fid: Fid { volume: volume.id(), key, cookie: head.header().cookie },
         op: if located.size == RowSize::Tombstone { "delete" } else { "put" },

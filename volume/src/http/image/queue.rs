@@ -61,7 +61,7 @@ pub(in crate::http) async fn transformed(
     // A result that is larger than the pool takes the whole pool.
     let bytes = Pool::Images.bytes().min(data.len() as u64);
     let permit = UNSENT_BYTES.try_acquire_many(bytes.try_into().unwrap_or(u32::MAX));
-    Ok(Bytes::from_owner(Unsent { data, _permit: permit.map_err(|_| overloaded())? }))
+    Ok(Bytes::from_owner(UnsentImage { data, _permit: permit.map_err(|_| overloaded())? }))
 }
 
 async fn load(mut source: BoxStream<'static, io::Result<Bytes>>, len: usize) -> io::Result<Bytes> {
@@ -82,12 +82,12 @@ fn decompress(stored: Bytes, is_gzipped: bool) -> Result<Bytes, Problem> {
         .ok_or_else(too_large)
 }
 
-struct Unsent {
+struct UnsentImage {
     data: Bytes,
     _permit: SemaphorePermit<'static>,
 }
 
-impl AsRef<[u8]> for Unsent {
+impl AsRef<[u8]> for UnsentImage {
     fn as_ref(&self) -> &[u8] {
         &self.data
     }

@@ -24,7 +24,7 @@ pub(super) const MAX_PARAMETER_BYTES: usize = 1 << 10;
 
 /// How strongly a form's part appears to be the uploaded file, from least to most.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Rank {
+pub(super) enum FileLikelihood {
     Field,
     /// A file part without a file name, which is how libraries send a buffer, and browsers an empty
     /// file input.
@@ -33,8 +33,8 @@ pub(super) enum Rank {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Role {
-    Candidate(Rank),
+pub(super) enum PartRole {
+    Candidate(FileLikelihood),
     Parameter(&'static str),
 }
 
@@ -58,21 +58,25 @@ impl<'a> FormFields<'a> {
         }
     }
 
-    pub(super) fn role(&self, part: &HeaderMap) -> Result<Role, Problem> {
+    pub(super) fn role(&self, part: &HeaderMap) -> Result<PartRole, Problem> {
         let disposition = Parameters::parse(single(part, "Content-Disposition")?);
         if disposition.names_a_file() {
-            return Ok(Role::Candidate(Rank::NamedFile));
+            return Ok(PartRole::Candidate(FileLikelihood::NamedFile));
         }
         let field = disposition.value("name").unwrap_or_default();
         let is_field = |name: &str| field.eq_ignore_ascii_case(name.as_bytes());
         let placement = PLACEMENT_PARAMETERS.into_iter().filter(|_| self.is_submit);
         if let Some(name) = UPLOAD_PARAMETERS.into_iter().chain(placement).find(|it| is_field(it)) {
-            return Ok(Role::Parameter(name));
+            return Ok(PartRole::Parameter(name));
         }
         let is_file = is_field("file")
             || disposition.value("filename").is_some()
             || has_type(part, OCTET_STREAM);
-        Ok(Role::Candidate(if is_file { Rank::UnnamedFile } else { Rank::Field }))
+        Ok(PartRole::Candidate(if is_file {
+            FileLikelihood::UnnamedFile
+        } else {
+            FileLikelihood::Field
+        }))
     }
 
     pub(super) fn check_parameter(&self, name: &str, value: &[u8]) -> Result<(), Problem> {

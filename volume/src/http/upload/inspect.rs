@@ -12,7 +12,7 @@ use super::Upload;
 use crate::{
     engine::needle_data::NeedleData,
     format::DataLen,
-    io::gunzip::{self, Cores},
+    io::gunzip::{self, CorePermits},
 };
 
 /// The maximum size of an upload that is hashed and decompressed inline. A larger one can take a
@@ -21,7 +21,7 @@ const INLINE_BYTES: u64 = 4 << 10;
 
 /// The permits for inspecting uploads. They are separate from those of reads, so that uploads which
 /// expand to a gigabyte cannot delay reads.
-static UPLOADS: Cores = Cores::new(gunzip::cores);
+static UPLOADS: CorePermits = CorePermits::new(gunzip::cores);
 
 impl Upload {
     /// Verifies the upload's MD5 and gzip encoding, and returns its uncompressed length.
@@ -36,7 +36,7 @@ impl Upload {
         if self.data.data_len() <= INLINE_BYTES {
             return work();
         }
-        let done = gunzip::with_one_of(&UPLOADS, move || Ok(work())).await;
+        let done = gunzip::run_with_permit(&UPLOADS, move || Ok(work())).await;
         done.map_err(|error| Problem::new(Code::Internal, error.to_string()))?
     }
 }

@@ -16,7 +16,7 @@ use dulse_shared::{
 use super::{
     budget::{Reservation, UploadBudget},
     disposition::Parameters,
-    form_fields::{FormFields, MAX_PARAMETER_BYTES, Rank, Role},
+    form_fields::{FileLikelihood, FormFields, MAX_PARAMETER_BYTES, PartRole},
     form_parser::{Event, FormError, FormParser},
     headers::{self, FileInfo},
     receive::Upload,
@@ -107,13 +107,13 @@ impl Form<'_, '_> {
                 )));
             }
             let rank = match fields.role(&part)? {
-                Role::Candidate(rank) => rank,
-                Role::Parameter(name) => {
+                PartRole::Candidate(rank) => rank,
+                PartRole::Parameter(name) => {
                     fields.check_parameter(name, &self.parameter().await?)?;
                     continue;
                 }
             };
-            has_field |= rank == Rank::Field;
+            has_field |= rank == FileLikelihood::Field;
             match Some(rank).cmp(&best_rank) {
                 Ordering::Greater => {
                     // Drop the previous candidate first, because memory is reserved for only one.
@@ -121,7 +121,7 @@ impl Form<'_, '_> {
                     (file, best_rank, is_tied) =
                         (Some(self.collect(part).await?), Some(rank), false);
                 }
-                Ordering::Equal if rank == Rank::NamedFile => {
+                Ordering::Equal if rank == FileLikelihood::NamedFile => {
                     return Err(bad_form(
                         "the multipart form has several files; nothing was stored: send one file \
                          per request",
@@ -133,7 +133,7 @@ impl Form<'_, '_> {
         }
         // A browser sends an unused file input as an empty unnamed file, and the content may then
         // be in a field.
-        let is_unused_input = best_rank == Some(Rank::UnnamedFile)
+        let is_unused_input = best_rank == Some(FileLikelihood::UnnamedFile)
             && file.as_ref().is_some_and(|file| file.data.data_len() == 0);
         if is_tied || (is_unused_input && has_field) {
             return Err(bad_form(

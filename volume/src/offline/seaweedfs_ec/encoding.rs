@@ -30,12 +30,12 @@ pub(super) struct Encoding {
 }
 
 /// A value on which all files that record it must agree.
-struct Agreed<'a, T> {
+struct AgreedValue<'a, T> {
     what: &'static str,
     found: Option<(T, &'a Path)>,
 }
 
-impl<'a, T: PartialEq> Agreed<'a, T> {
+impl<'a, T: PartialEq> AgreedValue<'a, T> {
     fn on(what: &'static str) -> Self {
         Self { what, found: None }
     }
@@ -72,10 +72,10 @@ impl Encoding {
         sizes: BlockSizes,
         warnings: &mut Vec<String>,
     ) -> Result<Self, OfflineError> {
-        let mut time = Agreed::on("encodeTsNs");
-        let mut counts = Agreed::on("the shard counts");
-        let mut dat = Agreed::on("datFileSize");
-        let mut block = Agreed::on("blockSize");
+        let mut time = AgreedValue::on("encodeTsNs");
+        let mut counts = AgreedValue::on("the shard counts");
+        let mut dat = AgreedValue::on("datFileSize");
+        let mut block = AgreedValue::on("blockSize");
         let mut expire_at_secs = 0;
         let parse_json = |text: &[u8]| serde_json::from_slice(text).ok().filter(Value::is_object);
         for path in &volume.infos {
@@ -88,7 +88,7 @@ impl Encoding {
             counts.record(number(&config["dataShards"]).map(|data| (data, parity)), path)?;
             expire_at_secs = expire_at_secs.max(number(&vif["expireAtSec"]).unwrap_or(0));
         }
-        let mut checksums = Agreed::on("the shard checksums");
+        let mut checksums = AgreedValue::on("the shard checksums");
         let parse_checksums = |file: &[u8]| {
             Checksums::parse(file)
                 .filter(|found| found.span_bytes.is_multiple_of(sizes.small_bytes))

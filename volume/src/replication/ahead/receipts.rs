@@ -50,7 +50,7 @@ impl Drop for ReceiptGuard {
 }
 
 /// A record's head and tail, with the id of the member's buffer that has its data.
-pub(crate) struct Abridged {
+pub(crate) struct RecordWithoutData {
     pub(crate) buffer: u64,
     pub(crate) head: Bytes,
     pub(crate) tail: Records,
@@ -83,7 +83,7 @@ impl Receipts {
         member: ServerId,
         epoch: Epoch,
         tasks: &Tasks,
-    ) -> Option<Abridged> {
+    ) -> Option<RecordWithoutData> {
         let Records { dat, range } = record;
         let data_start = range.start + HEAD_LEN as u64;
         let address = dat.buffer_address(data_start)?;
@@ -98,6 +98,6 @@ impl Receipts {
             drop(timeout(LIFETIME, to_bytes(receipt.response, 0)).await);
         });
         let tail = Records { dat: dat.clone(), range: data_start + receipt.data_len..range.end };
-        Some(Abridged { buffer: receipt.buffer, head, tail })
+        Some(RecordWithoutData { buffer: receipt.buffer, head, tail })
     }
 }

@@ -12,7 +12,7 @@ use dulse_shared::{
     wire::{ChangeCoding, Code, CodingStage, ErasureCode, Problem},
 };
 
-use super::request::{Outcome, State, Ticket};
+use super::request::{ActionOutcome, State, Ticket};
 
 pub(super) fn preview(
     cluster: &Cluster,
@@ -45,18 +45,22 @@ pub(super) async fn start(
     cluster: &Cluster,
     volume: VolumeId,
     code: Option<ErasureCode>,
-) -> Result<Outcome, Problem> {
+) -> Result<ActionOutcome, Problem> {
     change_coding(cluster, ChangeCoding::Encode { volume, code }).await?;
     let status = coding_status(cluster);
     let begun = status.volumes.iter().find(|coded| coded.id == volume);
     let code = code.or(begun.map(|coded| coded.code));
     let ticket = Some(Ticket { code, ..Ticket::default() });
-    Ok(Outcome { ticket, ..progress(cluster, volume, code) })
+    Ok(ActionOutcome { ticket, ..progress(cluster, volume, code) })
 }
 
 /// Reports the progress of encoding volume `id` with `code`. If the volume no longer has that code,
 /// the encoding was abandoned and the action has failed.
-pub(super) fn progress(cluster: &Cluster, id: VolumeId, code: Option<ErasureCode>) -> Outcome {
+pub(super) fn progress(
+    cluster: &Cluster,
+    id: VolumeId,
+    code: Option<ErasureCode>,
+) -> ActionOutcome {
     let status = coding_status(cluster);
     let failure = status.failures.iter().find(|it| it.volume == id).map(|it| &*it.error);
     let volume = status.volumes.iter().find(|volume| {
@@ -64,11 +68,11 @@ pub(super) fn progress(cluster: &Cluster, id: VolumeId, code: Option<ErasureCode
     });
     let Some(volume) = volume else {
         let reason = failure.unwrap_or("the encoding was interrupted or cancelled");
-        return Outcome::new(State::Failed, format!("cannot encode volume {id}: {reason}"));
+        return ActionOutcome::new(State::Failed, format!("cannot encode volume {id}: {reason}"));
     };
     let is_coded = volume.stage == CodingStage::Coded;
     if is_coded && volume.log_replicas >= volume.wanted_log_replicas {
-        return Outcome::new(
+        return ActionOutcome::new(
             State::Done,
             format!("volume {id} is erasure-coded as {}", volume.code),
         );
@@ -80,5 +84,5 @@ pub(super) fn progress(cluster: &Cluster, id: VolumeId, code: Option<ErasureCode
         (None, None) => volume.stage.words().to_owned(),
     };
     let left = volume.progress.map_or(0, |job| job.total_bytes.saturating_sub(job.done_bytes));
-    Outcome::running(format!("volume {id}: {step}"), left)
+    ActionOutcome::running(format!("volume {id}: {step}"), left)
 }

@@ -22,7 +22,7 @@ use dulse_shared::{
 use futures_util::future::{join_all, try_join_all};
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::request::{Outcome, ServerJobs, State, Ticket};
+use super::request::{ActionOutcome, ServerJobs, State, Ticket};
 
 /// The timeout of a request to a volume server, which responds from memory.
 const LIMIT: Duration = Duration::from_secs(5);
@@ -177,7 +177,7 @@ pub(super) async fn start<J: Job>(
     peers: &PeerClient,
     volume: Option<VolumeId>,
     request: &(impl Serialize + Sync),
-) -> Result<Outcome, Problem> {
+) -> Result<ActionOutcome, Problem> {
     let Targets { servers, skipped, .. } = targets(cluster, volume)?;
     let calls =
         servers.iter().map(|(_, at)| peers.post::<_, JobReport<J>>(at, J::ROUTE, request, LIMIT));
@@ -198,14 +198,14 @@ pub(super) async fn start<J: Job>(
         }
     }
     let message = format!("started on {}", counted(ticket.jobs.len(), "server"));
-    Ok(Outcome { ticket: Some(ticket), ..Outcome::running(message, left) })
+    Ok(ActionOutcome { ticket: Some(ticket), ..ActionOutcome::running(message, left) })
 }
 
 pub(super) async fn progress<J: Job>(
     cluster: &Cluster,
     peers: &PeerClient,
     ticket: &Ticket,
-) -> Result<Outcome, Problem> {
+) -> Result<ActionOutcome, Problem> {
     let reports =
         try_join_all(ticket.jobs.iter().map(|jobs| fetch::<J>(cluster, peers, jobs))).await?;
     let mut completed = Vec::new();
@@ -240,10 +240,10 @@ pub(super) async fn progress<J: Job>(
     let summary = J::summary(&completed);
     if running > 0 {
         let summary = format!("{summary}; {running} remaining ({})", ByteSize(left));
-        return Ok(Outcome::running(with_lines(summary, &failures), left));
+        return Ok(ActionOutcome::running(with_lines(summary, &failures), left));
     }
     let state = if failures.is_empty() { State::Done } else { State::Failed };
-    Ok(Outcome::new(state, with_lines(summary, &failures)))
+    Ok(ActionOutcome::new(state, with_lines(summary, &failures)))
 }
 
 /// Fetches a server's job reports. Returns none if the server has stopped or restarted since the

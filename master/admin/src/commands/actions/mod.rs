@@ -8,5 +8,5 @@ mod jobs;
 mod request;
 mod steps;
 
-pub(crate) use request::{ActionRequest, Outcome, Step};
+pub(crate) use request::{ActionOutcome, ActionRequest, Step};
 pub(crate) use steps::perform;

@@ -106,7 +106,7 @@ pub(super) enum State {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Outcome {
+pub(crate) struct ActionOutcome {
     pub(super) state: State,
     pub(super) message: String,
     /// The amount of remaining work. The unit depends on the action: bytes, volumes or replicas.
@@ -116,7 +116,7 @@ pub(crate) struct Outcome {
     pub(super) ticket: Option<Ticket>,
 }
 
-impl Outcome {
+impl ActionOutcome {
     pub(super) fn new(state: State, message: String) -> Self {
         Self { state, message, left: 0, loss: None, ticket: None }
     }
@@ -126,7 +126,7 @@ impl Outcome {
     }
 }
 
-impl From<CopiesChanged> for Outcome {
+impl From<CopiesChanged> for ActionOutcome {
     fn from(CopiesChanged { done, left, is_asked }: CopiesChanged) -> Self {
         match left {
             _ if is_asked => Self::new(State::Failed, format!("nothing was changed: {done}")),

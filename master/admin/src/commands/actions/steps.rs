@@ -8,7 +8,7 @@ use dulse_shared::{
 
 use super::{
     encoding, jobs,
-    request::{Action, ActionRequest, Outcome, State, Step, Ticket},
+    request::{Action, ActionOutcome, ActionRequest, State, Step, Ticket},
 };
 use crate::commands::{maintenance, moves, removal};
 
@@ -17,7 +17,7 @@ pub(crate) async fn perform(
     cluster: &Cluster,
     peers: &PeerClient,
     request: &ActionRequest,
-) -> Result<Outcome, Problem> {
+) -> Result<ActionOutcome, Problem> {
     cluster.log.require_leadership()?;
     let ActionRequest { step, action, accepted_loss, ticket } = request;
     match step {
@@ -27,7 +27,7 @@ pub(crate) async fn perform(
     }
 }
 
-async fn preview(cluster: &Cluster, action: &Action) -> Result<Outcome, Problem> {
+async fn preview(cluster: &Cluster, action: &Action) -> Result<ActionOutcome, Problem> {
     let message = match action {
         Action::Drain { server } => removal::preview_drain(cluster, server)?,
         Action::CancelDrain { server } if is_draining(cluster, server)? => {
@@ -43,7 +43,7 @@ async fn preview(cluster: &Cluster, action: &Action) -> Result<Outcome, Problem>
         Action::Scrub { volume } => jobs::preview_scrub(cluster, *volume)?,
         Action::Encode { volume, code } => encoding::preview(cluster, *volume, *code)?,
     };
-    Ok(Outcome::new(State::Preview, message))
+    Ok(ActionOutcome::new(State::Preview, message))
 }
 
 fn preview_maintenance(cluster: &Cluster, server: &str, secs: u64) -> Result<String, Problem> {
@@ -59,11 +59,11 @@ fn preview_maintenance(cluster: &Cluster, server: &str, secs: u64) -> Result<Str
     })
 }
 
-fn preview_forget(cluster: &Cluster, server: &str) -> Result<Outcome, Problem> {
+fn preview_forget(cluster: &Cluster, server: &str) -> Result<ActionOutcome, Problem> {
     let loss = removal::plan_forget(cluster, server)?.warning;
     let harmless = || format!("{server} will be removed from the cluster. No volume will be lost.");
     let message = loss.clone().unwrap_or_else(harmless);
-    Ok(Outcome { loss, ..Outcome::new(State::Preview, message) })
+    Ok(ActionOutcome { loss, ..ActionOutcome::new(State::Preview, message) })
 }
 
 async fn start(
@@ -71,15 +71,16 @@ async fn start(
     peers: &PeerClient,
     action: &Action,
     accepted_loss: Option<&str>,
-) -> Result<Outcome, Problem> {
+) -> Result<ActionOutcome, Problem> {
     Ok(match action {
         Action::Drain { server } => removal::drain(cluster, peers, server, false).await?.into(),
         Action::CancelDrain { server } => {
             removal::drain(cluster, peers, server, true).await?.into()
         }
-        Action::Maintenance { server, secs } => {
-            Outcome::new(State::Done, maintenance::set_maintenance(cluster, server, *secs).await?)
-        }
+        Action::Maintenance { server, secs } => ActionOutcome::new(
+            State::Done,
+            maintenance::set_maintenance(cluster, server, *secs).await?,
+        ),
         Action::Forget { server } => forget(cluster, server, accepted_loss).await?,
         Action::Balance {} => moves::balance(cluster, false).await?.into(),
         &Action::Vacuum { volume, garbage_threshold } => {
@@ -100,7 +101,7 @@ async fn forget(
     cluster: &Cluster,
     server: &str,
     accepted_loss: Option<&str>,
-) -> Result<Outcome, Problem> {
+) -> Result<ActionOutcome, Problem> {
     match removal::plan_forget(cluster, server)?.warning {
         Some(loss) if accepted_loss != Some(&loss) => {
             let message =
@@ -116,12 +117,12 @@ async fn progress(
     peers: &PeerClient,
     action: &Action,
     ticket: Option<&Ticket>,
-) -> Result<Outcome, Problem> {
+) -> Result<ActionOutcome, Problem> {
     let invalid = |message| Problem::new(Code::BadRequest, message);
     let ticket = ticket.ok_or_else(|| invalid("progress needs the ticket that the start returned"));
     match action {
         Action::Drain { server } if !is_draining(cluster, server)? => {
-            Ok(Outcome::new(State::Failed, format!("{server} is no longer being drained")))
+            Ok(ActionOutcome::new(State::Failed, format!("{server} is no longer being drained")))
         }
         // These actions get their progress by repeating the request, as the commands do. A balance
         // may need several rounds of moves.

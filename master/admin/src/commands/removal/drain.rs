@@ -22,7 +22,7 @@ use dulse_shared::{
 
 use super::obstacle::obstacles;
 use crate::commands::{
-    colocation::{Departure, departure},
+    colocation::{ShutdownEffect, departure},
     response::completed,
 };
 
@@ -186,13 +186,13 @@ async fn conclude(
     servers.iter().try_for_each(|server| require_no_kept_files(cluster, *server, address))?;
     for &server in servers {
         match departure(cluster, peers, server).await? {
-            Departure::Unaffected => {}
-            Departure::Moving(master) => {
+            ShutdownEffect::Unaffected => {}
+            ShutdownEffect::Moving(master) => {
                 let summary =
                     format!("draining {address}: master {master} is moving to another disk");
                 return Ok(CopiesChanged { left: 1, ..completed(summary) });
             }
-            Departure::Remains(why) | Departure::Blocked(why) => {
+            ShutdownEffect::Remains(why) | ShutdownEffect::Blocked(why) => {
                 return Ok(completed(format!("{address} has no volumes left, but {why}")));
             }
         }

@@ -18,7 +18,7 @@ use dulse_shared::{
 };
 use futures_util::future::join_all;
 
-use super::plan::{Adoption, Plan, plan};
+use super::plan::{Adoption, ContinuationPlan, plan};
 use crate::{
     commands::response::{completed, unconfirmed},
     recovery::takeover::{HELD_LIMIT, batches},
@@ -65,11 +65,11 @@ impl Controller {
         let joined: Vec<_> = responses.iter().map(|(url, held)| (url.as_str(), held)).collect();
         let planned = self.cluster.log.read(|state| plan(state, id, &joined));
         let adoption = match planned {
-            Plan::Await(servers) => {
+            ContinuationPlan::Await(servers) => {
                 self.report(servers);
                 return Ok(());
             }
-            Plan::Adopt(adoption) => adoption,
+            ContinuationPlan::Adopt(adoption) => adoption,
         };
         self.report(BTreeMap::new());
         // Wait one lease period after the last server joined. By then no server holds a lease from

@@ -16,7 +16,7 @@ use dulse_shared::{
 };
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 
-use super::plan::{Plan, plan};
+use super::plan::{ContinuationPlan, plan};
 
 const SERVERS: u8 = 6;
 const SEEDS: u64 = 2_000;
@@ -143,13 +143,13 @@ fn recover(
         let held: Vec<HeldVolumes> = started.iter().map(|id| history.held_by(*id)).collect();
         let joined: Vec<_> = held.iter().map(|held| ("server", held)).collect();
         match plan(&state.cluster, cluster(), &joined) {
-            Plan::Await(servers) if flaw == Some(Flaw::WaitsForNobody) => {
+            ContinuationPlan::Await(servers) if flaw == Some(Flaw::WaitsForNobody) => {
                 for (server, run) in servers {
                     state.apply(&Command::ForgetServer { server, run }.into());
                 }
             }
-            Plan::Await(servers) => started.extend(servers.keys().next()),
-            Plan::Adopt(mut adoption) => {
+            ContinuationPlan::Await(servers) => started.extend(servers.keys().next()),
+            ContinuationPlan::Adopt(mut adoption) => {
                 if flaw == Some(Flaw::KeepsOlderConfigurations) {
                     adoption.volumes.retain(|held| state.cluster.volume(held.id).is_none());
                 }

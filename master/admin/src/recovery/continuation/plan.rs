@@ -15,7 +15,7 @@ use dulse_shared::{
 };
 
 #[derive(PartialEq, Eq, Debug)]
-pub(super) enum Plan {
+pub(super) enum ContinuationPlan {
     /// The recovery must wait until these servers join the timeline or are forgotten. Each maps to
     /// its last known run.
     Await(BTreeMap<ServerId, Incarnation>),
@@ -36,7 +36,7 @@ pub(super) fn plan(
     state: &ClusterState,
     cluster: ClusterId,
     joined: &[(&str, &HeldVolumes)],
-) -> Plan {
+) -> ContinuationPlan {
     let mut left_out = Vec::new();
     let mut found = highest_epochs(joined, &mut left_out);
     found.retain(|id, _| !state.deleted.contains(*id));
@@ -49,7 +49,7 @@ pub(super) fn plan(
         }
     }
     if !awaited.is_empty() {
-        return Plan::Await(awaited);
+        return ContinuationPlan::Await(awaited);
     }
     let is_news = |held: &VolumeConfig| {
         state.unmade.contains(&held.id)
@@ -57,7 +57,7 @@ pub(super) fn plan(
     };
     let max_key = joined.iter().map(|(_, held)| held.max_key).max().unwrap_or(0);
     let max_id = joined.iter().map(|(_, held)| held.max_volume_id).max().unwrap_or(0);
-    Plan::Adopt(Adoption {
+    ContinuationPlan::Adopt(Adoption {
         ids: ids_above(cluster, max_key, max_id),
         volumes: found.into_values().filter(is_news).map(Arc::new).collect(),
         left_out,

@@ -60,7 +60,7 @@ impl CodingSettings {
 
 /// The shards, coding jobs and replicas that the volume servers reported in one poll.
 #[derive(Debug, Default)]
-pub struct Survey {
+pub struct CodingSurvey {
     /// The run of every server that was alive at the time of the poll.
     pub(crate) runs: BTreeMap<ServerId, Incarnation>,
     pub(crate) responded: BTreeSet<ServerId>,
@@ -72,7 +72,7 @@ pub struct Survey {
     nothing: VolumeFacts,
 }
 
-impl Survey {
+impl CodingSurvey {
     pub(crate) fn new(
         state: &ClusterState,
         runs: BTreeMap<ServerId, Incarnation>,
@@ -180,7 +180,7 @@ impl Survey {
 
 /// When and why the last attempt at erasure coding work on a volume failed.
 #[derive(Clone, Debug)]
-pub struct Failure {
+pub struct FailedAttempt {
     pub at: BootTime,
     pub error: String,
     /// The number of consecutive failures before this one.
@@ -193,8 +193,8 @@ pub struct Failure {
 #[derive(Debug, Default)]
 pub struct CodingBoard {
     settings: OnceLock<CodingSettings>,
-    survey: Mutex<Arc<Survey>>,
-    pub failures: Mutex<BTreeMap<VolumeId, Failure>>,
+    survey: Mutex<Arc<CodingSurvey>>,
+    pub failures: Mutex<BTreeMap<VolumeId, FailedAttempt>>,
     /// The planned shard moves: the target server of each shard.
     pub moves: Mutex<BTreeMap<ShardId, ServerId>>,
     /// Wakes the erasure coding coordinator for an immediate round.
@@ -210,11 +210,11 @@ impl CodingBoard {
         self.settings.get().copied().unwrap_or_else(|| MasterOptions::default().into())
     }
 
-    pub fn survey(&self) -> Arc<Survey> {
+    pub fn survey(&self) -> Arc<CodingSurvey> {
         self.survey.lock().clone()
     }
 
-    pub fn publish(&self, survey: Arc<Survey>) {
+    pub fn publish(&self, survey: Arc<CodingSurvey>) {
         *self.survey.lock() = survey;
     }
 
@@ -226,7 +226,7 @@ impl CodingBoard {
 
     /// Whether a volume's backoff has elapsed. The backoff is `pause` after one failure, and
     /// doubles with each further one.
-    pub(crate) fn has_rested(&self, volume: VolumeId, pause: Duration, now: BootTime) -> bool {
+    pub(crate) fn is_backoff_over(&self, volume: VolumeId, pause: Duration, now: BootTime) -> bool {
         self.failures.lock().get(&volume).is_none_or(|failure| {
             let backoff = pause.saturating_mul(1 << failure.repeats.min(16)).min(MAX_PAUSE);
             now.since(failure.at) >= if failure.had_begun { backoff } else { OBSTACLE_PAUSE }
@@ -250,7 +250,7 @@ impl CodingBoard {
             .get(&volume)
             .map_or(0, |before| before.repeats.saturating_add(before.had_begun.into()));
         let before =
-            failures.insert(volume, Failure { at, error: error.clone(), repeats, had_begun });
+            failures.insert(volume, FailedAttempt { at, error: error.clone(), repeats, had_begun });
         if before.is_none_or(|before| before.error != error) {
             tracing::warn!("erasure coding of volume {volume}: {error}");
         }

@@ -34,10 +34,10 @@ pub type Colocations = BTreeMap<ServerId, Colocation>;
 #[derive(Default)]
 pub struct ColocationBoard {
     pub own: Mutex<Colocations>,
-    pub permission: Mutex<Option<Permission>>,
+    pub permission: Mutex<Option<MasterMovePermit>>,
 }
 
-pub struct Permission {
+pub struct MasterMovePermit {
     pub address: String,
     /// The Raft node that is being replaced. The master's move is over once that node has left the
     /// Raft group.

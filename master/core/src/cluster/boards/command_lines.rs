@@ -38,9 +38,9 @@ struct State {
 }
 
 #[derive(Default)]
-pub struct CommandLines(Mutex<State>);
+pub struct CommandLogQueue(Mutex<State>);
 
-impl CommandLines {
+impl CommandLogQueue {
     /// Queues a log line. The receiver completes once a gateway has confirmed the line, and fails
     /// if the line is dropped.
     pub fn add(&self, text: String, now: BootTime) -> oneshot::Receiver<()> {
@@ -110,7 +110,7 @@ mod tests {
 
     #[test]
     fn a_line_goes_to_one_gateway_with_a_log_and_is_offered_again_until_it_is_confirmed() {
-        let lines = CommandLines::default();
+        let lines = CommandLogQueue::default();
         let start = BootTime::default();
         let mut confirmed = lines.add("line".to_owned(), start);
         assert_eq!(lines.exchange(&GatewayReport::default(), start), []);
@@ -130,7 +130,7 @@ mod tests {
 
     #[test]
     fn lines_that_no_gateway_takes_are_limited_in_size_and_age() {
-        let lines = CommandLines::default();
+        let lines = CommandLogQueue::default();
         let start = BootTime::default();
         let mut first = lines.add("a".repeat(MAX_BYTES), start);
         let mut second = lines.add("b".to_owned(), start);

@@ -16,14 +16,14 @@ use parking_lot::Mutex;
 use crate::volume_layout::LayoutKey;
 
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Settings {
+pub struct ConvergenceSettings {
     pub default_replication: DefaultReplication,
     pub s3_only: bool,
 }
 
 #[derive(Debug, Default)]
 pub struct ConvergenceBoard {
-    settings: OnceLock<Settings>,
+    settings: OnceLock<ConvergenceSettings>,
     /// The default replication that is recorded in the Raft state, as of the last applied entry.
     pub(in crate::cluster) recorded: Mutex<Option<DefaultReplication>>,
     /// When an assignment was last requested in each layout. Layouts without volumes are left out,
@@ -35,11 +35,11 @@ pub struct ConvergenceBoard {
 }
 
 impl ConvergenceBoard {
-    pub(crate) fn configure(&self, settings: Settings) {
+    pub(crate) fn configure(&self, settings: ConvergenceSettings) {
         self.settings.get_or_init(|| settings);
     }
 
-    pub fn settings(&self) -> Settings {
+    pub fn settings(&self) -> ConvergenceSettings {
         self.settings.get().copied().unwrap_or_default()
     }
 

@@ -24,7 +24,7 @@ const MAX_EVENTS: usize = 1_000;
 
 /// Which kinds of events a reader gets.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Scope {
+pub enum EventScope {
     Released,
     All,
 }
@@ -112,9 +112,10 @@ impl EventBoard {
     }
 
     /// The events after `at_ms`, oldest first.
-    pub fn since(&self, at_ms: u64, scope: Scope) -> Vec<NumberedEvent> {
+    pub fn since(&self, at_ms: u64, scope: EventScope) -> Vec<NumberedEvent> {
         let lists = self.lists.lock();
-        let included = [Some(&lists.released), (scope == Scope::All).then_some(&lists.activity)];
+        let included =
+            [Some(&lists.released), (scope == EventScope::All).then_some(&lists.activity)];
         let newer = included
             .into_iter()
             .flatten()
@@ -125,7 +126,7 @@ impl EventBoard {
     }
 
     /// Returns the last `count` events, newest first.
-    pub(crate) fn newest(&self, count: usize, scope: Scope) -> Vec<NumberedEvent> {
+    pub(crate) fn newest(&self, count: usize, scope: EventScope) -> Vec<NumberedEvent> {
         self.since(0, scope).into_iter().rev().take(count).collect()
     }
 }
@@ -153,9 +154,9 @@ mod tests {
         let times = |events: Vec<NumberedEvent>| -> Vec<u64> {
             events.iter().map(|numbered| numbered.at_ms).collect()
         };
-        assert_eq!(times(board.since(0, Scope::All)), (10..=1_009).collect::<Vec<u64>>());
-        assert_eq!(times(board.since(1_007, Scope::All)), [1_008, 1_009]);
-        assert_eq!(times(board.newest(2, Scope::All)), [1_009, 1_008]);
+        assert_eq!(times(board.since(0, EventScope::All)), (10..=1_009).collect::<Vec<u64>>());
+        assert_eq!(times(board.since(1_007, EventScope::All)), [1_008, 1_009]);
+        assert_eq!(times(board.newest(2, EventScope::All)), [1_009, 1_008]);
     }
 
     #[test]
@@ -166,7 +167,7 @@ mod tests {
         for _ in 0..2 * MAX_EVENTS {
             board.record_activity(Activity::VolumeFull, "", String::new(), 7);
         }
-        assert_eq!(board.since(0, Scope::Released).len(), 1);
-        assert_eq!(board.since(0, Scope::All).len(), 1 + MAX_EVENTS);
+        assert_eq!(board.since(0, EventScope::Released).len(), 1);
+        assert_eq!(board.since(0, EventScope::All).len(), 1 + MAX_EVENTS);
     }
 }

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::sync::oneshot;
 
-use super::{command_lines::CommandLines, masters::ProcessInfo};
+use super::{command_lines::CommandLogQueue, masters::ProcessInfo};
 
 /// The silence after which a gateway is considered down. A gateway reports every second, or every
 /// three while another master does not respond.
@@ -66,7 +66,7 @@ pub struct GatewayBoard {
     traffic: Mutex<Traffic>,
     latest: Mutex<Option<Measurement>>,
     checks: Mutex<BTreeMap<u64, PendingCheck>>,
-    pub command_lines: CommandLines,
+    pub command_lines: CommandLogQueue,
 }
 
 impl GatewayBoard {

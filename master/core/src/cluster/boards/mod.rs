@@ -12,12 +12,12 @@ mod gateways;
 mod masters;
 mod stop_turn;
 
-pub(crate) use coding::{CodingBoard, CodingSettings, Survey, spare_shards};
+pub(crate) use coding::{CodingBoard, CodingSettings, CodingSurvey, spare_shards};
 pub(crate) use colocation::ColocationBoard;
-pub use colocation::{Colocation, Colocations, Permission};
+pub use colocation::{Colocation, Colocations, MasterMovePermit};
 pub(crate) use commits::CommitBoard;
-pub(crate) use convergence::{ConvergenceBoard, Settings};
-pub use events::Scope;
+pub(crate) use convergence::{ConvergenceBoard, ConvergenceSettings};
+pub use events::EventScope;
 pub(crate) use events::{EventBoard, NumberedEvent};
 pub(crate) use gateways::GatewayBoard;
 pub use gateways::GatewayView;

@@ -14,7 +14,7 @@ use dulse_shared::{
 use super::{Enrollment, outdated};
 use crate::{
     cluster::Cluster,
-    topology::{Fork, RefusedCopy, Topology, has_healthy_replica},
+    topology::{DivergedCopies, RefusedCopy, Topology, has_healthy_replica},
 };
 
 /// Returns why the data directory `copy` is refused, or `None` if it is accepted.
@@ -56,7 +56,7 @@ pub(crate) async fn record_fork(cluster: &Cluster, server: ServerId) -> Result<(
 }
 
 /// The refusal message for `copy`, which is one of two copies of a directory that have diverged.
-pub(crate) fn diverged(copy: &RefusedCopy, fork: &Fork<'_>) -> String {
+pub(crate) fn diverged(copy: &RefusedCopy, fork: &DivergedCopies<'_>) -> String {
     let url = &copy.entry.url;
     let recorded = &fork.recorded.entry.url;
     let other = &fork.other.entry.url;

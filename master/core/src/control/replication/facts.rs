@@ -194,7 +194,7 @@ pub(super) fn is_in_maintenance(
 
 /// Whether a volume lacks members only because its erasure code or its replication was raised. No
 /// server is missing, so the repair delay does not apply.
-pub(super) fn is_growing_its_log(config: &VolumeConfig, topology: &Topology) -> bool {
+pub(super) fn needs_added_members(config: &VolumeConfig, topology: &Topology) -> bool {
     let is_running = |holder: Member| {
         let replica = topology.live_report(holder.server, config.id);
         config.members.contains(&holder)
@@ -274,7 +274,7 @@ mod tests {
         let mut topology = Topology::default();
         for (n, is_growing) in [(1, false), (2, true)] {
             topology.receive(heartbeat(n, vec![report(1)]), BootTime::default()).unwrap();
-            assert_eq!(is_growing_its_log(&config, &topology), is_growing);
+            assert_eq!(needs_added_members(&config, &topology), is_growing);
         }
     }
 }

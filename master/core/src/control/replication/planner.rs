@@ -24,8 +24,8 @@ use dulse_shared::{
 
 use super::facts::{
     cannot_resume, configure_requests, has_all_members, has_leaving, is_being_created,
-    is_growing_its_log, is_in_maintenance, is_move_complete, is_move_impossible, is_stuck,
-    is_usable, lacks_replica, replica_servers,
+    is_in_maintenance, is_move_complete, is_move_impossible, is_stuck, is_usable, lacks_replica,
+    needs_added_members, replica_servers,
 };
 use crate::{
     cluster::Cluster,
@@ -268,7 +268,7 @@ impl RepairPlanner {
                     && config.last_writable.is_some()
                     && now.since(degraded.since) < self.repair_delay
                     && !state.unmade.contains(&config.id)
-                    && !is_growing_its_log(config, topology)
+                    && !needs_added_members(config, topology)
                     && !has_all_members(config, topology);
                 let is_there = state.unmade.contains(&config.id) || topology.has_replica(config);
                 let replacement = if is_early {
@@ -375,11 +375,11 @@ mod tests {
     use dulse_shared::{clock::Clock, wire::VolumeReport};
 
     use super::*;
-    use crate::testing::{LIMIT, LoneLog, heartbeat, plain_layout, report, server, volume};
+    use crate::testing::{InMemoryLog, LIMIT, heartbeat, plain_layout, report, server, volume};
 
     #[test]
     fn the_repair_delay_begins_when_a_volume_is_lost_and_not_at_an_earlier_loss() {
-        let log = Arc::new(LoneLog::founded(true));
+        let log = Arc::new(InMemoryLog::founded(true));
         let clock = Clock::manual(1);
         let layout = plain_layout();
         let placement = "001".parse().unwrap();

@@ -17,8 +17,8 @@ use super::{
 };
 use crate::{
     placement::LocationFilter,
-    plan::{growth::volumes_to_grow, new_volumes::Growth},
-    volume_layout::{LayoutKey, Turn, Wanted},
+    plan::{growth::volumes_to_grow, new_volumes::GrowthRequest},
+    volume_layout::{LayoutKey, PickConstraints, Turn},
 };
 
 impl World {
@@ -39,7 +39,7 @@ impl World {
 
     fn pick(&mut self, key: &LayoutKey) -> Option<VolumeConfig> {
         let turn = Turn(self.next_needle.into());
-        let wanted = Wanted {
+        let wanted = PickConstraints {
             avoid: &[],
             location: &LocationFilter::default(),
             turn,
@@ -51,7 +51,8 @@ impl World {
     }
 
     fn plan_growth(&mut self, key: &LayoutKey) -> Option<Command> {
-        let growth = Growth { key, location: &LocationFilter::default(), failing: &HashSet::new() };
+        let growth =
+            GrowthRequest { key, location: &LocationFilter::default(), failing: &HashSet::new() };
         let count = |servers| volumes_to_grow(key.placement, servers, None);
         self.leader
             .cluster

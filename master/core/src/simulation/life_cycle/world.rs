@@ -35,7 +35,7 @@ use super::{
 use crate::{
     cluster::{
         Cluster,
-        boards::{Settings, Survey},
+        boards::{CodingSurvey, ConvergenceSettings},
     },
     coding::CodingPlanner,
     control::{
@@ -43,9 +43,9 @@ use crate::{
         replication::{RepairPlanner, Round},
     },
     convergence::{ConvergencePlanner, Movable, Step},
-    health::{Assessment, Vantage, assess},
+    health::{Assessment, AssessorRole, assess},
     plan::{creation::fully_created, expiry::plan_deletions},
-    testing::{self, LoneLog},
+    testing::{self, InMemoryLog},
 };
 
 const REPAIR_DELAY: Duration = Duration::from_secs(10);
@@ -76,7 +76,7 @@ pub(super) struct World {
     pub(super) rng: SmallRng,
     pub(super) flaw: Option<Flaw>,
     clock: Clock,
-    log: Arc<LoneLog>,
+    log: Arc<InMemoryLog>,
     pub(super) leader: Leader,
     pub(super) fleet: Fleet,
     pub(super) default_replication: DefaultReplication,
@@ -88,13 +88,17 @@ pub(super) struct World {
 }
 
 impl Leader {
-    fn start(log: &Arc<LoneLog>, clock: &Clock, default_replication: DefaultReplication) -> Self {
+    fn start(
+        log: &Arc<InMemoryLog>,
+        clock: &Clock,
+        default_replication: DefaultReplication,
+    ) -> Self {
         let cluster = Arc::new(Cluster::new(log.clone(), Some(VOLUME_BYTES), clock.clone()));
         let mut options = MasterOptions::default();
         options.erasure_coding = Some(ErasurePolicy::Auto);
         options.erasure_after = Duration::from_secs(1);
         cluster.coding.configure(options.into());
-        cluster.convergence.configure(Settings { default_replication, s3_only: false });
+        cluster.convergence.configure(ConvergenceSettings { default_replication, s3_only: false });
         let repair = RepairPlanner::new(cluster.clone(), REPAIR_DELAY);
         Self { cluster, repair, coding: Default::default(), convergence: Default::default() }
     }
@@ -108,7 +112,7 @@ impl World {
         default_replication: DefaultReplication,
         flaw: Option<Flaw>,
     ) -> Self {
-        let log = Arc::new(LoneLog::founded(true));
+        let log = Arc::new(InMemoryLog::founded(true));
         let clock = Clock::manual(1 << 60);
         log.apply(&Command::RaiseFeatureLevel { level });
         Self {
@@ -141,7 +145,8 @@ impl World {
     }
 
     pub(super) fn assess(&self) -> Assessment {
-        let mut assessment = assess(self.cluster(), &Vantage::Leader { failing: &HashSet::new() });
+        let mut assessment =
+            assess(self.cluster(), &AssessorRole::Leader { failing: &HashSet::new() });
         let capacity = self.cluster().layouts().capacity;
         if self.flaw == Some(Flaw::AnyWritableVolumeWillDo)
             && capacity.free_slots + capacity.writable_volumes > 0
@@ -226,7 +231,7 @@ impl World {
         let running = self.fleet.servers.iter().filter(|server| server.is_up);
         let reports: Vec<_> = running.map(|server| server.coding_report()).collect();
         let survey = self.cluster().read(|state, topology| {
-            Survey::new(
+            CodingSurvey::new(
                 state,
                 topology.alive().map(|server| (server.id, server.incarnation)).collect(),
                 &reports,

@@ -31,13 +31,13 @@ fn a_replay_changes_nothing_and_a_gap_asks_for_everything() {
     let mut topology = Topology::default();
     let full = heartbeat(1, vec![report(1)]);
     let received = topology.receive(full.clone(), at(0)).unwrap();
-    assert_eq!((received.acknowledged, received.change), (1, Change::Layout));
+    assert_eq!((received.acknowledged, received.change), (1, TopologyChange::Layout));
     let newer = delta(2, 1, vec![report(2)], vec![volume(1)]);
     topology.receive(newer.clone(), at(500)).unwrap();
     assert_eq!(ids(&topology), [2]);
     for replay in [full, newer] {
         let received = topology.receive(replay, at(600)).unwrap();
-        assert_eq!((received.acknowledged, received.change), (2, Change::None));
+        assert_eq!((received.acknowledged, received.change), (2, TopologyChange::None));
     }
     let gap = delta(5, 4, vec![report(9)], vec![]);
     assert_eq!(topology.receive(gap, at(700)).unwrap().acknowledged, 0);
@@ -50,10 +50,10 @@ fn only_sizes_is_less_than_a_new_state_of_a_volume() {
     topology.receive(heartbeat(1, vec![report(1)]), at(0)).unwrap();
     let bigger = VolumeReport { size_bytes: 999, ..report(1) };
     let received = topology.receive(delta(2, 1, vec![bigger.clone()], vec![]), at(1));
-    assert_eq!(received.unwrap().change, Change::Sizes);
+    assert_eq!(received.unwrap().change, TopologyChange::Sizes);
     let full = VolumeReport { condition: Condition::Full, ..bigger };
     let received = topology.receive(delta(3, 2, vec![full], vec![]), at(2));
-    assert_eq!(received.unwrap().change, Change::Layout);
+    assert_eq!(received.unwrap().change, TopologyChange::Layout);
 }
 
 #[test]
@@ -65,7 +65,7 @@ fn a_silent_server_is_dead_until_it_speaks_again() {
     assert!(topology.expire(at(2001)).is_empty(), "it dies once");
     assert!(topology.live_report(server(1), volume(1)).is_none());
     let received = topology.receive(delta(2, 1, vec![], vec![]), at(3000));
-    assert_eq!(received.unwrap().change, Change::Layout);
+    assert_eq!(received.unwrap().change, TopologyChange::Layout);
     assert!(topology.live_report(server(1), volume(1)).is_some());
     let ticks = [3500, 4000, 4500, 5000].map(|millis| topology.expire(at(millis)).len());
     assert_eq!(ticks, [0, 0, 0, 1], "the ticks of a running master delay nothing");
@@ -103,7 +103,7 @@ fn a_new_run_starts_from_nothing_and_an_old_one_is_turned_away_while_it_lives() 
     };
     topology.receive(with(5, 0), at(0)).unwrap();
     let received = topology.receive(with(6, 3), at(100)).unwrap();
-    assert_eq!((received.acknowledged, received.change), (0, Change::Layout));
+    assert_eq!((received.acknowledged, received.change), (0, TopologyChange::Layout));
     assert_eq!(topology.alive().count(), 0, "not used before its full report");
     topology.receive(with(6, 0), at(200)).unwrap();
     let twin = topology.receive(with(5, 0), at(300)).unwrap_err();
@@ -127,7 +127,7 @@ fn a_created_volume_outlives_a_full_report_that_was_written_before_it() {
         report(7),
         at(100),
     );
-    assert_eq!(change, Change::Layout);
+    assert_eq!(change, TopologyChange::Layout);
     assert!(!topology.server(server(1)).unwrap().counts_in_slots(volume(7)));
     topology.receive(delta(2, 0, vec![], vec![]), at(200)).unwrap();
     assert_eq!(ids(&topology), [7]);
@@ -140,7 +140,7 @@ fn a_created_volume_outlives_a_full_report_that_was_written_before_it() {
         report(8),
         at(2400),
     );
-    assert_eq!(stale, Change::None, "another run of the server answered");
+    assert_eq!(stale, TopologyChange::None, "another run of the server answered");
 }
 
 /// A server whose volumes come and go, and the heartbeats it writes.
@@ -213,7 +213,7 @@ fn a_volume_that_was_made_and_is_in_no_report_for_long_is_not_there() {
     topology.receive(delta(2, 1, vec![], vec![]), at(2000)).unwrap();
     assert_eq!(ids(&topology), [1], "the report may have been written before");
     let received = topology.receive(delta(3, 2, vec![], vec![]), at(2100)).unwrap();
-    assert_eq!((ids(&topology), received.change), (Vec::new(), Change::Layout));
+    assert_eq!((ids(&topology), received.change), (Vec::new(), TopologyChange::Layout));
     let server = topology.server(server(1)).unwrap();
     assert!(server.ever_had(volume(1)), "no empty volume takes its place");
 }
@@ -223,18 +223,18 @@ fn a_run_that_was_found_dead_is_dead_until_it_is_heard_again() {
     let mut topology = Topology::default();
     topology.receive(heartbeat(1, Vec::new()), at(0)).unwrap();
     let run = Incarnation(1);
-    assert_eq!(topology.declare_dead(server(1), Incarnation(0)), Change::None);
-    assert_eq!(topology.declare_dead(server(2), run), Change::None);
+    assert_eq!(topology.declare_dead(server(1), Incarnation(0)), TopologyChange::None);
+    assert_eq!(topology.declare_dead(server(2), run), TopologyChange::None);
     assert!(topology.server(server(1)).unwrap().is_alive);
-    assert_eq!(topology.declare_dead(server(1), run), Change::Layout);
+    assert_eq!(topology.declare_dead(server(1), run), TopologyChange::Layout);
     let known = topology.server(server(1)).unwrap();
-    assert_eq!((known.is_alive, known.loss), (false, Some(Loss::Died)));
-    assert_eq!(topology.declare_dead(server(1), run), Change::None, "it is dead already");
+    assert_eq!((known.is_alive, known.loss), (false, Some(DeathCause::Died)));
+    assert_eq!(topology.declare_dead(server(1), run), TopologyChange::None, "it is dead already");
     let next = Heartbeat { incarnation: Incarnation(2), ..heartbeat(1, Vec::new()) };
     topology.receive(next, at(1)).unwrap();
     let known = topology.server(server(1)).unwrap();
     assert_eq!((known.is_alive, known.loss), (true, None));
-    assert_eq!(topology.declare_dead(server(1), run), Change::None, "an older run");
+    assert_eq!(topology.declare_dead(server(1), run), TopologyChange::None, "an older run");
 }
 
 #[test]

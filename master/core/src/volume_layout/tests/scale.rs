@@ -76,8 +76,12 @@ fn pick_nanos(layouts: &Layouts, clock: &Clock) -> u128 {
         let now = clock.boot();
         let expected_bytes = |volume| expected.of(volume, now);
         let turn = Turn::at(now);
-        let wanted =
-            Wanted { avoid: &[], location: &location, turn, expected_bytes: &expected_bytes };
+        let wanted = PickConstraints {
+            avoid: &[],
+            location: &location,
+            turn,
+            expected_bytes: &expected_bytes,
+        };
         let layout = &layouts.layouts[&key];
         black_box(layout.writable.counts(&location));
         let (volume, place) = layout.writable.pick(&wanted, &mut rand::rng()).unwrap();

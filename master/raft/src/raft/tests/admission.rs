@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use dulse_shared::{id::ClusterId, wire::FeatureLevel};
 
 use crate::raft::{
-    admission::{Current, Obstacle, Plan, missing, plan},
+    admission::{AdmissionPlan, CurrentCluster, Obstacle, missing, plan},
     format::Version,
     founding::Responses,
     hello::{Introduction, MasterState},
@@ -36,7 +36,7 @@ fn member(cluster: u128, members: &str) -> MasterState {
 
 /// What master `a` knows and hears.
 struct Round {
-    current: Current,
+    current: CurrentCluster,
     introduction: BTreeMap<char, Option<Introduction>>,
 }
 
@@ -56,7 +56,7 @@ impl Round {
             timeline: Default::default(),
             stray: None,
         };
-        let current = Current {
+        let current = CurrentCluster {
             cluster: Some(ClusterId::from(7)),
             level: FeatureLevel::CONVERGENCE,
             membership: Membership::new(vec![voters.chars().map(node).collect()], nodes(&members))
@@ -89,7 +89,7 @@ impl Round {
         self
     }
 
-    fn plan(mut self) -> Plan {
+    fn plan(mut self) -> AdmissionPlan {
         let me = self.introduction.remove(&'a').unwrap().unwrap();
         let responses: Responses = self
             .introduction
@@ -102,7 +102,7 @@ impl Round {
     #[track_caller]
     fn obstacle(self) -> Obstacle {
         match self.plan() {
-            Plan::Blocked(obstacle) => obstacle,
+            AdmissionPlan::Blocked(obstacle) => obstacle,
             other => panic!("{other:?}"),
         }
     }
@@ -114,11 +114,11 @@ fn one_to_three() -> Round {
 
 #[test]
 fn empty_masters_become_learners_and_then_voters_together() {
-    assert_eq!(one_to_three().plan(), Plan::AddLearners(nodes("bc")));
-    assert_eq!(Round::new("abc", "a", "bc").plan(), Plan::Promote);
-    assert_eq!(Round::new("abc", "abc", "").plan(), Plan::Complete);
-    assert_eq!(Round::new("abcde", "abc", "").plan(), Plan::AddLearners(nodes("de")));
-    assert_eq!(Round::new("abc", "ab", "").plan(), Plan::AddLearners(nodes("c")));
+    assert_eq!(one_to_three().plan(), AdmissionPlan::AddLearners(nodes("bc")));
+    assert_eq!(Round::new("abc", "a", "bc").plan(), AdmissionPlan::Promote);
+    assert_eq!(Round::new("abc", "abc", "").plan(), AdmissionPlan::Complete);
+    assert_eq!(Round::new("abcde", "abc", "").plan(), AdmissionPlan::AddLearners(nodes("de")));
+    assert_eq!(Round::new("abc", "ab", "").plan(), AdmissionPlan::AddLearners(nodes("c")));
 }
 
 #[test]
@@ -128,7 +128,7 @@ fn a_learner_that_lost_its_directory_is_exchanged_before_any_is_promoted() {
             (node('x'), MasterState::New, false);
     });
     let learners = [(node('b'), peer('b')), (node('x'), peer('c'))];
-    assert_eq!(wiped.plan(), Plan::AddLearners(learners.into()));
+    assert_eq!(wiped.plan(), AdmissionPlan::AddLearners(learners.into()));
 }
 
 #[test]
@@ -139,7 +139,7 @@ fn a_learner_whose_addition_was_never_committed_is_added_again() {
         };
         one_to_three().with('b', change)
     };
-    assert_eq!(learner_of("abc").plan(), Plan::AddLearners(nodes("bc")));
+    assert_eq!(learner_of("abc").plan(), AdmissionPlan::AddLearners(nodes("bc")));
     // A recovered cluster has the same ID, but other nodes and another log.
     assert_eq!(learner_of("xbc").obstacle(), Obstacle::FormerMember(address('b')));
 }
@@ -184,17 +184,23 @@ fn a_voter_that_was_recorded_under_another_address_counts_as_listed() {
     let mut round = one_to_three();
     let recorded = BTreeMap::from([(node('a'), peer('l'))]);
     round.current.membership = Membership::new(vec![[node('a')].into()], recorded).unwrap();
-    assert_eq!(round.plan(), Plan::AddLearners(nodes("bc")));
+    assert_eq!(round.plan(), AdmissionPlan::AddLearners(nodes("bc")));
 }
 
 #[test]
 fn outdated_or_changing_flags_ask_for_nothing() {
-    assert_eq!(Round::new("abc", "abd", "").silent('c').plan(), Plan::Complete);
-    assert_eq!(Round::new("abc", "ab", "").removed('c').silent('c').plan(), Plan::Complete);
-    assert_eq!(Round::new("abc", "ab", "").not_finalized().silent('c').plan(), Plan::Undecided);
+    assert_eq!(Round::new("abc", "abd", "").silent('c').plan(), AdmissionPlan::Complete);
+    assert_eq!(
+        Round::new("abc", "ab", "").removed('c').silent('c').plan(),
+        AdmissionPlan::Complete
+    );
+    assert_eq!(
+        Round::new("abc", "ab", "").not_finalized().silent('c').plan(),
+        AdmissionPlan::Undecided
+    );
     let restarting =
         Round::new("abcde", "abc", "").with('c', |introduction| introduction.peers.truncate(3));
-    assert_eq!(restarting.plan(), Plan::Undecided);
+    assert_eq!(restarting.plan(), AdmissionPlan::Undecided);
 
     let set = |names: &str| names.chars().map(address).collect::<BTreeSet<_>>();
     let listed = ['a', 'b', 'c'].map(peer);

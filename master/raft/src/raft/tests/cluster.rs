@@ -416,8 +416,8 @@ async fn a_new_cluster_waits_for_the_feature_level_of_every_founder() {
         member.raft.obstacle().is_some_and(|why| why.contains(&format!(".{third_port}")))
     };
     eventually("the wait", || members.iter().any(is_waiting).then_some(())).await;
-    assert!(!members.iter().any(|member| member.raft.applied.is_named()));
+    assert!(!members.iter().any(|member| member.raft.applied.has_cluster_id()));
 
     let _third = Member::open(third_dir, third_port, &cuts).await;
-    eventually("a cluster id", || members[0].raft.applied.is_named().then_some(())).await;
+    eventually("a cluster id", || members[0].raft.applied.has_cluster_id().then_some(())).await;
 }

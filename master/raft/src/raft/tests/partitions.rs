@@ -163,7 +163,7 @@ impl Schedule {
     /// Only volume servers can tell that all masters lost their state, so one other keeps it.
     async fn wipe(&mut self, machines: &[usize]) {
         let keeps_state = |(machine, one): (&usize, &Running)| {
-            !machines.contains(machine) && one.raft.applied.is_named()
+            !machines.contains(machine) && one.raft.applied.has_cluster_id()
         };
         if !self.world.running.iter().any(keeps_state) {
             return;

@@ -17,7 +17,7 @@ use crate::{
     raft::{
         database::Database,
         log_store::LogStore,
-        state_machine::{Applied, StateMachine},
+        state_machine::{AppliedState, StateMachine},
         storage_thread::Storage,
         type_config::{Entry, LogId, TypeConfig, Vote},
     },
@@ -41,7 +41,7 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for Real {
         let dir = tempfile::tempdir().unwrap();
         let (log_store, storage) = spawn(Database::open(dir.path()).unwrap());
         let state_machine =
-            StateMachine::new(Applied::new(None), no_catalog(), storage, Default::default());
+            StateMachine::new(AppliedState::new(None), no_catalog(), storage, Default::default());
         Ok((dir, log_store, state_machine))
     }
 }
@@ -162,7 +162,7 @@ impl StoreBuilder<TypeConfig, Interrupted, StateMachine> for Simulated {
     async fn build(&self) -> Result<((), Interrupted, StateMachine), StorageError<TypeConfig>> {
         let (_, snapshots) = spawn(power_cuts::open(&SimulatedFile::new(2)).unwrap());
         let state_machine =
-            StateMachine::new(Applied::new(None), no_catalog(), snapshots, Default::default());
+            StateMachine::new(AppliedState::new(None), no_catalog(), snapshots, Default::default());
         Ok(((), Interrupted::new(), state_machine))
     }
 }

@@ -28,10 +28,10 @@ impl Destination {
     }
 
     async fn import(&self, files: &Value) -> (u64, String) {
-        self.import_with(files, Existing::Refuse).await
+        self.import_with(files, IfUserExists::Refuse).await
     }
 
-    async fn import_with(&self, files: &Value, existing: Existing) -> (u64, String) {
+    async fn import_with(&self, files: &Value, existing: IfUserExists) -> (u64, String) {
         let archive = Archive::parse(&zip(files)).unwrap();
         let mut lines = Vec::new();
         let mut report = |line: String| lines.push(line);
@@ -217,7 +217,7 @@ async fn a_resumed_takeover_enables_whom_an_earlier_run_had_to_disable() {
     let (_, report) = destination.import(&files).await;
     assert!(report.contains("group fenced: not copied"), "{report}");
 
-    let (_, report) = destination.import_with(&files, Existing::Update).await;
+    let (_, report) = destination.import_with(&files, IfUserExists::Update).await;
     assert!(report.contains("user member: updated"), "{report}");
     assert!(destination.allows("member", "s3:GetObject", "open/a").await);
     assert!(!destination.allows("member", "s3:GetObject", "fenced/a").await);

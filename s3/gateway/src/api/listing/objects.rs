@@ -21,7 +21,7 @@ use crate::api::{context::Context, errors::S3Result, request::query::PATH, respo
 const ENCODED_TOKEN: &str = "!encoded:";
 
 #[derive(Default)]
-struct Listed {
+struct ObjectsPage {
     page: Page,
     count: i32,
     /// The page's last key or common prefix, if the listing is truncated.
@@ -35,7 +35,7 @@ pub(in crate::api) async fn list_v2(cx: &Context) -> S3Result<Response> {
     let last_key = token.filter(|token| !token.is_empty()).map(key_of_token);
     let after = last_key.as_deref().or(start_after).unwrap_or_default();
     let query = ListQuery::of(cx, after, "max-keys")?;
-    let Listed { page, count, last } = list(cx, &query, cx.switch("fetch-owner")?).await?;
+    let ObjectsPage { page, count, last } = list(cx, &query, cx.switch("fetch-owner")?).await?;
     let mut head = Xml::default();
     head.text("Name", query.bucket)
         .text("Prefix", &query.encode(query.prefix))
@@ -50,7 +50,7 @@ pub(in crate::api) async fn list_v2(cx: &Context) -> S3Result<Response> {
 pub(in crate::api) async fn list_v1(cx: &Context) -> S3Result<Response> {
     let parameters = &cx.head.query;
     let query = ListQuery::of(cx, parameters.get("marker").unwrap_or_default(), "max-keys")?;
-    let Listed { page, last, .. } = list(cx, &query, true).await?;
+    let ObjectsPage { page, last, .. } = list(cx, &query, true).await?;
     // Java's SDK decodes `Prefix` and requests the next page with it. botocore does not decode it,
     // so it is left unencoded whenever decoding would not change it.
     let is_plain = fits_xml(query.prefix) && !query.prefix.contains(['%', '+']);
@@ -65,9 +65,9 @@ pub(in crate::api) async fn list_v1(cx: &Context) -> S3Result<Response> {
     Ok(page.respond("ListBucketResult", head, &query, last.is_some()))
 }
 
-async fn list(cx: &Context, query: &ListQuery<'_>, has_owner: bool) -> S3Result<Listed> {
-    let bucket = &cx.grounds.rules.bucket;
-    let mut listed = Listed::default();
+async fn list(cx: &Context, query: &ListQuery<'_>, has_owner: bool) -> S3Result<ObjectsPage> {
+    let bucket = &cx.auth_state.rules.bucket;
+    let mut listed = ObjectsPage::default();
     let mut last = None::<Arc<str>>;
     let mut walk = query.walk(cx.store(), Table::Objects, None);
     let has_metadata = metadata::is_requested(cx);

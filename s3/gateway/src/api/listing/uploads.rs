@@ -35,7 +35,7 @@ pub(in crate::api) async fn list_uploads(cx: &Context) -> S3Result<Response> {
                 let name = query.encode(query.name(&key));
                 let id = keys::upload_id_of(&key);
                 let upload = codec::decode(&key, &row.value)?;
-                write_upload(&mut page.entries, &name, id, &upload, &cx.grounds.rules.bucket);
+                write_upload(&mut page.entries, &name, id, &upload, &cx.auth_state.rules.bucket);
                 (name.into_owned(), id.to_owned())
             }
         };

@@ -55,7 +55,7 @@ async fn all_versions(
 ) -> S3Result<ListedVersions> {
     let store = cx.store();
     let limit = query.limit.unsigned_abs() as usize;
-    let bucket = &cx.grounds.rules.bucket;
+    let bucket = &cx.auth_state.rules.bucket;
     let after_version = after_version.filter(|id| !id.is_empty() && !query.after.is_empty());
     after_version.map_or(Ok(()), objects::check_version_id)?;
     let last = match after_version.filter(|_| query.shows_marker_key()) {
@@ -95,7 +95,7 @@ fn write_version(
     is_latest: bool,
 ) -> S3Result<()> {
     let id = object.version();
-    let owner = cx.grounds.rules.bucket.owner_of(&object.metadata);
+    let owner = cx.auth_state.rules.bucket.owner_of(&object.metadata);
     let element = if object.is_marker { "DeleteMarker" } else { "Version" };
     xml.open(element)
         .text("Key", &query.encode(key))

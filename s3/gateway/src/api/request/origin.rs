@@ -13,7 +13,7 @@ pub(crate) const PRESIGNED: &str = "REST-QUERY-STRING";
 pub const LOOKUP_STEPS: usize = 150;
 
 #[derive(Clone, Copy, Debug)]
-pub struct Origin {
+pub struct RequestOrigin {
     /// The client's IP address, taking trusted proxies into account.
     pub(crate) remote: Option<IpAddr>,
     pub(crate) is_tls: bool,
@@ -29,7 +29,7 @@ pub struct Signing {
     pub(crate) is_v4: bool,
 }
 
-impl Origin {
+impl RequestOrigin {
     /// The value of a condition key that does not depend on the operation, such as `aws:SourceIp`.
     pub fn value<'a>(&self, head: &'a Head, key: &Key, work: &Work) -> Option<Cow<'a, str>> {
         let header = |name| {

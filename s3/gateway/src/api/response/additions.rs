@@ -7,7 +7,7 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use parking_lot::Mutex;
 
 #[derive(Default)]
-pub(crate) struct Additions(Mutex<State>);
+pub(crate) struct ExtraHeaders(Mutex<State>);
 
 #[derive(Default)]
 struct State {
@@ -24,7 +24,7 @@ enum Progress {
     HeadersSent,
 }
 
-impl Additions {
+impl ExtraHeaders {
     /// Sets a response header, or removes it if `value` is `None`.
     pub(crate) fn set_header(&self, name: &str, value: Option<&str>) -> Result<()> {
         self.0.lock().set_header(name, value)

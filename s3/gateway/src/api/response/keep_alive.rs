@@ -18,7 +18,7 @@ use futures_util::{StreamExt, future::BoxFuture, stream};
 use http::{HeaderValue, header};
 use tokio::{sync::oneshot, time::timeout};
 
-use super::{additions::Additions, xml::XML_DECLARATION};
+use super::{additions::ExtraHeaders, xml::XML_DECLARATION};
 use crate::api::{errors::S3Result, request::head::Head};
 
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -37,7 +37,7 @@ pub(crate) fn silence_for(head: &Head) -> Duration {
 pub(crate) async fn respond(
     mut work: BoxFuture<'static, S3Result<Response>>,
     mut silence: Duration,
-    additions: &Additions,
+    additions: &ExtraHeaders,
     tasks: &Tasks,
 ) -> S3Result<Response> {
     let mut headers = loop {
@@ -91,7 +91,7 @@ mod tests {
     async fn a_slow_copy_sends_spaces_and_never_ends_cleanly_after_a_failure() {
         for succeeds in [true, false] {
             let (finish, finished) = oneshot::channel();
-            let additions = Additions::default();
+            let additions = ExtraHeaders::default();
             additions.accept(Some("promised")).unwrap();
             let response = respond(
                 Box::pin(async { finished.await.unwrap() }),

@@ -14,10 +14,10 @@ use dulse_s3_store::{
 use futures_util::{StreamExt, stream};
 use http::{HeaderMap, HeaderName, HeaderValue, header::CONTENT_LENGTH};
 
-use super::found::{ByteStream, Opened};
+use super::found::{ByteStream, OpenedVersion};
 use crate::{
     api::foreign::check_metadata,
-    import::failure::{Failure, Outcome},
+    import::failure::{ImportFailure, ImportResult},
 };
 
 const ONLINE_IMPORT: &str = "Use the online import: run MinIO on this data as a second service, give \
@@ -79,17 +79,17 @@ pub fn describe_uploads(drive: &Drive) -> Vec<String> {
 
 /// The bucket features that the objects in a bucket's directory require.
 #[derive(Clone, Copy, Default)]
-pub(in crate::import) struct Needs {
+pub(in crate::import) struct RequiredFeatures {
     pub(in crate::import) versioning: bool,
     pub(in crate::import) object_lock: bool,
 }
 
 /// Finds out whether a bucket's objects require versioning or object lock. Reads the metadata of
 /// all its objects.
-pub(super) async fn needs(drive: &Drive, bucket: &str) -> Outcome<Needs> {
+pub(super) async fn needs(drive: &Drive, bucket: &str) -> ImportResult<RequiredFeatures> {
     let walk = drive.walk(bucket);
     blocking(move || {
-        let mut needs = Needs::default();
+        let mut needs = RequiredFeatures::default();
         for entry in walk {
             let Entry::Key(_, Ok(versions)) = entry else { continue };
             for version in versions {
@@ -106,19 +106,19 @@ pub(super) async fn needs(drive: &Drive, bucket: &str) -> Outcome<Needs> {
 }
 
 /// Whether a bucket's directory contains any object. A key that cannot be read counts as an object.
-pub(super) async fn has_objects(drive: &Drive, bucket: &str) -> Outcome<bool> {
+pub(super) async fn has_objects(drive: &Drive, bucket: &str) -> ImportResult<bool> {
     let mut walk = drive.walk(bucket);
     blocking(move || Ok(walk.any(|entry| matches!(entry, Entry::Key(..))))).await
 }
 
 pub(super) async fn blocking<T: Send + 'static>(
     read: impl FnOnce() -> Result<T, Error> + Send + 'static,
-) -> Outcome<T> {
+) -> ImportResult<T> {
     let ended = tokio::task::spawn_blocking(read).await;
-    Ok(ended.map_err(|error| Failure::Refused(error.to_string()))??)
+    Ok(ended.map_err(|error| ImportFailure::Refused(error.to_string()))??)
 }
 
-pub(super) async fn list_buckets(drive: &Drive) -> Outcome<BTreeMap<String, u64>> {
+pub(super) async fn list_buckets(drive: &Drive) -> ImportResult<BTreeMap<String, u64>> {
     let drive = drive.clone();
     blocking(move || {
         // Ignore corrupt settings here: they fail only their own bucket, when they are read again.
@@ -132,13 +132,13 @@ pub(super) async fn subresource(
     drive: &Drive,
     bucket: &str,
     name: &str,
-) -> Outcome<Option<Vec<u8>>> {
+) -> ImportResult<Option<Vec<u8>>> {
     let drive = drive.clone();
     let bucket = bucket.to_owned();
     Ok(blocking(move || drive.settings(&bucket)).await?.documents.remove(name))
 }
 
-pub(super) async fn is_gone(drive: &Drive, path: ObjectPath<'_>, id: &str) -> Outcome<bool> {
+pub(super) async fn is_gone(drive: &Drive, path: ObjectPath<'_>, id: &str) -> ImportResult<bool> {
     let drive = drive.clone();
     let bucket = path.bucket.to_owned();
     let key = path.key.to_owned();
@@ -147,7 +147,7 @@ pub(super) async fn is_gone(drive: &Drive, path: ObjectPath<'_>, id: &str) -> Ou
 
 /// Opens a version in MinIO's directory for reading. Metadata that dulse would reject in an upload
 /// is left out, and `omit` gets a message for each such entry.
-pub(super) fn open(record: &Version, omit: impl Fn(String)) -> Outcome<Opened> {
+pub(super) fn open(record: &Version, omit: impl Fn(String)) -> ImportResult<OpenedVersion> {
     let mut headers = HeaderMap::new();
     headers.insert(CONTENT_LENGTH, record.size().into());
     for (name, value) in record.headers.iter().filter(|(name, _)| name != "content-length") {
@@ -164,7 +164,7 @@ pub(super) fn open(record: &Version, omit: impl Fn(String)) -> Outcome<Opened> {
     if check_metadata(&found.metadata).is_err() {
         found.metadata = within_limits(found.metadata, omit);
     }
-    Ok(Opened { found, sse: None, body: read(record, 0..record.size()) })
+    Ok(OpenedVersion { found, sse: None, body: read(record, 0..record.size()) })
 }
 
 type Entries = BTreeMap<String, String>;

@@ -9,7 +9,7 @@ use super::{
     directory::blocking,
     found::{History, STORAGE_CLASSES},
 };
-use crate::import::{failure::Outcome, job::Job, report::Subject};
+use crate::import::{failure::ImportResult, job::Job, report::Subject};
 
 /// The number of versions that one call on the blocking pool reads.
 const VERSIONS_PER_BATCH: usize = 250;
@@ -29,7 +29,7 @@ impl<'a> DirectoryKeys<'a> {
         Self { job, walk, batch: VecDeque::new(), stray: None, has_storage_classes: false }
     }
 
-    pub(super) async fn next(&mut self) -> Outcome<Option<(String, History)>> {
+    pub(super) async fn next(&mut self) -> ImportResult<Option<(String, History)>> {
         while let Some(entry) = self.next_entry().await? {
             match entry {
                 Entry::Key(key, Ok(records)) => {
@@ -53,7 +53,7 @@ impl<'a> DirectoryKeys<'a> {
         Ok(None)
     }
 
-    async fn next_entry(&mut self) -> Outcome<Option<Entry>> {
+    async fn next_entry(&mut self) -> ImportResult<Option<Entry>> {
         if let Some(walk) = self.walk.take_if(|_| self.batch.is_empty()) {
             (self.batch, self.walk) = blocking(|| Ok(next_batch(walk))).await?;
         }

@@ -8,7 +8,7 @@ use dulse_s3_store::{
 };
 use futures_util::stream::BoxStream;
 
-use crate::import::failure::Outcome;
+use crate::import::failure::ImportResult;
 
 pub(super) const STORAGE_CLASSES: &str = "storage classes are not copied";
 
@@ -27,9 +27,9 @@ impl History {
     }
 }
 
-pub(in crate::import) type ByteStream = BoxStream<'static, Outcome<Bytes>>;
+pub(in crate::import) type ByteStream = BoxStream<'static, ImportResult<Bytes>>;
 
-pub(in crate::import) struct Opened {
+pub(in crate::import) struct OpenedVersion {
     pub(in crate::import) found: Description,
     /// The version's encryption in the source.
     pub(in crate::import) sse: Option<Sse>,

@@ -1,7 +1,7 @@
 //! Iterates over the keys of a source's bucket, for both kinds of source.
 
 use super::{directory_keys::DirectoryKeys, found::History, online::OnlineKeys, store::Source};
-use crate::import::{failure::Outcome, job::Job};
+use crate::import::{failure::ImportResult, job::Job};
 
 pub(in crate::import) enum SourceKeys<'a> {
     Online(OnlineKeys<'a>),
@@ -18,7 +18,7 @@ impl<'a> SourceKeys<'a> {
 
     /// The next key and its versions. Keys usually ascend, but a running store may list some out of
     /// order.
-    pub(in crate::import) async fn next(&mut self) -> Outcome<Option<(String, History)>> {
+    pub(in crate::import) async fn next(&mut self) -> ImportResult<Option<(String, History)>> {
         match self {
             Self::Online(keys) => keys.next().await,
             Self::Directory(keys) => keys.next().await,

@@ -10,9 +10,9 @@ mod online;
 mod store;
 mod version;
 
-pub(super) use directory::Needs;
+pub(super) use directory::RequiredFeatures;
 pub use directory::{describe_uploads, open_drive, refuse_unsupported};
-pub(super) use found::{ByteStream, History, Opened};
+pub(super) use found::{ByteStream, History, OpenedVersion};
 pub(super) use keys::SourceKeys;
 pub use store::Source;
 pub(super) use version::SourceVersion;

@@ -26,9 +26,9 @@ use dulse_shared::net::conditional::parse_http_date;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use http::{Method, StatusCode};
 
-use super::found::{ByteStream, History, Opened, STORAGE_CLASSES};
+use super::found::{ByteStream, History, OpenedVersion, STORAGE_CLASSES};
 use crate::import::{
-    failure::{Failure, Outcome},
+    failure::{ImportFailure, ImportResult},
     job::Job,
     options::{CONCURRENT_PARTS, MAX_PARTS},
     plan::oldest_first,
@@ -67,7 +67,7 @@ impl<'a> OnlineKeys<'a> {
         }
     }
 
-    pub(super) async fn next(&mut self) -> Outcome<Option<(String, History)>> {
+    pub(super) async fn next(&mut self) -> ImportResult<Option<(String, History)>> {
         while self.fetched.is_empty()
             && let Some(cursor) = self.cursor.take()
         {
@@ -84,7 +84,7 @@ impl<'a> OnlineKeys<'a> {
         Ok(Some((key, History { listed, records: Vec::new() })))
     }
 
-    async fn fetch(&mut self, cursor: &Cursor) -> Outcome<()> {
+    async fn fetch(&mut self, cursor: &Cursor) -> ImportResult<()> {
         let job = self.job;
         let prefix = job.prefix();
         let page = job
@@ -110,7 +110,7 @@ impl<'a> OnlineKeys<'a> {
         if let Some((key, _)) =
             self.fetched.iter().find(|(_, all)| all.len() > MAX_VERSIONS_PER_KEY)
         {
-            return Err(Failure::Refused(format!(
+            return Err(ImportFailure::Refused(format!(
                 "the key {key:?} has more than {MAX_VERSIONS_PER_KEY} versions: delete some in the source"
             )));
         }
@@ -125,7 +125,7 @@ impl<'a> OnlineKeys<'a> {
 
 /// Checks that the source's access key may read tags and locks, because a GET silently omits those
 /// that its caller may not read.
-async fn check_permissions(job: &Job<'_>, remote: &Remote, version: &Listed) -> Outcome<()> {
+async fn check_permissions(job: &Job<'_>, remote: &Remote, version: &Listed) -> ImportResult<()> {
     let has_locks = object_lock::is_enabled(&buckets::find(job.store(), job.bucket).await?);
     let names: &[&str] =
         if has_locks { &["tagging", "retention", "legal-hold"] } else { &["tagging"] };
@@ -135,7 +135,7 @@ async fn check_permissions(job: &Job<'_>, remote: &Remote, version: &Listed) -> 
         if let Err(error) = remote.send(request.query(name, "")).await
             && error.status() == Some(StatusCode::FORBIDDEN)
         {
-            return Err(Failure::Refused(format!(
+            return Err(ImportFailure::Refused(format!(
                 "the source's access key may not read the {name} of objects: {error}"
             )));
         }
@@ -151,10 +151,10 @@ pub(in crate::import) struct OnlineVersion<'a> {
 }
 
 impl OnlineVersion<'_> {
-    pub(super) async fn open(&self, method: Method) -> Outcome<Opened> {
+    pub(super) async fn open(&self, method: Method) -> ImportResult<OpenedVersion> {
         let Self { job, remote, listed } = self;
         let read = remote.read(method, job.source_path(&listed.key), Some(&listed.version_id));
-        let (found, response) = read.await.map_err(Failure::of_read)?;
+        let (found, response) = read.await.map_err(ImportFailure::of_read)?;
         // A different ETag alone proves no replacement: SeaweedFS lists a different ETag than it
         // serves.
         let modified_secs = response.header("last-modified").and_then(parse_http_date);
@@ -162,9 +162,9 @@ impl OnlineVersion<'_> {
             && found.etag != listed.etag
             && modified_secs != Some(listed.modified_ms / 1_000);
         if is_replaced || found.size != listed.size {
-            return Err(Failure::Changed);
+            return Err(ImportFailure::Changed);
         }
-        Ok(Opened { found, sse: encryption_of(&response)?, body: body_of(response) })
+        Ok(OpenedVersion { found, sse: encryption_of(&response)?, body: body_of(response) })
     }
 
     fn request(&self, method: Method, found: &Description) -> Request {
@@ -177,7 +177,7 @@ impl OnlineVersion<'_> {
         &self,
         found: &Description,
         count: u32,
-    ) -> Outcome<Option<Vec<u64>>> {
+    ) -> ImportResult<Option<Vec<u64>>> {
         if count > MAX_PARTS {
             return Ok(None);
         }
@@ -187,7 +187,7 @@ impl OnlineVersion<'_> {
         Ok(sizes.into_iter().collect())
     }
 
-    async fn size_of(&self, found: &Description, number: u32) -> Outcome<Option<u64>> {
+    async fn size_of(&self, found: &Description, number: u32) -> ImportResult<Option<u64>> {
         let request = self.request(Method::HEAD, found).query("partNumber", number);
         match self.remote.send(request).await {
             Ok(response) => {
@@ -202,22 +202,22 @@ impl OnlineVersion<'_> {
         &self,
         found: &Description,
         range: &Range<u64>,
-    ) -> Outcome<ByteStream> {
+    ) -> ImportResult<ByteStream> {
         // HTTP has no empty range, so use the empty body of a HEAD.
         if range.is_empty() {
             let response = self.remote.send(self.request(Method::HEAD, found)).await;
-            return response.map(body_of).map_err(Failure::of_read);
+            return response.map(body_of).map_err(ImportFailure::of_read);
         }
         let bytes = format!("{}-{}", range.start, range.end - 1);
         let request = self.request(Method::GET, found).header("range", format!("bytes={bytes}"));
-        let response = self.remote.send(request).await.map_err(Failure::of_read)?;
+        let response = self.remote.send(request).await.map_err(ImportFailure::of_read)?;
         if response.header("content-range") != Some(&format!("bytes {bytes}/{}", found.size)) {
             return Err(RemoteError::invalid_response("not the requested range").into());
         }
         Ok(body_of(response))
     }
 
-    pub(super) async fn report_acl(&self) -> Outcome<()> {
+    pub(super) async fn report_acl(&self) -> ImportResult<()> {
         let Self { job, remote, listed: Listed { key, version_id, .. } } = self;
         let request =
             Request::object(Method::GET, job.source_path(key), Some(version_id)).query("acl", "");
@@ -234,7 +234,7 @@ impl OnlineVersion<'_> {
 }
 
 fn body_of(response: Response) -> ByteStream {
-    response.into_stream().map_err(Failure::Source).boxed()
+    response.into_stream().map_err(ImportFailure::Source).boxed()
 }
 
 /// The encryption that the source's response reports, so that an encrypted version is never stored

@@ -9,8 +9,8 @@ use dulse_s3_store::{
 };
 use http::{Method, StatusCode};
 
-use super::directory::{self, Needs};
-use crate::import::failure::{Failure, Outcome};
+use super::directory::{self, RequiredFeatures};
+use crate::import::failure::{ImportFailure, ImportResult};
 
 pub enum Source {
     Online(Box<Remote>),
@@ -20,7 +20,7 @@ pub enum Source {
 
 impl Source {
     /// The source's buckets by name, with their creation times in milliseconds since 1970.
-    pub(in crate::import) async fn list_buckets(&self) -> Outcome<BTreeMap<String, u64>> {
+    pub(in crate::import) async fn list_buckets(&self) -> ImportResult<BTreeMap<String, u64>> {
         match self {
             Self::Online(remote) => Ok(remote.list_buckets().await?),
             Self::Directory(drive, _) => directory::list_buckets(drive).await,
@@ -29,22 +29,22 @@ impl Source {
 
     /// The buckets that MinIO has settings for, but whose directories are missing. Empty for a
     /// running store.
-    pub(in crate::import) async fn missing_buckets(&self) -> Outcome<Vec<String>> {
+    pub(in crate::import) async fn missing_buckets(&self) -> ImportResult<Vec<String>> {
         let Self::Directory(drive, _) = self else { return Ok(Vec::new()) };
         let drive = drive.clone();
         directory::blocking(move || drive.missing_buckets()).await
     }
 
     /// Whether a bucket is only a directory beside MinIO's buckets, without any object.
-    pub(in crate::import) async fn is_empty_directory(&self, bucket: &str) -> Outcome<bool> {
+    pub(in crate::import) async fn is_empty_directory(&self, bucket: &str) -> ImportResult<bool> {
         let Self::Directory(drive, _) = self else { return Ok(false) };
         Ok(!directory::has_objects(drive, bucket).await?)
     }
 
     /// The features that a bucket's objects require, for a bucket whose settings MinIO has lost.
     /// Returns none for a running store, which has its settings.
-    pub(in crate::import) async fn needs(&self, bucket: &str) -> Outcome<Needs> {
-        let Self::Directory(drive, _) = self else { return Ok(Needs::default()) };
+    pub(in crate::import) async fn needs(&self, bucket: &str) -> ImportResult<RequiredFeatures> {
+        let Self::Directory(drive, _) = self else { return Ok(RequiredFeatures::default()) };
         directory::needs(drive, bucket).await
     }
 
@@ -53,7 +53,7 @@ impl Source {
         &self,
         bucket: &str,
         name: &str,
-    ) -> Outcome<Option<Vec<u8>>> {
+    ) -> ImportResult<Option<Vec<u8>>> {
         match self {
             Self::Online(remote) => match remote.subresource(bucket, name).await? {
                 Some(response) => Ok(Some(response.bytes().await?)),
@@ -70,13 +70,13 @@ impl Source {
         bucket: &str,
         name: &str,
         root: &str,
-    ) -> Outcome<Option<Element>> {
+    ) -> ImportResult<Option<Element>> {
         if let Self::Online(remote) = self {
             return Ok(remote.setting(bucket, name, root).await?);
         }
         let Some(xml) = self.subresource(bucket, name).await? else { return Ok(None) };
         // MinIO stores some documents under whichever root name its client used.
-        let document = Element::parse(&xml).map_err(Failure::Refused)?;
+        let document = Element::parse(&xml).map_err(ImportFailure::Refused)?;
         Ok(Some(Element { name: root.to_owned(), ..document }))
     }
 
@@ -86,7 +86,7 @@ impl Source {
         &self,
         path: ObjectPath<'_>,
         version_id: &str,
-    ) -> Outcome<bool> {
+    ) -> ImportResult<bool> {
         match self {
             Self::Online(remote) => is_gone_online(remote, path, version_id).await,
             Self::Directory(drive, _) => directory::is_gone(drive, path, version_id).await,
@@ -94,7 +94,11 @@ impl Source {
     }
 }
 
-async fn is_gone_online(remote: &Remote, path: ObjectPath<'_>, version_id: &str) -> Outcome<bool> {
+async fn is_gone_online(
+    remote: &Remote,
+    path: ObjectPath<'_>,
+    version_id: &str,
+) -> ImportResult<bool> {
     match remote.send(Request::object(Method::GET, path, Some(version_id))).await {
         Ok(_) => Ok(false),
         Err(error) if error.has_code("NoSuchKey") || error.has_code("NoSuchVersion") => Ok(true),

@@ -12,14 +12,14 @@ use http::Method;
 
 use super::{
     directory,
-    found::{ByteStream, History, Opened},
+    found::{ByteStream, History, OpenedVersion},
     online::OnlineVersion,
     store::Source,
 };
 use crate::{
     api::foreign::check_metadata,
     import::{
-        failure::{Failure, Outcome},
+        failure::{ImportFailure, ImportResult},
         job::Job,
         report::Subject,
     },
@@ -47,11 +47,11 @@ impl<'a> SourceVersion<'a> {
 
     /// Opens the version for reading, and fails if the source has replaced or deleted it since the
     /// listing. Pass HEAD as `method` if the body will not be read.
-    pub(in crate::import) async fn open(&self, method: Method) -> Outcome<Opened> {
+    pub(in crate::import) async fn open(&self, method: Method) -> ImportResult<OpenedVersion> {
         match self {
             Self::Online(version) => {
                 let opened = version.open(method).await?;
-                check_metadata(&opened.found.metadata).map_err(Failure::Refused)?;
+                check_metadata(&opened.found.metadata).map_err(ImportFailure::Refused)?;
                 Ok(opened)
             }
             Self::Directory(job, listed, record) => {
@@ -66,7 +66,7 @@ impl<'a> SourceVersion<'a> {
     pub(in crate::import) async fn part_sizes(
         &self,
         found: &Description,
-    ) -> Outcome<Option<Vec<u64>>> {
+    ) -> ImportResult<Option<Vec<u64>>> {
         match (self, part_count(&found.etag)) {
             (_, None | Some(0)) => Ok(None),
             (_, Some(1)) => Ok(Some(vec![found.size])),
@@ -82,7 +82,7 @@ impl<'a> SourceVersion<'a> {
         &self,
         found: &Description,
         range: &Range<u64>,
-    ) -> Outcome<ByteStream> {
+    ) -> ImportResult<ByteStream> {
         match self {
             Self::Online(version) => version.read(found, range).await,
             Self::Directory(.., record) => Ok(directory::read(record, range.clone())),
@@ -91,7 +91,7 @@ impl<'a> SourceVersion<'a> {
 
     /// Reads a version in MinIO's directory to its end, to verify its block checksums. Does nothing
     /// for a running store, which verifies its own.
-    pub(in crate::import) async fn verify_blocks(&self) -> Outcome<()> {
+    pub(in crate::import) async fn verify_blocks(&self) -> ImportResult<()> {
         if let Self::Directory(.., record) = self {
             let mut blocks = directory::read(record, 0..record.size());
             while blocks.try_next().await?.is_some() {}
@@ -99,7 +99,7 @@ impl<'a> SourceVersion<'a> {
         Ok(())
     }
 
-    pub(in crate::import) async fn report_acl(&self) -> Outcome<()> {
+    pub(in crate::import) async fn report_acl(&self) -> ImportResult<()> {
         match self {
             Self::Online(version) if version.job.source_has_acls => version.report_acl().await,
             Self::Online(_) | Self::Directory(..) => Ok(()),

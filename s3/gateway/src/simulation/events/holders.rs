@@ -4,7 +4,7 @@
 use std::{cell::RefCell, collections::BTreeMap};
 
 use dulse_s3_store::metadata::{
-    events::target_leases::{Abilities, Ability, TargetLeases},
+    events::target_leases::{SendAbilities, SendAbility, TargetLeases},
     store::Store,
 };
 use tokio::sync::Mutex;
@@ -46,9 +46,11 @@ impl Holders {
         if store.now().await.is_err() {
             return Vec::new();
         }
-        let ability = if gateway == 1 { Ability::Unable } else { Ability::Able };
-        let targets =
-            Abilities::from([(ROOMY.to_owned(), Ability::Able), (NARROW.to_owned(), ability)]);
+        let ability = if gateway == 1 { SendAbility::Unable } else { SendAbility::Able };
+        let targets = SendAbilities::from([
+            (ROOMY.to_owned(), SendAbility::Able),
+            (NARROW.to_owned(), ability),
+        ]);
         drop(view.refresh(store, &targets, true).await);
 
         // The simulation advances all boot clocks together.

@@ -51,7 +51,7 @@ use crate::{
         events::{
             failure::Fault,
             message::{Event, Recipient},
-            sender::{Chain, Outcome, Sender},
+            sender::{ChainOutcome, EntryChain, Sender},
         },
         lifecycle,
     },
@@ -306,7 +306,7 @@ impl Outbox {
         });
         assert!(holds_all, "violation: a target has no sender");
         for name in [ROOMY, NARROW] {
-            let mut courier = finish(Courier::start(store, &self.database, name)).unwrap();
+            let mut courier = finish(SenderDriver::start(store, &self.database, name)).unwrap();
             let is_emptied = (0..1_000).any(|round| {
                 self.advance(Duration::from_secs(1));
                 finish(courier.round(round < 3));
@@ -352,7 +352,7 @@ async fn execute(
 }
 
 async fn send(store: &Store, database: &Database, name: &str) -> Result<()> {
-    let mut courier = Courier::start(store, database, name).await?;
+    let mut courier = SenderDriver::start(store, database, name).await?;
     for _ in 0..5 {
         courier.round(true).await;
     }
@@ -381,15 +381,15 @@ async fn subscribe(store: &Store) -> Result<()> {
 }
 
 /// Drives the real `Sender`, and simulates its timers and its network.
-struct Courier<'a> {
+struct SenderDriver<'a> {
     store: &'a Store,
     database: &'a Database,
     name: &'a str,
     sender: Sender,
-    in_flight: Vec<Chain>,
+    in_flight: Vec<EntryChain>,
 }
 
-impl<'a> Courier<'a> {
+impl<'a> SenderDriver<'a> {
     async fn start(store: &'a Store, database: &'a Database, name: &'a str) -> Result<Self> {
         let target = targets::find(&mut store.begin(), name).await?.value;
         let sender = Sender::new(store, name, &target, PAGE_ENTRIES);
@@ -414,7 +414,7 @@ impl<'a> Courier<'a> {
                     break;
                 }
             }
-            self.sender.finish(Outcome { chain, failure }, store.clock.boot());
+            self.sender.finish(ChainOutcome { chain, failure }, store.clock.boot());
         }
     }
 }

@@ -7,7 +7,7 @@ use dulse_s3_store::metadata::{keys::ObjectPath, rows::Object};
 use crate::{
     simulation::backends::{Network, yield_now},
     workers::replication::{
-        destination::{Added, CopyError, Destination, Edit, Found},
+        destination::{AddedCopy, CopyError, Destination, DestinationLookup, Edit},
         memory_bucket::MemoryBucket,
     },
 };
@@ -38,11 +38,11 @@ impl Destination for Remote {
         self.call(self.bucket.verify()).await
     }
 
-    async fn find(&self, key: &str, id: Option<&str>) -> Result<Found, CopyError> {
+    async fn find(&self, key: &str, id: Option<&str>) -> Result<DestinationLookup, CopyError> {
         self.call(self.bucket.find(key, id)).await
     }
 
-    async fn add(&self, path: ObjectPath<'_>, version: &Object) -> Result<Added, CopyError> {
+    async fn add(&self, path: ObjectPath<'_>, version: &Object) -> Result<AddedCopy, CopyError> {
         self.call(self.bucket.add(path, version)).await
     }
 

@@ -10,7 +10,7 @@ use dulse_s3_store::metadata::{
 };
 use futures_util::FutureExt;
 
-use super::run::{Sites, TARGET};
+use super::run::{ReplicationRun, TARGET};
 use crate::simulation::{
     model::{Attributes, Operation},
     requests::{BUCKET, change},
@@ -19,7 +19,7 @@ use crate::simulation::{
 
 const PATH: ObjectPath<'static> = ObjectPath { bucket: BUCKET, key: "raced" };
 
-impl Sites {
+impl ReplicationRun {
     fn with_one_version() -> (Self, Replication) {
         let sites = Self::new(0);
         let body = "body".to_owned();
@@ -38,7 +38,7 @@ impl Sites {
 #[test]
 fn a_version_is_found_while_the_deletion_of_its_marker_makes_it_current() {
     for polls in 0.. {
-        let (sites, replication) = &Sites::with_one_version();
+        let (sites, replication) = &ReplicationRun::with_one_version();
         let key = ReplicatedKey { store: sites.store(), replication, path: PATH };
         sites.apply(Operation::Delete);
         let id = finish(key.newest()).unwrap().unwrap().value.version();
@@ -53,7 +53,7 @@ fn a_version_is_found_while_the_deletion_of_its_marker_makes_it_current() {
 
 #[test]
 fn a_version_that_is_edited_while_it_is_sent_is_queued_again() {
-    let (sites, replication) = &Sites::with_one_version();
+    let (sites, replication) = &ReplicationRun::with_one_version();
     let key = ReplicatedKey { store: sites.store(), replication, path: PATH };
     let sent = finish(key.newest()).unwrap().unwrap();
     // Acknowledge the version's own entry, as if it were being sent because of a newer version's

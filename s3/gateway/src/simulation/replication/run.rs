@@ -42,7 +42,7 @@ const STEPS: usize = 16;
 const LOCK: &str = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled>\
     </ObjectLockConfiguration>";
 
-pub(super) struct Sites {
+pub(super) struct ReplicationRun {
     pub(super) cluster: Simulation,
     destination: Rc<Remote>,
     /// The versions that the destination must never lose.
@@ -59,7 +59,7 @@ async fn send(store: &Store, destination: &Remote, queued: Queued) {
     }
 }
 
-impl Sites {
+impl ReplicationRun {
     /// Sets up a run with a bucket that already has some history when replication is configured.
     pub(super) fn new(seed: u64) -> Self {
         let cluster = Simulation::new(seed);

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use dulse_s3_store::flaw::Flaw;
 
-use super::run::Sites;
+use super::run::ReplicationRun;
 use crate::simulation::runs::{Coverage, assert_covered, assert_found_among, assert_no_violation};
 
 /// The seeds that are searched for an injected defect. The range has a margin, because any code
@@ -12,7 +12,7 @@ use crate::simulation::runs::{Coverage, assert_covered, assert_found_among, asse
 const DEFECT_SEEDS: Range<u64> = 0..2_000;
 
 fn with_replication(seed: u64) -> Coverage {
-    Sites::new(seed).run()
+    ReplicationRun::new(seed).run()
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use dulse_catalog::{Catalog, Commit, CommitOutcome};
 use dulse_s3_store::metadata::{
     codec,
-    events::target_leases::{Abilities, Ability, TargetLease, TargetLeases},
+    events::target_leases::{SendAbilities, SendAbility, TargetLease, TargetLeases},
     range_leases::{self, Work},
 };
 
@@ -32,7 +32,7 @@ fn leases_keep_their_format_and_are_not_restored() {
         assert_eq!(*codec::encode(&lease).unwrap(), fixture[key]);
     }
     let mut leases = TargetLeases::new("10.0.0.1:8333".to_owned());
-    let targets = Abilities::from([("hook".to_owned(), Ability::Able)]);
+    let targets = SendAbilities::from([("hook".to_owned(), SendAbility::Able)]);
     finish(leases.refresh(&gateway.store, &targets, false)).unwrap();
     assert!(leases.holds("hook", cluster.clock.boot()));
 }

@@ -6,7 +6,7 @@ use dulse_catalog::FeatureLevel;
 use dulse_s3_store::{
     data::storage::Storage,
     metadata::{
-        events::target_leases::{Abilities, Ability, TargetLeases},
+        events::target_leases::{SendAbilities, SendAbility, TargetLeases},
         keys::Table,
     },
 };
@@ -17,13 +17,13 @@ use crate::simulation::scheduler::finish;
 struct Gateway {
     storage: Storage,
     leases: TargetLeases,
-    targets: Abilities,
+    targets: SendAbilities,
 }
 
 impl Gateway {
     /// Starts a gateway that knows six targets.
     fn start(cluster: &Arc<Cluster>, id: u64) -> Self {
-        let targets = (0..6).map(|number| (format!("hook-{number}"), Ability::Able)).collect();
+        let targets = (0..6).map(|number| (format!("hook-{number}"), SendAbility::Able)).collect();
         Self { storage: cluster.start(id), leases: TargetLeases::new(id.to_string()), targets }
     }
 
@@ -96,7 +96,7 @@ fn the_only_gateway_renews_nothing_and_deletes_the_leases_of_removed_targets() {
 fn a_gateway_that_cannot_send_keeps_targets_only_while_no_other_can() {
     let cluster = Cluster::new();
     let mut gateways = [0, 1].map(|id| Gateway::start(&cluster, id));
-    gateways[0].targets.values_mut().for_each(|ability| *ability = Ability::Unable);
+    gateways[0].targets.values_mut().for_each(|ability| *ability = SendAbility::Unable);
     assert_eq!(run(&cluster, &mut gateways[..1], 1), [6]);
     assert_eq!(run(&cluster, &mut gateways, 30), [0, 6]);
 }

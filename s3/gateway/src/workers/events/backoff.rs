@@ -24,7 +24,7 @@ const MAX_FAILING_KEYS: usize = 100_000;
 #[derive(Default)]
 pub(super) struct Backoff {
     /// The failing keys, by the hash of bucket and key.
-    failing: BTreeMap<u64, Failure>,
+    failing: BTreeMap<u64, FailingKey>,
     /// The number of keys that began to fail since the last success.
     streak: usize,
     /// The number of successes in the retry lane since its last failure.
@@ -33,7 +33,7 @@ pub(super) struct Backoff {
     turn: BTreeSet<u64>,
 }
 
-struct Failure {
+struct FailingKey {
     lane: Lane,
     delay: Duration,
     retry_at: BootTime,
@@ -42,7 +42,7 @@ struct Failure {
 impl Backoff {
     pub(super) fn is_due(&self, hash: u64, at: BootTime) -> bool {
         match self.failing.get(&hash) {
-            Some(Failure { lane: Lane::Retry, retry_at, .. }) => {
+            Some(FailingKey { lane: Lane::Retry, retry_at, .. }) => {
                 *retry_at <= at && self.turn.contains(&hash)
             }
             Some(failure) => failure.retry_at <= at,
@@ -81,7 +81,7 @@ impl Backoff {
         }
         let lane = if fault.may_be_the_event() { Lane::Retry } else { Lane::First };
         let delay = earlier.map_or(FIRST_DELAY, |delay| MAX_DELAY.min(delay * 2));
-        self.failing.insert(hash, Failure { lane, delay, retry_at: now.plus(delay) });
+        self.failing.insert(hash, FailingKey { lane, delay, retry_at: now.plus(delay) });
     }
 
     /// Records a key's successful delivery. Returns whether that ended an outage, which makes all

@@ -31,7 +31,7 @@ use super::{
     failure::{Failure, Fault},
     message::{Event, Recipient},
     metrics::DeliveryCounters,
-    sender::{Chain, Outcome, Sender},
+    sender::{ChainOutcome, EntryChain, Sender},
     transport::Transport,
     window::{Lane, Window},
 };
@@ -86,8 +86,8 @@ impl Delivery {
 
     async fn deliver_all(
         &self,
-        mut waiting: UnboundedReceiver<Chain>,
-        finished: UnboundedSender<Outcome>,
+        mut waiting: UnboundedReceiver<EntryChain>,
+        finished: UnboundedSender<ChainOutcome>,
     ) {
         let clock = &self.storage.store.clock;
         let window = Mutex::new(match self.target.link {
@@ -109,7 +109,11 @@ impl Delivery {
         }
     }
 
-    async fn feed(&self, chains: UnboundedSender<Chain>, mut outcomes: UnboundedReceiver<Outcome>) {
+    async fn feed(
+        &self,
+        chains: UnboundedSender<EntryChain>,
+        mut outcomes: UnboundedReceiver<ChainOutcome>,
+    ) {
         let store = &self.storage.store;
         let mut sender = Sender::new(store, &self.name, &self.target, SCAN_ENTRIES);
         let mut last_entry_at = store.clock.boot();
@@ -172,7 +176,7 @@ impl Delivery {
         Ok(())
     }
 
-    async fn deliver(&self, chain: Chain, window: &Mutex<Window>) -> Outcome {
+    async fn deliver(&self, chain: EntryChain, window: &Mutex<Window>) -> ChainOutcome {
         let clock = &self.storage.store.clock;
         let mut failure = None;
         let pause = || Some(window.lock().pause(clock.boot())).filter(|pause| !pause.is_zero());
@@ -196,7 +200,7 @@ impl Delivery {
             self.counters.deliveries.inc();
         }
         window.lock().release(chain.hash);
-        Outcome { chain, failure }
+        ChainOutcome { chain, failure }
     }
 
     fn has_reached_target(&self) -> bool {
@@ -242,12 +246,12 @@ impl Delivery {
 /// The chains of entries that wait for a slot in the send window, by lane.
 #[derive(Default)]
 struct Lanes {
-    first: VecDeque<Chain>,
-    retry: VecDeque<Chain>,
+    first: VecDeque<EntryChain>,
+    retry: VecDeque<EntryChain>,
 }
 
 impl Lanes {
-    fn push(&mut self, chain: Chain) {
+    fn push(&mut self, chain: EntryChain) {
         match chain.lane {
             Lane::First => self.first.push_back(chain),
             Lane::Retry => self.retry.push_back(chain),
@@ -256,7 +260,7 @@ impl Lanes {
 
     /// Takes the next chain that the window has a slot for. A probe uses the newest event, which is
     /// the least likely to resemble those that hang.
-    fn admit(&mut self, window: &Mutex<Window>, now: BootTime) -> Option<Chain> {
+    fn admit(&mut self, window: &Mutex<Window>, now: BootTime) -> Option<EntryChain> {
         let mut window = window.lock();
         let chain = if !self.retry.is_empty() && window.has_room(Lane::Retry) {
             self.retry.pop_front()

@@ -44,14 +44,14 @@ const LOOKBACK_NS: u64 = 500_000_000;
 const MAX_PAGES_IN_FLIGHT: usize = 2;
 
 /// The queued entries of one object key, which are sent in order until one fails.
-pub(crate) struct Chain {
+pub(crate) struct EntryChain {
     pub(super) hash: u64,
     pub(super) lane: Lane,
     pub(crate) entries: Vec<Queued>,
 }
 
-pub(crate) struct Outcome {
-    pub(crate) chain: Chain,
+pub(crate) struct ChainOutcome {
+    pub(crate) chain: EntryChain,
     /// The index of the entry that failed, and why. The entries before it were delivered.
     pub(crate) failure: Option<(usize, Failure)>,
 }
@@ -155,7 +155,7 @@ impl Sender {
 
     /// Records the outcomes so far in the catalog, and returns the next page's chains to send. Each
     /// chain must be passed back to [`Self::finish`].
-    pub(crate) async fn advance(&mut self, store: &Store) -> Result<Vec<Chain>> {
+    pub(crate) async fn advance(&mut self, store: &Store) -> Result<Vec<EntryChain>> {
         let result = match self.record(store).await {
             Ok(()) if self.is_saturated() => Ok(Vec::new()),
             Ok(()) => self.take(store).await,
@@ -165,8 +165,8 @@ impl Sender {
         result
     }
 
-    pub(crate) fn finish(&mut self, Outcome { chain, failure }: Outcome, now: BootTime) {
-        let Chain { hash, lane, mut entries } = chain;
+    pub(crate) fn finish(&mut self, ChainOutcome { chain, failure }: ChainOutcome, now: BootTime) {
+        let EntryChain { hash, lane, mut entries } = chain;
         self.is_error_inherited = false;
         if lane == Lane::First {
             self.entries_in_flight -= entries.len();
@@ -207,7 +207,7 @@ impl Sender {
 
     /// Reads the next page, and returns its chains to send. After a failure, the next call starts a
     /// new sweep.
-    async fn take(&mut self, store: &Store) -> Result<Vec<Chain>> {
+    async fn take(&mut self, store: &Store) -> Result<Vec<EntryChain>> {
         let now = store.clock.boot();
         let is_over = self.is_sweep_over(now);
         if is_over {
@@ -239,7 +239,7 @@ impl Sender {
         Ok(chains)
     }
 
-    fn hand_out(&mut self, chain: &mut Chain) {
+    fn hand_out(&mut self, chain: &mut EntryChain) {
         let mut passed = None;
         match chain.lane {
             Lane::First => self.entries_in_flight += chain.entries.len(),
@@ -292,13 +292,13 @@ impl Sender {
 }
 
 /// Groups entries into one chain for each object key, ordered by their first entries.
-fn chains_of(entries: Vec<Queued>, backoff: &Backoff) -> Vec<Chain> {
+fn chains_of(entries: Vec<Queued>, backoff: &Backoff) -> Vec<EntryChain> {
     let mut chains = Vec::new();
     let mut positions = BTreeMap::new();
     for entry in entries {
         let (_, hash) = keys::event_of(&entry.key);
         let position = *positions.entry(hash).or_insert_with(|| {
-            chains.push(Chain { hash, lane: backoff.lane(hash), entries: Vec::new() });
+            chains.push(EntryChain { hash, lane: backoff.lane(hash), entries: Vec::new() });
             chains.len() - 1
         });
         chains[position].entries.push(entry);

@@ -9,8 +9,8 @@ use dulse_s3_store::{
         codec::Stored,
         encryption::secret_keys::Owner,
         events::{
-            listeners::Expiry,
-            target_leases::{Abilities, Ability, TargetLeases},
+            listeners::ListenerReaper,
+            target_leases::{SendAbilities, SendAbility, TargetLeases},
             targets::{self, Target},
         },
         keys::{self, Table},
@@ -66,7 +66,7 @@ pub(crate) struct Supervisor {
     /// The running tasks, by the target's row key and target generation. Dropping a task's channel
     /// ends it.
     running: BTreeMap<(String, u64), oneshot::Sender<()>>,
-    listeners: Expiry,
+    listeners: ListenerReaper,
     first_attempts: BTreeMap<String, FirstAttempts>,
     polls: u32,
 }
@@ -82,7 +82,7 @@ impl Supervisor {
             storage: storage.clone(),
             leases: TargetLeases::new(holder),
             running: BTreeMap::new(),
-            listeners: Expiry::default(),
+            listeners: ListenerReaper::default(),
             first_attempts: BTreeMap::new(),
             polls: 0,
         }
@@ -132,7 +132,7 @@ impl Supervisor {
         } else {
             Vec::new()
         };
-        let mut abilities = Abilities::new();
+        let mut abilities = SendAbilities::new();
         for target in &all {
             let name = keys::name_of(&target.key);
             abilities.insert(name.to_owned(), self.ability(name, &target.value, metrics));
@@ -142,7 +142,7 @@ impl Supervisor {
         Ok(all)
     }
 
-    fn ability(&mut self, name: &str, target: &Target, metrics: &EventMetrics) -> Ability {
+    fn ability(&mut self, name: &str, target: &Target, metrics: &EventMetrics) -> SendAbility {
         let keyring = &self.storage.store.keyring;
         let owner = Owner::Target(name);
         let lacks_key = target.token.as_ref().is_some_and(|it| it.open(keyring, owner).is_err());
@@ -151,7 +151,7 @@ impl Supervisor {
         let now = self.storage.store.clock.boot();
         let has_only_failed = counters.deliveries.get() == 0
             && attempts.have_failed(self.leases.holds(name, now), now);
-        if lacks_key || has_only_failed { Ability::Unable } else { Ability::Able }
+        if lacks_key || has_only_failed { SendAbility::Unable } else { SendAbility::Able }
     }
 
     async fn run_only(

@@ -14,7 +14,7 @@ use rand::{SeedableRng, rngs::StdRng};
 use super::{
     backoff::OUTAGE_KEYS,
     failure::Fault,
-    sender::{Chain, Outcome, Sender},
+    sender::{ChainOutcome, EntryChain, Sender},
 };
 
 const NOW_NS: u64 = 1_800_000_000_000_000_000;
@@ -46,17 +46,17 @@ impl Scene {
         let _ = self.store.catalog().commit(&Commit { rows, ..Commit::default() }).await.unwrap();
     }
 
-    async fn take(&mut self) -> Vec<Chain> {
+    async fn take(&mut self) -> Vec<EntryChain> {
         self.sender.advance(&self.store).await.unwrap()
     }
 
     /// Returns the chains' sequence numbers.
-    fn finish(&mut self, chains: Vec<Chain>, result: Result<(), Fault>) -> Vec<u64> {
+    fn finish(&mut self, chains: Vec<EntryChain>, result: Result<(), Fault>) -> Vec<u64> {
         let entries = chains.iter().flat_map(|chain| &chain.entries);
         let sequences = entries.map(|entry| keys::event_of(&entry.key).0).collect();
         for chain in chains {
             let failure = result.err().map(|fault| (0, fault.because("failed")));
-            self.sender.finish(Outcome { chain, failure }, self.store.clock.boot());
+            self.sender.finish(ChainOutcome { chain, failure }, self.store.clock.boot());
         }
         sequences
     }

@@ -9,14 +9,14 @@ use dulse_s3_store::{
     remote::description::{Description, Difference},
 };
 
-use super::destination::{Edit, Found, Replica};
+use super::destination::{DestinationLookup, Edit, Replica};
 
 #[derive(PartialEq, Eq, Debug)]
 pub(super) enum Comparison<'a> {
     /// The destination's newest version is a copy of the source's, apart from `gap`.
     Copy {
         version_id: String,
-        gap: Gap<'a>,
+        gap: AttributeGap<'a>,
     },
     /// Neither end has a current version.
     Deleted,
@@ -28,7 +28,7 @@ pub(super) enum Comparison<'a> {
 /// The attributes in which a copy differs from its source version. A stronger lock at the
 /// destination is not a difference.
 #[derive(Default, PartialEq, Eq, Debug)]
-pub(super) struct Gap<'a> {
+pub(super) struct AttributeGap<'a> {
     pub(super) differences: Vec<Difference>,
     /// One edit for each difference that an edit can remove.
     pub(super) edits: Vec<Edit<'a>>,
@@ -47,21 +47,25 @@ pub(super) fn describe(version: &Object, now_ms: u64) -> Description {
 pub(super) fn compare<'a>(
     version: &'a Object,
     recorded: Option<&str>,
-    found: Found,
+    found: DestinationLookup,
     now_ms: u64,
 ) -> Comparison<'a> {
     let origin = version.origin.as_ref().map(|it| &*it.version).filter(|id| *id != NULL_VERSION);
     let replica = match (found, version.is_marker) {
-        (Found::Unknown, _) => return Comparison::Unknown,
-        (Found::Marker(version_id), true) if origin == Some(&version_id) => {
-            return Comparison::Copy { version_id, gap: Gap::default() };
+        (DestinationLookup::Unknown, _) => return Comparison::Unknown,
+        (DestinationLookup::Marker(version_id), true) if origin == Some(&version_id) => {
+            return Comparison::Copy { version_id, gap: AttributeGap::default() };
         }
-        (Found::Marker(_) | Found::Absent, true) => return Comparison::Deleted,
-        (Found::Version(_), true) => return stale("not deleted at the destination"),
-        (Found::Marker(_) | Found::Absent, false) => return stale("missing at the destination"),
-        (Found::Version(replica), false) => replica,
+        (DestinationLookup::Marker(_) | DestinationLookup::Absent, true) => {
+            return Comparison::Deleted;
+        }
+        (DestinationLookup::Version(_), true) => return stale("not deleted at the destination"),
+        (DestinationLookup::Marker(_) | DestinationLookup::Absent, false) => {
+            return stale("missing at the destination");
+        }
+        (DestinationLookup::Version(replica), false) => replica,
     };
-    let gap = Gap::of(version, &replica, now_ms);
+    let gap = AttributeGap::of(version, &replica, now_ms);
     let theirs = &replica.description;
     let id = Some(&*replica.version_id);
     let is_same_version = recorded == id || (origin == id && version.size == theirs.size);
@@ -90,7 +94,7 @@ pub(super) fn is_editable(difference: Difference) -> bool {
     matches!(difference, Difference::Tags | Difference::Retention | Difference::LegalHold)
 }
 
-impl<'a> Gap<'a> {
+impl<'a> AttributeGap<'a> {
     pub(super) fn of(version: &'a Object, replica: &Replica, now_ms: u64) -> Self {
         let mut wanted = describe(version, now_ms);
         let found = &replica.description.metadata;
@@ -118,7 +122,7 @@ impl<'a> Gap<'a> {
     }
 }
 
-impl std::fmt::Display for Gap<'_> {
+impl std::fmt::Display for AttributeGap<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let aspects: Vec<_> = self.differences.iter().map(Difference::to_string).collect();
         write!(f, "differs in {}", aspects.join(", "))
@@ -160,7 +164,7 @@ mod tests {
     /// The number of differences, and of edits.
     fn gap(version: &Object, copy: &Object) -> (usize, usize) {
         let replica = Replica { version_id: "1".into(), description: Description::of_object(copy) };
-        let gap = Gap::of(version, &replica, NOW_MS);
+        let gap = AttributeGap::of(version, &replica, NOW_MS);
         (gap.differences.len(), gap.edits.len())
     }
 

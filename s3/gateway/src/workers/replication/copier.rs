@@ -17,9 +17,9 @@ use dulse_s3_store::metadata::{
 };
 
 use super::{
-    comparison::{Gap, is_duplicate},
-    destination::{Added, CopyError, Destination, Found, Replica},
-    reconcile::{Outcome, reconcile},
+    comparison::{AttributeGap, is_duplicate},
+    destination::{AddedCopy, CopyError, Destination, DestinationLookup, Replica},
+    reconcile::{ReconcileOutcome, reconcile},
 };
 
 /// Processes a replication queue entry. Succeeds once its version is no longer pending, or once the
@@ -52,10 +52,10 @@ async fn reconcile_key(
             return Ok(());
         }
         let is_done = match reconcile(key, &newest, destination).await? {
-            Outcome::Settled | Outcome::Incomplete => true,
-            Outcome::Changed => false,
-            Outcome::Unreadable => key.set_state(&newest, Pending, None).await?,
-            Outcome::Pending => {
+            ReconcileOutcome::Settled | ReconcileOutcome::Incomplete => true,
+            ReconcileOutcome::Changed => false,
+            ReconcileOutcome::Unreadable => key.set_state(&newest, Pending, None).await?,
+            ReconcileOutcome::Pending => {
                 // An edit, unlike a new copy, does not make its version current.
                 let is_new = key.copy_of(&newest).is_none();
                 settle(key, Some(newest), destination).await?;
@@ -79,7 +79,7 @@ async fn hide(key: ReplicatedKey<'_>, destination: &impl Destination) -> Result<
         return Ok(());
     }
     match destination.find(key.path.key, None).await {
-        Ok(Found::Version(_) | Found::Unknown) => {
+        Ok(DestinationLookup::Version(_) | DestinationLookup::Unknown) => {
             destination.add(key.path, &marker).await.map(drop)
         }
         // A destination that rejects the key cannot have it.
@@ -144,7 +144,7 @@ async fn add(
         return Ok(());
     }
     let added = destination.add(key.path, &version.value).await;
-    let Added { version_id, refusal } =
+    let AddedCopy { version_id, refusal } =
         added.map_err(|error| error.about(format!("version {}", version.value.version())))?;
     conclude(key, version, &version_id, refusal).await
 }
@@ -161,14 +161,18 @@ async fn update(
         return Ok(());
     }
     let replica = match destination.find(key.path.key, Some(copy)).await? {
-        Found::Version(recorded) => duplicate(key, version, destination).await?.unwrap_or(recorded),
-        Found::Marker(_) | Found::Absent => return Ok(key.record(version, Pending, None).await?),
-        Found::Unknown => {
+        DestinationLookup::Version(recorded) => {
+            duplicate(key, version, destination).await?.unwrap_or(recorded)
+        }
+        DestinationLookup::Marker(_) | DestinationLookup::Absent => {
+            return Ok(key.record(version, Pending, None).await?);
+        }
+        DestinationLookup::Unknown => {
             let refusal = "the access key may not read it".to_owned();
             return conclude(key, version, copy, Some(refusal)).await;
         }
     };
-    let gap = Gap::of(&version.value, &replica, key.store.now().await?.latest_ms());
+    let gap = AttributeGap::of(&version.value, &replica, key.store.now().await?.latest_ms());
     let copy = &replica.version_id;
     let mut refusal = gap.is_lasting().then(|| gap.to_string());
     for edit in gap.edits {
@@ -189,7 +193,9 @@ async fn duplicate(
     destination: &impl Destination,
 ) -> Result<Option<Box<Replica>>, CopyError> {
     let current = match destination.find(key.path.key, None).await {
-        Ok(Found::Version(current)) if is_duplicate(&version.value, &current) => current,
+        Ok(DestinationLookup::Version(current)) if is_duplicate(&version.value, &current) => {
+            current
+        }
         Err(error) if !error.is_rejection => return Err(error),
         _ => return Ok(None),
     };

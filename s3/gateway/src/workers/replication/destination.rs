@@ -21,7 +21,7 @@ pub struct CopyError {
 }
 
 /// What a HEAD finds at the destination.
-pub enum Found {
+pub enum DestinationLookup {
     Version(Box<Replica>),
     /// A delete marker, with its version id.
     Marker(String),
@@ -37,7 +37,7 @@ pub struct Replica {
 }
 
 /// A new version at the destination.
-pub struct Added {
+pub struct AddedCopy {
     pub(crate) version_id: String,
     /// The destination's error, if the copy lacks some attributes because the destination rejected
     /// them.
@@ -59,10 +59,10 @@ pub trait Destination {
 
     /// Looks up a key's version with this id at the destination, or its current version if `id` is
     /// `None`.
-    async fn find(&self, key: &str, id: Option<&str>) -> Result<Found, CopyError>;
+    async fn find(&self, key: &str, id: Option<&str>) -> Result<DestinationLookup, CopyError>;
 
     /// Adds a version or delete marker at the destination, as the newest of its key.
-    async fn add(&self, path: ObjectPath<'_>, version: &Object) -> Result<Added, CopyError>;
+    async fn add(&self, path: ObjectPath<'_>, version: &Object) -> Result<AddedCopy, CopyError>;
 
     async fn edit(&self, key: &str, copy: &str, edit: Edit<'_>) -> Result<(), CopyError>;
 }

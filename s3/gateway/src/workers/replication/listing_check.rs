@@ -13,7 +13,7 @@ use dulse_s3_store::metadata::{
 use http::StatusCode;
 
 use super::{
-    destination::{CopyError, Found},
+    destination::{CopyError, DestinationLookup},
     remote_bucket::RemoteBucket,
 };
 
@@ -77,7 +77,7 @@ impl ListingCheck<'_> {
         let RemoteBucket { remote, endpoint } = self.bucket;
         let key = key_of(row);
         if self.replication.copy_of(&row.value).is_none()
-            || !matches!(self.bucket.find(key, None).await?, Found::Version(_))
+            || !matches!(self.bucket.find(key, None).await?, DestinationLookup::Version(_))
         {
             return Ok(false);
         }

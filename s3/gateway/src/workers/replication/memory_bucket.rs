@@ -10,7 +10,7 @@ use dulse_s3_store::{
 };
 use parking_lot::Mutex;
 
-use super::destination::{Added, CopyError, Destination, Edit, Found, Replica};
+use super::destination::{AddedCopy, CopyError, Destination, DestinationLookup, Edit, Replica};
 
 #[derive(Default)]
 pub struct MemoryBucket {
@@ -45,7 +45,7 @@ impl Destination for MemoryBucket {
         if self.is_down.load(Ordering::Relaxed) { Err(CopyError::new("down")) } else { Ok(()) }
     }
 
-    async fn find(&self, key: &str, id: Option<&str>) -> Result<Found, CopyError> {
+    async fn find(&self, key: &str, id: Option<&str>) -> Result<DestinationLookup, CopyError> {
         self.verify().await?;
         if key.contains("//") {
             return Err(CopyError { cause: "invalid key".to_owned(), is_rejection: true });
@@ -54,20 +54,22 @@ impl Destination for MemoryBucket {
         let versions = copies.iter().enumerate().filter(|(_, copy)| copy.0 == key);
         let mut versions = versions.map(|(position, copy)| (position.to_string(), &copy.1));
         Ok(match versions.rfind(|(version_id, _)| id.is_none_or(|id| id == version_id)) {
-            _ if self.is_write_only.load(Ordering::Relaxed) => Found::Unknown,
-            None => Found::Absent,
-            Some((version_id, version)) if version.is_marker => Found::Marker(version_id),
+            _ if self.is_write_only.load(Ordering::Relaxed) => DestinationLookup::Unknown,
+            None => DestinationLookup::Absent,
+            Some((version_id, version)) if version.is_marker => {
+                DestinationLookup::Marker(version_id)
+            }
             Some((version_id, version)) => {
                 let description = Description::of_object(version);
-                Found::Version(Box::new(Replica { version_id, description }))
+                DestinationLookup::Version(Box::new(Replica { version_id, description }))
             }
         })
     }
 
-    async fn add(&self, path: ObjectPath<'_>, version: &Object) -> Result<Added, CopyError> {
+    async fn add(&self, path: ObjectPath<'_>, version: &Object) -> Result<AddedCopy, CopyError> {
         let mut copies = self.copies.lock();
         copies.push((path.key.to_owned(), version.clone()));
-        Ok(Added { version_id: (copies.len() - 1).to_string(), refusal: None })
+        Ok(AddedCopy { version_id: (copies.len() - 1).to_string(), refusal: None })
     }
 
     async fn edit(&self, _: &str, copy: &str, edit: Edit<'_>) -> Result<(), CopyError> {

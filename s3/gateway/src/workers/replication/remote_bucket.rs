@@ -20,7 +20,7 @@ use http::{Method, StatusCode};
 use tokio::time::timeout;
 
 use super::{
-    destination::{CopyError, Found, Replica},
+    destination::{CopyError, DestinationLookup, Replica},
     throttle::MIN_RATE,
 };
 
@@ -112,16 +112,24 @@ impl RemoteBucket {
 
     /// Looks up a key's version with this id at the destination, or its current version if `id` is
     /// `None`.
-    pub(super) async fn find(&self, key: &str, id: Option<&str>) -> Result<Found, CopyError> {
+    pub(super) async fn find(
+        &self,
+        key: &str,
+        id: Option<&str>,
+    ) -> Result<DestinationLookup, CopyError> {
         match self.remote.read(Method::HEAD, self.key(key).path, id).await {
             Ok((description, response)) => {
                 let version_id =
                     response.header("x-amz-version-id").unwrap_or(NULL_VERSION).to_owned();
-                Ok(Found::Version(Box::new(Replica { version_id, description })))
+                Ok(DestinationLookup::Version(Box::new(Replica { version_id, description })))
             }
-            Err(RemoteError::Refused { delete_marker: Some(id), .. }) => Ok(Found::Marker(id)),
-            Err(error) if error.is_absence() => Ok(Found::Absent),
-            Err(error) if error.status() == Some(StatusCode::FORBIDDEN) => Ok(Found::Unknown),
+            Err(RemoteError::Refused { delete_marker: Some(id), .. }) => {
+                Ok(DestinationLookup::Marker(id))
+            }
+            Err(error) if error.is_absence() => Ok(DestinationLookup::Absent),
+            Err(error) if error.status() == Some(StatusCode::FORBIDDEN) => {
+                Ok(DestinationLookup::Unknown)
+            }
             Err(error) => Err(CopyError::of_key(error)),
         }
     }

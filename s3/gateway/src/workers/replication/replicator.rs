@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 
 use super::{
     copier,
-    destination::{Added, CopyError, Destination, Edit, Found},
+    destination::{AddedCopy, CopyError, Destination, DestinationLookup, Edit},
     remote_bucket::RemoteBucket,
     scan,
     throttle::Throttle,
@@ -110,7 +110,7 @@ impl Replicator {
         bucket: &RemoteBucket,
         path: ObjectPath<'_>,
         version: &Object,
-    ) -> Result<Added, CopyError> {
+    ) -> Result<AddedCopy, CopyError> {
         let storage = &*self.storage;
         let encryption = version.encryption.as_deref();
         if encryption.is_some() && !bucket.remote.is_tls() {
@@ -129,18 +129,21 @@ impl Destination for Replicator {
         self.verified().await.map(drop)
     }
 
-    async fn find(&self, key: &str, id: Option<&str>) -> Result<Found, CopyError> {
+    async fn find(&self, key: &str, id: Option<&str>) -> Result<DestinationLookup, CopyError> {
         let bucket = self.verified().await?;
         bucket.key(key).check_name().await.map_err(CopyError::of_key)?;
         bucket.find(key, id).await
     }
 
-    async fn add(&self, path: ObjectPath<'_>, version: &Object) -> Result<Added, CopyError> {
+    async fn add(&self, path: ObjectPath<'_>, version: &Object) -> Result<AddedCopy, CopyError> {
         let bucket = self.verified().await?;
         let to = bucket.key(path.key);
         to.check_name().await.map_err(CopyError::of_key)?;
         let added = if version.is_marker {
-            Added { version_id: to.add_marker().await.map_err(CopyError::of_key)?, refusal: None }
+            AddedCopy {
+                version_id: to.add_marker().await.map_err(CopyError::of_key)?,
+                refusal: None,
+            }
         } else {
             Box::pin(self.upload(bucket, path, version)).await?
         };

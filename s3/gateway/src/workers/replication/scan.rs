@@ -13,7 +13,7 @@ use dulse_s3_store::{
         codec::{self, Stored},
         events::{
             queue::Counts,
-            targets::{Link, Scans, Target},
+            targets::{ReplicationLink, ScanResults, Target},
         },
         history::StoredVersion,
         keys::{ObjectPath, Table},
@@ -32,7 +32,7 @@ use futures_util::{StreamExt, stream};
 
 use super::{
     destination::Destination,
-    reconcile::{Outcome, reconcile},
+    reconcile::{ReconcileOutcome, reconcile},
 };
 
 /// The time from the end of one periodic replication scan to the start of the next.
@@ -47,7 +47,7 @@ const BYTES_PER_STEP: usize = 48 << 10;
 const CONCURRENT_ROWS: usize = 32;
 
 /// What the scan has to do about a row.
-enum Need {
+enum ScanAction {
     Nothing,
     Copy,
     Comparison,
@@ -67,9 +67,9 @@ struct Step<'a, D> {
 }
 
 /// The queue entries and counts that one scan step has produced.
-struct Progress {
+struct ScanProgress {
     writes: Writes,
-    scans: Scans,
+    scans: ScanResults,
     /// The destination's error, if that ended the step early.
     outage: Option<String>,
 }
@@ -91,9 +91,10 @@ pub async fn step(store: &Store, name: &str, destination: &impl Destination) -> 
     let scans = link.scans.unwrap_or_default();
     let (from, scans) = match link.scan.clone() {
         Some(from) => (from, scans),
-        None if has_record && is_due(link, now_ms) => {
-            (Table::Objects.prefix(), Scans { ended_ms: scans.ended_ms, ..Scans::default() })
-        }
+        None if has_record && is_due(link, now_ms) => (
+            Table::Objects.prefix(),
+            ScanResults { ended_ms: scans.ended_ms, ..ScanResults::default() },
+        ),
         None => return Ok(false),
     };
     let backlog = Counts::read(store, name).await?.backlog();
@@ -101,25 +102,35 @@ pub async fn step(store: &Store, name: &str, destination: &impl Destination) -> 
     if restore::is_unfinished(&mut store.begin()).await? || backlog >= MAX_BACKLOG {
         return Ok(false);
     }
-    let mut progress = Progress { writes: Writes::default(), scans, outage: None };
+    let mut progress = ScanProgress { writes: Writes::default(), scans, outage: None };
     let mut scan = None;
     if let Some(replication) = &configuration::find(store, &endpoint.source_bucket, name).await? {
         let step =
             Step { store, replication, destination, queues_pending: is_urgent || backlog == 0 };
         scan = step.run(&endpoint.source_bucket, from, &mut progress).await?;
     }
-    let Progress { writes, mut scans, outage } = progress;
+    let ScanProgress { writes, mut scans, outage } = progress;
     if scan.is_none() {
         scans.ended_ms = Some(store.now().await?.latest_ms());
     }
-    commit(store, &target, Link { scan, scans: has_record.then_some(scans), ..*link }, writes)
-        .await?;
+    commit(
+        store,
+        &target,
+        ReplicationLink { scan, scans: has_record.then_some(scans), ..*link },
+        writes,
+    )
+    .await?;
     outage.map_or(Ok(is_urgent), |cause| Err(Error::EventSetting(cause)))
 }
 
 /// Commits a scan step's `writes` and new position. Does nothing if the target has changed since it
 /// was `read`, for example by new rules, apart from its last error.
-async fn commit(store: &Store, read: &Stored<Target>, link: Link, writes: Writes) -> Result<()> {
+async fn commit(
+    store: &Store,
+    read: &Stored<Target>,
+    link: ReplicationLink,
+    writes: Writes,
+) -> Result<()> {
     let mut txn = store.begin();
     while let Some(Stored { key, value, .. }) = txn.get::<Target>(read.key.clone()).await?
         && value == (Target { last_error: value.last_error.clone(), ..read.value.clone() })
@@ -133,7 +144,7 @@ async fn commit(store: &Store, read: &Stored<Target>, link: Link, writes: Writes
     Ok(())
 }
 
-fn is_due(link: &Link, now_ms: u64) -> bool {
+fn is_due(link: &ReplicationLink, now_ms: u64) -> bool {
     let ended_ms = link.scans.and_then(|scans| scans.ended_ms);
     ended_ms.is_none_or(|ended_ms| Duration::from_millis(now_ms.abs_diff(ended_ms)) >= INTERVAL)
 }
@@ -145,9 +156,9 @@ impl<D: Destination> Step<'_, D> {
         &self,
         bucket: &str,
         from: String,
-        progress: &mut Progress,
+        progress: &mut ScanProgress,
     ) -> Result<Option<String>> {
-        let Progress { writes, scans, outage } = progress;
+        let ScanProgress { writes, scans, outage } = progress;
         let Self { store, replication, .. } = *self;
         let table = if Table::Versions.contains(&from) { Table::Versions } else { Table::Objects };
         let mut walk = store.walk(table.in_bucket(bucket)).starting_at(from);
@@ -174,14 +185,16 @@ impl<D: Destination> Step<'_, D> {
                 }
             };
             match needs.next().await.transpose()? {
-                None | Some(Need::Nothing) => {}
-                Some(Need::Copy) => enqueue(store, writes, replication, path, version).await?,
-                Some(Need::Comparison) => {
+                None | Some(ScanAction::Nothing) => {}
+                Some(ScanAction::Copy) => {
+                    enqueue(store, writes, replication, path, version).await?
+                }
+                Some(ScanAction::Comparison) => {
                     enqueue_as(store, writes, replication, path, version, COMPARISON).await?
                 }
-                Some(Need::ReadAccess) => scans.unreadable += 1,
-                Some(Need::Attention) => scans.incomplete += 1,
-                Some(Need::Destination(cause)) => {
+                Some(ScanAction::ReadAccess) => scans.unreadable += 1,
+                Some(ScanAction::Attention) => scans.incomplete += 1,
+                Some(ScanAction::Destination(cause)) => {
                     *outage = Some(cause);
                     return Ok(Some(key.to_string()));
                 }
@@ -190,27 +203,27 @@ impl<D: Destination> Step<'_, D> {
         Ok((table == Table::Objects).then(|| Table::Versions.prefix()))
     }
 
-    async fn examine(&self, row: &StoredVersion) -> Result<Need> {
+    async fn examine(&self, row: &StoredVersion) -> Result<ScanAction> {
         let Self { store, replication, destination, .. } = *self;
         let key = ReplicatedKey { store, replication, path: ObjectPath::of_row(&row.key) };
         let is_pending = key.is_pending(row);
         if is_pending && !self.queues_pending {
-            return Ok(Need::Nothing);
+            return Ok(ScanAction::Nothing);
         }
         if !replication.covers(key.path.key, &row.value) || !key.is_newest(row).await? {
-            return Ok(if is_pending { Need::Copy } else { Need::Nothing });
+            return Ok(if is_pending { ScanAction::Copy } else { ScanAction::Nothing });
         }
         Ok(match reconcile(key, row, destination).await {
-            Ok(Outcome::Settled) => Need::Nothing,
-            Ok(Outcome::Incomplete) => Need::Attention,
-            Ok(Outcome::Pending) => Need::Copy,
-            Ok(Outcome::Unreadable) => Need::ReadAccess,
-            Ok(Outcome::Changed) => Need::Comparison,
+            Ok(ReconcileOutcome::Settled) => ScanAction::Nothing,
+            Ok(ReconcileOutcome::Incomplete) => ScanAction::Attention,
+            Ok(ReconcileOutcome::Pending) => ScanAction::Copy,
+            Ok(ReconcileOutcome::Unreadable) => ScanAction::ReadAccess,
+            Ok(ReconcileOutcome::Changed) => ScanAction::Comparison,
             // The sender reports the error, and retries.
-            Err(error) if is_pending || error.is_rejection => Need::Comparison,
+            Err(error) if is_pending || error.is_rejection => ScanAction::Comparison,
             Err(_) => match destination.verify().await {
-                Ok(()) => Need::Comparison,
-                Err(error) => Need::Destination(error.cause),
+                Ok(()) => ScanAction::Comparison,
+                Err(error) => ScanAction::Destination(error.cause),
             },
         })
     }

@@ -22,7 +22,7 @@ use futures_util::future::OptionFuture;
 
 use super::{
     comparison::describe,
-    destination::{Added, CopyError},
+    destination::{AddedCopy, CopyError},
     throttle::Throttle,
 };
 
@@ -57,7 +57,7 @@ enum Failure {
 impl Upload<'_> {
     /// Uploads the version. The bytes matter most, so attributes that the destination rejects are
     /// left out.
-    pub(super) async fn send(&self) -> Result<Added, CopyError> {
+    pub(super) async fn send(&self) -> Result<AddedCopy, CopyError> {
         let whole = describe(self.version, self.storage.store.now().await?.latest_ms());
         let mut result = self.attempt(&whole).await;
         let mut refusal = None;
@@ -69,7 +69,7 @@ impl Upload<'_> {
             result = self.attempt(&reduced).await;
         }
         match result {
-            Ok(version_id) => Ok(Added { version_id, refusal }),
+            Ok(version_id) => Ok(AddedCopy { version_id, refusal }),
             Err(Failure::Local(error)) => Err(error.into()),
             Err(Failure::Remote(error)) => Err(CopyError::of_key(error)),
         }

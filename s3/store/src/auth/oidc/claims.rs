@@ -13,7 +13,7 @@ use crate::{
 pub(super) const NO_IDENTITY: &str = "it reports a logout or another event: send the ID token";
 const ELSEWHERE: &str = "is not in the token, as when a person has too many groups: have the provider send only those of this application";
 
-pub struct Verified {
+pub struct VerifiedToken {
     pub subject: String,
     /// The first of the token's audiences that is registered for the provider.
     pub audience: String,
@@ -39,7 +39,7 @@ fn listed_names(claim: &Value) -> BTreeSet<String> {
     names.map(str::trim).filter(|name| !name.is_empty()).map(str::to_owned).collect()
 }
 
-impl Verified {
+impl VerifiedToken {
     pub(crate) fn new(
         subject: &str,
         claims: &Map<String, Value>,

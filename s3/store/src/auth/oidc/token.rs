@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 
 use super::{
-    claims::{NO_IDENTITY, Verified, invalid},
+    claims::{NO_IDENTITY, VerifiedToken, invalid},
     key_set::{Algorithm, KeySet},
 };
 use crate::{
@@ -88,7 +88,12 @@ impl<'a> Token<'a> {
 
     /// Verifies the token's signature, lifetime and audience. `provider` must be the token's
     /// issuer, and `keys` that provider's keys.
-    pub fn verify(self, provider: &Provider, keys: &KeySet, now_secs: u64) -> Result<Verified> {
+    pub fn verify(
+        self,
+        provider: &Provider,
+        keys: &KeySet,
+        now_secs: u64,
+    ) -> Result<VerifiedToken> {
         let key_id = self.key_id.as_deref();
         if !keys.has(key_id) {
             return Err(invalid("its key id (kid) is not among the provider's keys"));
@@ -108,6 +113,6 @@ impl<'a> Token<'a> {
                 "it is not valid yet (nbf): compare the clocks of the provider and the gateway",
             ));
         }
-        Verified::new(self.text("sub")?, &self.claims, provider)
+        VerifiedToken::new(self.text("sub")?, &self.claims, provider)
     }
 }

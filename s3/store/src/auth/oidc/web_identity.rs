@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::{
-    claims::{Verified, invalid},
+    claims::{VerifiedToken, invalid},
     key_cache::KeyCache,
     token::Token,
 };
@@ -28,7 +28,7 @@ const GROUPS_PER_READ: usize = 200;
 pub struct WebIdentity {
     pub provider_name: String,
     pub provider: Provider,
-    pub token: Verified,
+    pub token: VerifiedToken,
 }
 
 impl WebIdentity {

@@ -17,7 +17,7 @@ use super::{
     query::Query,
     statement::{Effect, Statement, parse_principals},
 };
-use crate::metadata::{generations::Bindings, identity::Dialect};
+use crate::metadata::{generations::PrincipalBindings, identity::Dialect};
 
 /// The maximum size of a policy document, which is AWS's limit for a bucket policy.
 pub const MAX_POLICY_BYTES: usize = 20 << 10;
@@ -35,7 +35,7 @@ pub struct Policy {
     actions: ActionSet,
     pub dialect: Dialect,
     /// The principal generation that each principal name in the policy refers to.
-    bindings: Bindings,
+    bindings: PrincipalBindings,
 }
 
 impl Policy {
@@ -126,7 +126,7 @@ impl Policy {
         Ok(Self::new(statements?, dialect))
     }
 
-    pub fn bound_to(self, bindings: Bindings) -> Self {
+    pub fn bound_to(self, bindings: PrincipalBindings) -> Self {
         Self { bindings, ..self }
     }
 
@@ -148,7 +148,7 @@ impl Policy {
             statements,
             actions,
             dialect,
-            bindings: Bindings::default(),
+            bindings: PrincipalBindings::default(),
         }
     }
 
@@ -157,7 +157,7 @@ impl Policy {
     ///
     /// The result is meaningless if `query.work` reports afterwards that the evaluation was
     /// aborted.
-    pub(crate) fn deciding(
+    pub(crate) fn deciding_statement(
         &self,
         query: &Query<'_>,
         may_grant: impl Fn(&Statement) -> bool,
@@ -264,7 +264,7 @@ impl Policy {
 
     /// Adjusts `bindings` for this policy, which is an edit of `old`. A name that gains no new or
     /// changed statement keeps referring to the same principal as in `old`.
-    pub fn keep_bindings_of(&self, old: &Self, bindings: &mut Bindings) {
+    pub fn keep_bindings_of(&self, old: &Self, bindings: &mut PrincipalBindings) {
         let about = |policy: &Self, name: &str| {
             let names_it = |it: &&Statement| it.principal_names().any(|it| it == name);
             policy

@@ -68,25 +68,25 @@ pub(super) const MISLEADING: [(&str, Action); 3] = [
 ];
 
 #[derive(Clone, Copy)]
-pub(super) enum Listed {
+pub(super) enum ForeignActionList {
     SinceLevel2,
     SinceLevel3,
 }
 
-static LOWERCASE_NAMES: LazyLock<Vec<(String, Listed)>> = LazyLock::new(|| {
+static LOWERCASE_NAMES: LazyLock<Vec<(String, ForeignActionList)>> = LazyLock::new(|| {
     let entries = |list: &'static str, listed| {
         list.split_whitespace().map(move |name| (format!("s3:{name}").to_lowercase(), listed))
     };
-    let earlier = entries(SINCE_LEVEL_2, Listed::SinceLevel2);
-    earlier.chain(entries(SINCE_LEVEL_3, Listed::SinceLevel3)).collect()
+    let earlier = entries(SINCE_LEVEL_2, ForeignActionList::SinceLevel2);
+    earlier.chain(entries(SINCE_LEVEL_3, ForeignActionList::SinceLevel3)).collect()
 });
 
 /// Returns the earliest list of unimplemented actions that has a match for `name`, which may
 /// contain wildcards.
-pub(super) fn find(name: &str) -> Option<Listed> {
+pub(super) fn find(name: &str) -> Option<ForeignActionList> {
     let name = name.to_ascii_lowercase();
     if name.starts_with(OBJECT_LAMBDA) {
-        return Some(Listed::SinceLevel3);
+        return Some(ForeignActionList::SinceLevel3);
     }
     let pattern = Pattern::wildcards(&name);
     let found = LOWERCASE_NAMES.iter().find(|(known, _)| pattern.matches_plain(known));

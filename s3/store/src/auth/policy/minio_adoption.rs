@@ -16,7 +16,7 @@ const ONLY_SIGNED: [(Action, &str); 2] = [
 
 /// A MinIO bucket policy as an import stores it. It never allows more than the original.
 #[derive(PartialEq, Eq, Debug)]
-pub struct Adopted {
+pub struct ImportedPolicy {
     /// The policy's text, which is the original unless a statement had to change. `None` if no
     /// statement is left.
     pub text: Option<String>,
@@ -25,7 +25,7 @@ pub struct Adopted {
 
 /// Converts a MinIO bucket policy, omitting as little as possible of what cannot be evaluated here.
 /// An error says why the bucket must stay private.
-pub fn adopt(text: &str, bucket: &str) -> Result<Adopted, String> {
+pub fn adopt(text: &str, bucket: &str) -> Result<ImportedPolicy, String> {
     if text.to_ascii_lowercase().contains("aws:sourceip") {
         return Err(
             "it tests aws:SourceIp, which MinIO takes from any proxy's headers, and dulse only from \
@@ -68,7 +68,7 @@ pub fn adopt(text: &str, bucket: &str) -> Result<Adopted, String> {
         ));
     }
     if kept.is_empty() {
-        return Ok(Adopted { text: None, warnings });
+        return Ok(ImportedPolicy { text: None, warnings });
     }
     let text = if kept == original { text.to_owned() } else { text_of(&kept) };
     let policy = load(&text, bucket)?;
@@ -79,7 +79,7 @@ pub fn adopt(text: &str, bucket: &str) -> Result<Adopted, String> {
     if !operations.is_empty() {
         warnings.push(format!("the policy is stricter than on MinIO for {operations}"));
     }
-    Ok(Adopted { text: Some(text), warnings })
+    Ok(ImportedPolicy { text: Some(text), warnings })
 }
 
 fn load(text: &str, bucket: &str) -> Result<Policy, String> {
@@ -116,7 +116,10 @@ mod tests {
         let allow = statement("Allow", None);
         let deny = statement("Deny", None);
         let whole = format!(" {}", document(&[allow.clone(), deny.clone()]));
-        assert_eq!(adopt(&whole, "bucket"), Ok(Adopted { text: Some(whole), warnings: vec![] }));
+        assert_eq!(
+            adopt(&whole, "bucket"),
+            Ok(ImportedPolicy { text: Some(whole), warnings: vec![] })
+        );
 
         let [odd_allow, odd_deny] = ["Allow", "Deny"].map(|it| statement(it, Some("ldap:user")));
         let adopted = adopt(&document(&[odd_allow, allow.clone(), odd_deny]), "bucket").unwrap();

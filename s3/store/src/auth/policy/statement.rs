@@ -31,11 +31,11 @@ pub struct Statement {
     pub effect: Effect,
     /// The sorted names in `Principal` or `NotPrincipal`. `None` in an identity policy or a session
     /// policy.
-    pub(super) principals: Option<Selection<String>>,
+    pub(super) principals: Option<NegatableList<String>>,
     /// The action names as the policy spells them, each with the actions that it matches.
-    pub(super) action_names: Selection<(String, ActionSet)>,
+    pub(super) action_names: NegatableList<(String, ActionSet)>,
     pub(super) actions: ActionSet,
-    pub(super) resources: Selection<Pattern>,
+    pub(super) resources: NegatableList<Pattern>,
     pub(super) conditions: Vec<Condition>,
     /// Whether the statement allows access to everyone, with no condition that limits the callers.
     pub is_public: bool,
@@ -44,12 +44,12 @@ pub struct Statement {
 
 /// The items of an element such as `Resource`, or of its negation `NotResource`.
 #[derive(Debug)]
-pub(super) struct Selection<T> {
+pub(super) struct NegatableList<T> {
     pub(super) items: Vec<T>,
     pub(super) is_negated: bool,
 }
 
-impl<T> Selection<T> {
+impl<T> NegatableList<T> {
     fn parse(
         members: &mut Members,
         name: &str,
@@ -64,7 +64,7 @@ impl<T> Selection<T> {
     }
 }
 
-impl Selection<String> {
+impl NegatableList<String> {
     /// Returns the name of the identity provider, if that is the only principal.
     pub(super) fn provider(&self) -> Option<&str> {
         match self.items.first().map(|name| split_principal(name)) {
@@ -90,14 +90,14 @@ impl Statement {
             Some(Json::Text(text)) if text == "Deny" => Effect::Deny,
             _ => return Err("Effect must be Allow or Deny".to_owned()),
         };
-        let principals = Selection::parse(&mut members, "Principal", parse_principals)?;
+        let principals = NegatableList::parse(&mut members, "Principal", parse_principals)?;
         if effect == Effect::Allow && principals.as_ref().is_some_and(|it| it.is_negated) {
             return Err("NotPrincipal requires the effect Deny".to_owned());
         }
         let action_names =
-            Selection::parse(&mut members, "Action", |json| parse_actions(json, expansions))?;
-        let resources = Selection::parse(&mut members, "Resource", parse_resources)?;
-        let issuer = principals.as_ref().and_then(Selection::provider);
+            NegatableList::parse(&mut members, "Action", |json| parse_actions(json, expansions))?;
+        let resources = NegatableList::parse(&mut members, "Resource", parse_resources)?;
+        let issuer = principals.as_ref().and_then(NegatableList::provider);
         let conditions =
             members.remove("Condition").map(|json| parse_conditions(json, effect, issuer));
         let conditions = conditions.transpose()?.unwrap_or_default();
@@ -133,8 +133,8 @@ impl Statement {
                     .is_some_and(|arn| !pattern.has_wildcards() && pattern.matches(arn, query))
         };
         let has_resource = match &self.resources {
-            Selection { items, is_negated: true } => !items.iter().any(matches),
-            Selection { items, is_negated: false } => matches(&items[resource]),
+            NegatableList { items, is_negated: true } => !items.iter().any(matches),
+            NegatableList { items, is_negated: false } => matches(&items[resource]),
         };
         has_resource && self.conditions_hold(query)
     }
@@ -183,7 +183,7 @@ impl Statement {
 
     /// Whether the statement covers an action that no request needs here, such as `s3:headbucket`.
     pub(super) fn covers_foreign(&self, lowercase_name: &str) -> bool {
-        let Selection { items, is_negated } = &self.action_names;
+        let NegatableList { items, is_negated } = &self.action_names;
         let mut patterns =
             items.iter().map(|(name, _)| Pattern::wildcards(&name.to_ascii_lowercase()));
         patterns.any(|pattern| pattern.matches_plain(lowercase_name)) != *is_negated
@@ -191,7 +191,7 @@ impl Statement {
 
     /// Whether the statement's `Action` element names this action explicitly, without a wildcard.
     pub(super) fn spells_out(&self, action: Action) -> bool {
-        let Selection { items, is_negated } = &self.action_names;
+        let NegatableList { items, is_negated } = &self.action_names;
         !is_negated && items.iter().any(|(name, _)| name.eq_ignore_ascii_case(action.name()))
     }
 
@@ -199,7 +199,7 @@ impl Statement {
     /// has the name of a deleted principal that the policy refers to. Such a caller inherits that
     /// name's denials, but none of its grants or exemptions.
     pub(super) fn names_caller(&self, query: &Query<'_>, is_successor: bool) -> bool {
-        let Some(Selection { items, is_negated }) = &self.principals else { return true };
+        let Some(NegatableList { items, is_negated }) = &self.principals else { return true };
         let is_named = |wanted: &str| {
             let compare = |name: &String| {
                 query.work.spend_comparing(wanted.len());
@@ -222,8 +222,8 @@ impl Statement {
 /// resource `*`.
 fn covered_actions(
     effect: Effect,
-    names: &Selection<(String, ActionSet)>,
-    resources: &Selection<Pattern>,
+    names: &NegatableList<(String, ActionSet)>,
+    resources: &NegatableList<Pattern>,
 ) -> ActionSet {
     let named = names.items.iter().fold(ActionSet::default(), |all, (_, set)| all.union(*set));
     let covered = if names.is_negated { named.complement() } else { named };

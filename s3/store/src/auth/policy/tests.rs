@@ -11,17 +11,17 @@ use super::{
     validation::validate,
     work::{Abort, MAX_STEPS},
 };
-use crate::auth::dry_run::Described;
+use crate::auth::dry_run::DryRunContext;
 
 fn document(statement: &str) -> String {
     format!(r#"{{"Version":"2012-10-17","Statement":{{"Effect":"Allow",{statement}}}}}"#)
 }
 
-fn request(context: &[(&str, &str)]) -> Described {
-    Described::parse(context.iter().copied()).unwrap()
+fn request(context: &[(&str, &str)]) -> DryRunContext {
+    DryRunContext::parse(context.iter().copied()).unwrap()
 }
 
-fn allows(policy: &Policy, user: &str, action: Action, arn: &str, request: &Described) -> bool {
+fn allows(policy: &Policy, user: &str, action: Action, arn: &str, request: &DryRunContext) -> bool {
     let user = Some(user);
     let work = request.work();
     let query = Query {
@@ -37,7 +37,9 @@ fn allows(policy: &Policy, user: &str, action: Action, arn: &str, request: &Desc
         request,
         work,
     };
-    policy.deciding(&query, |_| true).is_some_and(|statement| statement.effect == Effect::Allow)
+    policy
+        .deciding_statement(&query, |_| true)
+        .is_some_and(|statement| statement.effect == Effect::Allow)
 }
 
 fn applies(policy: &Policy, action: Action, arn: &str, context: &[(&str, &str)]) -> bool {

@@ -13,7 +13,7 @@ use super::{
     trust_validation,
 };
 use crate::metadata::{
-    generations::Bindings,
+    generations::PrincipalBindings,
     identity::{Dialect, IdentityKind},
 };
 
@@ -75,11 +75,11 @@ impl TrustPolicy {
         self.0.principals()
     }
 
-    pub fn keep_bindings_of(&self, old: &Self, bindings: &mut Bindings) {
+    pub fn keep_bindings_of(&self, old: &Self, bindings: &mut PrincipalBindings) {
         self.0.keep_bindings_of(&old.0, bindings);
     }
 
-    pub fn bound_to(self, bindings: Bindings) -> Self {
+    pub fn bound_to(self, bindings: PrincipalBindings) -> Self {
         Self(self.0.bound_to(bindings))
     }
 
@@ -100,10 +100,12 @@ impl TrustPolicy {
             let is_caller = |name: &str| name == caller || Some(name) == query.service_account;
             !is_successor && statement.principal_names().any(is_caller) && flaw(statement).is_none()
         };
-        let trust = match self.0.deciding(query, admits_by_name) {
+        let trust = match self.0.deciding_statement(query, admits_by_name) {
             Some(statement) if statement.effect == Effect::Allow => Trust::Named,
             Some(statement) => Trust::Refused(format!("statement {} denies it", statement.label)),
-            None if self.0.deciding(query, |it| flaw(it).is_none()).is_some() => Trust::Account,
+            None if self.0.deciding_statement(query, |it| flaw(it).is_none()).is_some() => {
+                Trust::Account
+            }
             None if is_successor => Trust::Refused(format!(
                 "it names an earlier {caller}, which was deleted: set it again to admit this one"
             )),
@@ -124,7 +126,7 @@ impl TrustPolicy {
         let denials = self.0.statements.iter().filter(|it| it.effect == Effect::Deny);
         let flaw =
             denials.filter(|it| it.names_caller(query, false)).find_map(|it| flaw_of(it, unusable));
-        let denying = self.0.deciding(query, |_| false);
+        let denying = self.0.deciding_statement(query, |_| false);
         flaw.or(denying.map(|statement| format!("statement {} denies it", statement.label)))
             .or(query.work.aborted().map(|cause| cause.to_string()))
     }

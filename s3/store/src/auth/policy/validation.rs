@@ -10,7 +10,7 @@ use super::{
     action_set::ActionSet,
     arn::{IAM_ARN, S3_ARN, split_iam, split_principal},
     document::Policy,
-    foreign_actions::{self, Listed, MISLEADING},
+    foreign_actions::{self, ForeignActionList, MISLEADING},
     pattern::Pattern,
     statement::{Effect, Statement},
 };
@@ -80,8 +80,8 @@ fn check_names<'a>(
             continue;
         }
         match foreign_actions::find(name) {
-            Some(Listed::SinceLevel2) => {}
-            Some(Listed::SinceLevel3) => unknown_at_level_2 = Some(&**name),
+            Some(ForeignActionList::SinceLevel2) => {}
+            Some(ForeignActionList::SinceLevel3) => unknown_at_level_2 = Some(&**name),
             None => {
                 return Err(format!(
                     "the action {name:?} is unknown, not implemented, or not for this kind of policy"

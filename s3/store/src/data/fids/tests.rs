@@ -61,7 +61,7 @@ async fn large_batches_end_by_their_bytes_but_outlast_an_outage_of_the_masters()
     let catalog = Arc::new(MemoryCatalog::default());
     let random = StdRng::seed_from_u64(1);
     let store = Store::new(catalog, Clock::default(), String::new(), Duration::ZERO, random);
-    let fids = Fids::new("gateway".to_owned(), 1);
+    let fids = FidAllocator::new("gateway".to_owned(), 1);
     let masters = Masters::default();
     let take = async || fids.take(&store, &masters, SizeClass::Large, NEEDLE_BYTES).await;
     let mut bytes = HashMap::new();
@@ -80,7 +80,7 @@ async fn an_upload_outlasts_a_migration_of_its_batch_but_not_a_seal() {
     let catalog = Arc::new(MemoryCatalog::default());
     let random = StdRng::seed_from_u64(1);
     let store = Store::new(catalog, Clock::default(), String::new(), Duration::ZERO, random);
-    let fids = Fids::new("gateway".to_owned(), 1);
+    let fids = FidAllocator::new("gateway".to_owned(), 1);
     let masters = Masters::default();
     let mut needles = [fids.take(&store, &masters, SizeClass::Small, 1).await.unwrap()];
     let open = needles[0].batch.clone();

@@ -87,9 +87,9 @@ pub async fn remove(store: &Store, bucket: &str, queue: &str) -> Result<()> {
 /// Detects abandoned listeners by remembering since when each one's row has been unchanged. It
 /// never compares the clocks of two machines.
 #[derive(Default)]
-pub struct Expiry(BTreeMap<(String, u64), BootTime>);
+pub struct ListenerReaper(BTreeMap<(String, u64), BootTime>);
 
-impl Expiry {
+impl ListenerReaper {
     /// Removes the listeners that have not been renewed for `LIFETIME`. An error restarts the wait,
     /// because the gateways may have been unable to renew too.
     pub async fn remove_abandoned(&mut self, store: &Store) -> Result<()> {

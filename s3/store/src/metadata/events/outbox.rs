@@ -34,11 +34,11 @@ const MAX_METADATA_BYTES: usize = 4 << 10;
 /// The row that holds the last event sequence number for all object keys that hash to it.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Slot {
+struct SequenceSlot {
     last: u64,
 }
 
-impl RowValue for Slot {
+impl RowValue for SequenceSlot {
     const NEWEST_FORMAT: u32 = 3;
 }
 
@@ -113,11 +113,11 @@ pub async fn stage(store: &Store, txn: &mut Transaction<'_>, change: Change<'_>)
 
 /// Refuses an upload before its body is stored, if a full event queue would refuse its commit. Also
 /// notes whether the bucket's next upload should prefetch its sequence slot.
-pub(crate) async fn check_room(store: &Store, change: Change<'_>) -> Result<()> {
+pub(crate) async fn check_queue_capacity(store: &Store, change: Change<'_>) -> Result<()> {
     let rules = change.rules();
     store.subscribed_buckets.observe(change.path.bucket, !rules.is_empty());
     for rule in rules {
-        Box::pin(take_room(store, &rule.queue, 0)).await?;
+        Box::pin(take_queue_capacity(store, &rule.queue, 0)).await?;
     }
     Ok(())
 }
@@ -130,7 +130,7 @@ async fn enqueue(
 ) -> Result<()> {
     let mut admitted = Vec::new();
     for rule in rules {
-        if take_room(store, &rule.queue, 1).await? {
+        if take_queue_capacity(store, &rule.queue, 1).await? {
             admitted.push(rule)
         } else {
             Counts { dropped: 1, ..Counts::default() }.record(&mut txn.writes, &rule.queue)
@@ -140,10 +140,10 @@ async fn enqueue(
         return Ok(());
     }
     let hash = keys::hash_of(change.path);
-    let slot = txn.get::<Slot>(keys::slot(hash)).await?;
+    let slot = txn.get::<SequenceSlot>(keys::slot(hash)).await?;
     let now = store.now().await?;
     let sequence = slot.map_or(0, |slot| slot.value.last).saturating_add(1).max(now.stamp());
-    txn.writes.put(keys::slot(hash), &Slot { last: sequence })?;
+    txn.writes.put(keys::slot(hash), &SequenceSlot { last: sequence })?;
     for rule in admitted {
         let by = store.requester.as_deref().cloned().unwrap_or_default();
         let entry = change.entry(rule, by, now.latest_ms());
@@ -155,17 +155,17 @@ async fn enqueue(
 
 /// Returns whether a queue has free capacity. If so, `entries` of it, which is 0 or 1, are counted
 /// as used.
-async fn take_room(store: &Store, queue: &str, entries: u64) -> Result<bool> {
+async fn take_queue_capacity(store: &Store, queue: &str, entries: u64) -> Result<bool> {
     let now = store.clock.boot();
-    if store.event_room.take(queue, entries, now) {
+    if store.queue_capacity.take(queue, entries, now) {
         return Ok(true);
     }
-    let room = read_room(store, queue).await?;
-    store.event_room.set(queue, room.saturating_sub(entries), now);
+    let room = read_queue_capacity(store, queue).await?;
+    store.queue_capacity.set(queue, room.saturating_sub(entries), now);
     Ok(room > 0)
 }
 
-async fn read_room(store: &Store, queue: &str) -> Result<u64> {
+async fn read_queue_capacity(store: &Store, queue: &str) -> Result<u64> {
     let keys = [Table::Targets.key(queue), keys::event_counts(queue)];
     let [target, counter] = codec::lookup(store.catalog(), keys).await?;
     let backlog = Counts::of_counter(counter.row.as_ref()).backlog();

@@ -11,9 +11,9 @@ use parking_lot::Mutex;
 const LIFETIME: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
-pub(crate) struct Room(Mutex<BTreeMap<String, (BootTime, u64)>>);
+pub(crate) struct QueueCapacityCache(Mutex<BTreeMap<String, (BootTime, u64)>>);
 
-impl Room {
+impl QueueCapacityCache {
     /// Returns whether the queue is known to have free capacity, and if so subtracts `entries` from
     /// it. False means that the caller must read the queue's counter.
     pub(super) fn take(&self, queue: &str, entries: u64, now: BootTime) -> bool {

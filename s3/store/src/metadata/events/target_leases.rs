@@ -44,8 +44,8 @@ impl RowValue for TargetLease {
 }
 
 impl TargetLease {
-    fn new(store: &Store, holder: &str, ability: Ability) -> Self {
-        let is_offered = ability == Ability::Unable;
+    fn new(store: &Store, holder: &str, ability: SendAbility) -> Self {
+        let is_offered = ability == SendAbility::Unable;
         Self { holder: holder.to_owned(), nonce: store.random(), is_offered, successor: None }
     }
 
@@ -56,7 +56,7 @@ impl TargetLease {
 
 /// Whether a gateway can send to a target, as far as it knows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Ability {
+pub enum SendAbility {
     Able,
     /// The gateway cannot send, and so requests no lease. It still takes one that nobody holds, so
     /// that the target's status shows the error.
@@ -64,7 +64,7 @@ pub enum Ability {
 }
 
 /// Whether this gateway can send to each target, by the target's name. It lists all targets.
-pub type Abilities = BTreeMap<String, Ability>;
+pub type SendAbilities = BTreeMap<String, SendAbility>;
 /// The lease rows, by the target's name.
 type Rows = BTreeMap<String, Stored<TargetLease>>;
 
@@ -100,7 +100,7 @@ impl TargetLeases {
     pub async fn refresh(
         &mut self,
         store: &Store,
-        targets: &Abilities,
+        targets: &SendAbilities,
         has_gc_lease: bool,
     ) -> Result<()> {
         if !store.has_level(FeatureLevel::SHARED_WORK) {
@@ -161,7 +161,7 @@ impl TargetLeases {
     fn plan(
         &mut self,
         store: &Store,
-        targets: &Abilities,
+        targets: &SendAbilities,
         rows: &Rows,
         has_gc_lease: bool,
     ) -> Vec<(String, TargetLease)> {
@@ -190,7 +190,7 @@ impl TargetLeases {
                 }
                 Some(TargetLease { successor: Some(successor), .. }) => {
                     let has_stopped = self.held.remove(name).is_none();
-                    has_stopped.then(|| TargetLease::new(store, successor, Ability::Able))
+                    has_stopped.then(|| TargetLease::new(store, successor, SendAbility::Able))
                 }
                 Some(_) => (is_renewing || !self.held.contains_key(name)).then_some(own),
             };
@@ -210,7 +210,7 @@ impl TargetLeases {
     /// this gateway. Returns its changed row.
     fn request(
         &self,
-        targets: &Abilities,
+        targets: &SendAbilities,
         rows: &Rows,
         random: u64,
     ) -> Option<(String, TargetLease)> {
@@ -219,7 +219,7 @@ impl TargetLeases {
         let own_load = load(&self.gateway);
         let mut candidates = Vec::new();
         for (name, Stored { value: lease, .. }) in rows {
-            if targets.get(name) == Some(&Ability::Able)
+            if targets.get(name) == Some(&SendAbility::Able)
                 && lease.holder != self.gateway
                 && lease.successor.is_none()
                 && (lease.is_offered || load(&lease.holder) >= own_load + 2)

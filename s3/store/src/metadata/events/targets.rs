@@ -11,7 +11,7 @@ use crate::{
     metadata::{
         codec::{self, RowValue, Stored},
         encryption::secret_keys::{Owner, StoredSecret},
-        generations::{self, Bindings},
+        generations::{self, PrincipalBindings},
         keys::{self, Table},
         level, outdated, restore,
         rows::Bucket,
@@ -93,7 +93,7 @@ pub struct S3Endpoint {
 /// of its scan of existing objects.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Link {
+pub struct ReplicationLink {
     /// A random id for the destination. Versions record it, so a new target starts with no copies
     /// even if it reuses a name.
     pub destination: u64,
@@ -105,13 +105,13 @@ pub struct Link {
     pub scan: Option<String>,
     /// The results of the scans so far. This field needs row format 4.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub scans: Option<Scans>,
+    pub scans: Option<ScanResults>,
 }
 
 /// The results of a replication target's scans, since the last change that invalidated them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Scans {
+pub struct ScanResults {
     /// When the last complete scan ended.
     pub ended_ms: Option<u64>,
     /// The number of keys that the latest scan was not allowed to read at the destination.
@@ -139,11 +139,11 @@ pub struct Target {
     pub subscribed: u64,
     /// The replication state, which only S3 targets have.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub link: Option<Link>,
+    pub link: Option<ReplicationLink>,
     /// The principal generation that each user name in the settings refers to. This field needs row
     /// format 5.
-    #[serde(default, skip_serializing_if = "Bindings::is_empty")]
-    pub bindings: Bindings,
+    #[serde(default, skip_serializing_if = "PrincipalBindings::is_empty")]
+    pub bindings: PrincipalBindings,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -172,7 +172,7 @@ impl Target {
         }
     }
 
-    pub fn scans(&self) -> Option<Scans> {
+    pub fn scans(&self) -> Option<ScanResults> {
         self.link.as_ref()?.scans
     }
 
@@ -291,7 +291,7 @@ pub async fn put(
             generation: store.random(),
             last_error: None,
             subscribed: 0,
-            bindings: Bindings::read(store.catalog(), users).await?,
+            bindings: PrincipalBindings::read(store.catalog(), users).await?,
         };
         if is_replacement {
             target.restart_scan();
@@ -321,15 +321,15 @@ async fn link_for(
     store: &Store,
     settings: &TargetSettings,
     replaced: Option<&Target>,
-) -> Result<Option<Link>> {
+) -> Result<Option<ReplicationLink>> {
     check_replacement(settings, replaced)?;
     let Some(S3Endpoint { source_bucket, .. }) = settings.endpoint.s3() else { return Ok(None) };
     let absent = || Error::EventSetting(format!("the bucket {source_bucket} does not exist"));
     let source = codec::get::<Bucket>(store.catalog(), keys::bucket(source_bucket)).await?;
     let bucket_ms = source.ok_or_else(absent)?.value.created_ms;
     Ok(Some(match replaced.and_then(|replaced| replaced.link.clone()) {
-        Some(link) => Link { bucket_ms, ..link },
-        None => Link { destination: store.random(), bucket_ms, scan: None, scans: None },
+        Some(link) => ReplicationLink { bucket_ms, ..link },
+        None => ReplicationLink { destination: store.random(), bucket_ms, scan: None, scans: None },
     }))
 }
 
