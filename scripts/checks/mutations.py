@@ -40,7 +40,7 @@ class Mutation(NamedTuple):
     test: str
 
 
-SYNC = ".sync(|| dat.sync_data());"
+SYNC = "        dat.sync_data().map_err(|error| {"
 SETTLE = "        let synced = self.sync(volume)"
 CRASHES = "model::a_crash_before_or_after_any_sync_loses_nothing_that_was_answered"
 SEQUENCE = "model::a_volume_agrees_with_the_reference_whatever_happens_to_its_disk"
@@ -169,7 +169,7 @@ MUTATIONS = [
     Mutation(
         "forget the last round",
         ENGINE + "compact/run.rs",
-        [("    copy.copy_log(&mut |_| true)?;\n    let (after_bytes", "    let (after_bytes")],
+        [("    copy.copy_log(&mut |_| true)?;\n    let after_bytes", "    let after_bytes")],
         "compaction::readers_and_writers_go_on_while_a_volume_is_compacted_again_and_again",
     ),
     Mutation(
