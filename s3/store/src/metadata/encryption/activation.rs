@@ -119,7 +119,7 @@ impl Activations {
             None if lost.name == DEFAULT_MASTER_KEY => {
                 return Err(Error::InvalidRequest(
                     "the master key `default` needs a successor: add one with `dulse s3 \
-                     add-master-key`, and start every gateway with that key file",
+                     master-key add`, and start every gateway with that key file",
                 ));
             }
             None => self.retired.extend(self.active.extract_if(.., |active| *active == lost)),

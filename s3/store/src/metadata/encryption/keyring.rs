@@ -74,19 +74,19 @@ impl Keyring {
             return self.secret_in_file(&version).map(|secret| (version, secret));
         }
         let file = self.file.read();
-        match file.iter().flat_map(|file| &file.keys).any(|(version, _)| version.name == name) {
-            true if file.as_ref().is_some_and(KeyFile::is_from_variable) => {
-                Err(Error::MasterKeyUnavailable(format!(
-                    "master key {name} is not active until the store has MinIO's dialect, and every \
-                     gateway has MINIO_KMS_SECRET_KEY: see `dulse s3 dialect minio`"
-                )))
-            }
-            true => Err(Error::MasterKeyUnavailable(format!(
-                "master key {name} is not active until every gateway has it: see `dulse s3 \
-                 master-keys`"
-            ))),
-            false => Err(Error::NoSuchMasterKey(name.to_owned())),
+        if !file.iter().flat_map(|file| &file.keys).any(|(version, _)| version.name == name) {
+            return Err(Error::NoSuchMasterKey(name.to_owned()));
         }
+        if file.as_ref().is_some_and(KeyFile::is_from_variable) {
+            return Err(Error::MasterKeyUnavailable(format!(
+                "master key {name} is not active until the store has MinIO's dialect, and every \
+                 gateway has MINIO_KMS_SECRET_KEY: see `dulse s3 dialect minio`"
+            )));
+        }
+        Err(Error::MasterKeyUnavailable(format!(
+            "master key {name} is not active until every gateway has it: see `dulse s3 \
+             master-key list`"
+        )))
     }
 }
 
