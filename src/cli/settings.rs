@@ -42,9 +42,14 @@ impl<'a> Settings<'a> {
     pub(super) fn read_variables(&mut self, name: &str) -> Result<Vec<String>, String> {
         let mut used = Vec::new();
         for flag in flags_of(self.command).filter(|flag| flag.get_env().is_none()) {
-            let variable = variable_of(name, flag);
-            let applies = !self.is_overridden(flag) && !is_injected(variable.as_ref());
-            if let Some(value) = std::env::var_os(&variable).filter(|_| applies) {
+            if self.is_overridden(flag) {
+                continue;
+            }
+            let variables = variables_of(name, flag).into_iter();
+            let first_set = variables
+                .filter(|variable| !is_injected(variable.as_ref()))
+                .find_map(|variable| std::env::var_os(&variable).map(|value| (variable, value)));
+            if let Some((variable, value)) = first_set {
                 self.add(flag, &value).map_err(|problem| format!("{variable} {problem}"))?;
                 used.push(variable);
             }
@@ -166,14 +171,14 @@ pub(super) fn flags_of(command: &Command) -> impl Iterator<Item = &Arg> {
     })
 }
 
-/// The name of a flag's environment variable: the declared one, or else one like
-/// `DULSE_CLUSTER_WAIT_TIMEOUT` for `--timeout` of `dulse cluster wait`.
-pub(super) fn variable_of(command: &str, flag: &Arg) -> String {
-    match flag.get_env() {
-        Some(declared) => declared.to_string_lossy().into_owned(),
-        None => {
-            let words = format!("{command} {}", flag.get_long().unwrap_or_default());
-            words.replace([' ', '-'], "_").to_ascii_uppercase()
-        }
+/// The names of a flag's environment variables, in order of precedence. A flag that declares none
+/// has one for its name and one for each alias, like `DULSE_CLUSTER_WAIT_TIMEOUT` for `--timeout` of
+/// `dulse cluster wait`.
+pub(super) fn variables_of(command: &str, flag: &Arg) -> Vec<String> {
+    if let Some(declared) = flag.get_env() {
+        return vec![declared.to_string_lossy().into_owned()];
     }
+    let names = flag.get_long().into_iter().chain(flag.get_all_aliases().unwrap_or_default());
+    let derive = |name| format!("{command} {name}").replace([' ', '-'], "_").to_ascii_uppercase();
+    names.map(derive).collect()
 }

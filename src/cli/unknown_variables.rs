@@ -9,7 +9,7 @@ use clap::{Command, CommandFactory};
 use super::{
     parser::Cli,
     service_links::belongs_to_link,
-    settings::{flags_of, variable_of},
+    settings::{flags_of, variables_of},
 };
 use crate::flags::{
     AS_MINIO_VARIABLE, DECLARATION_VARIABLE, DEFAULTS_VARIABLE, IMPORT_MINIO_VARIABLE,
@@ -58,7 +58,7 @@ fn is_meant_as_setting(name: &str) -> bool {
 /// Adds the variables of a command and its subcommands to `known`. `name` is the full command, such
 /// as `dulse s3 user`.
 fn collect_variables(name: &str, command: &Command, known: &mut BTreeSet<String>) {
-    known.extend(flags_of(command).map(|flag| variable_of(name, flag)));
+    known.extend(flags_of(command).flat_map(|flag| variables_of(name, flag)));
     for child in command.get_subcommands() {
         collect_variables(&format!("{name} {}", child.get_name()), child, known);
     }

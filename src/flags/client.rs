@@ -1,4 +1,4 @@
-//! The flags with which a command reaches a cluster, confirms a deletion and formats its output.
+//! The flags with which a command reaches a cluster, confirms a loss and formats its output.
 
 use clap::Args;
 use dulse_client::Client;
@@ -85,10 +85,10 @@ impl AdminArgs {
     }
 }
 
-/// The flags of a command that deletes data.
+/// The flags of a command that can give up data or replicas.
 #[derive(Debug, Args)]
 pub(crate) struct ConfirmArgs {
-    /// Confirm the deletion; without it, only show what would be deleted.
+    /// Confirm a change that gives up data or replicas; without this flag, it is only described.
     #[arg(long)]
     pub(crate) yes: bool,
     #[command(flatten)]

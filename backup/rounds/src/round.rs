@@ -41,8 +41,8 @@ pub const OUTDATED: &str =
 #[derive(Debug, Args)]
 pub struct LossArgs {
     /// Replace the previous backup even if the data of some S3 objects is missing. Later runs accept that loss.
-    #[arg(long)]
-    allow_missing: bool,
+    #[arg(long, alias = "allow-missing")]
+    may_lose: bool,
     /// Replace these volumes, or with `catalog` the S3 catalog, even if they have lost writes that the backup has.
     #[arg(long, value_name = "ID", value_delimiter = ',')]
     accept: Vec<Accepted>,
@@ -126,7 +126,7 @@ impl Rounds {
         Self {
             catalog,
             options: losses.copy_options(),
-            allow_missing: losses.allow_missing,
+            allow_missing: losses.may_lose,
             is_attended,
             may_accept_catalog: losses.accept.contains(&Accepted::Catalog),
             accepted_series: None,
@@ -216,7 +216,7 @@ impl Rounds {
             Some((id, error)) if writer.retention().is_some() => format!(
                 "volume {id} does not fit, so all generations are kept and none is added: enlarge the \
                  disk, or forget some with `dulse cluster generations DIR --forget`; once only the latest is \
-                 left, --prune --allow-missing drops the volumes that the cluster no longer has ({error})"
+                 left, --prune --may-lose drops the volumes that the cluster no longer has ({error})"
             ),
             Some((id, error)) => format!(
                 "volume {id} does not fit, so the previous backup is kept: enlarge its disk, pass --prune \
@@ -225,7 +225,7 @@ impl Rounds {
             None if self.allow_missing => return Ok(()),
             None => format!(
                 "{report}; the previous backup is kept: see `dulse status` and `dulse s3 check`, or \
-                 pass --allow-missing to replace it anyway"
+                 pass --may-lose to replace it anyway"
             ),
         };
         Err(Exit::Failed(message))

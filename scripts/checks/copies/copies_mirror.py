@@ -137,7 +137,7 @@ class MirrorHistory:
         self.site.start()
         self.second.start()
         within_limit(lambda: self.site.run("volume", "delete", volume, "--yes").code == 0)
-        within_limit(lambda: self.site.run("s3", "check", "--accept-loss") and self.is_healthy(self.site))
+        within_limit(lambda: self.site.run("s3", "check", "--may-lose") and self.is_healthy(self.site))
 
     def run_round(self) -> None:
         """Follows the advice of each refusal, until a round without any flag is complete."""
@@ -150,8 +150,8 @@ class MirrorHistory:
             if "not enough free space" in outcome.output:
                 self.delete_collection(LARGE)
                 flags = [*flags, "--prune"] if "--prune" not in flags else flags
-            elif outcome.code and "--allow-missing" not in flags and " needles that the S3 catalog" in outcome.output:
-                flags = [*flags, "--allow-missing"]
+            elif outcome.code and "--may-lose" not in flags and " needles that the S3 catalog" in outcome.output:
+                flags = [*flags, "--may-lose"]
             else:
                 flags = [f"--accept={it}" for it in re.findall(r"`--accept (\w+)`", outcome.output)]
         raise Violation("refusal-is-permanent", outcome.output)
@@ -176,7 +176,7 @@ class MirrorHistory:
             site.admin("cluster", "wait", "--servers=2")
             self.journal.note(site.run("cluster", "restore", self.mirror).output.strip())
         # The loss of S3 data has to be accepted again.
-        within_limit(lambda: site.run("s3", "check", "--accept-loss") and self.is_healthy(site))
+        within_limit(lambda: site.run("s3", "check", "--may-lose") and self.is_healthy(site))
         site.await_health()
         self.files += [self.upload(site, collection) for collection in COLLECTIONS]
         self.require_replicas(site)

@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, fmt::Debug, process};
 use clap::{Arg, ArgAction};
 
 use super::*;
-use crate::cli::settings::{flags_of, variable_of};
+use crate::cli::settings::{flags_of, variables_of};
 
 /// A flag is tested with the first of these that it accepts. A new kind of value needs an entry here.
 const SAMPLES: &[&str] = &[
@@ -45,7 +45,7 @@ const LINES_VARIABLE: &str = "COMMAND_LINES";
 struct Case {
     others: String,
     flag: Arg,
-    variable: String,
+    variables: Vec<String>,
     value: String,
     expected: String,
 }
@@ -114,7 +114,7 @@ fn case(name: &str, command: &clap::Command, flag: &Arg, value: String) -> Case 
             Some((effect(&format!("{others} {}", argument(flag, &value))).ok()?, others))
         })
         .unwrap_or_else(|| panic!("no command line of `{name}` accepts {flag} as {value}"));
-    Case { others, flag: flag.clone(), variable: variable_of(name, flag), value, expected }
+    Case { others, flag: flag.clone(), variables: variables_of(name, flag), value, expected }
 }
 
 fn cases(name: &str, command: &clap::Command) -> Vec<Case> {
@@ -199,7 +199,9 @@ fn assert_same_effects(cases: &[Case]) {
                 );
             }
         }
-        by_variable.entry((&case.variable, &case.value)).or_default().push(case);
+        for variable in &case.variables {
+            by_variable.entry((variable, &case.value)).or_default().push(case);
+        }
     }
     for ((variable, value), cases) in by_variable {
         let lines: Vec<&str> = cases.iter().map(|case| &*case.others).collect();
@@ -230,6 +232,21 @@ fn the_command_line_overrides_the_environment_which_overrides_the_file() {
         for (found, value) in effects.into_iter().zip([2, 3]) {
             assert_eq!(Ok(found), effect(&format!("{command} {winner}={value}")));
         }
+    }
+}
+
+#[test]
+fn the_older_spellings_of_may_lose_work_as_flags_variables_and_keys() {
+    for (command, older, variable) in [
+        ("dulse cluster backup dir", "allow-missing", "DULSE_CLUSTER_BACKUP_ALLOW_MISSING"),
+        ("dulse cluster mirror dir", "allow-missing", "DULSE_CLUSTER_MIRROR_ALLOW_MISSING"),
+        ("dulse s3 check", "accept-loss", "DULSE_S3_CHECK_ACCEPT_LOSS"),
+    ] {
+        let expected = effect(&format!("{command} --may-lose")).unwrap();
+        assert_ne!(effect(command).unwrap(), expected);
+        assert_eq!(effect(&format!("{command} --{older}")).unwrap(), expected);
+        assert_eq!(effect_with_file(command, &format!("{older} = true")).unwrap(), expected);
+        assert_eq!(effects_with_variable(variable, "true", &[command]), [expected]);
     }
 }
 

@@ -37,7 +37,7 @@ const CONNECT_LIMIT: Duration = Duration::from_secs(2);
 const FIRST_START_LIMIT: Duration = Duration::from_secs(10);
 const POLL_PAUSE: Duration = Duration::from_millis(200);
 
-/// Run a standalone S3 gateway, or administer S3.
+/// Administer S3, or run a standalone S3 gateway.
 ///
 /// Every `dulse server` includes a gateway. A standalone one waits at start until a master is reachable.
 #[derive(Debug, Args)]
@@ -99,9 +99,10 @@ pub(crate) enum S3Command {
     Target(TargetCommand),
     #[command(subcommand)]
     Replication(ReplicationCommand),
-    /// Check that each object has its needles and each needle an object, and list the quarantine.
+    /// Find objects that have lost their data, and data that belongs to no object.
     ///
-    /// Exit code 1 if a needle is missing, or is unreferenced and not in quarantine.
+    /// Also lists the quarantine. Exit code 1 if a needle is missing, or is unreferenced and not in
+    /// quarantine.
     #[command(before_help = "Example:\n  dulse s3 check")]
     Check {
         /// Move unreferenced needles into quarantine first.
@@ -109,8 +110,8 @@ pub(crate) enum S3Command {
         quarantine: bool,
         /// Clear the finding S3_DATA_LOST even if some objects, such as locked versions, still lack
         /// their data.
-        #[arg(long)]
-        accept_loss: bool,
+        #[arg(long, alias = "accept-loss")]
+        may_lose: bool,
         #[command(flatten)]
         data: S3DataArgs,
     },
@@ -181,12 +182,12 @@ impl S3Command {
             S3Command::Catalog(command) => catalog::run(command).await?,
             S3Command::Target(command) => targets::run(command).await?,
             S3Command::Replication(command) => replication::run(command).await?,
-            S3Command::Check { quarantine, accept_loss, data } => {
+            S3Command::Check { quarantine, may_lose, data } => {
                 let data = S3Data::connect(&data).await?;
                 if quarantine {
                     data.quarantine().await?;
                 }
-                data.check(accept_loss).await?;
+                data.check(may_lose).await?;
             }
             S3Command::Rebuild { options, key_file, data } => {
                 S3Data::connect_with(&data, key_file.read()?, None).await?.rebuild(options).await?;

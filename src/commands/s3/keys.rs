@@ -91,7 +91,7 @@ pub(crate) struct PermissionArgs {
     #[arg(long, value_name = "BUCKET", value_delimiter = ',', value_parser = parse_bucket)]
     bucket: Vec<String>,
     /// Permission on the buckets given with --bucket.
-    #[arg(long, visible_alias = "permission", default_value = "read", requires = "bucket")]
+    #[arg(long, alias = "permission", default_value = "read", requires = "bucket")]
     right: PermissionLevel,
 }
 

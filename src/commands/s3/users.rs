@@ -118,7 +118,7 @@ pub(crate) struct CanIArgs {
     #[arg(default_value = "", hide_default_value = true)]
     resource: String,
     /// A user's name, a stored access key, role/NAME or a token's issuer [default: an anonymous request].
-    #[arg(long, value_name = "NAME", visible_alias = "key")]
+    #[arg(long, value_name = "NAME", alias = "key")]
     user: Option<String>,
     /// A condition key of the request. The keys for the user, the time and the object's tags are
     /// filled in automatically.

@@ -54,7 +54,7 @@ fn scenario_missing_needles_are_accepted_once_and_a_later_loss_is_refused_again(
         administer(&server, &format!("volume delete {volume} --yes"));
         fails(&server, ROUND, dir.path(), message);
         let before = fs::read(dir.path().join("backup.json")).unwrap();
-        fails(&server, &format!("{ROUND} --allow-missing"), dir.path(), message);
+        fails(&server, &format!("{ROUND} --may-lose"), dir.path(), message);
         assert_ne!(fs::read(dir.path().join("backup.json")).unwrap(), before);
         succeeds(&server, ROUND, dir.path());
         succeeds(&server, "cluster backup", dir.path());

@@ -202,10 +202,10 @@ fn scenario_pruning_frees_a_full_disk_once_the_older_generations_are_forgotten()
     root.put("/photos/dog", vec![8; 2 << 20]);
     let script = r#"set -e
         mount -t tmpfs -o size=4m dulse-test "$2" && cp -r "$1"/. "$2"
-        if "$0" cluster backup --prune --allow-missing "$2"; then exit 1; fi
+        if "$0" cluster backup --prune --may-lose "$2"; then exit 1; fi
         "$0" cluster generations --forget=1 "$2"
         if "$0" cluster backup --prune "$2"; then exit 1; fi
-        "$0" cluster backup --prune --allow-missing "$2"
+        "$0" cluster backup --prune --may-lose "$2"
         "$0" cluster verify-backup "$2""#;
     let mut shell = run_by(&server, "unshare");
     shell.args(["--mount", "sh", "-c", script]).arg(program());

@@ -284,7 +284,7 @@ fn scenario_a_full_disk_keeps_the_backup_and_the_next_round_catches_up() {
     let script = r#"set -e
         mount -t tmpfs -o size=2m dulse-test "$2" && cp -r "$1"/. "$2"
         refused() {
-            if "$0" cluster mirror --once --allow-missing "$2"; then exit 1; fi
+            if "$0" cluster mirror --once --may-lose "$2"; then exit 1; fi
             "$0" cluster verify-backup "$2"
             cmp "$1/backup.json" "$2/backup.json"
         }

@@ -45,7 +45,7 @@ fn scenario_an_older_catalog_does_not_replace_a_backup_even_after_a_rebuild() {
     let catalog = || fs::read(dir.path().join("backup.json")).unwrap();
     let before = catalog();
     roll_back(&mut server, &old);
-    fails(&server, "cluster backup --allow-missing", dir.path(), "into a new directory");
+    fails(&server, "cluster backup --may-lose", dir.path(), "into a new directory");
     let (is_success, output) = s3(&server, &["rebuild"]);
     assert!(!is_success && output.contains("cluster recover"), "{output}");
 

@@ -126,9 +126,7 @@ fn scenario_giving_up_an_s3_volume_is_a_finding_until_no_object_lacks_its_data()
 #[test]
 #[ignore = "scenario"]
 fn scenario_the_loss_of_an_s3_volume_can_be_accepted() {
-    give_up_an_s3_volume(|server, _| {
-        fails(server, "s3 check", "--accept-loss".as_ref(), "1 errors")
-    });
+    give_up_an_s3_volume(|server, _| fails(server, "s3 check", "--may-lose".as_ref(), "1 errors"));
 }
 
 /// Asserts that the loss is a finding until `resolve` has run.

@@ -51,7 +51,7 @@ fn a_run_that_lacks_a_referenced_needle_is_published_only_on_request() {
     damage(&server, b"second cat");
     fails(&server, "cluster backup", dir.path(), "the previous backup is kept");
     assert_intact(dir.path());
-    fails(&server, "cluster backup --allow-missing", dir.path(), "1 of 1 needles");
+    fails(&server, "cluster backup --may-lose", dir.path(), "1 of 1 needles");
     assert_failure(verify(dir.path()), "1 of 1 needles");
 }
 
