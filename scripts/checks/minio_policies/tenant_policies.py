@@ -89,6 +89,8 @@ CONDITIONS = (
 OWN_RESOURCES = (
     "ann-data ann-data/*",
     "ann-data*",
+    # Most public policies name all objects, and so the bucket itself must stay private.
+    *["ann-data/*"] * 4,
     *(resources for resources in NARROW_RESOURCES if resources.startswith("ann-data")),
 )
 # MinIO applies a bucket's policy only to anonymous requests, so the last two name nobody.

@@ -159,6 +159,20 @@ async fn a_bucket_policy_applies_only_to_anonymous_requests() {
 }
 
 #[tokio::test]
+async fn a_bucket_policy_for_all_objects_does_not_cover_the_bucket() {
+    let cluster = Cluster::as_minio().await;
+    cluster.set_policy(&["Allow to * s3:* bucket/*"]).await;
+    cluster.plain(&None, "PUT /bucket/key").await.ok();
+    for request in ["GET /bucket", "GET /bucket?policy", "DELETE /bucket?policy", "DELETE /bucket"]
+    {
+        cluster.plain(&None, request).await.denied();
+    }
+
+    cluster.set_policy(&["Allow to * s3:ListBucket bucket", "Deny to * s3:* bucket/*"]).await;
+    cluster.plain(&None, "GET /bucket").await.ok();
+}
+
+#[tokio::test]
 async fn an_abandoned_upload_expires_after_a_day_unless_a_rule_covers_it() {
     let earlier = Cluster::new().await;
     let upload = earlier.begin_upload(&earlier.root, "/bucket/key", &[]).await;

@@ -174,16 +174,18 @@ impl Policy {
         query: &Query<'_>,
         may_decide: &dyn Fn(&Statement) -> bool,
     ) -> Option<&Statement> {
+        let is_anonymous = query.user.is_none();
         // MinIO changes an existing object's retention only for a signed request, whatever the
         // bucket's policy says.
-        if query.user.is_none()
+        if is_anonymous
             && query.action == Action::PutObjectRetention
             && query.on_minio == OnMinio::Usual
         {
             return None;
         }
         if let OnMinio::AsksForeign(name) = query.on_minio {
-            let query = Query { arn: &query.on_minio.arn_for(query.action, query.arn), ..*query };
+            let arn = query.on_minio.arn_for(query.action, query.arn, is_anonymous);
+            let query = Query { arn: &arn, ..*query };
             let applies = |it: &&Statement| {
                 may_decide(it)
                     && query.work.spend(200 * it.action_names.items.len())
@@ -194,7 +196,7 @@ impl Policy {
         }
         let ask = |action: Action, counts: &dyn Fn(&Statement) -> bool| {
             query.work.spend(20 + query.arn.len() / 8);
-            let arn = query.on_minio.arn_for(action, query.arn);
+            let arn = query.on_minio.arn_for(action, query.arn, is_anonymous);
             // On MinIO, each action also has the condition keys of its variant for versions.
             let keys_of = action.on_version(Some(""));
             let counts = |it: &Statement| counts(it) && may_decide(it);

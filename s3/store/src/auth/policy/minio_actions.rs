@@ -74,12 +74,15 @@ impl OnMinio<'_> {
         }
     }
 
-    /// Returns the ARN that MinIO would check. MinIO calls a bucket `BUCKET/`, and the service `/`.
-    pub(super) fn arn_for(self, action: Action, arn: &str) -> Cow<'_, str> {
+    /// Returns the ARN that MinIO would check. In an identity's policy, MinIO calls a bucket
+    /// `BUCKET/`, and the service `/`. In a bucket's policy, which decides anonymous requests, the
+    /// bucket has no slash, so `BUCKET/*` allows nothing on the bucket itself.
+    pub(super) fn arn_for(self, action: Action, arn: &str, is_anonymous: bool) -> Cow<'_, str> {
         let bucket = arn.split('/').next().unwrap_or_default();
         match (action.target(), self) {
             (_, OnMinio::AsksOnKey(_, key)) => [bucket, "/", key].concat().into(),
             (Target::Service, _) => [S3_ARN, "/"].concat().into(),
+            (Target::Bucket, _) if is_anonymous => bucket.into(),
             (Target::Bucket, _) => [bucket, "/"].concat().into(),
             _ => arn.into(),
         }
