@@ -27,17 +27,10 @@ const ASSETS: &[(&str, &str, &str)] = &[
     ("/ui/page.js", SCRIPT, include_str!("../../pages/page.js")),
     ("/ui/graphs.js", SCRIPT, include_str!("../../pages/graphs.js")),
     ("/ui/graph-points.js", SCRIPT, include_str!("../../pages/graph-points.js")),
-    ("/ui/actions.js", SCRIPT, include_str!("../../pages/actions.js")),
     ("/ui/units.js", SCRIPT, include_str!("../../pages/units.js")),
     ("/ui/icon.svg", "image/svg+xml", include_str!("../../pages/icon.svg")),
     ("/ui/uplot.js", SCRIPT, include_str!("../../pages/uplot.js")),
     ("/ui/uplot.css", CSS, include_str!("../../pages/uplot.css")),
-    ("/ui/fids.css", CSS, include_str!("../../pages/fids/fids.css")),
-    ("/ui/fid-copy.js", SCRIPT, include_str!("../../pages/fids/fid-copy.js")),
-    ("/ui/fid-list.js", SCRIPT, include_str!("../../pages/fids/fid-list.js")),
-    ("/ui/fid-memory.js", SCRIPT, include_str!("../../pages/fids/fid-memory.js")),
-    ("/ui/fid-upload.js", SCRIPT, include_str!("../../pages/fids/fid-upload.js")),
-    ("/ui/fid-view.js", SCRIPT, include_str!("../../pages/fids/fid-view.js")),
 ];
 
 /// The layout that surrounds every page, and the formatting helpers for templates.

@@ -18,7 +18,7 @@ use dulse_shared::{
     wire::Problem,
 };
 
-use super::ui;
+use super::{assets, ui};
 
 /// The paths that serve the console page. They include those of MinIO's console, so that bookmarks
 /// keep working.
@@ -36,7 +36,7 @@ struct ConsolePage {
 #[doc(hidden)]
 pub fn console_routes(s3_port: u16) -> Router {
     let assets = Router::new()
-        .route("/ui/{asset}", get(ui::assets))
+        .route("/ui/{asset}", get(assets::assets))
         // Health checks that are written for MinIO often use this port.
         .route("/minio/health/live", get(async || StatusCode::OK));
     let with_page = |routes: Router, path| routes.route(path, get(async move || console(s3_port)));

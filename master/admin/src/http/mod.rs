@@ -2,6 +2,7 @@
 
 mod actions;
 mod admin_auth;
+mod assets;
 mod backup;
 mod collection;
 mod collection_list;

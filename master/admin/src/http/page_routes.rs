@@ -15,7 +15,7 @@ use dulse_shared::{
 };
 
 use super::{
-    actions, admin_auth, collection, collection_list, file_pages, grow, openapi, restart,
+    actions, admin_auth, assets, collection, collection_list, file_pages, grow, openapi, restart,
     server_list, ui, vacuum, volume_detail,
 };
 
@@ -49,7 +49,7 @@ pub fn page_routes(state: &HttpState) -> Router<HttpState> {
         .route("/ui/files", get(ui::files))
         .route("/ui/history.json", get(ui::history))
         .route("/ui/s3-history.json", get(ui::s3_history))
-        .route("/ui/{asset}", get(ui::assets))
+        .route("/ui/{asset}", get(assets::assets))
 }
 
 /// Guards the administrative routes. They are disabled if uploads need JWTs or S3 keys, and

@@ -14,7 +14,6 @@ use dulse_master_core::{
     http::{
         overview::{Span, spans},
         render::Reply,
-        routes::no_route,
         state::HttpState,
         view::{EventView, StatusView, VolumeView, all_volumes, event_views, status_view},
     },
@@ -25,7 +24,7 @@ use dulse_shared::{
     history::Sample,
     net::{
         address::{DEFAULT_S3_PORT, ServerAddress},
-        pages::{Frame, asset, asset_among, graphs, page},
+        pages::{Frame, graphs, page},
         table::{Column, Table},
     },
 };
@@ -106,10 +105,6 @@ pub(super) const FILES_POLICY: HeaderValue = HeaderValue::from_static(
     "default-src 'self'; connect-src *; img-src *; media-src *; frame-src 'none'; \
      object-src 'none'; base-uri 'none'; frame-ancestors 'none'",
 );
-
-/// The assets that only a master's pages load.
-const OWN_ASSETS: &[(&str, &str, &str)] =
-    &[("/ui/outage.js", "text/javascript; charset=utf-8", include_str!("../../assets/outage.js"))];
 
 const VOLUME_COLUMNS: [Column<VolumeView>; 8] = [
     Column::text("Id", |a, b| a.id.cmp(&b.id)),
@@ -233,14 +228,6 @@ pub(super) async fn files(State(state): State<HttpState>) -> Reply {
     let mut response = page(FilesPage { frame: frame("S3"), s3_port, is_open }.render())?;
     response.headers_mut().insert(header::CONTENT_SECURITY_POLICY, FILES_POLICY);
     Ok(response)
-}
-
-pub(super) async fn assets(uri: Uri) -> Reply {
-    let path = uri.path();
-    asset(path)
-        .or_else(|| asset_among(OWN_ASSETS, path))
-        .or_else(|| asset_among(dulse_s3_console::ASSETS, path))
-        .ok_or_else(|| no_route(path))
 }
 
 pub(super) async fn history(State(state): State<HttpState>, uri: Uri) -> Response {
