@@ -49,15 +49,6 @@ impl Verdict {
             Self::Unavailable => "unavailable",
         }
     }
-
-    /// The CSS class that colours this verdict.
-    pub const fn css_class(self) -> &'static str {
-        match self {
-            Self::Healthy => "good",
-            Self::AtRisk => "warn",
-            Self::Unavailable => "bad",
-        }
-    }
 }
 
 impl From<Severity> for Verdict {

@@ -12,6 +12,7 @@ use axum::{
 use dulse_master_core::{
     cluster::boards::EventScope,
     http::{
+        css,
         overview::{Span, spans},
         render::Reply,
         state::HttpState,
@@ -67,7 +68,7 @@ impl<'a> FindingLine<'a> {
         } else if first.verdict.is_healthy() {
             ("notice", "faint")
         } else {
-            (first.verdict.words(), first.verdict.css_class())
+            (first.verdict.words(), css::of_verdict(first.verdict))
         };
         let codes = findings.iter().map(|finding| &*finding.code).collect();
         Self { label, css_class, sentence: &first.sentence, codes }

@@ -8,6 +8,7 @@ mod body_copy;
 mod client_body;
 pub mod client_location;
 pub mod cluster;
+pub mod css;
 pub mod deprecated;
 pub mod disk_usage;
 mod events;

@@ -2,11 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use dulse_master_raft::{
-    cluster_state::ClusterState,
-    finding::{Finding, Verdict},
-    raft::Leadership,
-};
+use dulse_master_raft::{cluster_state::ClusterState, finding::Finding, raft::Leadership};
 use dulse_protocol::status::{DestinationStatus, Safety, Space};
 use dulse_shared::{
     clock::Clock,
@@ -19,11 +15,11 @@ use dulse_shared::{
 };
 use serde::Serialize;
 
-use super::{disk_usage::DiskUsage, overview::Overview, state::HttpState, status};
+use super::{css, disk_usage::DiskUsage, overview::Overview, state::HttpState, status};
 use crate::{
     cluster::boards::{EventScope, GatewayView, NumberedEvent},
     health::{
-        Assessment, Health, Tolerance, absences, disks, finding_code,
+        Assessment, Health, Tolerance, absences, disks,
         processes::{self, Process},
     },
     placement::{has_left, is_forgotten},
@@ -409,11 +405,7 @@ pub fn volume_view(config: &VolumeConfig, topology: &Topology, layouts: &Layouts
         disk: config.disk.0.clone(),
         state: status.word(),
         reason: reason_in_words(effect, config, topology),
-        css_class: match finding_code(effect) {
-            Some(code) => Verdict::from(code.severity()).css_class(),
-            None if status == VolumeStatus::Writable => "good",
-            None => "",
-        },
+        css_class: css::of_volume(effect),
         copies: topology.reports_of(config).count(),
         wanted_copies: match config.coding {
             Some(_) => config.members.len(),
