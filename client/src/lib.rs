@@ -48,8 +48,8 @@ pub use dulse_client_core::{
         client::{AssignOptions, Client},
         download::Download,
         needle_info::NeedleInfo,
-        source::Source,
-        upload::{Progress, Stored, UploadOptions},
+        source::{Progress, Source},
+        upload::{Stored, UploadOptions},
     },
 };
 pub use dulse_shared::net::public_tls::Authorities;

@@ -190,7 +190,10 @@ impl Manifest {
 
     pub(crate) fn decode(text: &[u8], dir: &Path) -> io::Result<(Self, ManifestExtras)> {
         match serde_json::from_slice::<Versioned>(text)?.format {
-            None => Ok((legacy::decode(text, dir)?, ManifestExtras::default())),
+            None => {
+                let legacy::LegacyManifest { cluster, volumes } = legacy::decode(text, dir)?;
+                Ok((Self { cluster, volumes, ..Self::default() }, ManifestExtras::default()))
+            }
             Some(FORMAT_WITHOUT_CURSORS..=FORMAT) => {
                 let Envelope { crc32c, backup } = serde_json::from_slice(text)?;
                 check_checksum(crc32c, crc32c::crc32c(backup.get().as_bytes()))?;

@@ -4,7 +4,7 @@ use std::{io::IsTerminal, sync::Arc};
 
 use indicatif::{ProgressBar, ProgressStyle};
 
-use crate::files::upload::Progress;
+use crate::files::source::Progress;
 
 /// The smallest transfer, in bytes, that gets a progress bar. Smaller ones finish too quickly to
 /// need one.

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use dulse_client_core::{error::ClientError, files::client::Client, retry::poll_progress};
+use dulse_client_core::{
+    error::ClientError, files::client::Client, progress_bar::Bar, retry::poll_progress,
+};
 use dulse_shared::{
     id::VolumeId,
     plural::counted,
@@ -10,7 +12,7 @@ use dulse_shared::{
     wire::{ChangeCoding, CodedVolume, CodingStage, CodingStatus, ErasureCode, ShardState},
 };
 
-use super::{Bar, Outcome, say, table::add_table};
+use super::{Outcome, say, table::add_table};
 
 /// The polling interval.
 const PAUSE: Duration = Duration::from_millis(100);

@@ -4,6 +4,7 @@
 //! unreachable peer. Calls to public ports use TLS if CA certificates are configured.
 
 mod connector;
+mod error;
 mod expect_continue;
 mod pools;
 #[cfg(test)]
@@ -21,10 +22,15 @@ use hyper_util::client::legacy;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::timeout;
 
-use self::{connector::Connector, pools::Pools};
+pub use self::error::{CallError, PeerError};
+use self::{
+    connector::Connector,
+    error::{innermost, unreachable},
+    pools::Pools,
+};
 pub use super::cluster_trust::Distrust;
 use super::{cluster_identity::ClusterIdentity, cluster_trust::causes, public_tls::Authorities};
-use crate::wire::{Code, FeatureLevel, ProblemBody, bounded_sentence};
+use crate::wire::{FeatureLevel, ProblemBody, bounded_sentence};
 
 /// The request header with the highest feature level that the caller supports.
 pub(super) const LEVEL_HEADER: &str = "dulse-feature-level";
@@ -40,84 +46,6 @@ const MAX_RESPONSE_BYTES: usize = 64 << 20;
 pub struct PeerClient {
     http: Arc<Pools>,
     scheme: &'static str,
-}
-
-/// Why a call to a peer failed.
-#[derive(Clone, Debug, thiserror::Error)]
-pub enum PeerError {
-    /// A connection failure or a timeout. The request may have taken effect, unless [`CallError::is_connect`].
-    #[error("cannot reach {url}: {source}")]
-    Unreachable {
-        /// The peer's `host:port`.
-        url: String,
-        #[source]
-        source: CallError,
-    },
-    /// The cluster secrets do not match. The request had no effect.
-    #[error("{address} {distrust}")]
-    Distrust {
-        /// The peer's `host:port`.
-        address: String,
-        distrust: Distrust,
-    },
-    /// The peer returned an error status.
-    #[error("{url} returned {status}: {message}")]
-    Refused {
-        /// The request URL.
-        url: String,
-        status: u16,
-        /// The error code, if the response has one.
-        code: Option<Code>,
-        /// The peer's error message.
-        message: String,
-    },
-    /// The response is malformed or too large.
-    #[error(
-        "invalid response from {url} ({reason}): check that the address belongs to a dulse server"
-    )]
-    Unreadable {
-        /// The peer's `host:port`.
-        url: String,
-        reason: String,
-    },
-}
-
-/// Why no response was received.
-#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum CallError {
-    /// The HTTP request could not be built.
-    #[error("{0}")]
-    Request(String),
-    /// The connection or the TLS handshake failed.
-    #[error("{0}")]
-    Connect(String),
-    /// The connection was refused: no process listens on the port.
-    #[error("{0}")]
-    NobodyListens(String),
-    /// The connection closed before the response was complete.
-    #[error("connection lost: {0}")]
-    Broken(String),
-    /// The call timed out.
-    #[error("request timed out after {0:?}")]
-    Slow(Duration),
-}
-
-impl CallError {
-    pub fn is_timeout(&self) -> bool {
-        matches!(self, Self::Slow(_))
-    }
-
-    /// Whether the request was certainly never sent.
-    pub fn is_connect(&self) -> bool {
-        matches!(self, Self::Request(_) | Self::Connect(_) | Self::NobodyListens(_))
-    }
-}
-
-impl PeerError {
-    /// Whether the connection was refused, which shows that the peer is down and not merely slow.
-    pub fn is_refused_connection(&self) -> bool {
-        matches!(self, Self::Unreachable { source: CallError::NobodyListens(_), .. })
-    }
 }
 
 impl PeerClient {
@@ -298,16 +226,6 @@ fn no_request(address: &str, error: &dyn Error) -> PeerError {
     unreachable(address, CallError::Request(error.to_string()))
 }
 
-fn unreachable(address: &str, source: CallError) -> PeerError {
-    PeerError::Unreachable { url: address.to_owned(), source }
-}
-
 fn unreadable(address: &str, error: &dyn Error) -> PeerError {
     PeerError::Unreadable { url: address.to_owned(), reason: error.to_string() }
-}
-
-/// Returns the message of an error's root cause. The errors that wrap it add length but no
-/// information.
-fn innermost(error: &(dyn Error + 'static)) -> String {
-    causes(error).last().map_or_else(String::new, ToString::to_string)
 }

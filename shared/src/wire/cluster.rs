@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Deserializer, Serialize};
 
-use super::Coding;
+use super::{Coding, Incarnation, Member};
 use crate::id::{Collection, ReplicaPlacement, ServerId, Ttl, VolumeId};
 
 /// The version of a volume's configuration. Each change increments it.
@@ -11,13 +11,6 @@ use crate::id::{Collection, ReplicaPlacement, ServerId, Ttl, VolumeId};
 )]
 #[serde(transparent)]
 pub struct Epoch(pub u64);
-
-/// Identifies one run of a server. It changes on every start, and increases with the server's clock.
-#[derive(
-    Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Default, Serialize, Deserialize,
-)]
-#[serde(transparent)]
-pub struct Incarnation(pub u64);
 
 /// A disk type, in lower case. The default is `hdd`.
 #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Serialize, Deserialize)]
@@ -116,16 +109,6 @@ impl VolumeConfig {
     pub fn names(&self, server: ServerId) -> bool {
         self.has_member(server) || self.state == VolumeState::Repairing { target: server }
     }
-}
-
-/// A server that is assigned one of a volume's replicas.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
-pub struct Member {
-    pub server: ServerId,
-    /// The run of the server process that the epoch includes. After the server restarts, the volume
-    /// needs a new epoch.
-    #[serde(default)]
-    pub run: Incarnation,
 }
 
 /// Whether a volume accepts writes, according to the cluster state.

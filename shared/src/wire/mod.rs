@@ -20,6 +20,7 @@ mod job;
 mod lineage;
 mod lookup;
 mod masters;
+mod member;
 #[doc(hidden)]
 pub mod mirror;
 mod problem;
@@ -44,9 +45,7 @@ pub use backup::{
 };
 pub use catalog::{Commit, Fold, Item, Page, Row, Scan, behind_all};
 pub use catalog_position::{CatalogPosition, OUTDATED_KEY, WithPosition};
-pub use cluster::{
-    DiskType, Epoch, Incarnation, LastWritable, Member, ReadOnlyReason, VolumeConfig, VolumeState,
-};
+pub use cluster::{DiskType, Epoch, LastWritable, ReadOnlyReason, VolumeConfig, VolumeState};
 pub use cluster_change::ChangeCluster;
 pub use coding::{
     Coding, CodingStage, Conversion, ErasureCode, ErasurePolicy, Generation, GenerationId,
@@ -73,6 +72,7 @@ pub use job::{JobKind, JobPhase, JobProgress, JobReport, VolumeJob};
 pub use lineage::{Lineage, LineageOffer, LineageReply, ParseLineageError, Relation};
 pub use lookup::{Location, LookupResponse, PeerLocation, PeerLookup};
 pub use masters::{ChangeMasters, MasterReport, MasterRole, Masters};
+pub use member::{Incarnation, Member};
 pub use problem::{Code, Problem, ProblemBody};
 pub use recovery::{
     AbsentServer, GRANTED_BELOW, HeldVolumes, RecoveredServer, RecoveryOutcome, RecoveryReport,

@@ -4,7 +4,6 @@ use std::{collections::BTreeMap, fs, io, path::Path};
 
 use serde::Deserialize;
 
-use super::Manifest;
 use crate::{VolumeEntry, snapshot_header::SnapshotHeader};
 
 #[derive(Deserialize)]
@@ -14,7 +13,13 @@ struct List {
     volumes: BTreeMap<String, Option<String>>,
 }
 
-pub(crate) fn decode(text: &[u8], dir: &Path) -> io::Result<Manifest> {
+/// All that a manifest of format 1 records.
+pub(super) struct LegacyManifest {
+    pub(super) cluster: String,
+    pub(super) volumes: Vec<VolumeEntry>,
+}
+
+pub(super) fn decode(text: &[u8], dir: &Path) -> io::Result<LegacyManifest> {
     let List { cluster, mut volumes } = serde_json::from_slice(text)?;
     for file in fs::read_dir(dir)? {
         if let Some(stem) = file?.file_name().to_str().and_then(|name| name.strip_suffix(".dat")) {
@@ -24,7 +29,7 @@ pub(crate) fn decode(text: &[u8], dir: &Path) -> io::Result<Manifest> {
     let entries = volumes.into_iter().filter_map(|(stem, snapshot)| entry(dir, &stem, snapshot));
     let mut volumes: Vec<VolumeEntry> = entries.collect();
     volumes.sort_by_key(|volume| volume.id);
-    Ok(Manifest { cluster, volumes, ..Manifest::default() })
+    Ok(LegacyManifest { cluster, volumes })
 }
 
 fn entry(dir: &Path, stem: &str, snapshot: Option<String>) -> Option<VolumeEntry> {

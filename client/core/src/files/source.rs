@@ -20,6 +20,10 @@ use futures_util::{Stream, stream};
 
 use crate::error::ClientError;
 
+/// A callback that receives the number of bytes sent so far. The count restarts from 0 when the
+/// upload is retried.
+pub type Progress = Arc<dyn Fn(u64) + Send + Sync>;
+
 /// The size of each read from the source.
 const CHUNK_BYTES: u64 = 256 << 10;
 
@@ -162,11 +166,11 @@ pub struct AttemptState {
     crc: AtomicU32,
     sent: std::sync::atomic::AtomicU64,
     failure: std::sync::OnceLock<String>,
-    progress: Option<crate::files::upload::Progress>,
+    progress: Option<Progress>,
 }
 
 impl AttemptState {
-    pub(crate) fn new(progress: Option<crate::files::upload::Progress>) -> Self {
+    pub(crate) fn new(progress: Option<Progress>) -> Self {
         Self { progress, ..Self::default() }
     }
 

@@ -23,7 +23,7 @@ use serde::Serialize;
 use super::{
     client::{AssignOptions, Client},
     download::checksum,
-    source::{AttemptState, Source},
+    source::{AttemptState, Progress, Source},
 };
 use crate::{error::ClientError, retry::BACKOFF};
 
@@ -36,10 +36,6 @@ const SLOWEST_LINK: u64 = 128 << 10;
 /// The largest file that is uploaded as a single needle. Larger files are chunked, which allows
 /// concurrent transfers and cheaper range reads.
 pub(crate) const MAX_UNCHUNKED_BYTES: u64 = 32 << 20;
-
-/// A callback that receives the number of bytes sent so far. The count restarts from 0 when the
-/// upload is retried.
-pub type Progress = Arc<dyn Fn(u64) + Send + Sync>;
 
 /// The placement, metadata and progress callback of an upload.
 #[derive(Clone, Default)]

@@ -22,7 +22,7 @@ use tokio::{
 use tokio_rustls::TlsConnector;
 use tower::Service;
 
-use super::{CallError, PeerError, innermost, unreachable};
+use super::error::{CallError, PeerError, innermost, unreachable};
 use crate::{
     net::{
         cluster_identity::ClusterIdentity,

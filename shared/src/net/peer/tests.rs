@@ -19,6 +19,7 @@ use crate::{
         port::Port,
         tasks::Tasks,
     },
+    wire::Code,
 };
 
 const LIMIT: Duration = Duration::from_secs(20);
