@@ -2,7 +2,7 @@
 //! console's. Its own scripts import the console's modules.
 
 use axum::http::Uri;
-use dulse_master_core::http::{render::Reply, routes::no_route};
+use dulse_master_core::http::render::{Reply, no_route};
 use dulse_shared::net::pages::{asset, asset_among};
 
 const CSS: &str = "text/css; charset=utf-8";

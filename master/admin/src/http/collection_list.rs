@@ -14,7 +14,7 @@ use dulse_shared::net::{
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
 
-use super::ui::frame;
+use super::frame::frame;
 
 /// One collection's totals in the list of collections. Sizes count one replica of each volume.
 #[derive(Default, Serialize)]

@@ -27,7 +27,8 @@ use percent_encoding::percent_decode_str;
 
 use super::{
     file_metadata::{FileMetadata, MAX_IMAGE_BYTES, Preview},
-    ui::{FILES_POLICY, frame, own_address},
+    frame::frame,
+    ui::{FILES_POLICY, own_address},
     volume_detail::{VolumeDetail, detail_of},
 };
 

@@ -9,6 +9,7 @@ mod collection_list;
 mod console_port;
 mod file_metadata;
 mod file_pages;
+mod frame;
 mod grow;
 mod machines;
 mod master_list;

@@ -21,8 +21,8 @@ use dulse_shared::net::{
 };
 
 use super::{
+    frame::frame,
     master_list::{MasterRow, master_rows},
-    ui::frame,
 };
 
 pub(super) struct ServerRow {

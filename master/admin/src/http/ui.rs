@@ -31,6 +31,7 @@ use dulse_shared::{
 };
 
 use super::{
+    frame::frame,
     machines::{Machine, machines},
     master_list::master_rows,
     server_list::{ServerRow, take_rows},
@@ -156,10 +157,6 @@ impl ClusterPage<'_> {
     fn machines_up(&self) -> usize {
         self.machines.iter().filter(|machine| machine.is_up()).count()
     }
-}
-
-pub(super) fn frame(tab: &'static str) -> Frame {
-    Frame { cluster: String::new(), tab }
 }
 
 /// Returns the `host:port` by which the browser reached this master, or the advertised address if

@@ -20,7 +20,7 @@ use dulse_shared::{
 };
 use serde::Serialize;
 
-use super::ui::frame;
+use super::frame::frame;
 
 #[derive(Serialize)]
 pub(super) struct VolumeDetail {

@@ -26,11 +26,12 @@ use tokio::{
 use super::{
     fair_share::FairShares,
     newcomers::{self, Newcomers},
+    request::AssignRequest,
     stalls::{self, is_any_disk_stalled},
 };
 use crate::{
     cluster::Cluster,
-    control::growth::{GrowthOptions, GrowthProgress, Provisioner},
+    control::growth::{GrowthProgress, Provisioner},
     placement::{LocationFilter, takes_volumes},
     plan::{
         growth::{
@@ -39,8 +40,7 @@ use crate::{
         new_volumes::waiting_for_disk,
     },
     volume_layout::{
-        ExpectedBytes, LayoutKey, PickConstraints, ServerLocation, Turn, VolumeLayout,
-        WritableVolume,
+        ExpectedBytes, PickConstraints, ServerLocation, Turn, VolumeLayout, WritableVolume,
     },
 };
 
@@ -62,38 +62,6 @@ const MAX_LOCAL_VOLUMES: usize = 4;
 const SPARE_SLOTS: u64 = 32;
 /// The poll interval while an assignment waits for volume servers to report.
 const JOIN_PAUSE: Duration = Duration::from_millis(100);
-
-/// A request for fids. Followers forward it to the leader, so its serialized field names must not
-/// change.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct AssignRequest {
-    /// The number of fids, from 1 to [`MAX_GRANT`].
-    pub count: u64,
-    pub key: LayoutKey,
-    /// Whether the client left the replication to the default. The leader then chooses it, because
-    /// a follower that has just started may not have applied the recorded default yet.
-    #[serde(default)]
-    pub(crate) follows_default: bool,
-    /// Restricts the location of the volume's primary.
-    #[serde(rename = "wish")]
-    pub location: LocationFilter,
-    /// The expected size of each needle, or 0 if it is unknown.
-    #[serde(default)]
-    pub(crate) data_bytes: u64,
-    /// How many volumes to create if the layout must grow. By default the plan decides.
-    pub(crate) volumes_to_grow: Option<usize>,
-    /// The address of the volume server in the uploading process, which is preferred as the
-    /// primary. Older leaders do not balance the disks, so it is sent as `local`, which they
-    /// ignore. Older followers send it as `near`.
-    #[serde(rename = "local", alias = "near", default, skip_serializing_if = "Option::is_none")]
-    pub(crate) local_server: Option<String>,
-}
-
-impl AssignRequest {
-    pub(super) fn demand(&self, volumes: Option<usize>) -> GrowthOptions {
-        GrowthOptions { volumes, follows_default: self.follows_default }
-    }
-}
 
 /// The result of an assignment: `count` consecutive fids, starting at `fid`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -315,7 +283,7 @@ impl Assigner {
     /// The volume servers of the process that is next to stop in a rolling restart.
     fn servers_about_to_stop(&self) -> Vec<ServerId> {
         let mut turns = self.cluster.stop_turns.lock();
-        turns.open(&self.cluster).map(|turn| turn.servers.clone()).unwrap_or_default()
+        self.cluster.open_turn(&mut turns).map(|turn| turn.servers.clone()).unwrap_or_default()
     }
 
     /// Picks a volume that matches `location` and has no replica on a `spared` server or a stalled

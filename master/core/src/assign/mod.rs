@@ -5,8 +5,10 @@ mod assigner;
 mod fair_share;
 pub mod forward;
 mod newcomers;
+mod request;
 mod stalls;
 
 pub use assigner::Assigner;
-pub(crate) use assigner::{AssignRequest, Assignment};
+pub(crate) use assigner::Assignment;
+pub(crate) use request::AssignRequest;
 pub(crate) use stalls::has_detour;

@@ -30,11 +30,11 @@ use tokio::sync::{RwLock, watch};
 use super::{
     boards::{
         CodingBoard, ColocationBoard, CommitBoard, ConvergenceBoard, EventBoard, GatewayBoard,
-        MasterBoard, StopTurns,
+        MasterBoard, StopTurn, StopTurns,
     },
     leases::Leases,
     rebuild_budget::RebuildBudget,
-    rollback,
+    tenure::Tenure,
 };
 use crate::{
     topology::{SILENCE_LIMIT, Topology, TopologyChange, contradiction::is_same_kind},
@@ -87,7 +87,7 @@ pub struct Cluster {
     budget: Mutex<RebuildBudget>,
     pub started: BootTime,
     /// This master's latest term as leader.
-    pub(super) tenure: Mutex<Option<rollback::Tenure>>,
+    pub(super) tenure: Mutex<Option<Tenure>>,
     /// Whether this master has, since it started, skipped volume ids that a lost history may have
     /// used.
     pub(super) has_skipped_ids: AtomicBool,
@@ -178,6 +178,17 @@ impl Cluster {
         } else {
             Ok(())
         }
+    }
+
+    /// Returns the current permission to stop, after discarding it if it has expired or its server
+    /// has restarted.
+    pub(crate) fn open_turn<'a>(&self, turns: &'a mut StopTurns) -> Option<&'a StopTurn> {
+        let has_ended = |turn: &mut StopTurn| {
+            let now = self.clock.boot();
+            !self.read(|_, topology| turn.is_open(topology, now))
+        };
+        turns.current.take_if(has_ended);
+        turns.current.as_ref()
     }
 
     /// Runs `read` on a consistent view of the replicated state and the topology. It holds both

@@ -5,7 +5,7 @@
 //! - `deaths`: ends the wait for a volume server that was declared dead.
 //! - `leases`: the read leases that the leader grants from memory.
 //! - `boards`, `events`, `activity`: what the loops publish.
-//! - `upgrade`, `rollback`: raising the feature level, and detecting masters that lost history.
+//! - `upgrade`: raises the feature level. `rollback`, `tenure`: detect masters that lost history.
 //! - `volume_ids`: skips the ids that a lost history may have used.
 
 pub mod activity;
@@ -18,6 +18,7 @@ mod leases;
 mod names;
 mod rebuild_budget;
 pub mod rollback;
+mod tenure;
 pub mod upgrade;
 pub(crate) mod volume_ids;
 

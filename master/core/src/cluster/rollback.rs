@@ -15,31 +15,13 @@ use dulse_shared::{
     wire::{CatalogPosition, Code, FeatureLevel, OUTDATED_KEY, Problem},
 };
 
-use super::{Cluster, volume_ids::skip_lost_volume_ids};
+use super::{Cluster, tenure::Tenure, volume_ids::skip_lost_volume_ids};
 use crate::topology::Topology;
 
 /// How long a stopping leader waits for a volume server to receive the latest catalog position: two
 /// heartbeats.
 const WITNESS_LIMIT: Duration = Duration::from_secs(1);
 const WITNESS_POLL_INTERVAL: Duration = Duration::from_millis(10);
-
-/// A term of this master as leader.
-#[derive(Clone, Copy)]
-pub struct Tenure {
-    term: u64,
-    id: u64,
-    /// The index of the last applied entry when this master became the leader.
-    inherited: u64,
-    /// The last catalog index that was sent to a server with S3 volumes. `None` until such a server
-    /// has reported.
-    witnessed: Option<u64>,
-}
-
-impl Tenure {
-    fn has_lost(self, seen: CatalogPosition) -> bool {
-        seen.tenure != self.id && seen.index > self.inherited
-    }
-}
 
 /// Returns this master's current term as leader, or `None` if it does not lead. The first call in a
 /// term must precede that term's first catalog commit.

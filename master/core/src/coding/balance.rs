@@ -12,12 +12,11 @@ use dulse_shared::{
 };
 
 use super::{
-    begin::ClusterView,
-    repair::is_rebuilding,
+    cluster_view::ClusterView,
     sites::{ShardSites, other_holders},
 };
 use crate::{
-    cluster::boards::{CodingBoard, CodingSurvey},
+    cluster::boards::{CodingBoard, CodingSurvey, is_rebuilding},
     plan::balance::{MAX_MOVES, ServerLoad, TOLERANCE, loads},
 };
 

@@ -13,25 +13,19 @@ use dulse_shared::{
 };
 
 use super::{
+    cluster_view::ClusterView,
     sites::{ShardSites, base_bytes},
     stalled_decoding::StalledDecoding,
 };
 use crate::{
     placement::TargetFinder,
     plan::coding::{begin_decoding, begin_encoding},
-    topology::{Topology, VolumeServer, host_of},
+    topology::{VolumeServer, host_of},
 };
 
 /// An upper bound on the bytes that a needle takes in a stub, including its index entry and a later
 /// tombstone.
 const STUB_BYTES_PER_NEEDLE: u64 = 128;
-
-/// A consistent view of the replicated state and the topology.
-#[derive(Clone, Copy)]
-pub struct ClusterView<'a> {
-    pub state: &'a ClusterState,
-    pub topology: &'a Topology,
-}
 
 impl ClusterView<'_> {
     /// Plans the start of a new shard generation with `code`, or with an automatically chosen code

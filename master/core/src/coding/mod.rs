@@ -9,6 +9,7 @@
 
 mod balance;
 mod begin;
+mod cluster_view;
 pub mod conversion;
 mod coordinator;
 mod metrics;
@@ -24,7 +25,7 @@ mod tolerance;
 
 pub(crate) use balance::{has_shard_work, movable_shards, shard_targets};
 pub use balance::{moves_under_way, plan_shard_moves};
-pub use begin::ClusterView;
+pub use cluster_view::ClusterView;
 pub(crate) use coordinator::Coordinator;
 pub(crate) use metrics::register_metrics;
 #[cfg(test)]

@@ -12,7 +12,7 @@ use dulse_shared::{
 };
 
 use super::{
-    begin::ClusterView,
+    cluster_view::ClusterView,
     recycle::is_empty,
     repair::{Repair, ShardRepairState},
     schedule::{Schedule, is_strong_enough, policy_code},

@@ -9,7 +9,7 @@ use std::collections::HashMap;
 use dulse_master_raft::cluster_state::Recoding;
 use dulse_shared::wire::{CodingStage, Condition, FeatureLevel, VolumeConfig};
 
-use super::{begin::ClusterView, sites::ShardSites};
+use super::{cluster_view::ClusterView, sites::ShardSites};
 use crate::{
     cluster::boards::CodingSurvey,
     placement::{ServerCapacity, can_place},

@@ -14,20 +14,20 @@ use dulse_shared::{
     clock::{BootTime, Clock},
     id::{ServerId, VolumeId},
     wire::{
-        Coding, CodingJob, CodingJobState, CodingStage, CodingTask, Generation, ShardId,
-        VolumeConfig, VolumeState,
+        Coding, CodingJobState, CodingStage, CodingTask, Generation, ShardId, VolumeConfig,
+        VolumeState,
     },
 };
 
 use super::{
     balance::shard_targets,
-    begin::ClusterView,
+    cluster_view::ClusterView,
     schedule::{is_membership_stable, may_begin_conversion},
     sites::{ShardSites, other_holders},
     stalled_decoding::StalledDecoding,
 };
 use crate::{
-    cluster::boards::{CodingBoard, CodingSurvey, spare_shards},
+    cluster::boards::{CodingBoard, CodingSurvey, is_rebuilding, spare_shards},
     placement::{ServerCapacity, is_forgotten},
     plan::coding::{CodingView, adopt_shard},
 };
@@ -134,10 +134,6 @@ pub(crate) fn drain_obstacle(
     let shard = survey.view(config).shard(generation, number)?;
     let targets = shard_targets(cluster_view, config, shard.id, shard.size_bytes);
     targets.is_empty().then(|| "no failure domain without a shard has space for one".to_owned())
-}
-
-pub(super) fn is_rebuilding(job: &CodingJob) -> bool {
-    matches!((job.task, &job.state), (CodingTask::Rebuild { .. }, CodingJobState::Running { .. }))
 }
 
 impl Planner<'_> {

@@ -15,14 +15,11 @@ use dulse_shared::{
 };
 
 use super::{
-    begin::{ClusterView, check_kind},
-    recycle::recycle,
-    repair::is_rebuilding,
-    sites::ShardSites,
+    begin::check_kind, cluster_view::ClusterView, recycle::recycle, sites::ShardSites,
     stalled_decoding::StalledDecoding,
 };
 use crate::{
-    cluster::boards::{CodingBoard, CodingSettings, CodingSurvey},
+    cluster::boards::{CodingBoard, CodingSettings, CodingSurvey, is_rebuilding},
     placement::is_forgotten,
     volume_layout::NEARLY_FULL_PERCENT,
 };

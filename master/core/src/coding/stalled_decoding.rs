@@ -10,7 +10,7 @@ use dulse_shared::{
     wire::{CodingJobState, CodingStage, CodingTask, VolumeConfig, VolumeReport, VolumeState},
 };
 
-use super::begin::ClusterView;
+use super::cluster_view::ClusterView;
 use crate::{
     cluster::boards::CodingSurvey,
     placement::{ServerCapacity, capacities, place_replica},

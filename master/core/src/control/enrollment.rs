@@ -5,38 +5,21 @@
 //! The token does not show whether a directory is current. Marks decide that for each replica.
 
 pub mod level_4;
+mod update;
 
-use std::time::Duration;
-
-use dulse_master_raft::cluster_state::{
-    desired::DesiredChange,
-    roster::{RosterEntry, TokenClaim},
-};
+use dulse_master_raft::cluster_state::roster::{RosterEntry, TokenClaim};
 use dulse_protocol::heartbeat::{HeartbeatError, Refusal, ServerFacts};
 use dulse_shared::{
     clock::BootTime,
     id::ServerId,
     wire::{Code, FeatureLevel, Heartbeat, Problem, RunToken},
 };
-use tokio::time::timeout;
 
+pub use self::update::Enrollment;
 use crate::{
-    cluster::{Cluster, volume_ids},
+    cluster::Cluster,
     topology::{DirectoryFacts, HeartbeatReceipt, RefusedCopy, Rejection, Topology},
 };
-
-/// The longest that a heartbeat waits for a running server's new token to be committed. A slow Raft
-/// log must not make the server seem dead.
-const TOKEN_WAIT: Duration = Duration::from_millis(300);
-
-/// An update of one server's roster entry, which the leader has yet to commit.
-pub struct Enrollment {
-    server: ServerId,
-    entry: RosterEntry,
-    /// The roster generation of the entry that is replaced. `None` for a new server.
-    replaces: Option<u64>,
-    is_new_run: bool,
-}
 
 /// Records a heartbeat in the topology, and returns any roster update that it needs. Refuses a
 /// heartbeat from a copy of a server's data directory.
@@ -61,7 +44,7 @@ pub(super) fn admit(
     let has_marks = cluster.feature_level() >= FeatureLevel::MARKS;
     let refusal = known.as_ref().and_then(|known| {
         if has_marks {
-            (!is_in_service(known, &copy)).then(|| outdated(known, &copy))
+            (!is_in_service(known, &copy)).then(|| copy.outdated_message(known))
         } else {
             cluster.log.read(|state| level_4::refusal(state, topology, known, &copy))
         }
@@ -104,56 +87,6 @@ pub(super) fn admit(
 fn is_in_service(known: &RosterEntry, copy: &RefusedCopy) -> bool {
     known.url == copy.entry.url
         || known.token.is_none_or(|token| copy.claim.tokens.contains(&token))
-}
-
-fn outdated(known: &RosterEntry, copy: &RefusedCopy) -> String {
-    let url = &copy.entry.url;
-    let original = &known.url;
-    format!(
-        "the data directory of {url} is a copy or a part of the one that last ran at {original}. Stop \
-         this server, and use the original. If that is lost, run `dulse cluster accept-copy {url}`. \
-         For a disk that was moved, see `dulse status`"
-    )
-}
-
-impl Enrollment {
-    /// Builds the roster update that accepts `copy` as the server's directory. Its roster
-    /// generation is above that of every other copy, so that those are outdated from then on.
-    pub fn of_copy(topology: &Topology, copy: &RefusedCopy) -> Self {
-        let server = copy.server;
-        let known = topology.roster().entry(server);
-        let copies = topology.copies.iter().filter(|other| other.server == server);
-        let generations = copies.map(|other| other.claim.generation);
-        let generation = generations.chain(known.and_then(|known| known.rival_generation)).max();
-        let entry = RosterEntry { generation: generation.unwrap_or(0), ..copy.entry.clone() };
-        Self { server, entry, replaces: known.map(|known| known.generation), is_new_run: true }
-    }
-
-    /// Commits the roster update, on the leader. Fails unless the server's run is in the roster
-    /// afterwards, because only then may it get an epoch or a lease.
-    pub async fn commit(self, cluster: &Cluster) -> Result<(), Problem> {
-        if cluster.feature_level() < FeatureLevel::ROSTER {
-            return Ok(());
-        }
-        let Self { server, entry, replaces, is_new_run } = self;
-        let run = entry.run;
-        let change = DesiredChange::EnrollServer { server, entry, replaces };
-        if is_new_run {
-            // Record the database's identity first, so that any copy of the masters' state that
-            // lists a server is recognizable as a copy.
-            volume_ids::check_database(cluster).await?;
-            cluster.log.propose_desired(change).await?;
-        } else if let Ok(Err(error)) =
-            timeout(TOKEN_WAIT, cluster.log.propose_desired(change)).await
-        {
-            tracing::warn!("cannot record the token of server {server}, will retry: {error}");
-        }
-        cluster.refresh();
-        match cluster.log.desired().roster.entry(server) {
-            Some(entry) if entry.run == run => Ok(()),
-            _ => Err(Problem::new(Code::NotReady, "the roster has changed meanwhile: try again")),
-        }
-    }
 }
 
 /// The server's token from the roster, to send in its heartbeat response.

@@ -1,18 +1,14 @@
 //! The single assessment of the cluster that every page, command and metric shows.
 
-use std::collections::HashSet;
-
 use dulse_master_raft::{cluster_state::marks::Marks, finding::Finding};
 use dulse_protocol::status::DestinationStatus;
-use dulse_shared::wire::{
-    CodingStatus, EventTargetStatus, FindingCode, MasterReport, Member, S3Status,
-};
+use dulse_shared::wire::{CodingStatus, EventTargetStatus, FindingCode, MasterReport, S3Status};
 use serde::{Deserialize, Serialize};
 
 use super::{
     Health, Report, copies, disks, event_targets, machines, masters, mirrors, outages, processes,
-    progress, racks, replicas, report::Redundancy, restart, s3_status, safety::ProtectionFacts,
-    servers, tolerance::Tolerance, uploads, volumes,
+    progress, protection::ProtectionFacts, racks, replicas, report::Redundancy, role::AssessorRole,
+    s3_status, servers, tolerance::Tolerance, uploads, volumes,
 };
 use crate::{
     cluster::{Cluster, upgrade},
@@ -51,24 +47,6 @@ pub struct Assessment {
     /// The server that is permitted to stop next in a rolling restart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stop_turn: Option<String>,
-}
-
-/// The role of the master that assesses the cluster, which determines what it can know.
-pub(crate) enum AssessorRole<'a> {
-    /// This master is the leader. `failing` lists the servers that recently failed to create a
-    /// volume.
-    Leader {
-        failing: &'a HashSet<Member>,
-    },
-    /// This master is a follower, and got no assessment from the leader. `reachable` says which
-    /// masters responded.
-    Follower {
-        reachable: &'a [(String, bool)],
-    },
-    Leaderless {
-        why: &'a str,
-        reachable: &'a [(String, bool)],
-    },
 }
 
 pub(crate) fn assess(cluster: &Cluster, vantage: &AssessorRole<'_>) -> Assessment {
@@ -136,7 +114,7 @@ pub(crate) fn assess(cluster: &Cluster, vantage: &AssessorRole<'_>) -> Assessmen
         protection: Some(ProtectionFacts::of(cluster)),
         unavailable_volumes: counts.unavailable,
         under_replicated_volumes: counts.under_replicated,
-        stop_turn: restart::turn_holder(cluster),
+        stop_turn: turn_holder(cluster),
         refused_assigns: cluster.convergence.refused_assigns(),
         is_from_leader: matches!(vantage, AssessorRole::Leader { .. }),
     }
@@ -146,6 +124,12 @@ pub(crate) fn assess(cluster: &Cluster, vantage: &AssessorRole<'_>) -> Assessmen
 fn refresh(cluster: &Cluster) {
     cluster.refresh();
     cluster.rebuild_if_stale();
+}
+
+/// The address of the server that is permitted to stop in a rolling restart. Only the leader knows
+/// it.
+fn turn_holder(cluster: &Cluster) -> Option<String> {
+    cluster.open_turn(&mut cluster.stop_turns.lock()).map(|turn| turn.address.clone())
 }
 
 fn examine_servers(

@@ -12,7 +12,10 @@ use dulse_shared::{
 };
 use parking_lot::Mutex;
 
-use super::assessment::{Assessment, AssessorRole, assess};
+use super::{
+    assessment::{Assessment, assess},
+    role::AssessorRole,
+};
 use crate::{cluster::Cluster, control::growth::Provisioner};
 
 /// `POST` with a `null` body to the leader's cluster port. Returns its [`Assessment`].

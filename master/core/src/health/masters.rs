@@ -4,7 +4,7 @@ use dulse_master_raft::finding::{Finding, Verdict};
 use dulse_protocol::status::is_silent;
 use dulse_shared::wire::{FindingCode, MasterReport, MasterRole};
 
-use super::{Report, assessment::AssessorRole};
+use super::{Report, role::AssessorRole};
 
 /// The number of log entries by which a master may lag without a finding.
 const MAX_BEHIND: u64 = 1_000;

@@ -8,7 +8,7 @@
 //!   `machines`, `tolerance`, `processes`, `replicas`, `racks`, `backups`: the checks.
 //! - `report`: their findings. `assessment`: runs them all. `assessor`: how any master obtains the
 //!   result.
-//! - `safety`: summarizes the result in a few sentences.
+//! - `safety`: summarizes the result in a few sentences, with the facts in `protection`.
 //! - `mirrors`: the named destinations of backups. `file_systems`: whether a backup shares a file
 //!   system with the data.
 //! - `absences`: the replicas that no running server has.
@@ -29,10 +29,12 @@ pub mod mirrors;
 mod outages;
 pub(crate) mod processes;
 mod progress;
+mod protection;
 mod racks;
 mod replicas;
 mod report;
 pub mod restart;
+mod role;
 mod s3_status;
 mod safety;
 mod servers;
@@ -44,9 +46,11 @@ mod volumes;
 
 pub(crate) use assessment::Assessment;
 #[cfg(test)]
-pub(crate) use assessment::{AssessorRole, assess};
+pub(crate) use assessment::assess;
 pub(crate) use assessor::ASSESSMENT_ROUTE;
 pub use assessor::Assessor;
 use report::Report;
 pub(crate) use report::{Health, finding_code};
+#[cfg(test)]
+pub(crate) use role::AssessorRole;
 pub(crate) use tolerance::Tolerance;

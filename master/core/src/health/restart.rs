@@ -77,7 +77,7 @@ pub fn take_turn(
     let now = cluster.clock.boot();
     turns.term.take_if(|(known, _)| *known != term);
     let (_, first_request_at) = *turns.term.get_or_insert((term, now));
-    if let Some(turn) = turns.open(cluster).filter(|turn| turn.holder != holder) {
+    if let Some(turn) = cluster.open_turn(&mut turns).filter(|turn| turn.holder != holder) {
         return Ok(Some(format!("{} has the turn to restart", turn.address)));
     }
     if let Some(reason) = obstacle(cluster, assessment) {
@@ -89,12 +89,6 @@ pub fn take_turn(
     turns.current =
         Some(StopTurn { address: address.to_owned(), holder, servers, granted_at: now });
     Ok(None)
-}
-
-/// The address of the server that is permitted to stop in a rolling restart. Only the leader knows
-/// it.
-pub(super) fn turn_holder(cluster: &Cluster) -> Option<String> {
-    cluster.stop_turns.lock().open(cluster).map(|turn| turn.address.clone())
 }
 
 /// Whether reads, uploads and the masters' quorum survive the stop of any one machine. One process

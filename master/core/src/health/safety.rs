@@ -9,49 +9,14 @@ use dulse_protocol::status::{AttentionLevel, DestinationStatus, Safety, StatusLi
 use dulse_shared::{
     net::pages::in_words,
     plural::counted,
-    wire::{FeatureLevel, FindingCode, MasterRole},
+    wire::{FindingCode, MasterRole},
 };
-use serde::{Deserialize, Serialize};
 
 use super::{
     Assessment, Health, Tolerance,
-    backups::{self, BackupAge, LastBackup, UnreliableBackups},
-    uploads,
+    backups::{BackupAge, LastBackup, UnreliableBackups},
 };
-use crate::{cluster::Cluster, coding::may_hold_data, topology::host_of};
-
-/// The facts about redundancy and backups that the safety summary needs, besides the findings and
-/// the failure tolerance.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(super) struct ProtectionFacts {
-    /// Whether any volume is unreplicated and not erasure-coded.
-    has_single_copies: bool,
-    uploads_outlast_any_machine: bool,
-    /// The newest backup that is undamaged and on a different file system from the data.
-    last_backup: LastBackup,
-    #[serde(default)]
-    unsound_backups: UnreliableBackups,
-    /// Whether the feature level allows `cluster backup --name`.
-    #[serde(default)]
-    can_name_backups: bool,
-}
-
-impl ProtectionFacts {
-    /// Collects the cluster's redundancy and backup facts. Do not call it inside [`Cluster::read`].
-    pub(super) fn of(cluster: &Cluster) -> Self {
-        let has_single_copies = cluster.read(|state, topology| {
-            state.configs().any(|it| it.log_copies() == 1 && may_hold_data(state, topology, it))
-        });
-        let (last_backup, unsound_backups) = backups::last(cluster);
-        Self {
-            has_single_copies,
-            uploads_outlast_any_machine: uploads::outlast_any_machine(cluster),
-            last_backup,
-            unsound_backups,
-            can_name_backups: cluster.feature_level() >= FeatureLevel::GENERATIONS,
-        }
-    }
-}
+use crate::topology::host_of;
 
 impl Assessment {
     pub(crate) fn safety(&self) -> Safety {

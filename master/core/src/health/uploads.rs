@@ -8,7 +8,7 @@ use dulse_shared::{
     wire::{DiskType, FeatureLevel, FindingCode, Member},
 };
 
-use super::{Report, assessment::AssessorRole};
+use super::{Report, role::AssessorRole};
 use crate::{
     cluster::Cluster,
     coding::{ClusterView, is_membership_stable},

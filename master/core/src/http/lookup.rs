@@ -28,7 +28,7 @@ use serde::Serialize;
 use super::{
     client_location::for_client,
     params::Params,
-    render::{JsonReply, Reply},
+    render::{JsonReply, Reply, no_route},
     state::HttpState,
 };
 use crate::{
@@ -174,7 +174,7 @@ fn fid_in(path: &str) -> Result<Fid, Problem> {
     let decoded = percent_encoding::percent_decode_str(path).decode_utf8_lossy();
     let name = decoded.trim_start_matches('/');
     if !name.contains(',') {
-        return Err(super::routes::no_route(path));
+        return Err(no_route(path));
     }
     let text = name.rsplit_once('.').map_or(name, |(fid, _extension)| fid);
     text.parse()

@@ -38,3 +38,9 @@ pub(super) fn json(status: StatusCode, params: &Params, value: &impl Serialize) 
     response.headers_mut().insert(header::CONTENT_TYPE, kind);
     Ok(response)
 }
+
+/// The error for an unknown path.
+pub fn no_route(path: &str) -> Problem {
+    let message = format!("unknown path {path} on this master; the status page is at /ui");
+    Problem::new(Code::NoRoute, message)
+}

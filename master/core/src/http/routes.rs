@@ -23,6 +23,7 @@ use super::{
         volume_map::{self, MapCache},
     },
     events, health, lookup,
+    render::no_route,
     state::HttpState,
     status, submit,
 };
@@ -83,12 +84,6 @@ pub async fn name_s3_port(
         return refuse_s3("master", state.s3_port.get().copied());
     }
     next.run(request).await
-}
-
-/// The error for an unknown path.
-pub fn no_route(path: &str) -> Problem {
-    let message = format!("unknown path {path} on this master; the status page is at /ui");
-    Problem::new(Code::NoRoute, message)
 }
 
 /// Redirects a path with redundant slashes or dots to its clean form, because some clients add a

@@ -59,6 +59,17 @@ pub(crate) struct DivergedCopies<'a> {
 pub struct RefusedCopies(BTreeMap<String, RefusedCopy>);
 
 impl RefusedCopy {
+    /// The refusal message for a copy that is older than the directory in the roster.
+    pub(crate) fn outdated_message(&self, known: &RosterEntry) -> String {
+        let url = &self.entry.url;
+        let original = &known.url;
+        format!(
+            "the data directory of {url} is a copy or a part of the one that last ran at {original}. Stop \
+             this server, and use the original. If that is lost, run `dulse cluster accept-copy {url}`. \
+             For a disk that was moved, see `dulse status`"
+        )
+    }
+
     pub fn of(
         heartbeat: &Heartbeat,
         claim: &TokenClaim,

@@ -20,10 +20,11 @@ mod ticks;
 pub(crate) use copies::{DirectoryFacts, DivergedCopies, RefusedCopy};
 pub use dulse_shared::net::public_url::host_of;
 pub(crate) use server::{
-    DeathCause, ServerDetails, Unreachable, full_address, replica_bytes, usable_bytes, with_index,
+    DeathCause, SILENCE_LIMIT, ServerDetails, Unreachable, full_address, replica_bytes,
+    usable_bytes, with_index,
 };
 pub use server::{TopologyChange, VolumeServer, has_healthy_replica};
 pub use servers::Topology;
-pub(crate) use servers::{HeartbeatReceipt, Rejection, SILENCE_LIMIT};
+pub(crate) use servers::{HeartbeatReceipt, Rejection};
 #[cfg(test)]
 pub(crate) use ticks::SILENT_TICKS;

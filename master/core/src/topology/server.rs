@@ -4,7 +4,10 @@
 //! volume is recorded as soon as the server confirms its creation, and stays recorded if a
 //! heartbeat from before the creation arrives later.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use dulse_master_raft::cluster_state::roster::{RosterEntry, TokenClaim};
 use dulse_protocol::{heartbeat::DiskState, replicas::SetAsideReplica};
@@ -22,6 +25,9 @@ use dulse_shared::{
         Neighbour, UnservedVolume, VolumeConfig, VolumeReport, Warning, bounded_sentence,
     },
 };
+
+/// The heartbeat timeout: four heartbeat intervals.
+pub(crate) const SILENCE_LIMIT: Duration = Duration::from_secs(2);
 
 const DEFAULT_DATA_CENTER: &str = "DefaultDataCenter";
 const DEFAULT_RACK: &str = "DefaultRack";
@@ -307,7 +313,7 @@ impl VolumeServer {
     /// Whether a heartbeat from before the volume's creation may still arrive. None is in transit
     /// for longer than the heartbeat timeout.
     fn is_trusted_unmentioned(&self, id: VolumeId, now: BootTime) -> bool {
-        self.unmentioned.get(&id).is_some_and(|since| now.since(*since) < super::SILENCE_LIMIT)
+        self.unmentioned.get(&id).is_some_and(|since| now.since(*since) < SILENCE_LIMIT)
     }
 
     /// Whether the used slots that the server's directories report include this volume.

@@ -17,12 +17,13 @@ use dulse_shared::{
 
 use super::{
     copies::RefusedCopies,
-    server::{DeathCause, ServerDetails, TopologyChange, Unreachable, VolumeServer, replica_bytes},
+    server::{
+        DeathCause, SILENCE_LIMIT, ServerDetails, TopologyChange, Unreachable, VolumeServer,
+        replica_bytes,
+    },
     ticks::Ticks,
 };
 
-/// The heartbeat timeout: four heartbeat intervals.
-pub(crate) const SILENCE_LIMIT: Duration = Duration::from_secs(2);
 /// How long a dead server that is not in the roster stays listed, so that an operator still sees it
 /// the next morning.
 const REMEMBER_DEAD: Duration = Duration::from_secs(24 * 3600);

@@ -6,23 +6,13 @@ use std::{
 };
 
 use dulse_shared::{
-    id::{Collection, ReplicaPlacement, ServerId, Ttl, VolumeId},
-    wire::{Condition, DiskType, Epoch, VolumeConfig},
+    id::{Collection, ReplicaPlacement, VolumeId},
+    wire::{Condition, DiskType, Epoch},
 };
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
-use super::{Capacity, Writable};
+use super::{Capacity, LayoutKey, ServerLocation, VolumeLayout};
 use crate::topology::contradiction::Contradiction;
-
-/// Identifies a layout: the volumes that share a collection, replication, TTL and disk type.
-#[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-pub struct LayoutKey {
-    pub collection: Collection,
-    /// The number of replicas, and how far apart they are.
-    pub placement: ReplicaPlacement,
-    pub ttl: Ttl,
-    pub disk: DiskType,
-}
 
 /// Whether assignments may pick a volume, and if not, why. Later variants are more severe.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug)]
@@ -112,21 +102,6 @@ impl VolumeStatus {
     }
 }
 
-/// A server's addresses, data center and rack.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct ServerLocation {
-    pub server: ServerId,
-    /// The server's public `host:port`, as the rest of the cluster reaches it.
-    pub url: String,
-    /// The address for clients.
-    pub public_url: String,
-    /// Whether the host in `public_url` is replaced by the host of each client's request.
-    #[serde(default)]
-    pub follows_request_host: bool,
-    pub data_center: String,
-    pub rack: String,
-}
-
 /// One volume's status and location.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PlacedVolume {
@@ -147,21 +122,6 @@ pub struct RepairProgressTotals {
     pub copies: usize,
     pub done_bytes: u64,
     pub total_bytes: u64,
-}
-
-/// The writable volumes of one layout, and the statistics that assignments need.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct VolumeLayout {
-    /// The volumes that assignments pick from.
-    pub(crate) writable: Writable,
-    /// The bytes that still fit into the writable volumes.
-    pub(crate) remaining_bytes: u64,
-    /// The mean record size, which an assignment of unknown size is expected to take.
-    pub(crate) needle_bytes: u64,
-    /// The number of volumes with a member that has not reported since this master started.
-    pub unreported: usize,
-    /// The number of volumes that will be writable again shortly, after a member's restart.
-    pub(crate) returning: usize,
 }
 
 /// An immutable snapshot of every volume's status and location, and of each layout's writable
@@ -197,15 +157,5 @@ impl Layouts {
     pub fn count(&self, is_counted: impl Fn(VolumeStatus) -> bool) -> usize {
         let counted = self.status_counts.iter().filter(|(status, _)| is_counted(**status));
         counted.map(|(_, count)| count).sum()
-    }
-}
-
-impl LayoutKey {
-    /// Whether the volume belongs to this layout.
-    pub(crate) fn is_of(&self, config: &VolumeConfig) -> bool {
-        self.placement == config.placement
-            && self.ttl == config.ttl
-            && self.collection == config.collection
-            && self.disk == config.disk
     }
 }

@@ -8,7 +8,9 @@
 mod build;
 mod capacity;
 mod expected;
+mod key;
 mod layouts;
+mod location;
 #[cfg(test)]
 mod tests;
 mod writable;
@@ -16,8 +18,10 @@ mod writable;
 pub(crate) use build::NEARLY_FULL_PERCENT;
 pub(crate) use capacity::{Capacity, UsableCapacity};
 pub(crate) use expected::ExpectedBytes;
-pub(crate) use layouts::{
-    LayoutKey, PlacedVolume, RepairProgressTotals, ServerLocation, VolumeLayout,
-};
+pub(crate) use key::LayoutKey;
 pub use layouts::{Layouts, VolumeStatus};
-pub(crate) use writable::{DiskId, PickConstraints, Turn, VolumeCounts, Writable, WritableVolume};
+pub(crate) use layouts::{PlacedVolume, RepairProgressTotals};
+pub(crate) use location::ServerLocation;
+pub(crate) use writable::{
+    DiskId, PickConstraints, Turn, VolumeCounts, VolumeLayout, Writable, WritableVolume,
+};

@@ -289,6 +289,21 @@ fn running_sums(weights: impl Iterator<Item = u64>) -> Vec<u64> {
     sums.collect()
 }
 
+/// The writable volumes of one layout, and the statistics that assignments need.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct VolumeLayout {
+    /// The volumes that assignments pick from.
+    pub(crate) writable: Writable,
+    /// The bytes that still fit into the writable volumes.
+    pub(crate) remaining_bytes: u64,
+    /// The mean record size, which an assignment of unknown size is expected to take.
+    pub(crate) needle_bytes: u64,
+    /// The number of volumes with a member that has not reported since this master started.
+    pub unreported: usize,
+    /// The number of volumes that will be writable again shortly, after a member's restart.
+    pub(crate) returning: usize,
+}
+
 #[cfg(test)]
 mod tests {
     use std::collections::{BTreeMap, HashSet};

@@ -13,8 +13,8 @@ use dulse_shared::{
     clock::BootTime,
     id::{ServerId, VolumeId},
     wire::{
-        CodingReport, CodingStage, ErasurePolicy, FeatureLevel, Generation, Incarnation, ShardId,
-        ShardReport, VolumeConfig,
+        CodingJob, CodingJobState, CodingReport, CodingStage, CodingTask, ErasurePolicy,
+        FeatureLevel, Generation, Incarnation, ShardId, ShardReport, VolumeConfig,
     },
 };
 use parking_lot::Mutex;
@@ -255,6 +255,11 @@ impl CodingBoard {
             tracing::warn!("erasure coding of volume {volume}: {error}");
         }
     }
+}
+
+/// Whether the job is a running rebuild of a shard.
+pub(crate) fn is_rebuilding(job: &CodingJob) -> bool {
+    matches!((job.task, &job.state), (CodingTask::Rebuild { .. }, CodingJobState::Running { .. }))
 }
 
 /// How many more shards are present than are needed to read the data. `None` if there are too few

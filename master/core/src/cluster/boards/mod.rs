@@ -12,7 +12,7 @@ mod gateways;
 mod masters;
 mod stop_turn;
 
-pub(crate) use coding::{CodingBoard, CodingSettings, CodingSurvey, spare_shards};
+pub(crate) use coding::{CodingBoard, CodingSettings, CodingSurvey, is_rebuilding, spare_shards};
 pub(crate) use colocation::ColocationBoard;
 pub use colocation::{Colocation, Colocations, MasterMovePermit};
 pub(crate) use commits::CommitBoard;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use dulse_shared::{clock::BootTime, id::ServerId, wire::Member};
 
-use crate::cluster::Cluster;
+use crate::topology::Topology;
 
 /// How long a server's permission to stop in a rolling restart lasts.
 const TURN: Duration = Duration::from_secs(60);
@@ -29,20 +29,11 @@ pub struct StopTurn {
     pub(crate) granted_at: BootTime,
 }
 
-impl StopTurns {
-    /// Returns the current permission to stop, after discarding it if it has expired or its server
-    /// has restarted.
-    pub fn open(&mut self, cluster: &Cluster) -> Option<&StopTurn> {
-        self.current.take_if(|turn| !turn.is_open(cluster));
-        self.current.as_ref()
-    }
-}
-
 impl StopTurn {
-    fn is_open(&self, cluster: &Cluster) -> bool {
+    /// Whether the turn has not expired, and its server has not restarted.
+    pub(crate) fn is_open(&self, topology: &Topology, now: BootTime) -> bool {
         let Member { server, run } = self.holder;
-        cluster.clock.since(self.granted_at) < TURN
-            && cluster
-                .read(|_, topology| topology.server(server).is_some_and(|it| it.incarnation == run))
+        now.since(self.granted_at) < TURN
+            && topology.server(server).is_some_and(|it| it.incarnation == run)
     }
 }

@@ -11,7 +11,7 @@ use dulse_shared::{
     wire::{Member, Problem, VolumeConfig},
 };
 
-use super::{Enrollment, outdated};
+use super::update::Enrollment;
 use crate::{
     cluster::Cluster,
     topology::{DivergedCopies, RefusedCopy, Topology, has_healthy_replica},
@@ -30,7 +30,7 @@ pub(super) fn refusal(
     let is_accepted = known.is_met_by(&copy.claim)
         || known.run == copy.entry.run
         || (known.url == copy.entry.url && irreplaceable(state, topology, copy.server).is_empty());
-    (!is_accepted).then(|| older_files(copy).unwrap_or_else(|| outdated(known, copy)))
+    (!is_accepted).then(|| older_files(copy).unwrap_or_else(|| copy.outdated_message(known)))
 }
 
 /// Records in the roster that two copies of a server's directory have diverged. Otherwise whichever
