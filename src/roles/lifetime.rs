@@ -10,7 +10,6 @@ use dulse_process::{
     Exit, Signals, background_runtime, connection_threads, listen_for, raise_open_files,
     restrict_file_permissions,
 };
-use dulse_protocol::heartbeat::REVERTED;
 use dulse_shared::{
     clock::Clock,
     net::{public_tls::PublicTls, tasks::Tasks},
@@ -66,13 +65,13 @@ pub(super) fn run<R: RunningRoles>(
     connections.end();
     runtime.shutdown_timeout(BLOCKED_THREAD_LIMIT);
     match tasks.failure() {
-        Some(REVERTED) => Err(start_again()),
+        Some(reason) if tasks.needs_restart() => Err(start_again(reason)),
         _ => outcome,
     }
 }
 
 /// Re-executes the program with the same command line and process id. Returns only if that fails.
-fn start_again() -> Exit {
+fn start_again(reason: &str) -> Exit {
     let error = match env::current_exe() {
         Ok(program) => {
             let mut args = env::args_os();
@@ -80,7 +79,7 @@ fn start_again() -> Exit {
         }
         Err(error) => error,
     };
-    Exit::Failed(format!("{REVERTED}: {error}"))
+    Exit::Failed(format!("{reason}: {error}"))
 }
 
 async fn run_until_stopped<R: RunningRoles>(

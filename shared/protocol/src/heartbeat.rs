@@ -22,12 +22,6 @@ use crate::{
 /// returns a [`HeartbeatReply`].
 pub const ROUTE: &str = "/v2/heartbeat";
 
-/// The failure message of a volume server that was reverted to a memory snapshot, which shows when
-/// a master acknowledges a report that the server never sent. The program recognizes this message
-/// and restarts the server.
-pub const REVERTED: &str =
-    "this server was reverted to a snapshot with its memory, and must start again";
-
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct HeartbeatRequest {
     pub report: Heartbeat,

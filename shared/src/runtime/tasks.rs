@@ -25,11 +25,18 @@ use super::connection_threads::ConnectionThreads;
 pub struct Tasks {
     stopping: CancellationToken,
     tracker: TaskTracker,
-    failure: Arc<OnceLock<String>>,
+    failure: Arc<OnceLock<Failure>>,
     /// The threads that serve connections. If `None`, the background runtime does.
     connections: Option<ConnectionThreads>,
     /// The runtime for work that is not tied to one request. If `None`, the caller's runtime.
     background: Option<Handle>,
+}
+
+/// The fatal error that stopped a set of tasks.
+#[derive(Debug)]
+struct Failure {
+    reason: String,
+    needs_restart: bool,
 }
 
 impl Tasks {
@@ -121,15 +128,31 @@ impl Tasks {
 
     /// Signals shutdown after a fatal error. Only the first reason is retained.
     pub fn fail(&self, reason: String) {
-        tracing::error!("{reason}");
-        // A later reason is a consequence of the first.
-        let _ = self.failure.set(reason);
+        self.stop_for(Failure { reason, needs_restart: false });
+    }
+
+    /// Like [`Tasks::fail`], for an error that starting again repairs.
+    #[doc(hidden)]
+    pub fn fail_for_restart(&self, reason: String) {
+        self.stop_for(Failure { reason, needs_restart: true });
+    }
+
+    fn stop_for(&self, failure: Failure) {
+        tracing::error!("{}", failure.reason);
+        // A later failure is a consequence of the first.
+        let _ = self.failure.set(failure);
         self.stopping.cancel();
     }
 
     /// The fatal error, if [`Tasks::fail`] was called.
     pub fn failure(&self) -> Option<&str> {
-        self.failure.get().map(String::as_str)
+        self.failure.get().map(|failure| failure.reason.as_str())
+    }
+
+    /// Whether the first fatal error came from [`Tasks::fail_for_restart`].
+    #[doc(hidden)]
+    pub fn needs_restart(&self) -> bool {
+        self.failure.get().is_some_and(|failure| failure.needs_restart)
     }
 
     /// Signals shutdown to all tasks.
@@ -191,6 +214,19 @@ mod tests {
         tasks.stop();
         assert!(tasks.drain(Duration::from_secs(5)).await);
         assert_eq!(tasks.failure(), None);
+    }
+
+    #[test]
+    fn only_the_first_failure_can_ask_for_a_restart() {
+        let reverted = Tasks::new();
+        reverted.fail_for_restart("first".to_owned());
+        reverted.fail("second".to_owned());
+        assert_eq!((reverted.failure(), reverted.needs_restart()), (Some("first"), true));
+
+        let failed = Tasks::new();
+        failed.fail("first".to_owned());
+        failed.fail_for_restart("second".to_owned());
+        assert_eq!((failed.failure(), failed.needs_restart()), (Some("first"), false));
     }
 
     #[tokio::test]

@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use dulse_protocol::heartbeat::{HeartbeatRequest, HeartbeatResponse, Orders, REVERTED, Refusal};
+use dulse_protocol::heartbeat::{HeartbeatRequest, HeartbeatResponse, Orders, Refusal};
 use dulse_shared::{
     id::VolumeId,
     net::{
@@ -297,11 +297,7 @@ impl Reporter {
             return Err(ReporterError::Superseded);
         }
         if response.acknowledged > self.context.numbers.last() {
-            // The master has acknowledged a report that this process never sent, so its memory was
-            // reverted. It may have acted in ways that it has forgotten, so this run ends without a
-            // last report.
-            self.base = None;
-            return Err(self.fail(REVERTED.to_owned()));
+            return Err(self.restart_after_revert());
         }
         let clock_trust = &self.context.store.shared().clock_trust;
         clock_trust.heard_since(sent, &self.master.to_string(), response.wall_ns);
@@ -475,6 +471,16 @@ impl Reporter {
 
     fn fail(&self, reason: String) -> ReporterError {
         self.context.tasks.fail(reason);
+        ReporterError::Stopping
+    }
+
+    /// Ends this run after a master has acknowledged a report that this process never sent, which
+    /// shows that its memory was reverted. It may have acted in ways that it has forgotten, so it
+    /// sends no last report.
+    fn restart_after_revert(&mut self) -> ReporterError {
+        self.base = None;
+        let reason = "this server was reverted to a snapshot with its memory, and must start again";
+        self.context.tasks.fail_for_restart(reason.to_owned());
         ReporterError::Stopping
     }
 
