@@ -140,6 +140,12 @@ impl Finding {
         Self { host: Some(host.to_owned()), ..self }
     }
 
+    /// The message without its next step. Masters of other releases send only the whole message, so
+    /// it is split at the colon.
+    pub fn cause(&self) -> &str {
+        self.sentence.split_once(": ").map_or(&self.sentence, |(cause, _)| cause)
+    }
+
     pub fn is(&self, code: FindingCode) -> bool {
         self.code == code.as_str()
     }

@@ -2,7 +2,10 @@
 
 use dulse_shared::{
     id::{ClusterId, VolumeId},
-    wire::{Epoch, GenerationId, Incarnation, LogReport, Neighbour, VolumeConfig, VolumeReport},
+    wire::{
+        Epoch, GenerationId, Incarnation, LogReport, Neighbour, UnservedVolume, VolumeConfig,
+        VolumeReport,
+    },
 };
 use serde::{Deserialize, Serialize};
 
@@ -61,13 +64,33 @@ pub struct SetAsideReplica {
     pub contents: ReplicaContents,
 }
 
-/// The phrase in the message for an unserved volume that shows that the volume belongs to another
-/// cluster. Masters search the message for it.
+/// The phrase by which [`UnservedCause::of`] recognizes a volume of another cluster.
 pub const OF_OTHER_CLUSTER: &str = "the volume belongs to cluster";
 
-/// The phrase in the message for an unserved volume that shows that its files are intact but
-/// write-protected. Masters search the message for it.
+/// The phrase by which [`UnservedCause::of`] recognizes write-protected files.
 pub const NOT_WRITABLE: &str = "cannot be opened for writing";
+
+/// Why a server does not serve a volume, as far as masters tell the causes apart.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum UnservedCause {
+    OtherCluster,
+    /// The files are intact, but write-protected.
+    NotWritable,
+    Other,
+}
+
+impl UnservedCause {
+    /// Reads the cause from the volume's message, which is all that released servers send.
+    pub fn of(volume: &UnservedVolume) -> Self {
+        if volume.reason.contains(OF_OTHER_CLUSTER) {
+            Self::OtherCluster
+        } else if volume.reason.contains(NOT_WRITABLE) {
+            Self::NotWritable
+        } else {
+            Self::Other
+        }
+    }
+}
 
 /// A summary of a replica's contents, which lets an operator choose between replicas. It is stored
 /// beside each replica that is set aside.

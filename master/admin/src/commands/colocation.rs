@@ -14,7 +14,7 @@ use dulse_master_core::cluster::{
 use dulse_shared::{
     id::ServerId,
     net::{address::ServerAddress, peer::PeerClient, public_url::host_of},
-    wire::{ChangeMasters, Code, FeatureLevel, MasterReport, MasterRole, Problem},
+    wire::{ChangeMasters, Code, FeatureLevel, FindingCode, MasterReport, MasterRole, Problem},
 };
 use futures_util::future::join_all;
 
@@ -160,7 +160,7 @@ fn readiness(cluster: &Cluster, address: &str, masters: &[MasterReport]) -> Move
         return MoveReadiness::Later;
     }
     // The moving master discards its data, which may be the last intact copy of the catalog.
-    if cluster.log.findings().iter().any(|finding| finding.code == "CATALOG_DAMAGED") {
+    if cluster.log.findings().iter().any(|finding| finding.is(FindingCode::CatalogDamaged)) {
         return MoveReadiness::Blocked(
             "a master's catalog is damaged: see `dulse status`".to_owned(),
         );

@@ -4,7 +4,7 @@
 //! A volume's status shows that something is wrong. These messages give the cause.
 
 use dulse_master_raft::finding::{Finding, Verdict};
-use dulse_protocol::replicas::OF_OTHER_CLUSTER;
+use dulse_protocol::replicas::UnservedCause;
 use dulse_shared::{
     id::VolumeId,
     wire::{Condition, FindingCode, UnservedVolume, VolumeConfig, bounded_sentence},
@@ -103,7 +103,7 @@ fn of_unserved_volumes(
             FileImportance::LastReplica => (Verdict::Unavailable, ""),
         };
         let UnservedVolume { id, reason, .. } = volume;
-        let hint = if reason.contains(OF_OTHER_CLUSTER) { "" } else { hint };
+        let hint = if UnservedCause::of(volume) == UnservedCause::OtherCluster { "" } else { hint };
         let sentence = format!("volume {id} on {} is not served: {reason}{hint}", server.url);
         Finding::new(FindingCode::VolumeNotServed, sentence).at_most(verdict)
     })

@@ -6,7 +6,7 @@ use dulse_master_raft::{
     cluster_state::{ClusterState, marks::Marks},
     finding::{Finding, Verdict, named, shell_word},
 };
-use dulse_protocol::replicas::NOT_WRITABLE;
+use dulse_protocol::replicas::UnservedCause;
 use dulse_shared::{
     id::VolumeId,
     wire::{FeatureLevel, FindingCode, VolumeConfig},
@@ -52,8 +52,8 @@ pub(super) fn examine(
 ) -> BTreeSet<VolumeId> {
     let ClusterView { state, topology } = cluster_view;
     let unserved = topology.alive().flat_map(|server| &server.unserved);
-    let mut explained: BTreeSet<_> =
-        unserved.filter(|it| it.reason.contains(NOT_WRITABLE)).map(|it| it.id).collect();
+    let read_only = unserved.filter(|it| UnservedCause::of(it) == UnservedCause::NotWritable);
+    let mut explained: BTreeSet<_> = read_only.map(|it| it.id).collect();
     if state.feature_level < FeatureLevel::MARKS {
         return explained;
     }

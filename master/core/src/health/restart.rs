@@ -47,9 +47,8 @@ const REDUCED_REDUNDANCY: &[FindingCode] = &[
 pub fn obstacle(cluster: &Cluster, assessment: &Assessment) -> Option<String> {
     let mut findings = assessment.health.findings.iter();
     let finding = findings.find(|finding| REDUCED_REDUNDANCY.iter().any(|code| finding.is(*code)));
-    // Drop the remedy after the colon, which is for a server that does not return.
-    let cause = finding.and_then(|finding| finding.sentence.split(": ").next());
-    cause.map(str::to_owned).or_else(|| {
+    // The remedy is left out, because it is for a server that does not return.
+    finding.map(|finding| finding.cause().to_owned()).or_else(|| {
         cluster.read(|_, topology| {
             let stopping = topology.alive().find(|server| server.stopping)?;
             Some(format!("volume server {} is shutting down", stopping.url))

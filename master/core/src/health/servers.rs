@@ -72,6 +72,8 @@ fn contradiction_finding(cluster_view: ClusterView<'_>, all: &[Contradiction]) -
     Finding::new(FindingCode::Contradiction, sentence).with_commands(recovery)
 }
 
+/// The finding for a server that the masters cannot connect to. `dulse cluster wait` looks for
+/// the server's address among the words of the message.
 fn unreachable_finding(server: &VolumeServer) -> Option<Finding> {
     let Unreachable { reason, is_cluster_port } = server.unreachable.as_ref()?;
     let sentence = format!(

@@ -58,8 +58,8 @@ pub(super) fn examine(
     }
     for (error, keys) in &blocked {
         let (code, remedy) = match error {
-            GrowthError::NoServers(_) => (FindingCode::TooFewServers, cause(error)),
-            GrowthError::CreationFails { .. } => (FindingCode::VolumeCreationFailed, cause(error)),
+            GrowthError::NoServers(_) => (FindingCode::TooFewServers, error.cause()),
+            GrowthError::CreationFails { .. } => (FindingCode::VolumeCreationFailed, error.cause()),
             GrowthError::NoSpace(_) | GrowthError::NoSlots(_) => {
                 (FindingCode::Full, when_full(cluster, cluster_view, keys[0], error))
             }
@@ -70,7 +70,7 @@ pub(super) fn examine(
         let sentence = format!(
             "no further volume can be created for {}, so uploads stop once the present ones are full: {}",
             described(&[key]),
-            cause(&error)
+            error.cause()
         );
         report.find(FindingCode::CannotGrow, sentence);
     }
@@ -158,11 +158,6 @@ fn has_volume(
         })
 }
 
-/// The error message that a client gets, without its "no writable volumes" prefix.
-fn cause(error: &GrowthError) -> String {
-    error.to_string().trim_start_matches("no writable volumes: ").to_owned()
-}
-
 /// Explains why the cluster is full, and whether automatic moves will resolve it.
 fn when_full(
     cluster: &Cluster,
@@ -186,7 +181,7 @@ fn when_full(
         return format!("too few volume servers have capacity for a new volume; {next}");
     }
     if matches!(error, GrowthError::NoSlots(_)) {
-        return cause(error);
+        return error.cause();
     }
     let capacities = capacities(topology, state, &key.disk).unwrap_or_default();
     let limit_bytes = cluster.layouts().volume_size_limit_bytes;

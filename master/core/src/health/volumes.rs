@@ -182,6 +182,7 @@ fn describe(
     let (code, predicate) = match trouble {
         VolumeProblem::Unreadable(status) | VolumeProblem::Reported(status) => {
             let Some(code) = finding_code(status) else { return };
+            // The subject has its own verb, which may be plural.
             let mut predicate = status.sentence().trim_start_matches("is ").to_owned();
             if matches!(trouble, VolumeProblem::Unreadable(_)) {
                 predicate += &format!("; last held by {}", last_holders(cluster_view, &ids));

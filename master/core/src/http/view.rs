@@ -9,8 +9,8 @@ use dulse_shared::{
     id::{ClusterId, ServerId},
     net::pages::in_words,
     wire::{
-        CodingStatus, Condition, DirReport, EventTargetStatus, FeatureLevel, MasterReport,
-        S3Status, VolumeConfig, VolumeReport,
+        CodingStatus, DirReport, EventTargetStatus, FeatureLevel, MasterReport, S3Status,
+        VolumeConfig, VolumeReport,
     },
 };
 use serde::Serialize;
@@ -423,14 +423,7 @@ pub fn volume_view(config: &VolumeConfig, topology: &Topology, layouts: &Layouts
 
 /// The message for a volume's status, followed by the cause that a member reports.
 fn reason_in_words(status: VolumeStatus, config: &VolumeConfig, topology: &Topology) -> String {
-    let sentence = match status {
-        VolumeStatus::OnServer(Condition::Full) => {
-            "serves reads and deletes, and takes no new needles"
-        }
-        // Drop the advice that is meant for a client whose upload was refused.
-        _ => status.sentence().trim_end_matches("request a new fid from the master"),
-    };
-    let sentence = sentence.trim_end_matches(", or ").trim_end_matches(": ");
+    let sentence = status.sentence();
     match disks::reason_of(config, topology) {
         Some(reason) => format!("{sentence}; {reason}"),
         None => sentence.to_owned(),

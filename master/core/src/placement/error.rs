@@ -4,41 +4,62 @@ use dulse_shared::id::ReplicaPlacement;
 
 use super::LocationFilter;
 
+/// The start of a client's error when a layout cannot grow.
+pub(crate) const NO_WRITABLE_VOLUMES: &str = "no writable volumes: ";
+
 /// Why no volume can be placed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("{}{}", self.prefix(), self.cause())]
 pub enum PlacementError {
-    #[error(
-        "no volume server is connected: start one with `dulse volume --dir DIR --master \
-         HOST:PORT`, using this master's address"
-    )]
     NoServer,
-    #[error(
-        "no volume server has a disk of type {0:?}: start one with `dulse volume --dir DIR:{0}`, \
-         or omit the `disk` parameter"
-    )]
     NoSuchDisk(String),
     /// Every server has run out of volume slots or is low on space.
-    #[error("no writable volumes: every volume server is full; add one or free disk space")]
     Full,
     /// Every server in the requested location has run out of volume slots or is low on space.
-    #[error(
-        "no writable volumes: every volume server with {0} is full; add one there, free disk \
-         space, or request a different location"
-    )]
     FullThere(LocationFilter),
     /// Servers have capacity, but not in enough racks or data centers.
-    #[error(
-        "no writable volumes: replication {0} needs {need}, all with free capacity; add servers, \
-         or request replication=000 for a single replica (`dulse status` lists the servers)", need = need_of(*.0)
-    )]
     TooClose(ReplicaPlacement),
     /// Enough servers have capacity, but they share machines.
-    #[error(
-        "no writable volumes: replication {0} needs {need} machines in one rack, but too few are up \
-         and have free capacity; start the others or free disk space, or remove the servers of a \
-         lost machine with `dulse cluster forget`", need = .0.same_rack() + 1
-    )]
     TooFewMachines(ReplicaPlacement),
+}
+
+impl PlacementError {
+    /// What a client's error says before the cause.
+    pub(crate) fn prefix(&self) -> &'static str {
+        match self {
+            Self::NoServer | Self::NoSuchDisk(_) => "",
+            _ => NO_WRITABLE_VOLUMES,
+        }
+    }
+
+    /// The cause and its remedy.
+    pub(crate) fn cause(&self) -> String {
+        match self {
+            Self::NoServer => "no volume server is connected: start one with `dulse volume --dir \
+                               DIR --master HOST:PORT`, using this master's address"
+                .to_owned(),
+            Self::NoSuchDisk(disk) => format!(
+                "no volume server has a disk of type {disk:?}: start one with `dulse volume --dir \
+                 DIR:{disk}`, or omit the `disk` parameter"
+            ),
+            Self::Full => "every volume server is full; add one or free disk space".to_owned(),
+            Self::FullThere(location) => format!(
+                "every volume server with {location} is full; add one there, free disk space, or \
+                 request a different location"
+            ),
+            Self::TooClose(placement) => format!(
+                "replication {placement} needs {}, all with free capacity; add servers, or request \
+                 replication=000 for a single replica (`dulse status` lists the servers)",
+                need_of(*placement)
+            ),
+            Self::TooFewMachines(placement) => format!(
+                "replication {placement} needs {} machines in one rack, but too few are up and \
+                 have free capacity; start the others or free disk space, or remove the servers of \
+                 a lost machine with `dulse cluster forget`",
+                placement.same_rack() + 1
+            ),
+        }
+    }
 }
 
 fn need_of(placement: ReplicaPlacement) -> String {

@@ -17,7 +17,7 @@ pub use capacity::{ServerCapacity, capacities, has_left, is_forgotten, takes_vol
 pub use choice::{allows, check_copies, place_replica, place_volumes};
 pub(crate) use choice::{can_place, choose_server};
 pub(crate) use eligibility::eligible_servers;
-pub(crate) use error::PlacementError;
+pub(crate) use error::{NO_WRITABLE_VOLUMES, PlacementError};
 pub use location::LocationFilter;
 pub(crate) use pending::is_to_be_created;
 #[cfg(test)]

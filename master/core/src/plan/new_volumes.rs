@@ -10,8 +10,8 @@ use rand::Rng;
 
 use crate::{
     placement::{
-        LocationFilter, MIN_VOLUME_SPACE_BYTES, PlacementError, ServerCapacity, all_capacities,
-        can_place, place_volumes,
+        LocationFilter, MIN_VOLUME_SPACE_BYTES, NO_WRITABLE_VOLUMES, PlacementError,
+        ServerCapacity, all_capacities, can_place, place_volumes,
     },
     topology::Topology,
     volume_layout::{LayoutKey, Layouts},
@@ -24,25 +24,45 @@ const MAX_UNUSED: usize = 1_000;
 
 /// Why a layout cannot grow.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("{}{}", self.prefix(), self.cause())]
 pub(crate) enum GrowthError {
     /// The servers that the replication needs do not exist, or are down.
-    #[error(transparent)]
     NoServers(PlacementError),
     /// The servers that the replication needs exist, but too many of them are full.
-    #[error("{0}; after a server was added, see `dulse status`: data may have to move first")]
     NoSpace(PlacementError),
     /// Enough servers have disk space, but too few have a free volume slot.
-    #[error(
-        "no writable volumes: the volume limit is reached on {0}, where disk space is free; raise \
-         --max-volumes there, or add a volume server"
-    )]
     NoSlots(String),
     /// Enough servers have space and slots, but too many of them recently failed to create a
     /// volume.
-    #[error(
-        "no writable volumes: volume creation is failing on {failing} of {all} volume servers; see their logs"
-    )]
     CreationFails { failing: usize, all: usize },
+}
+
+impl GrowthError {
+    /// What a client's error says before the cause.
+    fn prefix(&self) -> &'static str {
+        match self {
+            Self::NoServers(error) | Self::NoSpace(error) => error.prefix(),
+            Self::NoSlots(_) | Self::CreationFails { .. } => NO_WRITABLE_VOLUMES,
+        }
+    }
+
+    /// The cause and its remedy.
+    pub(crate) fn cause(&self) -> String {
+        match self {
+            Self::NoServers(error) => error.cause(),
+            Self::NoSpace(error) => format!(
+                "{}; after a server was added, see `dulse status`: data may have to move first",
+                error.cause()
+            ),
+            Self::NoSlots(servers) => format!(
+                "the volume limit is reached on {servers}, where disk space is free; raise \
+                 --max-volumes there, or add a volume server"
+            ),
+            Self::CreationFails { failing, all } => format!(
+                "volume creation is failing on {failing} of {all} volume servers; see their logs"
+            ),
+        }
+    }
 }
 
 impl From<GrowthError> for Problem {

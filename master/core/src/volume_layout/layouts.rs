@@ -75,6 +75,18 @@ impl VolumeStatus {
             Self::MissingCopies => {
                 "is under-replicated: add a volume server if re-replication does not start"
             }
+            // The server's own messages for these five advise a client whose upload was refused.
+            Self::OnServer(Condition::Full) => "serves reads and deletes, and takes no new needles",
+            Self::OnServer(Condition::NoRoom) => {
+                "is out of disk space and cannot accept uploads: free disk space"
+            }
+            Self::OnServer(Condition::Sealed) => {
+                "is read-only until the missing replicas are restored"
+            }
+            Self::OnServer(Condition::OldFormat) => {
+                "is read-only because it uses an older file format"
+            }
+            Self::OnServer(Condition::Expired) => "has expired",
             Self::OnServer(condition) => condition.sentence(),
             Self::Diverged => {
                 "is inconsistent across replicas and excluded from new assignments: run `dulse \
