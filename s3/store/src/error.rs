@@ -47,7 +47,7 @@ pub enum Error {
     IncompleteBody(String),
     #[error("{0}")]
     QuotaExceeded(String),
-    #[error("{0}")]
+    #[error("access denied: {0}")]
     BlockedPublicAccess(&'static str),
     #[error("the bucket does not allow ACLs: its object ownership is BucketOwnerEnforced")]
     AclsDisabled,
@@ -132,7 +132,8 @@ impl Error {
 }
 
 /// Returns [`Error::NoSuchBucket`] as a `Problem`, which is the error type that a catalog can
-/// return.
+/// return. `Problem` and its codes are closed, so this whole value stands for a code: it is created
+/// and recognized only through this function, and its wording is free.
 pub(crate) fn bucket_gone() -> Problem {
     Problem::new(Code::Conflict, "the bucket that the request was authorized for was deleted")
 }

@@ -6,7 +6,7 @@ use axum::response::Response;
 use dulse_s3_gateway::{
     api::{
         error_codes::ErrorCode,
-        errors::{S3Result, s3_error},
+        errors::{S3Error, S3Result, s3_error},
         request::{
             body::{RequestBody, in_time},
             head::Head,
@@ -69,10 +69,7 @@ pub(crate) async fn serve(
     let (operation, parameters) = parse(&head, form)?;
     entry.operation = operation;
     if principal.access_key().is_none() && !allows_cors(operation) {
-        return Err(s3_error!(
-            AccessDenied,
-            "access denied: {operation} requires a signed request"
-        ));
+        return Err(S3Error::denied(format!("{operation} requires a signed request")));
     }
     let call = Call { gateway, head: &head, origin, principal, parameters, work: Work::default() };
     let (namespace, result) = match operation {

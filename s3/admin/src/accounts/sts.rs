@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use dulse_s3_gateway::api::{
-    errors::{S3Error, S3Result, s3_error},
+    errors::{S3Error, S3Result},
     request::origin::format_time,
     response::{access_log::Entry, xml::Xml},
 };
@@ -51,17 +51,14 @@ const DEFAULT_SESSION_NAME: &str = "session";
 
 pub(super) async fn assume_role(call: &Call<'_>) -> S3Result<Xml> {
     let Some(parent) = call.principal.credential().filter(|it| it.session.is_none()) else {
-        return Err(s3_error!(
-            AccessDenied,
-            "access denied: temporary credentials cannot ask for further ones"
-        ));
+        return Err(S3Error::denied("temporary credentials cannot ask for further ones"));
     };
     let (name, role) =
         match find_role(call.store(), call.optional("RoleArn").unwrap_or_default()).await? {
             RequestedRole::Role(name, role) => (name, role),
             RequestedRole::Placeholder => return assume_own_permissions(call, parent).await,
             RequestedRole::Missing(cause) => {
-                return Err(s3_error!(AccessDenied, "access denied: {cause}"));
+                return Err(S3Error::denied(cause));
             }
         };
     let resource = Resource::identity(Role, &name);
@@ -70,10 +67,9 @@ pub(super) async fn assume_role(call: &Call<'_>) -> S3Result<Xml> {
         Trust::Account => call.require(Action::AssumeRole, resource)?,
         Trust::Refused(_) => {
             let caller = &call.principal;
-            return Err(s3_error!(
-                AccessDenied,
-                "access denied: the trust policy of role {name} does not admit {caller}"
-            ));
+            return Err(S3Error::denied(format!(
+                "the trust policy of role {name} does not admit {caller}"
+            )));
         }
     }
     let mut claims = claims(call, &name, &role).await?;
@@ -232,11 +228,10 @@ fn refusal(name: &str, identity: &WebIdentity, cause: &str) -> S3Error {
     let WebIdentity { provider, token, .. } = identity;
     let caller = format!("the subject {:?} of {}", token.subject, provider.url);
     tracing::info!("S3: {caller} cannot assume the role {name:?}: {cause}");
-    s3_error!(
-        AccessDenied,
-        "access denied: the role {name:?} does not exist, or its trust policy does not admit {caller}. \
+    S3Error::denied(format!(
+        "the role {name:?} does not exist, or its trust policy does not admit {caller}. \
          The gateway's log has the cause"
-    )
+    ))
 }
 
 /// Builds the claims of a role session from the request's session name, duration and policy.

@@ -1,7 +1,7 @@
 //! The routes of `mc admin accesskey`, formerly named `mc admin user svcacct`.
 
 use dulse_s3_gateway::api::{
-    errors::{S3Result, s3_error},
+    errors::{S3Error, S3Result, s3_error},
     request::origin::format_time,
 };
 use dulse_s3_store::{
@@ -117,11 +117,7 @@ async fn named<'a>(request: &'a Request<'_>, action: Action) -> S3Result<(&'a st
     // A denial must not reveal whether the key exists, or whose it is.
     let holder = key.as_ref().map_or("*", |key| key.holder(access_key));
     request.require(action, User, holder).map_err(|_| {
-        s3_error!(
-            AccessDenied,
-            "access denied: {} may not {action} for this access key",
-            request.call.principal
-        )
+        S3Error::denied(format!("{} may not {action} for this access key", request.call.principal))
     })?;
     if holder == access_key && key.as_ref().is_some_and(|key| key.root.is_none()) {
         // `mc admin user` would show nothing of the change, and could not undo it.
@@ -214,7 +210,7 @@ pub(super) async fn list_in_bulk(request: &Request<'_>) -> S3Result<Reply> {
         // `mc` falls back to listing the caller's own keys only after exactly this message.
         request
             .require(Action::ListUsers, User, "*")
-            .map_err(|_| s3_error!(AccessDenied, "Access Denied."))?;
+            .map_err(|_| S3Error::denied_as_aws("Access Denied."))?;
         users.extend(registry::all::<Entity>(store, User).await?.into_iter().map(|(name, _)| name));
         users.extend(keys.iter().filter_map(|(_, key)| key.root.clone()));
         users.extend(is_root(caller).then(|| caller.to_owned()));

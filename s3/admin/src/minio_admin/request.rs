@@ -154,6 +154,7 @@ impl Request<'_> {
 pub(super) fn parse<T: DeserializeOwned>(json: &[u8]) -> S3Result<T> {
     serde_json::from_slice(json).map_err(|error| {
         let message = error.to_string();
+        // serde_json tells these two from other errors in the data only by its message.
         if message.starts_with("unknown field") || message.starts_with("missing field") {
             s3_error!(ValidationError, "invalid request: {message}")
         } else {

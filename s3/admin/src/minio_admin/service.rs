@@ -42,10 +42,7 @@ pub(crate) async fn serve(
     entry.set_caller(&caller.principal);
     head.normalize()?;
     if caller.principal.access_key().is_none() {
-        return Err(s3_error!(
-            AccessDenied,
-            "access denied: the admin API requires a signed request"
-        ));
+        return Err(S3Error::denied("the admin API requires a signed request"));
     }
     let is_unknown =
         |(name, _): &(&str, &str)| !route.parameters.contains(name) && !is_tracking(name);

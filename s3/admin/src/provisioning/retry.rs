@@ -18,17 +18,17 @@ pub(super) async fn retry_transient<F>(
 where
     F: Future<Output = Result<(), Problem>>,
 {
-    let mut last = String::new();
+    let mut last = None;
     let mut refusals = 0;
-    while let Err(Problem { code, message }) = step().await {
-        refusals = if message == last { refusals + 1 } else { 1 };
-        match code.status() {
+    while let Err(problem) = step().await {
+        refusals = if last.as_ref() == Some(&problem) { refusals + 1 } else { 1 };
+        match problem.code.status() {
             409 if refusals < max_refusals => {}
             500.. => {}
-            _ => return Err(message),
+            _ => return Err(problem.message),
         }
-        tracing::warn!("S3: cannot apply what is declared: {message}; retrying");
-        last = message;
+        tracing::warn!("S3: cannot apply what is declared: {}; retrying", problem.message);
+        last = Some(problem);
         tokio::time::sleep(PAUSE).await;
     }
     Ok(())

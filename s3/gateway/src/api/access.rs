@@ -9,7 +9,6 @@ use dulse_s3_store::{
             action::{AclNeed, Action},
             arn::ACCOUNT,
             minio_actions::OnMinio,
-            work::Abort,
         },
         principals::Principal,
         requirements::{compares_etag, for_sharing, implied},
@@ -31,7 +30,7 @@ use http::Method;
 use super::{
     condition_keys::RequestKeys,
     context::Context,
-    errors::{S3Error, S3Result, s3_error},
+    errors::{S3Error, S3Result},
     request::operation::Access,
 };
 
@@ -46,10 +45,7 @@ pub(super) async fn check(cx: &mut Context) -> S3Result<()> {
     let name = cx.operation.name;
     match cx.operation.access {
         Access::Signed | Access::NewBucket if cx.principal.access_key().is_none() => {
-            return Err(s3_error!(
-                AccessDenied,
-                "access denied: the operation {name} requires a signed request"
-            ));
+            return Err(S3Error::denied(format!("the operation {name} requires a signed request")));
         }
         Access::Signed | Access::Read => return Ok(()),
         Access::NewBucket => return check_new_bucket(cx),
@@ -286,11 +282,10 @@ pub(super) fn check_owner(cx: &Context, name: &str, bucket: &Bucket, header: &st
     if cx.head.header(header).is_none_or(is_owner) {
         Ok(())
     } else {
-        Err(s3_error!(
-            AccessDenied,
-            "access denied: the account ID in the {header} header does not match the owner of \
+        Err(S3Error::denied(format!(
+            "the account ID in the {header} header does not match the owner of \
              bucket {name}"
-        ))
+        )))
     }
 }
 
@@ -390,12 +385,11 @@ async fn disclose(
     let action = Action::GetObject.on_version(version_id);
     let resource = resource.with_key(path.key);
     require_with(cx, action, resource, &keys).err().unwrap_or_else(|| {
-        s3_error!(
-            AccessDenied,
-            "access denied: the object is not readable, or does not exist and {} may not list the \
+        S3Error::denied(format!(
+            "the object is not readable, or does not exist and {} may not list the \
              bucket",
             cx.principal
-        )
+        ))
     })
 }
 
@@ -412,7 +406,7 @@ pub(super) fn decide<'a>(
     keys.version_id = version_id;
     keys.lists_top_level = cx.operation.access == Access::Signed && cx.principal.is_from_minio();
     match authorize(&cx.principal, action.on_version(version_id), resource, &keys) {
-        Decision::Aborted(cause) => Err(aborted(cause)),
+        Decision::Aborted(cause) => Err(S3Error::denied(cause)),
         decision => Ok(decision),
     }
 }
@@ -424,10 +418,6 @@ pub(super) fn may_share(cx: &Context, action: Action, resource: Resource<'_>) ->
         Some((action, resource)) => Ok(decide(cx, action, resource, None)?.is_allowed()),
         None => Ok(true),
     }
-}
-
-fn aborted(cause: Abort) -> S3Error {
-    s3_error!(AccessDenied, "access denied: {cause}")
 }
 
 pub(super) fn require(cx: &Context, action: Action, resource: Resource<'_>) -> S3Result<()> {
@@ -485,7 +475,7 @@ pub fn enforce(
         Decision::OutsideSession => "the session policy does not allow it".to_owned(),
         Decision::OutsideKey => "the access key's policy does not allow it".to_owned(),
         Decision::NotForSessions => NOT_FOR_SESSIONS.to_owned(),
-        Decision::Aborted(cause) => return Err(aborted(cause)),
+        Decision::Aborted(cause) => return Err(S3Error::denied(cause)),
         Decision::NotAllowed => {
             let scope = if resource.rules.is_some() && action.is_s3() {
                 format!("bucket {}", resource.bucket)
@@ -502,5 +492,5 @@ pub fn enforce(
     if arn.len() > MAX_QUOTED_ARN_BYTES {
         arn.replace_range(arn.floor_char_boundary(MAX_QUOTED_ARN_BYTES).., "…");
     }
-    Err(s3_error!(AccessDenied, "access denied: {caller} may not {action} on {arn}: {cause}"))
+    Err(S3Error::denied(format!("{caller} may not {action} on {arn}: {cause}")))
 }

@@ -1,5 +1,7 @@
 //! The error of an S3 request, and the one mapping from the gateway's errors to it.
 
+use std::fmt;
+
 use dulse_s3_store::error::{AccountFault, Error, TokenFault};
 use dulse_shared::{net::conditional::http_date, wire::Code};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
@@ -18,6 +20,10 @@ pub struct S3Error(Box<Details>);
 struct Details {
     code: ErrorCode,
     message: String,
+    /// The position in `message` at which the cause begins, after its label.
+    cause_start: usize,
+    /// Whether `message` has AWS's own wording for this cause of a denial.
+    is_worded_by_aws: bool,
     /// The extra XML elements of the error body that only the failing code can supply.
     /// `response::error_document` adds the elements that repeat the request.
     elements: Vec<(&'static str, String)>,
@@ -43,7 +49,34 @@ pub use s3_error;
 
 impl S3Error {
     pub fn new(code: ErrorCode, message: String) -> Self {
-        Self(Box::new(Details { code, message, elements: Vec::new(), headers: HeaderMap::new() }))
+        Self(Box::new(Details {
+            code,
+            message,
+            cause_start: 0,
+            is_worded_by_aws: false,
+            elements: Vec::new(),
+            headers: HeaderMap::new(),
+        }))
+    }
+
+    /// Creates an error with the message `label: cause`.
+    pub(crate) fn labelled(code: ErrorCode, label: &str, cause: impl fmt::Display) -> Self {
+        let prefix = format!("{label}: ");
+        let mut error = Self::new(code, format!("{prefix}{cause}"));
+        error.0.cause_start = prefix.len();
+        error
+    }
+
+    /// Creates an AccessDenied error with the message `access denied: cause`.
+    pub fn denied(cause: impl fmt::Display) -> Self {
+        Self::labelled(ErrorCode::AccessDenied, "access denied", cause)
+    }
+
+    /// Creates an AccessDenied error whose message has AWS's wording, and so is sent unchanged.
+    pub fn denied_as_aws(message: impl Into<String>) -> Self {
+        let mut error = Self::new(ErrorCode::AccessDenied, message.into());
+        error.0.is_worded_by_aws = true;
+        error
     }
 
     pub fn code(&self) -> ErrorCode {
@@ -56,6 +89,15 @@ impl S3Error {
 
     pub fn message(&self) -> &str {
         &self.0.message
+    }
+
+    /// The message without the label that [`S3Error::labelled`] put before it.
+    pub(crate) fn cause(&self) -> &str {
+        &self.0.message[self.0.cause_start..]
+    }
+
+    pub(crate) fn is_worded_by_aws(&self) -> bool {
+        self.0.is_worded_by_aws
     }
 
     pub(crate) fn elements(&self) -> &[(&'static str, String)] {
@@ -100,6 +142,10 @@ impl From<Error> for S3Error {
                 let headers = marker_headers(version_id).into_iter().chain([allow]).chain(modified);
                 mapped.with_headers(headers).with_element("ResourceType", "DeleteMarker")
             }
+            Error::Locked => {
+                Self::denied_as_aws("Access Denied because object protected by object lock.")
+            }
+            Error::BlockedPublicAccess(cause) => Self::denied(cause),
             Error::PreconditionFailed(condition) => mapped.with_element("Condition", condition),
             Error::InvalidPart { number, .. } => mapped.with_element("PartNumber", number),
             Error::PartTooSmall { number, etag, size, min_size } => mapped
@@ -119,7 +165,6 @@ impl From<Error> for S3Error {
 /// from the error code alone.
 fn message_of(error: &Error) -> String {
     match error {
-        Error::Locked => "Access Denied because object protected by object lock.".to_owned(),
         Error::BadDigest { algorithm, .. } if algorithm == "Content-MD5" => {
             format!("The Content-MD5 you specified did not match what we received. ({error})")
         }

@@ -79,8 +79,8 @@ pub(crate) fn check_metadata(metadata: &ObjectMetadata) -> Result<(), String> {
     tagging::check_object_tags(&metadata.tags).map_err(message)
 }
 
-/// The error's message without the "malformed XML" prefix, because the author of a declaration
-/// wrote no XML.
+/// The error's message without a label such as "invalid XML body", because the author of a
+/// declaration wrote no XML.
 fn message(error: S3Error) -> String {
-    error.message().trim_start_matches(malformed("").message()).to_owned()
+    error.cause().to_owned()
 }

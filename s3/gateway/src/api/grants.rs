@@ -179,9 +179,7 @@ pub(super) fn check_permitted(acl: &Acl, bucket: &Bucket) -> Result<()> {
         return Err(Error::AclsDisabled);
     }
     if acl.is_public() && bucket.blocks().block_public_acls {
-        Err(Error::BlockedPublicAccess(
-            "access denied: the bucket's public access block forbids public ACLs",
-        ))
+        Err(Error::BlockedPublicAccess("the bucket's public access block forbids public ACLs"))
     } else {
         Ok(())
     }

@@ -152,10 +152,9 @@ impl GatewayPort {
         let head = head?;
         (entry.bucket, entry.key) = (head.bucket.clone(), head.key.clone());
         if head.headers.contains_key("service-worker") {
-            return Err(s3_error!(
-                AccessDenied,
-                "access denied: an object cannot be loaded as a browser service worker, which \
-                 could intercept other users' requests"
+            return Err(S3Error::denied(
+                "an object cannot be loaded as a browser service worker, which \
+                 could intercept other users' requests",
             ));
         }
         if self.pipeline.gateway.serves_backup {

@@ -5,7 +5,7 @@ use http::Method;
 
 use super::{
     admin_api::{AdminApi, is_query},
-    errors::{S3Result, s3_error},
+    errors::{S3Error, S3Result},
     handler::Handler,
     request::head::Head,
     routes,
@@ -19,8 +19,7 @@ pub(super) fn admit(head: &Head, admin: &AdminApi) -> S3Result<()> {
     if is_read && !is_listener && !is_query(head) && !admin.is_minio_route(head) {
         return Ok(());
     }
-    Err(s3_error!(
-        AccessDenied,
-        "access denied: this endpoint serves a backup read-only: send other requests to the cluster"
+    Err(S3Error::denied(
+        "this endpoint serves a backup read-only: send other requests to the cluster",
     ))
 }

@@ -4,6 +4,7 @@ use dulse_s3_store::metadata::xml::Element;
 
 use super::{
     context::Context,
+    error_codes::ErrorCode,
     errors::{S3Error, S3Result, s3_error},
     request::{payload::Content, spelling::normalize_xml},
     schema::Schema,
@@ -72,7 +73,7 @@ fn too_long() -> S3Error {
 }
 
 pub(super) fn malformed(cause: impl std::fmt::Display) -> S3Error {
-    s3_error!(MalformedXML, "invalid XML body: {cause}")
+    S3Error::labelled(ErrorCode::MalformedXML, "invalid XML body", cause)
 }
 
 /// The text of an element, which must have no children. Empty if the element is absent.

@@ -34,9 +34,7 @@ pub async fn for_bucket(store: &Store, text: &str, bucket: &str) -> Result<(Poli
 
 pub fn check_public_access_block(policy: &Policy, bucket: &Bucket) -> Result<()> {
     if policy.is_public() && bucket.blocks().block_public_policy {
-        Err(Error::BlockedPublicAccess(
-            "access denied: the bucket's public access block forbids public policies",
-        ))
+        Err(Error::BlockedPublicAccess("the bucket's public access block forbids public policies"))
     } else {
         Ok(())
     }

@@ -8,7 +8,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::form::{Form, MAX_FILE_BYTES};
-use crate::api::errors::{S3Result, s3_error};
+use crate::api::errors::{S3Error, S3Result, s3_error};
 
 /// The form fields that a POST policy does not need to cover with a condition.
 const EXEMPT: [&str; 5] = ["awsaccesskeyid", "policy", "signature", "submit", "x-amz-signature"];
@@ -78,7 +78,7 @@ pub(crate) fn check(form: &Form, bucket: &str, now_secs: u64) -> S3Result<RangeI
     let (expiration, conditions) = parse(policy)
         .map_err(|cause| s3_error!(InvalidPolicyDocument, "invalid POST policy: {cause}"))?;
     if expiration.unix_secs().is_none_or(|secs| secs <= now_secs) {
-        return Err(s3_error!(AccessDenied, "Invalid according to Policy: Policy expired."));
+        return Err(S3Error::denied_as_aws("Invalid according to Policy: Policy expired."));
     }
     let value_of = |name: &str| match name {
         "bucket" => Ok(bucket.to_owned()),
@@ -109,18 +109,17 @@ pub(crate) fn check(form: &Form, bucket: &str, now_secs: u64) -> S3Result<RangeI
         if !holds {
             // Use AWS's wording, which clients look for.
             let condition = [relation, &format!("${field}"), operand];
-            return Err(s3_error!(
-                AccessDenied,
+            return Err(S3Error::denied_as_aws(format!(
                 "Invalid according to Policy: Policy Condition failed: {condition:?}"
-            ));
+            )));
         }
         covered.insert(field);
     }
     let mut names = form.fields.keys().map(String::as_str).chain(["bucket"]);
     match names.find(|name| !covered.contains(name) && !name.starts_with("x-ignore-")) {
-        Some(name) => {
-            Err(s3_error!(AccessDenied, "Invalid according to Policy: Extra input fields: {name}"))
-        }
+        Some(name) => Err(S3Error::denied_as_aws(format!(
+            "Invalid according to Policy: Extra input fields: {name}"
+        ))),
         None => Ok(sizes),
     }
 }

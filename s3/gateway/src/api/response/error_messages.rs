@@ -7,19 +7,11 @@ use dulse_catalog::PRIVATE_DETAIL;
 
 use crate::api::errors::S3Error;
 
-const ACCESS_DENIED: &str = "Access Denied";
-/// The openings that AWS uses instead of "Access Denied" for particular causes.
-const OTHER_DENIALS: [&str; 3] = [
-    "Invalid according to Policy: ",
-    "Request has expired",
-    "There were headers present in the request which were not signed",
-];
-
 pub(crate) fn message_of(error: &S3Error) -> String {
     let code = error.code().as_str();
     let explanation = explanation_of(error);
     if code == "AccessDenied" {
-        return denial(explanation);
+        return denial(error);
     }
     match (whole_message(code), opening(code)) {
         (Some(message), _) => message.to_owned(),
@@ -38,12 +30,12 @@ pub(crate) fn explanation_of(error: &S3Error) -> &str {
     parts.map_or(message, |(public, _)| public)
 }
 
-fn denial(explanation: &str) -> String {
-    let mut openings = OTHER_DENIALS.iter().chain([&ACCESS_DENIED]);
-    if openings.any(|opening| explanation.starts_with(opening)) {
-        return explanation.to_owned();
+fn denial(error: &S3Error) -> String {
+    if error.is_worded_by_aws() {
+        error.message().to_owned()
+    } else {
+        format!("Access Denied: {}", error.cause())
     }
-    format!("{ACCESS_DENIED}: {}", explanation.trim_start_matches("access denied: "))
 }
 
 fn whole_message(code: &str) -> Option<&'static str> {

@@ -110,9 +110,8 @@ pub async fn authenticate(
 ) -> S3Result<Authenticated> {
     let Some(signature) = Signature::of(head, gateway.store().clock.wall_secs())? else {
         if gateway.serves_backup {
-            return Err(s3_error!(
-                AccessDenied,
-                "access denied: sign the request with the key that `dulse cluster serve-backup` printed"
+            return Err(S3Error::denied(
+                "sign the request with the key that `dulse cluster serve-backup` printed",
             ));
         }
         return Ok(ANONYMOUS);

@@ -187,11 +187,10 @@ impl<'a> Signature<'a> {
         match names
             .find(|name| self.signed_headers.binary_search(name).is_err() && must_be_signed(name))
         {
-            Some(name) => Err(s3_error!(
-                AccessDenied,
+            Some(name) => Err(S3Error::denied_as_aws(format!(
                 "There were headers present in the request which were not signed: add {name} to \
                  the SigV4 SignedHeaders list"
-            )
+            ))
             .with_element("HeadersNotSigned", name)),
             None => Ok(()),
         }

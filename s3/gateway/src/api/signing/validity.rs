@@ -1,7 +1,7 @@
 //! Checks a signature's clock skew and validity period. All times are seconds since 1970.
 
 use crate::api::{
-    errors::{S3Result, s3_error},
+    errors::{S3Error, S3Result, s3_error},
     request::origin::format_time,
 };
 
@@ -26,7 +26,7 @@ pub(super) fn check_period(from: u64, until: u64, now: u64) -> S3Result<()> {
     check_skew(from.max(now), now)?;
     if until <= now {
         // Clients recognize this exact message.
-        return Err(s3_error!(AccessDenied, "Request has expired")
+        return Err(S3Error::denied_as_aws("Request has expired")
             .with_element("Expires", time_of(until))
             .with_element("ServerTime", time_of(now)));
     }

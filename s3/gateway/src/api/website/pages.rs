@@ -119,7 +119,7 @@ async fn for_visitors(cx: &Context, error: S3Error) -> S3Error {
     match is_open(cx).await {
         Ok(true) => s3_error!(NoSuchKey),
         // Omit the cause, which would differ between a private object and a missing one.
-        Ok(false) => s3_error!(AccessDenied, "Access Denied"),
+        Ok(false) => S3Error::denied_as_aws("Access Denied"),
         Err(error) => error,
     }
 }
