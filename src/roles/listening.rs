@@ -60,8 +60,8 @@ fn build(bind: &str, advertise: &str, args: &ListenArgs) -> Result<Listening, Ex
     }
     let identity = args.secret.server_identity(bind)?;
     let tokens = args.tokens.keys()?;
-    let (bind, advertise, tls) = (bind.to_owned(), bracketed(advertise), args.tls.read(advertise)?);
-    Ok(Listening { bind, advertise, identity, tokens, tls })
+    let tls = args.tls.read(advertise)?;
+    Ok(Listening { bind: bind.to_owned(), advertise: bracketed(advertise), identity, tokens, tls })
 }
 
 /// Warns if a role's fid API accepts unauthenticated writes from other machines.

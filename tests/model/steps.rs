@@ -62,7 +62,9 @@ impl Search {
     pub(crate) fn network(&mut self, world: &World, found: &mut Steps) {
         for number in world.first_messages(&self.tables) {
             let InFlight { from, to, message, .. } = self.tables.message(number);
-            let (from, at, epoch) = (usize::from(*from), usize::from(*to), message.epoch.0);
+            let from = usize::from(*from);
+            let at = usize::from(*to);
+            let epoch = message.epoch.0;
             let is_parted = matches!(message.word, MessageBody::Parted { .. });
             let without = world.taking(&self.tables, number);
             if let Some(losses) = world.left.losses.checked_sub(1) {

@@ -91,13 +91,14 @@ impl AccessAdmin {
         policy: &str,
         is_attached: bool,
     ) -> Result<(), Problem> {
-        Ok(match is_attached {
-            _ if !IdentityKind::ENTITIES.contains(&kind) => {
-                Err(invalid(format!("a {kind} has no policies")))
-            }
-            true => entities::attach(&self.0, (kind, name), policy).await,
-            false => entities::detach(&self.0, (kind, name), policy).await,
-        }?)
+        if !IdentityKind::ENTITIES.contains(&kind) {
+            return Err(invalid(format!("a {kind} has no policies")).into());
+        }
+        if is_attached {
+            Ok(entities::attach(&self.0, (kind, name), policy).await?)
+        } else {
+            Ok(entities::detach(&self.0, (kind, name), policy).await?)
+        }
     }
 
     /// Adds a user to a group, or removes it.

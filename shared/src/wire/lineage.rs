@@ -239,7 +239,8 @@ mod tests {
         ) {
             let base = extended(&Lineage::default(), common, 0);
             let longer = (shorter + extra).min((4 * shorter).max(8));
-            let (one, other) = (extended(&base, shorter, 1), extended(&base, longer, 2));
+            let one = extended(&base, shorter, 1);
+            let other = extended(&base, longer, 2);
             prop_assert_eq!(one.compare(&other), Relation::Diverged);
             prop_assert_eq!(other.compare(&one), Relation::Diverged);
         }

@@ -50,10 +50,12 @@ impl Arguments {
         let mut words = words.iter().cloned();
         while let Some(word) = words.next() {
             if !word.starts_with('-') {
-                match is_server {
-                    true => parsed.dirs.push(word),
-                    false if word == "server" => is_server = true,
-                    false => return Ok(None),
+                if is_server {
+                    parsed.dirs.push(word);
+                } else if word == "server" {
+                    is_server = true;
+                } else {
+                    return Ok(None);
                 }
                 continue;
             }

@@ -22,9 +22,11 @@ pub(super) fn choose(given: &[u16], is_on_its_own: bool) -> [u16; 2] {
     let [master, volume] = [DEFAULT_MASTER_PORT, DEFAULT_VOLUME_PORT].map(moved);
     let is_free =
         |port| !given.contains(&port) && TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).is_ok();
-    match is_on_its_own {
-        true if is_free(master) && default_cluster_port(master).is_some_and(is_free) => [master, 0],
-        true => [0, 0],
-        false => [master, volume],
+    if !is_on_its_own {
+        [master, volume]
+    } else if is_free(master) && default_cluster_port(master).is_some_and(is_free) {
+        [master, 0]
+    } else {
+        [0, 0]
     }
 }

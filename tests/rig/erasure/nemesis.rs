@@ -127,20 +127,25 @@ impl<'a> Nemesis<'a> {
     /// corrupted only once it has pages.
     fn await_stage(&mut self, aim: Aim, volume: VolumeId) -> Option<Sight> {
         let awaits_shard = aim.kind == Kind::Spoil && aim.stage == Stage::Encoding;
-        let awaited: &[&str] = match self.rng.random_ratio(3, 4) {
-            _ if awaits_shard => &[SHARD],
-            true => &UNFINISHED,
-            false => &[""],
+        let awaits_file = self.rng.random_ratio(3, 4);
+        let awaited: &[&str] = if awaits_shard {
+            &[SHARD]
+        } else if awaits_file {
+            &UNFINISHED
+        } else {
+            &[""]
         };
         let stopwatch = Stopwatch::start();
         let mut has_begun = false;
         while has_begun || stopwatch.now().0 < BEGIN_LIMIT {
             let sight = Sight::of(self.cluster, volume);
-            match sight.stage() == Some(aim.stage) {
-                true if self.has_file(volume, awaited) => return Some(sight),
-                true => has_begun = true,
-                false if has_begun => break,
-                false => {}
+            if sight.stage() == Some(aim.stage) {
+                if self.has_file(volume, awaited) {
+                    return Some(sight);
+                }
+                has_begun = true;
+            } else if has_begun {
+                break;
             }
             assert!(stopwatch.now().0 < LIMIT, "volume {volume} is stuck in {:?}", aim.stage);
             sleep(WATCH_PAUSE);

@@ -41,10 +41,12 @@ async fn parse(upload: &Upload) -> Result<Vec<Chunk>, Problem> {
     let parsed = on_blocking_pool(move || {
         let mut bytes = Vec::new();
         data.reader().take(MAX_MANIFEST_BYTES as u64 + 1).read_to_end(&mut bytes)?;
-        let json = match is_gzipped {
-            _ if bytes.len() > MAX_MANIFEST_BYTES => None,
-            true => gunzip::collect(&bytes, MAX_MANIFEST_BYTES)?,
-            false => Some(bytes.into()),
+        let json = if bytes.len() > MAX_MANIFEST_BYTES {
+            None
+        } else if is_gzipped {
+            gunzip::collect(&bytes, MAX_MANIFEST_BYTES)?
+        } else {
+            Some(bytes.into())
         };
         Ok(json.map(|json| manifest_json::parse_upload(&json)))
     });

@@ -163,7 +163,8 @@ proptest! {
 
     #[test]
     fn fuzz_tokens(mut shown in corrupted(&["Bearer "]), edits in vec((any::<Index>(), any::<u8>()), 1..4)) {
-        let (key, fid) = (TokenKeys::new(Some("secret"), None).write.unwrap(), Fid::from_str(FID).unwrap());
+        let key = TokenKeys::new(Some("secret"), None).write.unwrap();
+        let fid = Fid::from_str(FID).unwrap();
         let token = key.sign(fid, 1);
         let mut changed = token.clone().into_bytes();
         for (at, byte) in edits {

@@ -87,10 +87,12 @@ fn split(dat: &[u8], spec: Spec) -> Vec<Vec<u8>> {
     let mut shards = vec![Vec::new(); data];
     let mut rest = dat;
     while !rest.is_empty() {
-        let block = match spec.is_uniform {
-            true => dat.len().div_ceil(data).next_multiple_of(SMALL),
-            false if rest.len() >= data * LARGE => LARGE,
-            false => SMALL,
+        let block = if spec.is_uniform {
+            dat.len().div_ceil(data).next_multiple_of(SMALL)
+        } else if rest.len() >= data * LARGE {
+            LARGE
+        } else {
+            SMALL
         };
         for shard in &mut shards {
             let end = shard.len() + block;

@@ -41,7 +41,8 @@ fn entry(dir: &Path, stem: &str, snapshot: Option<String>) -> Option<VolumeEntry
     }
     let header = snapshot.as_ref().and_then(|text| serde_json::from_str(text).ok());
     if let Some(SnapshotHeader { dat_len, idx_len, .. }) = header {
-        (entry.files[0].bytes, entry.files[1].bytes) = (dat_len, idx_len);
+        entry.files[0].bytes = dat_len;
+        entry.files[1].bytes = idx_len;
     }
     Some(VolumeEntry { snapshot, ..entry })
 }

@@ -218,7 +218,8 @@ mod tests {
     use super::*;
 
     fn master(address: &str, role: MasterRole, heard_ms: Option<u64>) -> MasterReport {
-        let (address, node) = (address.to_owned(), address.to_owned());
+        let node = address.to_owned();
+        let address = address.to_owned();
         let is_this_one = role == MasterRole::Leader;
         MasterReport { address, node, is_this_one, role, entries_behind: None, heard_ms }
     }

@@ -101,8 +101,8 @@ impl Assigner {
     }
 
     fn with_current_default<'a>(&self, request: &'a AssignRequest) -> Cow<'a, AssignRequest> {
-        let (mut request, collection) = (Cow::Borrowed(request), &request.key.collection);
-        let placement = self.cluster.placement_of(collection);
+        let placement = self.cluster.placement_of(&request.key.collection);
+        let mut request = Cow::Borrowed(request);
         if request.follows_default && request.key.placement != placement {
             request.to_mut().key.placement = placement;
         }

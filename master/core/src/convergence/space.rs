@@ -90,12 +90,16 @@ impl SpareCapacity {
         let bytes = bytes.max().unwrap_or(i64::MIN / 2);
         let slots: i64 =
             dirs().map(|dir| i64::from(dir.max_volumes) - i64::from(dir.volumes)).sum();
-        let slots = match capacity.new_replica_bytes >= MIN_VOLUME_SPACE_BYTES {
-            true if capacity.free_slots > 0 => capacity.free_slots.cast_signed(),
-            true => slots.min(0),
+        let has_space = capacity.new_replica_bytes >= MIN_VOLUME_SPACE_BYTES;
+        let slots = if has_space && capacity.free_slots > 0 {
+            capacity.free_slots.cast_signed()
+        } else if has_space {
+            slots.min(0)
+        } else if slots == 0 {
             // Without `--max-volumes`, freeing space also frees volume slots.
-            false if slots == 0 => 1,
-            false => slots,
+            1
+        } else {
+            slots
         };
         Self { bytes, slots }
     }

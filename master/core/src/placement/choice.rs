@@ -99,13 +99,16 @@ fn obstacle(
     rng: &mut impl Rng,
 ) -> PlacementError {
     capacities.iter_mut().for_each(|capacity| capacity.rack_machines = 0);
-    match capacities.iter().any(|capacity| capacity.free_slots > 0 && capacity.matches(location)) {
-        true if place_one(placement, location, &capacities, rng).is_some() => {
-            PlacementError::TooFewMachines(placement)
-        }
-        true => PlacementError::TooClose(placement),
-        false if location.is_none() => PlacementError::Full,
-        false => PlacementError::FullThere(location.clone()),
+    let has_capacity =
+        capacities.iter().any(|capacity| capacity.free_slots > 0 && capacity.matches(location));
+    if has_capacity && place_one(placement, location, &capacities, rng).is_some() {
+        PlacementError::TooFewMachines(placement)
+    } else if has_capacity {
+        PlacementError::TooClose(placement)
+    } else if location.is_none() {
+        PlacementError::Full
+    } else {
+        PlacementError::FullThere(location.clone())
     }
 }
 

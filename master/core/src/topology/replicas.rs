@@ -179,11 +179,14 @@ fn in_place<'a>(
         }
     };
     let lacks_mark = server.is_stale(config);
-    let standing = match is_holder(state, config, server) {
-        true if has_sidecar && !lacks_mark => ReplicaStanding::Current,
-        true if has_sidecar && is_joining(config, server) => ReplicaStanding::Unassigned,
-        true => ReplicaStanding::Stale,
-        false => ReplicaStanding::Unassigned,
+    let standing = if !is_holder(state, config, server) {
+        ReplicaStanding::Unassigned
+    } else if has_sidecar && !lacks_mark {
+        ReplicaStanding::Current
+    } else if has_sidecar && is_joining(config, server) {
+        ReplicaStanding::Unassigned
+    } else {
+        ReplicaStanding::Stale
     };
     Some(FoundReplica { server, standing, contents, has_sidecar, lacks_mark })
 }

@@ -240,14 +240,16 @@ proptest! {
             static ISSUER: Issuer = Issuer::new(URL, "ES256", "first");
         }
         let provider = Provider { audiences: ["dulse".to_owned()].into(), ..Provider::default() };
-        let (claims, noise) = (json!({"iss": URL, "sub": "alice", "aud": "dulse", "exp": 9}), format!("{{{}}}", noise.concat()));
+        let claims = json!({"iss": URL, "sub": "alice", "aud": "dulse", "exp": 9});
+        let noise = format!("{{{}}}", noise.concat());
         let (jwk, token) = ISSUER.with(|it| (it.jwk(), it.sign(&it.header, &claims)));
         let keys = KeySet::parse(json!({"keys": [jwk]}).to_string().as_bytes()).unwrap();
         let verifies = |text: &str, keys: &KeySet| Token::parse(text).and_then(|it| it.verify(&provider, keys, 1)).is_ok();
         let mut altered: Vec<String> = token.chars().map(String::from).collect();
         changes.into_iter().for_each(|(position, text)| *position.get_mut(&mut altered) = text);
         prop_assert_eq!(verifies(&altered.concat(), &keys), altered.concat() == token);
-        let (encoded, parts) = (BASE64.encode(&noise), token.split('.').collect::<Vec<_>>());
+        let encoded = BASE64.encode(&noise);
+        let parts = token.split('.').collect::<Vec<_>>();
         for forged in [[&encoded, parts[1], parts[2]], [parts[0], &encoded, parts[2]]] {
             prop_assert!(!verifies(&forged.join("."), &keys));
         }

@@ -51,17 +51,18 @@ pub(super) async fn respond(
         && !admin.is_minio_route(head)
         && admin.is_for_minio(gateway, head).await == Ok(true)
     {
-        return Some(match path.starts_with("/minio/admin/v4/") {
+        return Some(if path.starts_with("/minio/admin/v4/") {
             // This error makes clients fall back to version 3.
-            true => refusal(
+            refusal(
                 StatusCode::UPGRADE_REQUIRED,
                 "XMinioAdminVersionMismatch",
                 "use version 3 of the admin API",
-            ),
-            false => not_implemented(
+            )
+        } else {
+            not_implemented(
                 "this server is dulse, which implements MinIO's admin API only for users, groups, policies, access \
                  keys, quotas, setting a webhook, and `info`: use `dulse status`, `dulse s3 --help`, or the master's /metrics",
-            ),
+            )
         });
     }
     if !is_unsigned_read(head) {

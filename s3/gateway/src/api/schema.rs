@@ -192,7 +192,8 @@ mod tests {
             let mut document = RULES.as_bytes().to_vec();
             for (at, len, junk) in edits.clone() {
                 // Half of the edits only insert, which leaves more documents valid.
-                let (at, len) = (at.index(document.len()), len.saturating_sub(10));
+                let at = at.index(document.len());
+                let len = len.saturating_sub(10);
                 document.splice(at..document.len().min(at + len), junk);
             }
             match parse(&document).and_then(|sent| Ok((LIFECYCLE.schema.read(&sent)?, sent))) {

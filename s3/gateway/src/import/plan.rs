@@ -299,12 +299,14 @@ mod tests {
         fn versions_keep_their_order_and_second_whichever_run_copies_them(
             versions in vec((0..2_u64, 0..3, any::<u64>()), 1..40),
         ) {
-            let (mut source, mut seconds) = (Vec::new(), 1);
+            let mut source = Vec::new();
+            let mut seconds = 1;
             for (id, (pause, ..)) in versions.iter().enumerate() {
                 seconds += pause;
                 source.insert(0, listed(id, seconds * 1_000));
             }
-            let (source, mut local) = (oldest_first(source), Vec::new());
+            let source = oldest_first(source);
+            let mut local = Vec::new();
             for run in 0..3 {
                 let mut plan = Plan::new(&source, local.clone());
                 for (index, (.., random)) in versions.iter().enumerate().filter(|(_, it)| it.1 == run) {

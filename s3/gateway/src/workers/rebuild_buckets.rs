@@ -27,10 +27,12 @@ pub(super) enum RequiredSettings {
 
 impl RequiredSettings {
     pub(super) fn of(object: &Object) -> Self {
-        match object.is_versioned {
-            _ if object_lock::is_used_by(&object.metadata) => Self::ObjectLock,
-            true => Self::Versioning,
-            false => Self::Nothing,
+        if object_lock::is_used_by(&object.metadata) {
+            Self::ObjectLock
+        } else if object.is_versioned {
+            Self::Versioning
+        } else {
+            Self::Nothing
         }
     }
 }

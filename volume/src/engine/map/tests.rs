@@ -191,7 +191,8 @@ proptest! {
             .map(|(k, units, size)| (k, Row::new(key(k), entry(units, size))))
             .collect();
         let rows: Vec<Row> = rows.into_values().collect();
-        let (block, first_key) = (Block::pack(&rows), rows[0].key);
+        let block = Block::pack(&rows);
+        let first_key = rows[0].key;
         prop_assert_eq!(block.rows(first_key).collect::<Vec<_>>(), rows.clone());
         let last_key = rows[rows.len() - 1].key;
         let end_key = gap_to_next.and_then(|gap| last_key.checked_add(gap));
@@ -214,7 +215,8 @@ proptest! {
         let mut rows: Vec<Row> = numbered
             .map(|(k, (units, size))| Row::new(key(k), entry(units, size)))
             .collect();
-        let (mut block, first_key) = (Block::pack(&rows), rows[0].key);
+        let mut block = Block::pack(&rows);
+        let first_key = rows[0].key;
         let index = index.index(rows.len());
         let row = Row::new(key(rows[index].key), entry(replacement.0, replacement.1));
         let fits = block.replace(first_key, index, row);

@@ -86,11 +86,13 @@ impl RepairPlanner {
         let now = self.cluster.clock.boot();
         let leadership = self.cluster.log.leadership();
         let Some(cluster) = self.cluster.cluster_id().ok().filter(|_| leadership.is_leader) else {
-            (self.tenure, self.degraded) = (None, BTreeMap::new());
+            self.tenure = None;
+            self.degraded.clear();
             return Round::Follower;
         };
         if self.tenure.is_none_or(|(term, _)| term != leadership.term) {
-            (self.tenure, self.degraded) = (Some((leadership.term, now)), BTreeMap::new());
+            self.tenure = Some((leadership.term, now));
+            self.degraded.clear();
         }
         if self.cluster.read(|state, topology| self.cluster.awaits_members(state, topology)) {
             return Round::AwaitsServers;

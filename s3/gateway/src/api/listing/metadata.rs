@@ -44,9 +44,10 @@ pub(super) fn describe(
 }
 
 fn write_entry(xml: &mut Xml, name: &str, value: &str) {
-    match name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte)) {
-        true => xml.text(name, value),
+    if name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte)) {
+        xml.text(name, value);
+    } else {
         // Not every header name is an XML name.
-        false => xml.open("Items").text("Key", name).text("Value", value).close("Items"),
-    };
+        xml.open("Items").text("Key", name).text("Value", value).close("Items");
+    }
 }

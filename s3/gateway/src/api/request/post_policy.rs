@@ -63,7 +63,8 @@ fn parse_condition(condition: &Value) -> Option<Vec<Condition>> {
             prefix: second.as_str()?.to_owned(),
         },
         "content-length-range" => {
-            let (min, max) = (size(first)?, size(second)?);
+            let min = size(first)?;
+            let max = size(second)?;
             (min <= max).then_some(Condition::LengthRange { min, max })?
         }
         _ => return None,

@@ -209,7 +209,8 @@ mod tests {
         ) {
             let utc = OffsetDateTime::from_unix_timestamp(secs).unwrap();
             let local = utc.to_offset(UtcOffset::from_whole_seconds(offset_minutes * 60).unwrap());
-            let (expected, mut date) = (utc.format(&Rfc3339).unwrap(), local.format(&Rfc3339).unwrap());
+            let expected = utc.format(&Rfc3339).unwrap();
+            let mut date = local.format(&Rfc3339).unwrap();
             match style {
                 0 => date = expected.replace('Z', ""),
                 1 => date = dulse_shared::net::conditional::http_date(secs.cast_unsigned()).unwrap(),

@@ -181,9 +181,10 @@ proptest! {
             let metadata = head.header("x-amz-meta-a").map(|text| text.replace(' ', ""));
             (head.bucket.clone(), head.key.clone(), canonical(head.query.pairs()), metadata)
         };
-        let v2 = match is_presigned {
-            true => Request::put(format!("/bucket{target}&AWSAccessKeyId=k&Signature=AAAA&Expires={}", NOW + 1)),
-            false => Request::put(format!("/bucket{target}")).header("authorization", "AWS k:AAAA"),
+        let v2 = if is_presigned {
+            Request::put(format!("/bucket{target}&AWSAccessKeyId=k&Signature=AAAA&Expires={}", NOW + 1))
+        } else {
+            Request::put(format!("/bucket{target}")).header("authorization", "AWS k:AAAA")
         };
         let v2 = v2.header("date", "Fri, 15 Jan 2027 08:00:00 GMT").body(()).unwrap();
         prop_assert_eq!(refusal(&v2, "secret", NOW).unwrap(), "SignatureDoesNotMatch");

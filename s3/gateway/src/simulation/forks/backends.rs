@@ -295,7 +295,8 @@ impl Selected {
 
     async fn anchor_link(&self, has_both_ends: bool) -> Result<(), Problem> {
         let Some(database) = &self.database else { return Ok(()) };
-        let (id, token) = (self.servers.world.lock().database_id, || self.servers.token());
+        let id = self.servers.world.lock().database_id;
+        let token = || self.servers.token();
         let link = Link::new(LinkEnd::new(&self.masters, 0), LinkEnd::new(database, 0), id, &token);
         match if has_both_ends { link.anchor().await } else { link.anchor_database().await } {
             Ok(_) => _ = self.has_anchored.fetch_or(has_both_ends, Ordering::Relaxed),

@@ -56,10 +56,14 @@ pub(super) async fn reconcile(
             if is_reported {
                 outcome = ReconcileOutcome::Incomplete;
             }
-            let next = match gap.edits.is_empty() {
-                true if gap.differences.is_empty() => Completed,
-                true if is_reported => Failed,
-                _ => Pending,
+            let next = if !gap.edits.is_empty() {
+                Pending
+            } else if gap.differences.is_empty() {
+                Completed
+            } else if is_reported {
+                Failed
+            } else {
+                Pending
             };
             (status, recorded) == (Some(next), Some(&*version_id))
                 || key.set_state(newest, next, Some(&version_id)).await?

@@ -280,7 +280,8 @@ fn a_policy_is_public_unless_it_fixes_the_caller() {
 proptest! {
     #[test]
     fn fuzz_policies(at: Index, len in 0..9_usize, junk in "[\"{}\\[\\]:,$*?é/a0]{0,6}") {
-        let (mut text, at) = (VALID.to_owned(), at.index(VALID.len()));
+        let mut text = VALID.to_owned();
+        let at = at.index(VALID.len());
         text.replace_range(at..VALID.len().min(at + len), &junk);
         if let Ok(policy) = Policy::for_bucket(&text, "bucket") {
             let context = [("aws:SourceIp", "10.0.0.1")];

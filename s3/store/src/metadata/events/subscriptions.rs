@@ -98,10 +98,11 @@ pub async fn remove_target(store: &Store, name: &str, is_forced: bool) -> Result
         let mut walk = store.walk(Table::Buckets.prefix());
         while let Some(Stored { key, value, .. }) = walk.next::<Bucket>().await? {
             let bucket = keys::name_of(&key);
-            match value.notifications.iter().any(|rule| rule.queue == name) {
-                true if is_forced => unsubscribe(store, bucket, name).await?,
-                true => return Err(in_use(&format!("gets the events of bucket {bucket}"))),
-                false => {}
+            if value.notifications.iter().any(|rule| rule.queue == name) {
+                if !is_forced {
+                    return Err(in_use(&format!("gets the events of bucket {bucket}")));
+                }
+                unsubscribe(store, bucket, name).await?;
             }
         }
         if let Some(source) = target.value.settings.endpoint.s3().map(|it| &it.source_bucket)
