@@ -36,8 +36,9 @@ use tokio::{
 use crate::{
     cluster::{
         admin::cluster_routes,
-        heartbeat::{Introduction, ReportContext, report_to_all},
+        heartbeat::report_to_all,
         masters::Masters,
+        report_context::{Introduction, ReportContext},
         report_numbers::ReportNumbers,
         tokens::TokenKeeper,
     },

@@ -18,35 +18,26 @@ use dulse_shared::{
     id::VolumeId,
     net::{
         address::ServerAddress,
-        peer::PeerClient,
-        public_tls::PublicTls,
         public_url::{HOST_PLACEHOLDER, host_of},
-        tasks::Tasks,
     },
-    traffic::TrafficCounter,
-    wire::{FeatureLevel, Heartbeat, HeartbeatAnswer, Incarnation, VolumeReport, Watch},
+    wire::{FeatureLevel, Heartbeat, HeartbeatAnswer, VolumeReport, Watch},
 };
-use tokio::{
-    sync::{Notify, watch},
-    task::spawn_blocking,
-};
+use tokio::{sync::Notify, task::spawn_blocking};
 use tokio_util::sync::CancellationToken;
 
 use super::{
     disk_work::DiskWork,
     heartbeat_error::{ReporterError, log_failure},
     heartbeat_request,
-    masters::{Masters, Outcome},
+    masters::Outcome,
     orders::{self, PendingMarks},
-    redundancy::RedundancyCheck,
-    report_numbers::ReportNumbers,
-    tokens::TokenKeeper,
+    report_context::{Introduction, ReportContext},
     warnings::warnings,
     watch::Watcher,
 };
 use crate::{
     config::check_volume_size_limit,
-    replication::{Replicator, remove_surplus},
+    replication::remove_surplus,
     store::{Store, StoreError, StoredCatalogPosition},
 };
 
@@ -58,48 +49,6 @@ const RETRY: Duration = Duration::from_millis(100);
 const REFUSED_RETRY: Duration = Duration::from_secs(1);
 /// The retry interval for a master of another cluster.
 const OTHER_CLUSTER_RETRY: Duration = Duration::from_secs(5);
-
-/// The fixed properties of a server, which every heartbeat repeats.
-#[derive(Clone, Debug)]
-pub struct Introduction {
-    /// The id of this run of the server process.
-    pub incarnation: Incarnation,
-    /// The `host:port` of the public listener, as other servers reach it.
-    pub url: String,
-    /// The address of the public listener that clients are given.
-    pub public_url: String,
-    /// `host:port` of the cluster listener.
-    pub cluster_url: String,
-    /// The access requirements of the public port.
-    pub access: String,
-    pub data_center: String,
-    pub rack: String,
-    /// Whether new volumes get 5-byte offsets.
-    pub large_volumes: bool,
-    /// The maximum size of a needle's data, in bytes.
-    pub max_needle_bytes: u64,
-}
-
-/// The state that the reporters to all masters share.
-#[derive(Clone, Debug)]
-pub(crate) struct ReportContext {
-    pub(crate) store: Store,
-    pub(crate) replicator: Replicator,
-    pub(crate) introduction: Introduction,
-    pub(crate) peers: PeerClient,
-    pub(crate) tls: Option<PublicTls>,
-    pub(crate) tasks: Tasks,
-    /// Set once a leading master has acknowledged a report, and can call this server.
-    pub(crate) acknowledged: watch::Sender<bool>,
-    pub(crate) numbers: Arc<ReportNumbers>,
-    /// The request counters that heartbeats report.
-    pub(crate) traffic: Arc<TrafficCounter>,
-    /// The known masters, with the outcome of the last report to each.
-    pub(crate) masters: Arc<Masters>,
-    pub(crate) tokens: Arc<TokenKeeper>,
-    pub(crate) redundancy: Arc<RedundancyCheck>,
-    pub(crate) is_beside_master: bool,
-}
 
 /// Reports to every master until the process stops.
 pub(crate) async fn report_to_all(reports: ReportContext) {

@@ -17,7 +17,7 @@ use dulse_shared::{
     wire::{Code, FeatureLevel, Heartbeat, VolumeReport},
 };
 
-use super::heartbeat::ReportContext;
+use super::report_context::ReportContext;
 use crate::{
     engine::marks::{commit_report, stale_in},
     store::{StoredCatalogPosition, disposal::set_aside},

@@ -18,6 +18,7 @@ mod heartbeat_request;
 pub mod masters;
 mod orders;
 mod redundancy;
+pub(crate) mod report_context;
 pub(crate) mod report_numbers;
 pub(crate) mod tokens;
 mod warnings;

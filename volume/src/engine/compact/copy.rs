@@ -13,7 +13,7 @@ use std::{
 
 use dulse_shared::id::LogIndex;
 
-use super::{run::CompactionError, swap::remove_marker};
+use super::{error::CompactionError, marker::remove_marker};
 use crate::{
     disk::{CACHED_AS_ONE_BYTES, Claim, OpenMode, VolumeFile, read_exact_at, write_all_at},
     engine::{

@@ -1,16 +1,20 @@
 //! Compaction (a vacuum): copies a volume's live needles into a new file, which replaces the old
 //! one while reads and writes continue.
 //!
-//! - `run`: the sequence of steps, and their errors.
+//! - `run`: the sequence of steps. `error`: why one fails.
 //! - `copy`: writes the new files, and verifies them from the disk.
 //! - `switch`: a stub as the new file.
-//! - `swap`: replaces the old files, safely against a crash at any point.
+//! - `swap`: replaces the old files, safely against a crash at any point. `marker`: its commit
+//!   point.
 
 mod copy;
+mod error;
+mod marker;
 mod run;
 mod swap;
 mod switch;
 
-pub use run::{Compacted, CompactionError};
+pub use error::CompactionError;
+pub use run::Compacted;
 pub(crate) use run::{Output, compacted_bytes, convert};
 pub use swap::finish_swap;

@@ -10,7 +10,11 @@
 
 use std::{io, path::Path};
 
-use super::{copy::Copy, run::CompactionError};
+use super::{
+    copy::Copy,
+    error::CompactionError,
+    marker::{put_marker, remove_marker},
+};
 use crate::{
     disk::{Disk, OpenMode, VolumeName},
     engine::{
@@ -97,20 +101,6 @@ fn take_marker_back(volume: &Volume) {
     let dir = volume.dir.path();
     if let Err(error) = remove_marker(disk, dir, &volume.name) {
         volume.fail("rolling back the switch to the compacted files", &error);
-    }
-}
-
-fn put_marker(disk: &dyn Disk, dir: &Path, name: &VolumeName) -> io::Result<()> {
-    disk.open(&name.swap_marker(dir), OpenMode::WriteOrCreate)?;
-    disk.sync_dir(dir)
-}
-
-/// Durably removes any swap marker. A marker left by an earlier swap, or one whose removal a crash
-/// undoes, would make recovery install unfinished files.
-pub(super) fn remove_marker(disk: &dyn Disk, dir: &Path, name: &VolumeName) -> io::Result<()> {
-    match disk.remove(&name.swap_marker(dir)) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => disk.sync_dir(dir),
     }
 }
 

@@ -7,7 +7,7 @@ use std::io;
 
 use dulse_shared::id::{NeedleKey, Ts};
 
-use super::{copy::Copy, run::CompactionError};
+use super::{copy::Copy, error::CompactionError};
 use crate::{
     disk::Stub,
     engine::{map::Entry, records::Scanner, volume::Volume},

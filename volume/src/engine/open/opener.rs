@@ -19,7 +19,7 @@ use parking_lot::{Mutex, RwLock};
 use super::{
     files::{Files, OpenError},
     leftovers::{remove_leftovers, stray_names},
-    recover::Recovered,
+    recover::{AFTER_FOREIGN, Recovered},
     walk::BadRecord,
 };
 use crate::{
@@ -41,10 +41,6 @@ use crate::{
     format::{CURRENT_VERSION, OffsetWidth, Superblock, vif},
     replica::{Event, LogExtent, Replica},
 };
-
-/// The index at which the log begins in a file that another program wrote. The existing records
-/// together count as index 0.
-pub(super) const AFTER_FOREIGN: LogIndex = LogIndex(1);
 
 /// Opens and creates the volumes of one server.
 #[derive(Clone, Debug)]

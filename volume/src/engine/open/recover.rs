@@ -14,7 +14,6 @@ use dulse_shared::id::{LogIndex, Ts};
 
 use super::{
     files::{Files, OpenError},
-    opener::AFTER_FOREIGN,
     walk::{BadRecord, IndexRows, Subject, Walked, walk},
 };
 use crate::{
@@ -30,6 +29,10 @@ use crate::{
     },
     format::{HEADER_LEN, IndexRow, Version},
 };
+
+/// The index at which the log begins in a file that another program wrote. The existing records
+/// together count as index 0.
+pub(super) const AFTER_FOREIGN: LogIndex = LogIndex(1);
 
 /// The number of index rows in one write during a rebuild: few system calls, and little memory.
 const ROWS_PER_WRITE: usize = 1 << 14;

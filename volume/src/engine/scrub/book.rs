@@ -19,6 +19,18 @@ use crate::engine::{findings::Findings, verified::Place};
 /// A scrub's findings, in file order. If it was aborted, a finding says so.
 pub type ScrubFindings = Findings<ScrubFinding>;
 
+/// How a scrub ended.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ScrubEnd {
+    /// Everything was read, or the scrub was aborted after read errors, which is then its last
+    /// finding.
+    Complete(ScrubFindings),
+    /// The throttle callback stopped the scrub.
+    Stopped,
+    /// A compaction replaced the file, so the scrub must start again.
+    Replaced,
+}
+
 /// The maximum number of corrupt or unreadable needles tracked per volume. Reads detect further
 /// ones by their checksums. It exceeds the limit on findings, which are for people to read.
 const MAX_BAD: usize = 10_000;

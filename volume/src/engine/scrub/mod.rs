@@ -5,7 +5,6 @@ mod coded;
 mod cold_file;
 mod walk;
 
-pub use book::{ScrubBook, ScrubFindings, ScrubSummary};
+pub use book::{ScrubBook, ScrubEnd, ScrubFindings, ScrubSummary};
 pub(crate) use coded::bytes_to_scrub;
 pub use cold_file::Pace;
-pub use walk::ScrubEnd;

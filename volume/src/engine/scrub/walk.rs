@@ -12,7 +12,7 @@ use dulse_shared::{
 };
 
 use super::{
-    ScrubFindings,
+    ScrubEnd, ScrubFindings,
     book::NeedleDefect,
     coded::scrub_coded,
     cold_file::{ColdFile, Pace},
@@ -32,18 +32,6 @@ use crate::{
 const MAX_LOGGED: u64 = 20;
 /// The number of consecutive read errors that aborts a scrub. Each can take half a minute.
 const MAX_UNREADABLE: u32 = 100;
-
-/// How a scrub ended.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum ScrubEnd {
-    /// Everything was read, or the scrub was aborted after read errors, which is then its last
-    /// finding.
-    Complete(ScrubFindings),
-    /// The throttle callback stopped the scrub.
-    Stopped,
-    /// A compaction replaced the file, so the scrub must start again.
-    Replaced,
-}
 
 /// Why a scrub ended early.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

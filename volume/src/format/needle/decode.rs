@@ -8,19 +8,9 @@ use bytes::Bytes;
 use dulse_shared::id::{Cookie, NeedleKey, Ts};
 
 use super::{
-    HEAD_LEN, HEADER_LEN, MAX_TAIL_BYTES, NeedleHeader, NeedleMeta, Version, checksum, layout,
+    DecodeError, HEAD_LEN, HEADER_LEN, MAX_TAIL_BYTES, NeedleHeader, NeedleMeta, Version, checksum,
+    layout,
 };
-
-/// Why bytes are not a valid record or superblock. The reason is a message for people, not a code
-/// to match on.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("{0}")]
-pub struct DecodeError(pub &'static str);
-
-impl DecodeError {
-    pub const CHECKSUM: Self = Self("checksum mismatch in the record's data");
-    pub(super) const TOO_SHORT: Self = Self("the record is truncated");
-}
 
 /// The start of a record: enough to know where its data and its end are.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

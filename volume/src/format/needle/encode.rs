@@ -7,8 +7,8 @@ use bytes::Bytes;
 use dulse_shared::id::{Cookie, NeedleKey, Ts};
 
 use super::{
-    CURRENT_VERSION, HEAD_LEN, HEADER_LEN, MAX_BODY_LEN, NeedleHeader, NeedleMeta, TOMBSTONE_LEN,
-    checksum, layout, record_len,
+    CURRENT_VERSION, EncodeError, HEAD_LEN, HEADER_LEN, MAX_BODY_LEN, NeedleHeader, NeedleMeta,
+    TOMBSTONE_LEN, checksum, error::check_len, layout, record_len,
 };
 
 /// The data of a record. Encoding needs only its length, so it may be stored anywhere.
@@ -52,25 +52,6 @@ impl<D: DataLen> Record<D> {
         let around = self.head.len().saturating_add(self.tail.len());
         (around as u64).saturating_add(self.data.data_len())
     }
-}
-
-/// Why a needle cannot be written.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("{what} is {found}, which exceeds the needle format's limit of {limit}")]
-pub struct EncodeError {
-    /// The name of the quantity that exceeds its limit, such as "the file name length".
-    pub what: &'static str,
-    /// The actual value of the quantity.
-    pub found: u64,
-    /// The largest value that the format allows.
-    pub limit: u64,
-}
-
-pub(super) fn check_len(what: &'static str, found: u64, limit: u64) -> Result<(), EncodeError> {
-    if found > limit {
-        return Err(EncodeError { what, found, limit });
-    }
-    Ok(())
 }
 
 impl<D: DataLen + Clone> NewNeedle<D> {

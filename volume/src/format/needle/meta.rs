@@ -8,7 +8,7 @@ use bytes::{Buf, Bytes};
 use dulse_shared::id::{Ts, Ttl};
 
 use super::{
-    DecodeError, EncodeError, MAX_MIME_LEN, MAX_NAME_LEN, MAX_PAIRS_LEN, encode::check_len,
+    DecodeError, EncodeError, MAX_MIME_LEN, MAX_NAME_LEN, MAX_PAIRS_LEN, error::check_len,
 };
 
 const IS_GZIPPED: u8 = 0x01;

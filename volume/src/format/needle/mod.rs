@@ -6,6 +6,7 @@
 mod checksum;
 mod decode;
 mod encode;
+mod error;
 mod layout;
 mod meta;
 
@@ -17,10 +18,11 @@ mod meta;
 )]
 mod properties;
 
-pub use decode::{DecodeError, Head, Needle, Tail};
+pub use decode::{Head, Needle, Tail};
 #[cfg(test)]
 pub(in crate::format) use encode::encode_without_body;
-pub use encode::{DataLen, EncodeError, NewNeedle, Record, encode_tombstone};
+pub use encode::{DataLen, NewNeedle, Record, encode_tombstone};
+pub use error::{DecodeError, EncodeError};
 pub use layout::{
     CURRENT_VERSION, HEAD_LEN, HEADER_LEN, MAX_BODY_LEN, MAX_MIME_LEN, MAX_NAME_LEN, MAX_PAIRS_LEN,
     MAX_TAIL_BYTES, NeedleHeader, TOMBSTONE_LEN, Version, record_len,
