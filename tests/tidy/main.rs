@@ -15,6 +15,7 @@
 mod borders;
 mod builds;
 mod crates;
+mod cycles;
 mod documents;
 mod layers;
 mod layout;
@@ -23,7 +24,6 @@ mod methods;
 mod modules;
 mod paths;
 mod platforms;
-mod s3_cycles;
 mod source;
 mod tiers;
 
@@ -46,7 +46,7 @@ fn the_code_follows_every_rule() {
         let mut found: Vec<String> = rules.flat_map(|rule| files.iter().flat_map(rule)).collect();
         found.extend(methods::violations(files));
         found.extend(layers::violations(files));
-        found.extend(s3_cycles::violations(files));
+        found.extend(cycles::violations(files));
         found
     }));
 }

@@ -1,19 +1,43 @@
-//! No files of S3's crates import each other in a cycle. Test code is exempt.
+//! No files of a crate import each other in a cycle. Test code is exempt.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::{
+    crates::CRATES,
     modules::{Modules, Reference, Target},
     source::RustFile,
 };
 
-const ROOTS: [&str; 3] = ["s3/store/src/", "s3/gateway/src/", "s3/admin/src/"];
+/// The paths under which a cycle may begin. Most hold one central type, whose methods are spread
+/// over the files that define its fields' types.
+const EXEMPT: &[&str] = &[
+    "master/raft/src/catalog/",
+    "master/raft/src/cluster_state/",
+    "master/raft/src/raft/",
+    "postgres/src/",
+    "src/commands/s3/command.rs",
+    "volume/src/coding/",
+    "volume/src/disk/",
+    "volume/src/engine/base.rs",
+    "volume/src/engine/displaced/",
+    "volume/src/engine/log/",
+    "volume/src/engine/marks.rs",
+    "volume/src/engine/published.rs",
+    "volume/src/engine/records/",
+    "volume/src/http/",
+    "volume/src/io/",
+    "volume/src/maintenance/",
+    "volume/src/offline/seaweedfs_ec/",
+    "volume/src/replication/",
+    "volume/src/store",
+];
 
 /// The files that each file imports from.
 type Imports<'a> = BTreeMap<&'a str, BTreeSet<&'a str>>;
 
 pub(crate) fn violations(files: &[RustFile]) -> Vec<String> {
-    ROOTS.iter().flat_map(|root| cycles(root, files)).collect()
+    let libraries = CRATES.iter().map(|(dir, _)| format!("{dir}/src/"));
+    libraries.chain(["src/".to_owned()]).flat_map(|root| cycles(&root, files)).collect()
 }
 
 fn cycles(root: &str, files: &[RustFile]) -> Vec<String> {
@@ -31,7 +55,8 @@ fn cycles(root: &str, files: &[RustFile]) -> Vec<String> {
             imports.entry(file).or_default().insert(source);
         }
     }
-    imports.keys().filter_map(|file| cycle_from(&imports, file)).collect()
+    let is_checked = |file: &&&str| !EXEMPT.iter().any(|path| file.starts_with(path));
+    imports.keys().filter(is_checked).filter_map(|file| cycle_from(&imports, file)).collect()
 }
 
 /// The shortest cycle in which `first` sorts first, so that each is reported once.
