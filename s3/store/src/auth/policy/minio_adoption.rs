@@ -14,6 +14,10 @@ const ONLY_SIGNED: [(Action, &str); 2] = [
     (Action::ListenBucketNotification, "ListenBucketNotification"),
 ];
 
+/// The operations that need the permission `s3:GetObject`.
+const READS: [&str; 5] =
+    ["CopyObject", "GetObject", "GetObjectAttributes", "HeadObject", "UploadPartCopy"];
+
 /// A MinIO bucket policy as an import stores it. It never allows more than the original.
 #[derive(PartialEq, Eq, Debug)]
 pub struct ImportedPolicy {
@@ -75,11 +79,21 @@ pub fn adopt(text: &str, bucket: &str) -> Result<ImportedPolicy, String> {
     let mut operations = stricter_operations(&policy);
     let allowed = ONLY_SIGNED.iter().filter(|(action, _)| policy.may_allow(*action));
     operations.extend(allowed.map(|(_, operation)| *operation));
+    if kept.iter().any(names_only_versions) {
+        operations.extend(READS);
+    }
     let operations = Vec::from_iter(operations).join(", ");
     if !operations.is_empty() {
         warnings.push(format!("the policy is stricter than on MinIO for {operations}"));
     }
     Ok(ImportedPolicy { text: Some(text), warnings })
+}
+
+/// Whether a statement names GetObjectVersion without GetObject. MinIO's releases disagree on
+/// whether the first includes the second.
+fn names_only_versions(statement: &Value) -> bool {
+    let actions = [&statement["Action"], &statement["NotAction"]].map(Value::to_string).concat();
+    actions.contains("\"s3:GetObjectVersion\"") && !actions.contains("\"s3:GetObject\"")
 }
 
 fn load(text: &str, bucket: &str) -> Result<Policy, String> {
@@ -130,6 +144,12 @@ mod tests {
         let mut negated = statement("Deny", None);
         negated["NotResource"] = std::mem::replace(&mut negated["Resource"], json!([]));
         assert_eq!(adopt(&document(&[negated]), "bucket").unwrap().warnings, [""; 0]);
+
+        let mut versions = statement("Allow", None);
+        versions["Action"] = json!(["s3:GetObjectVersion"]);
+        let adopted = adopt(&document(&[versions]), "bucket").unwrap();
+        assert!(adopted.warnings[0].contains(" GetObject, "), "{adopted:?}");
+        assert!(!load(&adopted.text.unwrap(), "bucket").unwrap().may_allow(Action::GetObject));
 
         let by_address = document(&[statement("Allow", Some("aws:SourceIp"))]);
         assert!(adopt(&by_address, "bucket").unwrap_err().contains("aws:SourceIp"));

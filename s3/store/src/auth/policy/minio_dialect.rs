@@ -42,6 +42,7 @@ const ALL_ADMINISTRATION: [&str; 2] = ["admin:*", "iam:*"];
 /// Rewrites a statement from MinIO's dialect into AWS's grammar. Returns `None` if the statement
 /// has no effect here.
 pub(super) fn translate(mut members: Members) -> Result<Option<Members>, String> {
+    let is_bucket_policy = members.contains_key("Principal");
     let is_deny = matches!(members.get("Effect"), Some(Json::Text(effect)) if effect == "Deny");
     let mut needs_resource = true;
     for (element, restricts) in [("Action", is_deny), ("NotAction", !is_deny)] {
@@ -50,7 +51,13 @@ pub(super) fn translate(mut members: Members) -> Result<Option<Members>, String>
         let is_global =
             |name: &String| ["admin:", "kms:", "sts:"].iter().any(|it| name.starts_with(it));
         needs_resource &= element == "NotAction" || !names.iter().all(is_global);
-        let names: Vec<_> = names.iter().flat_map(|name| actions_for(name, restricts)).collect();
+        let mut names: Vec<_> = names.iter().flat_map(|it| actions_for(it, restricts)).collect();
+        // On MinIO, GetObjectVersion includes GetObject, except in the bucket policies of early
+        // releases. A bucket policy therefore gets the stricter of the two meanings.
+        let names_versions = names.iter().any(|it| it.eq_ignore_ascii_case("s3:GetObjectVersion"));
+        if names_versions && (restricts || !is_bucket_policy) {
+            names.push(GetObject.to_string());
+        }
         match (names.is_empty(), element) {
             (true, "Action") => return Ok(None),
             (true, _) => members.insert("Action".to_owned(), Json::Text("*".to_owned())),
@@ -91,10 +98,7 @@ fn actions_for(name: &str, restricts: bool) -> Vec<String> {
         }
         return actions.iter().map(ToString::to_string).collect();
     }
-    match &*lower {
-        "s3:getobjectversion" => vec![name.to_owned(), GetObject.to_string()],
-        _ => vec![name.to_owned()],
-    }
+    vec![name.to_owned()]
 }
 
 /// Returns the identity changes that MinIO's policy language cannot name, such as those to inline
