@@ -154,7 +154,10 @@ GROUPS = {
         "erasure": Check("bench/peers/erasure.py", DOWNLOAD, WRK),
         "peers": Check(
             "bench/peers/peers.py",
-            Small("--systems dulse --workloads submit,s3,fid,website --servers 1 --sizes 1k --seconds 0.2 --rounds 1"),
+            Small(
+                "--systems dulse --workloads submit,s3,fid,website,keys,versions,parts --servers 1 --sizes 1k"
+                " --parts 12 --seconds 0.2 --rounds 1"
+            ),
             WRK,
             "micromamba openssl",
         ),

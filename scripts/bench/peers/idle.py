@@ -13,40 +13,66 @@ from concurrent.futures import ThreadPoolExecutor
 from results import LABELS, Case, Figure, Round
 from schedule import FAILURES, Schedule
 from store import Store
+from systems import Dulse
 
 from servers import say
 
-IDLE_WRITES, IDLE_CPU = Case("idle", 1, "", 0), Case("idle", 3, "", 0)
+IDLE_CPU = Case("idle", 3, "", 0)
+IDLE_WRITES = Case("idle-writes", 3, "", 0)
+IDLE_DISKS = Case("idle-disks", 1, "", 0)
 SETTLE_S, CPU_WINDOW_S = 45, 20
 
 
-def measure_idle_cpu(schedule: Schedule, kinds: Mapping[str, type[Store]], longest_wait_s: float) -> None:
-    window_s = min(CPU_WINDOW_S, longest_wait_s)
-    with schedule.deployed(kinds, [IDLE_CPU]) as stores:
-        schedule.results.figures += _watch(stores, IDLE_CPU, min(SETTLE_S, longest_wait_s), window_s, threading.Event())
-        for store in stores:
-            if schedule.profile_directory and store.name == "dulse" and not store.has_exited():
-                with schedule.profiler(store, IDLE_CPU):
-                    time.sleep(window_s)
+class IdleDulse(Dulse):
+    """Runs with the default settings, because scrubs are part of what an idle server does."""
+
+    FLAGS = ()
+
+
+class ThreeDiskDulse(IdleDulse):
+    DISKS = 3
 
 
 @contextlib.contextmanager
-def counting_idle_writes(schedule: Schedule, kinds: Mapping[str, type[Store]], window_s: float) -> Iterator[None]:
-    """Counts in the background. Leaving the context waits for the end of the window, except after an error."""
-    cancelled, settle_s = threading.Event(), min(SETTLE_S, window_s)
-    with schedule.deployed(kinds, [IDLE_WRITES], prefix="idle-") as stores, ThreadPoolExecutor(1) as background:
+def watching_idle_servers(schedule: Schedule, kinds: Mapping[str, type[Store]], window_s: float) -> Iterator[None]:
+    """Counts written bytes in the background. Leaving the context waits for the end of the window, and then measures
+    CPU on the quiet machine. After an error, it does neither.
+    """
+    cancelled = threading.Event()
+    settle_s = min(SETTLE_S, window_s)
+    cluster_kinds: dict[str, type[Store]] = {**kinds, "dulse": IdleDulse, "before": IdleDulse}
+    disk_kinds = {"dulse": ThreeDiskDulse, "before": ThreeDiskDulse}
+    with (
+        schedule.deployed(cluster_kinds, [IDLE_WRITES, IDLE_CPU], prefix="idle-") as clusters,
+        schedule.deployed(disk_kinds, [IDLE_DISKS], prefix="disks-") as servers,
+        ThreadPoolExecutor(2) as background,
+    ):
         try:
-            figures = background.submit(_watch, stores, IDLE_WRITES, settle_s, window_s, cancelled)
-            say(f"{IDLE_WRITES}: the count ends in {settle_s + window_s:g} s")
+            counts = [
+                background.submit(_watch, stores, case, settle_s, window_s, cancelled)
+                for stores, case in ((clusters, IDLE_WRITES), (servers, IDLE_DISKS))
+            ]
+            say(f"the count of idle writes ends in {settle_s + window_s:g} s")
             yield
-            schedule.results.figures.extend(figures.result())
+            for count in counts:
+                schedule.results.figures.extend(count.result())
+            _measure_cpu(schedule, clusters, min(CPU_WINDOW_S, window_s))
         finally:
             cancelled.set()
+
+
+def _measure_cpu(schedule: Schedule, stores: Sequence[Store], window_s: float) -> None:
+    schedule.results.figures.extend(_watch(stores, IDLE_CPU, 0, window_s, threading.Event()))
+    for store in stores:
+        if schedule.profile_directory and store.name == "dulse" and not store.has_exited():
+            with schedule.profiler(store, IDLE_CPU):
+                time.sleep(window_s)
 
 
 def _watch(
     stores: Sequence[Store], case: Case, settle_s: float, window_s: float, cancelled: threading.Event
 ) -> list[Figure]:
+    """Each figure has the CPU of all servers of a store, and the bytes of the server that wrote most."""
     figures = {store: Figure(store.name, case) for store in stores}
     if not stores or cancelled.wait(settle_s):
         return []
@@ -56,16 +82,18 @@ def _watch(
     seconds = time.monotonic() - started
     for store, figure in figures.items():
         if (first := at_start[store]) and (last := _usage(store, figure)):
-            cpu_s, written = last[0] - first[0], last[1] - first[1]
-            figure.rounds.append(Round(0, seconds, cpu_s, 0, 0, store.peak_bytes(), [], disk_written_bytes=written))
+            cpu_s = last[0] - first[0]
+            written = [now - start for now, start in zip(last[1], first[1], strict=True)]
+            peak_bytes = store.peak_bytes()
+            figure.rounds.append(Round(0, seconds, cpu_s, 0, 0, peak_bytes, [], disk_written_bytes=max(written)))
             say(f"{case}: {LABELS[store.name]}: {cpu_s:.3f} s of CPU and {written} bytes written in {seconds:.0f} s")
     return list(figures.values())
 
 
-def _usage(store: Store, figure: Figure) -> tuple[float, int] | None:
-    """CPU seconds and bytes written so far. A failure invalidates the figure."""
+def _usage(store: Store, figure: Figure) -> tuple[float, list[int]] | None:
+    """CPU seconds so far, and the bytes that each server has written. A failure invalidates the figure."""
     try:
-        return store.cpu_seconds(), store.io_bytes()[1]
+        return store.cpu_seconds(), store.io_counters("write_bytes")
     except FAILURES as error:
         figure.errors.append(str(error))
         return None

@@ -1,5 +1,6 @@
 """One round of load on one store: what it cost, and whether every response was correct."""
 
+import contextlib
 import itertools
 import json
 import math
@@ -7,7 +8,7 @@ import os
 import random
 import shutil
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from functools import partial
@@ -20,7 +21,7 @@ from store import Store
 
 from launcher import attempt
 from process import ScriptError
-from servers import request
+from servers import connection_to, request
 
 # For the requests in flight at the end of a round.
 TIMEOUT_S = 30
@@ -103,6 +104,27 @@ def measure_each(store: Store, loads: Sequence[Load], in_turn: bool = False) -> 
         # The next store must not wait for what this one did not sync.
         flush(store.directory)
     return result, [Delivery(report["requests"], report["file_urls"]) for report in reports]
+
+
+def measure_serial(
+    store: Store, method: str, targets: Sequence[str], seconds: float, is_expected: Callable[[bytes], bool]
+) -> Round:
+    """Requests the S3 targets in a cycle, on one connection. Unlike wrk, this can send HEAD and check any body."""
+    latencies: list[float] = []
+    with contextlib.closing(connection_to(store.s3_address, TIMEOUT_S, store.tls)) as connection:
+        meter = Meter(store)
+        deadline = time.monotonic() + seconds
+        for target in itertools.cycle(targets):
+            started = time.monotonic()
+            connection.request(method, "/" + target)
+            response = connection.getresponse()
+            body = response.read()
+            latencies.append(time.monotonic() - started)
+            if response.status not in (200, 206) or not is_expected(body):
+                raise ScriptError(f"a {method} returned status {response.status} and {body[:200]!r}")
+            if time.monotonic() > deadline:
+                break
+        return meter.finish_serial(latencies, 0)
 
 
 def send(*loads: Load) -> int:

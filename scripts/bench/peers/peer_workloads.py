@@ -10,10 +10,13 @@ from cold_ranges import RANGE_BYTES, ColdRanges
 from cold_reads import read_cold
 from counted_uploads import TLS_CASE, CountedUploads
 from encrypted_stores import ENCRYPTED_STORES, EncryptedClient
-from idle import counting_idle_writes, measure_idle_cpu
+from idle import watching_idle_servers
 from large_object import Location, put_in_parts, put_needle, put_whole
+from metadata_requests import DELETE_CASE, HEAD_CASE, LIST_CASE, VERSIONS_CASE, Keys, delete_versions
+from part_reads import FEW_PARTS, PartReads, parts_case
 from results import KIB, MIB, Case
 from schedule import Schedule
+from scrub_reads import SCRUB_CASE, Scrubs
 from store import Store
 from systems import STORES
 from tls_stores import TLS_STORES
@@ -21,6 +24,7 @@ from website_pages import compare_pages
 
 S3_STORES = {name: kind for name, kind in STORES.items() if name != "garage-sync"}
 FID_STORES = {name: STORES[name] for name in ("dulse", "before", "seaweedfs")}
+DULSE_STORES = {name: STORES[name] for name in ("dulse", "before")}
 
 
 @dataclass(frozen=True)
@@ -115,16 +119,40 @@ def _website(selection: Selection, _workload: str) -> None:
         compare_pages(selection.schedule)
 
 
-def _idle(selection: Selection, _workload: str) -> None:
-    measure_idle_cpu(selection.schedule, S3_STORES, selection.idle_seconds)
+def _keys(selection: Selection, _workload: str) -> None:
+    schedule = selection.schedule
+    with schedule.deployed(S3_STORES, [LIST_CASE, HEAD_CASE, DELETE_CASE]) as stores:
+        buckets = [Keys(store, schedule.results.seconds) for store in stores]
+        for case, run in ((LIST_CASE, Keys.list_pages), (HEAD_CASE, Keys.head), (DELETE_CASE, Keys.delete)):
+            schedule.take_turns({keys.store: partial(run, keys) for keys in buckets}, case)
+
+
+def _versions(selection: Selection, _workload: str) -> None:
+    with selection.schedule.deployed(DULSE_STORES, [VERSIONS_CASE]) as stores:
+        selection.schedule.take_turns({store: partial(delete_versions, store) for store in stores}, VERSIONS_CASE)
+
+
+def _parts(selection: Selection, _workload: str) -> None:
+    schedule = selection.schedule
+    cases = {parts: parts_case(parts) for parts in (FEW_PARTS, schedule.results.parts)}
+    if "GET" in schedule.operations:
+        with schedule.deployed(DULSE_STORES, list(cases.values())) as stores:
+            runs = {(store, case): PartReads(store, parts).run for store in stores for parts, case in cases.items()}
+            schedule.alternate(runs)
+
+
+def _scrub(selection: Selection, _workload: str) -> None:
+    with selection.schedule.deployed(DULSE_STORES, [SCRUB_CASE]) as stores:
+        selection.schedule.take_turns({store: Scrubs(store).run for store in stores}, SCRUB_CASE)
 
 
 def run_workloads(selection: Selection, names: Sequence[str]) -> None:
     with contextlib.ExitStack() as stack:
-        if "idle" in names:
-            stack.enter_context(counting_idle_writes(selection.schedule, S3_STORES, selection.idle_seconds))
+        if IDLE in names:
+            stack.enter_context(watching_idle_servers(selection.schedule, S3_STORES, selection.idle_seconds))
         for name in names:
-            WORKLOADS[name](selection, name)
+            if name != IDLE:
+                WORKLOADS[name](selection, name)
 
 
 WORKLOADS: dict[str, Callable[[Selection, str], None]] = {
@@ -141,5 +169,10 @@ WORKLOADS: dict[str, Callable[[Selection, str], None]] = {
     "lone": _lone,
     "tls": _tls,
     "website": _website,
-    "idle": _idle,
+    "keys": _keys,
+    "versions": _versions,
+    "parts": _parts,
+    "scrub": _scrub,
 }
+# The workload that runs beside all the others.
+IDLE = "idle"

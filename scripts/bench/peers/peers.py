@@ -10,6 +10,7 @@
     --operations LIST     of put,get
     --seconds N           length of a round (default 1)
     --rounds N            rounds per figure (default 3)
+    --parts N             parts of the larger object of parts (default 1000); each takes 5 MiB of disk
     --idle-seconds N      how long idle counts written bytes (default 600); its other waits are no longer than this
     --json FILE           save the results
     --from-json FILE      print saved results instead of running
@@ -29,10 +30,15 @@
     lone             PUT and warm GET of 1 KiB on one connection, at each of three servers in turn
     tls              PUT of 16 MiB with TLS for clients and between three servers, on dulse and MinIO
     website          warm GET of a page of 16 KiB on the website ports of dulse and Garage, and anonymously through S3
-    idle             the CPU of three idle servers, and the bytes that a single one writes while the other workloads run
+    keys             listings, HEAD and bulk deletes on one connection, with 10,000 objects for each of --seconds
+    versions         the Raft entries of a bulk delete of 1,000 versions, on dulse
+    parts            GET with partNumber in an object of --parts parts, and in one of 10, on dulse
+    scrub            the bytes that a scrub reads from disk, on dulse
+    idle             the bytes that three idle servers write, and one of dulse with three disks, while the other
+                     workloads run; then the CPU of the three
 
 On three servers, the load is spread over all of them. A round of lone or tls has a fixed number of requests, in
-proportion to --seconds.
+proportion to --seconds. Except in idle, dulse's scheduled scrubs are off.
 
 Warm objects were read before. For a cold read, the store's files are evicted from the page cache, but its processes
 keep their own caches. Disk bytes are those of /proc/PID/io, so TMPDIR must be on a disk.
@@ -58,7 +64,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from chart import draw
-from peer_workloads import WORKLOADS, Selection, run_workloads
+from peer_workloads import IDLE, WORKLOADS, Selection, run_workloads
 from results import KIB, MIB, Results, SystemInfo
 from schedule import Schedule
 from systems import STORES
@@ -74,6 +80,8 @@ T = TypeVar("T")
 # Systems that are another one's program with other settings.
 VARIANTS = {"garage-sync": "garage"}
 WORKLOAD_TOOLS = {"tls": "openssl"}
+# The limit of S3.
+MAX_PARTS = 10_000
 
 
 def list_of(choices: Mapping[str, T]) -> Callable[[str], list[T]]:
@@ -90,7 +98,7 @@ def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="scripts/check peers", usage="%(prog)s [OPTIONS]; see --help")
     filters: dict[str, Mapping[str, object]] = {
         "--systems": {name: name for name in (*VARIABLES, *VARIANTS)},
-        "--workloads": {name: name for name in WORKLOADS},
+        "--workloads": {name: name for name in (*WORKLOADS, IDLE)},
         "--servers": {"1": 1, "3": 3},
         "--sizes": {"1k": KIB, "128k": 128 * KIB, "1m": MIB, "16m": 16 * MIB},
         "--operations": {"put": "PUT", "get": "GET"},
@@ -102,8 +110,11 @@ def parse_options() -> argparse.Namespace:
         parser.add_argument(flag, type=Path)
     parser.add_argument("--seconds", type=positive(float), default=1.0)
     parser.add_argument("--rounds", type=positive(int), default=3)
+    parser.add_argument("--parts", type=positive(int), default=1000)
     parser.add_argument("--idle-seconds", type=positive(float), default=600.0)
     options = parser.parse_args()
+    if options.parts > MAX_PARTS:
+        parser.error(f"--parts must be at most {MAX_PARTS}")
     for path in (options.json, options.chart):
         if path and not path.parent.is_dir():
             parser.error(f"cannot write {path}: its directory does not exist")
@@ -139,7 +150,7 @@ def run(options: argparse.Namespace) -> Results:
     isolate(scratch)
     started = time.monotonic()
     systems = {name: describe_system(name, program) for name, program in programs.items()}
-    results = Results(describe_machine(scratch), options.seconds, options.rounds, systems)
+    results = Results(describe_machine(scratch), options.seconds, options.rounds, systems, parts=options.parts)
     if options.profile:
         options.profile.mkdir(parents=True, exist_ok=True)
     schedule = Schedule(programs, options.operations, options.profile, results)

@@ -29,6 +29,7 @@ Metric = Literal[
     "read_per_byte",
     "core_percent",
     "mb_per_day",
+    "raft_entries",
 ]
 # What sets a workload's requests apart from others of their operation and size.
 CONDITIONS = {
@@ -42,6 +43,12 @@ CONDITIONS = {
     "tls": "three servers, TLS",
     "website": "website port",
     "anonymous": "anonymous",
+    "versions": "five of each key, with a lifecycle rule",
+}
+IDLE_SUBJECTS = {
+    "idle": "three servers",
+    "idle-writes": "the busiest of three servers",
+    "idle-disks": "one server with three disks",
 }
 
 
@@ -63,14 +70,25 @@ class Case(NamedTuple):
     def is_s3(self) -> bool:
         return not self.workload.startswith(("fid", "submit"))
 
+    @property
+    def is_idle(self) -> bool:
+        return self.workload.startswith("idle")
+
+    @property
+    def request(self) -> str:
+        """The operation, with its size if it transfers objects."""
+        return f"{self.operation} {size_label(self.size_bytes)}" if self.size_bytes else self.operation
+
     def __str__(self) -> str:
         if self.workload == "submit":
             request = "/submit" if self.operation == "PUT" else "GET of a fileUrl"
             return f"{request} {size_label(self.size_bytes)}, {servers_label(self.servers)}"
-        if self.workload == "idle":
-            return f"Idle, {servers_label(self.servers)}"
+        if self.is_idle:
+            return f"Idle, {IDLE_SUBJECTS[self.workload]}"
+        if self.workload == "scrub":
+            return f"Scrub of objects of {size_label(self.size_bytes)}"
         condition = CONDITIONS.get(self.workload, servers_label(self.servers))
-        return f"{'S3' if self.is_s3 else 'fid'} {self.operation} {size_label(self.size_bytes)}, {condition}"
+        return f"{'S3' if self.is_s3 else 'fid'} {self.request}, {condition}"
 
 
 @dataclass
@@ -88,6 +106,7 @@ class Round:
     payload_bytes: int = 0
     disk_read_bytes: int = 0
     disk_written_bytes: int = 0
+    raft_entries: int = 0
 
     def value(self, metric: Metric) -> float:
         # An idle round has no requests, and may use no CPU.
@@ -106,6 +125,7 @@ class Round:
             # On one connection, this is the mean latency.
             "serial_ms": self.seconds / self.requests * 1e3,
             "read_per_byte": self.disk_read_bytes / max(self.payload_bytes, 1),
+            "raft_entries": self.raft_entries / self.requests,
         }[metric]
 
 
@@ -142,6 +162,8 @@ class Results:
     systems: dict[str, SystemInfo]
     figures: list[Figure] = field(default_factory=list)
     duration_seconds: float = 0
+    # The number of parts of the larger object in the workload `parts`.
+    parts: int = 0
 
     def add(self, system: str, case: Case) -> Figure:
         self.figures.append(Figure(system, case))
@@ -156,7 +178,7 @@ class Results:
 
     def under_load(self) -> list[Figure]:
         """The figures that have requests."""
-        return [figure for figure in self.figures if figure.case.workload != "idle"]
+        return [figure for figure in self.figures if not figure.case.is_idle]
 
     def save(self, path: Path) -> None:
         path.write_text(json.dumps(asdict(self), indent=1) + "\n")

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from clients import Client
 from perf_record import profiled
-from results import LABELS, Case, Figure, Results, Round, size_label
+from results import LABELS, Case, Figure, Results, Round
 from store import Store
 
 from process import ScriptError
@@ -62,10 +62,8 @@ class Schedule:
     def profiler(self, store: Store, case: Case) -> contextlib.AbstractContextManager[None]:
         if not self.profile_directory or store.name != "dulse":
             return contextlib.nullcontext()
-        size = size_label(case.size_bytes).replace(" ", "")
-        request = f"-{case.operation.lower()}-{size}" if case.operation else ""
-        name = f"{case.workload}-{case.servers}{request}.data"
-        return profiled(store, self.profile_directory / name)
+        name = "-".join([case.workload, str(case.servers), *case.request.lower().replace(",", "").split()])
+        return profiled(store, self.profile_directory / f"{name}.data")
 
     def round_limit_bytes(self, shares: int) -> int:
         budget = min(MAX_DISK_BYTES, shutil.disk_usage(os.environ["SCRATCH"]).free * 6 // 10)

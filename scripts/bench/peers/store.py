@@ -124,9 +124,12 @@ class Store(ABC):
 
     def io_bytes(self) -> tuple[int, int]:
         """What the servers have read from disk, with readahead, and what they have written directly or dirtied."""
+        return sum(self.io_counters("read_bytes")), sum(self.io_counters("write_bytes"))
+
+    def io_counters(self, name: str) -> list[int]:
+        """One counter of /proc/PID/io, for each server."""
         counters = "".join(Path(f"/proc/{process.pid}/io").read_text() for process in self.processes)
-        read, written = (re.findall(rf"^{name}_bytes: (\d+)", counters, re.MULTILINE) for name in ("read", "write"))
-        return sum(map(int, read)), sum(map(int, written))
+        return [int(value) for value in re.findall(rf"^{name}: (\d+)", counters, re.MULTILINE)]
 
     def reset_peak_memory(self) -> None:
         for process in self.processes:

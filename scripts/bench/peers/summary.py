@@ -4,8 +4,11 @@ from dataclasses import dataclass
 
 from cold_ranges import RANGE_BYTES
 from counted_uploads import TLS_CASE
-from idle import IDLE_CPU, IDLE_WRITES
+from idle import IDLE_CPU, IDLE_DISKS, IDLE_WRITES
+from metadata_requests import DELETE_CASE, HEAD_CASE, LIST_CASE, VERSIONS_CASE
+from part_reads import FEW_PARTS, parts_case
 from results import KIB, MIB, Case, Metric, Results
+from scrub_reads import SCRUB_CASE
 from website_pages import ANONYMOUS_CASE, PAGE_CASE
 
 UNITS: dict[Metric, str] = {
@@ -17,6 +20,7 @@ UNITS: dict[Metric, str] = {
     "peak_mib": "Peak memory (MiB)",
     "core_percent": "CPU (% of a core)",
     "mb_per_day": "MB written per day",
+    "raft_entries": "Raft entries",
 }
 
 
@@ -75,6 +79,15 @@ HEADLINES = [
     Headline(TLS_CASE, "efficiency"),
     Headline(PAGE_CASE, "cpu_us"),
     Headline(PAGE_CASE, "cpu_us", over=(ANONYMOUS_CASE, "an anonymous S3 GET")),
+    *(Headline(case, "cpu_us") for case in (LIST_CASE, HEAD_CASE, DELETE_CASE)),
+    Headline(VERSIONS_CASE, "raft_entries"),
+    Headline(SCRUB_CASE, "read_per_byte"),
     Headline(IDLE_WRITES, "mb_per_day"),
+    Headline(IDLE_DISKS, "mb_per_day"),
     Headline(IDLE_CPU, "core_percent"),
 ]
+
+
+def all_headlines(results: Results) -> list[Headline]:
+    few_parts = (parts_case(FEW_PARTS), f"{FEW_PARTS} parts")
+    return [*HEADLINES, Headline(parts_case(results.parts), "cpu_us", over=few_parts)]

@@ -1,4 +1,4 @@
-"""How each system is deployed: with its defaults, except for addresses, keys, redundancy and telemetry."""
+"""How each system is deployed: with its defaults, except for addresses, keys, redundancy, telemetry and scrubs."""
 
 import json
 import secrets
@@ -6,7 +6,7 @@ import ssl
 import subprocess
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, ClassVar
 
 from store import ACCESS_KEY, BUCKET, READY_LIMIT_S, SECRET_KEY, Store
 
@@ -45,12 +45,16 @@ def _volume_server_count(master: str, tls: ssl.SSLContext | None = None) -> int:
 class Dulse(Store):
     SYNC = "Yes: data and metadata"
     REDUNDANCY = "Two replicas; metadata in Raft on all three. TLS between servers, except for /submit"
+    # The first scrub begins ten minutes after the start, and its cost would be charged to the requests of that round.
+    FLAGS: ClassVar[Sequence[str]] = ("--scrub-interval=0",)
+    # The number of data directories of each server. Each is a volume server.
+    DISKS: ClassVar[int] = 1
 
     def launch(self) -> None:
         self.masters, self.gateways = _addresses_at(self.hosts), _addresses_at(self.hosts)
         self.volumes = volumes = _addresses_at(self.hosts)
         self.master, self.volume, self.s3_address = self.masters[0], volumes[0], self.gateways[0]
-        flags = []
+        flags = list(self.FLAGS)
         if self.s3:
             secret_key = _write_private(self.directory / "secret-key", SECRET_KEY)
             flags += [f"--s3-access-key={ACCESS_KEY}", f"--s3-secret-key-file={secret_key}"]
@@ -64,13 +68,14 @@ class Dulse(Store):
         for number, (master, volume, gateway) in enumerate(zip(self.masters, volumes, self.gateways, strict=True)):
             ports = [f"--master-port={_port(master)}", f"--volume-port={_port(volume)}", f"--s3-port={_port(gateway)}"]
             ip = [f"--ip={self.hosts[number]}"] if self.servers > 1 else []
-            self.spawn(["server", f"--dir={self.directory / str(number)}", *ip, *ports, *flags])
+            disks = [f"--dir={self.directory / str(number * self.DISKS + disk)}" for disk in range(self.DISKS)]
+            self.spawn(["server", *disks, *ip, *ports, *flags])
 
     def form_cluster(self) -> None:
         self.wait("all masters know the leader", lambda: all(self._status(each)["Leader"] for each in self.masters))
         self.wait(
             "all servers have joined",
-            lambda: _volume_server_count(self.leader() or self.master, self.tls) == self.servers,
+            lambda: _volume_server_count(self.leader() or self.master, self.tls) == self.servers * self.DISKS,
         )
 
     def _status(self, master: str) -> Any:

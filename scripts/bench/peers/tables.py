@@ -6,7 +6,7 @@ from clients import MAX_READ_BYTES, fid_connections, s3_connections
 from cold_ranges import NEEDLE_BYTES, OBJECT_BYTES
 from large_object import PART_BYTES
 from results import KIB, LABELS, MIB, Case, Figure, Metric, Results, servers_label, size_label
-from summary import HEADLINES, Headline
+from summary import Headline, all_headlines
 
 FIGURE_COLUMNS = [
     "Request",
@@ -57,7 +57,7 @@ def _blocks(results: Results) -> Iterator[str]:
 
 
 def _summary(results: Results) -> Iterator[str]:
-    headlines = [each for each in HEADLINES if each.was_measured(results, "dulse")]
+    headlines = [each for each in all_headlines(results) if each.was_measured(results, "dulse")]
     systems = [name for name in results.systems if any(each.was_measured(results, name) for each in headlines)]
     if headlines:
         ratios = [f"Over {LABELS[name]}" for name in systems if name != "dulse"]
@@ -122,11 +122,15 @@ def _title(workload: str, servers: int) -> str:
         "tls": "S3, three servers, TLS for clients and between servers",
         "website": "Index documents on the website port",
         "anonymous": "The same objects through S3, without a signature",
+        "keys": "S3, one connection, metadata of small objects",
+        "versions": "S3, a bulk delete of five versions of each key, in a bucket with a lifecycle rule",
+        "parts": "S3, one connection, GET with partNumber",
+        "scrub": "Scrubs, with each object as a request",
     }[workload]
 
 
 def _figure_row(figure: Figure) -> list[str]:
-    labels = [f"{figure.case.operation} {size_label(figure.case.size_bytes)}", LABELS[figure.system]]
+    labels = [figure.case.request, LABELS[figure.system]]
     metrics: list[Metric] = ["throughput", "cpu_us", "deferred_share", "p99_ms", "peak_mib", "read_per_byte"]
     if not (values := [value for metric in metrics if (value := figure.value(metric)) is not None]):
         return labels + ["invalid"] * (len(FIGURE_COLUMNS) - len(labels))
@@ -135,7 +139,7 @@ def _figure_row(figure: Figure) -> list[str]:
     return [
         *labels,
         number(throughput),
-        number(throughput * figure.case.size_bytes / MIB),
+        number(throughput * figure.case.size_bytes / MIB) if figure.case.size_bytes else "",
         number(cpu_us),
         f"{number(min(costs))} to {number(max(costs))}",
         f"{deferred:.0%}",
