@@ -39,6 +39,7 @@ const VERSION: &str = if cfg!(unoptimized) {
     version = VERSION,
     before_help = "Examples:\n  \
         dulse server                            run a single-node store\n  \
+        dulse s3 env                            print its S3 endpoint and keys\n  \
         dulse put README.md                     upload a file, print its fid\n  \
         dulse get 3,01637037d6 -o README.md     download it\n  \
         dulse status                            show cluster health",
@@ -88,6 +89,7 @@ pub(crate) enum Command {
     /// Write a man page for each command.
     #[command(before_help = "Example:\n  dulse man /usr/local/share/man/man1")]
     Man {
+        /// An existing directory for the pages.
         dir: PathBuf,
     },
 }

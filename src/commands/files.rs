@@ -83,7 +83,7 @@ impl PutArgs {
     }
 }
 
-/// Download files.
+/// Download files by their fids.
 #[derive(Debug, Args)]
 #[command(before_help = "Examples:\n  \
     dulse get 3,01637037d6 -o photo.jpg\n  \
@@ -115,7 +115,7 @@ impl GetArgs {
     }
 }
 
-/// Delete needles.
+/// Delete files by their fids.
 #[derive(Debug, Args)]
 #[command(before_help = "Example:\n  dulse delete 3,01637037d6 3,02b4f1a2c9")]
 pub(crate) struct DeleteArgs {

@@ -7,7 +7,7 @@ use dulse_process::Exit;
 use super::runtime::to_exit;
 use crate::flags::{ClientArgs, OutputArgs};
 
-/// Show cluster health, disk usage, masters, volume servers, gateways and their versions.
+/// Show the cluster's health, disk usage and servers.
 #[derive(Debug, Args)]
 #[command(before_help = "Examples:\n  dulse status\n  dulse status --json --master a:9333,b:9333")]
 pub(crate) struct StatusArgs {

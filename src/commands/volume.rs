@@ -11,7 +11,7 @@ use dulse_shared::{
 use super::{backup::RestoreVolumeArgs, runtime::to_exit};
 use crate::flags::{AdminArgs, ClientArgs, ConfirmArgs, OutputArgs, VolumeServerArgs, parse_ratio};
 
-/// Run a volume server, or administer volumes.
+/// Administer volumes, or run a volume server.
 #[derive(Debug, Args)]
 #[command(
     before_help = "Examples:\n  \
@@ -34,6 +34,7 @@ pub(crate) enum VolumeCommand {
     /// Show a volume's state, replicas and shards.
     #[command(before_help = "Example:\n  dulse volume show 3")]
     Show {
+        /// The volume's id, which is the part of a fid before the comma.
         #[arg(value_name = "ID")]
         volume: VolumeId,
         #[command(flatten)]
@@ -80,6 +81,7 @@ pub(crate) enum VolumeCommand {
         dulse volume repair 3 --from 10.0.0.2:8080 --may-lose\n  \
         dulse volume repair 3 --discard 10.0.0.2:8080/3.1798650000000 --may-lose")]
     Repair {
+        /// The volume's id, which is the part of a fid before the comma.
         #[arg(value_name = "ID")]
         volume: VolumeId,
         /// The replica to continue with, as `dulse status` names it. The others are rebuilt from it.
@@ -103,6 +105,7 @@ pub(crate) enum VolumeCommand {
         dulse volume encode 3 4 5\n  \
         dulse volume encode 3 --code 4+2")]
     Encode {
+        /// The volumes' ids.
         #[arg(value_name = "ID", required = true)]
         volumes: Vec<VolumeId>,
         /// Data and parity shards; with one parity shard, a second failure before the repair loses the volume
@@ -117,6 +120,7 @@ pub(crate) enum VolumeCommand {
     /// They are then exempt from automatic coding until `dulse volume encode`.
     #[command(before_help = "Example:\n  dulse volume decode 3")]
     Decode {
+        /// The volumes' ids.
         #[arg(value_name = "ID", required = true)]
         volumes: Vec<VolumeId>,
         #[command(flatten)]
@@ -127,6 +131,7 @@ pub(crate) enum VolumeCommand {
         dulse volume shards\n  \
         dulse volume shards 3 --json")]
     Shards {
+        /// Show the shards of this volume.
         #[arg(value_name = "ID")]
         volume: Option<VolumeId>,
         #[command(flatten)]
@@ -141,6 +146,7 @@ pub(crate) enum VolumeCommand {
         dulse volume move 3 --to 10.0.0.4:8080\n  \
         dulse volume move 3 --from 10.0.0.2:8080 --to 10.0.0.4:8080")]
     Move {
+        /// The volume's id, which is the part of a fid before the comma.
         #[arg(value_name = "ID")]
         volume: VolumeId,
         /// Destination volume server.
@@ -157,6 +163,7 @@ pub(crate) enum VolumeCommand {
     /// Its files stay in the trash of the volume servers for a day.
     #[command(before_help = "Example:\n  dulse volume delete 3 --yes")]
     Delete {
+        /// The volume's id, which is the part of a fid before the comma.
         #[arg(value_name = "ID")]
         volume: VolumeId,
         #[command(flatten)]

@@ -28,10 +28,11 @@ use super::{
 };
 use crate::flags::{S3AdminArgs, parse_interval};
 
-/// Back up the running cluster into a directory: its volumes, S3 catalog and access keys.
+/// Back up the running cluster into a directory.
 ///
-/// Run it again with the same directory, and only what has changed is copied. A run that fails or is
-/// interrupted leaves the previous backup restorable.
+/// The backup holds its volumes, S3 catalog and access keys. Run it again with the same directory,
+/// and only what has changed is copied. A run that fails or is interrupted leaves the previous
+/// backup restorable.
 #[derive(Debug, Args)]
 #[command(before_help = "Examples:\n  \
     dulse cluster backup /mnt/backup/dulse --name nightly --max-age 2d\n  \

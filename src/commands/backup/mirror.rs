@@ -78,7 +78,9 @@ pub(crate) struct MirrorArgs {
     admin: S3AdminArgs,
 }
 
-/// Remove a retired mirror or named backup from the cluster's status and metrics. Its directory is not changed.
+/// Remove a retired mirror or named backup from the status and metrics.
+///
+/// Its directory is not changed.
 #[derive(Debug, Args)]
 #[command(before_help = "Example:\n  dulse cluster forget-mirror site-b")]
 pub(crate) struct ForgetMirrorArgs {

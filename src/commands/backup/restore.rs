@@ -20,10 +20,11 @@ use crate::{
     flags::{S3DataArgs, parse_replication},
 };
 
-/// Restore a backup into a new, empty cluster: its volumes, S3 catalog and access keys.
+/// Restore a backup into a new, empty cluster.
 ///
-/// The backup's access keys replace those of the cluster. With --at, lifecycle rules come back disabled.
-/// If it is interrupted, run it again.
+/// This restores the volumes, the S3 catalog and the access keys. The backup's access keys replace
+/// those of the cluster. With --at, lifecycle rules come back disabled. If it is interrupted, run
+/// it again.
 #[derive(Debug, Args)]
 #[command(before_help = "Examples:\n  \
     dulse cluster restore /mnt/backup\n  \

@@ -21,10 +21,11 @@ use dulse_shared::{
 use super::upload::{request_for, send_volume};
 use crate::flags::{S3DataArgs, parse_fid};
 
-/// Restore lost or deleted volumes, or single files by their fids, to their state in a backup.
+/// Restore lost or deleted volumes, or single files, from a backup.
 ///
-/// A volume that still has a replica on a server is not changed. A file keeps its fid, name, type,
-/// metadata and chunks, and its TTL starts again. The file's volumes must accept writes.
+/// Each returns to its state in the backup. A volume that still has a replica on a server is not
+/// changed. A file keeps its fid, name, type, metadata and chunks, and its TTL starts again. The
+/// file's volumes must accept writes.
 #[derive(Debug, Args)]
 #[command(before_help = "Examples:\n  \
     dulse volume restore 3,01637037d6 --from /mnt/backup --at 2026-12-31\n  \

@@ -10,10 +10,11 @@ use tokio::task::spawn_blocking;
 
 use crate::flags::OutputArgs;
 
-/// Verify a backup offline: the files of all generations, every needle, and every reference of the S3 catalog.
+/// Verify a backup, without a cluster.
 ///
-/// Exit code 1 if a generation is damaged, or the latest is incomplete. The next backup run copies damaged
-/// files again.
+/// This checks the files of all generations, every needle, and every reference of the S3 catalog.
+/// Exit code 1 if a generation is damaged, or the latest is incomplete. The next backup run copies
+/// damaged files again.
 #[derive(Debug, Args)]
 #[command(before_help = "Example:\n  dulse cluster verify-backup /mnt/backup")]
 pub(crate) struct VerifyArgs {

@@ -26,10 +26,15 @@ use crate::{
     flags::{AdminArgs, ClientArgs, ConfirmArgs, OutputArgs, parse_interval},
 };
 
-/// Inspect and administer the cluster.
+/// Back up, maintain and recover the cluster.
 #[derive(Debug, Subcommand)]
+#[command(before_help = "Examples:\n  \
+    dulse cluster wait --healthy\n  \
+    dulse cluster backup /mnt/backup/dulse --name nightly")]
 pub(crate) enum ClusterCommand {
-    /// Wait for a leader and the given conditions; exit code 1 on timeout.
+    /// Wait until the cluster has a leader, or is healthy.
+    ///
+    /// Exit code 1 on timeout.
     #[command(before_help = "Example:\n  dulse cluster wait --healthy --servers 3 --timeout 60s")]
     Wait {
         /// Wait until the cluster is healthy.
@@ -59,11 +64,11 @@ pub(crate) enum ClusterCommand {
     },
     #[command(subcommand)]
     Masters(MastersCommand),
-    /// Wait until a server may stop in a rolling restart, and reserve its turn; exit code 1 on
-    /// timeout.
+    /// Wait until a server may stop in a rolling restart, and reserve its turn.
     ///
-    /// A server may stop once no replica, shard or master is missing. Stop it within a minute. No
-    /// other server gets a turn during that minute, or until this server's replicas are back.
+    /// Exit code 1 on timeout. A server may stop once no replica, shard or master is missing. Stop
+    /// it within a minute. No other server gets a turn during that minute, or until this server's
+    /// replicas are back.
     #[command(
         before_help = "Example:\n  dulse cluster prepare-stop 10.0.0.2 && systemctl restart dulse"
     )]
@@ -77,10 +82,11 @@ pub(crate) enum ClusterCommand {
         #[command(flatten)]
         admin: AdminArgs,
     },
-    /// Suspend replica repair for a machine or volume server during planned downtime.
+    /// Announce planned downtime of a machine or volume server.
     ///
-    /// Run this before stopping the server. Until it returns, its volumes are read-only and served by their
-    /// other replicas; new files go to other volumes.
+    /// Its replicas are not replaced meanwhile. Run this before stopping the server. Until it
+    /// returns, its volumes are read-only and served by their other replicas; new files go to other
+    /// volumes.
     #[command(before_help = "Examples:\n  \
         dulse cluster maintenance 10.0.0.2 --for 10m\n  \
         dulse cluster maintenance 10.0.0.2 --for 0s")]
@@ -94,10 +100,10 @@ pub(crate) enum ClusterCommand {
         #[command(flatten)]
         admin: AdminArgs,
     },
-    /// Rebalance volumes across volume servers with as few moves as possible.
+    /// Spread volumes evenly over the servers, with as few moves as possible.
     ///
-    /// New servers receive new files without this. Rebalancing continues if this command is interrupted;
-    /// run it again to see progress.
+    /// New servers receive new files without this. Rebalancing continues if this command is
+    /// interrupted; run it again to see progress.
     #[command(before_help = "Examples:\n  \
         dulse cluster balance --dry-run\n  \
         dulse cluster balance")]
@@ -108,7 +114,7 @@ pub(crate) enum ClusterCommand {
         #[command(flatten)]
         admin: AdminArgs,
     },
-    /// Move all replicas off a machine or volume server so that it can be decommissioned.
+    /// Move all replicas off a machine or volume server, to retire it.
     ///
     /// The drain continues if this command is interrupted; run it again to see progress.
     #[command(before_help = "Examples:\n  \
@@ -124,7 +130,9 @@ pub(crate) enum ClusterCommand {
         #[command(flatten)]
         admin: AdminArgs,
     },
-    /// Remove a permanently lost machine or volume server, and the volumes that have no other replica.
+    /// Remove a permanently lost machine or volume server.
+    ///
+    /// The volumes that have no other replica are removed with it.
     #[command(before_help = "Examples:\n  \
         dulse cluster forget 10.0.0.2\n  \
         dulse cluster forget 10.0.0.2 --yes")]
@@ -135,10 +143,11 @@ pub(crate) enum ClusterCommand {
         #[command(flatten)]
         confirm: ConfirmArgs,
     },
-    /// Put a volume server's old or moved files in service, because the current ones are permanently lost.
+    /// Serve a server's old or moved files, because its current ones are lost.
     ///
-    /// Start the server on them first. Volumes that have a current replica elsewhere are not affected. Without
-    /// --yes, this only prints which volumes may lose their later writes.
+    /// Use this only if the loss is permanent. Start the server on them first. Volumes that have a
+    /// current replica elsewhere are not affected. Without --yes, this only prints which volumes
+    /// may lose their later writes.
     #[command(before_help = "Example:\n  dulse cluster accept-copy 10.0.0.2 --yes")]
     AcceptCopy {
         /// The machine or volume server that runs on the copy.
@@ -147,10 +156,11 @@ pub(crate) enum ClusterCommand {
         #[command(flatten)]
         confirm: ConfirmArgs,
     },
-    /// Set the default replication, and lower the replication of volumes that have more replicas.
+    /// Set the default replication.
     ///
-    /// Collections with their own replication keep it. A volume drops one replica at a time.
-    /// Without --yes, the command only describes what a lower replication would do.
+    /// Volumes that have more replicas are lowered to it. Collections with their own replication
+    /// keep it. A volume drops one replica at a time. Without --yes, the command only describes
+    /// what a lower replication would do.
     #[command(before_help = "Example:\n  dulse cluster set-replication 000 --keep 10.0.0.1 --yes")]
     SetReplication {
         /// Replication, as in --default-replication: 000 is a single replica.
@@ -206,15 +216,16 @@ pub(crate) enum ClusterCommand {
         #[command(flatten)]
         admin: AdminArgs,
     },
-    /// Turn on the formats and rules of this version, once every server and gateway runs it.
+    /// Finish an upgrade, once every server and gateway runs this version.
     ///
-    /// This raises the cluster's feature level, and is refused while a master or volume server is
-    /// older or unreachable. It cannot be undone: older versions are refused afterwards.
+    /// This turns on the version's formats and rules, by raising the cluster's feature level. It is
+    /// refused while a master or volume server is older or unreachable. It cannot be undone: older
+    /// versions are refused afterwards.
     #[command(before_help = "Example:\n  dulse cluster finalize-upgrade --master a:9333")]
     FinalizeUpgrade(AdminOutputArgs),
     NewSecret(NewSecretArgs),
     /// Deprecated: use `dulse status`.
-    #[command(before_help = "Example:\n  dulse cluster status --json")]
+    #[command(hide = true, before_help = "Example:\n  dulse cluster status --json")]
     Status {
         #[command(flatten)]
         output: OutputArgs,

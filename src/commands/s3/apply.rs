@@ -9,10 +9,10 @@ use dulse_s3::AccessAdmin;
 use super::output::print_line;
 use crate::flags::{DeclarationFile, KeyFileArgs, RootKeyArgs, S3AdminArgs};
 
-/// Create or update the buckets, users, groups, roles, policies, providers and targets that a file
-/// declares.
+/// Create or update the buckets, users and other settings in a file.
 ///
-/// The command can be repeated. It never deletes any of these, or an access key.
+/// The file declares buckets, users, groups, roles, policies, providers and targets. The command
+/// can be repeated. It never deletes any of these, or an access key.
 #[derive(Debug, Args)]
 #[command(before_help = "Examples:\n  dulse s3 apply s3.toml --dry-run\n  dulse s3 apply s3.toml")]
 pub(crate) struct ApplyArgs {

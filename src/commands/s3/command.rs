@@ -115,12 +115,12 @@ pub(crate) enum S3Command {
         #[command(flatten)]
         data: S3DataArgs,
     },
-    /// Rebuild a lost, corrupt or outdated catalog from the volumes. Prefer a backup if there is
-    /// one.
+    /// Rebuild a lost, corrupt or outdated catalog from the volumes.
     ///
-    /// A rebuild deletes nothing and can be repeated. Restored objects are private, and have the
-    /// tags and locks of their upload. Objects whose deletion the catalog has lost may reappear.
-    /// Bucket settings, delete markers and access keys are not restored.
+    /// Prefer a backup if there is one. A rebuild deletes nothing and can be repeated. Restored
+    /// objects are private, and have the tags and locks of their upload. Objects whose deletion the
+    /// catalog has lost may reappear. Bucket settings, delete markers and access keys are not
+    /// restored.
     #[command(before_help = "Example:\n  dulse s3 rebuild")]
     Rebuild {
         #[command(flatten)]
@@ -139,7 +139,9 @@ pub(crate) enum S3Command {
         #[command(flatten)]
         data: S3DataArgs,
     },
-    /// Set the trusted time of lifecycle rules and object lock to this machine's clock.
+    /// Trust this machine's clock for lifecycle rules and object lock.
+    ///
+    /// This sets the cluster's trusted time to that clock.
     #[command(before_help = "Examples:\n  dulse s3 confirm-clock\n  dulse s3 confirm-clock --yes")]
     ConfirmClock {
         /// Set the trusted time, instead of only showing the difference.

@@ -71,6 +71,7 @@ pub(crate) enum ProviderCommand {
     List(ListArgs),
     Set(SetProviderArgs),
     /// Delete the provider with this URL, which ends its sessions.
+    #[command(mut_arg("name", |name| name.value_name("URL")))]
     Delete(NameArgs),
 }
 

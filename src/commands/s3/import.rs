@@ -19,11 +19,11 @@ use crate::{
     flags::{KeyFileArgs, OutputArgs, S3DataArgs, minio_kms_key, read_secret, read_text},
 };
 
-/// Copy buckets from a running S3 store or from MinIO's directory, with versions, tags, locks and
-/// settings.
+/// Copy buckets from a running S3 store, or from MinIO's directory.
 ///
-/// The source is only read. A repeated run copies what is new. Exit code 1 if a bucket or a version
-/// could not be copied, or if --verify leaves a difference.
+/// Versions, tags, locks and settings are copied too. The source is only read. A repeated run
+/// copies what is new. Exit code 1 if a bucket or a version could not be copied, or if --verify
+/// leaves a difference.
 ///
 /// To restore from `dulse cluster serve-backup`, pass --prefix, --to or --overwrite. With any of
 /// them, the import deletes nothing, and changes no setting of an existing bucket.

@@ -10,7 +10,9 @@ use dulse_s3::{S3Endpoint, TargetAdmin, TargetEndpoint, TargetInfo, TargetSettin
 use super::output::print_line;
 use crate::flags::{KeyFileArgs, OutputArgs, S3AdminArgs, parse_bytes, read_text};
 
-/// Manage the webhooks and NATS streams that get events, and the S3 stores that get replicas.
+/// Manage the destinations of bucket events and replication.
+///
+/// Webhooks and NATS streams get events, and S3 stores get replicas.
 #[derive(Debug, Subcommand)]
 #[command(before_help = "Examples:\n  \
     dulse s3 target add thumbnails --webhook http://10.0.0.5:8000/\n  \

@@ -25,8 +25,9 @@ pub(crate) enum UsageCommand {
         #[command(flatten)]
         admin: S3AdminArgs,
     },
-    /// Limit what a bucket may hold, including noncurrent versions. This replaces the bucket's
-    /// whole quota.
+    /// Limit a bucket's size or number of versions.
+    ///
+    /// Noncurrent versions count too. The command replaces the bucket's whole quota.
     #[command(
         before_help = "Examples:\n  \
             dulse s3 set-quota photos --size 500GiB\n  \
