@@ -11,7 +11,7 @@ use super::parse_interval;
 #[derive(Debug, Args)]
 pub(crate) struct CodingArgs {
     /// Erasure-code full volumes with K data and M parity shards; auto chooses by the number of machines or
-    /// disks [default: auto in a new cluster, off in an upgraded one].
+    /// disks, and off disables it [default: auto; off in some upgraded clusters].
     #[arg(long, value_name = "auto|off|K+M", env = "DULSE_ERASURE_CODING")]
     erasure_coding: Option<ErasurePolicy>,
     /// Time for which a volume must be full before it is erasure-coded.

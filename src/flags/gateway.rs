@@ -18,13 +18,13 @@ pub(crate) struct S3Args {
     /// S3 port; 0 picks a free port.
     #[arg(long, value_name = "PORT", env = "DULSE_S3_PORT", default_value_t = DEFAULT_S3_PORT)]
     s3_port: u16,
-    /// Also serve the S3 console here, without the status pages [default: only on the master's port].
+    /// A further port that serves the S3 console, without the status pages [default: only on the master's port].
     #[arg(long, value_name = "[HOST:]PORT", env = "DULSE_S3_CONSOLE", value_parser = parse_address)]
     s3_console: Option<PortAddress>,
     /// Where to send a browser that opens the S3 port, or 'off' [default: the port of --s3-console, if any].
     #[arg(long, value_name = "URL", env = "DULSE_S3_CONSOLE_URL", value_parser = parse_console_url)]
     s3_console_url: Option<ConsoleUrl>,
-    /// Serve the buckets that have a website configuration on this port, to anonymous visitors [default: off].
+    /// Port that serves buckets as static websites, to anonymous visitors [default: no such port].
     #[arg(long, value_name = "[HOST:]PORT", env = "DULSE_S3_WEBSITE", value_parser = parse_address)]
     s3_website: Option<PortAddress>,
     /// Comma-separated domains of websites at BUCKET.DOMAIN. Behind a proxy, write the first as its public URL,
@@ -59,7 +59,8 @@ pub(crate) struct S3Args {
     /// X-Forwarded-Proto describe the client to S3 policies and the access log.
     #[arg(long, value_name = "CIDR", env = "DULSE_TRUSTED_PROXIES", value_delimiter = ',')]
     trusted_proxies: Vec<String>,
-    /// How long deleted or overwritten S3 data is kept before garbage collection; the same on all gateways.
+    /// How long deleted or overwritten S3 data is kept before garbage collection, from 1s to 1d;
+    /// the same on all gateways.
     #[arg(long, value_name = "TIME", env = "DULSE_S3_GC_GRACE", default_value = "15m", value_parser = parse_grace)]
     s3_gc_grace: Duration,
     /// Whether /metrics includes each bucket's name, usage and quota [default: true, but false for

@@ -13,10 +13,11 @@ pub(crate) struct ListenArgs {
     /// Set both --bind and --advertise.
     #[arg(long, value_name = "HOST", env = "DULSE_IP")]
     pub(crate) ip: Option<String>,
-    /// Address to listen on [default: 127.0.0.1].
+    /// Address to listen on [default: 127.0.0.1; with --peers, its own address in that list].
     #[arg(long, value_name = "HOST", env = "DULSE_BIND")]
     pub(crate) bind: Option<String>,
-    /// Host name or IP address advertised to clients and other servers [default: --bind].
+    /// Host name or IP address advertised to clients and other servers [default: as --bind; if that
+    /// is a wildcard, its own address in --peers].
     #[arg(long, value_name = "HOST", env = "DULSE_ADVERTISE")]
     pub(crate) advertise: Option<String>,
     #[command(flatten)]

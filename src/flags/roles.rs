@@ -136,7 +136,7 @@ pub(crate) struct VolumeServerArgs {
 pub(crate) struct GatewayArgs {
     #[command(flatten)]
     pub(crate) s3: S3Args,
-    /// Comma-separated master addresses.
+    /// Comma-separated master addresses; a host name may resolve to several masters.
     #[arg(
         long,
         value_name = "HOST[:PORT[.CLUSTERPORT]]",
@@ -154,11 +154,11 @@ pub(crate) struct GatewayArgs {
 /// The master's flags for cluster-wide settings.
 #[derive(Debug, Args)]
 pub(crate) struct ClusterArgs {
-    /// Maximum volume size [default: 1% of the smallest disk, at most 30GB].
+    /// Size at which a volume is full [default: 1% of the smallest disk, at most 30GB].
     #[arg(long, value_name = "SIZE", env = "DULSE_VOLUME_SIZE_LIMIT", value_parser = parse_bytes)]
     pub(crate) volume_size_limit: Option<NonZeroU64>,
-    /// Default replication: X extra replicas in other data centers, Y in other racks, Z on other servers of
-    /// the rack [default: 001 with --peers or several --dir, else 000].
+    /// Default replication, as digits XYZ: X extra replicas in other data centers, Y in other racks, Z on
+    /// other servers of the rack [default: 001 with --peers or several --dir, else 000].
     #[arg(long, value_name = "XYZ", env = "DULSE_DEFAULT_REPLICATION", value_parser = parse_replication)]
     pub(crate) default_replication: Option<ReplicaPlacement>,
     /// Delay before a missing replica is replaced.
@@ -180,14 +180,15 @@ pub(crate) struct ClusterArgs {
 /// The volume server's flags for storing and maintaining its volumes.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct StoreArgs {
-    /// Address advertised to external clients; {host} stands for the host that a request was sent to.
+    /// HOST:PORT of the volume server for external clients; {host} stands for the host that a request was
+    /// sent to [default: the advertised address; {host}:PORT if that is loopback and --bind is a wildcard].
     #[arg(long, value_name = "HOST:PORT", env = "DULSE_PUBLIC_URL", value_parser = parse_public_url)]
     pub(crate) public_url: Option<String>,
-    /// Maximum number of volumes: one value for every directory, or one per directory [default: auto,
-    /// limited by free space].
+    /// Maximum number of volumes in a directory, not counting erasure-coded ones. One value for all
+    /// directories, or one for each [default: auto, as many as fit].
     #[arg(long, value_name = "N[,N]", env = "DULSE_MAX_VOLUMES", value_delimiter = ',', value_parser = parse_max_volumes)]
     pub(crate) max_volumes: Vec<Option<u32>>,
-    /// Use 5-byte offsets in new volumes, which allows 8 TB per volume instead of 32 GB.
+    /// Raise the maximum size of new volumes from 32 GiB to 8 TiB.
     #[arg(
         long,
         value_name = "BOOL",
@@ -201,7 +202,7 @@ pub(crate) struct StoreArgs {
     )]
     pub(crate) large_volumes: bool,
     /// Space that a disk reserves for deletes and vacuums, such as 10GB or 5%; it should hold two
-    /// volumes. One value for every directory, or one per directory [default: auto, 2% of the disk,
+    /// volumes. One value for all directories, or one for each [default: auto, 2% of the disk,
     /// at most 60GB].
     #[arg(
         long,
@@ -210,10 +211,10 @@ pub(crate) struct StoreArgs {
         value_delimiter = ','
     )]
     pub(crate) min_free_space: Vec<MinFreeSpace>,
-    /// Rate limit for outgoing replica repair, in bytes per second.
+    /// Rate limit for sending replicas and backups, and for rebuilding shards, in bytes per second.
     #[arg(long, value_name = "SIZE", env = "DULSE_REPAIR_RATE", default_value = "100MB", value_parser = parse_bytes)]
     pub(crate) repair_rate: NonZeroU64,
-    /// How to serve reads of volumes on other servers: proxy, redirect or local.
+    /// How to serve reads of volumes on other servers: proxy, redirect, or local to refuse them.
     #[arg(long, value_name = "MODE", env = "DULSE_READ_MODE", default_value = "proxy")]
     pub(crate) read_mode: ReadMode,
     /// Interval at which every volume is scrubbed; 0 disables scrubbing.

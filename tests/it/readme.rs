@@ -1,5 +1,5 @@
 //! The documents, held to what they print: every shell block is run, in order, against the built
-//! program, and every flag is described.
+//! program.
 //!
 //! Here free ports stand for the default ones. [`machines`] runs the README without any change, in
 //! network namespaces, and [`guide`] does so with the guide.
@@ -8,7 +8,6 @@ mod guide;
 mod machines;
 
 use std::{
-    collections::BTreeSet,
     fs,
     os::unix::fs::{PermissionsExt, symlink},
     path::{Path, PathBuf},
@@ -17,7 +16,8 @@ use std::{
 
 use crate::{
     growth::newcomers::assert_soon_used,
-    harness::{Server, ServerBuilder, dulse, free_port, run},
+    harness::{Server, ServerBuilder, free_port, run},
+    help::help_of,
     process::program,
 };
 
@@ -271,49 +271,4 @@ fn the_default_ports_are_those_of_the_documents() {
         assert!(readme.contains(port));
     }
     assert_ne!(free_port(), 9333);
-}
-
-fn help_of(role: &str) -> String {
-    let output = run(dulse().args([role, "--help"]));
-    String::from_utf8(output.stdout).unwrap()
-}
-
-/// Words that look like flags.
-fn flags_in(text: &str) -> BTreeSet<&str> {
-    let is_part = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
-    let words = text.split(|c: char| !is_part(c));
-    words.filter(|word| word.starts_with("--") && word.len() > 2).collect()
-}
-
-#[test]
-fn the_configuration_page_has_every_flag_under_its_roles_and_no_other() {
-    let page = document("docs/reference/configuration.md");
-    for (column, role) in ["server", "master", "volume", "s3"].into_iter().enumerate() {
-        let help = help_of(role);
-        let options = help.split("Options:").nth(1).unwrap();
-        let first = options.lines().filter_map(|line| line.trim_start().split(' ').next());
-        // The end of a list of aliases may have a line of its own.
-        let lines = first.filter(|word| word.contains('[') || !word.ends_with(']'));
-        let mut known: BTreeSet<&str> = lines.flat_map(flags_in).collect();
-        known.remove("--help");
-        let mut described = BTreeSet::new();
-        for row in page.lines().filter(|line| line.starts_with("| `--")) {
-            let cells: Vec<&str> = row.split('|').map(str::trim).collect();
-            if cells[2 + column] == "✓" {
-                described.extend(flags_in(cells[1]));
-            }
-        }
-        assert_eq!(described, known, "{role:?}");
-    }
-}
-
-#[test]
-fn the_short_help_of_a_server_fits_one_screen_and_the_long_one_has_headings() {
-    let short = String::from_utf8(run(dulse().args(["server", "-h"])).stdout).unwrap();
-    assert!(short.lines().count() <= 45 && short.contains("--peers"), "{short}");
-    let long = help_of("server");
-    for heading in ["Network", "S3", "Security", "Replication", "Storage"] {
-        assert!(long.contains(&format!("\n{heading}:\n")), "{heading}");
-        assert!(document("docs/reference/configuration.md").contains(&format!("\n## {heading}\n")));
-    }
 }

@@ -24,7 +24,7 @@ use crate::{
 pub(crate) fn register(metrics: &Metrics, cluster: Arc<Cluster>, assessor: Arc<Assessor>) {
     let build: Family<[(&str, &str); 2], Gauge> = Family::default();
     build.get_or_create(&[("role", "master"), ("version", env!("CARGO_PKG_VERSION"))]).set(1);
-    metrics.add("master_build_info", "Version of the running dulse binary", build);
+    metrics.add("master_build_info", "Always 1, with `role` and `version`", build);
     let found = CodeCounts::default();
     let noticed = CodeCounts::default();
     metrics.compute(move |encoder| {
@@ -34,10 +34,10 @@ pub(crate) fn register(metrics: &Metrics, cluster: Arc<Cluster>, assessor: Arc<A
         encode_certificates(encoder, &cluster)?;
         encode_mirrors(encoder, &assessment.mirrors)?;
         let findings = recount(&found, &assessment.health.findings);
-        let help = "Active health findings, by code";
+        let help = "Active health findings, by `code`";
         encode_family(encoder, "health_findings", help, "code", findings)?;
         let notices = recount(&noticed, &assessment.notices);
-        encode_family(encoder, "health_notices", "Active notices, by code", "code", notices)
+        encode_family(encoder, "health_notices", "Active notices, by `code`", "code", notices)
     });
 }
 
@@ -49,17 +49,18 @@ fn encode_counts(encoder: &mut DescriptorEncoder, cluster: &Cluster) -> fmt::Res
     gauge("volume_servers_live", "Volume servers with a recent heartbeat.", live)?;
     let count = |is_counted: fn(VolumeStatus) -> bool| layouts.count(is_counted) as u64;
     let writable = count(|s| s == VolumeStatus::Writable);
-    gauge("volumes_writable", "Volumes available for new assignments.", writable)?;
+    gauge("volumes_writable", "Volumes that accept new files.", writable)?;
     let read_only = count(|s| {
         !matches!(s, VolumeStatus::Writable | VolumeStatus::Closed | VolumeStatus::Creating)
     });
-    gauge("volumes_read_only", "Volumes that are read-only for any reason.", read_only)?;
+    let help = "Volumes that accept no new files, excluding closed ones.";
+    gauge("volumes_read_only", help, read_only)?;
     let full = count(|s| s == VolumeStatus::OnServer(Condition::Full));
-    gauge("volumes_full", "Volumes at the size limit.", full)?;
+    gauge("volumes_full", "Volumes that have reached --volume-size-limit.", full)?;
     let closed = count(|s| s == VolumeStatus::Closed);
-    gauge("volumes_closed", "Imported volumes, which accept no new needles.", closed)?;
-    gauge("volume_slots_free", "Free volume slots.", layouts.capacity.free_slots)?;
-    let help = "Remaining capacity of writable volumes, in bytes.";
+    gauge("volumes_closed", "Imported or restored volumes, which accept no new files.", closed)?;
+    gauge("volume_slots_free", "Volumes that can still be created.", layouts.capacity.free_slots)?;
+    let help = "Remaining capacity of writable volumes.";
     gauge("volumes_writable_bytes", help, layouts.capacity.writable_bytes)
 }
 
@@ -68,9 +69,10 @@ fn encode_redundancy(encoder: &mut DescriptorEncoder, assessment: &Assessment) -
     gauge("volumes_unavailable", "Volumes that cannot be read", assessment.unavailable_volumes)?;
     let help = "Readable volumes with at least one missing replica";
     gauge("volumes_under_replicated", help, assessment.under_replicated_volumes)?;
-    let help = "Further failure domain losses that every volume survives";
+    let help = "Further machine failures that every volume survives; on a single machine, \
+                volume server failures";
     gauge("tolerated_failures", help, assessment.erasure_coding.tolerated_failures.unwrap_or(0))?;
-    let help = "Further master losses that leave a quorum";
+    let help = "Further master failures that leave a quorum";
     gauge("tolerated_master_failures", help, assessment.tolerance.masters)
 }
 
@@ -83,7 +85,7 @@ fn encode_certificates(encoder: &mut DescriptorEncoder, cluster: &Cluster) -> fm
             *known = secs.min(*known);
         }
     }
-    let help = "When the TLS certificate of each master, volume server and gateway expires";
+    let help = "When the TLS certificate expires, by `server`";
     encode_family(encoder, "certificate_expiry_timestamp_seconds", help, "server", earliest)
 }
 
@@ -93,16 +95,11 @@ fn encode_mirrors(
 ) -> fmt::Result {
     let mirrors = destinations.iter().map(|destination| &destination.status);
     let ages = mirrors.clone().map(|mirror| (mirror.name.clone(), mirror.age_secs));
-    let help = "Time since the last complete round of each mirror or named backup began";
+    let help = "Time since the last complete round of a mirror or named backup began, by `mirror`";
     encode_family(encoder, "mirror_age_seconds", help, "mirror", ages)?;
     let limits = mirrors.map(|mirror| (mirror.name.clone(), mirror.max_age_secs));
-    encode_family(
-        encoder,
-        "mirror_max_age_seconds",
-        "The --max-age of each mirror or named backup",
-        "mirror",
-        limits,
-    )
+    let help = "The --max-age of a mirror or named backup, by `mirror`";
+    encode_family(encoder, "mirror_max_age_seconds", help, "mirror", limits)
 }
 
 /// The number of findings for each code. A code that no longer occurs keeps its entry, with a count

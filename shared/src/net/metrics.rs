@@ -173,7 +173,7 @@ impl RequestMetrics {
         metrics.register(|registry| {
             registry.sub_registry_with_prefix(listener).register(
                 "request_seconds",
-                "Request latency, from request headers received to response headers sent",
+                "Latency until the response headers, by `listener`, `verb` and `code`",
                 family.clone(),
             );
         });

@@ -1,12 +1,16 @@
 //! Collects commands, flags and environment variables from `--help`.
 
 use super::snapshot::Names;
-use crate::harness::{dulse, run};
+use crate::{
+    harness::{dulse, run},
+    help::command_groups,
+};
 
 /// Every command inherits these, so they are recorded once.
 const GLOBAL_FLAGS: [&str; 4] = ["--config", "--log-format", "--help", "-h"];
 
-/// Help does not list hidden commands, so those in `recorded` are asked for by name.
+/// Help does not list hidden commands and second spellings of flags, so those in `recorded` are
+/// tried by name.
 pub(super) fn names(recorded: &Names) -> Names {
     let mut names = Names::new();
     visit("dulse", &mut names);
@@ -15,7 +19,19 @@ pub(super) fn names(recorded: &Names) -> Names {
             visit(command, &mut names);
         }
     }
+    for name in recorded {
+        if !names.contains(name) && name.strip_prefix("flag ").is_some_and(is_accepted) {
+            names.insert(name.clone());
+        }
+    }
     names
+}
+
+/// Whether the program knows the flag at the end of `line`, such as `dulse s3 check --accept-loss`.
+fn is_accepted(line: &str) -> bool {
+    let output = run(dulse().args(line.split(' ').skip(1)).arg("--help"));
+    output.status.success()
+        || String::from_utf8_lossy(&output.stderr).contains("a value is required")
 }
 
 fn visit(command: &str, names: &mut Names) {
@@ -32,10 +48,10 @@ fn visit(command: &str, names: &mut Names) {
     let variables = annotations(&unwrapped, "[env").map(|name| name.split('=').next().unwrap());
     names.extend(variables.map(|name| format!("env {name}")));
 
-    let section = help.lines().skip_while(|line| *line != "Commands:").skip(1);
-    let children = section.map_while(|line| line.strip_prefix("  ")?.split(' ').next());
-    for child in children.filter(|child| !matches!(*child, "" | "help")) {
-        visit(&format!("{command} {child}"), names);
+    for (_, children) in command_groups(&help) {
+        for child in children {
+            visit(&format!("{command} {child}"), names);
+        }
     }
 }
 

@@ -22,11 +22,11 @@ impl EngineMetrics {
             commit_batch_size: Histogram::new([1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 256.0]),
         };
         metrics.register(|registry| {
-            let wait = "Time a write spends in the volume's write queue";
+            let wait = "Time that a write is queued; a p99 above 0.1 s means a saturated disk";
             registry.register("queue_wait_seconds", wait, this.queue_wait_seconds.clone());
-            let seconds = "Latency of volume file syncs";
+            let seconds = "Sync latency; a p99 above 0.1 s means a slow or failing disk";
             registry.register("fsync_seconds", seconds, this.fsync_seconds.clone());
-            let size = "Number of writes committed per sync";
+            let size = "Writes committed per sync";
             registry.register("commit_batch_size", size, this.commit_batch_size.clone());
         });
         this

@@ -29,12 +29,12 @@ pub(super) struct ScrubMetrics {
 
 impl ScrubMetrics {
     pub(super) fn register(metrics: &Metrics) -> Self {
-        let last = "Unix time of the oldest last scrub among all volumes; a new volume counts \
+        let last = "When the least recently scrubbed volume was scrubbed; a new volume counts \
                     from its arrival";
         let add = |name, help| metrics.add(name, help, Counter::default());
         Self {
             bytes: add("scrub_bytes", "Bytes of volume files read by scrubs"),
-            corrupt: add("scrub_corrupt", "Corrupt records found by scrubs"),
+            corrupt: add("scrub_corrupt", "Corrupt needles, counted again at each scrub"),
             last_complete_secs: metrics.add(
                 "scrub_last_complete_timestamp_seconds",
                 last,
@@ -64,7 +64,7 @@ pub(super) struct VacuumMetrics {
 impl VacuumMetrics {
     pub(super) fn register(metrics: &Metrics) -> Self {
         let add = |name, help| metrics.add(name, help, Counter::default());
-        let stopped = "Time for which a vacuum blocked writes";
+        let stopped = "Write pause at the end of a vacuum";
         let histogram = Histogram::new(LATENCY_BUCKETS);
         Self {
             failures: add("vacuum_failures", "Failed vacuums"),

@@ -17,7 +17,7 @@ pub(crate) fn register_metrics(metrics: &Metrics, cluster: Arc<Cluster>) {
 
 fn encode(encoder: &mut DescriptorEncoder, cluster: &Cluster) -> fmt::Result {
     let status = coding_status(cluster);
-    let help = "Space that erasure coding saves over replication";
+    let help = "Space that erasure coding saves over replication; negative if it takes more";
     encode_gauge(encoder, "erasure_coding_saved_bytes", help, status.saved_bytes)?;
     let shards = status.volumes.iter().flat_map(|volume| &volume.shards);
     let degraded = shards.filter(|shard| shard.state != ShardState::Intact).count();
@@ -27,6 +27,6 @@ fn encode(encoder: &mut DescriptorEncoder, cluster: &Cluster) -> fmt::Result {
     for volume in &status.volumes {
         *by_code.entry(volume.code.to_string()).or_default() += 1;
     }
-    let help = "Erasure-coded volumes, by code";
+    let help = "Erasure-coded volumes, including those being converted, by `code`";
     encode_family(encoder, "volumes_erasure_coded", help, "code", by_code)
 }

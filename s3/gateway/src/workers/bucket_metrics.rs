@@ -91,11 +91,11 @@ type Labels = [(&'static str, String); 1];
 type Field = fn(&BucketUsage) -> Option<u64>;
 
 const SERIES: [(&str, &str, Field); 5] = [
-    ("s3_bucket_bytes", "Size of a bucket's current and noncurrent versions", |it| it.bytes),
-    ("s3_bucket_objects", "Current versions in a bucket", |it| it.objects),
-    ("s3_bucket_versions", "Current and noncurrent versions in a bucket", |it| it.versions),
-    ("s3_bucket_quota_bytes", "A bucket's quota of bytes", |it| it.quota.max_bytes),
-    ("s3_bucket_quota_versions", "A bucket's quota of versions", |it| it.quota.max_versions),
+    ("s3_bucket_bytes", "Size of current and noncurrent versions, by `bucket`", |it| it.bytes),
+    ("s3_bucket_objects", "Current versions, by `bucket`", |it| it.objects),
+    ("s3_bucket_versions", "Current and noncurrent versions, by `bucket`", |it| it.versions),
+    ("s3_bucket_quota_bytes", "Size quota, if any, by `bucket`", |it| it.quota.max_bytes),
+    ("s3_bucket_quota_versions", "Version quota, if any, by `bucket`", |it| it.quota.max_versions),
 ];
 
 pub(crate) struct BucketMetrics {

@@ -31,13 +31,13 @@ impl WorkerMetrics {
         Self {
             errors: metrics.add(
                 "s3_worker_errors",
-                "Failed passes of background work",
+                "Failed passes of background work, by `worker`",
                 Family::default(),
             ),
             backlog: gauge("s3_gc_backlog", "Garbage entries that are due and not yet deleted"),
             backlog_age: gauge(
                 "s3_gc_backlog_age_seconds",
-                "How long the oldest entry has been due",
+                "How long the oldest garbage entry has been due",
             ),
             quarantined_needles: gauge("s3_quarantined_needles", "Needles in quarantine"),
             quarantined_bytes: gauge(

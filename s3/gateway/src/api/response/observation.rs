@@ -65,22 +65,22 @@ impl Observer {
             client_errors: Counter::default(),
             requests: metrics.add(
                 "s3_requests",
-                "S3 requests by operation and status",
+                "Requests, by `operation` and `status`",
                 Family::default(),
             ),
             latency: metrics.add(
                 "s3_request_duration_seconds",
-                "Latency of S3 requests, to the end of the response",
+                "Latency until the end of the response body, by `operation`",
                 latency,
             ),
             received_bytes: metrics.add(
                 "s3_received_bytes",
-                "Bytes of S3 request bodies",
+                "Bytes of request bodies, by `operation`",
                 Family::default(),
             ),
             sent_bytes: metrics.add(
                 "s3_sent_bytes",
-                "Bytes of S3 response bodies",
+                "Bytes of response bodies, by `operation`",
                 Family::default(),
             ),
         };

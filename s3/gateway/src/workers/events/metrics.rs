@@ -11,25 +11,31 @@ type Labels = [(&'static str, String); 1];
 type Field = fn(&EventTargetStatus) -> u64;
 
 const EVENT_GAUGES: [(&str, &str, Field); 5] = [
-    ("s3_event_backlog", "Events that await delivery", |it| it.backlog),
-    ("s3_event_max_backlog", "The backlog at which a queue is full", |it| it.max_backlog),
-    ("s3_event_lag_seconds", "Age of the oldest queued event", |it| it.lag_secs),
-    ("s3_event_drops", "Events dropped since the target was last resumed", |it| it.dropped),
-    ("s3_event_target_paused", "Whether a target is paused", |it| (it.state == PAUSED).into()),
+    ("s3_event_backlog", "Events that await delivery, by `target`", |it| it.backlog),
+    ("s3_event_max_backlog", "Backlog of a full queue, by `target`", |it| it.max_backlog),
+    ("s3_event_lag_seconds", "Age of the oldest queued event, by `target`", |it| it.lag_secs),
+    ("s3_event_drops", "Events dropped since the last resume, by `target`", |it| it.dropped),
+    ("s3_event_target_paused", "1 while paused, by `target`", |it| (it.state == PAUSED).into()),
 ];
 const EVENT_COUNTERS: [(&str, &str); 2] = [
-    ("s3_event_deliveries", "Events that this gateway delivered"),
-    ("s3_event_failures", "This gateway's failed attempts at delivery"),
+    ("s3_event_deliveries", "Events that this gateway delivered, by `target`"),
+    ("s3_event_failures", "This gateway's failed deliveries, by `target`"),
 ];
 const REPLICATION_GAUGES: [(&str, &str, Field); 4] = [
-    ("s3_replication_backlog", "Versions that are queued for replication", |it| it.backlog),
-    ("s3_replication_lag_seconds", "How long the first of them has waited", |it| it.lag_secs),
-    ("s3_replication_drops", "Versions given up since the last resume", |it| it.dropped),
-    ("s3_replication_paused", "Whether a target is paused", |it| (it.state == PAUSED).into()),
+    ("s3_replication_backlog", "Versions queued for replication, by `target`", |it| it.backlog),
+    (
+        "s3_replication_lag_seconds",
+        "How long the first queued version has waited, by `target`",
+        |it| it.lag_secs,
+    ),
+    ("s3_replication_drops", "Versions given up since the last resume, by `target`", |it| {
+        it.dropped
+    }),
+    ("s3_replication_paused", "1 while paused, by `target`", |it| (it.state == PAUSED).into()),
 ];
 const REPLICATION_COUNTERS: [(&str, &str); 2] = [
-    ("s3_replication_versions", "Queued versions that this gateway has dealt with"),
-    ("s3_replication_failures", "This gateway's failed attempts at replication"),
+    ("s3_replication_versions", "Queued versions that this gateway processed, by `target`"),
+    ("s3_replication_failures", "This gateway's failed attempts at replication, by `target`"),
 ];
 
 pub(crate) struct EventMetrics {
