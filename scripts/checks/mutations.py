@@ -150,7 +150,7 @@ MUTATIONS = [
     ),
     Mutation(
         "serve one of two files with one id",
-        "volume/src/store.rs",
+        "volume/src/store/scan.rs",
         [("if let [one] = same {", "if let [one, ..] = same {")],
         "store::of_two_files_with_one_id_none_is_served_and_one_sentence_names_both",
     ),

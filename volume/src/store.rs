@@ -13,6 +13,7 @@ mod parallel;
 mod presence;
 mod replicas;
 mod restore;
+mod scan;
 pub(crate) mod stalls;
 mod stored_lineage;
 mod stubs;
@@ -164,18 +165,7 @@ impl Store {
             joining: Mutex::default(),
             probe_cursor: Mutex::default(),
         }));
-        let mut found = Vec::new();
-        for dir in &store.0.dirs {
-            match scan_dir(dir, &store.0.unserved) {
-                Ok(names) => found.extend(names.into_iter().map(|name| (dir, name))),
-                Err(error) if is_only_usable(dir, &store.0.dirs) => return Err(error),
-                Err(error) => {
-                    tracing::error!("{error}; starting without this directory");
-                    dir.fail(&error.to_string());
-                }
-            }
-        }
-        let found = without_duplicates(found, &store.0.unserved);
+        let found = scan::find_volumes(&store.0.dirs, &store.0.unserved)?;
         let threads = std::thread::available_parallelism().map_or(1, usize::from);
         in_parallel(&found, threads, |(dir, name)| store.open_one(dir, name));
         disposal::refresh_set_aside(&store);
@@ -442,47 +432,6 @@ impl Store {
     }
 }
 
-/// Lists the volumes of a directory, after cleaning up interrupted creations and deletions.
-fn scan_dir(dir: &DataDir, unserved: &Mutex<Unserved>) -> Result<Vec<VolumeName>, DataDirError> {
-    if dir.failure().is_some() {
-        return Ok(Vec::new());
-    }
-    // Finish moves first, so that a volume on its way to the trash is not reported as missing.
-    deletion::finish_moves(dir);
-    let scanned = unserved.lock().scan_leftovers(dir);
-    scanned.map_err(|source| DataDirError::Io {
-        action: "scan for files of interrupted operations",
-        dir: dir.path().to_owned(),
-        source,
-    })?;
-    dir.volume_names()
-}
-
-/// Removes all volumes that share an id from `found`, and records them as unserved, because it is
-/// unknown which has the acknowledged writes.
-fn without_duplicates<'a>(
-    mut found: Vec<(&'a Arc<DataDir>, VolumeName)>,
-    unserved: &Mutex<Unserved>,
-) -> Vec<(&'a Arc<DataDir>, VolumeName)> {
-    found.sort_by_key(|(_, name)| name.id);
-    let mut alone = Vec::with_capacity(found.len());
-    for same in found.chunk_by(|(_, a), (_, b)| a.id == b.id) {
-        if let [one] = same {
-            alone.push(one.clone());
-            continue;
-        }
-        let paths: Vec<String> =
-            same.iter().map(|(dir, name)| name.dat(dir.path()).display().to_string()).collect();
-        let reason = format!(
-            "{} have the same volume ID, so none of them is served: move all but one away and \
-             restart the server",
-            paths.join(" and ")
-        );
-        unserved.lock().note(&same[0].1, &reason);
-    }
-    alone
-}
-
 /// How many volumes a directory may hold: the configured number, or else the volumes in use plus as
 /// many as its free space allows. A directory that is down to its reserve keeps one slot open to
 /// replace a lost replica, however small.
@@ -495,9 +444,4 @@ fn slots_of(dir: &DataDir, in_use: u32) -> u32 {
         let free_slots = new_volumes.max(takes_repair.into());
         in_use.saturating_add(u32::try_from(free_slots).unwrap_or(u32::MAX))
     })
-}
-
-fn is_only_usable(dir: &DataDir, dirs: &[Arc<DataDir>]) -> bool {
-    let mut others = dirs.iter().filter(|other| other.path() != dir.path());
-    others.all(|other| other.failure().is_some())
 }
