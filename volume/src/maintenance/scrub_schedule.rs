@@ -23,11 +23,14 @@ pub(super) fn due(candidates: &[Candidate], routine: &Routine, now_secs: u64) ->
     let all_bytes: u64 = candidates.iter().map(|candidate| candidate.size_bytes).sum();
     let all_secs = all_bytes / routine.scrub_bytes_per_sec;
     let age_secs = interval_secs.saturating_sub(all_secs);
-    let oldest = candidates.iter().min_by_key(|candidate| candidate.completed_at_secs)?;
-    let due_at_secs = oldest.completed_at_secs.saturating_add(age_secs);
-    // A clock that was set back must not postpone the scrub indefinitely.
-    let is_from_the_future = oldest.completed_at_secs > now_secs;
-    let is_due = oldest.completed_at_secs == 0 || due_at_secs <= now_secs || is_from_the_future;
+    // A scrub that seems to lie in the future counts as none. Otherwise a clock that was set back
+    // would postpone the next one by as much.
+    let completed_at_secs = |candidate: &Candidate| {
+        Some(candidate.completed_at_secs).filter(|secs| (1..=now_secs).contains(secs))
+    };
+    let oldest = candidates.iter().min_by_key(|candidate| completed_at_secs(candidate))?;
+    let is_due =
+        completed_at_secs(oldest).is_none_or(|secs| secs.saturating_add(age_secs) <= now_secs);
     is_due.then_some(oldest.volume)
 }
 
@@ -82,5 +85,9 @@ mod tests {
     #[test]
     fn a_time_that_lies_ahead_counts_for_nothing() {
         assert_eq!(due_of(&[(1, NOW + DAY, 8)], Some(14)), Some(1));
+        let ahead = NOW + 365 * DAY;
+        assert_eq!(due_of(&[(1, NOW, 8), (2, ahead, 8), (3, ahead, 8)], Some(14)), Some(2));
+        assert_eq!(due_of(&[(1, NOW, 8), (2, NOW, 8), (3, ahead, 8)], Some(14)), Some(3));
+        assert_eq!(due_of(&[(1, NOW, 8), (2, NOW, 8), (3, NOW, 8)], Some(14)), None);
     }
 }
