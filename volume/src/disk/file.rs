@@ -217,6 +217,18 @@ const MAX_SLICES: usize = 1024;
 /// bytes.
 const MAX_SMALL_FILE_BYTES: u64 = 16 << 20;
 
+/// The size of one read-ahead hint. The kernel cuts off a hint that exceeds both a disk's
+/// read-ahead and its largest request, and this is the default of the former.
+const HINT_BYTES: u64 = 128 << 10;
+
+/// Starts reading `range` into the page cache, and nothing else. A read of `range` then misses no
+/// page, and so triggers none of the kernel's read-ahead beyond it.
+pub(crate) fn begin_reading_only(file: &dyn VolumeFile, range: Range<u64>) {
+    for start in range.clone().step_by(HINT_BYTES as usize) {
+        file.begin_reading(start..range.end.min(start + HINT_BYTES));
+    }
+}
+
 /// Reads exactly `buffer.len()` bytes; an end of file before that is `UnexpectedEof`.
 pub fn read_exact_at(file: &dyn VolumeFile, buffer: &mut [u8], offset: u64) -> io::Result<()> {
     let mut filled = 0;

@@ -35,6 +35,7 @@ mod trash;
 pub(crate) use capacity::FileSystems;
 pub use data_dir::{DataDir, DataDirError, IDENTITY_FILE, Identity};
 pub(crate) use direct_writer::DirectWriter;
+pub(crate) use file::begin_reading_only;
 pub use file::{
     CACHED_AS_ONE_BYTES, Capacity, DirEntry, Disk, FileRange, Lock, NoFile, OpenMode, VolumeFile,
     durable_replace, read_exact_at, read_small_file, replace_file, staged_path, write_all_at,
@@ -45,6 +46,8 @@ pub(crate) use mount_guard::MountGuard;
 pub use names::VolumeName;
 pub(crate) use open_dirs::open_data_dirs_on;
 pub use open_dirs::{cluster_of, identity_of, open_data_dirs};
+#[cfg(test)]
+pub(crate) use platform::thread_io::count_io;
 pub use presence::FileStamp;
 pub use real::{RealDisk, RealFile};
 pub(crate) use set_aside::{Entry as SetAsideEntry, SetAside};

@@ -33,6 +33,26 @@ use super::{
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RealDisk;
 
+/// The smallest unit that a disk writes, at an address that suits direct I/O.
+#[repr(align(4096))]
+struct Sector([u8; 512]);
+
+impl RealDisk {
+    /// Tests a disk by overwriting and syncing one sector of the file at `path`, which is created
+    /// if it is missing. The page cache would write a whole page, so it is bypassed if possible.
+    #[doc(hidden)]
+    pub fn test_write(path: &Path) -> io::Result<()> {
+        // Not zeros, which some file systems and disks store without a write.
+        let sector = Sector([b'\n'; 512]);
+        let probe = RealFile::open(path, OpenMode::WriteOrCreate)?;
+        probe.progress.write(|| {
+            platform::overwrite_direct(&probe.file, &sector.0)
+                .unwrap_or_else(|| probe.file.write_at(&sector.0, 0))
+        })?;
+        probe.sync_data()
+    }
+}
+
 impl Disk for RealDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn VolumeFile>> {
         Ok(Arc::new(RealFile::open(path, mode)?))

@@ -9,7 +9,7 @@ use std::{
 use dulse_shared::wire::{ShardId, ShardReport};
 
 use crate::{
-    disk::{CACHED_AS_ONE_BYTES, VolumeFile, read_exact_at},
+    disk::{CACHED_AS_ONE_BYTES, VolumeFile, begin_reading_only, read_exact_at},
     erasure::{PAGE_BYTES, ShardChecksum, Trailer, corrupt_pages, mark_lost},
 };
 
@@ -147,6 +147,8 @@ impl ShardFile {
         let start = pages.start * PAGE / CACHED_AS_ONE_BYTES * CACHED_AS_ONE_BYTES;
         let cached = start..(pages.end * PAGE).next_multiple_of(CACHED_AS_ONE_BYTES);
         self.file.forget_cached(cached.clone())?;
+        let end = pages.end.min(self.trailer.descriptor.shard_pages());
+        begin_reading_only(&*self.file, pages.start * PAGE..end * PAGE);
         let bytes = self.read(pages)?;
         self.file.forget_cached(cached)?;
         Ok(bytes)

@@ -15,7 +15,7 @@ use dulse_volume::{
     DirConfig,
     disk::{
         DataDir, Disk, IDENTITY_FILE, Identity, RealDisk, durable_replace, identity_of,
-        open_data_dirs, read_small_file, write_file,
+        open_data_dirs, read_small_file,
     },
 };
 
@@ -140,10 +140,10 @@ pub(super) fn store_roster(dir: &Path, roster: &DiskRoster) -> io::Result<()> {
     durable_replace(&RealDisk, &dir.join(ROSTER_FILE), &serde_json::to_vec_pretty(roster)?)
 }
 
-/// Tests a disk by writing and syncing a few bytes, because a dead disk can serve reads from the
+/// Tests a disk by writing and syncing one sector, because a dead disk can serve reads from the
 /// kernel's cache for a long time.
 pub(super) fn probe(dir: &Path) -> io::Result<()> {
-    write_file(&RealDisk, &dir.join(PROBE_FILE), b"dulse\n")
+    RealDisk::test_write(&dir.join(PROBE_FILE))
 }
 
 /// Renames a disk's `master` directory, if it has one, to make way for a new master. The old state

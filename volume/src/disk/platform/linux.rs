@@ -57,16 +57,28 @@ impl FastPaths {
     }
 
     fn note_failed_write(&self, error: &io::Error) {
-        match Errno::from_io_error(error) {
-            Some(Errno::INVAL | Errno::OPNOTSUPP | Errno::NOENT | Errno::ACCESS) => {
-                tracing::info!("direct writes are unavailable: {error}; using the page cache");
-                self.lacks_direct.store(true, Ordering::Relaxed);
-            }
+        if is_unavailable(error) {
+            tracing::info!("direct writes are unavailable: {error}; using the page cache");
+            self.lacks_direct.store(true, Ordering::Relaxed);
+        } else {
             // A full or failing disk also fails the retry or its sync, and is then handled as for
             // any other write.
-            _ => tracing::warn!("a direct write failed: {error}; retrying through the page cache"),
+            tracing::warn!("a direct write failed: {error}; retrying through the page cache");
         }
     }
+}
+
+/// Whether a direct write failed because the system does not offer it, and not because of the disk.
+fn is_unavailable(error: &io::Error) -> bool {
+    let errno = Errno::from_io_error(error);
+    matches!(errno, Some(Errno::INVAL | Errno::OPNOTSUPP | Errno::NOENT | Errno::ACCESS))
+}
+
+/// Overwrites the start of a file with direct I/O, and returns the disk's result. `None` if the file
+/// system or the disk takes no such write.
+pub(crate) fn overwrite_direct(file: &File, bytes: &[u8]) -> Option<io::Result<usize>> {
+    Some(try_direct_write(file, bytes, 0))
+        .filter(|result| !result.as_ref().is_err_and(is_unavailable))
 }
 
 /// Writes through a temporary `O_DIRECT` descriptor. The file is reopened for each write, because
@@ -108,4 +120,26 @@ fn hint(file: &File, range: Range<u64>, advice: Advice) {
 /// requests from.
 pub(crate) fn prefer_huge_pages(buffer: &MmapMut) {
     let _ = buffer.advise(memmap2::Advice::HugePage);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disk::{RealDisk, count_io};
+
+    #[test]
+    fn a_test_write_reaches_the_disk_each_time_and_costs_one_sector() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("probe");
+        std::fs::write(&path, "dulse\n").unwrap();
+        let write = |_| count_io("write_bytes", || RealDisk::test_write(&path).unwrap());
+        // A write that also dirties the file's inode counts a page more.
+        let least = (0..10).map(write).min();
+        assert!(RealDisk::test_write(&dir.path().join("missing/probe")).is_err());
+        let stat = statx(File::open(&path).unwrap(), "", AtFlags::EMPTY_PATH, StatxFlags::DIOALIGN);
+        if !stat.is_ok_and(|stat| stat.stx_dio_offset_align == 512) {
+            return eprintln!("skipped: this disk takes no direct write of 512 bytes");
+        }
+        assert_eq!(least, Some(512));
+    }
 }

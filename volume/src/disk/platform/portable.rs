@@ -23,6 +23,10 @@ impl FastPaths {
     }
 }
 
+pub(crate) fn overwrite_direct(_file: &File, _bytes: &[u8]) -> Option<io::Result<usize>> {
+    None
+}
+
 pub(crate) fn direct_alignment(_file: &File) -> usize {
     rustix::param::page_size()
 }

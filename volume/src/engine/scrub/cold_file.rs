@@ -4,7 +4,8 @@
 //! before, it is evicted again afterwards, so a scrub neither displaces hot data for long nor fills
 //! the cache with cold data. Blocks are aligned to the largest unit that a file system caches,
 //! because a partly covered unit is not evicted. A page that is being written stays cached, and is
-//! left to the next scrub.
+//! left to the next scrub. The kernel is kept from reading ahead into the next block, whose eviction
+//! would waste that read.
 
 use std::{
     io,
@@ -13,7 +14,7 @@ use std::{
 
 use parking_lot::Mutex;
 
-use crate::disk::{CACHED_AS_ONE_BYTES, VolumeFile};
+use crate::disk::{CACHED_AS_ONE_BYTES, VolumeFile, begin_reading_only};
 
 /// The size of the blocks that a scrub evicts and reads: one unit of the page cache.
 const BLOCK_BYTES: u64 = CACHED_AS_ONE_BYTES;
@@ -43,9 +44,6 @@ impl std::fmt::Debug for ColdFile<'_> {
 struct RecentBlocks {
     block: Block,
     other: Block,
-    /// The offset of the next block, and whether it was cached before the current one was read.
-    /// That cannot be probed later, because read-ahead caches part of it.
-    next: Option<(u64, bool)>,
 }
 
 #[derive(Default)]
@@ -75,8 +73,7 @@ impl<'a> ColdFile<'a> {
         self.is_halted.load(Ordering::Relaxed)
     }
 
-    fn load(&self, held: &mut RecentBlocks, start: u64) -> io::Result<()> {
-        let RecentBlocks { block, next, .. } = held;
+    fn load(&self, block: &mut Block, start: u64) -> io::Result<()> {
         let range = start..self.end.min(start + BLOCK_BYTES);
         let len = range.end - range.start;
         (block.is_cut, block.start) = (false, start);
@@ -85,12 +82,11 @@ impl<'a> ColdFile<'a> {
             self.is_halted.store(true, Ordering::Relaxed);
             return Err(io::Error::other("stopped"));
         }
-        let known = next.take().filter(|(next, _)| *next == start);
-        let was_cached = known.map_or_else(|| self.is_cached(start), |(_, was_cached)| was_cached);
-        *next = Some((range.end, self.is_cached(range.end)));
+        let was_cached = self.is_cached(start);
         // Evict the whole block: the kernel would keep the page in which a shorter range ends.
         let whole = start..start + BLOCK_BYTES;
         self.file.forget_cached(whole.clone())?;
+        begin_reading_only(self.file, range);
         block.bytes.resize(usize::try_from(len).map_err(io::Error::other)?, 0);
         self.fill(block);
         if was_cached { Ok(()) } else { self.file.forget_cached(whole) }
@@ -133,7 +129,7 @@ impl VolumeFile for ColdFile<'_> {
             std::mem::swap(block, other);
         }
         if !held.block.is_at(start) {
-            self.load(&mut held, start)?;
+            self.load(&mut held.block, start)?;
         }
         let block = &held.block;
         let from = usize::try_from(offset - start).map_err(io::Error::other)?;
@@ -162,7 +158,7 @@ mod tests {
     use std::{ops::Range, sync::atomic::AtomicUsize};
 
     use super::*;
-    use crate::disk::read_exact_at;
+    use crate::disk::{RealFile, count_io, read_exact_at, write_all_at};
 
     /// A file of zeros, in the page cache or not, that counts how often some of it is dropped.
     #[derive(Debug)]
@@ -201,6 +197,31 @@ mod tests {
                 let dropped = file.dropped.load(Ordering::Relaxed) as u64;
                 assert_eq!(dropped, expected * block, "cached: {is_cached}");
             }
+        }
+    }
+
+    #[test]
+    fn every_byte_is_read_from_the_disk_once_whether_it_is_cached_or_not() {
+        const LEN: u64 = 8 * BLOCK_BYTES;
+        let mut bytes = vec![0; LEN as usize];
+        rand::fill(&mut bytes[..]);
+        let file = RealFile::from(tempfile::tempfile().unwrap());
+        write_all_at(&file, &mut [io::IoSlice::new(&bytes)], 0).unwrap();
+        file.sync_data().unwrap();
+        file.forget_cached(0..LEN).unwrap();
+        for is_cached in [false, true] {
+            if is_cached {
+                read_exact_at(&file, &mut bytes, 0).unwrap();
+            }
+            let cold = ColdFile::new(&file, LEN, &|_| true);
+            let read = count_io("read_bytes", || read_exact_at(&cold, &mut bytes, 0).unwrap());
+            if (read == 0 && !is_cached) || cfg!(feature = "portable-io") {
+                return eprintln!("skipped: reads from this disk are not counted, or not hinted");
+            }
+            assert!(
+                (LEN..LEN + LEN / 20).contains(&read),
+                "{read} bytes were read for {LEN}; cached: {is_cached}"
+            );
         }
     }
 }
