@@ -2,10 +2,13 @@
 
 use std::{fs, path::Path};
 
+use dulse_catalog::{Commit, lineage::RENEWAL_KEY};
+use dulse_client::{Client, S3Catalog};
 use dulse_shared::wire::{Lineage, LineageOffer};
 use reqwest::Method;
 use rustix::process::Signal;
 use serde_json::Value;
+use tokio::runtime::Runtime;
 
 use crate::{
     backup::commands::copy_of,
@@ -113,6 +116,33 @@ fn a_running_leader_that_lacks_an_epoch_is_detected() {
         (reply.json() == "stored").then_some(())
     });
     await_finding(&server, OUTDATED, true);
+}
+
+#[test]
+#[ignore = "scenario"]
+fn scenario_a_renewal_has_the_lineage_compared_and_only_other_commits_extend_it() {
+    let server = server(NO_URL).start();
+    caller(&server, NO_URL).put("/bucket", Vec::new());
+    let runtime = Runtime::new().unwrap();
+    let _entered = runtime.enter();
+    let catalog = S3Catalog::from(Client::new(&[server.master_address()]).unwrap());
+    let path = server.dir().join("catalog.lineage");
+    let written_at = || fs::metadata(&path).and_then(|file| file.modified()).ok();
+    let extends_lineage = |expect: Vec<(String, u64)>| {
+        let before = fs::read(&path).ok();
+        let first_written_at = written_at();
+        let commit = Commit { expect, rows: vec![("#row".into(), None)], ..Commit::default() };
+        assert!(runtime.block_on(catalog.commit(&commit)).unwrap());
+        eventually("the lineage is offered", LIMIT, || {
+            (written_at() != first_written_at).then_some(())
+        });
+        fs::read(&path).ok() != before
+    };
+    // The gateway's own first commits may still be anchored meanwhile.
+    eventually("two renewals in a row leave the lineage as it is", LIMIT, || {
+        (0..2).all(|_| !extends_lineage(vec![(RENEWAL_KEY.into(), 0)])).then_some(())
+    });
+    eventually("another commit extends it", LIMIT, || extends_lineage(Vec::new()).then_some(()));
 }
 
 #[test]

@@ -2,8 +2,10 @@
 //! Applies from feature level 3.
 //!
 //! The leader anchors it for every lookup of the outdated marker, which precedes each deletion, and
-//! within a second of any commit. A lookup relies on nothing in this process's memory, so a leader
-//! that resumes from a memory snapshot is detected just like one that starts on an old directory.
+//! within a second of any commit but a renewal. After a renewal it only compares the servers'
+//! copies, which takes no log entry. A lookup relies on nothing in this process's memory, so a
+//! leader that resumes from a memory snapshot is detected just like one that starts on an old
+//! directory.
 
 use std::{
     collections::{BTreeMap, HashSet},
@@ -71,7 +73,9 @@ pub(super) struct LineageKeeper {
     demanded: AtomicU64,
     /// The value of `demanded` that the last anchor covers.
     anchored: AtomicU64,
-    /// Wakes the background loop when an anchor is needed.
+    /// Whether the servers' copies are to be compared even if no anchor is needed.
+    is_comparison_due: AtomicBool,
+    /// Wakes the background loop when an anchor or a comparison is needed.
     wake: Notify,
     asked: Mutex<CheckedServers>,
 }
@@ -92,6 +96,7 @@ impl LineageKeeper {
             deadlines: OfferDeadlines::default(),
             demanded: AtomicU64::new(0),
             anchored: AtomicU64::new(0),
+            is_comparison_due: AtomicBool::new(false),
             wake: Notify::new(),
             asked: Mutex::default(),
         });
@@ -113,6 +118,13 @@ impl LineageKeeper {
     /// Records that the catalog needs a new anchor. Call it after each commit.
     pub(super) fn note_change(&self) {
         self.demanded.fetch_add(1, Ordering::SeqCst);
+        self.wake.notify_one();
+    }
+
+    /// Has the servers' copies of the lineage compared within a second, without a new anchor. So an
+    /// idle cluster too notices a store that has resumed from a memory snapshot.
+    pub(super) fn request_comparison(&self) {
+        self.is_comparison_due.store(self.is_in_force(), Ordering::SeqCst);
         self.wake.notify_one();
     }
 
@@ -154,8 +166,8 @@ impl LineageKeeper {
             if is_active {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
-            let is_due =
-                self.cluster.clock.since(last_round) >= ANCHOR_INTERVAL && self.awaits_anchor();
+            let is_due = self.cluster.clock.since(last_round) >= ANCHOR_INTERVAL
+                && (self.is_comparison_due.swap(false, Ordering::SeqCst) || self.awaits_anchor());
             if is_due || self.has_new_servers() {
                 self.try_round().await;
                 last_round = self.cluster.clock.boot();

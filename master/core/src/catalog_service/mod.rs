@@ -3,13 +3,14 @@
 //!
 //! - `service`: the calls. `routes`: their routes on the cluster port.
 //! - `forwarder`: sends a follower's calls to the leader.
-//! - `commit_queue`: batches commits into log entries.
+//! - `commit_queue`: batches commits into log entries. `renewal_queue`: collects renewals first.
 //! - `lineage`: detects a catalog that was rolled back or cloned.
 
 mod commit_queue;
 mod forwarder;
 mod lineage;
 mod offer_deadlines;
+mod renewal_queue;
 mod routes;
 mod service;
 

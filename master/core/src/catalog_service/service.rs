@@ -8,6 +8,7 @@ use std::{io, sync::Arc};
 use axum::body::Body;
 use dulse_catalog::{
     CommitOutcome, Export,
+    lineage::is_renewal,
     protocol::{self, EXPORT, SCAN},
     row_stream::read_export,
 };
@@ -23,6 +24,7 @@ use super::{
     commit_queue::CommitQueue,
     forwarder::{Forwarder, READ_LIMIT},
     lineage::LineageKeeper,
+    renewal_queue::{RENEWAL_WINDOW, RenewalQueue},
 };
 use crate::cluster::{
     Cluster,
@@ -39,7 +41,8 @@ struct Parts {
     raft: Raft,
     cluster: Arc<Cluster>,
     peers: PeerClient,
-    queue: CommitQueue,
+    queue: Arc<CommitQueue>,
+    renewals: RenewalQueue,
     tasks: Tasks,
     forwarder: Forwarder,
     lineage: Arc<LineageKeeper>,
@@ -54,11 +57,12 @@ impl CatalogService {
         has_peers: bool,
         tasks: &Tasks,
     ) -> Self {
-        let queue = CommitQueue::start(raft.clone(), has_peers, tasks);
+        let queue = Arc::new(CommitQueue::start(raft.clone(), has_peers, tasks));
+        let renewals = RenewalQueue::new(queue.clone(), RENEWAL_WINDOW, tasks);
         let forwarder = Forwarder::new(cluster.clone(), peers.clone());
         let lineage = LineageKeeper::start(raft.clone(), cluster.clone(), peers.clone(), tasks);
         let tasks = tasks.clone();
-        Self(Arc::new(Parts { raft, cluster, peers, queue, tasks, forwarder, lineage }))
+        Self(Arc::new(Parts { raft, cluster, peers, queue, renewals, tasks, forwarder, lineage }))
     }
 
     /// Reads the rows with these keys from one consistent state, and returns them in the order of
@@ -162,6 +166,11 @@ impl CatalogService {
             return Err(self.damaged(&reason));
         }
         rollback::tenure(&self.0.cluster);
+        if is_renewal(&commit) {
+            let held = self.0.renewals.submit(commit).await;
+            self.0.lineage.request_comparison();
+            return held;
+        }
         // Note the change before the commit too, because the commit continues if its caller is
         // cancelled.
         self.0.lineage.note_change();
@@ -189,10 +198,11 @@ impl CatalogService {
     }
 
     fn damaged(&self, reason: &str) -> Problem {
-        let (code, remedy) = match self.0.raft.status.is_lone_leader() {
-            true => (Code::Corrupt, "run"),
+        let (code, remedy) = if self.0.raft.status.is_lone_leader() {
+            (Code::Corrupt, "run")
+        } else {
             // Callers retry, and find the successor.
-            false => (Code::NoLeader, "unless a healthy master takes over, run"),
+            (Code::NoLeader, "unless a healthy master takes over, run")
         };
         Problem::new(
             code,

@@ -20,6 +20,7 @@ use dulse_s3_store::{
         },
         identity::Dialect,
         keys::Table,
+        lease::renewal,
         store::Store,
     },
 };
@@ -27,8 +28,6 @@ use dulse_shared::{clock::BootTime, wire::FindingCode};
 
 /// The interval between two reads of the key file.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// The interval between two renewals of this gateway's registration.
-const RENEW_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a registration may stay unchanged before its gateway is considered dead.
 const EXPIRY: Duration = Duration::from_secs(40);
 /// How long activation waits after the feature level is raised, so that all gateways can notice
@@ -130,7 +129,7 @@ impl KeyWatcher {
             has_invalid_file: self.file_error.is_some(),
         };
         let is_fresh = self.registered.as_ref().is_some_and(|(registered, at)| {
-            *registered == own && store.clock.since(*at) < RENEW_INTERVAL
+            *registered == own && !renewal::is_due(&store.clock, *at)
         });
         if is_fresh && !self.is_waiting {
             return Ok(());
@@ -168,6 +167,9 @@ impl KeyWatcher {
         }
         let mut txn = store.begin();
         txn.writes.put(self.row_key(), own)?;
+        if self.registered.as_ref().is_some_and(|(registered, _)| registered == own) {
+            renewal::mark(&mut txn);
+        }
         txn.commit().await.map(drop)
     }
 
@@ -253,7 +255,7 @@ pub(crate) async fn findings(store: &Store) -> Result<Vec<(String, String)>> {
     let statuses = activation::statuses(&activations, &gateways);
     if statuses.iter().any(|it| it.state != KeyState::Inactive && !it.missing_on.is_empty()) {
         let message = "a gateway lacks a master key that data may be encrypted with: see `dulse s3 \
-                       master-keys`, and give every gateway the complete key file";
+                       master-key list`, and give every gateway the complete key file";
         findings.push((FindingCode::S3MasterKeyMissing.as_str().to_owned(), message.to_owned()));
     }
     if gateways.iter().any(|gateway| gateway.has_invalid_file) {

@@ -11,7 +11,9 @@ use dulse_s3_store::{
     data::storage::Storage,
     error::{Error, Result},
     metadata::{
-        access_keys, dialect, lease, outdated,
+        access_keys, dialect,
+        lease::{self, renewal},
+        outdated,
         range_leases::{self, Work},
         restore, root_keys,
     },
@@ -30,10 +32,7 @@ use tokio::{
 use super::{
     bucket_metrics::{BucketMetrics, count_totals},
     collector::{self, Collector},
-    events::{
-        metrics::EventMetrics,
-        supervisor::{self, Supervisor},
-    },
+    events::{metrics::EventMetrics, supervisor::Supervisor},
     master_keys::{self, KeyWatcher},
     metrics::WorkerMetrics,
     recount, sealing, secret_keys,
@@ -203,7 +202,7 @@ async fn log_progress(
 impl Scheduler {
     async fn start(&self, has_unique_name: bool, keys: &mut KeyWatcher) -> Result<()> {
         dialect::record_if_new(&self.storage.store).await?;
-        self.renew_lease().await?;
+        self.acquire_lease().await?;
         keys.synchronize().await?;
         self.registered_at.get_or_init(|| self.storage.store.clock.boot());
         access_keys::ensure_first(self.storage.store.catalog(), &self.storage.store.keyring)
@@ -226,8 +225,30 @@ impl Scheduler {
                 tokio::time::sleep(self.duration_of(1)).await;
             }
             self.report(name, self.run(worker).await.err(), &mut last_error);
-            tokio::time::sleep(self.duration_of(ticks)).await;
+            let pause = self.duration_of(ticks);
+            let next_pass_at = Instant::now() + pause;
+            if worker == Worker::Lease
+                && let Err(error) = self.renew_lease_within(pause).await
+            {
+                self.report(name, Some(error), &mut last_error);
+            }
+            tokio::time::sleep_until(next_pass_at).await;
         }
+    }
+
+    fn until_renewal(&self) -> Duration {
+        renewal::until_multiple_of(&self.storage.store.clock, renewal::INTERVAL)
+    }
+
+    /// Waits for the next moment for renewals and renews the GC lease, if that moment is within
+    /// `limit` and this gateway holds the lease.
+    async fn renew_lease_within(&self, limit: Duration) -> Result<()> {
+        let pause = self.until_renewal();
+        if pause > limit || !self.state.lock().has_lease {
+            return Ok(());
+        }
+        tokio::time::sleep(pause).await;
+        lease::renew(&self.storage.store, &self.storage.fids.gateway).await
     }
 
     /// Polls the feature level until no higher one matters. No worker waits for this, and its
@@ -305,7 +326,9 @@ impl Scheduler {
 
     async fn watch_keys(self: Arc<Self>, mut keys: KeyWatcher, tasks: Tasks) {
         let mut last_error = None;
-        while tasks.pause(self.storage.store.clock.until_tick(master_keys::POLL_INTERVAL)).await {
+        let clock = &self.storage.store.clock;
+        let pause = || clock.until_tick(master_keys::POLL_INTERVAL).min(self.until_renewal());
+        while tasks.pause(pause()).await {
             let error = tokio::select! {
                 () = tasks.stopped() => break,
                 result = keys.poll() => result.err(),
@@ -320,7 +343,7 @@ impl Scheduler {
     async fn deliver_events(self: Arc<Self>, has_unique_name: bool, tasks: Tasks) {
         let mut supervisor = Supervisor::new(&self.storage, has_unique_name);
         let mut last_error = None;
-        while tasks.pause(self.storage.store.clock.until_tick(supervisor::POLL_INTERVAL)).await {
+        while tasks.pause(supervisor.until_next_poll()).await {
             let state = *self.state.lock();
             if state.is_restoring {
                 supervisor = Supervisor::new(&self.storage, has_unique_name);
@@ -362,7 +385,7 @@ impl Scheduler {
         let store = &self.storage.store;
         let state = *self.state.lock();
         match worker {
-            Worker::Lease => self.renew_lease().await,
+            Worker::Lease => self.acquire_lease().await,
             Worker::RootKey => match &self.root_key {
                 Some(access_key) => root_keys::record(store.catalog(), access_key).await,
                 None => Ok(()),
@@ -394,7 +417,7 @@ impl Scheduler {
         }
     }
 
-    async fn renew_lease(&self) -> Result<()> {
+    async fn acquire_lease(&self) -> Result<()> {
         let store = &self.storage.store;
         store.synchronize().await?;
         let uptime = self.registered_at.get().map_or(Duration::ZERO, |at| store.clock.since(*at));

@@ -19,6 +19,8 @@ const MAX_DOWNTIME_MS: u64 = 5 * DAY_MS;
 /// The largest difference at which two clocks count as agreeing. A downtime this short is also
 /// accepted without further evidence.
 const TOLERANCE_MS: u64 = 60_000;
+/// The age of the clock row at which any gateway rewrites it. The holder of the GC lease normally
+/// does so earlier.
 const PERSIST_INTERVAL_MS: u64 = 15_000;
 /// How long a starting gateway watches the clock row. If the row stays unchanged, no other gateway
 /// was keeping the time, so the cluster was down.
@@ -137,8 +139,14 @@ impl TrustedClock {
         let trusted_ms = self.trusted_ms(now);
         let is_due =
             row.is_none_or(|row| trusted_ms.saturating_sub(row.trusted_ms) >= PERSIST_INTERVAL_MS);
-        (is_due && !self.is_starting()).then(|| ClockRow {
-            trusted_ms,
+        if is_due { self.row_after(row, now) } else { None }
+    }
+
+    /// Returns the row that would replace `row`, which must have been observed. `None` while the
+    /// gateway is starting.
+    pub(crate) fn row_after(&self, row: Option<&ClockRow>, now: Reading) -> Option<ClockRow> {
+        (!self.is_starting()).then(|| ClockRow {
+            trusted_ms: self.trusted_ms(now),
             wall_ms: wall_ms(now),
             machine: self.machine.clone(),
             epoch: row.map_or(0, |row| row.epoch),

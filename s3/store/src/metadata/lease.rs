@@ -5,6 +5,8 @@
 //! cluster's only gateway does not renew it, so a new gateway waits until the holder has had time
 //! to notice it.
 
+pub mod renewal;
+
 use std::time::Duration;
 
 use dulse_catalog::Catalog;
@@ -32,7 +34,8 @@ struct Lease(String, u64);
 
 impl RowValue for Lease {}
 
-/// Takes or renews the lease if possible, and returns whether `gateway` holds it.
+/// Takes the lease if possible, and returns whether `gateway` holds it. Also renews a lease that
+/// is half over because [`renew`] was missed.
 pub async fn acquire(store: &Store, gateway: &str, uptime: Duration) -> Result<bool> {
     let mut txn = store.begin();
     let lease = txn.get(Table::Lease.prefix()).await?;
@@ -49,6 +52,25 @@ pub async fn acquire(store: &Store, gateway: &str, uptime: Duration) -> Result<b
     }
     txn.writes.put(Table::Lease.prefix(), &Lease(gateway.to_owned(), now_ms + LEASE_MS))?;
     txn.commit().await
+}
+
+/// Renews the lease if `gateway` holds it, and persists trusted time in the same commit, so that no
+/// other gateway has to. Call this at each moment for [`renewal`]s.
+pub async fn renew(store: &Store, gateway: &str) -> Result<()> {
+    if store.is_only_gateway() {
+        return Ok(());
+    }
+    let mut txn = store.begin();
+    let lease = txn.get::<Lease>(Table::Lease.prefix()).await?;
+    if lease.is_none_or(|row| row.value.0 != gateway) {
+        return Ok(());
+    }
+    store.stage_clock(&mut txn).await?;
+    let until_ms = store.now().await?.trusted_ms + LEASE_MS;
+    txn.writes.put(Table::Lease.prefix(), &Lease(gateway.to_owned(), until_ms))?;
+    renewal::mark(&mut txn);
+    // After a conflict, `acquire` renews the lease in time.
+    txn.commit().await.map(drop)
 }
 
 pub async fn holder(catalog: &dyn Catalog) -> Result<Option<String>> {

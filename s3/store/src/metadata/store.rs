@@ -23,6 +23,7 @@ use super::{
         subscribed_buckets::SubscribedBuckets,
     },
     keys::Table,
+    lease::renewal,
     progress::Progress,
     rows::Bucket,
     transaction::Transaction,
@@ -205,10 +206,23 @@ impl Store {
         let mut txn = self.begin();
         if let Some(next) = self.observe(&mut txn).await? {
             txn.writes.put(Table::Clock.prefix(), &next)?;
+            if self.is_only_gateway() {
+                renewal::mark(&mut txn);
+            }
             // On a conflict another gateway has advanced it.
             txn.commit().await?;
         }
         Ok(())
+    }
+
+    /// Adds the current trusted time to a commit, however recent the persisted time is.
+    pub(super) async fn stage_clock(&self, txn: &mut Transaction<'_>) -> Result<()> {
+        let row = txn.get::<ClockRow>(Table::Clock.prefix()).await?.map(|row| row.value);
+        let next = self.trusted.lock().as_mut().and_then(|trusted| {
+            let now = self.clock.read();
+            trusted.observe(row.as_ref(), now).or_else(|| trusted.row_after(row.as_ref(), now))
+        });
+        next.map_or(Ok(()), |next| txn.writes.put(Table::Clock.prefix(), &next))
     }
 
     async fn observe(&self, txn: &mut Transaction<'_>) -> Result<Option<ClockRow>> {

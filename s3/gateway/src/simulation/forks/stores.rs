@@ -15,6 +15,7 @@ use futures_util::FutureExt;
 use rand::{RngExt, SeedableRng, rngs::SmallRng};
 
 use super::oracle::{Actor, Oracle};
+use crate::simulation::sharing::renewals::is_false_renewal;
 
 /// The rows of the masters or of a database, and the commits that led to them.
 #[derive(Default)]
@@ -133,8 +134,10 @@ impl World {
 
     pub(super) fn commit(&mut self, actor: Actor, rows: usize, commit: Commit) -> CommitOutcome {
         let commit = Arc::new(commit);
+        let is_false = is_false_renewal(&self.rows[rows].catalog, &commit);
         let outcome = self.rows[rows].apply(commit.clone());
         if outcome == CommitOutcome::Committed {
+            assert!(!is_false, "violation: {commit:?} is not anchored, but is more than a renewal");
             self.oracle.note_commit(actor, rows, &commit);
         }
         outcome

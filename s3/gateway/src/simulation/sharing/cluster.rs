@@ -1,13 +1,6 @@
 //! A catalog without faults, whose gateways take turns at each scan.
 
-use std::{
-    ops::Range,
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering},
-    },
-    time::Duration,
-};
+use std::{ops::Range, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use axum::body::Body;
@@ -39,7 +32,7 @@ pub(super) struct Cluster {
     pub(super) level: Mutex<FeatureLevel>,
     pub(super) scan_time: Mutex<Duration>,
     rows: MemoryCatalog,
-    lease_commits: AtomicUsize,
+    commits: Mutex<Vec<Commit>>,
 }
 
 impl Cluster {
@@ -49,7 +42,7 @@ impl Cluster {
             level: Mutex::new(FeatureLevel::SHARED_WORK),
             scan_time: Mutex::default(),
             rows: MemoryCatalog::default(),
-            lease_commits: AtomicUsize::new(0),
+            commits: Mutex::default(),
         })
     }
 
@@ -64,9 +57,16 @@ impl Cluster {
         self.rows.snapshot().keys().filter(|key| table.contains(key)).count()
     }
 
-    /// The number of commits that wrote a lease since the last call.
+    /// Returns the commits that were sent, and forgets them.
+    pub(super) fn take_commits(&self) -> Vec<Commit> {
+        std::mem::take(&mut *self.commits.lock())
+    }
+
+    /// Like [`Self::take_commits`], but only counts those that write a lease.
     pub(super) fn take_lease_commits(&self) -> usize {
-        self.lease_commits.swap(0, Ordering::Relaxed)
+        let writes_lease =
+            |commit: &Commit| commit.rows.iter().any(|(key, _)| Table::Lease.contains(key));
+        self.take_commits().into_iter().filter(writes_lease).count()
     }
 
     /// Changes the revisions of the leases, as a migration of the catalog does.
@@ -92,9 +92,7 @@ impl Catalog for Cluster {
     }
 
     fn commit<'a>(&'a self, commit: &'a Commit) -> BoxFuture<'a, Result<CommitOutcome, Problem>> {
-        if commit.rows.iter().any(|(key, _)| Table::Lease.contains(key)) {
-            self.lease_commits.fetch_add(1, Ordering::Relaxed);
-        }
+        self.commits.lock().push(commit.clone());
         self.rows.commit(commit)
     }
 

@@ -2,5 +2,7 @@
 
 mod cluster;
 mod fixture;
+mod idle;
 mod ranges;
+pub(super) mod renewals;
 mod targets;

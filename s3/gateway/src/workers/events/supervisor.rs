@@ -14,6 +14,7 @@ use dulse_s3_store::{
             targets::{self, Target},
         },
         keys::{self, Table},
+        lease::renewal,
         outdated,
     },
 };
@@ -25,7 +26,7 @@ use super::{delivery::Delivery, metrics::EventMetrics};
 use crate::workers::replication::replicator::Replicator;
 
 /// How often the targets are polled, and so how soon a new or resumed target gets its events.
-pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of polls between two checks for a lease, on a gateway that holds none.
 const IDLE_POLLS: u32 = 5;
 /// The number of failed attempts to reach a target, without any delivery, after which this gateway
@@ -85,6 +86,17 @@ impl Supervisor {
             listeners: ListenerReaper::default(),
             first_attempts: BTreeMap::new(),
             polls: 0,
+        }
+    }
+
+    /// Returns the pause before the next poll. A gateway with leases polls by the wall clock, so
+    /// that it renews them together with the other gateways.
+    pub(crate) fn until_next_poll(&self) -> Duration {
+        let clock = &self.storage.store.clock;
+        if self.leases.is_involved() {
+            renewal::until_multiple_of(clock, POLL_INTERVAL)
+        } else {
+            clock.until_tick(POLL_INTERVAL)
         }
     }
 

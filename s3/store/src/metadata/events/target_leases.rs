@@ -14,13 +14,12 @@ use crate::{
     metadata::{
         codec::{RowValue, Stored},
         keys,
-        lease::LEASE_MS,
+        lease::{LEASE_MS, renewal},
         store::Store,
     },
 };
 
 pub const LIFETIME: Duration = Duration::from_millis(LEASE_MS);
-const RENEW_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The row of the lease on one target's queue. The serialized names are a stored format.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -126,6 +125,12 @@ impl TargetLeases {
                 txn.claim(row);
             }
         }
+        let is_extended = |(name, lease): &(String, TargetLease)| {
+            lease.holder == self.gateway && self.held.contains_key(name)
+        };
+        if txn.writes.is_empty() && changes.iter().all(is_extended) {
+            renewal::mark(&mut txn);
+        }
         for (name, lease) in &changes {
             match rows.get(name) {
                 Some(row) => txn.require(row),
@@ -166,7 +171,7 @@ impl TargetLeases {
         has_gc_lease: bool,
     ) -> Vec<(String, TargetLease)> {
         // All leases are renewed together, so that many targets cost no more commits than one.
-        let is_renewing = self.held.values().any(|at| store.clock.since(*at) >= RENEW_INTERVAL);
+        let is_renewing = self.held.values().any(|at| renewal::is_due(&store.clock, *at));
         let is_alone = store.is_only_gateway();
         let mut changes = Vec::new();
         for (name, ability) in targets {
