@@ -59,6 +59,11 @@ impl BatchFence {
         txn.require(&Stored { key: self.key.clone(), revision, value: () });
     }
 
+    fn stage_close(&self, txn: &mut Transaction<'_>) {
+        self.require(txn);
+        txn.writes.delete(self.key.clone());
+    }
+
     /// Adopts the revision of the freshly read `row`, and returns whether the batch is still open.
     pub(crate) fn follow(&self, row: Option<Row>) -> bool {
         let is_own = |row: &Row| {
@@ -70,14 +75,27 @@ impl BatchFence {
     }
 }
 
-/// Stores the row of a new fid batch, and returns the fence for commits that use its needles.
-pub(crate) async fn open(store: &Store, batch: &Batch) -> Result<BatchFence> {
+/// Stores the row of a new fid batch, and returns the fence for commits that use its needles. The
+/// same commit closes the `spent` batches, as [`close`] would.
+pub(crate) async fn open(
+    store: &Store,
+    batch: &Batch,
+    mut spent: &[&BatchFence],
+) -> Result<BatchFence> {
     let key = Table::OpenBatches.key(batch.first);
     let mut txn = store.begin();
-    txn.require_absent(key.clone());
-    txn.writes.put(key.clone(), batch)?;
-    if !txn.commit().await? {
-        return Err(Error::internal(format!("fid {} was assigned twice", batch.first)));
+    loop {
+        txn.require_absent(key.clone());
+        txn.writes.put(key.clone(), batch)?;
+        spent.iter().for_each(|fence| fence.stage_close(&mut txn));
+        if txn.commit().await? {
+            break;
+        }
+        if spent.is_empty() {
+            return Err(Error::internal(format!("fid {} was assigned twice", batch.first)));
+        }
+        // A spent batch was sealed or migrated. Any that stay open will be sealed as abandoned.
+        spent = &[];
     }
     let Stored { key, revision, value } =
         codec::get(store.catalog(), key).await?.ok_or(Error::BatchSealed)?;
@@ -87,8 +105,7 @@ pub(crate) async fn open(store: &Store, batch: &Batch) -> Result<BatchFence> {
 /// Deletes the row of a batch whose needles are all referenced or queued for deletion.
 pub(crate) async fn close(store: &Store, fence: &BatchFence) -> Result<()> {
     let mut txn = store.begin();
-    fence.require(&mut txn);
-    txn.writes.delete(fence.key.clone());
+    fence.stage_close(&mut txn);
     // A conflict is harmless: the batch was sealed, or will be sealed as abandoned.
     txn.commit().await.map(drop)
 }
