@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use axum::{body::Body, response::Response};
 use dulse_s3_store::{
-    data::{encryption::read::read_plaintext, read::locate_part},
+    data::{encryption::read::read_plaintext, part_location::locate_part},
     metadata::{
         encryption::envelope::DataKey,
         objects::Found,

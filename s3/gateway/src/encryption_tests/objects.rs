@@ -3,7 +3,10 @@
 use std::io;
 
 use dulse_s3_store::{
-    data::{checksums, completion::ListedPart, ingest::Payload, read::locate_part, storage::Sizes},
+    data::{
+        checksums, completion::ListedPart, ingest::Payload, part_location::locate_part,
+        storage::Sizes,
+    },
     error::Error,
     metadata::{
         buckets,

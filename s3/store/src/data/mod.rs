@@ -12,6 +12,7 @@ pub mod http_needles;
 pub mod ingest;
 mod late_checksums;
 pub mod needles;
+pub mod part_location;
 pub mod read;
 pub mod record;
 mod retained;

@@ -12,10 +12,8 @@ use super::{needles::NeedleStore, record::Record, storage::Storage};
 use crate::{
     error::{Error, Result},
     metadata::{
-        encryption::{digests, envelope::DataKey},
         keys::ObjectPath,
-        rows::{Checksums, Object, Piece},
-        uploads,
+        rows::{Object, Piece},
     },
 };
 
@@ -135,27 +133,4 @@ fn mismatch(path: ObjectPath<'_>) -> Error {
     Error::Corrupt(format!(
         "the catalog row of {path} does not match its needles: run `dulse s3 check`"
     ))
-}
-
-/// Returns the byte range of one part within an object, and the part's checksums.
-pub async fn locate_part(
-    storage: &Storage,
-    object: &Object,
-    key: Option<&DataKey>,
-    number: u32,
-) -> Result<(Range<u64>, Checksums)> {
-    let missing = Error::InvalidPart { number, cause: "the object has no such part" };
-    let Some(upload) = &object.upload else {
-        return (number == 1).then(|| (0..object.size, object.checksums.clone())).ok_or(missing);
-    };
-    let mut parts = uploads::parts(&storage.store, &upload.id).await?;
-    if parts.len() != upload.count as usize {
-        return Err(Error::Corrupt(
-            "the catalog lacks a part of the object: run `dulse s3 check`".to_owned(),
-        ));
-    }
-    let start = parts.range(..number).map(|(_, part)| part.size).sum();
-    let mut part = parts.remove(&number).ok_or(missing)?;
-    digests::reveal_part(&mut part, key)?;
-    Ok((start..start + part.size, part.checksums))
 }

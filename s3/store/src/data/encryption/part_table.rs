@@ -68,6 +68,21 @@ impl PartTable {
         hmac::verify(&table_key, &entries.0, &tag.0).ok()?;
         entries.0.chunks(ENTRY_BYTES).map(parse_entry).collect()
     }
+
+    /// Returns the offset of a part in the plaintext, by the part table in a manifest. The table is
+    /// not authenticated here, but it is by every read of the object's bytes.
+    pub(crate) fn offset_of(manifest: &[u8], number: u32) -> Option<u64> {
+        let Self { entries } = serde_json::from_slice(manifest).ok()?;
+        let mut offset: u64 = 0;
+        for entry in entries.0.chunks(ENTRY_BYTES) {
+            let part = parse_entry(entry)?;
+            if part.part_number == number {
+                return Some(offset);
+            }
+            offset = offset.checked_add(part.size)?;
+        }
+        None
+    }
 }
 
 fn parse_entry(entry: &[u8]) -> Option<BodyId> {
