@@ -29,6 +29,8 @@ pub enum Flaw {
     /// A change that protects data from deletion is acknowledged before it is anchored against a
     /// rollback.
     AcknowledgeBeforeAnchor,
+    /// A bulk deletion trusts its anchor, although a rollback may have undone its commits before.
+    AnchorWithoutReadBack,
     /// Events are queued by a second commit, after the commit of their change.
     SeparateEnqueue,
     /// A commit is not conditional on the slot row from which it took its event's sequence number.

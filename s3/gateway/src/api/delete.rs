@@ -1,12 +1,7 @@
-//! The operation DeleteObject, which DeleteObjects repeats for each key.
+//! The operation DeleteObject, which deletes one object or version, or adds a delete marker.
 
 use axum::response::{IntoResponse, Response};
-use dulse_s3_store::{
-    error::Result,
-    metadata::{
-        history::Preconditions, keys::ObjectPath, object_lock::Governance, objects, store::Store,
-    },
-};
+use dulse_s3_store::metadata::objects;
 use http::StatusCode;
 
 use super::{
@@ -17,7 +12,13 @@ use super::{
 pub(super) async fn delete_object(cx: &Context) -> S3Result<Response> {
     let conditions = preconditions(&cx.head);
     let governance = governance(cx)?;
-    let marker_id = delete(cx.store(), cx.path(), cx.version_id(), &conditions, governance).await?;
+    let version = match cx.version_id() {
+        Some(id) => {
+            objects::delete_version(cx.store(), cx.path(), id, &conditions, governance).await?
+        }
+        None => objects::delete(cx.store(), cx.path(), &conditions).await?,
+    };
+    let marker_id = version.filter(|version| version.is_marker).map(|marker| marker.version());
     let mut response = StatusCode::NO_CONTENT.into_response();
     if marker_id.is_some() {
         insert(response.headers_mut(), "x-amz-delete-marker", "true")?;
@@ -26,20 +27,4 @@ pub(super) async fn delete_object(cx: &Context) -> S3Result<Response> {
         insert(response.headers_mut(), "x-amz-version-id", id)?;
     }
     Ok(response)
-}
-
-/// Deletes an object or a version, and returns the id of the delete marker that was added or
-/// removed. Deleting something that does not exist succeeds.
-pub(super) async fn delete(
-    store: &Store,
-    path: ObjectPath<'_>,
-    version_id: Option<&str>,
-    preconditions: &Preconditions,
-    governance: Governance,
-) -> Result<Option<String>> {
-    let version = match version_id {
-        Some(id) => objects::delete_version(store, path, id, preconditions, governance).await?,
-        None => objects::delete(store, path, preconditions).await?,
-    };
-    Ok(version.filter(|version| version.is_marker).map(|marker| marker.version()))
 }

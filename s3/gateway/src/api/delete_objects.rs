@@ -6,9 +6,9 @@ use axum::response::Response;
 use dulse_s3_store::{
     auth::policy::work::MAX_VALUE_BYTES,
     metadata::{
+        bulk_delete::{Deletion, delete_all},
         history::{EtagPattern, Preconditions},
         keys::ObjectPath,
-        object_lock::Governance,
         objects,
         xml::Element,
     },
@@ -18,7 +18,6 @@ use futures_util::{StreamExt, stream};
 use super::{
     access::require_delete,
     context::Context,
-    delete::delete,
     errors::{S3Result, s3_error},
     object_lock::governance,
     request::head::check_key,
@@ -30,7 +29,8 @@ use super::{
 };
 
 const MAX_KEYS: usize = 1_000;
-const CONCURRENT_KEYS: usize = 64;
+/// The number of entries that are authorized concurrently, since some need a catalog read.
+const CONCURRENT_ENTRIES: usize = 64;
 /// The buffer space reserved for each entry of the response, in addition to its key. Enough for
 /// most entries.
 const ENTRY_BYTES: usize = 512;
@@ -44,13 +44,33 @@ struct ObjectToDelete<'a> {
     has_other_condition: bool,
 }
 
+impl<'a> ObjectToDelete<'a> {
+    fn deletion(&self) -> Deletion<'a> {
+        let preconditions = Preconditions { if_match: self.if_match.clone(), if_none_match: None };
+        Deletion { key: self.key, version_id: self.version_id, preconditions }
+    }
+}
+
 pub(super) async fn delete_objects(cx: &Context) -> S3Result<Response> {
     let (objects, is_quiet) = read_request(require_body(cx)?).map_err(malformed)?;
     let governance = governance(cx)?;
-    let deletions: Vec<_> = objects.iter().map(|it| delete_listed(cx, it, governance)).collect();
-    let outcomes: Vec<_> = stream::iter(deletions).buffered(CONCURRENT_KEYS).collect().await;
+    let checks: Vec<_> = objects.iter().map(|object| admit(cx, object)).collect();
+    let checks: Vec<_> = stream::iter(checks).buffered(CONCURRENT_ENTRIES).collect().await;
+    let mut admitted = Vec::new();
+    let mut deletions = Vec::new();
+    let mut results = Vec::new();
+    for (position, (object, check)) in objects.iter().zip(checks).enumerate() {
+        if check.is_ok() {
+            admitted.push(position);
+            deletions.push(object.deletion());
+        }
+        results.push((object, check.map(|()| None)));
+    }
+    let outcomes = delete_all(cx.store(), cx.path().bucket, &deletions, governance).await;
+    for (position, outcome) in admitted.into_iter().zip(outcomes) {
+        results[position].1 = outcome.map_err(Into::into);
+    }
 
-    let mut results: Vec<_> = objects.iter().zip(outcomes).collect();
     results.retain(|(_, outcome)| !is_quiet || outcome.is_err());
     results.sort_by_key(|(_, outcome)| outcome.is_err());
     Ok(respond("DeleteResult", |xml| {
@@ -121,13 +141,8 @@ fn read_etag(text: &str) -> Result<EtagPattern, String> {
     })
 }
 
-/// Validates, authorizes and deletes one key, as DeleteObject would. Returns the id of the delete
-/// marker that was added or removed.
-async fn delete_listed(
-    cx: &Context,
-    object: &ObjectToDelete<'_>,
-    governance: Governance,
-) -> S3Result<Option<String>> {
+/// Validates and authorizes the deletion of one key, as DeleteObject would.
+async fn admit(cx: &Context, object: &ObjectToDelete<'_>) -> S3Result<()> {
     let &ObjectToDelete { key, version_id, ref if_match, has_other_condition } = object;
     if key.is_empty() && version_id.is_none() {
         return Err(s3_error!(
@@ -146,25 +161,15 @@ async fn delete_listed(
             "delete conditions on Size and LastModifiedTime are not implemented: use ETag"
         ));
     }
-    // Boxed, so that the thousand waiting futures stay small.
-    Box::pin(delete_authorized(cx, object, governance)).await
-}
-
-async fn delete_authorized(
-    cx: &Context,
-    object: &ObjectToDelete<'_>,
-    governance: Governance,
-) -> S3Result<Option<String>> {
-    let path = ObjectPath { key: object.key, ..cx.path() };
     // Earlier releases stored longer keys from POST uploads, and this is the only way to delete those.
-    if let Err(error) = check_key(object.key)
-        && object.version_id.is_none()
-        && objects::find(cx.store(), path, None).await.is_err()
+    if let Err(error) = check_key(key)
+        && version_id.is_none()
+        // Boxed, so that the thousand waiting futures stay small.
+        && Box::pin(objects::find(cx.store(), ObjectPath { key, ..cx.path() }, None)).await.is_err()
     {
         return Err(error);
     }
-    let preconditions = Preconditions { if_match: object.if_match.clone(), if_none_match: None };
-    Ok(delete(cx.store(), path, object.version_id, &preconditions, governance).await?)
+    Ok(())
 }
 
 #[cfg(test)]

@@ -68,6 +68,8 @@ pub(super) enum Operation {
     Amend(Option<String>),
     Delete,
     DeleteVersion { id: String, bypass: bool },
+    // A bulk deletion of these versions. The model follows each entry as a request of its own.
+    DeleteVersions(Vec<String>),
     Tag(String, Option<String>),
     LegalHold(String, bool),
     Retain { id: String, retention: Option<(u64, bool)>, bypass: bool },
@@ -139,6 +141,7 @@ impl Model {
             Operation::Abort(upload) => {
                 return uploads.remove(&upload).map_or(Response::NotFound, |_| Response::Done);
             }
+            Operation::DeleteVersions(_) => unreachable!("each entry is applied by itself"),
             Operation::Get(Some(id))
             | Operation::DeleteVersion { id, .. }
             | Operation::Tag(id, _)

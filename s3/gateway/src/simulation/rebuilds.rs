@@ -174,7 +174,11 @@ impl Rebuilds {
             35..40 => Operation::PutWithWrongMd5(body),
             44..62 if version.as_deref() == Some("null") => Operation::Amend(Some(body)),
             40..50 => Operation::Delete,
-            50..65 => {
+            50..54 => {
+                let ids = self.ledger.timeline.version_ids(key);
+                Operation::DeleteVersions(ids.filter(|_| self.below(2) == 0).collect())
+            }
+            54..65 => {
                 Operation::DeleteVersion { id: version.unwrap_or("null".to_owned()), bypass: false }
             }
             _ => match self.random_upload() {

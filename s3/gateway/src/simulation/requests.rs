@@ -16,6 +16,7 @@ use dulse_s3_store::{
     error::{Error, Result},
     metadata::{
         buckets,
+        bulk_delete::{self, Deletion},
         clock::DAY_MS,
         events::kind::Kind,
         history::{EtagPattern, Preconditions},
@@ -94,6 +95,33 @@ pub(super) fn random_request(world: &mut World, has_object_lock: bool) -> Reques
     Request { key, operation }
 }
 
+/// Chooses the version ids for a bulk deletion. Some may be repeated, or name no version.
+pub(super) fn random_version_ids(world: &mut World, key: usize) -> Vec<String> {
+    let World { random, model, .. } = world;
+    let newest = &model.contents.versions[key];
+    let mut ids: Vec<&str> = newest.iter().take(5).map(|version| &*version.id).collect();
+    ids.push("null");
+    (0..random.random_range(2..6)).map(|_| (*ids.choose(random).unwrap()).to_owned()).collect()
+}
+
+/// Executes a bulk deletion of versions, and returns each entry's result.
+pub(super) async fn delete_versions(
+    store: &Store,
+    path: ObjectPath<'_>,
+    ids: &[String],
+) -> Vec<Result<()>> {
+    let deletions: Vec<_> = ids
+        .iter()
+        .map(|id| Deletion {
+            key: path.key,
+            version_id: Some(id),
+            preconditions: Preconditions::default(),
+        })
+        .collect();
+    let outcomes = bulk_delete::delete_all(store, path.bucket, &deletions, Governance::Enforce);
+    outcomes.await.into_iter().map(|outcome| outcome.map(drop)).collect()
+}
+
 /// Executes a request with the real gateway code. Returns its definite response, or the failure
 /// that left it without one.
 pub(super) async fn execute(storage: &Storage, request: Request) -> Result<Response> {
@@ -102,7 +130,12 @@ pub(super) async fn execute(storage: &Storage, request: Request) -> Result<Respo
         Operation::Get(id) => get(storage, path, id.as_deref()).await.map(Response::Body),
         operation => change(storage, path, operation).await.map(|()| Response::Done),
     };
-    result.or_else(|error| match error {
+    result.or_else(refusal)
+}
+
+/// Converts an error into the definite response that it stands for, if any.
+pub(super) fn refusal(error: Error) -> Result<Response> {
+    match error {
         Error::NoSuchKey { .. }
         | Error::NoSuchVersion
         | Error::DeleteMarker { .. }
@@ -113,7 +146,7 @@ pub(super) async fn execute(storage: &Storage, request: Request) -> Result<Respo
         Error::Locked => Ok(Response::Locked),
         Error::Corrupt(cause) => panic!("violation: {cause}"),
         error => Err(error),
-    })
+    }
 }
 
 pub(super) async fn get(
@@ -158,14 +191,15 @@ pub(super) async fn change(
                 .await
                 .map(drop)
         }
+        Operation::DeleteVersions(ids) => {
+            delete_versions(store, path, &ids).await.into_iter().collect()
+        }
         Operation::Tag(ref id, _)
         | Operation::LegalHold(ref id, _)
         | Operation::Retain { ref id, .. } => edit(store, path, id, &operation).await,
-        Operation::SetVersioning(true) => {
-            buckets::set_versioning(store, BUCKET, Versioning::Enabled).await
-        }
-        Operation::SetVersioning(false) => {
-            buckets::set_versioning(store, BUCKET, Versioning::Suspended).await
+        Operation::SetVersioning(is_enabled) => {
+            let versioning = if is_enabled { Versioning::Enabled } else { Versioning::Suspended };
+            buckets::set_versioning(store, BUCKET, versioning).await
         }
         Operation::SetRule(rule) => {
             buckets::configure(store, BUCKET, lifecycle::SETTING, rule.map(rule_xml).as_deref())

@@ -48,7 +48,7 @@ fn no_seed_violates_an_invariant() {
 #[test]
 #[ignore = "exhaustive"]
 fn exhaustive_seeds_cover_every_event_without_a_violation() {
-    assert_covered("", &RUNS, 14);
+    assert_covered("", &RUNS, 16);
 }
 
 /// Runs the seeds that `DULSE_S3_SEEDS` names, or else a few.
@@ -126,7 +126,8 @@ fn expiring_objects_without_the_tag_is_found() {
 }
 
 #[test]
-fn a_usage_correction_that_is_applied_twice_is_found() {
+#[ignore = "exhaustive"]
+fn exhaustive_a_usage_correction_that_is_applied_twice_is_found() {
     assert_found(Flaw::UnfencedRecount, "the usage counter differs");
 }
 

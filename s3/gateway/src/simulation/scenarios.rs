@@ -1,6 +1,9 @@
 //! Scripted histories on the simulated cluster, for faults that random runs do not include.
 
+mod bulk_deletes;
+mod counting;
 mod expiry;
+mod part_numbers;
 mod recovery;
 
 use std::{

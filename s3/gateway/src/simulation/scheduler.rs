@@ -12,6 +12,7 @@ use dulse_s3_store::{
     metadata::{
         buckets,
         clock::DAY_MS,
+        keys::ObjectPath,
         object_lock,
         rows::{Bucket, Metering, Versioning},
         store::Store,
@@ -25,8 +26,8 @@ use rand::{RngExt, SeedableRng, rngs::StdRng};
 use super::{
     backends::{Network, yield_now},
     invariants,
-    model::{Operation, Request, Response},
-    requests::{BUCKET, execute, random_request},
+    model::{KEYS, Operation, Request, Response},
+    requests::{BUCKET, delete_versions, execute, random_request, random_version_ids, refusal},
     world::{Actor, World},
 };
 use crate::workers::{
@@ -152,7 +153,19 @@ impl Process {
     }
 
     async fn serve(&self, index: usize, request: Request) {
-        let result = execute(&self.storage, request).await;
+        self.respond(index, execute(&self.storage, request).await);
+    }
+
+    /// Serves a bulk deletion, whose entries are the calls from index `first` on.
+    async fn serve_bulk_delete(&self, first: usize, key: usize, ids: Vec<String>) {
+        let path = ObjectPath { bucket: BUCKET, key: KEYS[key] };
+        let results = delete_versions(&self.storage.store, path, &ids).await;
+        for (index, result) in (first..).zip(results) {
+            self.respond(index, result.map(|()| Response::Done).or_else(refusal));
+        }
+    }
+
+    fn respond(&self, index: usize, result: Result<Response>) {
         let mut world = self.network.0.lock();
         world.calls[index].is_running = false;
         match result {
@@ -251,7 +264,8 @@ impl Simulation {
         let choice = self.below(100);
         let process = self.gateways[gateway].clone();
         let (actor, future) = match choice {
-            0..60 => {
+            0..3 => self.begin_bulk_delete(process),
+            3..60 => {
                 let mut world = self.world();
                 let request = random_request(&mut world, self.has_object_lock);
                 let index = world.begin_call(request.clone());
@@ -284,6 +298,19 @@ impl Simulation {
             }
         };
         self.tasks.push(Task { gateway, actor, paused_until_step: 0, future });
+    }
+
+    fn begin_bulk_delete(&self, process: Rc<Process>) -> (Actor, LocalBoxFuture<'static, ()>) {
+        let key = self.below(KEYS.len());
+        let mut world = self.world();
+        let ids = random_version_ids(&mut world, key);
+        let first = world.calls.len();
+        for id in ids.iter().cloned() {
+            let operation = Operation::DeleteVersion { id, bypass: false };
+            world.begin_call(Request { key, operation });
+        }
+        let actor = Actor::BulkDelete { first, count: ids.len() };
+        (actor, async move { process.serve_bulk_delete(first, key, ids).await }.boxed_local())
     }
 
     fn inject_fault(&mut self) {

@@ -29,6 +29,11 @@ use super::{
 pub(super) enum Actor {
     /// The client request with this index.
     Client(usize),
+    /// A bulk deletion, whose entries are `count` consecutive client requests from index `first`.
+    BulkDelete {
+        first: usize,
+        count: usize,
+    },
     Lifecycle,
     Rebuild,
     /// Work that must change nothing that clients see.
@@ -197,33 +202,21 @@ impl World {
     }
 
     fn judge(&mut self, actor: Actor, actual: &Contents) {
-        let now_ms = self.now_ms();
         match actor {
-            Actor::Client(index) => {
-                let call = &mut self.calls[index];
-                assert!(!call.is_applied, "violation: {:?} was applied twice", call.request);
-                assert!(!call.is_refused, "violation: {:?} was refused, and applied", call.request);
-                call.is_applied = true;
-                let response = self.model.apply(&call.request, now_ms, actual);
-                assert_eq!(response, Response::Done, "violation: {:?} was applied", call.request);
-                if matches!(call.request.operation, Operation::Amend(_)) {
-                    self.count("amendments");
+            Actor::Client(index) => self.apply_call(index, actual),
+            Actor::BulkDelete { first, count } => {
+                let mut applied = 0;
+                for index in first..first + count {
+                    if self.is_version_gone(&self.calls[index].request, actual) {
+                        self.apply_call(index, actual);
+                        applied += 1;
+                    }
+                }
+                if applied > 1 {
+                    self.count("deletions that shared a commit");
                 }
             }
-            Actor::Lifecycle => {
-                let due = [
-                    self.model.due_expirations(now_ms),
-                    self.model.due_aborts(&self.initiated_ms, now_ms),
-                ];
-                let is_due = due.iter().flatten().any(|request| {
-                    let mut model = self.model.clone();
-                    model.apply(request, now_ms, actual);
-                    model.contents == *actual
-                });
-                assert!(is_due, "violation: no rule turns {:?} into {actual:?}", self.model);
-                self.model.contents = actual.clone();
-                self.count("expirations");
-            }
+            Actor::Lifecycle => self.judge_expiration(actual),
             Actor::Rebuild => self.judge_adoption(actual),
             Actor::Housekeeping | Actor::Scenario => {}
         }
@@ -231,6 +224,51 @@ impl World {
         self.ever_visible
             .extend(actual.versions.iter().flatten().filter_map(|version| version.body.clone()));
         (0..self.calls.len()).for_each(|index| self.note_justified(index));
+    }
+
+    fn apply_call(&mut self, index: usize, actual: &Contents) {
+        let now_ms = self.now_ms();
+        let call = &mut self.calls[index];
+        assert!(!call.is_applied, "violation: {:?} was applied twice", call.request);
+        assert!(!call.is_refused, "violation: {:?} was refused, and applied", call.request);
+        call.is_applied = true;
+        let response = self.model.apply(&call.request, now_ms, actual);
+        assert_eq!(response, Response::Done, "violation: {:?} was applied", call.request);
+        if matches!(call.request.operation, Operation::Amend(_)) {
+            self.count("amendments");
+        }
+    }
+
+    /// Whether a request deletes a version that the model has and `actual` lacks.
+    fn is_version_gone(&self, Request { key, operation }: &Request, actual: &Contents) -> bool {
+        let Operation::DeleteVersion { id, .. } = operation else { return false };
+        let has_it = |contents: &Contents| contents.versions[*key].iter().any(|it| it.id == *id);
+        has_it(&self.model.contents) && !has_it(actual)
+    }
+
+    /// Checks a commit of lifecycle rules: it must make one change that is due, or delete several
+    /// versions that are.
+    fn judge_expiration(&mut self, actual: &Contents) {
+        let now_ms = self.now_ms();
+        let mut due = self.model.due_expirations(now_ms);
+        due.extend(self.model.due_aborts(&self.initiated_ms, now_ms));
+        let explains = |requests: &[Request]| {
+            let mut model = self.model.clone();
+            for request in requests {
+                model.apply(request, now_ms, actual);
+            }
+            model.contents == *actual
+        };
+        let is_single = due.chunks(1).any(explains);
+        due.retain(|request| self.is_version_gone(request, actual));
+        let is_shared = due.len() > 1 && explains(&due);
+        assert!(
+            is_single || is_shared,
+            "violation: no rule turns {:?} into {actual:?}",
+            self.model
+        );
+        self.model.contents = actual.clone();
+        self.count(if is_shared { "expirations that shared a commit" } else { "expirations" });
     }
 
     /// Checks a rebuild's commit: it may only add an upload that was never visible, and must not

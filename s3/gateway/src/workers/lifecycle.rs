@@ -2,7 +2,8 @@
 //! dialect, an upload that no rule covers expires too.
 //!
 //! Each deletion depends on the bucket's row and on every row that justified it. After a conflict it is
-//! left to the next pass. Different keys are handled concurrently, so that their commits share round trips.
+//! left to the next pass. The expired versions of one key share a commit. Different keys are handled
+//! concurrently, so that their commits share round trips.
 
 use std::{
     collections::VecDeque,
@@ -18,14 +19,15 @@ use dulse_catalog::Row;
 use dulse_s3_store::{
     error::{Error, Result},
     metadata::{
+        clock::Time,
         codec::{self, Stored},
         dialect,
         history::StoredVersion,
         identity::Dialect,
         keys::{self, ObjectPath, Table},
         lifecycle::{self, Rule},
-        object_lock::Governance,
-        objects::{self, Deleter, Purpose},
+        object_lock::{self, Governance},
+        objects::{self, Deleter, Purpose, Staged},
         outdated,
         rows::{Bucket, Object, Part, ReplicationStatus, Upload},
         store::Store,
@@ -35,6 +37,7 @@ use dulse_s3_store::{
     },
 };
 use futures_util::{StreamExt, stream::FuturesUnordered};
+use tokio::sync::Semaphore;
 
 use super::time_slice::TimeSlice;
 
@@ -43,6 +46,9 @@ const TABLES: [Table; 3] = [Table::Objects, Table::Versions, Table::Uploads];
 /// The maximum number of keys handled concurrently. It is limited because client requests queue
 /// behind these calls for a database connection.
 const CONCURRENT_KEYS: usize = 64;
+/// The maximum number of noncurrent versions in concurrent commits. On PostgreSQL, a batch of
+/// commits with over 256 keys blocks all other gateways.
+const CONCURRENT_VERSIONS: usize = 64;
 /// The number of rows that are read into memory at a time.
 const CHUNK_ROWS: usize = 400;
 
@@ -88,7 +94,8 @@ pub(super) async fn expire_range(
             let bucket = Stored::<Bucket>::decode(&key, &row)?;
             let revision = AtomicU64::new(bucket.revision);
             let rules = rules_in_dialect(store, &bucket.value).await?;
-            let pass = Pass { store, range, slice, bucket, revision, rules };
+            let removals = Semaphore::new(CONCURRENT_VERSIONS);
+            let pass = Pass { store, range, slice, bucket, revision, rules, removals };
             match table {
                 Table::Objects => pass.expire_current().await,
                 Table::Versions => pass.expire_noncurrent().await,
@@ -123,6 +130,8 @@ struct Pass<'a> {
     /// The latest revision of the bucket's row that differs from `bucket` only in its listeners.
     revision: AtomicU64,
     rules: Vec<Rule>,
+    /// Has a permit for each noncurrent version that may be in a commit.
+    removals: Semaphore,
 }
 
 impl Pass<'_> {
@@ -167,12 +176,12 @@ impl Pass<'_> {
         txn
     }
 
-    /// Commits a deletion, and returns false on a conflict. If the bucket's row changed only in its
+    /// Commits `deletions` deletions, and returns false on a conflict. If the bucket's row changed only in its
     /// listeners or, after a catalog migration, only in its revision, the rest of the pass
     /// continues with the new revision.
-    async fn commit(&self, mut txn: Transaction<'_>) -> Result<bool> {
+    async fn commit(&self, mut txn: Transaction<'_>, deletions: usize) -> Result<bool> {
         if txn.commit().await? {
-            self.slice.count_deletions(1);
+            self.slice.count_deletions(deletions);
             return Ok(true);
         }
         let known = &self.bucket;
@@ -219,7 +228,7 @@ impl Pass<'_> {
         txn.require(current);
         let history = objects::read_history(&mut txn, path, Purpose::Put).await?;
         match objects::stage_delete(self.store, &mut txn, &history, Deleter::Lifecycle, now).await {
-            Ok(_) => self.commit(txn).await.map(drop),
+            Ok(_) => self.commit(txn, 1).await.map(drop),
             Err(Error::Locked | Error::QueueFull) => Ok(()),
             Err(error) => Err(error),
         }
@@ -256,61 +265,109 @@ impl Pass<'_> {
     /// Applies the rules to consecutive noncurrent versions of one key, newest first. `newer` holds
     /// the surviving versions before them.
     async fn expire_versions(&self, rows: &[(Arc<str>, Row)], newer: &mut Newer) -> Result<()> {
-        let most_kept =
-            self.rules.iter().map(|rule| rule.newer_noncurrent_versions).max().unwrap_or(0);
         let mut result = Ok(());
+        // A version that fails is not counted as newer, which only keeps the older ones longer.
+        let mut versions = Vec::new();
         for (key, row) in rows {
-            // A version that fails is not counted as newer, which only keeps the older ones longer.
-            let expired = async {
-                let version = StoredVersion::decode(key, row)?;
-                let path = ObjectPath::of_row(&version.key);
-                if newer.front().is_none_or(|newer| ObjectPath::of_row(&newer.key) != path) {
-                    let current = codec::get(self.store.catalog(), keys::object(path)).await?;
-                    *newer = current.into_iter().collect();
+            result = result.and(StoredVersion::decode(key, row).map(|it| versions.push(it)));
+        }
+        let Some((first, older)) = versions.split_first() else { return result };
+        let path = ObjectPath::of_row(&first.key);
+        if newer.front().is_none_or(|newer| ObjectPath::of_row(&newer.key) != path) {
+            let current = codec::get(self.store.catalog(), keys::object(path)).await?;
+            *newer = current.into_iter().collect();
+        }
+        let mut remaining = &versions[..];
+        if newer.is_empty() {
+            result = result.and(self.expire_marker(first).await);
+            newer.push_front(first.clone());
+            remaining = older;
+        }
+        let mut limit = objects::removals_per_commit(path);
+        while !remaining.is_empty() {
+            let (batch, rest) = remaining.split_at(limit.min(remaining.len()));
+            match self.expire_batch(batch, newer).await {
+                Ok(Staged::TooMany) => limit = batch.len() / 2,
+                expired => {
+                    result = result.and(expired.map(drop));
+                    remaining = rest;
                 }
-                if !self.expire_version(&version, newer).await? {
-                    newer.truncate(most_kept);
-                    newer.push_front(version);
-                }
-                Ok(())
-            };
-            result = result.and(expired.await);
+            }
         }
         result
     }
 
-    /// Deletes a noncurrent version or delete marker if a rule expires it, and returns whether it
-    /// did.
-    async fn expire_version(&self, version: &StoredVersion, newer: &Newer) -> Result<bool> {
-        let key = ObjectPath::of_row(&version.key).key;
-        let status = self.bucket.value.replication_status(key, &version.value);
-        if status == Some(ReplicationStatus::Pending) {
-            return Ok(false);
-        }
-        let mut txn = self.begin();
+    /// Deletes, in one commit, those of a key's consecutive noncurrent versions that a rule expires,
+    /// and adds the others to `newer`.
+    async fn expire_batch(&self, batch: &[StoredVersion], newer: &mut Newer) -> Result<Staged> {
         let now = self.store.now().await?;
-        if let Some(successor) = newer.front() {
-            let since_ms = successor.value.stored_ms();
-            let is_due =
-                |rule: &Rule| rule.expires_noncurrent(since_ms, newer.len() - 1, now.earliest_ms());
-            let Some(rule) = self.find_rule(version, is_due) else { return Ok(false) };
-            newer.iter().take(rule.newer_noncurrent_versions + 1).for_each(|row| txn.require(row));
-        } else {
-            let path = ObjectPath::of_row(&version.key);
-            txn.require_absent(keys::object(path));
-            let is_expired_marker = version.value.is_marker
-                && self.find_rule(version, |rule| rule.removes_expired_markers).is_some()
-                && txn.first::<Object>(keys::versions(path), 2).await?.len() == 1;
-            if !is_expired_marker {
-                return Ok(false);
+        let mut txn = self.begin();
+        let mut survivors: VecDeque<&StoredVersion> = newer.iter().collect();
+        let mut expired = Vec::new();
+        for version in batch {
+            let is_due = |rule: &Rule| {
+                survivors.front().is_some_and(|successor| {
+                    let since_ms = successor.value.stored_ms();
+                    rule.expires_noncurrent(since_ms, survivors.len() - 1, now.earliest_ms())
+                })
+            };
+            match self.find_rule(version, is_due).filter(|_| self.may_remove(version, now)) {
+                Some(rule) => {
+                    let counted = survivors.iter().take(rule.newer_noncurrent_versions + 1);
+                    counted.for_each(|row| txn.require(row));
+                    expired.push(version);
+                }
+                None => survivors.push_front(version),
             }
         }
-        let governance = Governance::Enforce;
+        if !expired.is_empty() {
+            let permits = self.removals.acquire_many(expired.len() as u32);
+            let _permits = permits.await.map_err(Error::internal)?;
+            let deleter = Deleter::Lifecycle;
+            let is_removed =
+                match objects::stage_removals(self.store, &mut txn, &expired, deleter, now).await {
+                    Ok(Staged::TooMany) => return Ok(Staged::TooMany),
+                    Ok(Staged::All) => self.commit(txn, expired.len()).await?,
+                    Err(Error::QueueFull) => false,
+                    Err(error) => return Err(error),
+                };
+            if !is_removed {
+                survivors = batch.iter().rev().chain(newer.iter()).collect();
+            }
+        }
+        let most_kept =
+            self.rules.iter().map(|rule| rule.newer_noncurrent_versions).max().unwrap_or(0);
+        *newer = survivors.into_iter().take(most_kept + 1).cloned().collect();
+        Ok(Staged::All)
+    }
+
+    /// Whether neither object lock nor a pending replication protects a version.
+    fn may_remove(&self, version: &StoredVersion, now: Time) -> bool {
+        let key = ObjectPath::of_row(&version.key).key;
+        let status = self.bucket.value.replication_status(key, &version.value);
+        let metadata = &version.value.metadata;
+        status != Some(ReplicationStatus::Pending)
+            && object_lock::check_deletable(metadata, Governance::Enforce, now).is_ok()
+    }
+
+    /// Deletes a key's newest version if it is a delete marker that hides nothing, and a rule
+    /// removes such markers.
+    async fn expire_marker(&self, newest: &StoredVersion) -> Result<()> {
+        let now = self.store.now().await?;
+        let path = ObjectPath::of_row(&newest.key);
+        let mut txn = self.begin();
+        txn.require_absent(keys::object(path));
+        let is_expired = newest.value.is_marker
+            && self.may_remove(newest, now)
+            && self.find_rule(newest, |rule| rule.removes_expired_markers).is_some()
+            && txn.first::<Object>(keys::versions(path), 2).await?.len() == 1;
+        if !is_expired {
+            return Ok(());
+        }
         let deleter = Deleter::Lifecycle;
-        match objects::stage_removal(self.store, &mut txn, version, governance, deleter, now).await
-        {
-            Ok(()) => self.commit(txn).await,
-            Err(Error::Locked | Error::QueueFull) => Ok(false),
+        match objects::stage_removals(self.store, &mut txn, &[newest], deleter, now).await {
+            Ok(_) => self.commit(txn, 1).await.map(drop),
+            Err(Error::QueueFull) => Ok(()),
             Err(error) => Err(error),
         }
     }
@@ -358,7 +415,7 @@ impl Pass<'_> {
                 txn.require(record);
             }
             uploads::stage_abort(self.store, &mut txn, upload, now).await?;
-            self.commit(txn).await?;
+            self.commit(txn, 1).await?;
         }
         Ok(())
     }

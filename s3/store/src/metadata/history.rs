@@ -119,30 +119,36 @@ impl History<'_> {
         }
         if let Some(current) = &self.current {
             object_lock::check_deletable(&current.value.metadata, Governance::Enforce, now)?;
-            self.remove(writes, current, now)?;
+            self.remove(writes, &[current], now)?;
         }
         Ok(None)
     }
 
-    /// Deletes one version permanently. If it was the newest, the next one takes its place. Returns
-    /// whether the key still has a current version.
-    pub fn remove(&self, writes: &mut Writes, version: &StoredVersion, now: Time) -> Result<bool> {
-        writes.delete(version.key.clone());
-        Garbage::of_object(&version.value).enqueue(writes, now.garbage_due_ms)?;
-        let mut has_current = self.current.as_ref().is_some_and(|it| it.key != version.key);
-        if self.newest().is_some_and(|newest| newest.key == version.key)
-            && let Some(next) = self.noncurrent.iter().find(|next| next.key != version.key)
+    /// Deletes distinct versions permanently. If the newest is among them, the next one that
+    /// remains takes its place. Returns whether the key still has a current version.
+    pub fn remove(
+        &self,
+        writes: &mut Writes,
+        versions: &[&StoredVersion],
+        now: Time,
+    ) -> Result<bool> {
+        let mut change = Usage::default();
+        for version in versions {
+            writes.delete(version.key.clone());
+            Garbage::of_object(&version.value).enqueue(writes, now.garbage_due_ms)?;
+            change = change.minus(Usage::of_version(&version.value));
+        }
+        let is_removed = |row: &StoredVersion| versions.iter().any(|it| it.key == row.key);
+        let mut has_current = self.current.as_ref().is_some_and(|current| !is_removed(current));
+        if self.newest().is_some_and(is_removed)
+            && let Some(next) = self.noncurrent.iter().find(|next| !is_removed(next))
             && !next.value.is_marker
         {
             writes.delete(next.key.clone());
             writes.put(keys::object(self.path), &next.value)?;
             has_current = true;
         }
-        self.record_usage(
-            writes,
-            Usage::default().minus(Usage::of_version(&version.value)),
-            has_current,
-        );
+        self.record_usage(writes, change, has_current);
         Ok(has_current)
     }
 

@@ -7,6 +7,7 @@ pub mod batches;
 pub mod bucket_policies;
 pub(crate) mod bucket_scope;
 pub mod buckets;
+pub mod bulk_delete;
 pub mod clock;
 pub mod codec;
 pub mod dialect;

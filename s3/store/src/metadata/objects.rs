@@ -1,5 +1,7 @@
 //! Finding, editing and deleting object versions: the reads and commits around [`History`]'s transitions.
 
+use std::mem;
+
 use dulse_catalog::Catalog;
 
 use super::{
@@ -21,6 +23,12 @@ use super::{
     walk::Walk,
 };
 use crate::error::{Error, Result};
+
+/// The maximum number of versions that one commit deletes permanently.
+const MAX_REMOVALS: usize = 32;
+/// The maximum size of a commit that deletes several versions. It is half of a catalog's limit, so
+/// that the commit also fits in a request if JSON has to escape every byte of its keys.
+const MAX_REMOVALS_BYTES: usize = 64 << 10;
 
 /// The change for which a key's version history is read, which decides the rows that are needed.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -289,6 +297,12 @@ pub async fn delete(
     }
 }
 
+/// Whether a permanent deletion in this bucket must be anchored. With lifecycle rules, it can
+/// protect an older version, by making it current or one of those that a rule keeps.
+pub(super) fn removal_needs_anchor(bucket: &Bucket) -> bool {
+    bucket.versioning.is_some() && bucket.settings.contains_key(lifecycle::SETTING)
+}
+
 /// Deletes a version permanently, and returns it if it existed.
 pub async fn delete_version(
     store: &Store,
@@ -299,15 +313,16 @@ pub async fn delete_version(
 ) -> Result<Option<Object>> {
     let mut txn = store.begin();
     let mut turn = None;
+    let mut has_anchored = false;
     loop {
         let (bucket, version) = lookup_version(store, path, id).await?;
-        // With lifecycle rules, this deletion can protect an older version, by making it current or
-        // one of those that a rule keeps.
-        let needs_anchor =
-            bucket.versioning.is_some() && bucket.settings.contains_key(lifecycle::SETTING);
+        let needs_anchor = removal_needs_anchor(&bucket);
         let Some(version) = version else {
-            if needs_anchor {
+            if needs_anchor && !mem::replace(&mut has_anchored, true) {
+                // An earlier attempt may have deleted the version without anchoring. Look again
+                // afterwards, because a rollback may precede the anchor.
                 store.anchor().await?;
+                continue;
             }
             return Ok(None);
         };
@@ -334,14 +349,53 @@ pub async fn stage_removal(
     now: Time,
 ) -> Result<()> {
     object_lock::check_deletable(&version.value.metadata, governance, now)?;
-    txn.require(version);
-    let mut history = read_history(txn, ObjectPath::of_row(&version.key), Purpose::Remove).await?;
-    if history.remove(&mut txn.writes, version, now)? {
+    stage_removals(store, txn, &[version], deleter, now).await.map(drop)
+}
+
+/// Whether a transaction could take the permanent deletions that it was given.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[must_use]
+pub enum Staged {
+    All,
+    /// The versions do not fit in one commit, or their events do not fit in a queue. Discard the
+    /// transaction, and try again with fewer. A single version never has this result.
+    TooMany,
+}
+
+/// Returns how many versions of this key to try to delete in one commit. A commit repeats the key
+/// several times for each version, so a long key gets fewer.
+pub fn removals_per_commit(path: ObjectPath<'_>) -> usize {
+    (MAX_REMOVALS_BYTES / (8 * keys::versions(path).len())).clamp(1, MAX_REMOVALS)
+}
+
+/// Adds the permanent deletion of distinct versions of one key to a transaction. The caller must
+/// have checked that object lock allows it.
+pub async fn stage_removals(
+    store: &Store,
+    txn: &mut Transaction<'_>,
+    versions: &[&StoredVersion],
+    deleter: Deleter,
+    now: Time,
+) -> Result<Staged> {
+    let Some(first) = versions.first() else { return Ok(Staged::All) };
+    let path = ObjectPath::of_row(&first.key);
+    versions.iter().for_each(|version| txn.require(version));
+    let [bucket, current] = look_up_current(txn.catalog, path).await?;
+    let keeps_current = current.row.is_some() && versions.iter().all(|it| it.key != current.key);
+    // Unless the current version stays, read far enough to reach one that does.
+    let count = if keeps_current { 1 } else { versions.len() + 1 };
+    let mut history = read_newest(txn, path, [bucket, current], count).await?;
+    if history.remove(&mut txn.writes, versions, now)? {
         // Do not notify listeners, because `mc mirror --watch --remove` would delete its copy of an
         // object that still exists.
         history.bucket.listeners.clear();
     }
-    outbox::stage(store, txn, Change::new(deleter.kind(false), &history, &version.value)).await
+    let is_divisible = versions.len() > 1;
+    match outbox::stage_removals(store, txn, deleter.kind(false), &history, versions).await {
+        Err(Error::QueueFull) if is_divisible => Ok(Staged::TooMany),
+        Ok(()) if is_divisible && txn.bytes() > MAX_REMOVALS_BYTES => Ok(Staged::TooMany),
+        staged => staged.map(|()| Staged::All),
+    }
 }
 
 /// Changes the metadata of a version, and returns the changed version.

@@ -54,6 +54,11 @@ impl Writes {
         self.0.get(key).and_then(Option::as_ref).map(|text| codec::decode(key, text)).transpose()
     }
 
+    /// Returns the first `N` amounts that this commit adds to a counter row.
+    pub(crate) fn added<const N: usize>(&self, key: &str) -> [i64; N] {
+        counter::parse(self.0.get(key).and_then(Option::as_deref).unwrap_or_default())
+    }
+
     /// Whether this commit writes or deletes the row.
     pub(crate) fn changes(&self, key: &str) -> bool {
         self.0.contains_key(key)
@@ -174,6 +179,14 @@ impl<'a> Transaction<'a> {
             self.conditions.expect.push((row.key.clone(), row.revision));
             self.writes.delete(row.key.clone());
         }
+    }
+
+    /// Returns the total size of the keys and values in the commit so far, including its conditions.
+    pub(crate) fn bytes(&self) -> usize {
+        let Commit { expect, expect_none, .. } = &self.conditions;
+        let rows: usize = expect.iter().map(|(key, _)| key.len()).sum();
+        let gaps: usize = expect_none.iter().map(|(from, to)| from.len() + to.len()).sum();
+        rows + gaps + self.writes.bytes()
     }
 
     /// Commits, and returns true if the commit was applied or false on a conflict. The transaction

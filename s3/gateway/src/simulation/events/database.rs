@@ -39,15 +39,25 @@ fn barrier(expect: Vec<(String, u64)>) -> Commit {
     Commit { expect, rows: vec![("#barrier".to_owned(), Some("".into()))], ..Commit::default() }
 }
 
+/// Counts the versions and delete markers that a catalog has in the rows that a commit writes.
+fn versions_in_rows_of(commit: &Commit, catalog: &MemoryCatalog) -> usize {
+    let mut keys: Vec<String> = commit.rows.iter().map(|(key, _)| key.clone()).collect();
+    keys.retain(|key| Table::Objects.contains(key) || Table::Versions.contains(key));
+    finish(catalog.get(&keys)).unwrap().into_iter().flatten().count()
+}
+
 impl State {
     pub(super) fn fails(&mut self) -> bool {
         self.random.random_ratio(self.fault_rate, 1_000)
     }
 
     pub(super) fn apply(&mut self, actor: Actor, commit: &Commit) -> CommitOutcome {
+        let versions_before = versions_in_rows_of(commit, &self.primary);
         let outcome = finish(self.primary.commit(commit)).unwrap();
         if outcome == CommitOutcome::Committed {
-            self.oracle.observe(actor, commit, &self.primary);
+            let removed =
+                versions_before.saturating_sub(versions_in_rows_of(commit, &self.primary));
+            self.oracle.observe(actor, commit, removed.max(1), &self.primary);
             self.log.push(commit.clone());
         }
         outcome

@@ -53,7 +53,14 @@ impl Oracle {
         *self.coverage.entry(event).or_default() += 1;
     }
 
-    pub(super) fn observe(&mut self, actor: Actor, commit: &Commit, catalog: &MemoryCatalog) {
+    /// Records the events that a commit owes. `changes` is the number of versions that it changed.
+    pub(super) fn observe(
+        &mut self,
+        actor: Actor,
+        commit: &Commit,
+        changes: usize,
+        catalog: &MemoryCatalog,
+    ) {
         let mut written = commit.rows.iter().map(|(key, _)| key);
         let changed =
             written.find(|key| Table::Objects.contains(key) || Table::Versions.contains(key));
@@ -70,10 +77,13 @@ impl Oracle {
                 commit.rows.iter().find(|(key, _)| *key == keys::event_counts(&rule.queue));
             let [_, drops] =
                 counter::parse(counted.and_then(|it| it.1.as_deref()).unwrap_or_default());
-            let is_dropped = drops > 0;
-            assert!(!is_dropped || rule.queue == NARROW, "violation: dropped without need");
-            self.count(if is_dropped { "dropped events" } else { actor.family });
-            self.due.push(Due { target: rule.queue, key: key.to_owned(), actor, is_dropped });
+            assert!(drops == 0 || rule.queue == NARROW, "violation: dropped without need");
+            for change in 0..changes {
+                let is_dropped = (change as i64) < drops;
+                self.count(if is_dropped { "dropped events" } else { actor.family });
+                let target = rule.queue.clone();
+                self.due.push(Due { target, key: key.to_owned(), actor, is_dropped });
+            }
         }
     }
 

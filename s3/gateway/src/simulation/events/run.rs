@@ -24,7 +24,7 @@ use dulse_s3_store::{
         },
         keys::{self, ObjectPath},
         objects,
-        rows::{Bucket, Upload, Versioning},
+        rows::{Bucket, Object, Upload, Versioning},
         store::Store,
         uploads,
     },
@@ -80,6 +80,7 @@ enum Job {
     Multipart,
     Delete,
     DeleteVersion,
+    DeleteVersions,
     Tag,
     Expire,
     Subscribe,
@@ -223,7 +224,8 @@ impl Outbox {
             30..36 => (Job::Amend, created),
             36..41 => (Job::Multipart, created),
             41..53 => (Job::Delete, removed),
-            53..59 => (Job::DeleteVersion, removed),
+            53..56 => (Job::DeleteVersion, removed),
+            56..59 => (Job::DeleteVersions, removed),
             59..69 => (Job::Tag, tagged),
             69..74 => (Job::Expire, expired),
             74..80 => (Job::Subscribe, ""),
@@ -343,6 +345,11 @@ async fn execute(
         }
         Job::Delete => Operation::Delete,
         Job::DeleteVersion => Operation::DeleteVersion { id: current.await?, bypass: false },
+        Job::DeleteVersions => {
+            let noncurrent = store.walk(keys::versions(path)).take::<Object>(3).await?;
+            let ids = noncurrent.iter().map(|row| row.value.version());
+            Operation::DeleteVersions(ids.chain(current.await.ok()).collect())
+        }
         Job::Tag => Operation::Tag(current.await?, Some(body)),
         Job::Expire => return lifecycle::expire(store).await,
         Job::Subscribe => return subscribe(store).await,

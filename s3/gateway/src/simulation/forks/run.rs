@@ -1,11 +1,13 @@
 //! One seeded run: a healthy cluster, a snapshot, a rollback to it or a clone of it, and the
 //! recovery.
 
+mod bulk_deletes;
+
 use std::{collections::BTreeMap, rc::Rc, sync::Arc, time::Duration};
 
 use dulse_catalog::{
     Commit,
-    lineage::{LINK_KEY, marker_row},
+    lineage::{LINK_KEY, is_renewal, marker_row},
 };
 use dulse_s3_store::{
     data::storage::{Sizes, Storage},
@@ -13,6 +15,7 @@ use dulse_s3_store::{
     metadata::{
         buckets,
         keys::ObjectPath,
+        lease::renewal,
         outdated,
         rows::{Bucket, Upload},
         store::Store,
@@ -34,6 +37,7 @@ use crate::{
         model::{Attributes, KEYS, Operation, Request, Rule},
         requests::{BUCKET, change},
         scheduler::{DAY, GRACE, finish},
+        sharing::renewals::IdleWorkers,
     },
     workers::{
         collector::Collector,
@@ -57,8 +61,9 @@ struct Gateway {
     world: Shared,
     catalog: Arc<Selected>,
     servers: Arc<Servers>,
-    storage: Storage,
+    storage: Arc<Storage>,
     collector: Collector,
+    idle_workers: tokio::sync::Mutex<IdleWorkers>,
 }
 
 impl Gateway {
@@ -71,10 +76,11 @@ impl Gateway {
         let store = Store::new(catalog.clone(), clock.clone(), name.clone(), GRACE, random);
         let sizes =
             Sizes { piece_bytes: 64, small_bytes: 64, min_part_bytes: 1, manifest_needles: 2 };
-        let storage = Storage::new(store, servers.clone(), name, sizes);
+        let storage = Arc::new(Storage::new(store, servers.clone(), name, sizes));
+        let idle_workers = IdleWorkers::new(storage.clone()).into();
         let world = world.clone();
         let collector = Collector::default();
-        Rc::new(Self { site, world, catalog, servers, storage, collector })
+        Rc::new(Self { site, world, catalog, servers, storage, collector, idle_workers })
     }
 
     async fn serve(&self, index: usize, Request { key, operation }: Request) -> Result<()> {
@@ -99,6 +105,10 @@ impl Gateway {
         change(&self.storage, path, Operation::Complete { upload: upload.clone(), parts }).await?;
         self.world.lock().oracle.acknowledge_completion(upload, body);
         Ok(())
+    }
+
+    async fn renew(&self) -> Result<()> {
+        self.idle_workers.lock().await.poll().await.map(drop)
     }
 
     async fn expire(&self) -> Result<()> {
@@ -173,9 +183,17 @@ impl Forks {
         self.world().fault_rate = fault_rate;
         self.work(3 + self.below(6));
         self.step(self.below(20));
-        let snapshot = self.snapshot();
-        self.work(self.below(4));
-        self.step(self.below(80));
+        let snapshot = if self.below(4) == 0 {
+            self.idle(4);
+            let snapshot = self.snapshot();
+            self.idle(1 + self.below(3));
+            snapshot
+        } else {
+            let snapshot = self.snapshot();
+            self.work(self.below(4));
+            self.step(self.below(80));
+            snapshot
+        };
         let is_anchored = self.fork(&snapshot);
         self.work(self.below(8));
         self.come_to_rest();
@@ -192,9 +210,34 @@ impl Forks {
             match self.below(100) {
                 0..2 => self.inject_fault(),
                 2..12 if self.tasks.len() < MAX_TASKS => self.spawn(),
+                12 if self.tasks.len() < MAX_TASKS => {
+                    self.spawn_renewal(self.below(self.gateways.len()));
+                }
                 _ => self.step(1),
             }
         }
+    }
+
+    /// Lets some renewal intervals pass without requests. Gateways restart, or miss a renewal.
+    fn idle(&mut self, intervals: usize) {
+        for _ in 0..intervals {
+            self.clock.advance(renewal::INTERVAL);
+            for index in 0..self.gateways.len() {
+                match self.below(16) {
+                    0 => self.restart(index),
+                    1 => {}
+                    _ => self.spawn_renewal(index),
+                }
+            }
+            self.step(100_000);
+        }
+    }
+
+    fn spawn_renewal(&mut self, index: usize) {
+        let gateway = self.gateways[index].clone();
+        let future = async move { drop(gateway.renew().await) }.boxed_local();
+        let actor = Actor::Housekeeping;
+        self.tasks.push(Task { gateway: index, actor, is_collector: false, future });
     }
 
     fn step(&mut self, steps: usize) {
@@ -290,9 +333,10 @@ impl Forks {
     /// Rolls back or clones some of the stores, but not all. Returns whether a rollback went past an anchor.
     fn fork(&mut self, snapshot: &Snapshot) -> bool {
         self.world().absent_server = None;
-        let is_anchored = self.below(2) == 0;
+        let has_only_renewed = self.has_only_renewed_since(snapshot);
+        let is_anchored = self.below(2) == 0 && !has_only_renewed;
         if is_anchored {
-            // Anchor, as a real cluster does within a second of any commit.
+            // Anchor, as a real cluster does within a second of any commit but a renewal.
             let fault_rate = std::mem::take(&mut self.world().fault_rate);
             finish(Selected::new(&self.world, self.original).anchor()).unwrap();
             self.world().fault_rate = fault_rate;
@@ -303,8 +347,18 @@ impl Forks {
             self.clone_stores(stores, snapshot);
             return false;
         }
+        if has_only_renewed {
+            self.world().count("rollbacks of only renewals");
+        }
         self.roll_back(stores, snapshot, is_anchored);
         is_anchored
+    }
+
+    fn has_only_renewed_since(&self, snapshot: &Snapshot) -> bool {
+        let world = self.world();
+        let logs = world.rows.iter().zip(&snapshot.logs);
+        let later: Vec<_> = logs.flat_map(|(rows, old)| &rows.log[old.len()..]).collect();
+        !later.is_empty() && later.into_iter().all(|commit| is_renewal(commit))
     }
 
     fn roll_back(&mut self, stores: u8, snapshot: &Snapshot, is_anchored: bool) {

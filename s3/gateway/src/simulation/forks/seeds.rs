@@ -15,15 +15,19 @@ fn with_a_fork(seed: u64) -> Coverage {
     Forks::new(seed).run()
 }
 
+fn with_a_bulk_delete(seed: u64) -> Coverage {
+    Forks::new(seed).run_bulk_delete()
+}
+
 #[test]
 fn no_seed_violates_an_invariant() {
-    assert_no_violation(" with a fork", &[with_a_fork]);
+    assert_no_violation(" with a fork", &[with_a_fork, with_a_bulk_delete]);
 }
 
 #[test]
 #[ignore = "exhaustive"]
 fn exhaustive_seeds_cover_every_event_without_a_violation() {
-    assert_covered(" with a fork", &[with_a_fork], 5);
+    assert_covered(" with a fork", &[with_a_fork, with_a_bulk_delete], 7);
 }
 
 fn assert_found(flaw: Flaw, symptom: &str) {
@@ -43,4 +47,11 @@ fn an_unnoticed_rollback_of_the_disks_is_found() {
 #[test]
 fn a_rule_whose_removal_is_not_anchored_is_found() {
     assert_found(Flaw::AcknowledgeBeforeAnchor, "expired despite NoRule");
+}
+
+#[test]
+#[cfg_attr(not(debug_assertions), ignore = "a release build lacks this flaw")]
+fn a_bulk_delete_that_is_not_read_back_after_its_anchor_is_found() {
+    let symptom = "a rollback went unnoticed";
+    assert_found_among(DEFECT_SEEDS, with_a_bulk_delete, Flaw::AnchorWithoutReadBack, symptom);
 }

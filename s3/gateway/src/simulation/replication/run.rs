@@ -151,9 +151,12 @@ impl ReplicationRun {
         let mut key = KEYS[self.below(KEYS.len())];
         let mut versions = self.versions();
         versions.retain(|row| ObjectPath::of_row(&row.key).key == key);
+        let mut ids: Vec<String> = versions.iter().map(|row| row.value.version()).collect();
+        ids.retain(|_| self.below(2) == 0);
         let id = self.choose(versions).map(|row| row.value.version());
         let operation = match (self.below(12), id) {
-            (0..4, Some(id)) => Operation::DeleteVersion { id, bypass: false },
+            (0, Some(_)) => Operation::DeleteVersions(ids),
+            (1..4, Some(id)) => Operation::DeleteVersion { id, bypass: false },
             (4 | 5, Some(id)) => Operation::Tag(id, Some(self.below(3).to_string())),
             (6, Some(id)) => Operation::LegalHold(id, self.below(2) == 0),
             (7 | 8, _) => Operation::Delete,

@@ -98,6 +98,7 @@ fn noncurrent_versions_expire_concurrently_and_each_key_keeps_its_newest() {
     expire_after_days(&cluster, 3);
     // The delete marker, and three versions.
     assert_eq!(rows_in(&cluster, Table::Versions), 60 * 4);
-    assert!(expire_after_days(&cluster, 1) >= 32);
+    // Each commit deletes two versions, and at most 64 versions are in commits at once.
+    assert!((16..=32).contains(&expire_after_days(&cluster, 1)));
     assert_eq!(rows_in(&cluster, Table::Versions), 60 * 2);
 }

@@ -18,10 +18,10 @@ use crate::{
     error::{Error, Result},
     metadata::{
         codec::{self, RowValue},
-        history::History,
+        history::{History, StoredVersion},
         keys::{self, ObjectPath, Table},
         replication::queueing,
-        rows::{Bucket, Object},
+        rows::{Bucket, Object, ReplicationStatus},
         store::Store,
         transaction::Transaction,
     },
@@ -103,6 +103,35 @@ pub async fn stage(store: &Store, txn: &mut Transaction<'_>, change: Change<'_>)
     if bucket.replication.is_some() || version.replication.is_some() {
         Box::pin(queueing::stage(store, &mut txn.writes, kind, path, bucket, version)).await?;
     }
+    stage_events(store, txn, change).await
+}
+
+/// Like [`stage`], for the permanent deletion of several versions of one key. Each gets its own
+/// events, in the given order.
+pub(crate) async fn stage_removals(
+    store: &Store,
+    txn: &mut Transaction<'_>,
+    kind: Kind,
+    history: &History<'_>,
+    versions: &[&StoredVersion],
+) -> Result<()> {
+    let History { path, bucket, .. } = history;
+    // One replication entry has the whole key compared. A pending delete marker needs that entry
+    // even if the current version stays, so prefer to name one.
+    let pending_marker = versions.iter().find(|version| {
+        let status = bucket.replication_status(path.key, &version.value);
+        version.value.is_marker && status == Some(ReplicationStatus::Pending)
+    });
+    if let Some(named) = pending_marker.or(versions.first()) {
+        queueing::stage(store, &mut txn.writes, kind, *path, bucket, &named.value).await?;
+    }
+    for version in versions {
+        stage_events(store, txn, Change::new(kind, history, &version.value)).await?;
+    }
+    Ok(())
+}
+
+async fn stage_events(store: &Store, txn: &mut Transaction<'_>, change: Change<'_>) -> Result<()> {
     let rules = change.rules();
     if rules.is_empty() {
         return Ok(());
@@ -117,7 +146,7 @@ pub(crate) async fn check_queue_capacity(store: &Store, change: Change<'_>) -> R
     let rules = change.rules();
     store.subscribed_buckets.observe(change.path.bucket, !rules.is_empty());
     for rule in rules {
-        Box::pin(take_queue_capacity(store, &rule.queue, 0)).await?;
+        Box::pin(take_queue_capacity(store, &rule.queue, 0, 0)).await?;
     }
     Ok(())
 }
@@ -130,7 +159,8 @@ async fn enqueue(
 ) -> Result<()> {
     let mut admitted = Vec::new();
     for rule in rules {
-        if take_queue_capacity(store, &rule.queue, 1).await? {
+        let [staged] = txn.writes.added(&keys::event_counts(&rule.queue));
+        if take_queue_capacity(store, &rule.queue, staged.unsigned_abs(), 1).await? {
             admitted.push(rule)
         } else {
             Counts { dropped: 1, ..Counts::default() }.record(&mut txn.writes, &rule.queue)
@@ -140,9 +170,12 @@ async fn enqueue(
         return Ok(());
     }
     let hash = keys::hash_of(change.path);
-    let slot = txn.get::<SequenceSlot>(keys::slot(hash)).await?;
+    let slot = match txn.writes.staged::<SequenceSlot>(&keys::slot(hash))? {
+        Some(staged) => Some(staged),
+        None => txn.get::<SequenceSlot>(keys::slot(hash)).await?.map(|slot| slot.value),
+    };
     let now = store.now().await?;
-    let sequence = slot.map_or(0, |slot| slot.value.last).saturating_add(1).max(now.stamp());
+    let sequence = slot.map_or(0, |slot| slot.last).saturating_add(1).max(now.stamp());
     txn.writes.put(keys::slot(hash), &SequenceSlot { last: sequence })?;
     for rule in admitted {
         let by = store.requester.as_deref().cloned().unwrap_or_default();
@@ -154,21 +187,26 @@ async fn enqueue(
 }
 
 /// Returns whether a queue has free capacity. If so, `entries` of it, which is 0 or 1, are counted
-/// as used.
-async fn take_queue_capacity(store: &Store, queue: &str, entries: u64) -> Result<bool> {
+/// as used. `staged` is the number of entries that the same commit already adds.
+async fn take_queue_capacity(
+    store: &Store,
+    queue: &str,
+    staged: u64,
+    entries: u64,
+) -> Result<bool> {
     let now = store.clock.boot();
     if store.queue_capacity.take(queue, entries, now) {
         return Ok(true);
     }
-    let room = read_queue_capacity(store, queue).await?;
+    let room = read_queue_capacity(store, queue, staged).await?;
     store.queue_capacity.set(queue, room.saturating_sub(entries), now);
     Ok(room > 0)
 }
 
-async fn read_queue_capacity(store: &Store, queue: &str) -> Result<u64> {
+async fn read_queue_capacity(store: &Store, queue: &str, staged: u64) -> Result<u64> {
     let keys = [Table::Targets.key(queue), keys::event_counts(queue)];
     let [target, counter] = codec::lookup(store.catalog(), keys).await?;
-    let backlog = Counts::of_counter(counter.row.as_ref()).backlog();
+    let backlog = Counts::of_counter(counter.row.as_ref()).backlog().saturating_add(staged);
     if queue.starts_with(keys::LISTENER) {
         return Ok(listeners::MAX_BACKLOG.saturating_sub(backlog));
     }
