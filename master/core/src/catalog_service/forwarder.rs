@@ -21,7 +21,8 @@ use crate::cluster::{
 /// The timeout for a read that is forwarded to the leader.
 pub(super) const READ_LIMIT: Duration = Duration::from_secs(5);
 /// The timeout for a commit that is forwarded to the leader, where it may queue behind others.
-const COMMIT_LIMIT: Duration = Duration::from_secs(10);
+/// That commit and this one may each wait for a busy disk.
+const COMMIT_LIMIT: Duration = Duration::from_secs(20);
 
 pub(super) struct Forwarder {
     cluster: Arc<Cluster>,

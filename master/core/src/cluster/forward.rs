@@ -24,6 +24,9 @@ const LEADER_WAIT: Duration = Duration::from_millis(1_500);
 /// is then delayed by a split vote, slow disks or a long election timeout, and no other master
 /// could do better.
 const SLOW_ELECTION_WAIT: Duration = Duration::from_millis(6_500);
+/// How much longer still a request waits if no obstacle to the election is known. A new leader
+/// needs several syncs in sequence, and each can take seconds on a busy disk.
+const BUSY_DISK_WAIT: Duration = Duration::from_secs(12);
 /// The interval between checks of which master is the leader.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How long to keep waiting for the previous leader after a successor is known. A leader that has
@@ -116,11 +119,19 @@ async fn leader_wait_expires(cluster: &Cluster) {
     if cluster.cluster_id().is_err() || cluster.log.masters().len() < 2 {
         return;
     }
+    if !majority_responds(cluster).await {
+        return;
+    }
+    tokio::time::sleep(SLOW_ELECTION_WAIT).await;
+    if cluster.log.obstacle().is_none() && majority_responds(cluster).await {
+        tokio::time::sleep(BUSY_DISK_WAIT).await;
+    }
+}
+
+async fn majority_responds(cluster: &Cluster) -> bool {
     let masters = cluster.log.reachable_masters().await;
     let responding = masters.iter().filter(|(_, responds)| *responds).count();
-    if 2 * responding > masters.len() {
-        tokio::time::sleep(SLOW_ELECTION_WAIT).await;
-    }
+    2 * responding > masters.len()
 }
 
 /// Resolves a little after a master other than `leader` is known to lead.

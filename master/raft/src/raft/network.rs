@@ -204,7 +204,8 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        self.call(rpc::VOTE, RPCTypes::Vote, rpc, option.soft_ttl()).await
+        // A vote waits for the voter's disk, so it gets all the time that openraft allows.
+        self.call(rpc::VOTE, RPCTypes::Vote, rpc, option.hard_ttl()).await
     }
 
     async fn pre_vote(

@@ -11,10 +11,10 @@ use crate::cluster_state::{Outcome, desired::Proposal};
 const MAX_PROPOSALS: usize = 1_024;
 /// The maximum size of a command, as JSON.
 const MAX_COMMAND_BYTES: usize = 512 << 10;
-/// The timeout for committing a command. A command that takes longer lacks a quorum.
-const LIMIT: Duration = Duration::from_secs(5);
-/// The longer commit timeout that applies while the leader's disk is stalled and no successor has
-/// taken over.
+/// The timeout for committing a command while no quorum confirms this leader.
+pub(super) const LIMIT: Duration = Duration::from_secs(5);
+/// The longer commit timeout that applies while a quorum confirms this leader. The command then
+/// waits for a disk, which may be a follower's.
 const STALLED_LIMIT: Duration = Duration::from_secs(60);
 
 /// The maximum wait for pending proposals after a transfer of leadership. The new leader decides
@@ -25,8 +25,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 pub struct Proposals {
     core: Core,
     places: Semaphore,
-    /// The node's status, present only if proposals should keep waiting while the leader's disk is
-    /// stalled.
+    /// The node's status, present only if proposals should keep waiting for a slow disk.
     status: Option<Arc<Status>>,
 }
 
@@ -35,7 +34,7 @@ impl Proposals {
         Self { core, places: Semaphore::new(MAX_PROPOSALS), status: None }
     }
 
-    /// Makes proposals wait longer while the leader's disk is stalled. Used for clients' commands,
+    /// Makes proposals wait longer while this master remains the leader. Used for clients' commands,
     /// where waiting is better than an unknown outcome.
     pub(super) fn outlasting_stalls(self, status: Arc<Status>) -> Self {
         Self { status: Some(status), ..self }
@@ -65,8 +64,7 @@ impl Proposals {
     }
 
     fn waits_for_disk(&self) -> bool {
-        let status = self.status.as_ref();
-        status.is_some_and(|status| status.full_disk.progress().is_stalled() && status.is_elected())
+        self.status.as_ref().is_some_and(|status| status.is_elected())
     }
 
     /// Waits, after a transfer of leadership, until the new leader has decided the pending

@@ -9,6 +9,7 @@ mod partitions;
 mod power_cuts;
 mod reopen;
 mod single;
+mod slow_disks;
 mod storage_model;
 mod storage_thread_cuts;
 mod suite;

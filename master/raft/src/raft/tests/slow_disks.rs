@@ -1,0 +1,137 @@
+//! Masters whose disks are slow, simulated by delaying the requests that need a sync.
+
+use std::{
+    collections::HashMap,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use axum::{
+    body::{Body, to_bytes},
+    extract::Request,
+    middleware::{Next, from_fn},
+    response::Response,
+};
+use dulse_shared::net::tasks::Tasks;
+use parking_lot::Mutex;
+use serde_json::Value;
+use tokio::{
+    net::TcpListener,
+    time::{Instant, sleep, sleep_until},
+};
+
+use super::{config, eventually, free_port, grant, without_calls};
+use crate::raft::{Raft, bootstrap, proposals, rpc};
+
+/// The time that a slow disk takes to store a vote.
+const VOTE_SYNC: Duration = Duration::from_millis(800);
+
+/// The disks of all masters.
+#[derive(Default)]
+struct Disks {
+    has_slow_votes: AtomicBool,
+    holds_entries: AtomicBool,
+    /// When each vote becomes durable, by the voter and the vote.
+    durable_at: Mutex<HashMap<String, Instant>>,
+}
+
+impl Disks {
+    async fn delay(self: Arc<Self>, request: Request, next: Next) -> Response {
+        let (head, body) = request.into_parts();
+        let body = to_bytes(body, 64 << 20).await.unwrap();
+        let json: Value = serde_json::from_slice(&body).unwrap_or_default();
+        let is_vote = head.uri.path() == rpc::VOTE;
+        let has_entries = json["request"]["entries"].as_array().is_some_and(|it| !it.is_empty());
+        while has_entries && self.holds_entries.load(Ordering::SeqCst) {
+            sleep(Duration::from_millis(10)).await;
+        }
+        let durable_at = (is_vote && self.has_slow_votes.load(Ordering::SeqCst)).then(|| {
+            let vote = format!("{} {}", json["to"], json["request"]["vote"]);
+            let synced_at = Instant::now() + VOTE_SYNC;
+            *self.durable_at.lock().entry(vote).or_insert(synced_at)
+        });
+        let response = next.run(Request::from_parts(head, Body::from(body))).await;
+        if let Some(durable_at) = durable_at {
+            sleep_until(durable_at).await;
+        }
+        response
+    }
+}
+
+struct Masters {
+    rafts: Vec<Raft>,
+    tasks: Tasks,
+    _dir: tempfile::TempDir,
+}
+
+impl Masters {
+    /// Starts two masters, so that every quorum needs the other master's disk.
+    async fn start(disks: &Arc<Disks>, election_timeout: Duration) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let tasks = Tasks::new();
+        let mut rafts = Vec::new();
+        for name in ["a", "b"] {
+            let port = free_port();
+            let mut config = config(&dir.path().join(name));
+            config.address.cluster_port = port;
+            config.options.election_timeout = Some(election_timeout);
+            let raft = bootstrap::open(config).await.unwrap();
+            raft.spawn_watch(&tasks);
+            let disks = disks.clone();
+            let delay = move |request: Request, next: Next| disks.clone().delay(request, next);
+            let router = without_calls(raft.routes(&tasks).layer(from_fn(delay)));
+            let listener = TcpListener::bind(("127.0.0.1", port)).await.unwrap();
+            let stop = tasks.clone();
+            tasks.spawn_contained(async move {
+                tokio::select! {
+                    _ = axum::serve(listener, router) => {}
+                    () = stop.stopped() => {}
+                }
+            });
+            rafts.push(raft);
+        }
+        let voters = rafts.iter().map(|raft| (raft.status.id, raft.status.address.clone()));
+        bootstrap::initialize(&rafts[0], voters).await.unwrap();
+        Self { rafts, tasks, _dir: dir }
+    }
+
+    async fn leader(&self) -> &Raft {
+        let leader = || self.rafts.iter().find(|raft| raft.status.leadership().is_leader);
+        eventually("a leader", leader).await
+    }
+
+    async fn stop(self) {
+        assert_eq!(self.tasks.failure(), None);
+        self.tasks.stop();
+        for raft in &self.rafts {
+            raft.core.shutdown().await.unwrap();
+            raft.stop().await;
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_is_elected_although_each_vote_takes_most_of_the_election_timeout() {
+    let disks = Arc::new(Disks { has_slow_votes: true.into(), ..Disks::default() });
+    let masters = Masters::start(&disks, Duration::from_secs(1)).await;
+    masters.leader().await.proposals.propose(grant(1)).await.unwrap();
+    masters.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_commit_waits_for_the_disk_of_a_follower_that_confirms_the_leader() {
+    let disks = Arc::new(Disks::default());
+    let masters = Masters::start(&disks, Duration::from_secs(3)).await;
+    let leader = masters.leader().await;
+    disks.holds_entries.store(true, Ordering::SeqCst);
+    let resume = async {
+        sleep(proposals::LIMIT + Duration::from_millis(500)).await;
+        disks.holds_entries.store(false, Ordering::SeqCst);
+    };
+    let (outcome, ()) = tokio::join!(leader.proposals.propose(grant(1)), resume);
+    outcome.unwrap();
+    masters.stop().await;
+}
