@@ -86,13 +86,14 @@ fn scenario_uploads_go_on_while_the_leader_and_its_volume_server_are_frozen() {
     submit_and_read(&addresses.url((leader + 1) % 3), 3);
 }
 
-/// The election outlasts the leases, and the wait of a master whose peers are down.
+/// The election takes as long as on busy disks. It outlasts the leases, and the wait of a master
+/// whose peers are down or have full disks.
 #[test]
 #[ignore = "scenario"]
 fn scenario_requests_wait_for_a_slow_election() {
     let addresses = Addresses::choose();
     let servers =
-        ready((0..3).map(|n| addresses.both(n, &["--raft-election-timeout=3s"])).collect());
+        ready((0..3).map(|n| addresses.both(n, &["--raft-election-timeout=8s"])).collect());
     let leader = addresses.leader(&[0, 1, 2]);
     let follower = (leader + 1) % 3;
     let url = format!("{}/submit?dataNode={}", addresses.url(leader), address_of(&servers[leader]));
@@ -101,7 +102,7 @@ fn scenario_requests_wait_for_a_slow_election() {
             .filter(|response| response.status == 201)
     });
     let fid = stored.json()["fid"].as_str().unwrap().to_owned();
-    servers[leader].signal(Signal::STOP);
+    servers[leader].signal(Signal::KILL);
     let assign_url = format!("{}/dir/assign", addresses.url(follower));
     thread::scope(|scope| {
         let assign = scope.spawn(|| get(&assign_url));

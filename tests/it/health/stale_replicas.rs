@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     harness::{Role, Server, dulse, eventually, run},
-    http::{get, send},
+    http::{attempt, get, send},
     masters::try_submit,
     needles::Needles,
     strace::{can_trace, with_slow_renames},
@@ -109,6 +109,30 @@ fn scenario_a_volume_waits_for_its_current_replica_if_that_stops_during_the_repa
     machines.await_healthy(2);
     machines.await_readable(&files);
     assert_eq!(machines.places_of(files.last().unwrap()), [1, 2].into());
+}
+
+#[test]
+#[ignore = "scenario"]
+fn scenario_a_stale_replica_forwards_reads_to_a_member_that_it_does_not_know() {
+    let machines = Machines::new();
+    let master = machines.only_master().flag("--default-replication=001");
+    let _master = master.flag("--repair-delay=1s").start();
+    let [mut stale, mut partner] = [1, 2].map(|n| machines.volume_server(n, n).start());
+    let files = machines.upload(0, 1);
+    stale.kill9();
+    let _successor = machines.volume_server(3, 3).start();
+    let later = upload_beside(&machines, &files[0]);
+    partner.kill9();
+    let _next_successor = machines.volume_server(4, 4).start();
+    upload_beside(&machines, &files[0]);
+
+    stale.spawn();
+    let url = format!("http://{}/{}", machines.volume(1), later.0);
+    eventually("the stale replica is removed", LIMIT, || {
+        let read = attempt(Method::GET, &url, &[], Vec::new()).ok()?;
+        assert!(!read.text().contains("lacks acknowledged writes"), "{}", read.text());
+        (read.text() == later.1 && !machines.places_of(&files[0]).contains(&1)).then_some(())
+    });
 }
 
 #[test]

@@ -26,7 +26,7 @@ use futures_util::{StreamExt, stream::FuturesUnordered};
 use http_body_util::BodyExt;
 use tokio::{
     sync::oneshot,
-    time::{Instant, sleep, timeout},
+    time::{sleep, timeout},
 };
 
 use super::{
@@ -34,6 +34,7 @@ use super::{
     image::{self, Transform},
     needle_path::{self, NeedlePath},
     query::Query,
+    read_retry::await_failover,
     state::PublicPort,
 };
 use crate::config::ReadMode;
@@ -49,10 +50,6 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long a forwarded read waits for the response to begin before it tries the next server.
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a read waits for a replica to serve again. It allows for an election, a lease and a new
-/// epoch.
-const FAILOVER_LIMIT: Duration = Duration::from_secs(8);
-const FAILOVER_PAUSE: Duration = Duration::from_millis(100);
 /// The base timeout for a forwarded write's response, counted from its last byte. More time is
 /// added for a long body.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -67,7 +64,7 @@ const SLOWEST_BYTES_A_SECOND: u64 = 16 << 20;
 const SEARCH_WIDTH: usize = 16;
 
 /// Why the servers of a volume are unknown.
-enum LookupError {
+pub(super) enum LookupError {
     /// A master reports that no replica is available.
     Unavailable(Problem),
     NoMaster(VolumeId),
@@ -218,10 +215,13 @@ pub(super) async fn read_from_holder(
         Some(fid) => find(state, request, fid.volume).await,
         None => Ok(Vec::new()),
     };
-    if let (ReadMode::Proxy, Err(LookupError::NoMaster(volume))) = (mode, &found)
-        && let Some(response) = search(state, request, *volume).await
-    {
-        return Ok(Some(response));
+    if let (ReadMode::Proxy, Err(LookupError::NoMaster(volume))) = (mode, &found) {
+        if let Some(response) = search(state, request, *volume).await {
+            return Ok(Some(response));
+        }
+        if let Some(response) = await_failover(state, request).await {
+            return Ok(Some(response));
+        }
     }
     let holders = found?;
     let Some(first) = holders.first() else {
@@ -310,7 +310,7 @@ async fn find(
 
 /// Asks the masters for the servers that have the volume, including this one. The list is empty if
 /// the volume does not exist.
-async fn look_up(
+pub(super) async fn look_up(
     state: &PublicPort,
     request: &Parts,
     id: VolumeId,
@@ -335,43 +335,9 @@ async fn look_up(
     Err(LookupError::NoMaster(id))
 }
 
-/// Serves a needle that this server's replica may not serve at the moment.
-pub(super) async fn read_around_failover(state: &PublicPort, request: &Parts) -> Option<Response> {
-    // A public read has already tried the other members.
-    if state.caller == Caller::Gateway
-        && let Some(response) = read_from_other_replica(state, request).await
-    {
-        return Some(response);
-    }
-    await_failover(state, request).await
-}
-
-/// Retries a read at the volume's servers, including this one, for as long as a failover can be
-/// expected: a master lists a current replica, and a majority of the masters is reachable to grant
-/// it a lease.
-async fn await_failover(state: &PublicPort, request: &Parts) -> Option<Response> {
-    let fid = fid_of(request).filter(|_| forward_count(request) == 0)?;
-    let settings = &state.settings;
-    let deadline = Instant::now() + FAILOVER_LIMIT;
-    while Instant::now() < deadline
-        && !settings.tasks.is_stopping()
-        && 2 * settings.masters.reachable().len() > settings.masters.reported_to().len()
-    {
-        let holders = look_up(state, request, fid.volume).await.ok().filter(|it| !it.is_empty())?;
-        for holder in holders {
-            let response = ask_others(state, request, std::iter::once(holder_ports(holder))).await;
-            if let Some((_, response)) = response.filter(|(_, it)| !lacks_volume(it)) {
-                return Some(response);
-            }
-        }
-        sleep(FAILOVER_PAUSE).await;
-    }
-    None
-}
-
 /// Whether a response says that the volume has left that server since the lookup. The 404 for a
 /// missing needle differs by having no body.
-fn lacks_volume(response: &Response) -> bool {
+pub(super) fn lacks_volume(response: &Response) -> bool {
     response.status() == StatusCode::NOT_FOUND
         && response.headers().contains_key(header::CONTENT_TYPE)
 }
@@ -417,7 +383,7 @@ async fn first_success(
 
 /// Tries the servers in turn. Returns the first response that is not a server error, and its
 /// sender.
-async fn ask_others(
+pub(super) async fn ask_others(
     state: &PublicPort,
     request: &Parts,
     servers: impl Iterator<Item = ServerPorts>,
@@ -453,7 +419,7 @@ pub(super) fn neighbour_ports(server: Neighbour) -> ServerPorts {
     ServerPorts { public: server.url, cluster: Some(server.cluster_url) }
 }
 
-fn holder_ports(server: PeerLocation) -> ServerPorts {
+pub(super) fn holder_ports(server: PeerLocation) -> ServerPorts {
     ServerPorts { public: server.public.url, cluster: server.cluster_url }
 }
 

@@ -29,6 +29,7 @@ mod pair_headers;
 mod properties;
 mod query;
 mod read;
+mod read_retry;
 mod router;
 mod s3_guard;
 mod small_reads;

@@ -30,6 +30,7 @@ use super::{
     manifest::Manifest,
     needle_path::{self, NeedlePath},
     query::Query,
+    read_retry::read_around_stale_replica,
     s3_guard::S3Guard,
     source::NeedleSource,
     state::PublicPort,
@@ -68,7 +69,9 @@ pub(super) async fn read(state: &PublicPort, request: &Parts) -> Result<Response
     // Rare branches are boxed, so that they do not enlarge the future of every read.
     let mut reaches_others = true;
     if matches!(found, Err(ReadError::NoLease(_))) {
-        require_current(&volume)?;
+        if let Err(problem) = require_current(&volume) {
+            return Box::pin(read_around_stale_replica(state, request)).await.ok_or(problem);
+        }
         let is_confirmed = Box::pin(state.settings.links.confirm(&volume)).await;
         if is_confirmed == Some(true) {
             found = Box::pin(read_confirmed(&volume, key, cookie, true)).await;

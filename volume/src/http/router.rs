@@ -30,6 +30,7 @@ use super::{
     pages,
     query::Query,
     read,
+    read_retry::read_around_failover,
     state::{HttpSettings, PublicPort},
     write,
 };
@@ -164,7 +165,7 @@ pub(super) async fn serve(
             Box::pin(forward::read_from_other_replica(state, request)).await.ok_or(problem)
         }
         Err(problem) if problem.code == Code::NotReady => {
-            Box::pin(forward::read_around_failover(state, request)).await.ok_or(problem)
+            Box::pin(read_around_failover(state, request)).await.ok_or(problem)
         }
         // Respond without a body, because some clients take any body for the file.
         Err(problem) if problem.code == Code::NotFound => Ok(StatusCode::NOT_FOUND.into_response()),

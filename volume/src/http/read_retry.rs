@@ -1,0 +1,75 @@
+//! Retries a read that this server's replica may not serve, until a replica here or elsewhere does.
+
+use std::time::Duration;
+
+use axum::{http::request::Parts, response::Response};
+use dulse_shared::net::gateway::Caller;
+use tokio::time::{Instant, sleep};
+
+use super::{
+    forward::{
+        LookupError, ask_others, fid_of, forward_count, holder_ports, lacks_volume, look_up,
+        read_from_other_replica,
+    },
+    state::PublicPort,
+};
+
+/// How long a read waits for a replica to serve again. It allows for an election, a lease and a new
+/// epoch, on busy disks.
+const FAILOVER_LIMIT: Duration = Duration::from_secs(20);
+/// How long such a read waits without a majority of the masters. A master that has just resumed or
+/// started counts as unreachable until its next heartbeat.
+const RECONNECT_LIMIT: Duration = Duration::from_secs(1);
+const FAILOVER_PAUSE: Duration = Duration::from_millis(100);
+
+/// Serves a needle that this server's replica may not serve at the moment.
+pub(super) async fn read_around_failover(state: &PublicPort, request: &Parts) -> Option<Response> {
+    // A public read has already tried the other members.
+    if state.caller == Caller::Gateway
+        && let Some(response) = read_from_other_replica(state, request).await
+    {
+        return Some(response);
+    }
+    await_failover(state, request).await
+}
+
+/// Serves a needle although this server's replica is stale. Such a replica may have missed a move,
+/// so the members that it knows need not have the volume any longer.
+pub(super) async fn read_around_stale_replica(
+    state: &PublicPort,
+    request: &Parts,
+) -> Option<Response> {
+    match read_from_other_replica(state, request).await {
+        Some(response) => Some(response),
+        None => await_failover(state, request).await,
+    }
+}
+
+/// Retries a read at the volume's servers, including this one, for as long as a failover can be
+/// expected: a master lists a current replica, and a majority of the masters is reachable to grant
+/// it a lease.
+pub(super) async fn await_failover(state: &PublicPort, request: &Parts) -> Option<Response> {
+    let fid = fid_of(request).filter(|_| forward_count(request) == 0)?;
+    let settings = &state.settings;
+    let began = Instant::now();
+    let limit = || {
+        let masters = &settings.masters;
+        let has_majority = 2 * masters.reachable().len() > masters.reported_to().len();
+        if has_majority { FAILOVER_LIMIT } else { RECONNECT_LIMIT }
+    };
+    while began.elapsed() < limit() && !settings.tasks.is_stopping() {
+        let holders = match look_up(state, request, fid.volume).await {
+            Ok(holders) if !holders.is_empty() => holders,
+            Ok(_) | Err(LookupError::Unavailable(_)) => return None,
+            Err(LookupError::NoMaster(_)) => Vec::new(),
+        };
+        for holder in holders {
+            let response = ask_others(state, request, std::iter::once(holder_ports(holder))).await;
+            if let Some((_, response)) = response.filter(|(_, it)| !lacks_volume(it)) {
+                return Some(response);
+            }
+        }
+        sleep(FAILOVER_PAUSE).await;
+    }
+    None
+}
