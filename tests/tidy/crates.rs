@@ -24,7 +24,7 @@ pub(crate) const CRATES: &[(&str, &[&str])] = &[
     ("s3/admin", &["s3/gateway"]),
     ("s3/gateway", &["s3/store", "s3/minio"]),
     ("s3/minio", &[]),
-    ("s3/store", &["catalog", "codec"]),
+    ("s3/store", &["catalog", "codec", "shared/protocol"]),
     ("s3/console", &[]),
     ("volume", &["codec", "shared/protocol"]),
     ("postgres", &["catalog/changes"]),

@@ -85,3 +85,46 @@ fn a_post_upload_that_exceeds_its_pool_is_spooled_and_validated() {
     assert!(message.contains("must be last"), "{message}");
     assert!(store.text("/bucket/a") == file);
 }
+
+/// One of the sizes in the server's `/proc/PID/status`.
+#[cfg(target_os = "linux")]
+fn status_bytes(server: &Server, name: &str) -> usize {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", server.pid())).unwrap();
+    let line = status.lines().find(|line| line.starts_with(name)).unwrap();
+    line.split_whitespace().nth(1).unwrap().parse::<usize>().unwrap() << 10
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+#[ignore = "scenario"]
+fn scenario_the_gateway_and_the_volume_server_of_a_process_hold_an_upload_only_once() {
+    const UPLOADS: usize = 12;
+    let store = Store::with(Server::builder().env("DULSE_MEMORY_LIMIT", "4GB"));
+    let data = body(1, 8 << 20);
+    let (last_byte, other_bytes) = data.split_last().unwrap();
+    // The first upload creates the volumes, and loads the code.
+    store.caller.put("/bucket/large", data.clone());
+    let resident_bytes = status_bytes(&store.server, "VmRSS");
+
+    let begin_upload = |number| {
+        let request = store.presign(&format!("PUT /bucket/{number}"), &[]);
+        let host = &store.caller.host;
+        let mut stream = TcpStream::connect(host).unwrap();
+        stream.set_read_timeout(Some(LIMIT)).unwrap();
+        let len = data.len();
+        write!(stream, "{request} HTTP/1.1\r\nHost: {host}\r\nContent-Length: {len}\r\n\r\n")
+            .unwrap();
+        stream.write_all(other_bytes).unwrap();
+        stream
+    };
+    let uploads: Vec<_> = (0..UPLOADS).map(begin_upload).collect();
+    for mut upload in uploads {
+        upload.write_all(&[*last_byte]).unwrap();
+        let mut status = [0; 12];
+        upload.read_exact(&mut status).unwrap();
+        assert_eq!(&status, b"HTTP/1.1 200");
+    }
+    let growth_bytes = status_bytes(&store.server, "VmHWM") - resident_bytes;
+    assert!(growth_bytes < UPLOADS * data.len() * 3 / 2, "{} MiB", growth_bytes >> 20);
+    assert!(store.caller.get("/bucket/0").body == data);
+}

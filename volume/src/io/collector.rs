@@ -5,11 +5,12 @@
 //! other goes into a spool file.
 
 use bytes::{Bytes, BytesMut};
+use dulse_protocol::body_custody::BodyCustody;
 use dulse_shared::{net::body_budget::BodyBudget, wire::Problem};
 use tokio::sync::Semaphore;
 
 use super::{
-    large_buffer::{self, BufferPermit},
+    large_buffer::{self, LargeBuffer},
     spooler::{SpoolSource, Spooler},
 };
 use crate::{
@@ -45,19 +46,26 @@ pub(crate) struct Collector<'a> {
     joined: BytesMut,
     hasher: BlockHasher,
     budget: &'static Semaphore,
-    lease: Option<BufferPermit>,
+    custody: Option<&'a BodyCustody>,
+    large: Option<LargeBuffer>,
     spooler: Option<Spooler>,
 }
 
 impl<'a> Collector<'a> {
     /// Creates a collector for records that another replica sends.
     pub(crate) fn new(dir: &'a DataDir, expected: Option<u64>) -> Self {
-        let first = Bytes::new();
-        let joined = BytesMut::new();
-        let budget = &*large_buffer::BUDGET;
-        let hasher = BlockHasher::default();
-        let sender = SpoolSource::Replica;
-        Self { dir, sender, expected, first, joined, hasher, budget, lease: None, spooler: None }
+        Self {
+            dir,
+            sender: SpoolSource::Replica,
+            expected,
+            first: Bytes::new(),
+            joined: BytesMut::new(),
+            hasher: BlockHasher::default(),
+            budget: &large_buffer::BUDGET,
+            custody: None,
+            large: None,
+            spooler: None,
+        }
     }
 
     /// Creates a collector for a client's upload. `large_uploads` is the budget of the uploads with
@@ -70,68 +78,81 @@ impl<'a> Collector<'a> {
         Self { sender: SpoolSource::Client(large_uploads), ..Self::new(dir, expected) }
     }
 
+    /// Takes custody of the body for its sender, if it gets a large buffer. The chunks that are
+    /// pushed must then be the whole body, unchanged.
+    pub(crate) fn with_custody(self, custody: Option<&'a BodyCustody>) -> Self {
+        Self { custody, ..self }
+    }
+
     pub(crate) async fn push(&mut self, chunk: Bytes) -> Result<(), Problem> {
         let len = self.len() + chunk.len() as u64;
         self.hasher.update(&chunk);
         if let Some(spooler) = &mut self.spooler {
             return spooler.push(chunk).await;
         }
-        // Take the buffer only now, so that a sender that declares much and sends little holds none
-        // of the budget.
-        if len > large_above_bytes(self.expected) && self.lease.is_none() {
-            self.lease =
-                self.expected.and_then(|expected| BufferPermit::take(self.budget, expected));
-            if let Some(lease) = &self.lease {
-                let received = std::mem::replace(&mut self.joined, lease.buffer());
-                self.joined.extend_from_slice(&received);
-            }
-        }
-        if len > self.memory_limit() {
-            let mut spooler =
-                Spooler::create(self.dir, self.sender, self.expected.unwrap_or(0)).await?;
-            spooler.push(std::mem::take(&mut self.first)).await?;
-            spooler.push(std::mem::take(&mut self.joined).freeze()).await?;
-            spooler.push(chunk).await?;
-            (self.spooler, self.lease) = (Some(spooler), None);
+        if len <= large_above_bytes(self.expected) {
+            self.join(chunk);
             return Ok(());
         }
-        self.join(chunk);
+        if let Some(large) = self.large_buffer_for(len) {
+            large.extend(&chunk);
+            return Ok(());
+        }
+        let mut spooler =
+            Spooler::create(self.dir, self.sender, self.expected.unwrap_or(0)).await?;
+        spooler.push(self.take_from_memory()).await?;
+        spooler.push(chunk).await?;
+        self.spooler = Some(spooler);
         Ok(())
     }
 
-    fn memory_limit(&self) -> u64 {
-        self.lease.as_ref().map_or(large_above_bytes(self.expected), BufferPermit::bytes)
+    /// Returns a large buffer that has all bytes so far, and space for `len` in total. The buffer is
+    /// taken only now, so that a sender that declares much and sends little holds none of the budget.
+    fn large_buffer_for(&mut self, len: u64) -> Option<&mut LargeBuffer> {
+        let expected = self.expected.filter(|expected| len <= *expected)?;
+        if self.large.is_none() {
+            let mut large = LargeBuffer::take(self.budget, expected, self.custody)?;
+            large.extend(&self.take_from_memory());
+            self.large = Some(large);
+        }
+        self.large.as_mut()
     }
 
     fn join(&mut self, chunk: Bytes) {
-        if self.len() == 0 && self.lease.is_none() {
+        if self.len() == 0 {
             self.first = chunk;
             return;
         }
         let held = self.len() as usize;
-        let expected = self.expected.unwrap_or(0).min(self.memory_limit()) as usize;
+        let expected = self.expected.unwrap_or(0).min(large_above_bytes(self.expected)) as usize;
         self.joined.reserve(expected.max(held + chunk.len()) - self.joined.len());
         self.joined.extend_from_slice(&std::mem::take(&mut self.first));
         self.joined.extend_from_slice(&chunk);
     }
 
+    /// Takes the collected bytes out of whichever field has them.
+    fn take_from_memory(&mut self) -> Bytes {
+        match self.large.take() {
+            Some(large) => large.freeze(),
+            None if self.joined.is_empty() => std::mem::take(&mut self.first),
+            None => std::mem::take(&mut self.joined).freeze(),
+        }
+    }
+
     /// The number of bytes collected so far.
     pub(crate) fn len(&self) -> u64 {
-        let in_memory = (self.first.len() + self.joined.len()) as u64;
+        let large = self.large.as_ref().map_or(0, LargeBuffer::len);
+        let in_memory = (self.first.len() + self.joined.len() + large) as u64;
         in_memory + self.spooler.as_ref().map_or(0, Spooler::len)
     }
 
     /// Returns the collected data and its checksums.
-    pub(crate) async fn finish(self) -> Result<(NeedleData, BlockChecksums), Problem> {
-        if let Some(spooler) = self.spooler {
-            return Ok((spooler.finish().await?, self.hasher.finish()));
-        }
-        let data = if self.joined.is_empty() { self.first } else { self.joined.freeze() };
-        let data = match self.lease {
-            Some(lease) => lease.attach(data),
-            None => data,
+    pub(crate) async fn finish(mut self) -> Result<(NeedleData, BlockChecksums), Problem> {
+        let data = match self.spooler.take() {
+            Some(spooler) => spooler.finish().await?,
+            None => self.take_from_memory().into(),
         };
-        Ok((data.into(), self.hasher.finish()))
+        Ok((data, self.hasher.finish()))
     }
 }
 
@@ -206,5 +227,34 @@ mod tests {
         assert!(collect(&BUDGET, LEN, Some(LEN)).await.is_spooled());
         drop(held);
         assert_eq!(BUDGET.available_permits(), 3 << 20);
+    }
+
+    #[tokio::test]
+    async fn a_body_in_custody_is_returned_with_its_budget_however_its_collection_ends() {
+        const LEN: usize = 2 << 20;
+        static BUDGET: Semaphore = Semaphore::const_new(LEN);
+        let (_, dir) = test_dir();
+        let whole: Vec<u8> = (0..LEN).map(|at| (at / 7 % 251) as u8).collect();
+        let collect_first = async |len: usize, custody: &BodyCustody| {
+            let collector = Collector { budget: &BUDGET, ..Collector::new(&dir, Some(LEN as u64)) };
+            let mut collector = collector.with_custody(Some(custody));
+            for chunk in whole[..len].chunks(70_000) {
+                collector.push(Bytes::copy_from_slice(chunk)).await.unwrap();
+            }
+            if len == LEN {
+                collector.finish().await.unwrap();
+            }
+        };
+        for len in [LEN / 3, LEN] {
+            let custody = BodyCustody::default();
+            collect_first(len, &custody).await;
+            let returned = custody.take_back().unwrap();
+            assert!(custody.held_bytes() == len && returned == whole[..len]);
+            let of_spooled = BodyCustody::default();
+            collect_first(LEN, &of_spooled).await;
+            assert_eq!((of_spooled.held_bytes(), of_spooled.take_back()), (0, None));
+            drop(returned);
+            assert_eq!(BUDGET.available_permits(), LEN);
+        }
     }
 }

@@ -8,6 +8,7 @@
 use std::sync::LazyLock;
 
 use bytes::{Bytes, BytesMut};
+use dulse_protocol::body_custody::BodyCustody;
 use dulse_shared::memory::Pool;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -32,14 +33,69 @@ struct Reuse {
     idle: Vec<BytesMut>,
 }
 
+/// A buffer for one body of known length, which holds its share of the budget for as long as its
+/// data lives.
+#[derive(Debug)]
+pub(super) struct LargeBuffer {
+    data: BytesMut,
+    /// The buffer's share of the budget. `None` once it has passed to the frozen data.
+    permit: Option<BufferPermit>,
+    /// The sender's claim on the data, which is honoured even if this buffer is dropped half full.
+    custody: Option<BodyCustody>,
+}
+
+impl LargeBuffer {
+    /// Takes a buffer for `len` bytes from the budget, without waiting. `None` if an upload of this
+    /// length has to be spooled instead.
+    pub(super) fn take(
+        budget: &'static Semaphore,
+        len: u64,
+        custody: Option<&BodyCustody>,
+    ) -> Option<Self> {
+        let permit = BufferPermit::take(budget, len)?;
+        Some(Self { data: permit.buffer(), permit: Some(permit), custody: custody.cloned() })
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.data.len()
+    }
+
+    /// Appends `bytes`. The caller must not exceed the length for which the buffer was taken.
+    pub(super) fn extend(&mut self, bytes: &[u8]) {
+        self.data.extend_from_slice(bytes);
+        if let Some(custody) = &self.custody {
+            custody.hold(self.data.len());
+        }
+    }
+
+    /// Returns the data. The buffer is reused once its last clone is dropped.
+    pub(super) fn freeze(mut self) -> Bytes {
+        self.release()
+    }
+
+    fn release(&mut self) -> Bytes {
+        let Some(permit) = self.permit.take() else { return Bytes::new() };
+        let data = std::mem::take(&mut self.data).freeze();
+        let data = Bytes::from_owner(Leased { data, _lease: permit });
+        if let Some(custody) = &self.custody {
+            custody.give_back(data.clone());
+        }
+        data
+    }
+}
+
+impl Drop for LargeBuffer {
+    fn drop(&mut self) {
+        drop(self.release());
+    }
+}
+
 /// A share of the budget for large buffers, which is released on drop.
 #[derive(Debug)]
-pub(super) struct BufferPermit(SemaphorePermit<'static>);
+struct BufferPermit(SemaphorePermit<'static>);
 
 impl BufferPermit {
-    /// Takes `len` bytes from the budget without waiting. `None` if an upload of this length has to
-    /// be spooled instead.
-    pub(super) fn take(budget: &'static Semaphore, len: u64) -> Option<Self> {
+    fn take(budget: &'static Semaphore, len: u64) -> Option<Self> {
         let len = u32::try_from(len).ok().filter(|_| len <= MAX_BUFFERED_BYTES)?;
         let permit = budget.try_acquire_many(len).ok()?;
         REUSE.lock().leases += 1;
@@ -47,7 +103,7 @@ impl BufferPermit {
     }
 
     /// An empty buffer with the lease's capacity.
-    pub(super) fn buffer(&self) -> BytesMut {
+    fn buffer(&self) -> BytesMut {
         let len = self.0.num_permits();
         let fits = |buffer: &BytesMut| (len..=len + 2 * SPARE_BYTES).contains(&buffer.capacity());
         let mut reuse = REUSE.lock();
@@ -57,15 +113,6 @@ impl BufferPermit {
         let unfit = std::mem::take(&mut reuse.idle);
         drop((reuse, unfit));
         BytesMut::with_capacity(len + SPARE_BYTES)
-    }
-
-    pub(super) fn bytes(&self) -> u64 {
-        self.0.num_permits() as u64
-    }
-
-    /// Holds the lease until the last clone of `data` is dropped.
-    pub(super) fn attach(self, data: Bytes) -> Bytes {
-        Bytes::from_owner(Leased { data, _lease: self })
     }
 }
 

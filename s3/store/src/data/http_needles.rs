@@ -25,7 +25,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 
 use super::{
-    needles::{BUFFERED_BYTES, FidRequest, Needle, NeedleStore},
+    needles::{BUFFERED_BYTES, FidRequest, Needle, NeedleBody, NeedleStore},
     record::Record,
 };
 use crate::error::{Error, Result};
@@ -99,6 +99,16 @@ impl NeedleStore for HttpNeedles {
     }
 
     async fn put(&self, fid: Fid, record: &Record, body: Body, size: u64) -> Result<()> {
+        self.put_offering(fid, record, body.into(), size).await
+    }
+
+    async fn put_offering(
+        &self,
+        fid: Fid,
+        record: &Record,
+        body: NeedleBody,
+        size: u64,
+    ) -> Result<()> {
         let query = if record.is_manifest() { "?cm=true" } else { "" };
         let mut request = self
             .request(Method::PUT, fid, query, record.is_manifest())
@@ -110,7 +120,11 @@ impl NeedleStore for HttpNeedles {
             // another volume.
             request = request.header(header::EXPECT, "100-continue");
         }
-        successful(self.volumes.ask(request.body(body).map_err(Error::internal)?).await).await?;
+        if let Some(custody) = body.custody {
+            request = request.extension(custody);
+        }
+        let request = request.body(body.data).map_err(Error::internal)?;
+        successful(self.volumes.ask(request).await).await?;
         Ok(())
     }
 

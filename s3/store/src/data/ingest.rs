@@ -27,7 +27,7 @@ use super::{
     checksums::{self, Hasher},
     encryption::segments::{Encryptor, stored_size},
     fids::{NewNeedle, SizeClass},
-    needles::BUFFERED_BYTES,
+    needles::{BUFFERED_BYTES, NeedleBody},
     record::Record,
     retained::RetainedBody,
     shared_md5::SharedMd5,
@@ -342,7 +342,8 @@ pub(crate) async fn store_bytes(
     record: &Record,
     bytes: Bytes,
 ) -> Result<NewNeedle> {
-    store_needle(storage, record, bytes.len() as u64, || Some(bytes.clone().into()), || true).await
+    let next_body = || Some(NeedleBody::from(Body::from(bytes.clone())));
+    store_needle(storage, record, bytes.len() as u64, next_body, || true).await
 }
 
 /// Stores one needle, trying one volume after another, each with a new fid, for as long as
@@ -352,7 +353,7 @@ async fn store_needle(
     storage: &Storage,
     record: &Record,
     size: u64,
-    next_body: impl Fn() -> Option<Body>,
+    next_body: impl Fn() -> Option<NeedleBody>,
     may_leave: impl Fn() -> bool + Sync,
 ) -> Result<NewNeedle> {
     let Storage { store, needles, fids, sizes, .. } = storage;
@@ -364,7 +365,7 @@ async fn store_needle(
         let is_last = failed.len() + 1 == MAX_ATTEMPTS;
         let stored = tokio::select! {
             biased;
-            stored = needles.put(needle.fid, record, body, size) => stored,
+            stored = needles.put_offering(needle.fid, record, body, size) => stored,
             error = needles.await_detour(needle.fid, &may_leave), if !is_last => {
                 fids.avoid_stalled_disk(store.clock.boot());
                 Err(error)

@@ -5,6 +5,7 @@ use std::{ops::Range, time::Duration};
 use async_trait::async_trait;
 use axum::body::Body;
 use bytes::Bytes;
+use dulse_protocol::body_custody::BodyCustody;
 use dulse_shared::{id::Fid, wire::ChunkList};
 use serde::{Deserialize, Serialize};
 
@@ -52,6 +53,19 @@ pub struct FidRequest {
     pub(crate) prefers_local: bool,
 }
 
+/// The body of one attempt to store a needle.
+pub struct NeedleBody {
+    pub(super) data: Body,
+    /// The offer of custody, if the sender would otherwise keep the bytes for a retry.
+    pub(super) custody: Option<BodyCustody>,
+}
+
+impl From<Body> for NeedleBody {
+    fn from(data: Body) -> Self {
+        Self { data, custody: None }
+    }
+}
+
 #[async_trait]
 pub trait NeedleStore: Send + Sync {
     /// Allocates consecutive unused fids. Returns the first one, and how many there are.
@@ -59,6 +73,18 @@ pub trait NeedleStore: Send + Sync {
 
     /// Stores a needle durably. After an error, the needle may still exist, or may appear later.
     async fn put(&self, fid: Fid, record: &Record, body: Body, size: u64) -> Result<()>;
+
+    /// Like [`Self::put`], and offers custody of the body to a volume server in this process. The
+    /// default, for simulations, never takes it.
+    async fn put_offering(
+        &self,
+        fid: Fid,
+        record: &Record,
+        body: NeedleBody,
+        size: u64,
+    ) -> Result<()> {
+        self.put(fid, record, body.data, size).await
+    }
 
     /// Resolves with an error once a write to `fid` should restart on another volume, because its
     /// disk has stalled. The masters are polled only while `may_leave` returns true.

@@ -3,8 +3,13 @@
 //!
 //! The chunks are shared with the connection, not copied. They are charged to [`Pool::Relay`] as
 //! they arrive, without waiting: if the pool has no memory left, the needle is sent only once.
+//!
+//! A volume server in this process usually takes [custody](BodyCustody) of a large body. The chunks
+//! that it has copied are then freed at once, and a retry sends its copy, which stays charged to its
+//! own pool.
 
 use std::{
+    collections::VecDeque,
     io,
     pin::Pin,
     sync::Arc,
@@ -13,10 +18,13 @@ use std::{
 
 use axum::body::{Body, HttpBody};
 use bytes::Bytes;
+use dulse_protocol::body_custody::BodyCustody;
 use dulse_shared::memory::Pool;
 use hyper::body::{Frame, SizeHint};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use super::needles::NeedleBody;
 
 /// The minimum size of a chunk that is kept without copying. Shorter chunks, which only slow
 /// clients send, are copied, because each would keep a whole read buffer alive.
@@ -25,6 +33,9 @@ const SHARED_FROM_BYTES: usize = 4 << 10;
 const CHUNK_OVERHEAD_BYTES: usize = 128;
 /// The relay pool's size divided by this is left free for the small bodies of `/submit`.
 const SPARED_DIVISOR: u64 = 8;
+/// The size of the chunks in which bytes that were in custody are sent again. A receiver's buffers
+/// are sized for a connection's chunks, which are no longer.
+const RETURNED_CHUNK_BYTES: usize = 128 << 10;
 
 /// The body of one needle, kept in memory so that it can be sent again. Dropping it frees the
 /// memory, even if a connection still holds an attempt's body.
@@ -33,9 +44,15 @@ pub(super) struct RetainedBody(Arc<Mutex<Shared>>);
 struct Shared {
     source: Body,
     size: u64,
-    /// All chunks read from the source so far. `None` once a chunk could not be kept, or the source
-    /// has failed.
-    kept: Option<Vec<(Bytes, OwnedSemaphorePermit)>>,
+    /// The chunks read from the source so far, after the first `freed_bytes`. `None` once a chunk
+    /// could not be kept, or the source has failed.
+    kept: Option<VecDeque<KeptChunk>>,
+    /// The number of `kept` chunks that the current attempt has sent.
+    chunks_sent: usize,
+    /// The custody that was offered to the receiver of the current attempt.
+    custody: BodyCustody,
+    /// The number of the body's first bytes that only the receiver holds.
+    freed_bytes: usize,
     memory: Arc<Semaphore>,
     spared_bytes: usize,
     /// The number of the current attempt, which is the only one that may read.
@@ -43,12 +60,17 @@ struct Shared {
     awaits_source: bool,
 }
 
+struct KeptChunk {
+    data: Bytes,
+    /// The chunk's charge. `None` for a part of a buffer that a volume server has returned.
+    _permit: Option<OwnedSemaphorePermit>,
+}
+
 /// The body of one write attempt, which replays the kept chunks and then reads the rest of the
 /// source.
 struct Attempt {
     shared: Arc<Mutex<Shared>>,
     number: u32,
-    chunks_sent: usize,
     remaining: u64,
 }
 
@@ -60,25 +82,33 @@ impl RetainedBody {
     }
 
     fn within(source: Body, size: u64, memory: Arc<Semaphore>, spared_bytes: usize) -> Self {
-        let kept = Some(Vec::new());
-        let shared =
-            Shared { source, size, kept, memory, spared_bytes, current: 0, awaits_source: false };
-        Self(Arc::new(Mutex::new(shared)))
+        Self(Arc::new(Mutex::new(Shared {
+            source,
+            size,
+            kept: Some(VecDeque::new()),
+            chunks_sent: 0,
+            custody: BodyCustody::default(),
+            freed_bytes: 0,
+            memory,
+            spared_bytes,
+            current: 0,
+            awaits_source: false,
+        })))
     }
 
     /// Cancels the previous attempt, and returns the body from its first byte. Returns `None` if
-    /// not all bytes read so far were kept.
-    pub(super) fn next_attempt(&self) -> Option<Body> {
+    /// not all bytes read so far were kept. The previous attempt's request must have been dropped,
+    /// which ends its receiver's custody.
+    pub(super) fn next_attempt(&self) -> Option<NeedleBody> {
         let mut shared = self.0.lock();
         shared.current += 1;
         shared.awaits_source = false;
+        shared.chunks_sent = 0;
+        shared.kept = shared.take_all_chunks();
         shared.kept.as_ref()?;
-        Some(Body::new(Attempt {
-            shared: self.0.clone(),
-            number: shared.current,
-            chunks_sent: 0,
-            remaining: shared.size,
-        }))
+        let attempt =
+            Attempt { shared: self.0.clone(), number: shared.current, remaining: shared.size };
+        Some(NeedleBody { data: Body::new(attempt), custody: Some(shared.custody.clone()) })
     }
 
     /// Whether the current attempt may be abandoned for another volume: it is not waiting for the
@@ -94,10 +124,37 @@ impl Drop for RetainedBody {
         let mut shared = self.0.lock();
         shared.current += 1;
         shared.kept = None;
+        drop(shared.custody.take_back());
     }
 }
 
 impl Shared {
+    /// Frees the sent chunks that the receiver holds too.
+    fn free_held_chunks(&mut self) {
+        let Some(kept) = &mut self.kept else { return };
+        let held_bytes = self.custody.held_bytes();
+        while self.chunks_sent > 0
+            && let Some(first) = kept.front()
+            && self.freed_bytes + first.data.len() <= held_bytes
+        {
+            self.freed_bytes += first.data.len();
+            self.chunks_sent -= 1;
+            kept.pop_front();
+        }
+    }
+
+    /// Ends the receiver's custody, and returns the chunks from the body's first byte. `None` if any
+    /// is missing.
+    fn take_all_chunks(&mut self) -> Option<VecDeque<KeptChunk>> {
+        let returned = std::mem::take(&mut self.custody).take_back().unwrap_or_default();
+        let freed_bytes = std::mem::take(&mut self.freed_bytes);
+        let mut kept = self.kept.take()?;
+        for chunk in returned.get(..freed_bytes)?.rchunks(RETURNED_CHUNK_BYTES) {
+            kept.push_front(KeptChunk { data: returned.slice_ref(chunk), _permit: None });
+        }
+        Some(kept)
+    }
+
     fn poll_source(&mut self, context: &mut Context<'_>) -> Poll<io::Result<Bytes>> {
         let polled = Pin::new(&mut self.source).poll_frame(context);
         self.awaits_source = polled.is_pending();
@@ -126,7 +183,8 @@ impl Shared {
             return None;
         }
         let permit = self.memory.clone().try_acquire_many_owned(cost.try_into().ok()?).ok()?;
-        kept.push((if is_shared { chunk.clone() } else { Bytes::copy_from_slice(chunk) }, permit));
+        let data = if is_shared { chunk.clone() } else { Bytes::copy_from_slice(chunk) };
+        kept.push_back(KeptChunk { data, _permit: Some(permit) });
         Some(())
     }
 }
@@ -147,12 +205,13 @@ impl HttpBody for Attempt {
         if shared.current != attempt.number {
             return Poll::Ready(Some(Err(io::Error::other("the attempt was cancelled"))));
         }
-        let kept = shared.kept.as_ref().and_then(|kept| kept.get(attempt.chunks_sent));
-        let chunk = match kept.map(|(chunk, _)| chunk.clone()) {
+        shared.free_held_chunks();
+        let kept = shared.kept.as_ref().and_then(|kept| kept.get(shared.chunks_sent));
+        let chunk = match kept.map(|chunk| chunk.data.clone()) {
             Some(chunk) => chunk,
             None => ready!(shared.poll_source(context))?,
         };
-        attempt.chunks_sent += 1;
+        shared.chunks_sent += 1;
         attempt.remaining -= chunk.len() as u64;
         Poll::Ready(Some(Ok(Frame::data(chunk))))
     }
@@ -191,23 +250,57 @@ mod tests {
         let chunks = chunks();
         for taken in 0..chunks.len() {
             let body = retained(&chunks, &memory);
-            let mut first = body.next_attempt().unwrap().into_data_stream();
+            let mut first = body.next_attempt().unwrap().data.into_data_stream();
             assert_eq!(first.by_ref().take(taken).count().await, taken);
-            let second = body.next_attempt().unwrap();
+            let second = body.next_attempt().unwrap().data;
             assert!(first.next().await.unwrap().is_err(), "the first attempt still reads");
             assert!(to_bytes(second, usize::MAX).await.unwrap() == chunks.concat());
-            let mut third = body.next_attempt().unwrap().into_data_stream();
+            let mut third = body.next_attempt().unwrap().data.into_data_stream();
             assert_eq!(third.next().await.unwrap().unwrap().as_ptr(), chunks[0].as_ptr());
             drop(body);
             assert_eq!(memory.available_permits(), MEMORY_BYTES);
         }
     }
 
+    /// Reads `count` chunks of an attempt into a buffer of which it takes custody, like a volume
+    /// server, and returns the buffer without giving it back.
+    async fn hold(attempt: NeedleBody, count: usize) -> (Bytes, BodyCustody) {
+        let custody = attempt.custody.unwrap();
+        let mut chunks = attempt.data.into_data_stream().take(count);
+        let mut buffer = Vec::new();
+        while let Some(chunk) = chunks.next().await {
+            buffer.extend(chunk.unwrap());
+            custody.hold(buffer.len());
+        }
+        (buffer.into(), custody)
+    }
+
+    #[tokio::test]
+    async fn bytes_in_custody_need_no_memory_and_are_sent_again_by_any_later_attempt() {
+        let memory = Arc::new(Semaphore::new(MEMORY_BYTES));
+        let chunks: Vec<Bytes> = (0..9).map(|byte| vec![byte; 50_000].into()).collect();
+        for counts in [[0, 9], [1, 1], [5, 1], [5, 4], [9, 2], [9, 9]] {
+            let body = retained(&chunks, &memory);
+            for count in counts {
+                let (buffer, custody) = hold(body.next_attempt().unwrap(), count).await;
+                custody.give_back(buffer);
+                assert!(body.may_leave());
+            }
+            let sent = to_bytes(body.next_attempt().unwrap().data, usize::MAX).await.unwrap();
+            assert!(sent == chunks.concat(), "{counts:?}");
+            drop(body);
+            assert_eq!(memory.available_permits(), MEMORY_BYTES);
+        }
+        let body = retained(&chunks, &memory);
+        hold(body.next_attempt().unwrap(), 3).await;
+        assert!(body.next_attempt().is_none(), "the bytes were not given back");
+    }
+
     #[tokio::test]
     async fn without_memory_a_body_is_sent_once() {
         let memory = Arc::new(Semaphore::new(10 << 10));
         let body = retained(&chunks(), &memory);
-        let sent = to_bytes(body.next_attempt().unwrap(), usize::MAX).await.unwrap();
+        let sent = to_bytes(body.next_attempt().unwrap().data, usize::MAX).await.unwrap();
         assert!(sent == chunks().concat());
         assert_eq!(memory.available_permits(), 10 << 10);
         assert!(!body.may_leave() && body.next_attempt().is_none());
@@ -216,10 +309,10 @@ mod tests {
     #[tokio::test]
     async fn a_client_that_is_slow_or_fails_causes_no_other_attempt() {
         let slow = RetainedBody::new(Body::from_stream(stream::pending::<io::Result<Bytes>>()), 1);
-        assert!(to_bytes(slow.next_attempt().unwrap(), 1).now_or_never().is_none());
+        assert!(to_bytes(slow.next_attempt().unwrap().data, 1).now_or_never().is_none());
         assert!(!slow.may_leave());
         let short = RetainedBody::new(Body::empty(), 1);
-        to_bytes(short.next_attempt().unwrap(), 1).await.unwrap_err();
+        to_bytes(short.next_attempt().unwrap().data, 1).await.unwrap_err();
         assert!(short.next_attempt().is_none());
     }
 }

@@ -4,6 +4,7 @@
 //! the first byte, also to bodies of unknown length.
 
 use axum::http::HeaderMap;
+use dulse_protocol::body_custody::BodyCustody;
 use dulse_shared::{
     net::incoming::{Incoming, Pace, too_large},
     wire::Problem,
@@ -22,6 +23,7 @@ pub(super) async fn receive<'a>(
     budget: &'a UploadBudget,
     request: &HeaderMap,
     body: &mut Incoming,
+    custody: Option<&BodyCustody>,
     base: &str,
     dir: &'a DataDir,
     ahead: &mut SendAhead,
@@ -33,7 +35,7 @@ pub(super) async fn receive<'a>(
     }
     let mut reservation = budget.admit(expected, dir).await?;
     ahead.begin();
-    let mut collector = reservation.collector();
+    let mut collector = reservation.collector().with_custody(custody);
     let mut pace = Pace::with_patience(budget.patience);
     while let Some(chunk) = reservation.wait(pace.next_chunk(body)).await? {
         reservation.grow_to(collector.len().saturating_add(chunk.len() as u64)).await?;
@@ -70,9 +72,16 @@ mod tests {
             .collect();
         let (_, dir) = test_dir();
         let mut body = Incoming::new(&request, body);
-        let received =
-            receive(&budget, &request, &mut body, "3,01637037d6", &dir, &mut Default::default())
-                .await;
+        let received = receive(
+            &budget,
+            &request,
+            &mut body,
+            None,
+            "3,01637037d6",
+            &dir,
+            &mut Default::default(),
+        )
+        .await;
         received.map(|(upload, _)| upload)
     }
 
@@ -92,7 +101,8 @@ mod tests {
         let none = HeaderMap::new();
         let refused = {
             let ahead = &mut SendAhead::default();
-            let receiving = std::pin::pin!(receive(&budget, &none, &mut body, "x", &dir, ahead));
+            let receiving =
+                std::pin::pin!(receive(&budget, &none, &mut body, None, "x", &dir, ahead));
             let (_, refused) = tokio::join!(
                 async {
                     tokio::time::sleep(patience / 2).await;

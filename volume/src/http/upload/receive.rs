@@ -37,7 +37,7 @@ pub(in crate::http) async fn receive<'a>(
         // Boxed, or the future of every raw upload would be as large.
         Box::pin(multipart::receive(budget, parts, body, dir, ahead)).await
     } else {
-        raw::receive(budget, &parts.headers, body, base, dir, ahead).await
+        raw::receive(budget, &parts.headers, body, parts.extensions.get(), base, dir, ahead).await
     }
 }
 
