@@ -1,4 +1,7 @@
-"""GETs with `partNumber`. Each reads an object's last part, which has one byte, so finding it is the whole cost."""
+"""GETs with `partNumber`, of an object's middle part and of its last.
+
+The middle part shows the general case. The last has one byte, so finding it is the whole cost.
+"""
 
 import os
 from concurrent.futures import ThreadPoolExecutor
@@ -14,10 +17,11 @@ FEW_PARTS = 10
 # The smallest part that S3 allows, except for the last.
 PART_BYTES = 5 * MIB
 LAST_PART = b"x"
+POSITIONS = ("middle", "last")
 
 
-def parts_case(parts: int) -> Case:
-    return Case("parts", 1, f"GET of the last of {parts:,} parts", 0)
+def parts_case(position: str, parts: int) -> Case:
+    return Case("parts", 1, f"GET of the {position} of {parts:,} parts", 0)
 
 
 class PartReads:
@@ -27,25 +31,28 @@ class PartReads:
         self.store = store
         self.parts = parts
         self.path = f"{BUCKET}/parts-{parts}"
+        self.content = os.urandom(PART_BYTES)
         self.is_stored = False
 
-    def run(self, seconds: float) -> Round:
+    def run(self, position: str, seconds: float) -> Round:
         if not self.is_stored:
             self._upload()
             self.is_stored = True
             wait_until_idle(self.store)
-        targets = list(self.store.client().links("GET", [self.path], f"partNumber={self.parts}"))
-        return measure_serial(self.store, "GET", targets, seconds, lambda body: body == LAST_PART)
+        number = self.parts if position == "last" else self.parts // 2 + 1
+        targets = list(self.store.client().links("GET", [self.path], f"partNumber={number}"))
+        return measure_serial(self.store, "GET", targets, seconds, lambda body: body == self._part(number))
+
+    def _part(self, number: int) -> bytes:
+        return self.content if number < self.parts else LAST_PART
 
     def _upload(self) -> None:
         client = self.store.client()
-        content = os.urandom(PART_BYTES)
         upload_id = elements(call(client, "POST", f"{self.path}?uploads")[1], "UploadId")[0]
         target = f"{self.path}?uploadId={upload_id}"
 
         def upload_part(number: int) -> str:
-            body = content if number < self.parts else LAST_PART
-            etag = call(client, "PUT", f"{target}&partNumber={number}", body)[0]["ETag"]
+            etag = call(client, "PUT", f"{target}&partNumber={number}", self._part(number))[0]["ETag"]
             return f"<Part><PartNumber>{number}</PartNumber><ETag>{etag}</ETag></Part>"
 
         with ThreadPoolExecutor(s3_connections(PART_BYTES)) as pool:

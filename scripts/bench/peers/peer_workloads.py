@@ -13,7 +13,7 @@ from encrypted_stores import ENCRYPTED_STORES, EncryptedClient
 from idle import watching_idle_servers
 from large_object import Location, put_in_parts, put_needle, put_whole
 from metadata_requests import DELETE_CASE, HEAD_CASE, LIST_CASE, VERSIONS_CASE, Keys, delete_versions
-from part_reads import FEW_PARTS, PartReads, parts_case
+from part_reads import FEW_PARTS, POSITIONS, PartReads, parts_case
 from results import KIB, MIB, Case
 from schedule import Schedule
 from scrub_reads import SCRUB_CASE, Scrubs
@@ -134,11 +134,18 @@ def _versions(selection: Selection, _workload: str) -> None:
 
 def _parts(selection: Selection, _workload: str) -> None:
     schedule = selection.schedule
-    cases = {parts: parts_case(parts) for parts in (FEW_PARTS, schedule.results.parts)}
+    counts = sorted({FEW_PARTS, schedule.results.parts})
+    cases = {(position, parts): parts_case(position, parts) for position in POSITIONS for parts in counts}
     if "GET" in schedule.operations:
         with schedule.deployed(DULSE_STORES, list(cases.values())) as stores:
-            runs = {(store, case): PartReads(store, parts).run for store in stores for parts, case in cases.items()}
-            schedule.alternate(runs)
+            objects = [PartReads(store, parts) for store in stores for parts in counts]
+            schedule.alternate(
+                {
+                    (each.store, cases[position, each.parts]): partial(each.run, position)
+                    for each in objects
+                    for position in POSITIONS
+                }
+            )
 
 
 def _scrub(selection: Selection, _workload: str) -> None:

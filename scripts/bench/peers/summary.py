@@ -6,7 +6,7 @@ from cold_ranges import RANGE_BYTES
 from counted_uploads import TLS_CASE
 from idle import IDLE_CPU, IDLE_DISKS, IDLE_WRITES
 from metadata_requests import DELETE_CASE, HEAD_CASE, LIST_CASE, VERSIONS_CASE
-from part_reads import FEW_PARTS, parts_case
+from part_reads import FEW_PARTS, POSITIONS, parts_case
 from results import KIB, MIB, Case, Metric, Results
 from scrub_reads import SCRUB_CASE
 from website_pages import ANONYMOUS_CASE, PAGE_CASE
@@ -89,5 +89,8 @@ HEADLINES = [
 
 
 def all_headlines(results: Results) -> list[Headline]:
-    few_parts = (parts_case(FEW_PARTS), f"{FEW_PARTS} parts")
-    return [*HEADLINES, Headline(parts_case(results.parts), "cpu_us", over=few_parts)]
+    headlines = list(HEADLINES)
+    for position in POSITIONS:
+        few_parts = (parts_case(position, FEW_PARTS), f"{FEW_PARTS} parts")
+        headlines.append(Headline(parts_case(position, results.parts), "cpu_us", over=few_parts))
+    return headlines
