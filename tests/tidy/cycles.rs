@@ -11,10 +11,10 @@ use crate::{
 /// The paths under which a cycle may begin. Most hold one central type, whose methods are spread
 /// over the files that define its fields' types.
 const EXEMPT: &[&str] = &[
+    "catalog/src/conformance.rs",
     "master/raft/src/catalog/",
     "master/raft/src/cluster_state/",
     "master/raft/src/raft/",
-    "postgres/src/",
     "src/commands/s3/command.rs",
     "volume/src/coding/",
     "volume/src/disk/",
