@@ -2,7 +2,10 @@
 //!
 //! Their keys begin with [`PREFIX`]. Each back end has its own, so they are never exported or migrated.
 
-use dulse_shared::id::ClusterId;
+use dulse_shared::{
+    id::ClusterId,
+    wire::{Code, Problem},
+};
 use serde::{Deserialize, Serialize};
 
 /// The first character of the keys of rows that belong to one back end, and are never exported or
@@ -19,6 +22,17 @@ pub const FAULT_KEY: &str = "#fault";
 /// The key of the row that flags a lost S3 volume. From feature level 3, the embedded catalog has
 /// it from the loss until a check finds that no object lacks its data. Its value is not read.
 pub const DATA_LOSS_KEY: &str = "#data-loss";
+
+/// The error code by which a process tells a migration's pause, which it waits out, from a failure.
+/// No back end returns this code, and it is never sent to another process.
+#[doc(hidden)]
+pub const PAUSED: Code = Code::VolumeReadOnly;
+
+/// The error of a call that met a migration's pause, or a placement row that has just changed.
+#[doc(hidden)]
+pub fn paused() -> Problem {
+    Problem::new(PAUSED, "S3 writes are paused while the catalog is migrated: try again later")
+}
 
 /// What a back end may be used for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -13,7 +13,10 @@ use dulse_shared::wire::{Code, Commit, Lineage, OUTDATED_KEY, Problem};
 use serde::{Deserialize, Serialize};
 
 use super::row::{self, Write, marker_revision, marker_row, try_commit};
-use crate::{contract::Catalog, placement::PLACEMENT_KEY};
+use crate::{
+    contract::Catalog,
+    placement::{PLACEMENT_KEY, paused},
+};
 
 /// The key of the row in which the masters and the database each store their own lineage and a copy
 /// of the other's.
@@ -57,10 +60,7 @@ impl<'a> LinkEnd<'a> {
         let rows = self.catalog.get(&[PLACEMENT_KEY.to_owned(), LINK_KEY.to_owned()]).await?;
         let [placement, link] = [0, 1].map(|index| rows.get(index).and_then(Option::as_ref));
         if placement.map_or(0, |row| row.revision) != self.placement_revision {
-            return Err(Problem::new(
-                Code::NotReady,
-                "S3 writes are paused while the catalog is migrated: try again later",
-            ));
+            return Err(paused());
         }
         let (records, revision) = row::decode(LINK_KEY, link)?;
         Ok(StoredLinkRow { records, revision })

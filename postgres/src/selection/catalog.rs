@@ -8,7 +8,7 @@ use std::sync::{
 use dulse_catalog::{
     Catalog, Commit, CommitOutcome, Export, FeatureLevel, Item, Page, Problem, Row, Scan,
     lineage::{SharedRounds, commit_anchored_lazily},
-    placement,
+    placement::{self, paused},
 };
 use dulse_shared::{
     id::ClusterId,
@@ -74,8 +74,13 @@ impl SelectedCatalog {
     /// Afterwards, a rollback that loses any commit already sent through this catalog will be
     /// detected.
     pub async fn verify(&self) -> Result<(), Problem> {
+        self.verify_showing_pause().await.map_err(refusal::for_callers)
+    }
+
+    /// Like [`Self::verify`], but a pause that lasts too long keeps the code [`placement::PAUSED`].
+    pub(super) async fn verify_showing_pause(&self) -> Result<(), Problem> {
         let has_written = self.has_written.swap(false, Ordering::Relaxed);
-        let verified = self.selector.following(|| self.selector.verify(has_written)).await;
+        let verified = self.selector.waiting_out_pauses(|| self.selector.verify(has_written)).await;
         self.has_written.fetch_or(has_written && verified.is_err(), Ordering::Relaxed);
         verified.map(drop)
     }
@@ -89,7 +94,8 @@ impl SelectedCatalog {
     /// Returns the selected back end, for direct access to the rows that describe the back end
     /// itself.
     pub(super) async fn backend(&self) -> Result<&dyn Catalog, Problem> {
-        Ok(self.selector.backend(self.selector.selected().await?))
+        let selection = self.selector.selected().await.map_err(refusal::for_callers)?;
+        Ok(self.selector.backend(selection))
     }
 
     async fn refresh(&self, selection: SelectedBackend) -> Result<SelectedBackend, Problem> {
@@ -170,11 +176,7 @@ impl SelectedCatalog {
         let attempt = || async {
             let before = self.selector.verify(false).await?;
             let rows = start(self.selector.backend(before)).await?;
-            if self.refresh(before).await? == before {
-                Ok(rows)
-            } else {
-                Err(refusal::is_migrating())
-            }
+            if self.refresh(before).await? == before { Ok(rows) } else { Err(paused()) }
         };
         self.selector.following(attempt).await
     }
@@ -294,7 +296,11 @@ impl Catalog for SelectedCatalog {
 
     fn check_writable(&self) -> Result<(), Problem> {
         let writable = self.selector.known().map_or(Ok(()), SelectedBackend::require_writable);
-        if writable.is_err() && self.selector.pause.is_too_long() { writable } else { Ok(()) }
+        if writable.is_err() && self.selector.pause.is_too_long() {
+            writable.map_err(refusal::for_callers)
+        } else {
+            Ok(())
+        }
     }
 }
 

@@ -10,14 +10,13 @@ use std::sync::Arc;
 use dulse_catalog::{
     CommitOutcome, Problem, Row,
     lineage::{marker_revision, marker_row},
-    placement::PLACEMENT_KEY,
+    placement::{PLACEMENT_KEY, paused},
 };
 use dulse_shared::wire::{Code, OUTDATED_KEY};
 
 use super::{
     lineage::{BackendWithPlacement, log_rollback},
     placement::PlacementRow,
-    refusal,
 };
 
 pub(crate) const EPOCH_KEY: &str = "#epoch";
@@ -36,7 +35,7 @@ impl RollbackCounter {
         let rows = catalog.get(&[PLACEMENT_KEY.to_owned(), EPOCH_KEY.to_owned()]).await?;
         let [placement, epoch] = [0, 1].map(|index| rows.get(index).and_then(Option::as_ref));
         if PlacementRow::of(placement)? != admitted {
-            return Err(refusal::is_migrating());
+            return Err(paused());
         }
         let Some(Row { revision, value }) = epoch else {
             return Ok(Self { value: 0, revision: 0 });

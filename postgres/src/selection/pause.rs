@@ -94,11 +94,12 @@ pub(crate) async fn activate(
     is_database: bool,
 ) -> Result<(), Problem> {
     let mut rows = vec![(CURSOR_KEY.to_owned(), None)];
-    match is_marked(source).await? {
-        true => rows.push(marker_row()),
-        // The masters' own outdated marker still applies. A database's marker dates from when it
-        // was last current, so delete it.
-        false => rows.extend(is_database.then(|| (marker_row().0, None))),
+    if is_marked(source).await? {
+        rows.push(marker_row());
+    } else if is_database {
+        // A database's outdated marker dates from when it was last current, so delete it. The
+        // masters' own marker still applies.
+        rows.push((marker_row().0, None));
     }
     let commit = Commit {
         expect: vec![(CURSOR_KEY.to_owned(), cursor_revision)],

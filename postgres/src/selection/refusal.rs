@@ -1,7 +1,7 @@
 //! The errors that say why a back end is refused, and what to do. The health report shows them
 //! without authentication.
 
-use dulse_catalog::Problem;
+use dulse_catalog::{Problem, placement::PAUSED};
 use dulse_shared::wire::Code;
 
 /// The error code for a refused back end. Other failures of a selection, such as an outage, have
@@ -43,11 +43,13 @@ pub(super) fn is_not_current() -> Problem {
     )
 }
 
-pub(super) fn is_migrating() -> Problem {
-    Problem::new(
-        Code::NotReady,
-        "S3 writes are paused while the catalog is migrated: try again later",
-    )
+/// Gives a pause that was not waited out the code of any other unavailable catalog, which callers
+/// and clients know.
+pub(super) fn for_callers(problem: Problem) -> Problem {
+    match problem.code {
+        PAUSED => Problem { code: Code::NotReady, ..problem },
+        _ => problem,
+    }
 }
 
 pub(super) fn is_switching() -> Problem {

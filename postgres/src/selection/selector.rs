@@ -11,7 +11,7 @@ use std::{
 use dulse_catalog::{
     Catalog, Problem, Row,
     lineage::SharedRounds,
-    placement::{PLACEMENT_KEY, State},
+    placement::{PAUSED, PLACEMENT_KEY, State, paused},
 };
 use dulse_shared::wire::Code;
 use futures_util::future::BoxFuture;
@@ -46,7 +46,7 @@ impl SelectedBackend {
 
     pub(super) fn require_writable(self) -> Result<(), Problem> {
         match self.placement.state() {
-            Some(State::Frozen) => Err(refusal::is_migrating()),
+            Some(State::Frozen) => Err(paused()),
             _ => Ok(()),
         }
     }
@@ -64,10 +64,6 @@ pub(crate) struct Selector {
     pub(super) pinned: Option<OnceLock<Option<u64>>>,
     pub(crate) pause: PauseTimer,
     pauses: SharedRounds,
-}
-
-pub(super) fn is_pause(problem: &Problem) -> bool {
-    *problem == refusal::is_migrating()
 }
 
 impl Selector {
@@ -123,7 +119,7 @@ impl Selector {
             }
             match selected.clone().and_then(SelectedBackend::require_writable) {
                 Ok(()) => self.pause.end(),
-                Err(problem) if is_pause(&problem) && self.pause.observe() => {
+                Err(problem) if problem.code == PAUSED && self.pause.observe() => {
                     self.end_pause().await
                 }
                 Err(problem) if problem.code == refusal::REFUSED => self.forget(),
@@ -182,7 +178,7 @@ impl Selector {
             resumable(binding.masters, placement) || resumable(placement, binding.masters);
         let state = binding
             .admit(placement)
-            .map_err(|refused| if is_switching { refusal::is_migrating() } else { refused })?;
+            .map_err(|refused| if is_switching { paused() } else { refused })?;
         let backends = Backends {
             masters: (&*self.masters, binding.masters),
             database: (database, placement),
@@ -227,7 +223,7 @@ impl Selector {
         let has_moved = placement.state().is_some_and(|state| !state.is_authoritative());
         match (has_moved, &self.database) {
             (true, None) => Err(refusal::needs_url()),
-            (true, Some(_)) => Err(refusal::is_migrating()),
+            (true, Some(_)) => Err(paused()),
             (false, _) => binding.map_or(Ok(()), |binding| binding.admit(placement).map(drop)),
         }
     }
@@ -238,21 +234,29 @@ impl Selector {
     where
         F: Future<Output = Result<T, Problem>>,
     {
+        self.waiting_out_pauses(call).await.map_err(refusal::for_callers)
+    }
+
+    /// Like [`Self::following`], but a pause that lasts too long keeps the code [`PAUSED`].
+    pub(super) async fn waiting_out_pauses<T, F>(&self, call: impl Fn() -> F) -> Result<T, Problem>
+    where
+        F: Future<Output = Result<T, Problem>>,
+    {
         for _ in 0..MAX_PAUSES {
             match call().await {
-                Err(problem) if is_pause(&problem) => {}
+                Err(problem) if problem.code == PAUSED => {}
                 result => return result,
             }
             self.await_end_of_pause().await?;
         }
-        Err(refusal::is_migrating())
+        Err(paused())
     }
 
     fn await_end_of_pause(&self) -> BoxFuture<'_, Result<(), Problem>> {
         Box::pin(self.pauses.run(async {
             loop {
                 match self.verify(false).await.and_then(SelectedBackend::require_writable) {
-                    Err(problem) if is_pause(&problem) && !self.pause.is_too_long() => {}
+                    Err(problem) if problem.code == PAUSED && !self.pause.is_too_long() => {}
                     result => return result,
                 }
                 tokio::time::sleep(PAUSE_POLL_INTERVAL).await;

@@ -6,7 +6,7 @@ use std::{sync::Arc, time::Duration};
 use dulse_catalog::{
     Commit, Problem, Scan,
     lineage::ReceiptSweeper,
-    placement::{FAULT_KEY, Fault},
+    placement::{FAULT_KEY, Fault, PAUSED},
 };
 use dulse_catalog_changes::trim;
 use dulse_shared::{net::tasks::Tasks, wire::Code};
@@ -14,7 +14,6 @@ use dulse_shared::{net::tasks::Tasks, wire::Code};
 use super::{
     catalog::SelectedCatalog,
     refusal::{self, REFUSED},
-    selector::is_pause,
 };
 
 /// The time between verifications of a database. A rollback goes undetected if it loses only the
@@ -118,9 +117,9 @@ impl SelectedCatalog {
 
 impl Watcher {
     async fn check(&mut self) {
-        let reported = match self.catalog.verify().await {
+        let reported = match self.catalog.verify_showing_pause().await {
             Ok(()) => self.clear().await,
-            Err(problem) if is_pause(&problem) => self.report(refusal::is_switching()).await,
+            Err(problem) if problem.code == PAUSED => self.report(refusal::is_switching()).await,
             Err(problem) => self.report(problem).await,
         };
         if let Err(error) = reported {
@@ -160,7 +159,8 @@ impl Watcher {
             tracing::error!("S3 requests fail: {problem}");
         }
         let refusal = is_refusal.then(|| problem.message.clone());
-        (self.fault, self.may_be_reported) = (Some(problem), true);
+        self.fault = Some(problem);
+        self.may_be_reported = true;
         let fault = serde_json::to_string(&Fault { gateway: self.gateway.clone(), refusal, at_ms })
             .map_err(|error| Problem::new(Code::Internal, error.to_string()))?;
         let rows = vec![(FAULT_KEY.to_owned(), Some(fault.into()))];

@@ -1,7 +1,7 @@
 //! Only the cluster's current back end is used, and no other can authorize a deletion.
 
 use dulse_catalog::{Catalog, conformance};
-use dulse_shared::wire::{OUTDATED_KEY, S3Status};
+use dulse_shared::wire::{Code, OUTDATED_KEY, S3Status};
 use futures_util::future::join_all;
 
 use super::backend::{Cluster, Rows, assert_refused, may_delete, put, value, writing};
@@ -169,4 +169,18 @@ async fn the_masters_keep_the_status_that_they_show() {
     assert_eq!(cluster.masters.all()[S3Status::KEY], "status");
     put(&gateway, "a", "").await.unwrap();
     assert!(cluster.database.data().contains_key("a"));
+}
+
+#[tokio::test]
+async fn a_pause_that_is_not_waited_out_reaches_callers_as_not_ready() {
+    let cluster = Cluster::new();
+    let gateway = cluster.with_url();
+    put(&gateway, "a", "").await.unwrap();
+    let frozen = cluster.database.all()["#placement"].replace("current", "frozen");
+    put(&*cluster.database, "#placement", &frozen).await.unwrap();
+    for refused in [put(&gateway, "a", "").await, gateway.check_writable()] {
+        let problem = refused.unwrap_err();
+        assert_eq!(problem.code, Code::NotReady);
+        assert!(problem.message.contains("paused"), "{problem}");
+    }
 }
