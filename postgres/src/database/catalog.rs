@@ -24,9 +24,10 @@ use super::{
     engine::Engine,
     export::export,
     failure::{Failure, Retries, unavailable},
-    pool::{NO_RESPONSE, Pool, with_timeout},
+    pool::Pool,
     protocol::Protocol,
     read, schema,
+    timeouts::{NO_RESPONSE, with_timeout},
     url::DatabaseUrl,
 };
 

@@ -14,11 +14,12 @@ use super::{
     batch::{Batch, Columns, ReadResults, Reads, Writes},
     failure::{Failure, Retries, describe, unavailable},
     locked_write,
-    pool::{NO_RESPONSE, Pool, RESPONSE_LIMIT, with_timeout},
+    pool::Pool,
     protocol::Protocol,
     read::in_transaction,
     session::{Parameter, Session, Unlogged},
     stored::{self, SHARDS},
+    timeouts::{NO_RESPONSE, RESPONSE_LIMIT, with_timeout},
 };
 
 /// Turns `synchronous_commit` on if it is off. An acknowledged commit must survive a crash,

@@ -13,8 +13,8 @@ use tokio_postgres::{config::LoadBalanceHosts, error::SqlState};
 use super::{
     connection::Connection,
     failure::{Failure, describe, unavailable},
-    pool::{NO_RESPONSE, with_timeout},
     session::Session,
+    timeouts::{NO_RESPONSE, with_timeout},
     url::{self, DatabaseUrl},
 };
 

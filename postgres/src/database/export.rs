@@ -7,11 +7,12 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use super::{
     engine::Engine,
     failure::{Failure, Retries},
-    pool::{Pool, PooledSession, with_timeout},
+    pool::{Pool, PooledSession},
     protocol::Protocol,
     read::{Chunk, chunk},
     session::{Rows, Session},
     stored,
+    timeouts::with_timeout,
 };
 
 /// The transaction mode of an export under schema 1. It waits for a snapshot that no transaction

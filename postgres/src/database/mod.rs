@@ -21,6 +21,7 @@ mod schema;
 mod search_path;
 mod session;
 mod stored;
+mod timeouts;
 mod tls;
 mod trial;
 mod url;

@@ -18,7 +18,7 @@ use dulse_shared::net::tasks::Tasks;
 use parking_lot::Mutex;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
-    time::{Instant, sleep, timeout},
+    time::{Instant, sleep},
 };
 
 use super::{
@@ -26,13 +26,10 @@ use super::{
     connector::{Connector, Reload},
     failure::{Failure, unavailable},
     session::Session,
+    timeouts::{RESPONSE_LIMIT, with_timeout},
     url::DatabaseUrl,
 };
 
-/// The timeout for one round trip. It also limits a wait for the standby, which is
-/// indistinguishable from a network partition.
-pub(super) const RESPONSE_LIMIT: Duration = Duration::from_secs(10);
-pub(super) const NO_RESPONSE: &str = "it did not respond in time";
 /// The retry delay while the server is at a connection limit.
 const REFUSAL_PAUSE: Duration = Duration::from_millis(100);
 /// The minimum time between resizes of the pool, each of which adds or removes at most one
@@ -227,13 +224,4 @@ impl Deref for PooledSession {
     fn deref(&self) -> &Session {
         &self.session
     }
-}
-
-/// Runs `work` with a timeout of [`RESPONSE_LIMIT`]. Use it only for statements that are safe to
-/// retry, because a timeout is reported as retryable.
-pub(super) async fn with_timeout<T>(
-    work: impl Future<Output = Result<T, Failure>>,
-) -> Result<T, Failure> {
-    let result = timeout(RESPONSE_LIMIT, work).await;
-    result.unwrap_or_else(|_| Err(Failure::Connection(NO_RESPONSE.to_owned())))
 }

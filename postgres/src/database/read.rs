@@ -11,9 +11,10 @@ use futures_util::future::join3;
 
 use super::{
     failure::{Failure, Retries},
-    pool::{Pool, with_timeout},
+    pool::Pool,
     session::{Rows, Session},
     stored::{self, SHARDS},
+    timeouts::with_timeout,
 };
 
 /// The maximum number of rows in a page: a full S3 listing, plus one.

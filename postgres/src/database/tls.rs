@@ -75,7 +75,8 @@ impl TlsSettings {
     }
 }
 
-/// Adds advice to two common rustls errors, whose messages are only variant names.
+/// Adds advice to two common rustls errors, whose messages are only variant names. The text is
+/// matched because the driver has boxed the error, and nothing but the advice depends on it.
 pub(super) fn with_advice(error: String) -> String {
     if error.contains("UnsupportedCertVersion") {
         format!(

@@ -14,10 +14,7 @@ use dulse_catalog::{
 };
 use dulse_shared::wire::{Code, OUTDATED_KEY};
 
-use super::{
-    lineage::{BackendWithPlacement, log_rollback},
-    placement::PlacementRow,
-};
+use super::placement::{BackendWithPlacement, PlacementRow};
 
 pub(crate) const EPOCH_KEY: &str = "#epoch";
 /// The maximum number of attempts while other gateways keep changing the rollback counter.
@@ -127,6 +124,13 @@ async fn witness(masters: BackendWithPlacement<'_>, epoch: u64) -> Result<(), Pr
         }
     }
     Err(contended())
+}
+
+pub(super) fn log_rollback() {
+    tracing::error!(
+        "the S3 catalog's database, the masters or a volume server was rolled back, so lifecycle rules and \
+         garbage collection are paused: run `dulse s3 rebuild --replace`"
+    );
 }
 
 fn contended() -> Problem {

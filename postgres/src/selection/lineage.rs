@@ -7,10 +7,11 @@ use dulse_catalog::{
 };
 use dulse_shared::wire::Lineage;
 
-use super::{epoch_counter, placement::PlacementRow, refusal::REFUSED};
-
-/// A back end, together with its placement row as the caller last read it.
-pub(crate) type BackendWithPlacement<'a> = (&'a dyn Catalog, PlacementRow);
+use super::{
+    epoch_counter::{self, log_rollback},
+    placement::BackendWithPlacement,
+    refusal::REFUSED,
+};
 
 /// The two back ends of a cluster.
 #[derive(Clone, Copy)]
@@ -112,11 +113,4 @@ pub(super) async fn has_lineages(masters: &dyn Catalog) -> Result<bool, Problem>
 
 pub(crate) async fn is_marked(catalog: &dyn Catalog) -> Result<bool, Problem> {
     Ok(marker_revision(catalog).await?.is_some())
-}
-
-pub(super) fn log_rollback() {
-    tracing::error!(
-        "the S3 catalog's database, the masters or a volume server was rolled back, so lifecycle rules and \
-         garbage collection are paused: run `dulse s3 rebuild --replace`"
-    );
 }

@@ -12,8 +12,8 @@ use dulse_shared::clock::{BootTime, Clock};
 use parking_lot::Mutex;
 
 use super::{
-    lineage::{BackendWithPlacement, is_marked},
-    placement::{PlacementRow, resumable},
+    lineage::is_marked,
+    placement::{BackendWithPlacement, PlacementRow, resumable},
 };
 
 /// The key of the target's row that records the progress of the copy. When the source retires, it

@@ -8,6 +8,9 @@ use dulse_catalog::{
 };
 use dulse_shared::wire::{Code, OUTDATED_KEY, S3Status};
 
+/// A back end, together with its placement row as the caller last read it.
+pub(crate) type BackendWithPlacement<'a> = (&'a dyn Catalog, PlacementRow);
+
 /// A back end's placement row and its revision, as last read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct PlacementRow {
