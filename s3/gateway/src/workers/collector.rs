@@ -11,7 +11,7 @@ use dulse_s3_store::{
     error::{Error, Result},
     metadata::{
         codec::{self, Stored},
-        garbage::{Garbage, QUEUES, Retry},
+        garbage::{self, Garbage, QUEUES, Retry},
         holds::Hold,
         keys::{self, Table},
         outdated,
@@ -64,7 +64,7 @@ impl Collector {
             return Ok(Vec::new());
         }
         let now_ms = store.now().await?.trusted_ms;
-        Ok(QUEUES.iter().map(|queue| queue.prefix()..keys::garbage(*queue, now_ms, "")).collect())
+        Ok(QUEUES.iter().map(|queue| garbage::due_range(store, *queue, now_ms)).collect())
     }
 
     /// Collects the due garbage in a key range of one queue. A failing entry delays only itself,
@@ -204,14 +204,12 @@ impl Collector {
 
 /// Whether no garbage is due, and no hold exists that could expire.
 pub(crate) async fn is_idle(store: &Store) -> Result<bool> {
-    let now_ms = store.now().await?.trusted_ms;
+    let mut is_due = false;
+    // Every queue is polled, so that each head advances.
     for queue in QUEUES {
-        let due = store.walk(queue.prefix()).ending_before(keys::garbage(queue, now_ms, ""));
-        if due.page_size(1).peek().await?.is_some() {
-            return Ok(false);
-        }
+        is_due |= garbage::poll(store, queue).await?;
     }
-    Ok(store.walk(Table::Holds.prefix()).page_size(1).peek().await?.is_none())
+    Ok(!is_due && store.walk(Table::Holds.prefix()).page_size(1).peek().await?.is_none())
 }
 
 async fn back_off(store: &Store, entry: Stored<Garbage>) -> Result<()> {

@@ -4,11 +4,12 @@ use dulse_s3_store::{
     error::Result,
     metadata::{
         codec::{self, RowValue},
-        garbage::Garbage,
+        garbage::{self, Garbage},
         holds::Hold,
         keys::{self, Table},
         outdated, restore,
         store::Store,
+        walk::Walk,
     },
 };
 use dulse_shared::wire::{EventTargetStatus, FeatureLevel, FindingCode, S3Status};
@@ -94,12 +95,10 @@ async fn measure_backlog(store: &Store, status: &mut S3Status) -> Result<Backlog
     let mut unheld = Backlog::default();
     let now_ms = store.now().await?.trusted_ms;
     let holds = store.walk(Table::Holds.prefix()).all::<Hold>().await?;
-    let due = store.walk(Table::Garbage.prefix()).ending_before(keys::garbage(
-        Table::Garbage,
-        now_ms,
-        "",
-    ));
-    for mut walk in [due, store.walk(Table::GarbageRetries.prefix())] {
+    let due = Walk::over(store.catalog(), garbage::due_range(store, Table::Garbage, now_ms));
+    let retries_head = garbage::due_range(store, Table::GarbageRetries, now_ms).start;
+    let retries = store.walk(Table::GarbageRetries.prefix()).starting_at(retries_head);
+    for mut walk in [due, retries] {
         for _ in 0..MAX_COUNTED {
             let Some((key, row)) = walk.next_row().await? else { break };
             // The collector reports an invalid entry; here it is only counted.

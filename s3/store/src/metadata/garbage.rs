@@ -3,22 +3,38 @@
 //!
 //! A *retained* entry is never due, and waits for a purge. Its needles count as quarantined, but no
 //! rebuild restores them.
+//!
+//! Polls begin at a queue's *head*, because a scan in PostgreSQL steps over all deleted entries until
+//! the next vacuum. The head is only a hint: an entry before it waits for the next sweep.
+
+use std::{ops::Range, time::Duration};
 
 use dulse_shared::id::Fid;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::{
     codec::RowValue,
     keys::{self, Table},
+    progress::QueueHead,
     rows::Object,
     store::Store,
     transaction::Writes,
+    walk::Walk,
 };
 use crate::error::Result;
 
 /// The garbage queues, in scan order. An entry only ever moves forward in this order, unless a
 /// rebuild retains one whose deletion has failed before.
 pub const QUEUES: [Table; 2] = [Table::Garbage, Table::GarbageRetries];
+/// How far a queue's head stays behind the current time. Some entries are due at once, and their
+/// commits take time to arrive.
+const HEAD_LAG_MS: u64 = 30_000;
+/// The time between two sweeps, which look at a queue from its very start. They find the entries
+/// that a restore, a rollback or a slow clock has put before the head.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(3_600);
+/// The maximum time between two sweeps, in grace periods.
+const SWEEP_GRACE_PERIODS: u32 = 4;
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -81,6 +97,46 @@ impl Garbage {
     }
 }
 
+fn head_of(store: &Store, queue: Table) -> &Mutex<QueueHead> {
+    match queue {
+        Table::GarbageRetries => &store.progress.retries_head,
+        _ => &store.progress.garbage_head,
+    }
+}
+
+/// Returns the keys from a queue's head up to the entries that are due at `now_ms`.
+pub fn due_range(store: &Store, queue: Table, now_ms: u64) -> Range<String> {
+    let head_ms = head_of(store, queue).lock().due_ms;
+    range_between(queue, head_ms.min(now_ms), now_ms)
+}
+
+fn range_between(queue: Table, from_ms: u64, to_ms: u64) -> Range<String> {
+    let start = if from_ms == 0 { queue.prefix() } else { keys::garbage(queue, from_ms, "") };
+    start..keys::garbage(queue, to_ms, "")
+}
+
+/// Returns whether a queue has an entry that is due, and moves the queue's head up to it.
+pub async fn poll(store: &Store, queue: Table) -> Result<bool> {
+    let now_ms = store.now().await?.trusted_ms;
+    let due = range_between(queue, begin_poll(store, queue), now_ms);
+    let first = Walk::over(store.catalog(), due).page_size(1).next_row().await?;
+    let first_ms = first.as_ref().map_or(now_ms, |(key, _)| keys::due_ms_of(key));
+    head_of(store, queue).lock().due_ms = first_ms.min(now_ms.saturating_sub(HEAD_LAG_MS));
+    Ok(first.is_some())
+}
+
+/// Returns the due time at which a poll begins, which is 0 for a sweep. A sweep that fails is not
+/// repeated at once, so that it does not hold up the collection of newer entries.
+fn begin_poll(store: &Store, queue: Table) -> u64 {
+    let interval = SWEEP_INTERVAL.min(store.gc_grace * SWEEP_GRACE_PERIODS);
+    let mut head = head_of(store, queue).lock();
+    if head.swept_at.is_some_and(|at| store.clock.since(at) < interval) {
+        return head.due_ms;
+    }
+    head.swept_at = Some(store.clock.boot());
+    0
+}
+
 /// Visits each garbage entry at least once. This reads all queues in full, so callers should check
 /// many needles in one call.
 pub async fn for_each(store: &Store, mut visit: impl FnMut(&Garbage)) -> Result<()> {
@@ -108,4 +164,56 @@ async fn any(store: &Store, mut matches: impl FnMut(&Garbage) -> bool) -> Result
         }
     }
     Ok(false)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use dulse_catalog::MemoryCatalog;
+    use dulse_shared::clock::Clock;
+    use rand::{SeedableRng, rngs::StdRng};
+
+    use super::*;
+
+    const QUEUE: Table = Table::Garbage;
+
+    async fn enqueue(store: &Store, due_ms: u64) -> String {
+        let garbage = Garbage { upload: Some("id".to_owned()), ..Garbage::default() };
+        let mut txn = store.begin();
+        garbage.enqueue(&mut txn.writes, due_ms).unwrap();
+        assert!(txn.commit().await.unwrap());
+        keys::garbage(QUEUE, due_ms, "id")
+    }
+
+    #[tokio::test]
+    async fn polls_skip_collected_entries_and_a_sweep_finds_one_that_came_very_late() {
+        let clock = Clock::manual(1_800_000_000_000_000_000);
+        let catalog = Arc::new(MemoryCatalog::default());
+        let grace = Duration::from_secs(900);
+        let store = Store::new(catalog, clock, String::new(), grace, StdRng::seed_from_u64(1));
+        let now_ms = store.now().await.unwrap().trusted_ms;
+        let is_polled = |key: &String| due_range(&store, QUEUE, now_ms).contains(key);
+
+        let collected = enqueue(&store, now_ms - 100_000).await;
+        for _ in 0..2 {
+            assert_eq!(poll(&store, QUEUE).await, Ok(true));
+            assert!(is_polled(&collected));
+        }
+        let mut txn = store.begin();
+        txn.writes.delete(collected.clone());
+        assert!(txn.commit().await.unwrap());
+        assert_eq!(poll(&store, QUEUE).await, Ok(false));
+        assert!(!is_polled(&collected));
+
+        let very_late = enqueue(&store, 1).await;
+        assert_eq!(poll(&store, QUEUE).await, Ok(false));
+        let late = enqueue(&store, now_ms - 15_000).await;
+        assert_eq!(poll(&store, QUEUE).await, Ok(true));
+        assert!(is_polled(&late) && !is_polled(&very_late));
+
+        store.clock.advance(SWEEP_INTERVAL);
+        assert_eq!(poll(&store, QUEUE).await, Ok(true));
+        assert!(is_polled(&very_late));
+    }
 }

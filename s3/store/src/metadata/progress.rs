@@ -1,4 +1,4 @@
-//! Counts the rows that catalog-wide background work has visited, so that it can show its progress.
+//! How far a gateway's background work has come, so that it can show its progress and resume.
 
 use dulse_shared::{clock::BootTime, wire::S3Totals};
 use parking_lot::Mutex;
@@ -15,4 +15,16 @@ pub struct Progress {
     /// The totals that this gateway counted just before that status measurement, or `None` if
     /// counting failed.
     pub totals: Mutex<Option<S3Totals>>,
+    /// The head of the first garbage queue.
+    pub(super) garbage_head: Mutex<QueueHead>,
+    /// The head of the queue of garbage to retry.
+    pub(super) retries_head: Mutex<QueueHead>,
+}
+
+/// The point of a garbage queue before which this gateway has found no entry.
+#[derive(Default)]
+pub(super) struct QueueHead {
+    pub(super) due_ms: u64,
+    /// When the gateway last looked at the queue from its very start.
+    pub(super) swept_at: Option<BootTime>,
 }
