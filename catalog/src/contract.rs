@@ -57,6 +57,18 @@ pub trait Catalog: Send + Sync {
         Box::pin(async { Err(Problem::new(Code::Internal, "this catalog has no change log")) })
     }
 
+    /// Reads the rows with these keys, and one page of each scan, from one consistent state. A page
+    /// is empty only at the end of its range. Only a back end that suffers from long exports offers
+    /// this, and the others return `None`.
+    #[doc(hidden)]
+    fn read_together<'a>(
+        &'a self,
+        _keys: &'a [String],
+        _scans: &'a [Scan],
+    ) -> BoxFuture<'a, Result<Option<RowsAndPages>, Problem>> {
+        Box::pin(async { Ok(None) })
+    }
+
     /// The cluster's feature level, which decides the formats that may be written. The value may
     /// lag behind an upgrade.
     fn feature_level(&self) -> BoxFuture<'_, Result<FeatureLevel, Problem>>;
@@ -85,6 +97,10 @@ pub const PRIVATE_DETAIL: &str = "; database error: ";
 
 /// A stream of rows in key order. It ends without an error only if it is complete.
 pub type Export = BoxStream<'static, Result<(Arc<str>, Row), Problem>>;
+
+/// The row of each key and the page of each scan, in the order in which they were requested.
+#[doc(hidden)]
+pub type RowsAndPages = (Vec<Option<Row>>, Vec<Page>);
 
 /// The result of a commit that was sent.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -14,6 +14,6 @@ pub mod placement;
 pub mod protocol;
 pub mod row_stream;
 
-pub use contract::{Catalog, CommitOutcome, Export, PRIVATE_DETAIL};
+pub use contract::{Catalog, CommitOutcome, Export, PRIVATE_DETAIL, RowsAndPages};
 pub use dulse_shared::wire::{Commit, FeatureLevel, Fold, Item, Page, Problem, Row, Scan};
 pub use memory::MemoryCatalog;

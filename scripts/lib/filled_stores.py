@@ -106,6 +106,7 @@ class FilledStores:
         kept = self.directory / f"postgres-{objects}"
         if not kept.exists():
             with self._preparing(kept, self._filled(objects)) as store:
+                store.start_on("postgres")
                 say(store.admin("s3", "catalog", "migrate", "--to=postgres", f"--catalog-url={store.postgres.url()}"))
                 store.postgres.sql("VACUUM ANALYZE")
         return kept

@@ -93,34 +93,46 @@ fn scenario_an_unreachable_database_gives_503_and_a_finding_while_files_are_serv
 
 #[test]
 #[ignore = "needs DULSE_TEST_POSTGRES"]
-fn a_catalog_migrates_there_and_back_and_only_gateways_with_the_url_follow() {
+fn a_catalog_migrates_there_and_back_once_its_gateway_has_the_url() {
     let dir = tempfile::tempdir().unwrap();
     let url = new_schema();
-    let mut running = server(NO_URL).dir(dir.path()).start();
+    // At a new address, the migration would first wait for the old registration to expire.
+    let port = free_port();
+    let start = |url: &str| server(url).port("s3-port", port).dir(dir.path()).start();
+    let mut running = start(NO_URL);
     caller(&running, NO_URL).put("/bucket", Vec::new());
     caller(&running, NO_URL).put("/photos", Vec::new());
     caller(&running, NO_URL).put("/photos/cat", Vec::new());
     let file = declaration();
     s3(&running, NO_URL, &format!("apply {}/s3.toml", file.path().display()), 0);
     let team = Team::sign_in(&running);
-    let mut stored = Vec::new();
+    let refused = s3(&running, &url, "catalog migrate --to postgres", 1);
+    assert!(refused.contains("have not reached the database"), "{refused}");
+    caller(&running, NO_URL).put("/bucket/refused", "refused".into());
+    assert!(running.terminate().success());
+
+    running = start(&url);
+    let mut stored = vec!["refused".to_owned()];
     for (to, from_url, to_url) in [("postgres", NO_URL, &*url), ("embedded", &*url, NO_URL)] {
         let before = caller(&running, from_url);
-        before.put(&format!("/bucket/{to}"), to.into());
-        stored.push(to);
+        let mut store = |key: String| {
+            before.put(&format!("/bucket/{key}"), key.clone().into());
+            stored.push(key);
+        };
+        store(format!("before-{to}"));
         s3(&running, to_url, "keys", i32::from(to_url == NO_URL));
         let migrated = s3(&running, &url, &format!("catalog migrate --to {to}"), 0);
         assert!(migrated.contains("digest"), "{migrated}");
-        if from_url == NO_URL {
-            assert_eq!(before.get(&format!("/bucket/{to}")).status, 503);
+        store(format!("after-{to}"));
+        if to_url != NO_URL {
+            assert!(running.terminate().success());
+            running = start(NO_URL);
             await_finding(&running, "S3_CATALOG_REFUSED", true);
-        } else {
-            before.put("/bucket/followed", "followed".into());
-            stored.push("followed");
+            assert_eq!(get(&format!("{}/bucket/refused", running.s3_url())).status, 503);
         }
         assert!(running.terminate().success());
 
-        running = server(to_url).dir(dir.path()).start();
+        running = start(to_url);
         s3(&running, &url, "catalog prune", 1);
         s3(&running, &url, "catalog prune --yes", 0);
         let after = caller(&running, to_url);

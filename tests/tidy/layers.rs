@@ -26,7 +26,10 @@ const LAYERS: &[(&str, &[&str])] = &[
             "contract",
         ],
     ),
-    ("catalog/changes/src/", &["memory", "trim", "reader", "walk", "slots", "log"]),
+    (
+        "catalog/changes/src/",
+        &["memory", "trim", "copy_update", "paged_read", "reader", "walk", "slots", "log"],
+    ),
     ("client/src/", &["guide", "command", "backup"]),
     (
         "backup/directory/src/",
@@ -211,6 +214,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "shared/protocol/src/",
         &[
+            "body_custody",
             "call",
             "wrong_port",
             "json_request",

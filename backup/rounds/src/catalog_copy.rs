@@ -103,6 +103,12 @@ impl CatalogCopy {
         Ok(Self { state, summary, added, is_incremental: false })
     }
 
+    /// Whether the copy may consist of more than its base file. A full copy does if rows changed
+    /// while it was read.
+    pub(crate) fn has_increments(&self) -> bool {
+        self.is_incremental || self.state.catalog.entries().len() > 1
+    }
+
     pub(crate) fn resume(state: CatalogState, scratch: &Path) -> io::Result<Self> {
         let mut summary = CatalogSummary::deserialize(&state.summary)?;
         let added = ReferenceSpool::new_in(scratch)?;

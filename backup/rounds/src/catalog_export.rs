@@ -1,24 +1,28 @@
 //! Stages a consistent snapshot of the catalog: as changes to the previous backup's copy if
 //! possible, and otherwise in full.
 
-use std::{fs::File, io, path::Path, sync::Arc};
+use std::{fs::File, io, path::Path};
 
-use dulse_backup_directory::{BackupWriter, progress};
-use dulse_catalog::{Export, Row};
-use dulse_catalog_changes::{Reader, Snapshot};
+use dulse_backup_directory::{BackupWriter, CatalogEntry, progress};
+use dulse_catalog::Row;
+use dulse_catalog_changes::{CopyUpdate, Reader};
 use dulse_process::{Exit, failed};
-use futures_util::{StreamExt, stream};
+use futures_util::{StreamExt, future::join, stream};
 use tokio::{
     io::{AsyncSeekExt, AsyncWriteExt, BufWriter},
-    sync::oneshot,
+    sync::mpsc,
     task::spawn_blocking,
 };
 
 use super::catalog_copy::CatalogCopy;
 
+/// The number of rows of a full copy that may wait for the backup's disk.
+const QUEUED_ROWS: usize = 256;
+
 pub(crate) async fn stage(writer: &BackupWriter, reader: Reader<'_>) -> Result<CatalogCopy, Exit> {
     if !reader.catalog.logs_changes().await.map_err(failed)? {
-        return write_export(writer, reader.catalog.export().await.map_err(failed)?).await;
+        let export = reader.catalog.export().await.map_err(failed)?;
+        return index(writer, &writer.write_catalog(export).await.map_err(failed)?).await;
     }
     let bytes = writer.previous().and_then(|it| it.catalog).map_or(0, |it| it.file.bytes);
     if let Some(state) = writer.previous_catalog_state() {
@@ -36,9 +40,7 @@ pub(crate) async fn stage(writer: &BackupWriter, reader: Reader<'_>) -> Result<C
             Err(error) => eprintln!("the whole S3 catalog is copied again: {error}"),
         }
     }
-    let cut = reader.cut(None, bytes).await.map_err(failed)?;
-    let (export, finished) = as_export(reader.read(cut).await.map_err(failed)?);
-    confirm(write_export(writer, export).await?, reader, finished.await.map_err(failed)?).await
+    copy_all(writer, reader, bytes).await
 }
 
 pub(crate) fn is_out_of_space(error: &io::Error) -> bool {
@@ -48,7 +50,7 @@ pub(crate) fn is_out_of_space(error: &io::Error) -> bool {
 /// Applies the catalog's changes to the previous copy. An inner error says why this copy cannot be
 /// updated incrementally.
 async fn update(
-    copy: CatalogCopy,
+    mut copy: CatalogCopy,
     reader: Reader<'_>,
     scratch: &Path,
 ) -> Result<io::Result<CatalogCopy>, Exit> {
@@ -59,18 +61,36 @@ async fn update(
             "its change log does not reach back to the previous backup",
         )));
     }
-    let mut snapshot = reader.read(cut).await.map_err(failed)?;
-    let changes = spool(&mut snapshot, scratch).await.map_err(failed)?;
-    let mut copy = confirm(copy, reader, snapshot).await?;
+    let bytes = copy.state.catalog.bytes();
+    let mut update = CopyUpdate::begin(reader, cut, bytes).await.map_err(failed)?;
+    let changes = spool(&mut update, scratch).await.map_err(failed)?;
+    copy.summary.position = update.confirm(bytes).await.map_err(failed)?;
     spawn_blocking(move || copy.apply_all(changes).map(|()| copy)).await.map_err(failed)
 }
 
-/// Saves the snapshot's changes in an unnamed file, because merging them may take longer than the
-/// catalog keeps a snapshot open.
-async fn spool(snapshot: &mut Snapshot, scratch: &Path) -> io::Result<File> {
+/// Copies every row, and then the rows that changed meanwhile.
+async fn copy_all(
+    writer: &BackupWriter,
+    reader: Reader<'_>,
+    previous_bytes: u64,
+) -> Result<CatalogCopy, Exit> {
+    let cut = reader.cut(None, previous_bytes).await.map_err(failed)?;
+    let mut update = CopyUpdate::begin(reader, cut, previous_bytes).await.map_err(failed)?;
+    let base = write_base(writer, &mut update).await?;
+    let changes = spool(&mut update, &writer.staging()).await.map_err(failed)?;
+    let position = update.confirm(base.file.bytes).await.map_err(failed)?;
+    let mut copy = index(writer, &base).await?;
+    copy.summary.position = position;
+    let applied = spawn_blocking(move || copy.apply_all(changes).map(|()| copy));
+    applied.await.map_err(failed)?.map_err(failed)
+}
+
+/// Saves the update's remaining changes in an unnamed file, because merging them may take longer
+/// than the catalog keeps a snapshot open.
+async fn spool(update: &mut CopyUpdate<'_>, scratch: &Path) -> io::Result<File> {
     let mut file = BufWriter::new(tokio::fs::File::from_std(tempfile::tempfile_in(scratch)?));
     let incomplete = |problem| io::Error::other(format!("the catalog export failed: {problem}"));
-    while let Some(change) = snapshot.next_change().await.map_err(incomplete)? {
+    while let Some(change) = update.next_change().await.map_err(incomplete)? {
         file.write_all(&serde_json::to_vec(&change)?).await?;
         progress::advance();
     }
@@ -79,34 +99,31 @@ async fn spool(snapshot: &mut Snapshot, scratch: &Path) -> io::Result<File> {
     Ok(file.into_inner().into_std().await)
 }
 
-async fn confirm(
-    mut copy: CatalogCopy,
-    reader: Reader<'_>,
-    snapshot: Snapshot,
-) -> Result<CatalogCopy, Exit> {
-    copy.summary.position =
-        reader.confirm(snapshot, copy.state.catalog.bytes()).await.map_err(failed)?;
-    Ok(copy)
+/// Stages the first round of a full copy, which has all rows in key order, as the base file.
+async fn write_base(
+    writer: &BackupWriter,
+    update: &mut CopyUpdate<'_>,
+) -> Result<CatalogEntry, Exit> {
+    let (sender, mut receiver) = mpsc::channel(QUEUED_ROWS);
+    let read = async move {
+        while let Some(change) = update.next_of_round().await.transpose() {
+            let has_failed = change.is_err();
+            let row = change
+                .map(|(key, value)| (key, Row { revision: 0, value: value.unwrap_or_default() }));
+            if sender.send(row).await.is_err() || has_failed {
+                break;
+            }
+            progress::advance();
+        }
+    };
+    let rows = stream::poll_fn(move |context| receiver.poll_recv(context)).boxed();
+    let (written, ()) = join(writer.write_catalog(rows), read).await;
+    written.map_err(failed)
 }
 
-/// Turns a full snapshot into a stream of rows. The receiver gets the snapshot back after the last
-/// row.
-fn as_export(snapshot: Snapshot) -> (Export, oneshot::Receiver<Snapshot>) {
-    let (sender, finished) = oneshot::channel();
-    let rows = stream::try_unfold((snapshot, sender), |(mut snapshot, sender)| async move {
-        let Some((key, value)) = snapshot.next_change().await? else {
-            drop(sender.send(snapshot));
-            return Ok(None);
-        };
-        let row: (Arc<str>, _) = (key, Row { revision: 0, value: value.unwrap_or_default() });
-        Ok(Some((row, (snapshot, sender))))
-    });
-    (rows.boxed(), finished)
-}
-
-async fn write_export(writer: &BackupWriter, export: Export) -> Result<CatalogCopy, Exit> {
-    let base = writer.write_catalog(export).await.map_err(failed)?;
-    let state = writer.new_catalog_state(&base).map_err(failed)?;
+/// Counts the rows of a staged base file, and builds its index of references.
+async fn index(writer: &BackupWriter, base: &CatalogEntry) -> Result<CatalogCopy, Exit> {
+    let state = writer.new_catalog_state(base).map_err(failed)?;
     let staging = writer.staging();
     spawn_blocking(move || CatalogCopy::of_export(state, &staging))
         .await

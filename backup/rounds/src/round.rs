@@ -176,7 +176,7 @@ impl Rounds {
         let (mut report, copy) =
             check_references(&writer, copy, self.allow_missing && self.is_attended).await?;
         let position = copy.summary.position;
-        let has_increments = copy.is_incremental;
+        let has_increments = copy.has_increments();
         let (export, state) = copy.finish().map_err(failed)?;
         if has_increments || position.is_some() {
             writer.set_catalog_state(state);

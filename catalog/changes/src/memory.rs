@@ -1,7 +1,8 @@
 //! The reference back end with a change log.
 
 use dulse_catalog::{
-    Catalog, Commit, CommitOutcome, Export, FeatureLevel, MemoryCatalog, Page, Problem, Row, Scan,
+    Catalog, Commit, CommitOutcome, Export, FeatureLevel, MemoryCatalog, Page, Problem, Row,
+    RowsAndPages, Scan,
 };
 use futures_util::{StreamExt, future::BoxFuture, stream};
 use parking_lot::Mutex;
@@ -78,6 +79,20 @@ impl Catalog for LoggedCatalog {
                 }
             }
             Ok(stream::iter(exported).map(Ok).boxed())
+        })
+    }
+
+    fn read_together<'a>(
+        &'a self,
+        keys: &'a [String],
+        scans: &'a [Scan],
+    ) -> BoxFuture<'a, Result<Option<RowsAndPages>, Problem>> {
+        Box::pin(async move {
+            let mut pages = Vec::new();
+            for scan in scans {
+                pages.push(self.scan(scan).await?);
+            }
+            Ok(Some((self.get(keys).await?, pages)))
         })
     }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use dulse_catalog::{Catalog, Export, Problem};
 use dulse_shared::wire::Code;
-use futures_util::TryStreamExt;
+use futures_util::{StreamExt, TryStreamExt, stream};
 
 use crate::{
     log::{self, SLOTS_KEY},
@@ -38,8 +38,8 @@ pub struct Cut {
     /// The new slot's token. It is the position of a copy that is read after the cut, and not from
     /// a [`Snapshot`].
     pub position: Position,
-    segment: u64,
-    previous: Option<Slot>,
+    pub(crate) segment: u64,
+    pub(crate) previous: Option<Slot>,
 }
 
 impl Cut {
@@ -47,6 +47,19 @@ impl Cut {
     pub fn is_incremental(self) -> bool {
         self.previous.is_some()
     }
+}
+
+/// A slot's new token, which a rollback loses together with any earlier commit.
+pub(crate) struct Renewal {
+    pub(crate) position: Position,
+    /// The segment that was open when the token was written. All earlier segments precede the token.
+    pub(crate) open_segment: u64,
+}
+
+/// The error of a reader whose slot was dropped, or lost in a rollback.
+pub(crate) fn truncated() -> Problem {
+    let message = "the catalog's change log was truncated while it was read: try again";
+    Problem::new(Code::NotReady, message)
 }
 
 /// A stream of rows from one consistent state of the catalog: either the changed rows, in any order
@@ -72,9 +85,10 @@ impl Snapshot {
                 self.late_keys.extend(log::keys_of(&row.value)?);
             }
         }
+        // An export must not be polled again after its end.
+        self.rows = stream::empty().boxed();
         if self.cut.previous.is_some_and(|previous| self.slots.find(previous.token).is_none()) {
-            let message = "the catalog's change log was truncated while it was read: try again";
-            return Err(Problem::new(Code::NotReady, message));
+            return Err(truncated());
         }
         Ok(None)
     }
@@ -83,10 +97,20 @@ impl Snapshot {
 impl Reader<'_> {
     /// Adds a slot for a copy of about `copy_bytes`. The `previous` position stays valid.
     pub async fn cut(self, previous: Option<Position>, copy_bytes: u64) -> Result<Cut, Problem> {
+        self.cut_keeping(previous, None, copy_bytes).await
+    }
+
+    /// Like [`Self::cut`], but the position `stored` stays valid too.
+    pub(crate) async fn cut_keeping(
+        self,
+        previous: Option<Position>,
+        stored: Option<Position>,
+        copy_bytes: u64,
+    ) -> Result<Cut, Problem> {
         let token = (self.random)();
         let limit_bytes = copy_bytes.max(MIN_LIMIT_BYTES);
         let add = |all: &mut Slots| {
-            self.drop_others(all, previous);
+            self.drop_others(all, &[previous, stored]);
             all.open_segment += 1;
             let owner = self.owner;
             let segment = all.open_segment;
@@ -105,42 +129,55 @@ impl Reader<'_> {
 
     /// Returns the new position of a copy that has applied the whole snapshot, or `None` if its
     /// slot has been dropped.
-    ///
-    /// A rollback may have undone the latest changes that the snapshot showed, so their keys are
-    /// logged again. Each of those commits replaces the slot's token, so that none can be lost
-    /// unnoticed.
     pub async fn confirm(
         self,
         mut snapshot: Snapshot,
         copy_bytes: u64,
     ) -> Result<Option<Position>, Problem> {
-        let Cut { mut position, segment, .. } = snapshot.cut;
-        if snapshot.slots.find(position).is_none() {
+        if snapshot.slots.find(snapshot.cut.position).is_none() {
             return Ok(None);
         }
-        let mut keys = snapshot.late_keys.iter().map(String::as_str);
-        let records = log::records(&log::segment_name(segment), (self.random)(), &mut keys);
+        let renewal = self.renew(snapshot.cut, &snapshot.late_keys, copy_bytes).await?;
+        Ok(renewal.map(|renewal| renewal.position))
+    }
+
+    /// Replaces the token of the cut's slot. Returns `None` if the slot has been dropped.
+    ///
+    /// A rollback may have undone the latest changes that the reader has seen, so their `late_keys`
+    /// are logged again. Each of those commits replaces the token, so that none can be lost
+    /// unnoticed.
+    pub(crate) async fn renew(
+        self,
+        cut: Cut,
+        late_keys: &[String],
+        copy_bytes: u64,
+    ) -> Result<Option<Renewal>, Problem> {
+        let mut renewal = Renewal { position: cut.position, open_segment: cut.segment };
+        let mut keys = late_keys.iter().map(String::as_str);
+        let records = log::records(&log::segment_name(cut.segment), (self.random)(), &mut keys);
         for rows in records.chunks(1).chain(records.is_empty().then_some(&records[..])) {
+            let position = renewal.position;
             let token = (self.random)();
-            let renew = |slots: &mut Slots| {
+            let replace_token = |slots: &mut Slots| {
                 if let Some(slot) = slots.find(position) {
                     *slot = Slot { token, limit_bytes: copy_bytes.max(MIN_LIMIT_BYTES), ..*slot };
                 }
             };
-            if update(self.catalog, rows, &renew).await?.find(token).is_none() {
+            let mut slots = update(self.catalog, rows, &replace_token).await?;
+            if slots.find(token).is_none() {
                 return Ok(None);
             }
-            position = token;
+            renewal = Renewal { position: token, open_segment: slots.open_segment };
         }
-        Ok(Some(position))
+        Ok(Some(renewal))
     }
 
     /// Drops all slots of this copy, except the one for the position that it has stored.
     pub async fn keep_only(self, stored: Option<Position>) -> Result<(), Problem> {
-        update(self.catalog, &[], &|slots| self.drop_others(slots, stored)).await.map(drop)
+        update(self.catalog, &[], &|slots| self.drop_others(slots, &[stored])).await.map(drop)
     }
 
-    fn drop_others(self, all: &mut Slots, kept: Option<Position>) {
-        all.slots.retain(|slot| slot.owner != self.owner || Some(slot.token) == kept);
+    fn drop_others(self, all: &mut Slots, kept: &[Option<Position>]) {
+        all.slots.retain(|slot| slot.owner != self.owner || kept.contains(&Some(slot.token)));
     }
 }

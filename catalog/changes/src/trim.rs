@@ -13,10 +13,33 @@ use crate::{
 /// lock them one by one.
 const PAGE_RECORDS: usize = if cfg!(test) { 3 } else { 128 };
 
+/// How often a [`Trimmer`] resumes where it stopped, before it starts from the first segment again.
+/// That finds the records which a rollback has brought back.
+const TRIMS_PER_SWEEP: u64 = 160;
+
 /// Drops the slots that are too far behind, and deletes the records that no slot keeps.
 pub async fn trim(catalog: &dyn Catalog) -> Result<(), Problem> {
-    enforce_limits(catalog).await?;
-    delete_unneeded(catalog).await
+    Trimmer::default().trim(catalog).await
+}
+
+/// Trims the log repeatedly. It skips the segments that it has emptied, because a scan in PostgreSQL
+/// steps over their deleted records until the next vacuum.
+#[derive(Default)]
+pub struct Trimmer {
+    /// The first segment that may have records.
+    first_segment: u64,
+    trims: u64,
+}
+
+impl Trimmer {
+    /// Drops the slots that are too far behind, and deletes the records that no slot keeps.
+    pub async fn trim(&mut self, catalog: &dyn Catalog) -> Result<(), Problem> {
+        self.trims += 1;
+        let first = if self.trims.is_multiple_of(TRIMS_PER_SWEEP) { 0 } else { self.first_segment };
+        enforce_limits(catalog).await?;
+        self.first_segment = delete_unneeded(catalog, first).await?;
+        Ok(())
+    }
 }
 
 async fn enforce_limits(catalog: &dyn Catalog) -> Result<(), Problem> {
@@ -65,20 +88,29 @@ async fn measure(
     Ok(sizes)
 }
 
-/// Deletes the log records that no slot retains. Each deletion is conditional on the slots' row,
-/// because a rollback can bring older slots back.
-async fn delete_unneeded(catalog: &dyn Catalog) -> Result<(), Problem> {
-    let mut next = Some(log::segment_start(0));
+/// Deletes the log records from segment `first` on that no slot retains, and returns the first
+/// segment that may still have records. Each deletion is conditional on the slots' row, because a
+/// rollback can bring older slots back.
+async fn delete_unneeded(catalog: &dyn Catalog, first: u64) -> Result<u64, Problem> {
+    let mut first_left = u64::MAX;
+    let mut next = Some(log::segment_start(first));
     while let Some(from) = next {
         let stored = StoredSlots::read(catalog).await?;
-        let end = stored.slots.oldest_segment().map_or(log::END.to_owned(), log::segment_start);
+        let oldest = stored.slots.oldest_segment();
+        first_left = first_left.min(oldest.unwrap_or(stored.slots.open_segment + 1));
+        let end = oldest.map_or(log::END.to_owned(), log::segment_start);
+        if from >= end {
+            break;
+        }
         let records;
         (records, next) = page(catalog, from, &end).await?;
         let deletions = records.iter().map(|(key, _)| (key.to_string(), None)).collect();
-        // After a conflict, the page is left to the next call.
-        stored.replace(catalog, &stored.slots, deletions).await?;
+        if !stored.replace(catalog, &stored.slots, deletions).await? {
+            // After a conflict, the page is left to the next call.
+            first_left = first_left.min(first);
+        }
     }
-    Ok(())
+    Ok(first_left)
 }
 
 /// Scans one page of log records. Returns the key and size of each, and the key at which to
@@ -95,4 +127,45 @@ async fn page(
         Item::Prefix(_) => None,
     });
     Ok((records.collect(), page.next))
+}
+
+#[cfg(test)]
+mod tests {
+    use dulse_catalog::Commit;
+    use futures_util::FutureExt;
+
+    use super::*;
+    use crate::{LoggedCatalog, Reader};
+
+    fn finish<T>(call: impl Future<Output = Result<T, Problem>>) -> T {
+        call.now_or_never().unwrap().unwrap()
+    }
+
+    #[test]
+    fn a_trimmer_scans_the_segments_that_it_has_emptied_only_in_its_sweeps() {
+        let catalog = LoggedCatalog::default();
+        let write = |key: String| {
+            let commit = Commit { rows: vec![(key, Some("[]".into()))], ..Commit::default() };
+            drop(finish(catalog.commit(&commit)));
+        };
+        let count_records =
+            || catalog.rows.snapshot().keys().filter_map(|key| log::segment_of(key)).count();
+        let reader = Reader { catalog: &catalog, owner: 1, random: &rand::random::<u64> };
+        let mut trimmer = Trimmer::default();
+        for _ in 0..2 {
+            finish(reader.cut(None, 0));
+            write("object".to_owned());
+            finish(reader.keep_only(None));
+            assert_eq!(count_records(), 1);
+            finish(trimmer.trim(&catalog));
+            assert_eq!(count_records(), 0);
+        }
+        write(format!("{}/rolled back", log::segment_start(1)));
+        for _ in 3..TRIMS_PER_SWEEP {
+            finish(trimmer.trim(&catalog));
+        }
+        assert_eq!(count_records(), 1);
+        finish(trimmer.trim(&catalog));
+        assert_eq!(count_records(), 0);
+    }
 }

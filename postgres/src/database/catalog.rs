@@ -4,8 +4,8 @@
 use std::{sync::Arc, time::Duration};
 
 use dulse_catalog::{
-    Catalog, Commit, CommitOutcome, Export, FeatureLevel, Page, Problem, Row, Scan, counter,
-    protocol::unknown_outcome,
+    Catalog, Commit, CommitOutcome, Export, FeatureLevel, Page, Problem, Row, RowsAndPages, Scan,
+    counter, protocol::unknown_outcome,
 };
 use dulse_shared::{
     net::{
@@ -252,6 +252,15 @@ impl Catalog for PostgresCatalog {
 
     fn export_changes(&self, since: Option<u64>) -> BoxFuture<'_, Result<Export, Problem>> {
         Box::pin(export(&self.pool, since))
+    }
+
+    /// Limits each attempt but not the whole call, so that a backup goes on after it was suspended.
+    fn read_together<'a>(
+        &'a self,
+        keys: &'a [String],
+        scans: &'a [Scan],
+    ) -> BoxFuture<'a, Result<Option<RowsAndPages>, Problem>> {
+        Box::pin(async { read::together(&self.pool, keys, scans).await.map(Some) })
     }
 
     /// Returns the minimum feature level for using a database. Only the masters know the cluster's

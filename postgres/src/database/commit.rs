@@ -2,7 +2,7 @@
 //!
 //! A transaction is retried only if it is known not to have committed.
 
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 
 use dulse_catalog::{Commit, CommitOutcome, Problem};
 use dulse_shared::wire::Code;
@@ -22,10 +22,10 @@ use super::{
     timeouts::{NO_RESPONSE, RESPONSE_LIMIT, with_timeout},
 };
 
-/// Turns `synchronous_commit` on if it is off. An acknowledged commit must survive a crash,
-/// whatever the server's default.
+/// Turns `synchronous_commit` on if it skips the sync or the standby. An acknowledged commit must
+/// survive a crash and a failover, whatever the server's default.
 const BE_DURABLE: &str = "SELECT set_config('synchronous_commit', 'on', true)
-    WHERE current_setting('synchronous_commit') = 'off'";
+    WHERE current_setting('synchronous_commit') IN ('off', 'local')";
 const PUT: &str = "INSERT INTO dulse_rows (key, revision, checksum, value)
     SELECT w.k, $1, w.c, w.v FROM unnest($2, $3, $4) AS w (k, c, v)
     ON CONFLICT (key) DO UPDATE
@@ -39,6 +39,9 @@ pub(super) struct Committer {
     /// The counter shard that this gateway adds to. A new one is picked after a collision with
     /// another gateway, so that each ends up with its own.
     shard: AtomicU8,
+    /// Whether an abandoned commit may still wait for the standby: at the start, and after an
+    /// unknown outcome.
+    may_be_stalled: AtomicBool,
 }
 
 /// What the last attempt decided, before it wrote anything.
@@ -66,7 +69,8 @@ impl AttemptDecision {
 
 impl Committer {
     pub(super) fn new(pool: Pool) -> Self {
-        Self { pool, shard: AtomicU8::new(rand::random_range(0..SHARDS)) }
+        let shard = AtomicU8::new(rand::random_range(0..SHARDS));
+        Self { pool, shard, may_be_stalled: AtomicBool::new(true) }
     }
 
     /// Applies the commits, and returns the outcome of each. A corrupt row fails only the commits
@@ -101,6 +105,7 @@ impl Committer {
         if problem.code != Code::WriteUnknown {
             return vec![Err(problem); commits.len()];
         }
+        self.may_be_stalled.store(true, Ordering::Relaxed);
         // Conflicts are not reported as such: the winning commit of this batch may not have been
         // applied after all.
         let outcome = |holds| {
@@ -113,11 +118,32 @@ impl Committer {
         decision.holds.into_iter().map(outcome).collect()
     }
 
+    /// Fails while abandoned commits wait for the standby. Each keeps a server connection, even
+    /// after its socket is closed, so further ones would use up the connections that reads need.
+    /// Cancelling them would show readers commits that a failover loses.
+    async fn require_standby(&self) -> Result<(), Failure> {
+        if !self.may_be_stalled.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        let lease = self.pool.lease().await?;
+        let is_stalled = with_timeout(lease.has_stalled_commits()).await;
+        if lease.finish(is_stalled)? {
+            let cause =
+                "earlier commits still wait for the synchronous standby: start or replace it";
+            return Err(Failure::Final(unavailable(cause)));
+        }
+        self.may_be_stalled.store(false, Ordering::Relaxed);
+        Ok(())
+    }
+
     async fn attempt(
         &self,
         commits: &[Commit],
         decision: &mut AttemptDecision,
     ) -> Result<(), Failure> {
+        if commits.iter().any(|commit| !commit.rows.is_empty()) {
+            self.require_standby().await?;
+        }
         let lease = self.pool.lease().await?;
         let batch = Batch {
             commits,

@@ -54,6 +54,10 @@ impl From<tokio_postgres::Error> for Failure {
                 "{}: the user should own the database",
                 describe(&error)
             ))),
+            SqlState::OUT_OF_MEMORY if !is_fatal => Self::Final(unavailable(format!(
+                "{}: if the lock table is full, raise max_locks_per_transaction",
+                describe(&error)
+            ))),
             _ if is_fatal => Self::Connection(describe(&error)),
             _ => Self::Final(unavailable(describe(&error))),
         }

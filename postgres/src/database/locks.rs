@@ -10,8 +10,8 @@ use super::{
     protocol::Protocol,
 };
 
-/// The maximum number of advisory locks that one batch takes. By default the server has space for
-/// 64 locks per connection, and a gateway has several connections but only one writing transaction.
+/// The maximum number of advisory locks that one batch takes. A gateway has one batch in flight, so
+/// the server's default lock table of 6,400 entries is enough for 25 gateways.
 const MAX_KEY_LOCKS: usize = 256;
 
 /// Returns the ids of a batch's advisory locks, each with whether it is exclusive, sorted to rule

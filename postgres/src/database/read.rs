@@ -5,9 +5,9 @@ use std::{
     sync::Arc,
 };
 
-use dulse_catalog::{Fold, Item, Page, Problem, Row, Scan, counter};
+use dulse_catalog::{Fold, Item, Page, Problem, Row, RowsAndPages, Scan, counter};
 use dulse_shared::wire::behind_all;
-use futures_util::future::join3;
+use futures_util::future::{join_all, join3};
 
 use super::{
     failure::{Failure, Retries},
@@ -19,6 +19,9 @@ use super::{
 
 /// The maximum number of rows in a page: a full S3 listing, plus one.
 const MAX_PAGE_ROWS: usize = 1_001;
+/// Makes the server drop a client that stops reading a large result, such as a suspended backup. No
+/// other timeout ends that wait, during which the transaction keeps its snapshot.
+const LIMIT_SENDING: &str = "SET LOCAL tcp_user_timeout = '10s'";
 
 /// Consecutive rows of a range.
 pub(super) struct Chunk {
@@ -101,6 +104,51 @@ async fn fetch_chunk(
     let chunk = chunk(&lease, (from, &scan.to), wanted, scan.fold.as_ref(), scan.only_heads);
     let result = in_transaction(&lease, chunk).await;
     lease.finish(result)
+}
+
+/// Reads rows and one page of each scan from one snapshot. The engine must be PostgreSQL itself.
+pub(super) async fn together(
+    pool: &Pool,
+    keys: &[String],
+    scans: &[Scan],
+) -> Result<RowsAndPages, Problem> {
+    let stored_keys: Vec<String> = keys.iter().flat_map(|key| stored::stored_keys(key)).collect();
+    let stored_keys: Vec<&[u8]> = stored_keys.iter().map(String::as_bytes).collect();
+    let mut retries = Retries::default();
+    let (found, pages) = loop {
+        match fetch_together(pool, &stored_keys, scans).await {
+            Ok(fetched) => break fetched,
+            Err(failure) => retries.after(failure).await?,
+        }
+    };
+    let row = |key: &String| stored::assemble(key, |key| found.get(key).cloned());
+    Ok((keys.iter().map(row).collect(), pages))
+}
+
+async fn fetch_together(
+    pool: &Pool,
+    keys: &[&[u8]],
+    scans: &[Scan],
+) -> Result<(HashMap<Arc<str>, Row>, Vec<Page>), Failure> {
+    let lease = pool.lease().await?;
+    let read = async {
+        let pages: Vec<_> = scans.iter().map(|scan| first_page(&lease, scan)).collect();
+        let limit = lease.client.batch_execute(LIMIT_SENDING);
+        let (limited, rows, pages) = join3(limit, lease.rows(keys), join_all(pages)).await;
+        limited?;
+        Ok((rows?, pages.into_iter().collect::<Result<Vec<Page>, Failure>>()?))
+    };
+    let result = in_transaction(&lease, read).await;
+    lease.finish(result)
+}
+
+async fn first_page(session: &Session, scan: &Scan) -> Result<Page, Failure> {
+    let wanted = scan.limit.min(MAX_PAGE_ROWS);
+    let range = (&*scan.from, &*scan.to);
+    let chunk = chunk(session, range, wanted, scan.fold.as_ref(), scan.only_heads).await?;
+    let mut items = Vec::new();
+    let next = fold_into(&mut items, chunk, scan);
+    Ok(Page { items, next, ..Page::default() })
 }
 
 /// Appends a chunk's rows to `items`, collapsing common prefixes. Returns the key at which the scan

@@ -6,7 +6,10 @@ use std::{collections::HashMap, fmt, ops::Deref, sync::Arc};
 use bytes::BytesMut;
 use dulse_catalog::{Fold, Row};
 use futures_util::{TryStreamExt, future::join_all};
-use tokio_postgres::types::{IsNull, ToSql, Type, to_sql_checked};
+use tokio_postgres::{
+    error::SqlState,
+    types::{IsNull, ToSql, Type, to_sql_checked},
+};
 
 use super::{
     connection::Connection, engine::Engine, failure::Failure, protocol::Protocol, schema, stored,
@@ -48,9 +51,14 @@ const FREE_CONNECTIONS: &str = "SELECT least(
             THEN datconnlimit - (SELECT count(usesysid) FROM pg_stat_activity WHERE datid = d.oid) END)
     FROM pg_roles AS r, pg_database AS d
     WHERE rolname = session_user AND NOT rolsuper AND datname = current_database()";
+/// Counts the role's commits that have waited for the synchronous standby for about as long as a
+/// gateway waits for a response.
+const STALLED_COMMITS: &str = "SELECT count(*) FROM pg_stat_activity
+    WHERE wait_event = 'SyncRep' AND usename = session_user AND datname = current_database()
+        AND query_start < now() - interval '9 seconds'";
 
 /// The settings that each transaction applies. A setting that the engine lacks is skipped.
-const TUNING: [(&str, &str); 7] = [
+const TUNING: [(&str, &str); 8] = [
     // Stale statistics from when the table was small must not cause a sequential scan once it is large.
     ("enable_seqscan", "off"),
     ("enable_bitmapscan", "off"),
@@ -59,6 +67,8 @@ const TUNING: [(&str, &str); 7] = [
     // Release server resources after a gateway has timed out.
     ("statement_timeout", "'10s'"),
     ("idle_in_transaction_session_timeout", "'10s'"),
+    // The two timeouts above suffice, and this one would end an export or a wait for the standby.
+    ("transaction_timeout", "0"),
     // Avoids estimating the selectivity of each key in an array.
     (PLAN_MODE, "force_generic_plan"),
 ];
@@ -172,6 +182,18 @@ impl Session {
         }
         numbers.sort_unstable();
         Ok((1..).zip(ranges).map(|(number, _)| numbers.binary_search(&number).is_ok()).collect())
+    }
+
+    /// Whether abandoned commits still wait for the synchronous standby. False if the server does
+    /// not tell.
+    pub(super) async fn has_stalled_commits(&self) -> Result<bool, Failure> {
+        if self.engine != Engine::Postgres {
+            return Ok(false);
+        }
+        match self.execute(STALLED_COMMITS).await {
+            Err(error) if error.code() == Some(&SqlState::INSUFFICIENT_PRIVILEGE) => Ok(false),
+            messages => Ok(schema::first_number(&messages?).is_some_and(|count| count > 0)),
+        }
     }
 
     /// Returns how many more connections the role may open to this database, or `None` if no limit

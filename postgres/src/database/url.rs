@@ -87,6 +87,13 @@ impl DatabaseUrl {
         };
         target(self) == target(other)
     }
+
+    /// Begins each transaction with this setting, as if it were the server's default.
+    #[cfg(test)]
+    pub(crate) fn with_default(mut self, setting: &str) -> Self {
+        self.settings += &format!("SET LOCAL {setting}; ");
+        self
+    }
 }
 
 impl fmt::Debug for DatabaseUrl {

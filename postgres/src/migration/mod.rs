@@ -15,6 +15,7 @@ mod copy;
 mod digest;
 mod maintenance;
 mod progress;
+mod readiness;
 mod steps;
 mod transfer;
 

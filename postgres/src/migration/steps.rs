@@ -14,6 +14,7 @@ use super::{
     copy::MigrationBackend,
     digest::digest,
     progress::{Migrated, Progress},
+    readiness::require_ready_gateways,
     transfer::Transfer,
 };
 use crate::{
@@ -188,6 +189,10 @@ impl Migration {
             // again.
             trim(target.catalog).await?;
             self.database()?.upgrade_schema(&*self.masters).await;
+            // Ask before the source changes, so that a refusal leaves no migration unfinished.
+            if to == Backend::Postgres {
+                require_ready_gateways(source, target).await?;
+            }
             let (state, marker) = if source.catalog.logs_changes().await? {
                 (State::Current, Some("".into()))
             } else {
@@ -268,6 +273,13 @@ async fn copy_and_retire(transfer: &mut Transfer<'_>, to: Backend) -> Result<(),
     }
     for _ in 0..MAX_PAUSES {
         transfer.synchronize().await?;
+        // Gateways may have started or restarted during the copy.
+        if to == Backend::Postgres
+            && require_ready_gateways(transfer.source, transfer.target).await?
+        {
+            // Copy what changed during the wait now, and not during the pause.
+            transfer.synchronize().await?;
+        }
         let finished = pause_and_retire(transfer, to).await;
         if finished == Ok(true) {
             return Ok(());

@@ -6,8 +6,9 @@ use std::sync::{
 };
 
 use dulse_catalog::{
-    Catalog, Commit, CommitOutcome, Export, FeatureLevel, Item, Page, Problem, Row, Scan,
-    lineage::{SharedRounds, commit_anchored_lazily},
+    Catalog, Commit, CommitOutcome, Export, FeatureLevel, Item, Page, Problem, Row, RowsAndPages,
+    Scan,
+    lineage::{SharedRounds, commit_anchored_lazily, is_renewal},
     placement::{self, paused},
 };
 use dulse_shared::{
@@ -157,7 +158,8 @@ impl SelectedCatalog {
             guarded.expect.push(selection.placement.condition());
             let outcome = self.selector.backend(selection).commit(&guarded).await;
             if outcome != Ok(CommitOutcome::Conflict) {
-                self.has_written.fetch_or(!commit.rows.is_empty(), Ordering::Relaxed);
+                let needs_anchor = !commit.rows.is_empty() && !is_renewal(commit);
+                self.has_written.fetch_or(needs_anchor, Ordering::Relaxed);
                 return outcome.map_err(|problem| explain(selection, problem));
             }
             let current = self.refresh(selection).await?;
@@ -273,6 +275,16 @@ impl Catalog for SelectedCatalog {
 
     fn export_changes(&self, since: Option<u64>) -> BoxFuture<'_, Result<Export, Problem>> {
         Box::pin(async move { self.export_guarded(&|backend| backend.export_changes(since)).await })
+    }
+
+    /// Does not verify the placement row. The caller reads its slot in the change log instead, which
+    /// a migration deletes when it retires the back end.
+    fn read_together<'a>(
+        &'a self,
+        keys: &'a [String],
+        scans: &'a [Scan],
+    ) -> BoxFuture<'a, Result<Option<RowsAndPages>, Problem>> {
+        Box::pin(async { self.backend().await?.read_together(keys, scans).await })
     }
 
     fn feature_level(&self) -> BoxFuture<'_, Result<FeatureLevel, Problem>> {

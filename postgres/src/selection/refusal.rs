@@ -43,6 +43,10 @@ pub(super) fn is_not_current() -> Problem {
     )
 }
 
+pub(super) fn is_not_target() -> Problem {
+    Problem::new(REFUSED, "the database is not the migration's target: correct --catalog-url")
+}
+
 /// Gives a pause that was not waited out the code of any other unavailable catalog, which callers
 /// and clients know.
 pub(super) fn for_callers(problem: Problem) -> Problem {

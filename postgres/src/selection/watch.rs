@@ -8,11 +8,12 @@ use dulse_catalog::{
     lineage::ReceiptSweeper,
     placement::{FAULT_KEY, Fault, PAUSED},
 };
-use dulse_catalog_changes::trim;
+use dulse_catalog_changes::Trimmer;
 use dulse_shared::{net::tasks::Tasks, wire::Code};
 
 use super::{
     catalog::SelectedCatalog,
+    readiness::Responder,
     refusal::{self, REFUSED},
 };
 
@@ -44,6 +45,7 @@ struct Watcher {
     /// Whether the database was the selected back end at the last check, so that only a change is
     /// logged.
     uses_database: bool,
+    responder: Responder,
 }
 
 impl SelectedCatalog {
@@ -56,6 +58,7 @@ impl SelectedCatalog {
         let interval = if has_database { DATABASE_INTERVAL } else { EMBEDDED_INTERVAL };
         let mut watcher = Watcher {
             catalog: self,
+            responder: Responder::new(gateway.clone()),
             gateway,
             fault: None,
             may_be_reported: true,
@@ -81,13 +84,14 @@ impl SelectedCatalog {
     fn spawn_trimmer(self: Arc<Self>, tasks: &Tasks) {
         let inner = tasks.clone();
         tasks.spawn("catalog change log", async move {
+            let mut trimmer = Trimmer::default();
             let mut last_error = None;
             while inner.pause(rand::random_range(TRIM_INTERVAL / 2..TRIM_INTERVAL)).await {
                 // The watcher reports a back end that cannot be used.
                 let Ok(backend) = self.backend().await else { continue };
                 let error = tokio::select! {
                     () = inner.stopped() => break,
-                    trimmed = trim(backend) => trimmed.err(),
+                    trimmed = trimmer.trim(backend) => trimmed.err(),
                 };
                 if let Some(error) = error.as_ref().filter(|_| error != last_error) {
                     tracing::warn!(
@@ -126,6 +130,12 @@ impl Watcher {
             tracing::debug!("S3: cannot report the catalog's state to the masters: {error}");
         }
         self.log_selection();
+        let selector = &self.catalog.selector;
+        if let Some(database) = selector.database.as_deref()
+            && selector.known().is_some_and(|selection| selection.binding.is_none())
+        {
+            self.responder.respond(&*selector.masters, database).await;
+        }
     }
 
     fn log_selection(&mut self) {

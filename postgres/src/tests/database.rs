@@ -1,6 +1,7 @@
 //! The back end on the server that `DULSE_TEST_POSTGRES` names. Each test has a schema of its own there.
 
 mod concurrency;
+mod settings;
 
 use std::sync::{
     Arc,

@@ -5,4 +5,5 @@ mod database;
 mod lineage;
 mod link;
 mod migration;
+mod readiness;
 mod selection;

@@ -15,6 +15,7 @@ from results import MIB
 from scale_deployment import Backend, Deployment
 from scale_objects import BODY_BYTES, list_pages, new_object_puts, paths, uniform_gets
 from scale_results import CommandRun, Measurement, SavedResults
+from store import running
 
 from process import ScriptError
 from programs import read_version
@@ -118,7 +119,9 @@ def migrate(deployment: Deployment, results: SavedResults) -> None:
     with deployment.postgres() as database:
         if not database.sql(f"SELECT 1 FROM pg_database WHERE datname = '{name}'"):
             database.create_database(name)
-        with deployment.started():
+        # The gateway needs the URL before the catalog moves.
+        deployment.database = database
+        with running(deployment):
             deployment.settle()
             cost = deployment.time_command("catalog", "migrate", "--to=postgres", f"--catalog-url={database.url(name)}")
             deployment.state.backend = "postgres"

@@ -6,7 +6,8 @@ Three gateways serve writes and races of conditional PUTs, until --races of thos
 the primary is killed and the standby promoted. No gateway is restarted. Needs PostgreSQL's server programs.
 
 Exit 1 unless no acknowledged write is lost, no race has two winners, the outage gives 503 and a finding that clears,
-no write is acknowledged without the standby, no needle is missing, and each bucket's usage equals its listing.
+no write is acknowledged without the standby, at most one commit of each gateway waits for it, no needle is missing,
+and each bucket's usage equals its listing.
 """
 
 import argparse
@@ -17,7 +18,7 @@ from pathlib import Path
 
 from commit_cutter import CommitCutter, Cut
 from races import PLAIN, VERSIONED, Races
-from standby_waits import verify_not_acknowledged
+from standby_waits import verify_bounded, verify_not_acknowledged
 
 from background import Background
 from catalog_deployment import CatalogDeployment
@@ -35,6 +36,8 @@ UNAVAILABLE, OUTDATED = "S3_CATALOG_UNAVAILABLE", "S3_CATALOG_OUTDATED"
 # Short, so that garbage collection runs during the faults and would delete a needle that is wrongly released.
 GC_GRACE = "5s"
 MIN_WRITES_PER_PHASE = 100
+# With `local`, a commit waits for the standby only because dulse overrides the setting.
+SETTINGS = {"max_connections": "300", "synchronous_commit": "local"}
 
 
 def require_not_outdated(cluster: CatalogDeployment) -> None:
@@ -95,7 +98,7 @@ def main() -> None:
     options = parser.parse_args()
     scratch, began = Path(os.environ["SCRATCH"]), time.monotonic()
     with (
-        Postgres(scratch / "primary", {"max_connections": "300"}) as primary,
+        Postgres(scratch / "primary", SETTINGS) as primary,
         primary.synchronous_standby(scratch / "standby") as standby,
         CommitCutter(primary.port) as primary_proxy,
         CommitCutter(standby.port) as standby_proxy,
@@ -107,6 +110,7 @@ def main() -> None:
         cluster.start(f"postgres://{primary.credentials}@{hosts}/{DATABASE}?sslmode=disable")
         with Background(0.5, lambda: require_not_outdated(cluster)):
             verify_not_acknowledged(cluster.clients[0], primary, standby)
+            verify_bounded(cluster.clients, primary, standby)
             with Load(cluster.clients, LOAD_BUCKET) as load, Races(cluster.clients) as races:
                 run_phase("primary", primary_proxy, races, load, options.races // 2)
                 fail_over(cluster, primary, standby)

@@ -16,8 +16,8 @@ and never ends a migration, so each further one of them costs another round trip
 not killed. Needs PostgreSQL's server programs.
 
 Exit 1 if an acknowledged write is lost. With the current build, also unless every write succeeds, both gateways follow
-without a restart, one without the URL is refused, locks still apply, and rows, listings, usage and sampled responses
-are identical after each migration.
+without a restart, one without the URL prevents a migration and is refused after it, locks still apply, and rows,
+listings, usage and sampled responses are identical after each migration.
 """
 
 import argparse
@@ -30,7 +30,7 @@ from migration import BEFORE_PAUSE, KILLS, Migration, Outcome
 from preserved_state import BUSY_PREFIX, read_state
 
 from entry import positive, run_check
-from filled_stores import BUCKET, FilledStores, Store
+from filled_stores import FilledStores, Store
 from launcher import wait_until
 from process import ScriptError
 from servers import say
@@ -44,21 +44,16 @@ MIN_RETAINED = 200
 
 @contextlib.contextmanager
 def refusing_gateway_without_url(store: Store) -> Iterator[None]:
-    """Around a migration to PostgreSQL. The gateway must be refused afterwards, even after a restart."""
+    """Around a migration to PostgreSQL. A gateway without the URL must prevent it, and be refused after it."""
     with store.new_gateway("without-url") as gateway:
-
-        def require_refused() -> None:
-            status, _, body = gateway.s3.call("PUT", f"{BUCKET}/refused", b"refused")
-            if status != 503:
-                raise ScriptError(f"a PUT at a gateway without the URL returned {status}, not 503: {body[:300]!r}")
-
-        yield
-        require_refused()
-        wait_until(f"{REFUSED} is reported", lambda: REFUSED in store.findings())
+        refused = store.admin.attempt("s3", "catalog", "migrate", "--to=postgres")
+        if refused.returncode != 1 or f":{gateway.s3_port}" not in refused.stderr:
+            raise ScriptError(f"beside a gateway without the URL, the command printed: {refused.stderr}")
         gateway.stop()
+        yield
         gateway.launch()
         gateway.wait_for_s3(503)
-        require_refused()
+        wait_until(f"{REFUSED} is reported", lambda: REFUSED in store.findings())
 
 
 def prune(store: Store, options: argparse.Namespace) -> None:

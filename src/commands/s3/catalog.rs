@@ -27,7 +27,7 @@ pub(crate) enum CatalogCommand {
     /// Copy the catalog to the other back end, verify the copy, and make it current.
     ///
     /// Reads and writes continue meanwhile. First restart every gateway with --catalog-url, so that
-    /// it can follow the catalog. If the command is interrupted, run it again.
+    /// it can follow the catalog: the command refuses otherwise. If the command is interrupted, run it again.
     #[command(before_help = "Examples:\n  \
         dulse s3 catalog migrate --to postgres --catalog-url postgres://dulse@db.example.com/dulse\n  \
         dulse s3 catalog migrate --to embedded --catalog-url-file /etc/dulse/catalog-url\n  \
@@ -175,8 +175,7 @@ async fn migrate(migration: &Migration, to: Backend) -> Result<(), Exit> {
 fn restart_advice(current: Backend) -> &'static str {
     match current {
         Backend::Postgres => {
-            "restart every gateway with --catalog-url, unless it has this one already, and pass it to backups and \
-             mirrors"
+            "every gateway, backup and mirror needs this --catalog-url from now on: restart any that lacks it"
         }
         Backend::Embedded => {
             "restart every gateway without --catalog-url before you remove the database"

@@ -6,7 +6,7 @@ use dulse_catalog::Problem;
 use futures_util::{FutureExt, future::LocalBoxFuture};
 
 use super::world::{Connection, Flaw, Rows, World, finish};
-use crate::{Position, Reader, drop_all_slots, log, trim};
+use crate::{CopyUpdate, Position, Reader, drop_all_slots, log, trim};
 
 const STEPS: usize = 200;
 
@@ -33,14 +33,14 @@ impl Copy {
         if !cut.is_incremental() {
             self.rows.clear();
         }
-        let mut snapshot = reader.read(cut).await?;
-        while let Some((key, value)) = snapshot.next_change().await? {
+        let mut update = CopyUpdate::begin(reader, cut, 0).await?;
+        while let Some((key, value)) = update.next_change().await? {
             match value {
                 Some(value) => self.rows.insert(key, value),
                 None => self.rows.remove(&key),
             };
         }
-        self.position = reader.confirm(snapshot, 0).await?;
+        self.position = update.confirm(0).await?;
         Ok(cut.is_incremental())
     }
 }
@@ -65,10 +65,12 @@ impl Run<'_> {
         let age = usize::from(self.has_rollbacks && world.below(4) == 0);
         let mut copy = directory.borrow().iter().rev().nth(age).cloned().unwrap_or_default();
         let had_position = copy.position.is_some();
-        let counter = match copy.update(reader).await? {
-            true => &self.coverage.increments,
-            false if self.has_rollbacks => &self.coverage.rollbacks,
-            false => &self.coverage.overflows,
+        let counter = if copy.update(reader).await? {
+            &self.coverage.increments
+        } else if self.has_rollbacks {
+            &self.coverage.rollbacks
+        } else {
+            &self.coverage.overflows
         };
         counter.set(counter.get() + u64::from(had_position));
         assert_eq!(

@@ -36,3 +36,9 @@ fn trimming_across_a_rollback_is_found() {
     DEFECT_SEEDS
         .for_each(|seed| run(seed, Some(Flaw::DeletionsIgnoreTheSlots), &Coverage::default()));
 }
+
+#[test]
+#[should_panic = "the copy differs"]
+fn a_rollback_between_two_pages_is_found() {
+    DEFECT_SEEDS.for_each(|seed| run(seed, Some(Flaw::PagesIgnoreLateKeys), &Coverage::default()));
+}

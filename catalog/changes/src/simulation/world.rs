@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, future::poll_fn, sync::Arc, task::Poll};
 
 use dulse_catalog::{
-    Catalog, Commit, CommitOutcome, Export, FeatureLevel, Page, Problem, Row, Scan,
+    Catalog, Commit, CommitOutcome, Export, FeatureLevel, Page, Problem, Row, RowsAndPages, Scan,
 };
 use dulse_shared::wire::Code;
 use futures_util::{
@@ -21,12 +21,15 @@ pub(super) type Rows = BTreeMap<Arc<str>, Arc<str>>;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Flaw {
     LateKeysAreNotLoggedAgain,
+    PagesIgnoreLateKeys,
     DeletionsIgnoreTheSlots,
 }
 
 pub(super) struct World {
     pub(super) catalog: LoggedCatalog,
     flaw: Option<Flaw>,
+    /// Whether the catalog is read in pages, as a database is.
+    is_paged: bool,
     random: Mutex<StdRng>,
     /// Earlier states of the catalog to roll back to, including states of abandoned histories.
     backups: Mutex<Vec<Rows>>,
@@ -40,8 +43,14 @@ pub(super) fn finish<T>(call: impl Future<Output = Result<T, Problem>>) -> T {
 
 impl World {
     pub(super) fn new(seed: u64, flaw: Option<Flaw>) -> Self {
-        let (catalog, backups, delayed) = Default::default();
-        Self { catalog, flaw, random: Mutex::new(StdRng::seed_from_u64(seed)), backups, delayed }
+        Self {
+            catalog: LoggedCatalog::default(),
+            flaw,
+            is_paged: !seed.is_multiple_of(3),
+            random: Mutex::new(StdRng::seed_from_u64(seed)),
+            backups: Mutex::default(),
+            delayed: Mutex::default(),
+        }
     }
 
     pub(super) fn below(&self, bound: usize) -> usize {
@@ -155,6 +164,24 @@ impl Catalog for Connection<'_> {
             Ok(rows
                 .try_filter(move |(key, _)| ready(shows_records || log::segment_of(key).is_none()))
                 .boxed())
+        })
+    }
+
+    fn read_together<'a>(
+        &'a self,
+        keys: &'a [String],
+        scans: &'a [Scan],
+    ) -> BoxFuture<'a, Result<Option<RowsAndPages>, Problem>> {
+        if !self.world.is_paged {
+            return Box::pin(ready(Ok(None)));
+        }
+        self.send(async move {
+            let (rows, mut pages) = self.world.catalog.read_together(keys, scans).await?.unwrap();
+            let has_late_records = scans.last().is_some_and(|scan| scan.to == log::END);
+            if has_late_records && self.world.flaw == Some(Flaw::PagesIgnoreLateKeys) {
+                *pages.last_mut().unwrap() = Page::default();
+            }
+            Ok(Some((rows, pages)))
         })
     }
 

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, future::pending};
 
-use dulse_catalog_changes::Reader;
+use dulse_catalog_changes::{CopyUpdate, Reader, drop_all_slots};
 use futures_util::FutureExt;
 
 use super::*;
@@ -112,7 +112,7 @@ async fn a_table_that_citus_distributes_is_refused() {
 
 #[tokio::test]
 #[ignore = "needs DULSE_TEST_POSTGRES"]
-async fn each_increment_is_one_state_while_gateways_commit() {
+async fn each_full_copy_and_increment_is_one_state_while_gateways_commit() {
     Schema::with_version(3, async |schema| {
         let [backup, writers @ ..] = schema.gateways::<4>().await;
         let reader = Reader { catalog: &backup, owner: 1, random: &rand::random::<u64> };
@@ -131,21 +131,73 @@ async fn each_increment_is_one_state_while_gateways_commit() {
             let mut copy = BTreeMap::new();
             let mut position = None;
             for run in 0..30 {
+                if run % 10 == 0 {
+                    copy.clear();
+                    position = None;
+                }
                 let cut = reader.cut(position, 0).await.unwrap();
-                assert_eq!(cut.is_incremental(), run > 0);
-                let mut snapshot = reader.read(cut).await.unwrap();
-                while let Some((key, value)) = snapshot.next_change().await.unwrap() {
+                assert_eq!(cut.is_incremental(), run % 10 > 0);
+                let mut update = CopyUpdate::begin(reader, cut, 0).await.unwrap();
+                while let Some((key, value)) = update.next_change().await.unwrap() {
                     copy.insert(key, value);
                 }
-                position = reader.confirm(snapshot, 0).await.unwrap();
+                position = update.confirm(0).await.unwrap();
                 dulse_catalog_changes::trim(&backup).await.unwrap();
                 let objects = copy.values().flatten().count() - 1;
                 assert_eq!(copy["+objects"], Some(objects.to_string().into()), "run {run}");
             }
             is_done.store(true, Ordering::Relaxed);
-            assert!(copy.len() > 10);
+            assert!(copy.len() > 5);
         };
         join(join_all(writers.iter().enumerate().map(write)), follow).await;
+    })
+    .await;
+}
+
+#[tokio::test]
+#[ignore = "needs DULSE_TEST_POSTGRES"]
+async fn a_suspended_full_copy_holds_no_snapshot_and_still_ends_in_one_state() {
+    Schema::with_version(3, async |schema| {
+        let [backup, gateway] = schema.gateways().await;
+        let rows = (0..2_500).map(|n| (format!("o{n:04}"), Some("old".into())));
+        let commit = Commit { rows: rows.collect(), ..Commit::default() };
+        assert_eq!(gateway.commit(&commit).await, Ok(CommitOutcome::Committed));
+        let reader = Reader { catalog: &backup, owner: 1, random: &rand::random::<u64> };
+        let begin = async || {
+            let cut = reader.cut(None, 0).await.unwrap();
+            CopyUpdate::begin(reader, cut, 0).await.unwrap()
+        };
+
+        let mut update = begin().await;
+        let mut copy = BTreeMap::from_iter(update.next_change().await.unwrap());
+        let transactions = "SELECT count(*) FROM pg_locks
+            WHERE relation = 'dulse_rows'::regclass AND mode = 'AccessShareLock'";
+        assert_eq!(schema.execute(transactions).await.as_deref(), Some("0"));
+        // So many commits take a second round of pages, and close a segment of the log.
+        for n in 0..300 {
+            let change = writing(&format!("o{:04}", n * 9), (n % 2 == 0).then_some("new"));
+            assert_eq!(gateway.commit(&change).await, Ok(CommitOutcome::Committed));
+        }
+        while let Some((key, value)) = update.next_change().await.unwrap() {
+            copy.insert(key, value);
+        }
+        assert!(update.confirm(0).await.unwrap().is_some());
+        let copied = copy.into_iter().filter(|(_, value)| value.is_some());
+        let copied: Vec<_> = copied.map(|(key, value)| (key.to_string(), value)).collect();
+        let all = Scan { from: "o".into(), to: "p".into(), limit: 1_000, ..Scan::default() };
+        assert!(copied == listing(&gateway, all).await);
+
+        // A rollback to before the copy began loses its slot too.
+        let mut update = begin().await;
+        update.next_change().await.unwrap();
+        drop_all_slots(&gateway).await.unwrap();
+        let failure = loop {
+            match update.next_change().await {
+                Ok(change) => assert!(change.is_some(), "the copy was completed"),
+                Err(failure) => break failure,
+            }
+        };
+        assert!(failure.message.contains("truncated"), "{failure}");
     })
     .await;
 }
