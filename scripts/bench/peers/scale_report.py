@@ -9,7 +9,7 @@ from results import MIB
 from scale_deployment import Backend, Deployment
 from scale_results import CommandRun, Measurement, SavedResults
 
-MAX_CPU_RATIO, MEMORY_LIMIT_MIB = 1.5, 512
+MAX_CPU_RATIO, MAX_PAGES_RATIO, MEMORY_LIMIT_MIB = 1.5, 2, 512
 TITLES: dict[Backend, str] = {"embedded": "Embedded catalog", "postgres": "PostgreSQL catalog"}
 
 Row = Sequence[str]
@@ -36,6 +36,13 @@ def markdown(deployments: Sequence[Deployment], results: SavedResults) -> str:
     if runs := results.commands():
         header = ("Command", "Catalog", "Size", "Time, s", "Per second", "Peak RSS, MiB", "Server's peak RSS, MiB")
         sections += ["## Commands", _table(header, map(_command_row, runs))]
+    if pages := results.pages():
+        sections += [
+            "## Pages that PostgreSQL reads",
+            f"{pages.setup}.",
+            _table(("Work", "Before", "Pages", "Ratio", "Target"), (_pages_row(*row) for row in pages.rows)),
+            f"A gateway's start after the overwrites, with the sweep that it repeats hourly: {pages.start_pages:,}.",
+        ]
     return "\n\n".join(filter(None, sections)) or "No results are saved."
 
 
@@ -88,6 +95,11 @@ def _command_row(run: CommandRun) -> Row:
     cost, size = run.cost, f"{run.count:,} {run.unit}"
     speed = f"{cost.seconds:.1f}", f"{run.count / cost.seconds:,.0f}"
     return f"`dulse s3 {run.command}`", run.backend, size, *speed, _mib(cost.peak_bytes), _mib(cost.server_peak_bytes)
+
+
+def _pages_row(work: str, before: float, pages: float) -> Row:
+    target = f"at most {MAX_PAGES_RATIO}: {'met' if pages <= before * MAX_PAGES_RATIO else 'missed'}"
+    return work, f"{before:,.0f}", f"{pages:,.0f}", f"{pages / before:.2f}", target
 
 
 def _per_put(side: Measurement, amount: Callable[[CatalogRound], float]) -> float:

@@ -30,6 +30,15 @@ class CommandRun:
     cost: CommandCost
 
 
+@dataclass(frozen=True)
+class PageCounts:
+    setup: str
+    # Each situation, with the pages before and the pages in it.
+    rows: list[tuple[str, float, float]]
+    # Of a gateway's start after the overwrites, which includes a sweep of the garbage queues.
+    start_pages: int
+
+
 class SavedResults:
     def __init__(self, parent: Path) -> None:
         self.directory = parent / "results"
@@ -45,6 +54,13 @@ class SavedResults:
         for each in saved.values():
             each["rounds"] = {name: [CatalogRound(**one) for one in series] for name, series in each["rounds"].items()}
         return {name: Measurement(**each) for name, each in saved.items()}
+
+    def save_pages(self, counts: PageCounts) -> None:
+        write_json(self.directory / "pages.json", asdict(counts))
+
+    def pages(self) -> PageCounts | None:
+        path = self.directory / "pages.json"
+        return PageCounts(**json.loads(path.read_text())) if path.exists() else None
 
     def save_command(self, deployment: str, run: CommandRun) -> None:
         name = "-".join(("command", *run.command.replace("-", " ").split(), run.backend, deployment))
