@@ -7,12 +7,12 @@ Each seed starts a cluster in its own network namespace, with loopback addresses
 never discard the last copy of a file unasked.
 
 An even seed has four ordinary events: a slow or busy disk, a pause of one or all processes, a cancelled or interrupted
-move or drain, or a planned restart during large S3 uploads. A disk may also be slow during another event. Clients use
-the fid API and S3 throughout, and never retry. After each event, the cluster must become healthy within a minute
-without a command, and must have raised no alarm about its data, directories or clocks. No request to a running server
-may fail while a majority of the masters and enough volume servers run. Two kinds of request are only counted: an S3
-write whose commit is cut off by a pause or a crash of the leader, and one during which this machine was too busy to run
-the servers. If most are of the second kind, lower --jobs.
+move or drain, or a planned restart during large S3 uploads. A disk may also be slow during another event, and counts as
+slow until the last sync that it holds has ended. Clients use the fid API and S3 throughout, and never retry. After each
+event, the cluster must become healthy within a minute without a command, and must have raised no alarm about its data,
+directories or clocks. No request to a running server may fail while a majority of the masters and enough volume servers
+run. Two kinds of request are only counted: an S3 write whose commit is cut off by a pause or a crash of the leader, and
+one during which this machine was too busy to run the servers. If most are of the second kind, lower --jobs.
 
 An odd seed takes ten steps with uploads in between: wrong flags, emptied, copied, swapped and rolled-back directories,
 misplaced volume files, stopped and frozen servers, hung and moved disks, blocked ports, growth, drains and restarts. A

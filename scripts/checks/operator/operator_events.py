@@ -28,6 +28,8 @@ DISK_LATENCIES_S = (0.01, 0.05, 0.2, 0.8)
 ALL_DISKS_SHARE = 0.2
 # Around the time after which a disk is stalled, and below that after which its replicas are replaced.
 BUSY_DISK_S = (2, 4, 6, 9)
+# A server notices a stall at its next tick, and reports it in its next heartbeat.
+STALL_REPORT_S = 1
 # On both sides of the manual's timeouts: of an election, a lease, a stalled disk, a repair and a failed disk.
 PAUSES_S = {0.7: 1, 2: 2, 4: 4, 7: 4, 12: 3, 33: 1}
 ABSENCES_S = (0, 0, 1, 5, 12)
@@ -69,6 +71,9 @@ def slow_disks(scene: Scene) -> Iterator[None]:
         yield
         for disk in disks:
             disk.set_speed(None)
+        # A sync that is still held can stall its disk, and the finding must reach the status before it is judged.
+        last_end = max((disk.held_until for disk in disks), default=0)
+        time.sleep(max(0, last_end - time.monotonic()) + STALL_REPORT_S)
     site.note("  the disks are fast again")
 
 

@@ -56,6 +56,8 @@ class SlowDisk:
     def __init__(self) -> None:
         self._speed: Speed | None = None
         self._busy_until = 0.0
+        # When the last of the syncs that have begun ends. A change of speed does not shorten them.
+        self.held_until = 0.0
         # By inode.
         self._synced_bytes: dict[int, int] = {}
 
@@ -91,7 +93,9 @@ class SlowDisk:
                     notification = bytearray(NOTIFICATION.size)
                     fcntl.ioctl(listener, IOCTL_NOTIF_RECV, notification)
                     call, thread, descriptor = NOTIFICATION.unpack(notification)
-                    heapq.heappush(held, (self._end_of_sync(f"/proc/{thread}/fd/{descriptor}"), call))
+                    end = self._end_of_sync(f"/proc/{thread}/fd/{descriptor}")
+                    self.held_until = max(self.held_until, end)
+                    heapq.heappush(held, (end, call))
                 while held and held[0][0] <= time.monotonic():
                     response = RESPONSE.pack(heapq.heappop(held)[1], 0, 0, USER_NOTIF_FLAG_CONTINUE)
                     fcntl.ioctl(listener, IOCTL_NOTIF_SEND, response)
