@@ -2,7 +2,7 @@
 
 use proc_macro2::Span;
 use syn::{
-    Item, Signature,
+    Arm, Expr, Item, Lit, Local, Pat, Signature,
     spanned::Spanned,
     visit::{self, Visit},
 };
@@ -18,8 +18,15 @@ const MIN_HEADER_WORDS: usize = 4;
 /// Names that say nothing, so that everything ends up there.
 const EMPTY_NAMES: [&str; 7] = ["utils", "util", "common", "helpers", "helper", "types", "misc"];
 
-pub(crate) const RULES: [fn(&RustFile) -> Vec<String>; 6] =
-    [headers, file_length, function_length, getters, module_names, declarations_only];
+pub(crate) const RULES: [fn(&RustFile) -> Vec<String>; 7] = [
+    headers,
+    file_length,
+    function_length,
+    getters,
+    module_names,
+    declarations_only,
+    plain_statements,
+];
 
 /// Every file opens with `//!` and at least one full sentence.
 fn headers(file: &RustFile) -> Vec<String> {
@@ -114,6 +121,36 @@ fn declarations_only(file: &RustFile) -> Vec<String> {
     file.production.iter().filter(is_logic).map(violation).collect()
 }
 
+/// A `let` does not pack several bindings into tuples, and a condition is an `if`, not a `match`.
+/// The programs of past releases are exempt, because they never change.
+fn plain_statements(file: &RustFile) -> Vec<String> {
+    struct Violations(Vec<(Span, &'static str)>);
+    impl<'ast> Visit<'ast> for Violations {
+        fn visit_local(&mut self, local: &'ast Local) {
+            if let (Pat::Tuple(_), Some(init)) = (&local.pat, &local.init)
+                && matches!(*init.expr, Expr::Tuple(_))
+                && init.diverge.is_none()
+            {
+                self.0.push((local.let_token.span, "write one binding to a line"));
+            }
+            visit::visit_local(self, local);
+        }
+        fn visit_arm(&mut self, arm: &'ast Arm) {
+            if matches!(&arm.pat, Pat::Lit(it) if matches!(&it.lit, Lit::Bool(it) if it.value)) {
+                self.0.push((arm.pat.span(), "write `if` instead of a match on `true`"));
+            }
+            visit::visit_arm(self, arm);
+        }
+    }
+    let mut violations = Violations(Vec::new());
+    if !file.path.starts_with("client/examples/") {
+        file.items().for_each(|item| violations.visit_item(item));
+    }
+    let describe =
+        |(span, advice): (Span, &str)| format!("{}:{}: {advice}", file.path, span.start().line);
+    violations.0.into_iter().map(describe).collect()
+}
+
 /// Who chose a function's name.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum NameOwner {
@@ -190,6 +227,14 @@ mod tests {
             body(72)
         );
         assert_eq!(function_length(&parse("a/src/b.rs", &nested)).len(), 2);
+    }
+
+    #[test]
+    fn packed_bindings_and_matches_on_true_are_found() {
+        let count =
+            |body| plain_statements(&parse("a/b.rs", &format!("fn f() {{ {body} }}"))).len();
+        assert_eq!(count("let (a, b) = (1, 2); match a == b { true => 1, false => 2 }"), 2);
+        assert_eq!(count("let (a, b) = pair(); let (Some(a), 1) = (a, b) else { return };"), 0);
     }
 
     #[test]
