@@ -166,10 +166,18 @@ impl KeyWatcher {
             return Ok(());
         }
         let mut txn = store.begin();
-        txn.writes.put(self.row_key(), own)?;
-        if self.registered.as_ref().is_some_and(|(registered, _)| registered == own) {
+        if self.registered.as_ref().is_some_and(|(registered, _)| registered == own)
+            && let Some(&(revision, _)) = self.seen.get(&self.row_key())
+        {
+            // The leader delays a renewal, which must not undo a deregistration that overtakes it.
+            txn.require(&Stored { key: self.row_key(), revision, value: () });
+            txn.writes.put(self.row_key(), own)?;
             renewal::mark(&mut txn);
+            if txn.commit().await? {
+                return Ok(());
+            }
         }
+        txn.writes.put(self.row_key(), own)?;
         txn.commit().await.map(drop)
     }
 

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use dulse_catalog::lineage::is_renewal;
+use dulse_catalog::{Catalog, CommitOutcome, lineage::is_renewal};
 use dulse_s3_store::metadata::keys::Table;
 
 use super::{cluster::Cluster, renewals::IdleWorkers};
@@ -67,4 +67,19 @@ fn the_only_gateway_needs_no_anchor_for_trusted_time() {
     let mut gateways = start(&cluster, 1);
     let expected = Activity { busy_seconds: 2, renewals: 2, anchored: 0 };
     assert_eq!(run(&cluster, &mut gateways, 600), expected);
+}
+
+#[test]
+fn a_late_renewal_does_not_register_a_stopped_gateway_again() {
+    let cluster = Cluster::new();
+    let mut gateway = start(&cluster, 2).pop().unwrap();
+    cluster.clock.advance(Duration::from_secs(10));
+    finish(gateway.poll()).unwrap();
+    let renewals = cluster.take_commits();
+    assert!(renewals.iter().any(is_renewal));
+    finish(gateway.stop()).unwrap();
+    for renewal in &renewals {
+        assert_eq!(finish(cluster.commit(renewal)), Ok(CommitOutcome::Conflict));
+    }
+    assert_eq!(cluster.rows_in(Table::Gateways), 1);
 }

@@ -54,6 +54,10 @@ impl IdleWorkers {
         self.targets.refresh(store, &targets, has_lease).await?;
         Ok(has_lease)
     }
+
+    pub(super) async fn stop(self) -> Result<()> {
+        self.keys.deregister().await
+    }
 }
 
 /// Whether `commit` is marked as a renewal, although applying it to `catalog` would do more than
