@@ -242,8 +242,7 @@ async fn the_others_go_on_when_the_leader_dies_and_it_catches_up_when_it_comes_b
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_is_cut_off_stops_believing_in_itself_and_hands_out_nothing() {
     let cluster = Cluster::start().await;
-    let old = cluster.leader().await;
-    let before = cluster.members[old].keys.take(1).await.unwrap();
+    let (old, before) = leader_and_key(&cluster).await;
     cluster.isolate(old);
     // Proposed in a minority: it is not committed, and is not reported as committed.
     let lonely = cluster.members[old].raft.proposals.propose(grant(1_000_000));
@@ -261,11 +260,22 @@ async fn others_go_on(cluster: &Cluster, old: usize, before: u64) {
     .await;
     assert!(cluster.members[old].keys.take(1).await.is_err());
     assert_eq!(cluster.members[old].raft.status.leadership().leader, None);
-    let new = cluster.leader().await;
+    let (new, after) = leader_and_key(cluster).await;
     assert_ne!(new, old);
-    let after = cluster.members[new].keys.take(1).await.unwrap();
     assert!(after > before);
     cluster.heal();
+}
+
+/// Waits for a leader that hands out a key. On a busy machine, a leader can lose its quorum for a
+/// moment just after it is found.
+async fn leader_and_key(cluster: &Cluster) -> (usize, u64) {
+    for _ in 0..20 {
+        let leader = cluster.leader().await;
+        if let Ok(key) = cluster.members[leader].keys.take(1).await {
+            return (leader, key);
+        }
+    }
+    panic!("no leader hands out a key");
 }
 
 /// Everybody proposes all the time while leaders are cut off and killed.
