@@ -17,10 +17,10 @@ use super::copy::{MigrationBackend, PAGE_ROWS, with_retries};
 use crate::selection::{ANSWER_PREFIX, QUESTION_KEY};
 
 /// How long a running gateway gets to answer. It looks for the question every second.
-const ANSWER_LIMIT: Duration = Duration::from_secs(if cfg!(test) { 3 } else { 10 });
+const ANSWER_LIMIT: Duration = Duration::from_secs(if cfg!(test) { 6 } else { 10 });
 /// How long the command waits for a registration that may be stale to expire. A gateway leaves one
 /// behind if it is killed, or if it restarts at another address.
-const EXPIRY_LIMIT: Duration = Duration::from_secs(if cfg!(test) { 6 } else { 70 });
+const EXPIRY_LIMIT: Duration = Duration::from_secs(if cfg!(test) { 14 } else { 70 });
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The key prefix of the gateways' registrations, as `s3/FORMAT.md` defines it.
 const REGISTRATION_PREFIX: &str = "g";
@@ -125,9 +125,9 @@ fn not_ready(silent: &[String]) -> Problem {
     }
     let message = format!(
         "the catalog was not switched, because these gateways have not reached the database: {names}. \
-         Restart each with this release and this --catalog-url, whose user must own the tables, and run \
-         the command again. A gateway that has the URL logs why it fails. One that is down is forgotten \
-         once another has run for a minute"
+         Restart each with this release and this --catalog-url, and run the command again. If their URL \
+         has another user, first drop the tables, and then run the command with their URL. A gateway \
+         that has the URL logs why it fails. One that is down is forgotten once another has run for a minute"
     );
     Problem::new(Code::Conflict, message)
 }

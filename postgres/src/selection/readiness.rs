@@ -17,7 +17,7 @@ pub(super) struct Responder {
     gateway: String,
     /// The key of this process's answer. It is random, because gateways may share an address.
     key: String,
-    /// The revision of the question that was answered last.
+    /// The catalog revision of the last readiness request that this gateway answered.
     answered: u64,
     /// The most recently logged error.
     error: Option<Problem>,

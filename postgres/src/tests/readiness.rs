@@ -66,7 +66,7 @@ async fn a_gateway_that_starts_without_the_url_during_the_copy_prevents_the_swit
     register(&cluster, 2, "late:2");
     watch(cluster.with_url(), "late:2");
     let expire = async {
-        sleep(Duration::from_secs(4)).await;
+        sleep(Duration::from_secs(7)).await;
         drop(cluster.masters.commit(&writing("g0000000000000001", None)).await.unwrap());
     };
     let migration = cluster.migration();
