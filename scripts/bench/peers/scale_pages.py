@@ -26,19 +26,22 @@ from s3_bulk import MAX_CONNECTIONS
 from servers import say
 
 ROLE = "gateway"
-DEFAULT_GRACE, SHORT_GRACE = "15m", "8s"
+# With the long grace period, workers keep their default intervals, and no garbage becomes due during a measurement.
+LONG_GRACE_S, SHORT_GRACE_S = 6 * 3600, 8
 # A gateway polls for garbage every 5 s, and the window covers the idle work that runs every 30 s.
 POLL_S, IDLE_WINDOW_S = 5, 30
 # A poll also reads the entries that were due in the last 30 s.
 QUIET_S = 35
-PUTS, PUTS_WHILE_SUSPENDED = 500, 2000
+PUTS = 500
+# The commits between a backup's suspension and the PUTs that are counted.
+COMMITS_WHILE_SUSPENDED = 10_000
 LIMIT_S = 3600
 
 
 class CountedDeployment(Deployment):
     def __init__(self, program: str, database: Postgres) -> None:
         super().__init__("small", program, database.directory.parent)
-        self.database, self.grace = database, DEFAULT_GRACE
+        self.database, self.grace_s = database, LONG_GRACE_S
         password = database.credentials.partition(":")[2]
         database.sql(f"CREATE ROLE {ROLE} LOGIN PASSWORD '{password}'; CREATE DATABASE {self.name} OWNER {ROLE}")
         self.sql("CREATE EXTENSION pg_stat_statements")
@@ -47,7 +50,7 @@ class CountedDeployment(Deployment):
     def launch(self) -> None:
         ports = [f"--{role}-port={port}" for role, port in self.ports.items()]
         # A scrub or a vacuum of the volumes would only take time.
-        flags = [f"--s3-gc-grace={self.grace}", "--scrub-interval=0", "--garbage-threshold=1"]
+        flags = [f"--s3-gc-grace={self.grace_s}s", "--scrub-interval=0", "--garbage-threshold=1"]
         arguments = ["server", f"--dir={self.data}", *ports, f"--s3-access-key={ACCESS_KEY}", *flags]
         self.spawn([*arguments, f"--catalog-url={self._url}"], {"DULSE_S3_SECRET_KEY": SECRET_KEY})
 
@@ -84,12 +87,12 @@ def count_pages(program: str, objects: int, overwrites: int) -> PageCounts:
             _put(deployment, links, objects)
             deployment.sql(f"VACUUM ANALYZE {deployment.TABLE}")
             poll_before = deployment.pages_per_poll()
-        deployment.grace = SHORT_GRACE
-        with running(deployment):
             put_before = deployment.pages_per_put(targets, lambda count: count == PUTS)
+        deployment.grace_s = SHORT_GRACE_S
+        with running(deployment):
             _put(deployment, links, overwrites)
             _await_collection(deployment)
-        deployment.grace = DEFAULT_GRACE
+        deployment.grace_s = LONG_GRACE_S
         at_start = deployment.pages()
         with running(deployment):
             time.sleep(QUIET_S)
@@ -102,7 +105,7 @@ def count_pages(program: str, objects: int, overwrites: int) -> PageCounts:
     rows = [
         (f"An idle gateway's {POLL_S} s, after {overwrites:,} overwrites", poll_before, poll_after),
         (f"A PUT, after {overwrites:,} overwrites", put_before, put_after),
-        ("A PUT, while a full backup is suspended in its export", put_before, suspended),
+        (f"A PUT, {COMMITS_WHILE_SUSPENDED:,} commits after a full backup was suspended", put_before, suspended),
         ("A PUT, during the rest of that backup", put_before, resumed),
     ]
     return PageCounts(setup, rows, start)
@@ -120,7 +123,8 @@ def _put(deployment: CountedDeployment, links: list[str], total: int) -> None:
 
 def _await_collection(deployment: CountedDeployment) -> None:
     began = time.monotonic()
-    last_entry = f"SELECT 1 FROM {deployment.TABLE} WHERE key >= 'x' AND key < 'z' ORDER BY key DESC LIMIT 1"
+    due = f"key >= 'x' AND key < 'x{int((time.time() + 2 * SHORT_GRACE_S) * 1000):015}'"
+    last_entry = f"SELECT 1 FROM {deployment.TABLE} WHERE {due} ORDER BY key DESC LIMIT 1"
     while deployment.sql(last_entry):
         deployment.require_running()
         if time.monotonic() - began > LIMIT_S:
@@ -142,7 +146,8 @@ def _during_backup(deployment: CountedDeployment, targets: Iterator[str]) -> tup
             time.sleep(0.001)
         os.kill(backup.pid, signal.SIGSTOP)
         exported_bytes = export.stat().st_size
-        suspended = deployment.pages_per_put(targets, lambda count: count == PUTS_WHILE_SUSPENDED)
+        deployment.pages_per_put(targets, lambda count: count == COMMITS_WHILE_SUSPENDED)
+        suspended = deployment.pages_per_put(targets, lambda count: count == PUTS)
         os.kill(backup.pid, signal.SIGCONT)
         resumed = deployment.pages_per_put(targets, lambda _: backup.exit_code is not None)
     finally:
