@@ -99,6 +99,8 @@ def count_pages(program: str, objects: int, overwrites: int) -> PageCounts:
             start = deployment.pages() - at_start
             poll_after = deployment.pages_per_poll()
             put_after = deployment.pages_per_put(targets, lambda count: count == PUTS)
+            say(f"pages of a poll: {poll_before:.0f}, then {poll_after:.0f}")
+            say(f"pages of a PUT: {put_before:.0f}, then {put_after:.0f}")
             suspended, resumed = _during_backup(deployment, targets)
         version = database.sql("SHOW server_version").split()[0]
     setup = f"dulse {read_version('dulse', program)}, PostgreSQL {version}, {objects:,} objects"
@@ -148,6 +150,7 @@ def _during_backup(deployment: CountedDeployment, targets: Iterator[str]) -> tup
         exported_bytes = export.stat().st_size
         deployment.pages_per_put(targets, lambda count: count == COMMITS_WHILE_SUSPENDED)
         suspended = deployment.pages_per_put(targets, lambda count: count == PUTS)
+        say(f"pages of a PUT while the backup is suspended: {suspended:.0f}")
         os.kill(backup.pid, signal.SIGCONT)
         resumed = deployment.pages_per_put(targets, lambda _: backup.exit_code is not None)
     finally:
