@@ -11,7 +11,8 @@ use std::sync::{
 };
 
 use dulse_catalog::{
-    Catalog, Commit, CommitOutcome, Export, FeatureLevel, Item, Page, Problem, Row, Scan,
+    Catalog, Commit, CommitOutcome, Export, FeatureLevel, Item, Page, Problem, Row, RowsAndPages,
+    Scan,
 };
 use dulse_shared::id::ClusterId;
 use futures_util::future::BoxFuture;
@@ -208,6 +209,14 @@ impl Catalog for BucketScope {
 
     fn export_changes(&self, _: Option<u64>) -> BoxFuture<'_, Result<Export, Problem>> {
         self.export()
+    }
+
+    fn read_together<'a>(
+        &'a self,
+        _: &'a [String],
+        _: &'a [Scan],
+    ) -> BoxFuture<'a, Result<Option<RowsAndPages>, Problem>> {
+        refuse("export the catalog")
     }
 
     fn feature_level(&self) -> BoxFuture<'_, Result<FeatureLevel, Problem>> {
