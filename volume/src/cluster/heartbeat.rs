@@ -25,13 +25,14 @@ use dulse_shared::{
 use tokio::{sync::Notify, task::spawn_blocking};
 use tokio_util::sync::CancellationToken;
 
+pub use super::report_context::Introduction;
 use super::{
     disk_work::DiskWork,
     heartbeat_error::{ReporterError, log_failure},
     heartbeat_request,
     masters::Outcome,
     orders::{self, PendingMarks},
-    report_context::{Introduction, ReportContext},
+    report_context::ReportContext,
     warnings::warnings,
     watch::Watcher,
 };
