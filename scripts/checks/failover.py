@@ -148,10 +148,21 @@ class ProcessFaults(Run):
             leader.start()
         self.judge("kill -9 of the leader", times)
 
+    def spread_clients(self):
+        """Clients leave each paused master. If all were on the next one, a pause would measure their own timeout."""
+        for number, client in enumerate(self.clients[:CLIENTS]):
+
+            def has_moved(client=client, master=number % len(client.addresses)):
+                client.preferred = master
+                return bool(client.assigned) and client.assigned[-1].master == client.addresses[master]
+
+            self.cluster.wait_until("a client on its own master", has_moved, limit_s=30)
+
     def pauses(self, count):
         times = []
         for _ in range(count):
             self.settle()
+            self.spread_clients()
             leader = self.cluster.wait_for_leader()
             moment = time.monotonic()
             leader.signal(signal.SIGSTOP)
