@@ -56,8 +56,9 @@ class Verdict:
 
     def add(self, tenant: Tenant, notices: Notices, probe: Probe, ours: str, theirs: str) -> None:
         self.of_minio[probe, theirs] += 1
-        # Anonymous clients can lose only what a key shared with a bucket policy.
-        operation = "PutBucketPolicy" if probe in ANONYMOUS_PROBES else probe.operation
+        # Anonymous clients can lose only what the bucket's own policy gave them, or what a key shared with a new one.
+        is_named_for_bucket = tenant.holder is Holder.BUCKET and probe.operation in notices.stricter
+        operation = "PutBucketPolicy" if probe in ANONYMOUS_PROBES and not is_named_for_bucket else probe.operation
         if not {ours, theirs} <= {ALLOWED, DENIED}:
             self.violations[probe.name, f"dulse: {ours}; MinIO: {theirs}"].append(tenant)
         elif ours == theirs:

@@ -14,9 +14,16 @@ const ONLY_SIGNED: [(Action, &str); 2] = [
     (Action::ListenBucketNotification, "ListenBucketNotification"),
 ];
 
-/// The operations that need the permission `s3:GetObject`.
-const READS: [&str; 5] =
-    ["CopyObject", "GetObject", "GetObjectAttributes", "HeadObject", "UploadPartCopy"];
+/// The operations that need the permission `s3:GetObject`. A listing needs it to show metadata.
+const READS: [&str; 7] = [
+    "CopyObject",
+    "GetObject",
+    "GetObjectAttributes",
+    "HeadObject",
+    "ListObjectVersions",
+    "ListObjectsV2",
+    "UploadPartCopy",
+];
 
 /// A MinIO bucket policy as an import stores it. It never allows more than the original.
 #[derive(PartialEq, Eq, Debug)]
