@@ -84,9 +84,9 @@ pub(crate) enum ClusterCommand {
     },
     /// Announce planned downtime of a machine or volume server.
     ///
-    /// Its replicas are not replaced meanwhile. Run this before stopping the server. Until it
-    /// returns, its volumes are read-only and served by their other replicas; new files go to other
-    /// volumes.
+    /// Run this before stopping the server. Until the server returns, its replicas are not
+    /// replaced, and its volumes are read-only and served by their other replicas; new files go to
+    /// other volumes.
     #[command(before_help = "Examples:\n  \
         dulse cluster maintenance 10.0.0.2 --for 10m\n  \
         dulse cluster maintenance 10.0.0.2 --for 0s")]

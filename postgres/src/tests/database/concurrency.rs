@@ -173,7 +173,7 @@ async fn a_suspended_full_copy_holds_no_snapshot_and_still_ends_in_one_state() {
         let transactions = "SELECT count(*) FROM pg_locks
             WHERE relation = 'dulse_rows'::regclass AND mode = 'AccessShareLock'";
         assert_eq!(schema.execute(transactions).await.as_deref(), Some("0"));
-        // So many commits take a second round of pages, and close a segment of the log.
+        // 300 commits take a second round of pages, and close a segment of the log.
         for n in 0..300 {
             let change = writing(&format!("o{:04}", n * 9), (n % 2 == 0).then_some("new"));
             assert_eq!(gateway.commit(&change).await, Ok(CommitOutcome::Committed));

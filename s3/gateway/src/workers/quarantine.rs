@@ -128,9 +128,9 @@ pub(crate) async fn add(store: &Store, needles: Vec<Needle>) -> Result<()> {
 
 /// A scan over the quarantine rows whose needles are still unreferenced. It deletes the stale rows.
 ///
-/// It looks ahead at many rows, so that they share one scan of the garbage queue. The result stays
-/// valid while a row is unchanged, because any commit that references or releases its needle claims
-/// the row.
+/// The scan looks ahead at many rows, so that they share one pass over the garbage queue. The
+/// result stays valid while a row is unchanged, because any commit that references or releases its
+/// needle claims the row.
 pub(crate) struct UnreferencedRows<'a> {
     storage: &'a Storage,
     ahead: Walk<'a>,
