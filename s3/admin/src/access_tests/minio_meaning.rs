@@ -102,6 +102,22 @@ async fn a_condition_allows_only_by_the_values_of_both_stores_and_denies_by_eith
 }
 
 #[tokio::test]
+async fn list_buckets_shows_only_the_buckets_whose_top_level_may_be_listed() {
+    let cluster = Cluster::new().await;
+    for (name, statement, count) in [
+        ("ann", r#"Allow s3:* bucket/* {"StringEquals":{"s3:delimiter":"/"}}"#, 1),
+        ("bob", r#"Allow s3:* bucket/* {"StringNotEquals":{"s3:delimiter":"/"}}"#, 0),
+        ("eve", r#"Allow s3:* bucket {"StringNotLike":{"s3:prefix":["","a/*"]}}"#, 0),
+        // `s3:ListAllMyBuckets` is checked first, without a delimiter.
+        ("joe", r#"Allow s3:* * {"StringNotEquals":{"s3:delimiter":"/"}}"#, 1),
+    ] {
+        let user = cluster.minio_user(name, document(&[statement])).await;
+        let listing = cluster.plain(&user, "GET /").await.ok().text;
+        assert_eq!(listing.matches("<Bucket>").count(), count, "{statement}");
+    }
+}
+
+#[tokio::test]
 async fn deleting_cors_rules_has_its_own_action() {
     let cluster = Cluster::new().await;
     for (name, statement, status) in

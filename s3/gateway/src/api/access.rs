@@ -404,7 +404,9 @@ pub(super) fn decide<'a>(
 ) -> S3Result<Decision<'a>> {
     let mut keys = RequestKeys::of(cx);
     keys.version_id = version_id;
-    keys.lists_top_level = cx.operation.access == Access::Signed && cx.principal.is_from_minio();
+    keys.lists_top_level = cx.operation.access == Access::Signed
+        && action != Action::ListAllMyBuckets
+        && cx.principal.is_from_minio();
     match authorize(&cx.principal, action.on_version(version_id), resource, &keys) {
         Decision::Aborted(cause) => Err(S3Error::denied(cause)),
         decision => Ok(decision),

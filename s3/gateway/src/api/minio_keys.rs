@@ -3,6 +3,8 @@
 //! MinIO takes them from the request's own headers, whatever the action: never from the form of a
 //! POST upload, nor from CreateMultipartUpload.
 
+use std::borrow::Cow;
+
 use dulse_s3_store::{
     auth::{
         policy::key::{self, Key},
@@ -49,9 +51,11 @@ pub(super) fn values(
         Key::ExistingTag(name) | Key::RequestTag(name) => {
             tags(cx, request, existing).remove(name).into_iter().collect()
         }
-        Key::Parameter(name) if operation != "ListBuckets" => {
-            cx.head.query.get(name).into_iter().map(str::to_owned).collect()
+        // MinIO checks GetBucketLocation with the same prefix and delimiter as ListBucket.
+        Key::Parameter(_) if operation == "ListBuckets" => {
+            request.value(key).into_iter().map(Cow::into_owned).collect()
         }
+        Key::Parameter(name) => cx.head.query.get(name).into_iter().map(str::to_owned).collect(),
         Key::LegalHold => of_header(LEGAL_HOLD),
         _ if operation == "PutObjectRetention" => return None,
         Key::LockMode => of_header(LOCK_MODE),
