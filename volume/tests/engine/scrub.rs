@@ -82,6 +82,27 @@ fn every_flipped_bit_is_found_beneath_a_cache_that_has_good_bytes() {
 }
 
 #[test]
+fn large_needles_are_read_once_and_their_data_and_tails_are_verified() {
+    let disk = SimulatedDisk::new(1);
+    let rig = Rig::on(&disk);
+    let mut ends = Vec::new();
+    for (key, len) in [(1, 8 << 20), (2, 100), (3, 3 << 20), (4, 1 << 20), (5, 5 << 20)] {
+        rig.put(key, &vec![key as u8; len]).unwrap();
+        ends.push(end(&rig));
+    }
+    let read_bytes = AtomicU64::new(0);
+    let count = |bytes| {
+        read_bytes.fetch_add(bytes, Ordering::Relaxed);
+        true
+    };
+    assert!(matches!(rig.volume.scrub(&count), ScrubEnd::Complete(found) if found.is_empty()));
+    assert_eq!(read_bytes.into_inner(), end(&rig) as u64);
+    disk.flip_beneath_cache(&rig.dat(), (ends[0] - 1) * 8);
+    disk.flip_beneath_cache(&rig.dat(), (ends[4] - (1 << 20)) * 8);
+    assert_eq!(keys(&scrub(&rig)), [1, 5]);
+}
+
+#[test]
 fn a_needle_is_named_by_its_fid_unless_its_header_is_what_is_bad() {
     let (disk, rig) = three_needles();
     let record = (end(&rig) - 8) / 3;

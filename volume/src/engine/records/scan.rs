@@ -66,6 +66,15 @@ impl Scanned {
 
 const PAST_END: DecodeError = DecodeError("the record extends past the end of the volume file");
 
+/// The order in which a record's data and tail are read.
+#[derive(Clone, Copy)]
+enum Order {
+    /// For a head that may be random bytes, and so claim gigabytes of data. The tail is small, and
+    /// random bytes hardly ever parse as one.
+    TailFirst,
+    DataFirst,
+}
+
 /// Reads and verifies the records of a volume file in order.
 #[derive(Debug)]
 pub struct Scanner<'a> {
@@ -144,9 +153,24 @@ impl<'a> Scanner<'a> {
     /// Reads and verifies the record at `offset`.
     pub fn record_at(&mut self, offset: u64) -> io::Result<Result<Scanned, DecodeError>> {
         match self.head_at(offset)? {
-            Ok(head) => self.record_of(offset, &head),
+            Ok(head) => self.record_of(offset, &head, Order::TailFirst),
             Err(error) => Ok(Err(error)),
         }
+    }
+
+    /// Like [`Self::record_at`], for a record whose body has `size` bytes according to the index. If
+    /// its head agrees, the record is read strictly in order, so that no block is needed twice.
+    pub(crate) fn indexed_record_at(
+        &mut self,
+        offset: u64,
+        size: u32,
+    ) -> io::Result<Result<Scanned, DecodeError>> {
+        let head = match self.head_at(offset)? {
+            Ok(head) => head,
+            Err(error) => return Ok(Err(error)),
+        };
+        let order = if head.header().size == size { Order::DataFirst } else { Order::TailFirst };
+        self.record_of(offset, &head, order)
     }
 
     /// Parses the bytes at `offset` as the head of a record.
@@ -160,16 +184,21 @@ impl<'a> Scanner<'a> {
         Ok(Head::parse(&head, self.version))
     }
 
-    fn record_of(&mut self, offset: u64, head: &Head) -> io::Result<Result<Scanned, DecodeError>> {
+    fn record_of(
+        &mut self,
+        offset: u64,
+        head: &Head,
+        order: Order,
+    ) -> io::Result<Result<Scanned, DecodeError>> {
         if head.record_len() > self.end.saturating_sub(offset) {
             return Ok(Err(PAST_END));
         }
         self.hold_whole(offset, head.record_len())?;
-        self.verify(offset, head)
+        self.verify(offset, head, order)
     }
 
     /// Loads a record that fits in a window but crosses the end of the current one. Otherwise its
-    /// tail, which is verified first, would be read twice.
+    /// tail would be read twice when it is verified first.
     fn hold_whole(&mut self, offset: u64, len: u64) -> io::Result<()> {
         match usize::try_from(len) {
             Ok(len) if len <= self.window_bytes => self.bytes(offset, len).map(drop),
@@ -177,15 +206,25 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    fn verify(&mut self, offset: u64, head: &Head) -> io::Result<Result<Scanned, DecodeError>> {
-        // Check the tail first: it is small, and random bytes hardly ever parse as one.
+    fn verify(
+        &mut self,
+        offset: u64,
+        head: &Head,
+        order: Order,
+    ) -> io::Result<Result<Scanned, DecodeError>> {
+        let data_start = offset + head.data_start();
+        let data_len = u64::from(head.data_len());
+        let computed = match order {
+            Order::DataFirst => Some(self.data_crc(data_start, data_len)?),
+            Order::TailFirst => None,
+        };
         let tail_len = usize::try_from(head.tail_len()).map_err(io::Error::other)?;
         let bytes = self.tail_bytes(offset + head.tail_start(), tail_len)?;
         let tail = match head.parse_tail(bytes.clone(), offset >= self.own_from) {
             Ok(tail) => tail,
             Err(error) => return Ok(Err(error)),
         };
-        let computed = self.data_crc(offset + head.data_start(), u64::from(head.data_len()))?;
+        let computed = computed.map_or_else(|| self.data_crc(data_start, data_len), Ok)?;
         if !tail.checksum_matches(computed) {
             return Ok(Err(DecodeError::CHECKSUM));
         }

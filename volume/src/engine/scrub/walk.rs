@@ -213,7 +213,7 @@ impl ScrubPass<'_> {
 
     /// Why a needle is corrupt, if it is. Fails if the disk cannot be read.
     fn badness_of(&mut self, entry: LiveEntry) -> io::Result<Option<String>> {
-        Ok(match self.scanner.record_at(entry.offset) {
+        Ok(match self.scanner.indexed_record_at(entry.offset, entry.size) {
             Ok(Ok(record)) if (record.key, record.size) == (entry.key, entry.size) => None,
             Ok(Ok(record)) => Some(format!(
                 "the index points to a different record (needle {}, {} bytes)",
