@@ -179,7 +179,9 @@ class PgBouncer(Process):
             "listen_addr = 127.0.0.1",
             f"listen_port = {self.port}",
             "unix_socket_dir =",
-            "auth_type = scram-sha-256",
+            # With SCRAM, the pooler and the client each hash the password 4,096 times for every connection.
+            # The tests that connect directly still use SCRAM.
+            "auth_type = md5",
             f"auth_file = {users}",
             "pool_mode = transaction",
             "max_client_conn = 500",
