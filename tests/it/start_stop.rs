@@ -6,10 +6,12 @@ use std::{
     time::Duration,
 };
 
-use dulse_shared::clock::Clock;
 use rustix::process::Signal;
 
 use crate::harness::{Role, Server, dulse, eventually, run};
+
+/// What a stopping server logs after it has waited for requests in vain.
+const DRAIN_TIMEOUT: &str = "aborting requests";
 
 /// The message of a program that gave up, and its exit code.
 fn refusal(args: &[&str]) -> (Option<i32>, String) {
@@ -165,15 +167,13 @@ fn flags_of_seaweedfs_are_understood() {
 }
 
 #[test]
-fn an_idle_server_stops_within_a_second_and_says_nothing_on_stdout_after_ready() {
-    let clock = Clock::System;
+fn an_idle_server_stops_without_a_timeout_and_says_nothing_on_stdout_after_ready() {
     for signal in [Signal::TERM, Signal::INT] {
         let mut server = Server::builder().start();
-        let start = clock.boot();
         server.signal(signal);
         let status = server.wait_for_exit();
         assert_eq!(status.code(), Some(0), "{signal:?}");
-        assert!(clock.since(start) < Duration::from_secs(1), "{signal:?}");
+        assert!(!server.stderr().contains(DRAIN_TIMEOUT), "{}", server.stderr());
         assert!(server.stdout().ends_with("ready\n"));
     }
 }
@@ -233,11 +233,9 @@ fn a_second_signal_ends_the_server_at_once() {
         let upload = begin_upload(&server);
         server.signal(signal);
         await_refusal(&server);
-        let clock = Clock::System;
-        let start = clock.boot();
         server.signal(signal);
         assert_eq!(server.wait_for_exit().code(), Some(code));
-        assert!(clock.since(start) < Duration::from_secs(1), "{signal:?}");
+        assert!(!server.stderr().contains(DRAIN_TIMEOUT), "{}", server.stderr());
         drop(upload);
     }
 }

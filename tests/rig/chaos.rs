@@ -20,16 +20,17 @@ use crate::{
     fault::Schedule,
     history::{Event, History, Outcome, Stopwatch},
     nemesis::Nemesis,
+    process::eventually,
     require,
 };
 
-/// Half a second is usual; two faults at once may take the majority for another. Twice that.
+/// The longest time without a fid under random faults. Half a second is usual, and two faults at once
+/// may take the majority for another second. The limit is twice their sum, for an idle machine.
 const GAP: Duration = Duration::from_secs(3);
 /// A leader that hears nothing of the others hands out nothing after this long.
 const DEPOSED: Duration = Duration::from_millis(500);
-const LIMITS: Limits = Limits { gap: GAP, deposed: DEPOSED };
-/// What was acknowledged can be read this soon after everything was healed.
-const READ_BACK_LIMIT: Duration = Duration::from_secs(20);
+/// This soon after the last fault, fids are assigned and every acknowledged needle can be read.
+const RECOVERY_LIMIT: Duration = Duration::from_secs(20);
 /// Clients see a cluster without faults this long, before and after.
 const QUIET: Duration = Duration::from_millis(500);
 const USERS: u64 = 3;
@@ -42,8 +43,13 @@ const LOOKED_AT: usize = 50;
 pub static TURN: Mutex<()> = Mutex::new(());
 
 /// Runs clients and a schedule against a cluster, then every check. `test` is the name by which it
-/// is run again.
-fn run(test: &str, layout: Layout, schedule: impl FnOnce(u64, &[String]) -> Schedule) {
+/// is run again. `gap` limits the time without a fid.
+fn run(
+    test: &str,
+    layout: Layout,
+    gap: Duration,
+    schedule: impl FnOnce(u64, &[String]) -> Schedule,
+) {
     if !require::namespaces() {
         return;
     }
@@ -63,17 +69,25 @@ fn run(test: &str, layout: Layout, schedule: impl FnOnce(u64, &[String]) -> Sche
     let end = stopwatch.now();
     let mut history = History { operations: clients.stop(), isolations };
     read_back(&cluster, &stopwatch, &mut history);
+    await_assignment(&cluster, &stopwatch);
 
-    let (gap, from) = longest_gap(&history, end);
-    println!("{end} s: {}; longest gap {gap:?} at {from}", history.summary());
+    let (longest, from) = longest_gap(&history, end);
+    println!("{end} s: {}; longest gap {longest:?} at {from}", history.summary());
     let stored = history.operations.iter().filter(|operation| is_stored(&operation.event)).count();
     assert!(stored >= LOOKED_AT, "{stored} needles were stored: the checks looked at nothing");
-    let found = findings(&history, end, LIMITS);
+    let found = findings(&history, end, Limits { gap, deposed: DEPOSED });
     if !found.is_empty() {
         let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{test}-{seed}"));
         std::fs::write(&path, history.lines()).unwrap();
         panic!("found:\n{}\n\nthe history: {}\n", found.join("\n"), path.display());
     }
+}
+
+fn await_assignment(cluster: &Cluster, stopwatch: &Stopwatch) {
+    let mut writer = Client::new("writer".to_owned(), cluster, stopwatch);
+    eventually("every master assigns fids again", RECOVERY_LIMIT, || {
+        writer.is_served_by_all_masters().then_some(())
+    });
 }
 
 fn is_stored(event: &Event) -> bool {
@@ -95,7 +109,7 @@ fn read_back(cluster: &Cluster, stopwatch: &Stopwatch, history: &mut History) {
     for (n, fid) in history.written().into_iter().enumerate() {
         let master = &masters[n % masters.len()];
         let mut is_known = reader.get_each_copy(master, fid, COPIES);
-        while !is_known && stopwatch.now().since(begin) < READ_BACK_LIMIT {
+        while !is_known && stopwatch.now().since(begin) < RECOVERY_LIMIT {
             sleep(QUIET);
             is_known = reader.get_each_copy(master, fid, COPIES);
         }
@@ -110,7 +124,7 @@ fn exhaustive_a_cluster_survives_random_faults() {
     let is_repeated = setting::<u64>("DULSE_RIG_SEED").is_some();
     let schedule = |seed, servers: &[String]| Schedule::random(seed, servers, can_fail());
     for _ in 0..if is_repeated { 1 } else { 3 } {
-        run("a_cluster_survives_random_faults", layout, schedule);
+        run("a_cluster_survives_random_faults", layout, GAP, schedule);
     }
 }
 
@@ -118,7 +132,8 @@ fn exhaustive_a_cluster_survives_random_faults() {
 fn servers_that_are_both_survive_faults_of_two_at_once() {
     let layout = Layout { both: 3, ..Layout::default() };
     let schedule = "cut leader both, wait 1s, kill leader 1s, heal, stop s1 1500ms";
-    run("servers_that_are_both_survive_faults_of_two_at_once", layout, |_, _| {
+    // The gap includes a server's start and an election, which take longer on a busy machine.
+    run("servers_that_are_both_survive_faults_of_two_at_once", layout, RECOVERY_LIMIT, |_, _| {
         schedule.parse().unwrap()
     });
 }

@@ -194,6 +194,11 @@ impl Client {
         matches!(self.done.last()?.event, Event::Put(_, _, Outcome::Ok(()))).then_some(fid)
     }
 
+    /// Whether every master assigns a fid at the first attempt.
+    pub fn is_served_by_all_masters(&mut self) -> bool {
+        self.masters.clone().iter().all(|master| self.assign(master).is_some())
+    }
+
     /// Tries once to delete a needle on any of its members.
     pub fn delete_anywhere(&mut self, fid: Fid) {
         if let Some(url) = self.locate(&self.masters[0], fid) {
