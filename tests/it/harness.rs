@@ -4,15 +4,16 @@
 //! process is started, waited for and killed is [`crate::process`]'s.
 
 use std::{
-    net::TcpListener,
     ops::{Deref, DerefMut},
     path::{Path, PathBuf},
     process::{Command, Output},
-    sync::atomic::{AtomicU16, Ordering},
 };
 
-pub use crate::process::{Process, dulse, eventually};
 use crate::test_database::catalog_variable;
+pub use crate::{
+    ports::free_port,
+    process::{Process, dulse, eventually},
+};
 
 /// [`crate::process::run`], with the catalog of the command's cluster.
 pub fn run(command: &mut Command) -> Output {
@@ -28,21 +29,6 @@ pub fn process(
 ) -> Process {
     envs.extend(catalog_variable(dulse().args(&args).envs(envs.iter().cloned())));
     Process::new(scratch, args).envs(envs)
-}
-
-/// A port nobody listens on, below those that the kernel gives to outgoing connections, and
-/// given out once in this process.
-pub fn free_port() -> u16 {
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    loop {
-        let n = NEXT.fetch_add(1, Ordering::Relaxed);
-        // Processes that run side by side start far from each other.
-        let start = u16::try_from(std::process::id() % 200).unwrap() * 100;
-        let port = 10_000 + (start + n) % 20_000;
-        if TcpListener::bind(("127.0.0.1", port)).is_ok() {
-            return port;
-        }
-    }
 }
 
 /// Which servers a process runs.

@@ -62,6 +62,7 @@ mod missing_dirs;
 mod needles;
 mod offline;
 mod openapi;
+mod ports;
 mod prerequisites;
 mod private_needles;
 mod process;
