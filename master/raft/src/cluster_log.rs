@@ -3,7 +3,7 @@
 //! A running master implements it with Raft, and tests with a single state in memory. It is kept
 //! small so that the layers above can be tested without consensus.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use dulse_protocol::disk_progress::DiskStatus;
 use dulse_shared::{
@@ -45,6 +45,12 @@ pub trait ClusterLog: Send + Sync {
     /// The index of the last applied log entry. It grows with every change of the state.
     fn applied(&self) -> u64;
 
+    /// The index of the last entry in this master's log, which may not be committed yet.
+    fn last_index(&self) -> u64;
+
+    /// Whether this master has applied every entry that its log has up to `index`.
+    fn has_applied(&self, index: u64) -> bool;
+
     fn leadership(&self) -> Leadership;
 
     /// The address to which to forward requests that only the leader can serve. `None` if this
@@ -71,6 +77,10 @@ pub trait ClusterLog: Send + Sync {
     fn may_grant_leases(&self) -> bool {
         self.confirmed_term().is_some()
     }
+
+    /// Whether a quorum has confirmed this master as the leader within the last `span`. If so, no
+    /// successor had committed anything when that span began.
+    fn was_confirmed_within(&self, span: Duration) -> bool;
 
     /// Whether this master is the survivor of a lost quorum, and has yet to catch up from the
     /// volume servers.
@@ -176,6 +186,14 @@ impl ClusterLog for Raft {
         self.applied.index()
     }
 
+    fn last_index(&self) -> u64 {
+        self.status.last_index()
+    }
+
+    fn has_applied(&self, index: u64) -> bool {
+        self.status.has_applied(index)
+    }
+
     fn leadership(&self) -> Leadership {
         self.status.leadership()
     }
@@ -235,6 +253,10 @@ impl ClusterLog for Raft {
 
     fn may_grant_leases(&self) -> bool {
         self.status.may_grant_leases()
+    }
+
+    fn was_confirmed_within(&self, span: Duration) -> bool {
+        self.status.was_confirmed_within(span)
     }
 
     fn findings(&self) -> Vec<Finding> {

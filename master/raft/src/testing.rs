@@ -2,9 +2,12 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicU64, Ordering},
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
 };
 
 use dulse_shared::{
@@ -29,6 +32,10 @@ pub struct InMemoryLog {
     applied: AtomicU64,
     is_leader: bool,
     term: AtomicU64,
+    /// The time since a quorum last confirmed this master.
+    quorum_silence: Mutex<Duration>,
+    /// The number of entries that the log has beyond the applied ones.
+    unapplied: AtomicU64,
 }
 
 impl InMemoryLog {
@@ -38,7 +45,14 @@ impl InMemoryLog {
         state.apply(&Command::FoundCluster { cluster: cluster() });
         let applied = AtomicU64::new(1);
         let term = AtomicU64::new(1);
-        Self { state: Mutex::new(state.into()), applied, is_leader, term }
+        Self {
+            state: Mutex::new(state.into()),
+            applied,
+            is_leader,
+            term,
+            quorum_silence: Mutex::default(),
+            unapplied: AtomicU64::new(0),
+        }
     }
 
     /// Applies a command that this or another master committed.
@@ -65,6 +79,16 @@ impl InMemoryLog {
     /// Simulates this master being elected again in a later term.
     pub fn elect_again(&self) {
         self.term.fetch_add(2, Ordering::SeqCst);
+    }
+
+    /// Simulates a log that has this many entries beyond the applied ones.
+    pub fn set_unapplied(&self, entries: u64) {
+        self.unapplied.store(entries, Ordering::SeqCst);
+    }
+
+    /// Simulates a leader that a quorum last confirmed this long ago.
+    pub fn set_quorum_silence(&self, silence: Duration) {
+        *self.quorum_silence.lock() = silence;
     }
 }
 
@@ -94,6 +118,18 @@ impl ClusterLog for InMemoryLog {
 
     fn change_masters(&self, _: ChangeMasters) -> BoxFuture<'_, Result<(), Problem>> {
         async { Err(Problem::new(Code::Overloaded, "one at a time")) }.boxed()
+    }
+
+    fn last_index(&self) -> u64 {
+        self.applied() + self.unapplied.load(Ordering::SeqCst)
+    }
+
+    fn has_applied(&self, index: u64) -> bool {
+        self.applied() >= index.min(self.last_index())
+    }
+
+    fn was_confirmed_within(&self, span: Duration) -> bool {
+        self.is_leader && *self.quorum_silence.lock() <= span
     }
 
     fn leadership(&self) -> Leadership {

@@ -29,8 +29,8 @@ use tokio::sync::{RwLock, watch};
 
 use super::{
     boards::{
-        CodingBoard, ColocationBoard, CommitBoard, ConvergenceBoard, EventBoard, GatewayBoard,
-        MasterBoard, StopTurn, StopTurns,
+        CodingBoard, ColocationBoard, CommitBoard, ConvergenceBoard, DiscrepancyBoard, EventBoard,
+        GatewayBoard, MasterBoard, StopTurn, StopTurns,
     },
     leases::Leases,
     rebuild_budget::RebuildBudget,
@@ -62,6 +62,7 @@ pub struct Cluster {
     pub coding: CodingBoard,
     pub colocations: ColocationBoard,
     pub convergence: ConvergenceBoard,
+    pub(crate) discrepancies: DiscrepancyBoard,
     /// The servers that the last round of recovery from one surviving master waited for.
     /// `dulse cluster forget` reads it.
     pub awaited_servers: Mutex<BTreeMap<ServerId, Incarnation>>,
@@ -111,6 +112,7 @@ impl Cluster {
             coding: CodingBoard::default(),
             colocations: ColocationBoard::default(),
             convergence: ConvergenceBoard::default(),
+            discrepancies: DiscrepancyBoard::default(),
             awaited_servers: Mutex::default(),
             stop_turns: Mutex::default(),
             clock,
@@ -370,6 +372,7 @@ impl Cluster {
         let layouts = self.log.read(|state| Layouts::build(state, topology, limit_bytes));
         self.events.record(self.events.observe_servers(topology), self.wall_ms());
         self.observe_volumes(&layouts);
+        self.discrepancies.observe(&layouts, &*self.log, &self.clock);
         self.layouts.send_if_modified(|present| {
             let is_new = **present != layouts;
             if is_new {

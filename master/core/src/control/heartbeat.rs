@@ -229,6 +229,9 @@ fn build_response(
         layouts.contradictions.iter().filter(|found| is_leader && found.server == server);
     refused.extend(
         contradictions
+            .filter(|found| {
+                cluster.discrepancies.is_confirmed(found.volume, &*cluster.log, &cluster.clock)
+            })
             .take(MAX_CONTRADICTIONS)
             .map(|found| RefusedVolume { id: found.volume, reason: found.to_string() }),
     );

@@ -1,8 +1,16 @@
 //! The single assessment of the cluster that every page, command and metric shows.
 
-use dulse_master_raft::{cluster_state::marks::Marks, finding::Finding};
+use std::collections::BTreeSet;
+
+use dulse_master_raft::{
+    cluster_state::marks::Marks,
+    finding::{Finding, named},
+};
 use dulse_protocol::status::DestinationStatus;
-use dulse_shared::wire::{CodingStatus, EventTargetStatus, FindingCode, MasterReport, S3Status};
+use dulse_shared::{
+    id::VolumeId,
+    wire::{CodingStatus, EventTargetStatus, FindingCode, MasterReport, S3Status},
+};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -14,6 +22,7 @@ use crate::{
     cluster::{Cluster, upgrade},
     coding::{self, ClusterView},
     convergence::served_layouts,
+    topology::contradiction::Contradiction,
     volume_layout::Layouts,
 };
 
@@ -53,11 +62,12 @@ pub(crate) fn assess(cluster: &Cluster, vantage: &AssessorRole<'_>) -> Assessmen
     refresh(cluster);
     let layouts = cluster.layouts();
     let masters = cluster.log.masters();
+    let unconfirmed = unconfirmed_volumes(cluster, &layouts, &masters);
     let desired = cluster.log.desired();
     let s3 = s3_status::read(cluster);
     let served = served_layouts(cluster);
     let survey = cluster.coding.survey();
-    let mut erasure_coding = coding::coding_status(cluster);
+    let erasure_coding = coding::coding_status(cluster);
     let has_leader = !matches!(vantage, AssessorRole::Leaderless { .. });
 
     let mut report = Report::default();
@@ -65,12 +75,21 @@ pub(crate) fn assess(cluster: &Cluster, vantage: &AssessorRole<'_>) -> Assessmen
     let tolerated_masters = masters::examine(&mut report, &masters, &with_full_disks, vantage);
     let (counts, tolerance) = cluster.read_marks(|state, topology, marks| {
         let cluster_view = ClusterView { state, topology };
-        examine_servers(&mut report, cluster_view, &layouts, &masters, &with_full_disks, vantage);
+        examine_outages(&mut report, cluster_view, &masters, &with_full_disks, vantage);
+        servers::examine(&mut report, cluster_view, &layouts, &unconfirmed);
         let coding = &erasure_coding;
         for copy in topology.copies.iter() {
             report.add(copies::finding(cluster_view, marks, coding, copy, &masters));
         }
-        let counts = examine_storage(&mut report, cluster_view, marks, &layouts, coding, vantage);
+        let counts = examine_storage(
+            &mut report,
+            cluster_view,
+            marks,
+            &layouts,
+            &unconfirmed,
+            coding,
+            vantage,
+        );
         if has_leader {
             let takes_uploads =
                 uploads::examine(&mut report, cluster, cluster_view, &served, vantage);
@@ -82,30 +101,18 @@ pub(crate) fn assess(cluster: &Cluster, vantage: &AssessorRole<'_>) -> Assessmen
         report.extend(upgrade::notice(state));
         (counts, Tolerance::of(cluster_view, &survey, &masters, tolerated_masters))
     });
-    processes::examine(&mut report, &processes::list(cluster), cluster.clock.wall_secs());
-    report.extend(cluster.log.findings());
-    report.extend(s3_status::findings(cluster, s3.as_ref()));
-    report.extend(coding::findings(&erasure_coding));
-    report.extend(coding::notices(cluster, &erasure_coding));
+    examine_services(&mut report, cluster, s3.as_ref(), &erasure_coding);
     let event_targets = event_targets::examine(&mut report, cluster);
     let mirrors = mirrors::read(cluster);
     report.extend(mirrors.iter().flat_map(mirrors::notices));
 
-    erasure_coding.volumes.clear();
-    erasure_coding.tolerated_master_failures = tolerated_masters;
-    // This master may lack the latest changes to the volumes.
-    erasure_coding.tolerated_failures = erasure_coding.tolerated_failures.filter(|_| has_leader);
-    if let Some(finding) = cluster.log.stray().cloned().or_else(|| cluster.log.removal()) {
-        // Drop the other findings: they describe a cluster that should not exist, or an outdated
-        // state.
-        report = Report { findings: vec![finding], notices: Vec::new() };
-    }
+    let report = outsider_report(cluster).unwrap_or(report);
     let redundancy = Redundancy::of(counts.with_one_replica, tolerance.machines);
     Assessment {
         health: Health::of(report.findings, redundancy),
         notices: report.notices,
         tolerance: if has_leader { tolerance } else { tolerance.unknown() },
-        erasure_coding,
+        erasure_coding: coding_summary(erasure_coding, tolerated_masters, has_leader),
         s3,
         event_targets,
         mirrors,
@@ -120,10 +127,53 @@ pub(crate) fn assess(cluster: &Cluster, vantage: &AssessorRole<'_>) -> Assessmen
     }
 }
 
+/// The report of a stray or removed master. It replaces all other findings, which describe a
+/// cluster that should not exist, or an outdated state.
+fn outsider_report(cluster: &Cluster) -> Option<Report> {
+    let finding = cluster.log.stray().cloned().or_else(|| cluster.log.removal())?;
+    Some(Report { findings: vec![finding], notices: Vec::new() })
+}
+
+/// The status of erasure coding as an assessment carries it.
+fn coding_summary(
+    mut status: CodingStatus,
+    tolerated_masters: usize,
+    has_leader: bool,
+) -> CodingStatus {
+    status.volumes.clear();
+    status.tolerated_master_failures = tolerated_masters;
+    // Without a leader, this master may lack the latest changes to the volumes.
+    status.tolerated_failures = status.tolerated_failures.filter(|_| has_leader);
+    status
+}
+
 /// Brings the topology up to date, so that a server that just died never looks healthy.
 fn refresh(cluster: &Cluster) {
     cluster.refresh();
     cluster.rebuild_if_stale();
+}
+
+/// The volumes whose reports may disagree with the state only because this master has missed a
+/// change. A single master misses none.
+fn unconfirmed_volumes(
+    cluster: &Cluster,
+    layouts: &Layouts,
+    masters: &[MasterReport],
+) -> BTreeSet<VolumeId> {
+    if masters.len() == 1 {
+        return BTreeSet::new();
+    }
+    cluster.discrepancies.unconfirmed(layouts, &*cluster.log, &cluster.clock)
+}
+
+/// The finding that keeps a cluster from counting as healthy while a discrepancy is unconfirmed.
+fn unconfirmed_finding(unconfirmed: &BTreeSet<VolumeId>) -> Finding {
+    let volumes = named(unconfirmed.iter().copied().collect());
+    let sentence = format!(
+        "the leader is confirming that it has the latest changes to {volumes}: check its disk and \
+         network if this persists"
+    );
+    Finding::new(FindingCode::MasterLagging, sentence)
 }
 
 /// The address of the server that is permitted to stop in a rolling restart. Only the leader knows
@@ -132,10 +182,9 @@ fn turn_holder(cluster: &Cluster) -> Option<String> {
     cluster.open_turn(&mut cluster.stop_turns.lock()).map(|turn| turn.address.clone())
 }
 
-fn examine_servers(
+fn examine_outages(
     report: &mut Report,
     cluster_view: ClusterView<'_>,
-    layouts: &Layouts,
     masters: &[MasterReport],
     with_full_disks: &[String],
     vantage: &AssessorRole<'_>,
@@ -145,11 +194,20 @@ fn examine_servers(
     gone_masters.retain(|address| !with_full_disks.contains(address));
     let has_leader = !matches!(vantage, AssessorRole::Leaderless { .. });
     outages::examine(report, cluster_view, masters, &gone_masters, has_leader);
-    servers::examine(report, cluster_view, layouts);
-    // A master that does not lead may have missed the changes that the servers report, as after a pause.
-    if masters.len() > 1 && !matches!(vantage, AssessorRole::Leader { .. }) {
-        report.findings.retain(|finding| !finding.is(FindingCode::Contradiction));
-    }
+}
+
+/// Adds the findings about the processes, Raft, S3 and erasure coding.
+fn examine_services(
+    report: &mut Report,
+    cluster: &Cluster,
+    s3: Option<&S3Status>,
+    erasure_coding: &CodingStatus,
+) {
+    processes::examine(report, &processes::list(cluster), cluster.clock.wall_secs());
+    report.extend(cluster.log.findings());
+    report.extend(s3_status::findings(cluster, s3));
+    report.extend(coding::findings(erasure_coding));
+    report.extend(coding::notices(cluster, erasure_coding));
 }
 
 fn examine_storage(
@@ -157,6 +215,7 @@ fn examine_storage(
     cluster_view: ClusterView<'_>,
     marks: &Marks,
     layouts: &Layouts,
+    unconfirmed: &BTreeSet<VolumeId>,
     erasure_coding: &CodingStatus,
     vantage: &AssessorRole<'_>,
 ) -> volumes::Counts {
@@ -165,20 +224,36 @@ fn examine_storage(
         None if cluster_view.state.deleted.contains(id) => disks::FileImportance::None,
         _ => disks::FileImportance::LastReplica,
     };
-    let explained = replicas::examine(
+    let is_leader = matches!(vantage, AssessorRole::Leader { .. });
+    if is_leader && !unconfirmed.is_empty() {
+        report.add(unconfirmed_finding(unconfirmed));
+    }
+    let explained = replicas::examine(report, cluster_view, marks, is_leader, unconfirmed);
+    let has_leader = !matches!(vantage, AssessorRole::Leaderless { .. });
+    // A follower never gets a confirmation, so it reports a missing volume as it sees it.
+    let awaits_confirmation = |volume| is_leader && unconfirmed.contains(&volume);
+    let counts = volumes::examine(
         report,
         cluster_view,
-        marks,
-        matches!(vantage, AssessorRole::Leader { .. }),
+        layouts,
+        erasure_coding,
+        &explained,
+        awaits_confirmation,
+        has_leader,
     );
-    let has_leader = !matches!(vantage, AssessorRole::Leaderless { .. });
-    let counts =
-        volumes::examine(report, cluster_view, layouts, erasure_coding, &explained, has_leader);
     report.extend(disks::findings(cluster_view.topology, need));
     counts
 }
 
 impl Assessment {
+    /// The sentences of this master's contradictions, for the status pages. Those that need a
+    /// confirmation are left out unless the assessment reports a contradiction.
+    pub(crate) fn describe_contradictions(&self, layouts: &Layouts) -> Vec<String> {
+        let is_confirmed = self.health.findings.iter().any(|it| it.is(FindingCode::Contradiction));
+        let is_shown = |found: &&Contradiction| is_confirmed || !found.needs_confirmation();
+        layouts.contradictions.iter().filter(is_shown).map(ToString::to_string).collect()
+    }
+
     /// Adds those of `findings` whose codes the assessment does not have yet, and updates the
     /// verdict.
     pub(super) fn supplement(&mut self, findings: Vec<Finding>) {

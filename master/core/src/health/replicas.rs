@@ -43,17 +43,16 @@ enum Cause {
 
 /// Adds the findings about replicas that are not in service. Returns the volumes that have no
 /// replica in service, and whose remedy is given by these findings, `SERVER_COPY` or
-/// `VOLUME_NOT_SERVED`.
+/// `VOLUME_NOT_SERVED`. Even the leader may lack the latest epoch of an `unconfirmed` volume.
 pub(super) fn examine(
     report: &mut Report,
     cluster_view: ClusterView<'_>,
     marks: &Marks,
     is_leader: bool,
+    unconfirmed: &BTreeSet<VolumeId>,
 ) -> BTreeSet<VolumeId> {
     let ClusterView { state, topology } = cluster_view;
-    let unserved = topology.alive().flat_map(|server| &server.unserved);
-    let read_only = unserved.filter(|it| UnservedCause::of(it) == UnservedCause::NotWritable);
-    let mut explained: BTreeSet<_> = read_only.map(|it| it.id).collect();
+    let mut explained = with_unwritable_files(cluster_view);
     if state.feature_level < FeatureLevel::MARKS {
         return explained;
     }
@@ -65,6 +64,7 @@ pub(super) fn examine(
             choices.extend(find_set_aside(topology, id).iter().map(|it| without_volume(id, it)));
             continue;
         };
+        let is_sure = is_leader && !unconfirmed.contains(&id);
         let found = find_replicas(state, topology, config);
         let best = found.iter().find(|replica| replica.set_aside().is_none());
         let current = best.filter(|best| best.is_current());
@@ -75,7 +75,7 @@ pub(super) fn examine(
                 // This master may have missed the epoch that excluded the replica.
                 ReplicaStanding::Stale if !is_leader && replica.has_sidecar => continue,
                 // This master may have missed the epoch that made the replica a member.
-                ReplicaStanding::Unassigned if !is_leader && is_ahead(config, replica) => continue,
+                ReplicaStanding::Unassigned if !is_sure && is_ahead(config, replica) => continue,
                 // The replica is about to be imported.
                 ReplicaStanding::Stale if !replica.has_sidecar && !needs_sidecar(marks, id) => {
                     continue;
@@ -112,6 +112,13 @@ pub(super) fn examine(
     }
     report.extend(choices.into_iter().take(MAX_CHOICES));
     explained
+}
+
+/// The volumes that a running server does not serve because it cannot write their files.
+fn with_unwritable_files(cluster_view: ClusterView<'_>) -> BTreeSet<VolumeId> {
+    let unserved = cluster_view.topology.alive().flat_map(|server| &server.unserved);
+    let read_only = unserved.filter(|it| UnservedCause::of(it) == UnservedCause::NotWritable);
+    read_only.map(|it| it.id).collect()
 }
 
 /// Whether the volume's current replicas are on hung disks. Those disks have their own finding, and

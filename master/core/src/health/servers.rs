@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use dulse_master_raft::finding::{Finding, Verdict, shell_word};
 use dulse_shared::{
     capacity::Work,
+    id::VolumeId,
     size::ByteSize,
     wire::{DirReport, FeatureLevel, FindingCode, bounded_sentence},
 };
@@ -28,7 +29,13 @@ use crate::{
 /// lists the rest.
 const MAX_CONTRADICTIONS: usize = 3;
 
-pub(super) fn examine(report: &mut Report, cluster_view: ClusterView<'_>, layouts: &Layouts) {
+/// Adds the findings about volume servers, except for the contradictions of `unconfirmed` volumes.
+pub(super) fn examine(
+    report: &mut Report,
+    cluster_view: ClusterView<'_>,
+    layouts: &Layouts,
+    unconfirmed: &BTreeSet<VolumeId>,
+) {
     let ClusterView { state, topology } = cluster_view;
     if topology.alive().next().is_none() {
         let sentence = "no volume server is connected, so no file can be read or stored: start one with \
@@ -44,8 +51,8 @@ pub(super) fn examine(report: &mut Report, cluster_view: ClusterView<'_>, layout
                 find_replicas(state, topology, config).iter().any(|it| it.server.id == found.server)
             })
     };
-    let contradictions: Vec<_> =
-        layouts.contradictions.iter().filter(|it| !is_unassigned(it)).cloned().collect();
+    let confirmed = layouts.contradictions.iter().filter(|it| !unconfirmed.contains(&it.volume));
+    let contradictions: Vec<_> = confirmed.filter(|it| !is_unassigned(it)).cloned().collect();
     if !contradictions.is_empty() {
         report.add(contradiction_finding(cluster_view, &contradictions));
     }

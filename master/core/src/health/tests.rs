@@ -11,7 +11,8 @@ use dulse_shared::{
     clock::Clock,
     id::VolumeId,
     wire::{
-        Condition, DirReport, Epoch, FeatureLevel, GatewayReport, Incarnation, Member, VolumeReport,
+        Condition, DirReport, Epoch, FeatureLevel, GatewayReport, Heartbeat, Incarnation, Member,
+        VolumeReport,
     },
 };
 use futures_util::FutureExt;
@@ -20,6 +21,7 @@ use super::*;
 use crate::{
     cluster::{Cluster, boards::ConvergenceSettings},
     testing::{InMemoryLog, LIMIT, dir, heartbeat, plain_layout, report, server, volume},
+    topology::TopologyChange,
 };
 
 /// Volume 1 with this replication on the first servers, each of which has one directory and reports `of_volume`.
@@ -29,7 +31,17 @@ fn cluster(
     dirs: &[DirReport],
     of_volume: VolumeReport,
 ) -> Cluster {
-    let log = Arc::new(InMemoryLog::founded(true));
+    cluster_on(Arc::new(InMemoryLog::founded(true)), replication, members, dirs, of_volume)
+}
+
+/// Builds [`cluster`] on a log that the caller can control.
+fn cluster_on(
+    log: Arc<InMemoryLog>,
+    replication: &str,
+    members: u128,
+    dirs: &[DirReport],
+    of_volume: VolumeReport,
+) -> Cluster {
     let clock = Clock::manual(1);
     let key = plain_layout();
     let placement = replication.parse().unwrap();
@@ -50,10 +62,8 @@ fn cluster(
     clock.advance(Duration::from_secs(10));
     for (n, dir) in (1..).zip(dirs) {
         let volumes = (n <= members).then(|| VolumeReport { placement, ..of_volume.clone() });
-        let last_seen = dulse_shared::wire::Heartbeat {
-            dirs: vec![dir.clone()],
-            ..heartbeat(n, volumes.into_iter().collect())
-        };
+        let last_seen =
+            Heartbeat { dirs: vec![dir.clone()], ..heartbeat(n, volumes.into_iter().collect()) };
         cluster.update_topology(|topology, now| {
             ((), topology.receive(last_seen, now).unwrap().change)
         });
@@ -189,4 +199,68 @@ fn only_the_leader_calls_a_replica_stale() {
         |it: Assessment| it.health.findings.iter().any(|it| it.code == "VOLUME_STALE");
     assert!(has_finding(assessed(&cluster)));
     assert!(!has_finding(assess(&cluster, &AssessorRole::Follower { reachable: &[] })));
+}
+
+/// Reports that disagree with the state of [`cluster`], each with the alarm that it deserves.
+fn discrepancies() -> [(Vec<VolumeReport>, &'static str); 3] {
+    [
+        (vec![report(1), report(2)], "CONTRADICTION"),
+        (vec![VolumeReport { epoch: Epoch(2), ..report(1) }], "CONTRADICTION"),
+        (Vec::new(), "VOLUME_MISSING"),
+    ]
+}
+
+fn receive_volumes(cluster: &Cluster, volumes: Vec<VolumeReport>) {
+    let changed = Heartbeat { seq: 2, ..heartbeat(1, volumes) };
+    cluster.update_topology(|topology, now| ((), topology.receive(changed, now).unwrap().change));
+}
+
+/// Whether the assessment has the finding. Asserts that the pages' list of contradictions agrees.
+fn has_alarm(cluster: &Cluster, code: &str) -> bool {
+    let has_finding = codes(cluster).iter().any(|found| found == code);
+    let listed = assessed(cluster).describe_contradictions(&cluster.layouts());
+    assert_eq!(!listed.is_empty(), has_finding && code == "CONTRADICTION", "{listed:?}");
+    has_finding
+}
+
+#[test]
+fn a_leader_raises_an_alarm_about_a_report_only_once_a_quorum_has_confirmed_it_since() {
+    for (volumes, code) in discrepancies() {
+        let log = Arc::new(InMemoryLog::founded(true));
+        let cluster = cluster_on(log.clone(), "000", 1, &[dir(8, 1)], report(1));
+        let ms = Duration::from_millis;
+
+        log.set_quorum_silence(ms(400));
+        receive_volumes(&cluster, volumes);
+        assert!(!has_alarm(&cluster, code), "{code}: a successor may have made this change");
+        assert_eq!(assessed(&cluster).health.verdict, Verdict::AtRisk, "{code}");
+
+        cluster.clock.advance(ms(200));
+        log.set_quorum_silence(ms(600));
+        assert!(!has_alarm(&cluster, code), "{code}");
+        log.set_quorum_silence(ms(100));
+        assert!(has_alarm(&cluster, code), "{code}");
+
+        // Neither a rebuild of the layouts nor a later silence hides the finding.
+        cluster.update_topology(|_, _| ((), TopologyChange::Layout));
+        cluster.clock.advance(ms(500));
+        log.set_quorum_silence(ms(600));
+        assert!(has_alarm(&cluster, code), "{code}");
+    }
+}
+
+#[test]
+fn a_leader_raises_an_alarm_about_a_report_only_once_it_has_applied_the_entries_before_it() {
+    for (volumes, code) in discrepancies() {
+        let log = Arc::new(InMemoryLog::founded(true));
+        let cluster = cluster_on(log.clone(), "000", 1, &[dir(8, 1)], report(1));
+
+        log.set_unapplied(1);
+        receive_volumes(&cluster, volumes);
+        assert!(!has_alarm(&cluster, code), "{code}: the entry may explain this change");
+
+        // The log stays one entry ahead, as it does under load.
+        log.apply(&Command::NoteMade { volumes: Vec::new() });
+        assert!(has_alarm(&cluster, code), "{code}");
+    }
 }

@@ -53,12 +53,15 @@ enum VolumeProblem {
 
 /// Adds the findings about volumes, and counts the unavailable and under-replicated ones.
 /// `explained` lists the volumes with no replica in service whose remedy other findings give.
+/// `awaits_confirmation` says whether a volume may be missing only because of a change that this
+/// leader has not seen.
 pub(super) fn examine(
     report: &mut Report,
     cluster_view: ClusterView<'_>,
     layouts: &Layouts,
     coding: &CodingStatus,
     explained: &BTreeSet<VolumeId>,
+    awaits_confirmation: impl Fn(VolumeId) -> bool,
     has_leader: bool,
 ) -> Counts {
     let ClusterView { state, topology } = cluster_view;
@@ -67,7 +70,15 @@ pub(super) fn examine(
     let mut counts = Counts::default();
     for config in state.configs() {
         let Some(placed) = layouts.volumes.get(&config.id) else { continue };
-        let availability = availability(cluster_view, config, placed, &mut finder, has_leader);
+        let availability = match availability(cluster_view, config, placed, &mut finder, has_leader)
+        {
+            Some(VolumeProblem::Unreadable(VolumeStatus::NotThere))
+                if awaits_confirmation(config.id) =>
+            {
+                Some(VolumeProblem::Resuming)
+            }
+            found => found,
+        };
         for trouble in availability.into_iter().chain(condition(cluster_view, config, placed)) {
             let is_on_running_server = matches!(
                 trouble,

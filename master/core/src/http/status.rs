@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use super::{params::Params, render::Reply, state::HttpState};
 use crate::{
-    topology::{Topology, VolumeServer},
+    topology::{Topology, VolumeServer, contradiction::Contradiction},
     volume_layout::{LayoutKey, Layouts, VolumeLayout},
 };
 
@@ -53,12 +53,24 @@ fn public_address(address: &str) -> String {
 /// layout.
 pub async fn dir_status(State(state): State<HttpState>, params: Params) -> Reply {
     let layouts = state.cluster.layouts();
-    let payload =
-        state.cluster.read(|replicated, topology| dir_status_of(replicated, topology, &layouts));
+    // An assessment visits every volume, and is rarely needed here.
+    let contradictions = if layouts.contradictions.iter().any(Contradiction::needs_confirmation) {
+        state.assessor.latest().describe_contradictions(&layouts)
+    } else {
+        layouts.contradictions.iter().map(ToString::to_string).collect()
+    };
+    let payload = state.cluster.read(|replicated, topology| {
+        dir_status_of(replicated, topology, &layouts, &contradictions)
+    });
     params.reply(&payload)
 }
 
-fn dir_status_of(replicated: &ClusterState, topology: &Topology, layouts: &Layouts) -> Value {
+fn dir_status_of(
+    replicated: &ClusterState,
+    topology: &Topology,
+    layouts: &Layouts,
+    contradictions: &[String],
+) -> Value {
     let servers = topology.sorted_by_location(|server| server.is_alive);
     let in_centers = servers.chunk_by(|a, b| a.data_center == b.data_center);
     let centers = in_centers.map(|servers| {
@@ -75,8 +87,6 @@ fn dir_status_of(replicated: &ClusterState, topology: &Topology, layouts: &Layou
     let centers: Vec<Value> = centers.collect();
     let sorted: BTreeMap<&LayoutKey, &VolumeLayout> = layouts.layouts.iter().collect();
     let layout_list: Vec<Value> = sorted.into_iter().map(layout_status).collect();
-    let contradictions: Vec<String> =
-        layouts.contradictions.iter().map(ToString::to_string).collect();
     json!({
         "Topology": {
             "Max": sum(&centers, "Max"),

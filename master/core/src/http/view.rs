@@ -227,7 +227,7 @@ pub async fn status_view(state: &HttpState, events: EventScope) -> StatusView {
         default_replication: state.default_replication().to_string(),
         volumes: Vec::new(),
         refused: refused(replicated, topology),
-        contradictions: layouts.contradictions.iter().map(ToString::to_string).collect(),
+        contradictions: assessment.describe_contradictions(&layouts),
         events: event_views(state, EVENTS_SHOWN, events),
     })
 }

@@ -42,6 +42,14 @@ pub(crate) enum Disagreement {
     OtherKind,
 }
 
+impl Contradiction {
+    /// Whether the status pages wait for the leader's finding before they list this contradiction.
+    /// An unassigned replica may never get that finding, and its advice is harmless.
+    pub(crate) fn needs_confirmation(&self) -> bool {
+        self.what != Disagreement::NotAMember
+    }
+}
+
 impl fmt::Display for Contradiction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let volume = self.volume;

@@ -210,10 +210,28 @@ impl Status {
         }
     }
 
+    /// The index of the last entry in the log, or 0 if there is none.
+    pub fn last_index(&self) -> u64 {
+        self.log_bounds().last
+    }
+
+    /// Whether every entry up to `index` is applied. Entries that were truncated are not awaited.
+    pub fn has_applied(&self, index: u64) -> bool {
+        let metrics = self.metrics.borrow_watched();
+        let applied = metrics.last_applied.map_or(0, |log_id| log_id.index);
+        applied >= index.min(metrics.last_log_index.unwrap_or(0))
+    }
+
     /// Whether a quorum confirmed this leader within the shortest election timeout of any master.
     pub fn may_grant_leases(&self) -> bool {
+        self.was_confirmed_within(MIN_ELECTION_TIMEOUT)
+    }
+
+    /// Whether this master leads, and a quorum has acknowledged a request that it sent within the
+    /// last `span`.
+    pub fn was_confirmed_within(&self, span: Duration) -> bool {
         let metrics = self.metrics.borrow_watched();
-        self.is_confirmed(&metrics) && has_quorum_within(&metrics, MIN_ELECTION_TIMEOUT)
+        self.is_confirmed(&metrics) && has_quorum_within(&metrics, span)
     }
 
     /// Whether the applied state may be read without asking the core: no other master can lead yet, and every

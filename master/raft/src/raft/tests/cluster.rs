@@ -431,3 +431,25 @@ async fn a_new_cluster_waits_for_the_feature_level_of_every_founder() {
     let _third = Member::open(third_dir, third_port, &cuts).await;
     eventually("a cluster id", || members[0].raft.applied.has_cluster_id().then_some(())).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_is_confirmed_only_by_requests_that_reached_a_quorum() {
+    let cluster = Cluster::start().await;
+    let clock = Clock::default();
+    let is_confirmed_since = |member: usize, time| {
+        cluster.members[member].raft.status.was_confirmed_within(clock.since(time))
+    };
+    let began = clock.boot();
+    let confirmed = || (0..3).find(|member| is_confirmed_since(*member, began));
+    let leader = eventually("a confirmed leader", confirmed).await;
+
+    cluster.isolate(leader);
+    let isolated = clock.boot();
+    eventually("a successor", || {
+        assert!(!is_confirmed_since(leader, isolated));
+        (0..3).find(|member| is_confirmed_since(*member, isolated))
+    })
+    .await;
+    cluster.heal();
+    cluster.stop().await;
+}
