@@ -53,8 +53,12 @@ impl FeatureLevel {
     pub const SAVED_GRAPHS: Self = Self(5);
     /// The level from which backups keep generations, and have named destinations.
     pub const GENERATIONS: Self = Self(6);
+    /// The level from which a move copies a volume while the volume takes writes.
+    pub const STAGED_MOVES: Self = Self(7);
+    /// The level from which a placement's digits are the least separation of its replicas.
+    pub const LEAST_SEPARATION: Self = Self(7);
     /// The highest level that this build supports.
-    pub const HIGHEST: Self = Self::GENERATIONS;
+    pub const HIGHEST: Self = Self::STAGED_MOVES;
 
     /// Whether this is the initial level, which stored formats omit.
     pub fn is_initial(&self) -> bool {
