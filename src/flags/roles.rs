@@ -180,9 +180,10 @@ pub(crate) struct ClusterArgs {
 /// The volume server's flags for storing and maintaining its volumes.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct StoreArgs {
-    /// HOST:PORT of the volume server for external clients; {host} stands for the host that a request was
-    /// sent to [default: the advertised address; {host}:PORT if that is loopback and --bind is a wildcard].
-    #[arg(long, value_name = "HOST:PORT", env = "DULSE_PUBLIC_URL", value_parser = parse_public_url)]
+    /// Address of the volume server for external clients, or with a path, a proxy's location for downloads,
+    /// such as example.com/files; {host} stands for the host that a request was sent to [default: the
+    /// advertised address; {host}:PORT if that is loopback and --bind is a wildcard].
+    #[arg(long, value_name = "HOST[:PORT][/PATH]", env = "DULSE_PUBLIC_URL", value_parser = parse_public_url)]
     pub(crate) public_url: Option<String>,
     /// Maximum number of volumes in a directory, not counting erasure-coded ones. One value for all
     /// directories, or one for each [default: auto, as many as fit].

@@ -39,15 +39,28 @@ pub(crate) fn parse_fid(text: &str) -> Result<Fid, String> {
     fid.parse().map_err(|error: ParseFidError| error.to_string())
 }
 
-/// Validates a public URL, which must be `HOST:PORT` without a scheme or path.
+/// The maximum length of a public URL's path, which every assignment and lookup repeats.
+const MAX_PUBLIC_PATH_BYTES: usize = 255;
+
+/// Parses a public URL, which is `HOST[:PORT][/PATH]` without a scheme. A final slash is dropped.
 pub(crate) fn parse_public_url(text: &str) -> Result<String, &'static str> {
-    if text.contains('/') {
-        Err("expected HOST:PORT without a scheme or path")
-    } else if text.contains(['{', '}']) && !is_host_template(text) {
+    let url = text.strip_suffix('/').unwrap_or(text);
+    let (address, path) = url.split_at(url.find('/').unwrap_or(url.len()));
+    if text.contains("://") || text.starts_with('/') {
+        Err("expected HOST[:PORT][/PATH] without a scheme, as in example.com/files")
+    } else if address.contains(['{', '}']) && !is_host_template(address) {
         Err("the only placeholder is {host}, as in {host}:8080")
+    } else if path.len() > MAX_PUBLIC_PATH_BYTES || !path.split('/').skip(1).all(is_plain_segment) {
+        Err("the path may have up to 255 letters, digits and -._~/, and no empty, . or .. segment")
     } else {
-        Ok(text.to_owned())
+        Ok(url.to_owned())
     }
+}
+
+/// Whether a path segment needs no escaping in a URL, and is not normalized away.
+fn is_plain_segment(segment: &str) -> bool {
+    let is_unreserved = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
+    segment.bytes().all(is_unreserved) && !["", ".", ".."].contains(&segment)
 }
 
 fn is_host_template(text: &str) -> bool {
