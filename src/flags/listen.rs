@@ -13,11 +13,12 @@ pub(crate) struct ListenArgs {
     /// Set both --bind and --advertise.
     #[arg(long, value_name = "HOST", env = "DULSE_IP")]
     pub(crate) ip: Option<String>,
-    /// Address to listen on [default: 127.0.0.1; with --peers, its own address in that list].
+    /// Address to listen on [default: 127.0.0.1; with --peers, its own address in that list, or
+    /// else that of its route to them].
     #[arg(long, value_name = "HOST", env = "DULSE_BIND")]
     pub(crate) bind: Option<String>,
     /// Host name or IP address advertised to clients and other servers [default: as --bind; if that
-    /// is a wildcard, its own address in --peers].
+    /// is a wildcard, the address that --peers selects].
     #[arg(long, value_name = "HOST", env = "DULSE_ADVERTISE")]
     pub(crate) advertise: Option<String>,
     #[command(flatten)]

@@ -108,16 +108,19 @@ pub(crate) struct VolumeServerArgs {
         env = "DULSE_CLUSTER_PORT"
     )]
     pub(crate) cluster_port: Option<u16>,
-    /// Comma-separated master addresses; a host name may resolve to several masters.
+    /// Comma-separated master addresses; a host name may resolve to several masters [default: as
+    /// --peers, or 127.0.0.1:9333].
     #[arg(
         long,
         value_name = "HOST[:PORT[.CLUSTERPORT]]",
         env = "DULSE_MASTER",
         value_delimiter = ',',
-        default_value = "127.0.0.1:9333",
         value_parser = master_address
     )]
-    pub(crate) master: Vec<ServerAddress>,
+    master: Vec<ServerAddress>,
+    /// The masters' own list of peers. Unlike --master, it also selects this server's address.
+    #[arg(long, value_name = "HOST[:PORT[.CLUSTERPORT]]", env = "DULSE_PEERS", value_delimiter = ',', value_parser = master_address)]
+    pub(crate) peers: Vec<ServerAddress>,
     #[command(flatten)]
     pub(crate) listen: ListenArgs,
     #[command(flatten)]
@@ -129,6 +132,16 @@ pub(crate) struct VolumeServerArgs {
     // Used only if a directory is a copy of a backup, whose catalog is restored at the start.
     #[command(flatten)]
     pub(crate) catalog: CatalogArgs,
+}
+
+impl VolumeServerArgs {
+    /// The masters that the volume server reports to.
+    pub(crate) fn masters(&self) -> Vec<ServerAddress> {
+        match [&self.master, &self.peers].into_iter().find(|list| !list.is_empty()) {
+            Some(list) => list.clone(),
+            None => master_address("127.0.0.1").into_iter().collect(),
+        }
+    }
 }
 
 /// The flags of `dulse s3` without a subcommand.
@@ -165,8 +178,8 @@ pub(crate) struct ClusterArgs {
     #[arg(long, value_name = "TIME", env = "DULSE_REPAIR_DELAY", default_value = "10s",
         value_parser = parse_interval)]
     pub(crate) repair_delay: Duration,
-    /// Comma-separated addresses of all masters, including this one; use three or five, and the same list
-    /// on each [default: a single master].
+    /// Comma-separated addresses of all masters; use three or five, and the same list on every machine.
+    /// On a machine that is not listed, `dulse server` runs no master [default: a single master].
     #[arg(long, value_name = "HOST[:PORT[.CLUSTERPORT]]", env = "DULSE_PEERS", value_delimiter = ',', value_parser = master_address)]
     pub(crate) peers: Vec<ServerAddress>,
     #[command(flatten)]

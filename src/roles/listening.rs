@@ -2,7 +2,7 @@
 //! its flags.
 
 use std::{
-    net::{IpAddr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket},
     path::PathBuf,
 };
 
@@ -32,23 +32,79 @@ pub(crate) fn for_master(
     port: u16,
     args: &ListenArgs,
 ) -> Result<Listening, Exit> {
-    let wildcard = args.bind.as_deref().filter(|bind| is_unspecified(bind));
-    let is_explicit =
-        args.ip.is_some() || args.advertise.is_some() || args.bind.as_deref() != wildcard;
+    let is_explicit = explicit_host(args).is_some();
     let candidates = peers.iter().filter(|peer| !is_explicit && peer.port == port);
     let mut here = candidates.filter(|peer| is_this_machine(&peer.host));
     let listening = match (here.next(), here.next()) {
-        (Some(peer), None) => build(wildcard.unwrap_or(bare(&peer.host)), &peer.host, args)?,
+        (Some(peer), None) => {
+            build(args.bind.as_deref().unwrap_or(bare(&peer.host)), &peer.host, args)?
+        }
         _ => from_args(args)?,
     };
+    require_secret(peers, args)?;
+    Ok(listening)
+}
+
+/// Derives the addresses of a volume server that is not one of `peers`. Without an explicit
+/// address, it uses the one from which this machine reaches them.
+pub(super) fn for_non_master(
+    peers: &[ServerAddress],
+    args: &ListenArgs,
+) -> Result<Listening, Exit> {
+    if peers.is_empty() {
+        return from_args(args);
+    }
+    require_secret(peers, args)?;
+    if explicit_host(args).is_some() {
+        return from_args(args);
+    }
+    let own = address_towards(peers).ok_or_else(|| {
+        Exit::Failed(
+            "cannot find this machine's address, because it has no route to any of --peers: check \
+             the network and the names, or pass --ip"
+                .to_owned(),
+        )
+    })?;
+    let own = own.to_string();
+    build(args.bind.as_deref().unwrap_or(&own), &own, args)
+}
+
+/// Fails if `peers` has a master on another machine, and there is no cluster secret.
+pub(super) fn require_secret(peers: &[ServerAddress], args: &ListenArgs) -> Result<(), Exit> {
+    if args.secret.cluster_secret_file.is_some() {
+        return Ok(());
+    }
     match peers.iter().find(|peer| !resolves_to_loopback(&peer.host)) {
-        Some(peer) if listening.identity.is_none() => Err(Exit::Usage(format!(
+        Some(peer) => Err(Exit::Usage(format!(
             "--peers includes the remote master {peer}, which requires a cluster secret: generate \
              one with `dulse cluster new-secret FILE`, copy it to each machine, and pass \
              --cluster-secret-file FILE"
         ))),
-        _ => Ok(listening),
+        None => Ok(()),
     }
+}
+
+/// The host that the flags tell a server to advertise, if they name one.
+pub(super) fn explicit_host(args: &ListenArgs) -> Option<&str> {
+    let bind = args.bind.as_deref().filter(|bind| !is_unspecified(bind));
+    args.advertise.as_deref().or(args.ip.as_deref()).or(bind)
+}
+
+/// The local address of this machine's route to `peers`. Loopback is the last choice, because a
+/// machine's own name often resolves to it.
+fn address_towards(peers: &[ServerAddress]) -> Option<IpAddr> {
+    let source = |to: SocketAddr| {
+        let any: IpAddr =
+            if to.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+        let socket = UdpSocket::bind((any, 0)).ok()?;
+        // Connecting a UDP socket only selects the route, and sends nothing.
+        socket.connect(to).ok()?;
+        Some(socket.local_addr().ok()?.ip())
+    };
+    let targets = peers.iter().flat_map(|peer| {
+        resolve(&peer.host).into_iter().map(|ip| SocketAddr::new(ip, peer.cluster_port))
+    });
+    targets.filter_map(source).min_by_key(IpAddr::is_loopback)
 }
 
 fn build(bind: &str, advertise: &str, args: &ListenArgs) -> Result<Listening, Exit> {
@@ -98,14 +154,20 @@ pub(crate) fn is_this_machine(host: &str) -> bool {
     addresses.is_ok_and(|mut addresses| addresses.any(|to| UdpSocket::bind(to).is_ok()))
 }
 
+/// The addresses of `host`. There are none if it does not resolve.
+pub(super) fn resolve(host: &str) -> Vec<IpAddr> {
+    let addresses = (bare(host), 0).to_socket_addrs();
+    addresses.into_iter().flatten().map(|address| address.ip()).collect()
+}
+
 /// Whether `host` is a wildcard address, such as `0.0.0.0`.
 pub(crate) fn is_unspecified(host: &str) -> bool {
     bare(host).parse().is_ok_and(|ip: IpAddr| ip.is_unspecified())
 }
 
-fn resolves_to_loopback(host: &str) -> bool {
-    let addresses = (bare(host), 0).to_socket_addrs();
-    addresses.is_ok_and(|mut addresses| addresses.all(|address| address.ip().is_loopback()))
+pub(super) fn resolves_to_loopback(host: &str) -> bool {
+    let addresses = resolve(host);
+    !addresses.is_empty() && addresses.iter().all(IpAddr::is_loopback)
 }
 
 /// Encloses an IPv6 address in brackets, so that `:port` can follow.

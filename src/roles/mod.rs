@@ -15,6 +15,8 @@ mod volume;
 pub(crate) use gateway::run_gateway;
 pub(crate) use listening::{is_this_machine, is_unspecified};
 pub(crate) use master::run_master;
-pub(crate) use mounts::{MASTER_DATABASE, check_backup_disk, is_initialized, record_backup_disk};
-pub(crate) use server::run_server;
+pub(crate) use mounts::{
+    MASTER_DATABASE, check_backup_disk, is_initialized, is_unmounted, record_backup_disk,
+};
+pub(crate) use server::{is_listed_on, run_server};
 pub(crate) use volume::run_volume;

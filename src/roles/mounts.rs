@@ -74,6 +74,11 @@ pub(crate) fn is_initialized(dir: &Path) -> bool {
     [IDENTITY_FILE, MASTER_DATABASE].iter().any(|name| dir.join(name).exists())
 }
 
+/// Whether `dir` was on a disk that is not mounted now.
+pub(crate) fn is_unmounted(dir: &Path) -> bool {
+    check(dir, None).is_err()
+}
+
 /// Fails if the disk of the empty directory `dir` is not mounted where it was before. `known` is
 /// another record of its mount point, such as the roster's.
 pub(super) fn check(dir: &Path, known: Option<&Path>) -> Result<(), String> {

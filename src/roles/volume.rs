@@ -32,8 +32,9 @@ const QUIET_AFTER_START: Duration = Duration::from_secs(600);
 pub(crate) fn run_volume(args: VolumeServerArgs) -> Result<(), Exit> {
     args.memory.install()?;
     let cluster_port = cluster_port(args.cluster_port, args.port, "volume")?;
+    let masters = args.masters();
     let dirs = with_limits(dirs(args.dir)?, &args.store)?;
-    let listening = listening::from_args(&args.listen)?;
+    let listening = listening::for_non_master(&args.peers, &args.listen)?;
     listening::warn_of_open_writes(&listening, args.fid_api);
     // Only a restore uses the catalog URL, but an invalid one is always refused.
     args.catalog.database()?;
@@ -43,7 +44,7 @@ pub(crate) fn run_volume(args: VolumeServerArgs) -> Result<(), Exit> {
     let options = volume_options(args.fid_api, &args.store)?;
     let address =
         ServerAddress { host: listening.advertise.clone(), port: args.port, cluster_port };
-    let config = volume_config(dirs, &address, args.master, &listening, args.store);
+    let config = volume_config(dirs, &address, masters, &listening, args.store);
     lifetime::run(listening.tls.clone(), async |tasks| {
         start(config, options, (&args.listen, &args.catalog), &listening, tasks).await
     })

@@ -4,11 +4,15 @@
 use std::path::PathBuf;
 
 use dulse_process::Exit;
-use dulse_shared::net::{listening::Listening, metrics::Metrics, tasks::Tasks};
+use dulse_shared::net::{
+    address::ServerAddress, listening::Listening, metrics::Metrics, tasks::Tasks,
+};
 use dulse_volume::config::check_volume_size_limit;
 
 use super::{
     disks::{DiskPlan, SeveralDisks, refuse_one_of_several},
+    membership::{omits_this_machine, refuse_master_state},
+    no_master::NoMaster,
     one_disk::OneDisk,
     plan::{ServerPlan, dir_configs},
     storage::Storage,
@@ -42,10 +46,20 @@ pub(crate) fn run_server(args: ServerArgs) -> Result<(), Exit> {
     if dirs != given_dirs {
         mounts::await_disks(&dirs);
     }
-    if args.cluster.peers.len() > 1 {
+    let is_unlisted = omits_this_machine(&args.cluster.peers, &args.listen)?;
+    if is_unlisted || args.cluster.peers.len() > 1 {
         dirs.iter().try_for_each(|dir| yield_to_peers(dir))?;
     }
-    if let [dir] = dirs.as_slice() {
+    if is_unlisted {
+        refuse_master_state(&dirs)?;
+        let configs = dir_configs(&dirs, &args)?;
+        let plan = ServerPlan::without_master(&args)?;
+        let s3 = args.s3.read(&dirs)?;
+        minio.mark()?;
+        serve(&plan, s3, minio, async |metrics, tasks| {
+            NoMaster::start(&plan, configs, metrics, tasks).await
+        })
+    } else if let [dir] = dirs.as_slice() {
         refuse_one_of_several(dir)?;
         let configs = dir_configs(&dirs, &args)?;
         let plan = ServerPlan::new(&args)?;
@@ -102,11 +116,13 @@ fn serve<S: Storage>(
         let listener = S3Listener::open(&s3_at, &s3, &metrics, tasks).await;
         let storage = start_storage(&metrics, tasks).await?;
         let config = storage.gateway_config()?;
-        let master = storage.ports().master_cluster;
+        let masters = match storage.ports().master {
+            Some(own) => vec![own.cluster.to_string()],
+            None => plan.args.cluster.peers.iter().map(ServerAddress::cluster).collect(),
+        };
         let listener = listener?;
         let s3_requests = listener.requests.clone();
-        let host =
-            GatewayHost { config, masters: vec![master.to_string()], is_server: true, minio };
+        let host = GatewayHost { config, masters, is_server: true, minio };
         let ports = gateway::serve(listener, s3, host, &s3_at, &metrics, tasks).await?;
         storage.note_s3(ports.s3.port());
         announce(plan, &storage, ports, &s3_at);
@@ -137,15 +153,23 @@ fn announce(plan: &ServerPlan<'_>, storage: &impl Storage, s3: GatewayPorts, s3_
     let url = |address| listening::url(&plan.listening, address);
     let ports = storage.ports();
     let mut ready = ReadyText::default();
-    ready.listener("master", &url(ports.master), ports.master_cluster);
+    let master_url = if let Some(own) = ports.master {
+        ready.listener("master", &url(own.public), own.cluster);
+        url(own.public)
+    } else {
+        ready.line("master", "none, because --peers does not list this machine");
+        let scheme = if plan.listening.tls.is_some() { "https" } else { "http" };
+        let first = plan.args.cluster.peers.first().unwrap_or(&plan.master);
+        format!("{scheme}://{}", first.public())
+    };
     match ports.volume_cluster {
         Some(cluster) => ready.listener("volume server", &url(ports.volume), cluster),
         None => ready.line("volume server", &url(ports.volume)),
     }
     ready.s3(s3, |address| listening::url(s3_at, address));
-    ready.status_page(&url(ports.master));
+    ready.status_page(&master_url);
     storage.describe_data(&mut ready);
-    ready.suggest(&first_command(plan.args, &url(ports.master)));
+    ready.suggest(&first_command(plan.args, &master_url));
     ready.print();
 }
 

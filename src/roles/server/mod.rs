@@ -8,12 +8,17 @@
 //! | Ports | The roles' own, and may be 0 | The process's, which routes to roles on the ports after them |
 //! | A role that fails | Ends the process | Is restarted |
 //! | A directory that is a backup | Is restored | Is refused |
+//!
+//! On a machine that `--peers` does not list ([`membership`]), the storage is [`no_master`].
 
 mod assembly;
 mod disks;
+mod membership;
+mod no_master;
 mod one_disk;
 mod plan;
 mod storage;
 mod unused_store;
 
 pub(crate) use assembly::run_server;
+pub(crate) use disks::is_listed_on;

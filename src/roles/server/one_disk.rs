@@ -19,7 +19,7 @@ use dulse_volume::{
 
 use super::{
     plan::{ServerPlan, volumes_beside},
-    storage::{BoundPorts, Storage},
+    storage::{BoundPorts, MasterPorts, Storage},
 };
 use crate::roles::{
     in_place_restore::InPlaceRestore,
@@ -78,8 +78,10 @@ impl Storage for OneDisk {
 
     fn ports(&self) -> BoundPorts {
         BoundPorts {
-            master: self.master.public_address(),
-            master_cluster: self.master.cluster_address(),
+            master: Some(MasterPorts {
+                public: self.master.public_address(),
+                cluster: self.master.cluster_address(),
+            }),
             volume: self.volume.public_address(),
             volume_cluster: Some(self.volume.cluster_address()),
         }

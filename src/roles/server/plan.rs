@@ -33,6 +33,17 @@ pub(super) struct ServerPlan<'a> {
 impl<'a> ServerPlan<'a> {
     pub(super) fn new(args: &'a ServerArgs) -> Result<Self, Exit> {
         let listening = listening::for_master(&args.cluster.peers, args.master_port, &args.listen)?;
+        let mut plan = Self::at(listening, args)?;
+        plan.volume_options.is_beside_master = true;
+        Ok(plan)
+    }
+
+    /// The plan of a server that `--peers` does not list.
+    pub(super) fn without_master(args: &'a ServerArgs) -> Result<Self, Exit> {
+        Self::at(listening::for_non_master(&args.cluster.peers, &args.listen)?, args)
+    }
+
+    fn at(listening: Listening, args: &'a ServerArgs) -> Result<Self, Exit> {
         listening::warn_of_open_writes(&listening, args.fid_api);
         let address = |port, given, role| {
             let host = listening.advertise.clone();
@@ -41,8 +52,7 @@ impl<'a> ServerPlan<'a> {
         };
         let master = address(args.master_port, args.master_cluster_port, "master")?;
         let volume = address(args.volume_port, args.volume_cluster_port, "volume")?;
-        let mut volume_options = volume_options(args.fid_api, &args.store)?;
-        volume_options.is_beside_master = true;
+        let volume_options = volume_options(args.fid_api, &args.store)?;
         Ok(Self { args, listening, master, volume, volume_options })
     }
 

@@ -12,8 +12,8 @@ pub(super) trait Storage: RunningRoles {
     /// The configuration with which the S3 gateway calls this process's masters and volume servers.
     fn gateway_config(&self) -> Result<GatewayConfig, Exit>;
 
-    /// Gives the masters the gateway's port, for their status page.
-    fn note_s3(&self, port: u16);
+    /// Gives this process's masters the gateway's port, for their status page.
+    fn note_s3(&self, _port: u16) {}
 
     fn ports(&self) -> BoundPorts;
 
@@ -24,9 +24,15 @@ pub(super) trait Storage: RunningRoles {
 /// The addresses on which the process's master and volume server listen.
 #[derive(Clone, Copy)]
 pub(super) struct BoundPorts {
-    pub(super) master: SocketAddr,
-    pub(super) master_cluster: SocketAddr,
+    /// `None` if the process runs no master.
+    pub(super) master: Option<MasterPorts>,
     pub(super) volume: SocketAddr,
     /// The volume server's cluster port. `None` with several disks, each of which has its own.
     pub(super) volume_cluster: Option<SocketAddr>,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct MasterPorts {
+    pub(super) public: SocketAddr,
+    pub(super) cluster: SocketAddr,
 }

@@ -112,15 +112,15 @@ struct Recipe {
     create_secret: String,
     start_server: String,
     use_cluster: String,
-    add_volume_server: String,
+    restart_volume_server: String,
 }
 
 impl Recipe {
     fn read() -> Self {
         let text = section("README.md", "A cluster");
-        let [create_secret, start_server, use_cluster, add_volume_server] =
+        let [create_secret, start_server, use_cluster, restart_volume_server] =
             shell_blocks(&text).try_into().unwrap();
-        Self { text, create_secret, start_server, use_cluster, add_volume_server }
+        Self { text, create_secret, start_server, use_cluster, restart_volume_server }
     }
 
     /// Gives all machines the program and the secret, and starts a server on the first three.
@@ -149,12 +149,12 @@ fn the_cluster_recipe_works_as_printed() {
     let recipe = Recipe::read();
     recipe.start(&mut machines);
     machines[2].run_script(&recipe.use_cluster);
-    machines[3].spawn(&recipe.add_volume_server);
+    machines[3].spawn(&recipe.start_server);
     machines[3].await_ready();
     machines[3].run_script(&recipe.use_cluster.replace("--servers 3", "--servers 4"));
     for machine in &machines {
         let page = machine.open_status_page(&recipe.text);
-        assert!(page.contains("10.0.0.3:8080"), "{page}");
+        assert!(page.contains("10.0.0.3:8080") && page.contains("10.0.0.4:8080"), "{page}");
     }
 }
 
@@ -164,13 +164,12 @@ fn scenario_the_server_of_the_first_screen_grows_into_the_cluster() {
     let Some(mut machines) = network::<3>() else { return };
     machines[0].follow(&first_screen());
     let fid = machines[0].run_script("cargo run -- put README.md | cut -f 1");
-    for mut server in machines[0].servers.drain(..) {
-        assert!(server.terminate().success());
-    }
+    assert!(machines[0].servers.remove(0).terminate().success());
 
     let recipe = Recipe::read();
     recipe.start(&mut machines);
-    machines[0].follow(&section("docs/reference/deployment.md", "From one server to three"));
+    assert!(machines[0].servers.remove(0).terminate().success());
+    machines[0].spawn(&recipe.restart_volume_server);
     machines[1].run_script(&recipe.use_cluster);
 
     machines[0].servers.clear();

@@ -116,7 +116,7 @@ pub(super) fn name_of(dir: &Path) -> String {
 /// Refuses to start on only one disk of a server with several, which has neither all the data nor a
 /// quorum of masters.
 pub(crate) fn refuse_one_of_several(dir: &Path) -> Result<(), Exit> {
-    if !dir.join(ROSTER_FILE).exists() {
+    if !is_one_of_several(dir) {
         return Ok(());
     }
     Err(Exit::Usage(format!(
@@ -124,6 +124,19 @@ pub(crate) fn refuse_one_of_several(dir: &Path) -> Result<(), Exit> {
          {ROSTER_FILE}",
         dir.display()
     )))
+}
+
+pub(in crate::roles::server) fn is_one_of_several(dir: &Path) -> bool {
+    dir.join(ROSTER_FILE).exists()
+}
+
+/// Whether the roster on the disk at `other` lists `dir` as a disk of the same server.
+pub(crate) fn is_listed_on(other: &Path, dir: &Path) -> bool {
+    let Ok(Some(DiskIdentity { roster: Some(roster), .. })) = directory::read(other) else {
+        return false;
+    };
+    let Ok(dir) = std::path::absolute(dir) else { return false };
+    roster.knows(&name_of(&dir.components().collect::<PathBuf>()))
 }
 
 fn lock_all(dirs: &[PathBuf]) -> Result<Vec<File>, Exit> {

@@ -26,6 +26,7 @@ mod start;
 mod state;
 mod supervisor;
 
-pub(super) use discovery::refuse_one_of_several;
+pub(crate) use discovery::is_listed_on;
+pub(super) use discovery::{is_one_of_several, refuse_one_of_several};
 pub(super) use plan::DiskPlan;
 pub(super) use start::SeveralDisks;

@@ -35,7 +35,7 @@ use crate::{
         ready::ReadyText,
         server::{
             plan::ServerPlan,
-            storage::{BoundPorts, Storage},
+            storage::{BoundPorts, MasterPorts, Storage},
         },
     },
 };
@@ -170,8 +170,10 @@ impl ProcessPorts {
         let cluster_ip =
             if plan.listening.identity.is_some() { volume.ip() } else { [127, 0, 0, 1].into() };
         BoundPorts {
-            master: SocketAddr::new(volume.ip(), plan.master.port),
-            master_cluster: SocketAddr::new(cluster_ip, plan.master.cluster_port),
+            master: Some(MasterPorts {
+                public: SocketAddr::new(volume.ip(), plan.master.port),
+                cluster: SocketAddr::new(cluster_ip, plan.master.cluster_port),
+            }),
             volume,
             volume_cluster: None,
         }

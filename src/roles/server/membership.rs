@@ -1,0 +1,106 @@
+//! Decides whether `dulse server` runs a master, so that every machine can have the same command.
+//!
+//! It runs none only if it is certain that `--peers` omits this machine, and that the machine has
+//! no master's state. A master that silently stayed away would cost its cluster a vote.
+
+use std::path::{Path, PathBuf};
+
+use dulse_process::Exit;
+use dulse_shared::net::address::ServerAddress;
+
+use super::disks::is_one_of_several;
+use crate::{
+    flags::ListenArgs,
+    roles::{
+        listening::{
+            explicit_host, is_this_machine, require_secret, resolve, resolves_to_loopback,
+        },
+        mounts::MASTER_DATABASE,
+    },
+};
+
+/// Whether `peers` lists only other machines. Fails if that depends on a name that does not
+/// resolve.
+pub(super) fn omits_this_machine(peers: &[ServerAddress], args: &ListenArgs) -> Result<bool, Exit> {
+    let own = explicit_host(args);
+    if peers.is_empty() || peers.iter().any(|peer| is_here(&peer.host, own)) {
+        return Ok(false);
+    }
+    require_secret(peers, args)?;
+    match peers.iter().find(|peer| resolve(&peer.host).is_empty()) {
+        Some(peer) => Err(Exit::Usage(format!(
+            "cannot tell whether this machine is in --peers, because {} does not resolve: correct \
+             the name, or pass it as --advertise if it is this machine's",
+            peer.host
+        ))),
+        None => Ok(true),
+    }
+}
+
+/// Whether the host of a peer is this machine, which advertises `own` if its flags name a host.
+fn is_here(peer: &str, own: Option<&str>) -> bool {
+    let Some(own) = own else { return is_this_machine(peer) };
+    // Behind NAT, the advertised address is not one of the machine's.
+    let own_addresses = resolve(own);
+    if peer.eq_ignore_ascii_case(own) || resolve(peer).iter().any(|ip| own_addresses.contains(ip)) {
+        return true;
+    }
+    // Each loopback address stands for a machine of its own, as it does when replicas are placed.
+    is_this_machine(peer) && !(resolves_to_loopback(peer) && resolves_to_loopback(own))
+}
+
+/// Refuses to run without a master if one of `dirs` has a master's state.
+pub(super) fn refuse_master_state(dirs: &[PathBuf]) -> Result<(), Exit> {
+    match dirs.iter().find(|dir| has_master_state(dir)) {
+        Some(dir) => Err(Exit::Usage(format!(
+            "this machine is not in --peers, but {} holds a master's state: list this machine's \
+             address in --peers, or start on an empty --dir to join without a master",
+            dir.display()
+        ))),
+        None => Ok(()),
+    }
+}
+
+fn has_master_state(dir: &Path) -> bool {
+    // The roster of several disks places a master on one of them, which may be absent.
+    is_one_of_several(dir)
+        || [dir, &dir.join("master")].iter().any(|dir| dir.join(MASTER_DATABASE).exists())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn omits(peers: &[&str], advertise: Option<&str>) -> bool {
+        let peers: Vec<ServerAddress> =
+            peers.iter().map(|host| format!("{host}:9333").parse().unwrap()).collect();
+        let mut args = ListenArgs { advertise: advertise.map(str::to_owned), ..Default::default() };
+        args.secret.cluster_secret_file = Some("secret".into());
+        omits_this_machine(&peers, &args).unwrap()
+    }
+
+    #[test]
+    fn a_machine_is_omitted_only_if_no_peer_can_be_it() {
+        let remote = ["192.0.2.1", "192.0.2.2", "192.0.2.3"];
+        assert!(omits(&remote, None));
+        assert!(omits(&remote, Some("192.0.2.4")));
+        assert!(!omits(&remote, Some("192.0.2.2")), "it is behind NAT");
+        assert!(!omits(&[], None), "it is a single master");
+        assert!(!omits(&["192.0.2.1", "127.0.0.1"], None));
+        assert!(!omits(&["192.0.2.1", "127.0.0.1"], Some("192.0.2.4")), "it has two addresses");
+        assert!(!omits(&["localhost"], Some("127.0.0.1")));
+        assert!(omits(&["127.0.0.1"], Some("127.0.0.4")));
+    }
+
+    #[test]
+    fn the_state_of_any_kind_of_master_is_found() {
+        for name in ["master/raft.redb", "raft.redb", "disks.json"] {
+            let scratch = tempfile::tempdir().unwrap();
+            let dirs = ["empty", "used"].map(|name| scratch.path().join(name));
+            std::fs::create_dir_all(dirs[1].join("master")).unwrap();
+            refuse_master_state(&dirs).unwrap();
+            std::fs::write(dirs[1].join(name), "").unwrap();
+            refuse_master_state(&dirs).unwrap_err();
+        }
+    }
+}

@@ -1,0 +1,91 @@
+//! A machine that `peers` does not list joins with the cluster's own command and file.
+
+use std::{fs, path::Path};
+
+use super::{LIMIT, newcomers::assert_soon_used};
+use crate::{
+    harness::{Role, Server, ServerBuilder, eventually},
+    health::health,
+    needles::Needles,
+    s3_client::{Caller, s3},
+};
+
+const FOURTH: &str = "--ip=127.0.0.4";
+
+/// A server with the file that lists `master` as the only peer.
+fn with_file(master: &Server, scratch: &Path) -> ServerBuilder {
+    let file = scratch.join("dulse.toml");
+    fs::write(&file, format!("peers = '{}'", master.master_address())).unwrap();
+    Server::builder().flag(format!("--config={}", file.display()))
+}
+
+#[test]
+fn an_unlisted_server_stores_files_and_serves_s3_without_a_master() {
+    let scratch = tempfile::tempdir().unwrap();
+    let first = Server::builder().start();
+    let mut fourth = with_file(&first, scratch.path()).flag(FOURTH).start();
+    assert!(fourth.stdout().contains("none, because --peers does not list this machine"));
+    assert!(!fourth.dir().join("master").exists());
+    assert_soon_used(&fourth, |_| drop(Needles::default().put(&first, b"by fid")));
+
+    let at_first = Caller::of(&first);
+    let (_, keys) = s3(&first, &["key", "list", "--json"]);
+    let at_fourth = Caller::new(&fourth, &keys.lines().next().unwrap().parse().unwrap());
+    at_fourth.put("/bucket", Vec::new());
+    at_fourth.put("/bucket/key", vec![7; 100_000]);
+    assert_eq!(at_first.get("/bucket/key").body, vec![7; 100_000]);
+    eventually("its gateway's report", LIMIT, || {
+        health(&first)["gateways"].to_string().contains(&at_fourth.host).then_some(())
+    });
+
+    assert!(fourth.terminate().success());
+    fourth.restart();
+    assert_eq!(at_fourth.get("/bucket/key").body, vec![7; 100_000]);
+}
+
+#[test]
+fn an_unlisted_server_uses_all_its_directories() {
+    let scratch = tempfile::tempdir().unwrap();
+    let first = Server::builder().start();
+    let second_dir = format!("--dir={}", scratch.path().join("second").display());
+    let fourth = with_file(&first, scratch.path()).flag(FOURTH).flag(second_dir).start();
+    assert_eq!(fourth.stdout().lines().filter(|line| line.starts_with("data ")).count(), 2);
+}
+
+#[test]
+fn a_volume_server_takes_its_masters_from_peers() {
+    let scratch = tempfile::tempdir().unwrap();
+    let first = Server::builder().start();
+    let volume = with_file(&first, scratch.path()).role(Role::Volume).start();
+    assert_soon_used(&volume, |_| drop(Needles::default().put(&first, b"by fid")));
+}
+
+#[test]
+fn an_unlisted_server_gives_up_its_master_only_if_that_was_never_used() {
+    let scratch = tempfile::tempdir().unwrap();
+    let first = Server::builder().start();
+    for is_used in [false, true] {
+        let dir = scratch.path().join(is_used.to_string());
+        let mut alone = Server::builder().dir(&dir).start();
+        if is_used {
+            Needles::default().put(&alone, b"of another cluster");
+        }
+        assert!(alone.terminate().success());
+        let fourth = with_file(&first, scratch.path()).flag(FOURTH).dir(&dir);
+        if is_used {
+            let error = String::from_utf8(fourth.run_to_exit().stderr).unwrap();
+            assert!(error.contains("holds a master's state"), "{error}");
+        } else {
+            fourth.start();
+        }
+        assert_eq!(dir.join("master").exists(), is_used);
+    }
+}
+
+#[test]
+fn an_unlisted_master_is_refused() {
+    let first = Server::builder().start();
+    let scratch = tempfile::tempdir().unwrap();
+    let output = with_file(&first, scratch.path()).role(Role::Master).flag(FOURTH).run_to_exit();
+    assert!(String::from_utf8(output.stderr).unwrap().contains("is not in --peers"));
+}
