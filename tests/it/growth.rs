@@ -1,14 +1,21 @@
 //! One server grows into three with `--peers`, and no other command.
 
 pub(crate) mod newcomers;
+#[cfg(target_os = "linux")]
+mod unlisted;
 
-use std::time::Duration;
+use std::{fs, process::Command, time::Duration};
+
+use reqwest::Method;
+use serde_json::Value;
 
 use crate::{
     harness::{Server, ServerBuilder, dulse, eventually, run},
     health::{await_finding, await_healthy},
+    http::attempt,
     masters::{Addresses, ready, try_submit},
     needles::Needles,
+    s3_client::s3,
 };
 
 const LIMIT: Duration = Duration::from_secs(60);
@@ -45,6 +52,62 @@ fn a_grown_cluster_is_healthy_only_once_it_survives_its_first_server() {
     eventually("an upload", LIMIT, || try_submit(&addresses.url(1), "without the first").ok());
     await_finding(&servers[1], "SERVER_GONE");
     needles.assert_kept(&servers[1]);
+}
+
+#[test]
+#[ignore = "scenario"]
+fn scenario_the_endpoint_of_a_grown_cluster_is_not_the_single_servers() {
+    let dir = tempfile::tempdir().unwrap();
+    let (_, servers, _) = grown(&dir, &[]);
+    let (is_success, output) = s3(&servers[1], &["env"]);
+    let is_named = |server: &Server| output.contains(&format!("={} ", server.s3_url()));
+    assert!(is_success && servers.iter().any(is_named), "{output}");
+}
+
+#[test]
+#[ignore = "scenario"]
+fn scenario_servers_that_were_each_used_alone_take_no_uploads_until_one_is_chosen() {
+    for used in [3, 2] {
+        let addresses = Addresses::choose();
+        let root = tempfile::tempdir().unwrap();
+        let dir = |n: usize| root.path().join(n.to_string());
+        let mut files = [(); 3].map(|()| Needles::default());
+        for (n, needles) in files.iter_mut().enumerate().take(used) {
+            let mut alone = Server::builder().dir(dir(n)).start();
+            needles.put(&alone, b"stored by a single server");
+            assert!(alone.terminate().success());
+        }
+        let mut servers = [0, 1, 2].map(|n| addresses.both_builder(n).dir(dir(n)).spawn());
+        let procedures = [0, 1, 2].map(|n| await_procedure(&addresses.url(n)));
+        for n in 0..3 {
+            try_submit(&addresses.url(n), "would be stranded").unwrap_err();
+        }
+
+        servers.iter_mut().for_each(|server| server.kill9());
+        for n in [0, 2].into_iter().filter(|n| *n < used) {
+            let command = procedures[n].split('`').nth(1).unwrap();
+            assert!(run(Command::new("sh").args(["-c", command])).status.success(), "{command}");
+        }
+        // The empty server may have joined either cluster before the two met.
+        if used == 2 {
+            fs::remove_dir_all(dir(2)).unwrap();
+        }
+        servers.iter_mut().for_each(|server| server.spawn());
+        servers.iter_mut().for_each(|server| server.await_ready());
+        await_healthy(&servers[0]);
+        files[1].assert_kept(&servers[0]);
+    }
+}
+
+/// Waits until the master at `url` tells the operator to choose one machine's data.
+fn await_procedure(url: &str) -> String {
+    eventually("the procedure", LIMIT, || {
+        let health = attempt(Method::GET, &format!("{url}/cluster/health"), &[], vec![]).ok()?;
+        let health: Value = serde_json::from_str(&health.text()).ok()?;
+        let findings = health["findings"].as_array()?;
+        let mut sentences = findings.iter().filter_map(|finding| finding["sentence"].as_str());
+        sentences.find(|it| it.contains("choose the machine whose data to keep")).map(str::to_owned)
+    })
 }
 
 #[test]

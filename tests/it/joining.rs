@@ -173,7 +173,7 @@ fn exhaustive_a_single_master_serves_while_it_says_why_the_others_have_not_joine
     let machines = Machines::new(5);
     machines.run_alone(0);
     machines.run_alone(2);
-    let _first = machines.spawn(0, 3);
+    let mut first = machines.spawn(0, 3);
     machines.await_cause(&format!("{} is unreachable", machines.address(1)));
     eventually("an assign", LIMIT, || {
         let url = format!("{}/dir/assign?replication=000", machines.url(0));
@@ -185,11 +185,15 @@ fn exhaustive_a_single_master_serves_while_it_says_why_the_others_have_not_joine
     second.kill9();
     let _second = machines.spawn(1, 3);
     let mut third = machines.spawn(2, 3);
-    machines.await_cause("another cluster");
+    eventually("the refusal", LIMIT, || {
+        machines.health(0)?["findings"].to_string().contains("cannot be merged").then_some(())
+    });
     assert_eq!(voters(&machines.health(0).unwrap()).len(), 1);
 
+    first.kill9();
     third.kill9();
     fs::remove_dir_all(third.dir()).unwrap();
+    first.spawn();
     third.spawn();
     machines.await_voters(0, 3);
 }

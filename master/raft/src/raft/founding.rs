@@ -128,9 +128,14 @@ fn step_of_a_newcomer(me: &Introduction, introduction: &[(&String, &Introduction
         }
     }
     if let [one, other, ..] = clusters.values().collect::<Vec<_>>().as_slice() {
+        let has_stray = introduction.iter().any(|(_, other)| other.stray.is_some());
+        let remedy = if has_stray {
+            "follow the finding MASTER_STRAY"
+        } else {
+            "list the masters of only one cluster"
+        };
         return Step::NeedsOperator(format!(
-            "{one} and {other} in --peers belong to different clusters: list the masters of only \
-             one cluster"
+            "{one} and {other} in --peers belong to different clusters: {remedy}"
         ));
     }
     let joining =

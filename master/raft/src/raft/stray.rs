@@ -1,5 +1,6 @@
 //! Detects that this master is a *stray*: it has founded a cluster of its own although another
-//! cluster expects it, as after a start on an empty directory without `--peers`.
+//! cluster expects it, as after a start on an empty directory without `--peers`. Masters that were
+//! each used alone, and now list each other, are all strays until the operator has chosen one.
 //!
 //! A stray neither leads nor accepts volume servers until it is restarted. Otherwise it would
 //! report the real cluster's files as missing, and store uploads where that cluster never finds
@@ -17,7 +18,7 @@ use parking_lot::Mutex;
 use serde::Deserialize;
 
 use super::{
-    founding::Responses,
+    founding::{Responses, list},
     hello::{Introduction, MasterState},
     node::Raft,
     type_config::{NodeId, Peer},
@@ -62,10 +63,17 @@ pub(super) fn hear(raft: &Raft, me: &Introduction, other: &Introduction) {
     }
     let of_theirs = foreign.values().filter(|it| foreign_cluster(me, it) == Some(theirs));
     let witnesses: Vec<&Introduction> = of_theirs.collect();
-    if raft.status.stray.get().is_none() && is_outnumbered(me, &witnesses) {
-        let finding = raft.status.stray.get_or_init(|| own_finding(raft, &witnesses));
-        tracing::error!("{}", finding.sentence);
+    if raft.status.stray.get().is_some() {
+        return;
     }
+    let finding = if is_outnumbered(me, &witnesses) {
+        own_finding(raft, &witnesses)
+    } else if is_rival(raft, me, other) {
+        rivalry_finding(raft, me)
+    } else {
+        return;
+    };
+    tracing::error!("{}", raft.status.stray.get_or_init(|| finding).sentence);
 }
 
 /// Returns the findings by which other masters report themselves as strays or as removed.
@@ -105,6 +113,37 @@ fn is_outnumbered(me: &Introduction, witnesses: &[&Introduction]) -> bool {
     });
     let sizes: Vec<usize> = expecting.collect();
     listed > me.peers.len() / 2 || sizes.iter().max().is_some_and(|size| sizes.len() > size / 2)
+}
+
+/// Whether `me` and `other`, which are of different clusters, are each the only master of theirs,
+/// and were started to form one. Clients would then spread their files over both.
+fn is_rival(raft: &Raft, me: &Introduction, other: &Introduction) -> bool {
+    let is_alone = |master: &Introduction| match &master.state {
+        MasterState::Member { cluster: Some(_), members, .. } => members.keys().eq([&master.node]),
+        _ => false,
+    };
+    is_alone(me)
+        && is_alone(other)
+        && me.peers.contains(&other.address)
+        && other.peers.contains(&me.address)
+        // A cluster that has shrunk may still list a master that it removed.
+        && !raft.applied.desired().removed_masters.contains(&other.address.address.to_string())
+}
+
+/// Builds the finding of a master that has a rival. It has no commands, because only the operator
+/// knows on which machines to run them.
+fn rivalry_finding(raft: &Raft, me: &Introduction) -> Finding {
+    let cluster = raft.applied.read(|state| state.cluster);
+    let sentence = format!(
+        "several masters in --peers {} were used on their own, and their clusters cannot be merged, \
+         so none of them serves: stop all, choose the machine whose data to keep, move the data \
+         directories of the others aside, and start all again. If {} is one of the others, the \
+         command there is `{}`; `dulse export` reads the files that are moved aside",
+        list(&me.peers),
+        raft.status.address.host,
+        command_for(&stray_dir(raft.naming.dir(), cluster))
+    );
+    Finding::new(FindingCode::MasterStray, sentence)
 }
 
 fn own_finding(raft: &Raft, witnesses: &[&Introduction]) -> Finding {
