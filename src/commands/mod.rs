@@ -22,6 +22,6 @@ pub(crate) use files::{DeleteArgs, GetArgs, LookupArgs, PutArgs};
 pub(crate) use minio::MinioArgs;
 pub(crate) use offline::{CheckArgs, ExportArgs, ImportEcArgs};
 pub(crate) use runtime::{run_interruptible, run_with_signals};
-pub(crate) use s3::S3GatewayArgs;
+pub(crate) use s3::{S3GatewayArgs, print_env_failure};
 pub(crate) use status::StatusArgs;
 pub(crate) use volume::VolumeArgs;

@@ -10,7 +10,7 @@ use dulse_shared::net::peer::PeerClient;
 use tokio::runtime::Builder;
 
 use super::args::BenchmarkArgs;
-use crate::commands::s3::{await_first_start, find_endpoint, find_full_access_key};
+use crate::commands::s3::{await_first_key, find_endpoint, find_full_access_key};
 
 pub(crate) fn run(args: &BenchmarkArgs) -> Result<(), Exit> {
     let plan = args.plan()?;
@@ -45,8 +45,8 @@ async fn s3_target(args: &BenchmarkArgs, bucket: String) -> Result<S3Target, Exi
         _ => http,
     };
     let catalog = args.catalog.connect(&args.admin)?;
-    if keys.is_none() || args.endpoint.is_none() {
-        await_first_start(&*catalog, args.endpoint.is_none()).await;
+    if keys.is_none() {
+        await_first_key(&*catalog).await;
     }
     let keys = match keys {
         Some(keys) => keys,

@@ -1,23 +1,18 @@
-//! The arguments of `dulse s3`, its list of subcommands, and `dulse s3 env`.
-
-use std::{sync::Arc, time::Duration};
+//! The arguments of `dulse s3`, and its list of subcommands.
 
 use clap::{Args, Subcommand};
-use dulse_catalog::Catalog;
-use dulse_process::{Exit, request_failed};
-use dulse_s3::{AccessAdmin, KeyInfo, Keys, Permission, gc_lease_holder, list_access_keys};
-use tokio::net::TcpStream;
+use dulse_process::Exit;
 
 use super::{
     apply::ApplyArgs,
     catalog::{self, CatalogCommand},
     dialect::DialectArgs,
+    env::{parse_endpoint, print_env},
     identities::{GroupCommand, PolicyCommand, ProviderCommand, RoleCommand},
     import::ImportArgs,
     keys::{self, KeyCommand},
     maintenance::RebuildArgs,
     master_keys::MasterKeyCommand,
-    output::print_line,
     replication::{self, ReplicationCommand},
     targets::{self, TargetCommand},
     ungrouped::UngroupedCommand,
@@ -27,15 +22,8 @@ use super::{
 use crate::{
     admin::S3Data,
     commands::{run_interruptible, run_with_signals},
-    flags::{AdminArgs, GatewayArgs, KeyFileArgs, S3AdminArgs, S3DataArgs},
+    flags::{GatewayArgs, KeyFileArgs, S3AdminArgs, S3DataArgs},
 };
-
-/// How long to wait for a gateway to accept a connection before treating it as unreachable.
-const CONNECT_LIMIT: Duration = Duration::from_secs(2);
-/// How long to wait for a new cluster's gateway to register and store the first access key, which
-/// happens shortly after the cluster becomes healthy.
-const FIRST_START_LIMIT: Duration = Duration::from_secs(10);
-const POLL_PAUSE: Duration = Duration::from_millis(200);
 
 /// Administer S3, or run a standalone S3 gateway.
 ///
@@ -60,10 +48,10 @@ pub(crate) struct S3GatewayArgs {
 pub(crate) enum S3Command {
     /// Print the endpoint and credentials as shell exports.
     #[command(before_help = "Examples:\n  \
-        eval $(dulse s3 env)\n  \
+        eval \"$(dulse s3 env)\"\n  \
         aws s3 mb s3://photos")]
     Env {
-        /// S3 endpoint [default: one of the cluster's gateways].
+        /// S3 endpoint [default: one of the cluster's gateways that responds].
         #[arg(long, value_name = "URL", value_parser = parse_endpoint)]
         endpoint: Option<String>,
         #[command(flatten)]
@@ -204,109 +192,4 @@ impl S3Command {
         }
         Ok(())
     }
-}
-
-async fn print_env(
-    endpoint: Option<String>,
-    key_file: &KeyFileArgs,
-    admin: &S3AdminArgs,
-) -> Result<(), Exit> {
-    let catalog = admin.catalog()?;
-    await_first_start(&*catalog, endpoint.is_none()).await;
-    let endpoint = match endpoint {
-        Some(endpoint) => endpoint,
-        None => find_endpoint(&*catalog, &admin.cluster).await?,
-    };
-    let Keys { access_key, secret_key } = find_full_access_key(catalog, key_file).await?;
-    let [access_key, secret_key] = [access_key, secret_key].map(quoted_for_shell);
-    print_line(&format!(
-        "export AWS_ACCESS_KEY_ID={access_key} AWS_SECRET_ACCESS_KEY={secret_key} \
-         AWS_ENDPOINT_URL={endpoint} AWS_REGION=us-east-1 AWS_DEFAULT_REGION=us-east-1"
-    ));
-    Ok(())
-}
-
-/// Quotes `text` for a shell if necessary. A service account's key and secret can contain any
-/// character, and the output is meant for `eval`.
-fn quoted_for_shell(text: String) -> String {
-    if text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+-./=@_".contains(&byte)) {
-        return text;
-    }
-    format!("'{}'", text.replace('\'', r"'\''"))
-}
-
-/// Waits briefly for a new cluster's first access key and, if `needs_gateway`, its first gateway. A
-/// timeout is ignored: the caller's lookups report what is still missing.
-pub(crate) async fn await_first_start(catalog: &dyn Catalog, needs_gateway: bool) {
-    let first_start = async {
-        while list_access_keys(catalog).await.is_ok_and(|keys| keys.is_empty())
-            || (needs_gateway && matches!(gc_lease_holder(catalog).await, Ok(None)))
-        {
-            tokio::time::sleep(POLL_PAUSE).await;
-        }
-    };
-    let _ = tokio::time::timeout(FIRST_START_LIMIT, first_start).await;
-}
-
-/// The URL of the gateway that holds the GC lease. Fails if there is none, or if it is unreachable.
-pub(crate) async fn find_endpoint(
-    catalog: &dyn Catalog,
-    admin: &AdminArgs,
-) -> Result<String, Exit> {
-    let gateway = gc_lease_holder(catalog).await.map_err(request_failed)?;
-    let none = || Exit::Failed("no S3 gateway is running: start one".to_owned());
-    let gateway = gateway.ok_or_else(none)?;
-    check_reachable(&gateway).await?;
-    Ok(admin.http()?.url(&gateway, ""))
-}
-
-/// Finds the longest-lived stored access key that has every permission on every bucket. It skips
-/// the keys of named users, whose secrets are personal and whose requests are logged under their
-/// names.
-pub(crate) async fn find_full_access_key(
-    catalog: Arc<dyn Catalog>,
-    key_file: &KeyFileArgs,
-) -> Result<Keys, Exit> {
-    let admin = AccessAdmin::new(catalog).with_key_file(key_file.read()?);
-    let mut keys = admin.keys().await.map_err(request_failed)?;
-    let everything = ("*".to_owned(), Permission::All);
-    keys.retain(|key| key.is_active && !key.has_named_user);
-    // Skip service accounts, which belong to applications.
-    keys.retain(|key| key.policy.is_none() && key.root.is_none());
-    keys.retain(|key| key.rights.iter().flatten().any(|it| *it == everything));
-    keys.sort_by_key(|key| {
-        std::cmp::Reverse((key.secret_key.is_some(), key.expires_ms.unwrap_or(u64::MAX)))
-    });
-    let Some(KeyInfo { access_key, secret_key, .. }) = keys.into_iter().next() else {
-        let text = "no access key without a user has full permissions: create one with `dulse s3 \
-                    key add --bucket '*' --right all`";
-        return Err(Exit::Failed(text.to_owned()));
-    };
-    let Some(secret_key) = secret_key else {
-        return Err(Exit::Failed(format!(
-            "the secret of access key {access_key} is encrypted: pass the complete key file with \
-             --s3-key-file, or set the server's MINIO_KMS_SECRET_KEY"
-        )));
-    };
-    Ok(Keys { access_key, secret_key })
-}
-
-fn parse_endpoint(text: &str) -> Result<String, String> {
-    if text.starts_with("http://") || text.starts_with("https://") {
-        Ok(text.to_owned())
-    } else {
-        Err("must begin with http:// or https://".to_owned())
-    }
-}
-
-async fn check_reachable(gateway: &str) -> Result<(), Exit> {
-    let connected = tokio::time::timeout(CONNECT_LIMIT, TcpStream::connect(gateway)).await;
-    if matches!(connected, Ok(Ok(_))) {
-        return Ok(());
-    }
-    let text = format!(
-        "the gateway {gateway} is unreachable: pass another with --endpoint, or retry in 30 \
-         seconds"
-    );
-    Err(Exit::Failed(text))
 }

@@ -5,6 +5,7 @@ mod catalog;
 mod catalog_test;
 mod command;
 mod dialect;
+mod env;
 mod identities;
 mod import;
 mod keys;
@@ -18,4 +19,5 @@ mod ungrouped;
 mod usage;
 mod users;
 
-pub(crate) use command::{S3GatewayArgs, await_first_start, find_endpoint, find_full_access_key};
+pub(crate) use command::S3GatewayArgs;
+pub(crate) use env::{await_first_key, find_endpoint, find_full_access_key, print_env_failure};
