@@ -21,7 +21,7 @@ use std::process::ExitCode;
 
 fn main() -> ExitCode {
     dulse_shared::version::set(env!("BUILD_VERSION"));
-    match cli::Cli::read(std::env::args_os()).and_then(cli::run) {
+    match cli::run(std::env::args_os().collect()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(exit) => exit.report(),
     }

@@ -1,5 +1,7 @@
 //! Maps each command to the role or the code that runs it.
 
+use std::ffi::OsString;
+
 use clap::CommandFactory;
 use dulse_process::Exit;
 use dulse_shared::net::telemetry;
@@ -10,11 +12,24 @@ use super::{
 };
 use crate::{
     command_log,
-    commands::{MinioArgs, benchmark, run_interruptible, run_with_signals},
+    commands::{MinioArgs, benchmark, print_env_failure, run_interruptible, run_with_signals},
     roles,
 };
 
-pub(crate) fn run(cli: Cli) -> Result<(), Exit> {
+/// Runs the command that `args` name. They begin with the program's name.
+pub(crate) fn run(args: Vec<OsString>) -> Result<(), Exit> {
+    let result = Cli::read(args.clone()).and_then(run_command);
+    let has_failed = match &result {
+        Err(Exit::Clap(error)) => error.use_stderr(),
+        other => other.is_err(),
+    };
+    if has_failed && Cli::name_in(&args) == "dulse s3 env" {
+        print_env_failure();
+    }
+    result
+}
+
+fn run_command(cli: Cli) -> Result<(), Exit> {
     let minio = match &cli.command {
         Command::Minio(args) => Some(args),
         _ => None,
@@ -23,6 +38,9 @@ pub(crate) fn run(cli: Cli) -> Result<(), Exit> {
     // `dulse minio` replaces itself with a command that gives this warning.
     if minio.is_none() {
         unknown_variables::warn();
+    }
+    for warning in &cli.warnings {
+        tracing::warn!("{warning}");
     }
     if cli.command.is_role() {
         service_links::log_ignored();

@@ -5,13 +5,14 @@ mod config_file;
 mod defaults;
 mod dispatch;
 mod help;
+mod master_dir;
 mod parser;
 mod relative_dir;
 mod seaweedfs_flags;
 mod server_file;
 mod service_links;
 mod settings;
+mod surprising_values;
 mod unknown_variables;
 
 pub(crate) use dispatch::run;
-pub(crate) use parser::Cli;

@@ -13,8 +13,12 @@ use clap::{
 use dulse_process::Exit;
 
 use super::{
-    config_file, defaults, help, seaweedfs_flags, server_file::ServerCommands, service_links,
+    config_file, defaults, help,
+    seaweedfs_flags::{self, Rewritten},
+    server_file::ServerCommands,
+    service_links,
     settings::Settings,
+    surprising_values,
 };
 use crate::{
     commands::{
@@ -58,6 +62,9 @@ pub(crate) struct Cli {
     /// The full name of the command without its arguments, such as `dulse s3 user add`.
     #[arg(skip)]
     pub(crate) name: String,
+    /// Warnings about the settings, which wait until the log's format is known.
+    #[arg(skip)]
+    pub(super) warnings: Vec<String>,
 }
 
 #[derive(Debug, Subcommand)]
@@ -109,18 +116,31 @@ impl Command {
 impl Cli {
     /// Reads the arguments (program name first), the environment and the configuration file.
     pub(crate) fn read(args: impl IntoIterator<Item = OsString>) -> Result<Self, Exit> {
-        let matches = Self::merge(args)?;
+        let typed: Vec<OsString> = args.into_iter().collect();
+        let Rewritten { args, mut warnings } =
+            seaweedfs_flags::rewrite(typed.clone()).map_err(Exit::Usage)?;
+        let mut parser = new_parser();
+        let matches = Self::merge(&mut parser, args).map_err(|exit| match &exit {
+            Exit::Clap(error) => {
+                seaweedfs_flags::name_unknown(error, &typed).map_or(exit, Exit::Usage)
+            }
+            _ => exit,
+        })?;
         let cli = Self::from_arg_matches(&matches).map_err(Exit::Clap)?;
-        Ok(Self { name: innermost(&matches).0, ..cli })
+        let (name, given) = innermost(&matches);
+        warnings.extend(surprising_values::warnings(&name, subcommand(&parser, &name), given));
+        Ok(Self { name, warnings, ..cli })
+    }
+
+    /// The full name of the command in `args`, even if they are invalid.
+    pub(super) fn name_in(args: &[OsString]) -> String {
+        let matches = Self::command().ignore_errors(true).try_get_matches_from(args);
+        matches.map(|matches| innermost(&matches).0).unwrap_or_default()
     }
 
     /// Parses the arguments, and fills in the settings that they omit from the environment, the
     /// configuration file and the package's defaults.
-    fn merge(args: impl IntoIterator<Item = OsString>) -> Result<ArgMatches, Exit> {
-        let args = seaweedfs_flags::rewrite(args);
-        let mut args = args.map_err(|reason| Exit::Usage(reason.to_owned()))?;
-        let new_parser = || service_links::ignore_in(expand_in(help::arrange(Self::command())));
-        let mut parser = new_parser();
+    fn merge(parser: &mut clap::Command, mut args: Vec<OsString>) -> Result<ArgMatches, Exit> {
         let alone = parser.try_get_matches_from_mut(&args);
         let matches = match alone {
             Ok(ref matches) => matches.clone(),
@@ -133,8 +153,7 @@ impl Cli {
         };
         let (name, given) = innermost(&matches);
         refuse_master_flag(given)?;
-        let command = name.split(' ').skip(1).try_fold(&parser, clap::Command::find_subcommand);
-        let mut settings = Settings::new(command.unwrap_or(&parser), given);
+        let mut settings = Settings::new(subcommand(parser, &name), given);
         let mut sources = settings.read_variables(&name).map_err(Exit::Usage)?;
         settings.prefer_ip_flag().map_err(|problem| Exit::Usage(problem.to_owned()))?;
         if let Some(path) = matches.get_one::<PathBuf>("config") {
@@ -143,14 +162,14 @@ impl Cli {
             config_file::read(
                 path,
                 &mut settings,
-                ServerCommands::other_than(&parser, &name).as_ref(),
+                ServerCommands::other_than(parser, &name).as_ref(),
             )
             .map_err(|problem| Exit::Usage(format!("cannot use {source}: {problem}")))?;
             sources.push(source);
         }
         let added = settings.len();
         settings.begin_source();
-        defaults::add(&mut settings, parser.find_subcommand("server").unwrap_or(&parser))
+        defaults::add(&mut settings, parser.find_subcommand("server").unwrap_or(parser))
             .map_err(|problem| Exit::Usage(format!("cannot use {DEFAULTS_VARIABLE}: {problem}")))?;
         if settings.len() > added {
             sources.push(DEFAULTS_VARIABLE.to_owned());
@@ -162,7 +181,7 @@ impl Cli {
         // Insert the flags before `--`, after which clap accepts none.
         let end = args.iter().position(|arg| arg == "--").unwrap_or(args.len());
         args.splice(end..end, flags);
-        parser.try_get_matches_from(args).map_err(|error| match error.kind() {
+        parser.try_get_matches_from_mut(args).map_err(|error| match error.kind() {
             ErrorKind::MissingRequiredArgument => Exit::Clap(error),
             _ => Exit::Usage(format!(
                 "cannot use {}: {} ({name})",
@@ -171,6 +190,15 @@ impl Cli {
             )),
         })
     }
+}
+
+fn new_parser() -> clap::Command {
+    service_links::ignore_in(expand_in(help::arrange(Cli::command())))
+}
+
+/// The command whose full name is `name`.
+fn subcommand<'a>(root: &'a clap::Command, name: &str) -> &'a clap::Command {
+    name.split(' ').skip(1).try_fold(root, clap::Command::find_subcommand).unwrap_or(root)
 }
 
 /// Converts a parse error, and suggests `dulse minio` if `dulse server` was given a directory or an

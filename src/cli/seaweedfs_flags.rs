@@ -6,6 +6,10 @@
 
 use std::ffi::OsString;
 
+use clap::error::{ContextKind, ErrorKind};
+
+use super::master_dir::{self, MasterDir};
+
 /// How the value of a SeaweedFS flag is converted to dulse's syntax.
 #[derive(Clone, Copy)]
 enum ValueConversion {
@@ -45,12 +49,19 @@ const SPELLINGS: &[(&str, &str, ValueConversion)] = &[
     ("readMode", "read-mode", ValueConversion::Same),
 ];
 
+/// A command line in dulse's own spelling.
+#[derive(Debug)]
+pub(super) struct Rewritten {
+    pub(super) args: Vec<OsString>,
+    /// Warnings about flags that do not do what they do in SeaweedFS.
+    pub(super) warnings: Vec<String>,
+}
+
 /// Replaces SeaweedFS's flags in `args`, which begin with the program's name, by dulse's. Fails
 /// with the reason if a flag cannot be translated.
-pub(crate) fn rewrite(
-    args: impl IntoIterator<Item = OsString>,
-) -> Result<Vec<OsString>, &'static str> {
+pub(super) fn rewrite(args: impl IntoIterator<Item = OsString>) -> Result<Rewritten, String> {
     let mut rewritten = Vec::new();
+    let mut master_dirs = Vec::new();
     let mut is_role = None;
     let mut args = args.into_iter();
     while let Some(arg) = args.next() {
@@ -68,21 +79,67 @@ pub(crate) fn rewrite(
         };
         if flag == "disk" {
             return Err(
-                "-disk is not supported: give the disk type with its directory, --dir DIR:DISKTYPE",
+                "-disk is not supported: give the disk type with its directory, --dir DIR:DISKTYPE"
+                    .to_owned(),
             );
         }
         let value = value.map(str::to_owned).unwrap_or_else(|| {
             args.next().and_then(|value| value.into_string().ok()).unwrap_or_default()
         });
         let takes_several = |arg: &OsString| arg == "volume" || arg == "server";
-        if flag == "dir" && value.contains(',') && !rewritten.iter().any(takes_several) {
+        let has_data_dirs = rewritten.iter().any(takes_several);
+        if flag == "dir" && value.contains(',') && !has_data_dirs {
             return Err(
-                "-dir: this role has one directory; `dulse server` and `dulse volume` take several",
+                "-dir: this role has one directory; `dulse server` and `dulse volume` take several"
+                    .to_owned(),
             );
         }
-        rewritten.push(format!("--{flag}={}", convert(kind, &value)).into());
+        let name = name_of(text);
+        if has_data_dirs && (name == "-master.dir" || name.ends_with("mdir")) {
+            master_dirs.push((rewritten.len(), name.to_owned(), value));
+        } else {
+            rewritten.push(format!("--{flag}={}", convert(kind, &value)).into());
+        }
     }
-    Ok(rewritten)
+    let mut warnings = Vec::new();
+    // A directory keeps its position, which decides its port and its limits.
+    for (position, name, value) in master_dirs.into_iter().rev() {
+        if let MasterDir::DataDir { warning } = master_dir::decide(&name, &value, &rewritten)? {
+            rewritten.insert(position, format!("--dir={value}").into());
+            warnings.push(warning);
+        }
+    }
+    Ok(Rewritten { args: rewritten, warnings })
+}
+
+/// Describes an error about a flag with one dash by the name that the user `typed`. clap reads such
+/// a flag as a series of letters, and names only one of them, or prints the help for an `h`.
+pub(super) fn name_unknown(error: &clap::Error, typed: &[OsString]) -> Option<String> {
+    let unexpected = error.get(ContextKind::InvalidArg).map(ToString::to_string);
+    let is_cause = |name: &&str| match (error.kind(), unexpected.as_deref()) {
+        (ErrorKind::DisplayHelp, _) => name.starts_with("-h") && *name != "-help",
+        (ErrorKind::UnknownArgument, Some(unexpected)) => match unexpected.strip_prefix("--") {
+            Some(long) => parse(name).is_some_and(|(flag, ..)| flag == long),
+            None => unexpected.strip_prefix('-').is_some_and(|letter| name.contains(letter)),
+        },
+        _ => false,
+    };
+    let is_word = |name: &&str| {
+        let word = name.strip_prefix('-').unwrap_or_default();
+        word.len() > 1 && word.starts_with(|first: char| first.is_ascii_alphabetic())
+    };
+    let names = typed.iter().skip(1).filter_map(|arg| arg.to_str()).map(name_of);
+    let name = names.filter(is_word).find(is_cause)?;
+    Some(format!(
+        "unexpected argument '{}': this command has no such flag. `--help` lists its flags, which \
+         begin with two dashes",
+        name.escape_debug()
+    ))
+}
+
+/// A flag without its value, which may be a secret.
+fn name_of(arg: &str) -> &str {
+    arg.split_once('=').map_or(arg, |(name, _)| name)
 }
 
 /// Recognizes a SeaweedFS flag, and returns dulse's flag, the conversion, and the value after `=`
@@ -124,7 +181,7 @@ mod tests {
     fn rewritten(args: &[&str]) -> Vec<String> {
         let args = args.iter().map(OsString::from);
         let text = |arg: OsString| arg.into_string().unwrap();
-        rewrite(args).unwrap().into_iter().map(text).collect()
+        rewrite(args).unwrap().args.into_iter().map(text).collect()
     }
 
     #[test]

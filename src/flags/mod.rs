@@ -42,5 +42,6 @@ pub(crate) use roles::{
 pub(crate) use root_key::{RootKeyArgs, read_minio_secret};
 pub(crate) use secrets::{ChangesTokenArgs, TokenArgs, read_secret};
 pub(crate) use values::{
-    VolumeDir, parse_bytes, parse_fid, parse_interval, parse_ratio, parse_replication, parse_ttl,
+    VolumeDir, missing_unit, parse_bytes, parse_fid, parse_interval, parse_ratio,
+    parse_replication, parse_ttl,
 };

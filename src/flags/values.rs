@@ -12,6 +12,10 @@ use dulse_shared::{
 
 use super::{parse_duration, paths::listed_dir};
 
+/// The smallest size that is plausible as a plain number of bytes. Other stores take numbers below
+/// it as megabytes or as a percentage.
+const SMALLEST_PLAIN_SIZE_BYTES: u64 = 1_000_000;
+
 /// A data directory and its disk type.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct VolumeDir {
@@ -93,6 +97,17 @@ pub(crate) fn parse_rate(text: &str) -> Result<NonZeroU64, String> {
 pub(crate) fn parse_bytes(text: &str) -> Result<NonZeroU64, String> {
     let size: ByteSize = text.parse().map_err(|error: ParseByteSizeError| error.to_string())?;
     NonZeroU64::new(size.0).ok_or_else(|| "must be greater than 0".to_owned())
+}
+
+/// A warning if `text`, the value of `setting`, is a size that seems to lack its unit.
+pub(crate) fn missing_unit(setting: &str, text: &str) -> Option<String> {
+    let bytes: u64 = text.trim().parse().ok()?;
+    (1..SMALLEST_PLAIN_SIZE_BYTES).contains(&bytes).then(|| {
+        format!(
+            "{setting} {bytes} has no unit, so it means {bytes} bytes: add the unit that you mean, \
+             as in {bytes}MB"
+        )
+    })
 }
 
 /// Parses a replication setting such as `001`, and refuses more replicas than are supported.

@@ -6,6 +6,7 @@ mod gateway;
 mod paths;
 mod root_key;
 mod s3_flags;
+mod seaweedfs_flags;
 mod text_files;
 mod values;
 mod variables;

@@ -53,7 +53,8 @@ struct Case {
 /// The parsed command, and the text of its catalog flags, which `Debug` hides.
 fn effect(line: &str) -> Result<String, String> {
     let args = line.split_whitespace().map(OsString::from);
-    let matches = Cli::merge(args).map_err(|error| format!("{error:?}"))?;
+    let matches =
+        Cli::merge(&mut new_parser(), args.collect()).map_err(|error| format!("{error:?}"))?;
     let cli = Cli::from_arg_matches(&matches).map_err(|error| error.to_string())?;
     let (_, given) = innermost(&matches);
     let catalog = given.ids().filter(|id| id.as_str().starts_with("catalog_url"));

@@ -19,7 +19,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::target::TargetEntry;
-use crate::flags::parse_interval;
+use crate::flags::{missing_unit, parse_interval};
 
 /// The environment variable in which `dulse minio` passes the server a JSON declaration, translated
 /// from MinIO's variables.
@@ -249,6 +249,9 @@ fn bucket(entry: BucketEntry) -> Result<DeclaredBucket, String> {
     }
     if let Some(size) = entry.quota {
         let quota = bucket.quota.insert(Quota::default());
+        if let Some(warning) = missing_unit("quota", &size) {
+            tracing::warn!("{warning}");
+        }
         if !size.is_empty() {
             quota.max_bytes = Some(size.parse::<ByteSize>().map_err(|error| error.to_string())?.0);
         }

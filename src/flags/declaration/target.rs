@@ -6,7 +6,7 @@ use std::{env, path::PathBuf};
 use dulse_s3::{DeclaredTarget, S3Endpoint, TargetEndpoint, TargetSettings};
 use serde::Deserialize;
 
-use crate::flags::parse_bytes;
+use crate::flags::{missing_unit, parse_bytes};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
@@ -92,6 +92,9 @@ impl TargetEntry {
         endpoint.bucket = self.destination_bucket.as_ref().unwrap_or(bucket).clone();
         endpoint.access_key = access_key.clone();
         endpoint.region = self.region.clone();
+        if let Some(warning) = self.rate.as_deref().and_then(|rate| missing_unit("rate", rate)) {
+            tracing::warn!("{warning}");
+        }
         endpoint.rate = self.rate.as_deref().map(parse_bytes).transpose()?;
         Ok(endpoint)
     }

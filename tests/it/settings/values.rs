@@ -38,3 +38,31 @@ fn scenario_lists_of_addresses_may_have_spaces() {
     let status: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!(status["masters"].as_array().map(Vec::len), Some(3), "{status}");
 }
+
+#[test]
+fn a_bare_small_size_and_a_short_replication_get_a_warning_from_every_source() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "volume-size-limit = 30000\ndefault-replication = 2").unwrap();
+    let server = Server::builder()
+        .flag(format!("--config={}", file.path().display()))
+        .env("DULSE_MIN_FREE_SPACE", "10")
+        .flag("--scrub-rate=20")
+        .start();
+    let log = server.stderr();
+    for warning in [
+        "--volume-size-limit 30000 has no unit, so it means 30000 bytes",
+        "--default-replication 2 is read as 002, which keeps 3 copies",
+        "--min-free-space 10 has no unit",
+        "--scrub-rate 20 has no unit",
+    ] {
+        assert!(log.contains(warning), "{warning}: {log}");
+    }
+}
+
+#[test]
+fn a_bare_small_quota_in_a_declaration_gets_a_warning() {
+    let file = tempfile::Builder::new().suffix(".toml").tempfile().unwrap();
+    std::fs::write(&file, "[[buckets]]\nname = 'photos'\nquota = '500'").unwrap();
+    let server = Server::builder().flag(format!("--s3-apply={}", file.path().display())).start();
+    assert!(server.stderr().contains("quota 500 has no unit"), "{}", server.stderr());
+}
