@@ -9,12 +9,10 @@ mod marks;
 
 use std::fs;
 
-use serde_json::Value;
-
 use crate::release_stores::{
     Expected, Unpacked,
     identities::Identities,
-    upgrade::{WRITES, verify_upgrade},
+    mirror::{mirror_manifest, verify_upgrade_with_mirror},
 };
 
 const RELEASE: &str = "26a5cf9d";
@@ -24,13 +22,13 @@ const RELEASE_LEVEL: u64 = 5;
 #[cfg(not(target_os = "macos"))] // It needs loopback addresses other than 127.0.0.1.
 #[ignore = "scenario"]
 fn scenario_a_server_with_several_disks_opens_whole_and_continues_its_mirror() {
-    upgrade(&Unpacked::new(RELEASE, "several-disks"));
+    verify_upgrade_with_mirror(&Unpacked::new(RELEASE, "several-disks"), RELEASE_LEVEL);
 }
 
 #[test]
 #[cfg_attr(target_os = "macos", ignore = "needs loopback addresses other than 127.0.0.1")]
 fn a_cluster_opens_whole_and_continues_its_mirror() {
-    upgrade(&Unpacked::new(RELEASE, "cluster"));
+    verify_upgrade_with_mirror(&Unpacked::new(RELEASE, "cluster"), RELEASE_LEVEL);
 }
 
 #[test]
@@ -39,7 +37,7 @@ fn an_s3_catalog_of_schema_3_opens_whole_and_continues_its_mirror() {
     let unpacked = Unpacked::new(RELEASE, "postgres");
     let dump = fs::read_to_string(unpacked.path().join("catalog.sql")).unwrap();
     assert!(dump.contains("INSERT INTO dulse_schema VALUES (3);"));
-    upgrade(&unpacked);
+    verify_upgrade_with_mirror(&unpacked, RELEASE_LEVEL);
 }
 
 #[test]
@@ -55,23 +53,4 @@ fn a_mirror_is_intact_and_is_restored_with_its_increments() {
     unpacked.succeed(&server.master_address(), &restore);
     unpacked.expected::<Expected>().verify_data(&server);
     unpacked.expected::<Identities>().verify(&unpacked, &server);
-}
-
-/// The upgrade includes a round of the mirror, which is promoted afterwards.
-fn upgrade(unpacked: &Unpacked) {
-    let identities: Identities = unpacked.expected();
-    let before = mirror_manifest(unpacked)["backup"].take();
-    let mirrored =
-        verify_upgrade(unpacked, RELEASE_LEVEL, |server| identities.verify(unpacked, server));
-
-    let after = mirror_manifest(unpacked)["backup"].take();
-    assert_ne!(after["increments"]["catalog"], before["increments"]["catalog"]);
-    assert_eq!(after["catalog"]["file"], before["catalog"]["file"], "the catalog was copied anew");
-    let promoted = unpacked.new_server().dir(unpacked.path().join("mirror")).start();
-    mirrored.verify_data(&promoted);
-    mirrored.verify_writes(&promoted, &WRITES);
-}
-
-fn mirror_manifest(unpacked: &Unpacked) -> Value {
-    serde_json::from_slice(&fs::read(unpacked.path().join("mirror/backup.json")).unwrap()).unwrap()
 }

@@ -2,6 +2,7 @@
 //! release that wrote it.
 
 pub mod identities;
+pub mod mirror;
 pub mod upgrade;
 
 use std::{
