@@ -8,8 +8,8 @@ from launcher import run
 from programs import executable
 from servers import say
 
-# The last release. Like 6194be87 before it, it calls itself 0.1.1.
-RELEASE = "26a5cf9d"
+# The commit of the last release, 0.2.0.
+RELEASE = "8950cd8d"
 BUILDS = ("released", "current")
 BUILD_LIMIT_S = 3 * 3600
 
