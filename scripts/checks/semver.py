@@ -87,8 +87,9 @@ def is_internal(crate: str) -> bool:
 
 
 def released_api(cache: Path, scratch: Path, build: Path) -> Path:
-    """The directory with the release's rustdoc JSON, whose format depends on the compiler."""
-    settings = subprocess.check_output(["rustdoc", "--version"], cwd=ROOT) + RUSTDOC_FLAGS.encode()
+    """The directory with the release's rustdoc JSON, which depends on the compiler and on these scripts."""
+    settings = subprocess.check_output(["rustdoc", "--version"], cwd=ROOT)
+    settings += Path(__file__).read_bytes() + (ROOT / "scripts/lib/rustdoc_json.py").read_bytes()
     output = cache / f"{RELEASE}-{hashlib.sha256(settings).hexdigest()[:8]}"
     if not output.exists():
         say(f"documenting release {RELEASE}")
