@@ -17,6 +17,7 @@ GATE = (
 # These build, or do as much as they can in their time.
 GATE_ALONE = (
     "upgrade",
+    "s3-postgres",
     "disk-faults power-cuts --minutes 4",
     # A run takes two minutes.
     "chaos 2",

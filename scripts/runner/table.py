@@ -114,6 +114,13 @@ GROUPS = {
         "s3-import": Check("checks/s3_import/s3_import.py", DOWNLOAD, f"{WITH_MINIO} time", requirements=AWS_CLIENTS),
         "s3-model": Check("checks/s3_model/s3_model.py", Small("--quick")),
         "s3-policies": Check("checks/minio_policies/s3_policies.py", DOWNLOAD, WITH_MINIO, requirements=AWS_CLIENTS),
+        "s3-postgres": Check(
+            "checks/s3_postgres.sh",
+            NoSmall("`.ci/postgres` is one"),
+            f"cargo {POSTGRES} /usr/sbin/pgbouncer|pgbouncer",
+            needs_dulse=False,
+            reads=".ci/postgres* scripts/lib/postgres.py scripts/lib/selected_tests.sh",
+        ),
         "s3-tests": Check("checks/s3_tests.sh", DOWNLOAD, "git"),
     },
     "The fid API": {
@@ -138,11 +145,11 @@ GROUPS = {
     },
     "Web pages and alerts": {
         "alerts": Check("checks/alerts.py", Small(), "prometheus openssl", reads="scripts/deploy/*"),
-        "admin-pages": Check("checks/admin_pages.py", Small("--scheme dark"), "chromedriver"),
+        "admin-pages": Check("checks/admin_pages.py", Small("--scheme dark"), "chromedriver npm"),
         "files-page": Check(
-            "checks/files_page.py", Small("--look phone --flow files --flow one-origin"), "chromedriver openssl"
+            "checks/files_page.py", Small("--look phone --flow files --flow one-origin"), "chromedriver npm openssl"
         ),
-        "console": Check("checks/console.py", Small("--scheme light --flow buckets"), "chromedriver"),
+        "console": Check("checks/console.py", Small("--scheme light --flow buckets"), "chromedriver npm"),
         "page-tour": Check("checks/page_tour/page_tour.py", Small("--minutes 1 --look phone"), "chromedriver"),
         "sso": Check(
             "checks/sso/sso.py", DOWNLOAD, f"{ISOLATED} java mvn chromedriver openssl", requirements=AWS_CLIENTS
