@@ -25,6 +25,9 @@ class Browser:
         )
         self.url, self.errors = f"http://127.0.0.1:{port}", []
         options = {"args": ["--headless=new", "--no-sandbox", "--disable-dev-shm-usage", "--hide-scrollbars"]}
+        # A check reaches only its own servers.
+        options["args"] += ["--disable-background-networking", "--disable-component-update", "--disable-sync"]
+        options["args"] += ["--disable-quic", "--no-first-run"]
         wanted = {"goog:chromeOptions": options, "goog:loggingPrefs": {"browser": "ALL", "performance": "ALL"}}
         deadline = time.monotonic() + 20
         while True:
