@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::{
     harness::{Server, eventually},
     http::{Answer, get, send},
-    needles::{Assigned, Needles, body, try_assign},
+    needles::{Assigned, Needles, assign, body, try_assign},
 };
 
 const NO_SLOT: &str = "raise --max-volumes there, or add a volume server";
@@ -119,14 +119,15 @@ fn without_room_assign_says_so_until_another_server_brings_some() {
 
 #[test]
 fn a_full_volume_takes_assigned_fids_within_a_margin_and_deletes_but_no_overwrites() {
-    let server = Server::builder().flag(LIMIT).flag("--max-volumes=1").start();
+    let builder = Server::builder().flag(LIMIT).flag("--min-free-space=4MB");
+    let server = builder.flag("--max-volumes=1").start();
     let mut needles = Needles::default();
     let assigned = try_assign(&server, "count=6").unwrap_or_else(|it| panic!("{}", it.text()));
     let stored = needles.put(&server, &body(7, NEEDLE_BYTES));
     needles.put(&server, &body(8, 3 * NEEDLE_BYTES));
     let put = |url: &str| send(Method::PUT, url, &[], body(9, NEEDLE_BYTES));
     put(&stored.url).error(507, "volume_full");
-    // Three more take the volume to twice its limit.
+    // Three more take the volume to half the reserve.
     for n in 1..=3 {
         assert_eq!(put(&format!("{}_{n}", assigned.url)).status, 201);
         needles.note(&format!("{}_{n}", assigned.fid), &body(9, NEEDLE_BYTES));
@@ -137,4 +138,16 @@ fn a_full_volume_takes_assigned_fids_within_a_margin_and_deletes_but_no_overwrit
     assert_eq!(send(Method::DELETE, &stored.url, &[], Vec::new()).status, 202);
     needles.note_deleted(&stored.fid);
     needles.assert_kept(&server);
+}
+
+#[test]
+fn fids_that_were_assigned_together_all_take_their_uploads_in_small_volumes() {
+    let builder = Server::builder().flag("--volume-size-limit=2MB");
+    let server = builder.flag("--min-free-space=100MB").start();
+    let assigned: Vec<Assigned> = (0..180).map(|_| assign(&server)).collect();
+    let file = body(1, 100_000);
+    for Assigned { url, .. } in &assigned {
+        let answer = send(Method::PUT, url, &[], file.clone());
+        assert_eq!(answer.status, 201, "{}", answer.text());
+    }
 }

@@ -12,8 +12,8 @@ use dulse_shared::{
 use super::volume::Volume;
 use crate::{config::check_volume_size_limit, disk::NoSpace, format::OffsetWidth};
 
-/// The maximum by which a full volume may exceed its size limit; a smaller limit is its own margin.
-/// This is the default size of the largest needle, which an upload in progress can add anyway.
+/// The maximum by which a full volume may exceed its size limit. This is the default size of the
+/// largest needle, which an upload in progress can add anyway.
 const MAX_MARGIN_BYTES: u64 = 256 << 20;
 
 /// Whether a volume has reached its size limit, but still takes new needles. Their fids were assigned before it
@@ -24,8 +24,15 @@ pub(crate) fn is_within_margin(volume: &Volume) -> bool {
     let is_large = volume.width == OffsetWidth::Five;
     volume.condition() == Condition::Full
         && volume.config().coding.is_none()
-        && end < limit.saturating_add(limit.min(MAX_MARGIN_BYTES))
+        && end < limit_with_margin(limit, volume.dir.min_free_bytes())
         && check_volume_size_limit(end, volume.shared.max_needle_bytes, is_large).is_ok()
+}
+
+/// The size up to which a full volume takes assigned fids. A small volume may double, and may grow
+/// further while a full disk could still vacuum it, which it can up to half of its reserve.
+fn limit_with_margin(limit_bytes: u64, reserve_bytes: u64) -> u64 {
+    let tolerable_bytes = limit_bytes.saturating_mul(2).max(reserve_bytes / 2);
+    tolerable_bytes.min(limit_bytes.saturating_add(MAX_MARGIN_BYTES))
 }
 
 /// Reserves disk space for the log that `volume` receives in `epoch`, until that epoch ends.
@@ -57,4 +64,19 @@ pub(crate) fn pause_uploads(volume: &Volume, length: Duration) {
 
 pub(super) fn are_uploads_paused(volume: &Volume) -> bool {
     volume.uploads_paused_until.lock().is_some_and(|until| volume.clock().boot() < until)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_margin_of_a_small_volume_is_what_a_full_disk_can_vacuum() {
+        let size_mib =
+            |limit: u64, reserve: u64| limit_with_margin(limit << 20, reserve << 20) >> 20;
+        assert_eq!(size_mib(2, 0), 4);
+        assert_eq!(size_mib(2, 100), 50);
+        assert_eq!(size_mib(2, 60_000), 258);
+        assert_eq!(size_mib(30_000, 0), 30_256);
+    }
 }
