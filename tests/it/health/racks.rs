@@ -1,13 +1,18 @@
-//! Racks and disk types that do not suit the replication are named, and add no space.
+//! A replication's digits are the least separation of replicas. Locations and disk types that do not
+//! suit it are named, and add no space.
+
+use std::collections::BTreeSet;
 
 use serde_json::Value;
 
 use super::{LIMIT, await_healthy, health, page};
 use crate::{
     backup::commands::administer,
-    copies::wait_until_whole,
+    copies::{copies, wait_until_whole},
     harness::{Role, Server, ServerBuilder, eventually},
-    masters::try_submit,
+    http::get,
+    masters::{Addresses, ready, try_submit},
+    needles::try_assign,
 };
 
 fn master(replication: &str) -> Server {
@@ -18,6 +23,10 @@ fn master(replication: &str) -> Server {
 /// The servers share a disk, so only their slots give each a capacity of its own.
 fn in_rack(master: &Server, rack: &str) -> ServerBuilder {
     master.volume_server().flag(format!("--rack={rack}")).flag("--max-volumes=10")
+}
+
+fn in_center(master: &Server, data_center: &str) -> ServerBuilder {
+    in_rack(master, "r").flag(format!("--data-center={data_center}"))
 }
 
 fn await_code(master: &Server, list: &str, code: &str) -> Value {
@@ -38,48 +47,104 @@ fn assert_space_left(master: &Server, size: &str) {
 #[ignore = "scenario"]
 fn scenario_a_server_that_the_replication_cannot_use_is_named_and_adds_no_space() {
     let master = master("001");
-    let _three = [(); 3].map(|()| in_rack(&master, "a").start());
-    let alone = in_rack(&master, "b").start();
+    let _three = [(); 3].map(|()| in_center(&master, "a").start());
+    let alone = in_center(&master, "b").start();
     assert_space_left(&master, "15 MB");
     let notice = await_code(&master, "notices", "SERVER_UNUSED").to_string();
     assert!(notice.contains(alone.volume_url().trim_start_matches("http://")), "{notice}");
 
-    let _partner = in_rack(&master, "b").start();
+    let _partner = in_center(&master, "b").start();
     assert_space_left(&master, "25 MB");
     assert!(!await_healthy(&master)["notices"].to_string().contains("SERVER_UNUSED"));
     let ssd = tempfile::tempdir().unwrap();
-    let _other_type = in_rack(&master, "a").dir(format!("{}:ssd", ssd.path().display())).start();
+    let _other_type = in_center(&master, "a").dir(format!("{}:ssd", ssd.path().display())).start();
     assert_space_left(&master, "25 MB");
     await_code(&master, "notices", "SERVER_UNUSED");
 }
 
-/// The second server moves from one rack to another, and a third takes its place.
-fn relabel_and_correct(replication: &str, [before, after]: [&str; 2], list: &str) {
-    let master = master(replication);
-    let _first = in_rack(&master, "a").start();
-    let mut second = in_rack(&master, before).start();
-    eventually("an upload", LIMIT, || try_submit(&master.master_url(), "a file").ok());
-    assert!(!await_healthy(&master).to_string().contains("REPLICAS_MISPLACED"));
-    assert!(second.terminate().success());
-    let _relabelled = in_rack(&master, after).dir(second.dir()).start();
-    await_code(&master, list, "REPLICAS_MISPLACED");
+#[test]
+fn three_servers_with_a_rack_each_store_two_replicas() {
+    let addresses = Addresses::choose();
+    let start = |n| addresses.both(n, &[&format!("--rack=r{n}")]);
+    let servers = ready((0..3).map(start).collect());
+    let fid = eventually("an upload", LIMIT, || try_submit(&addresses.url(0), "a file").ok());
+    eventually("two replicas", LIMIT, || (copies(&servers[0], &fid).len() == 2).then_some(()));
+    let health = await_healthy(&servers[0]).to_string();
+    assert!(
+        !health.contains("REPLICAS_MISPLACED") && !health.contains("SERVER_UNUSED"),
+        "{health}"
+    );
+}
 
-    let _third = in_rack(&master, before).start();
-    wait_until_whole(&master);
-    for command in await_code(&master, list, "REPLICAS_MISPLACED")["commands"].as_array().unwrap() {
-        administer(&master, command.as_str().unwrap().trim_start_matches("dulse "));
+/// The addresses of the servers that have a file.
+fn holders(master: &Server, fid: &str) -> BTreeSet<String> {
+    let suffix = format!("/{fid}");
+    copies(master, fid).iter().map(|url| url.trim_end_matches(&suffix).to_owned()).collect()
+}
+
+fn run_remedy(master: &Server, finding: &Value) {
+    for command in finding["commands"].as_array().unwrap() {
+        administer(master, command.as_str().unwrap().trim_start_matches("dulse "));
     }
+    assert!(!await_healthy(master).to_string().contains("REPLICAS_MISPLACED"));
+}
+
+#[test]
+#[ignore = "scenario"]
+fn scenario_replicas_that_come_to_share_a_rack_are_separated() {
+    let master = master("010");
+    let _first = in_rack(&master, "a").start();
+    let mut second = in_rack(&master, "b").start();
+    let fid = eventually("an upload", LIMIT, || try_submit(&master.master_url(), "a file").ok());
+    assert!(second.terminate().success());
+    let _relabelled = in_rack(&master, "a").dir(second.dir()).start();
+    await_code(&master, "findings", "REPLICAS_MISPLACED");
+
+    let third = in_rack(&master, "c").start();
+    eventually("a replica in the third rack", LIMIT, || {
+        holders(&master, &fid).contains(&third.volume_url()).then_some(())
+    });
     assert!(!await_healthy(&master).to_string().contains("REPLICAS_MISPLACED"));
+    assert_eq!(get(&format!("{}/{fid}", third.volume_url())).text(), "a file");
 }
 
 #[test]
 #[ignore = "scenario"]
-fn scenario_replicas_that_come_to_share_a_rack_are_a_finding_whose_remedy_works() {
-    relabel_and_correct("010", ["b", "a"], "findings");
+fn scenario_replicas_in_an_unnamed_rack_stay_and_new_files_go_to_a_new_volume() {
+    let master = master("010");
+    let _first = master.volume_server().start();
+    let mut second = in_rack(&master, "b").start();
+    let assign = |query: &str| eventually("a fid", LIMIT, || try_assign(&master, query).ok()).fid;
+    let old = assign("collection=photos");
+    assert!(second.terminate().success());
+    let _without_its_flag = master.volume_server().dir(second.dir()).start();
+    let third = in_rack(&master, "c").start();
+    // An empty server would get a volume in any case.
+    assign("collection=other");
+    wait_until_whole(&master);
+
+    let is_separated = |fid: &str| holders(&master, fid).contains(&third.volume_url());
+    eventually("a new volume", LIMIT, || is_separated(&assign("collection=photos")).then_some(()));
+    for _ in 0..20 {
+        assert!(is_separated(&assign("collection=photos")));
+    }
+    assert!(!is_separated(&old));
+    run_remedy(&master, &await_code(&master, "findings", "REPLICAS_MISPLACED"));
+    assert!(is_separated(&old));
 }
 
 #[test]
 #[ignore = "scenario"]
-fn scenario_replicas_that_are_further_apart_than_asked_are_a_notice_whose_remedy_works() {
-    relabel_and_correct("001", ["a", "b"], "notices");
+fn scenario_replicas_in_an_extra_data_center_are_a_notice_whose_remedy_works() {
+    let master = master("001");
+    let _first = in_center(&master, "a").start();
+    let mut second = in_center(&master, "a").start();
+    eventually("an upload", LIMIT, || try_submit(&master.master_url(), "a file").ok());
+    assert!(second.terminate().success());
+    let _relabelled = in_center(&master, "b").dir(second.dir()).start();
+    await_code(&master, "notices", "REPLICAS_MISPLACED");
+
+    let _third = in_center(&master, "a").start();
+    wait_until_whole(&master);
+    run_remedy(&master, &await_code(&master, "notices", "REPLICAS_MISPLACED"));
 }

@@ -2,7 +2,7 @@
 //!
 //! An assignment normally needs no Raft round trip, no disk access and no long-held lock. It waits
 //! only when the key range is exhausted, when the layout has no writable volume and must grow, for
-//! a volume's first fid, or for a new server's first volume.
+//! a volume's first fid, or for a volume on a new server or in place of second choices.
 
 use std::{borrow::Cow, sync::Arc, time::Duration};
 
@@ -19,7 +19,7 @@ use dulse_shared::{
 use rand::RngExt;
 use serde::{Deserialize, Serialize};
 use tokio::{
-    sync::{Mutex, watch},
+    sync::Mutex,
     time::{sleep, timeout},
 };
 
@@ -28,10 +28,12 @@ use super::{
     newcomers::{self, Newcomers},
     request::AssignRequest,
     stalls::{self, is_any_disk_stalled},
+    substitutes::{Spared, Substitutes},
+    waiting::{GROWTH_LIMIT, all_refuse, end_of, growth_timed_out},
 };
 use crate::{
     cluster::Cluster,
-    control::growth::{GrowthProgress, Provisioner},
+    control::growth::Provisioner,
     placement::{LocationFilter, takes_volumes},
     plan::{
         growth::{
@@ -44,8 +46,6 @@ use crate::{
     },
 };
 
-/// The longest wait for a writable volume.
-const GROWTH_LIMIT: Duration = Duration::from_secs(10);
 /// The longest wait for a writable volume while a disk is stalled. It is below the 30 seconds that
 /// a gateway waits for a response.
 const STALLED_LIMIT: Duration = Duration::from_secs(25);
@@ -82,6 +82,7 @@ pub struct Assigner {
     /// server. Other assignments are random, and are not counted.
     shares: parking_lot::Mutex<FairShares>,
     newcomers: Newcomers,
+    substitutes: Substitutes,
     /// Held while a creation is recorded, so that concurrent assignments share one Raft commit.
     recording: Mutex<()>,
 }
@@ -96,6 +97,7 @@ impl Assigner {
             expected: ExpectedBytes::default(),
             shares: parking_lot::Mutex::default(),
             newcomers: Newcomers::default(),
+            substitutes: Substitutes::default(),
             recording: Mutex::default(),
         }
     }
@@ -131,9 +133,15 @@ impl Assigner {
         if !newcomers.is_empty() {
             Box::pin(newcomers::create_volumes(&self.provisioner, request, &newcomers)).await;
         }
+        if self.substitutes.is_due(&self.cluster, &self.provisioner, request) {
+            let location = std::slice::from_ref(&request.location);
+            Box::pin(newcomers::create_volumes(&self.provisioner, request, location)).await;
+        }
         let picked = self
             .pick_near(request, &newcomers, avoid)
-            .or_else(|| newcomers.iter().find_map(|at| self.pick_at(request, at, avoid, &[])))
+            .or_else(|| {
+                newcomers.iter().find_map(|at| self.pick_at(request, at, avoid, Spared::of(&[])))
+            })
             .or_else(|| self.pick(request, avoid));
         let (volume, place) = match picked {
             Some(picked) => picked,
@@ -204,7 +212,8 @@ impl Assigner {
         let picked = fewer_and_fewer(ahead.len()).find_map(|count| {
             let spared = [&stopping[..], &ahead[..count]].concat();
             let mut locations = newcomers.iter().chain(&local).chain([&request.location]);
-            locations.find_map(|location| self.pick_at(request, location, avoid, &spared))
+            locations
+                .find_map(|location| self.pick_at(request, location, avoid, Spared::of(&spared)))
         })?;
         let layouts = self.cluster.layouts();
         let holders = layouts.volumes.get(&picked.0).into_iter().flat_map(|it| it.holders.iter());
@@ -270,13 +279,17 @@ impl Assigner {
     }
 
     /// Picks a writable volume for the request. A volume on a server that is about to stop is
-    /// picked only if there is no other.
+    /// picked only if there is no other, and so is a second choice.
     fn pick(
         &self,
         request: &AssignRequest,
         avoid: &[VolumeId],
     ) -> Option<(VolumeId, Arc<ServerLocation>)> {
-        let pick = |spared: &[ServerId]| self.pick_at(request, &request.location, avoid, spared);
+        let pick = |servers: &[ServerId]| {
+            [true, false].into_iter().find_map(|second_choices| {
+                self.pick_at(request, &request.location, avoid, Spared { servers, second_choices })
+            })
+        };
         pick(&self.servers_about_to_stop()).or_else(|| pick(&[]))
     }
 
@@ -286,7 +299,7 @@ impl Assigner {
         self.cluster.open_turn(&mut turns).map(|turn| turn.servers.clone()).unwrap_or_default()
     }
 
-    /// Picks a volume that matches `location` and has no replica on a `spared` server or a stalled
+    /// Picks a volume that matches `location` and is neither `spared` nor on a stalled
     /// disk. `location` may be narrower than the request's filter, but only the request's filter
     /// decides whether the layout grows.
     fn pick_at(
@@ -294,7 +307,7 @@ impl Assigner {
         request: &AssignRequest,
         location: &LocationFilter,
         avoid: &[VolumeId],
-        spared: &[ServerId],
+        spared: Spared<'_>,
     ) -> Option<(VolumeId, Arc<ServerLocation>)> {
         let layouts = self.cluster.layouts();
         let now = self.cluster.clock.boot();
@@ -311,9 +324,13 @@ impl Assigner {
             turn: Turn::at(now),
             expected_bytes: &expected_bytes,
         };
+        let spares_second =
+            spared.second_choices && layout.second_choices < layout.writable.ids().len();
         let is_allowed = |id| {
             layouts.volumes.get(&id).is_none_or(|volume| {
-                !volume.is_stalled && !volume.holders.iter().any(|it| spared.contains(&it.server))
+                let is_spared = (spares_second && volume.is_second_choice)
+                    || volume.holders.iter().any(|it| spared.servers.contains(&it.server));
+                !volume.is_stalled && !is_spared
             })
         };
         let (volume, place) = layout.writable.pick_if(&wanted, &is_allowed, &mut rand::rng())?;
@@ -457,33 +474,4 @@ impl Assigner {
 /// Counts down from `count` to 0, by halving while above 8 and then in steps of one.
 fn fewer_and_fewer(count: usize) -> impl Iterator<Item = usize> {
     std::iter::successors(Some(count), |&n| if n > 8 { Some(n / 2) } else { n.checked_sub(1) })
-}
-
-/// Waits for a layout's growth to end, and returns whether it created volumes. The growth task
-/// vanishes without a result only when the process stops.
-async fn end_of(progress: &mut watch::Receiver<GrowthProgress>) -> Result<bool, Problem> {
-    let is_over = |progress: &GrowthProgress| *progress != GrowthProgress::Running;
-    match progress.wait_for(is_over).await.as_deref() {
-        Ok(GrowthProgress::Ended(result)) => result.clone().map(|()| true),
-        Ok(GrowthProgress::Obsolete) => Ok(false),
-        Ok(GrowthProgress::Running) | Err(_) => {
-            let message = "cannot assign a fid: the master is shutting down; use another master, \
-                           or try again";
-            Err(Problem::new(Code::NotReady, message))
-        }
-    }
-}
-
-fn growth_timed_out() -> Problem {
-    let message = format!(
-        "no writable volumes: volume creation timed out after {GROWTH_LIMIT:?}; try again, and \
-         check the volume server logs if this persists"
-    );
-    Problem::new(Code::NoWritableVolume, message)
-}
-
-fn all_refuse() -> Problem {
-    let message = "no writable volumes: all eligible volumes reject writes; run `dulse status` \
-                   for the cause";
-    Problem::new(Code::NoWritableVolume, message)
 }

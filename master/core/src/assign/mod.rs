@@ -7,6 +7,8 @@ pub mod forward;
 mod newcomers;
 mod request;
 mod stalls;
+mod substitutes;
+mod waiting;
 
 pub use assigner::Assigner;
 pub(crate) use assigner::Assignment;

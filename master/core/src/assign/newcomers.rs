@@ -3,6 +3,7 @@
 
 use std::{
     collections::HashSet,
+    hash::Hash,
     sync::{Arc, Weak},
     time::Duration,
 };
@@ -25,10 +26,29 @@ const MAX_AT_ONCE: usize = 4;
 /// syncs.
 const CREATION_WAIT: Duration = Duration::from_secs(1);
 
-/// Finds new servers that need their first volume of a layout. A search visits every server, so
-/// each layout is searched only once per rebuild of the layouts.
+/// Limits a search that visits every server to one for each key and rebuild of the layouts.
+pub(super) struct OncePerRebuild<K>(Mutex<(Weak<Layouts>, HashSet<K>)>);
+
+impl<K> Default for OncePerRebuild<K> {
+    fn default() -> Self {
+        Self(Mutex::default())
+    }
+}
+
+impl<K: Clone + Eq + Hash> OncePerRebuild<K> {
+    pub(super) fn is_first(&self, layouts: &Arc<Layouts>, key: &K) -> bool {
+        let (seen, checked) = &mut *self.0.lock();
+        if seen.as_ptr() != Arc::as_ptr(layouts) {
+            *seen = Arc::downgrade(layouts);
+            checked.clear();
+        }
+        !checked.contains(key) && checked.insert(key.clone())
+    }
+}
+
+/// Finds new servers that need their first volume of a layout.
 #[derive(Default)]
-pub(super) struct Newcomers(Mutex<(Weak<Layouts>, HashSet<LayoutKey>)>);
+pub(super) struct Newcomers(OncePerRebuild<LayoutKey>);
 
 impl Newcomers {
     /// Returns a location filter for each server that should get its first volume of the request's
@@ -39,7 +59,7 @@ impl Newcomers {
         // A layout without writable volumes grows anyway.
         let writable = layouts.layouts.get(key).map(|layout| &layout.writable);
         let writable = writable.filter(|it| it.counts(location).volumes > 0);
-        let Some(writable) = writable.filter(|_| self.is_first_check(&layouts, key)) else {
+        let Some(writable) = writable.filter(|_| self.0.is_first(&layouts, key)) else {
             return Vec::new();
         };
         cluster.read(|state, topology| {
@@ -48,27 +68,18 @@ impl Newcomers {
             servers.map(|server| at(server.url.clone())).collect()
         })
     }
-
-    fn is_first_check(&self, layouts: &Arc<Layouts>, key: &LayoutKey) -> bool {
-        let (seen, checked) = &mut *self.0.lock();
-        if seen.as_ptr() != Arc::as_ptr(layouts) {
-            *seen = Arc::downgrade(layouts);
-            checked.clear();
-        }
-        !checked.contains(key) && checked.insert(key.clone())
-    }
 }
 
-/// Creates one volume on each of `servers`, and waits briefly. Failures are ignored, because the
+/// Creates one volume at each of `locations`, and waits briefly. Failures are ignored, because the
 /// assignment can use an existing volume.
 pub(super) async fn create_volumes(
     provisioner: &Arc<Provisioner>,
     request: &AssignRequest,
-    servers: &[LocationFilter],
+    locations: &[LocationFilter],
 ) {
-    let grow = |server| provisioner.grow_ahead(&request.key, server, request.demand(Some(1)));
+    let grow = |location| provisioner.grow_ahead(&request.key, location, request.demand(Some(1)));
     let mut ends = Vec::new();
-    for mut progress in servers.iter().filter_map(grow) {
+    for mut progress in locations.iter().filter_map(grow) {
         ends.push(
             async move { drop(progress.wait_for(|it| *it != GrowthProgress::Running).await) },
         );

@@ -325,7 +325,7 @@ mod tests {
             url: format!("m{machine}:{n}"),
             data_center: String::new(),
             rack: rack.to_string(),
-            rack_machines: 0,
+            racks: Default::default(),
             free_slots: 1,
             free_bytes: 100,
             new_replica_bytes: 100,

@@ -4,7 +4,7 @@
 //! - `served`: finds the layouts that are in use.
 //! - `defaults`: records the default replication on which all voters agree.
 //! - `raise`: adds replicas to volumes that were created under a lower default.
-//! - `separation`: separates replicas that share a machine.
+//! - `separation`: separates replicas that are too close together.
 //! - `space`: moves replicas and shards when that lets a layout grow.
 //! - `planner`: decides which of these is due, and moves a stub that has no space to be decoded.
 //! - `controller`: the loop.
@@ -23,7 +23,7 @@ pub use defaults::{flags_of_others, record_default};
 #[cfg(test)]
 pub(crate) use planner::{ConvergencePlanner, Step};
 pub(crate) use raise::{next_raise, pending_raises};
-pub(crate) use separation::{crowded_volumes, machine_count};
+pub(crate) use separation::{CrowdedVolume, Hindrance, crowded_volumes};
 pub(crate) use served::{ServedLayout, served_layouts};
 #[cfg(test)]
 pub(crate) use space::Movable;

@@ -149,13 +149,13 @@ fn separate_replicas(
     layouts: &Layouts,
 ) -> Option<Step> {
     let state = cluster_view.state;
-    let may_move = |id: VolumeId| {
-        desired.may_separate(state, id)
-            && !state.moves.contains_key(&id)
+    let is_idle = |id: VolumeId| {
+        !state.moves.contains_key(&id)
             && layouts.volumes.get(&id).is_some_and(|volume| volume.is_in_sync)
     };
-    let mut crowded = crowded_volumes(cluster_view).filter(|it| may_move(it.config.id));
-    crowded.find_map(|it| Some(Step::Move(Movable::Replica(it.config.id), it.relief?)))
+    let mut movable = crowded_volumes(cluster_view, desired)
+        .filter(|it| it.hindrance.is_none() && is_idle(it.config.id));
+    movable.find_map(|it| Some(Step::Move(Movable::Replica(it.config.id), it.relief?)))
 }
 
 /// Plans the move of a stub off a server that has no space to decode it into a full replica.

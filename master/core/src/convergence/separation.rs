@@ -1,85 +1,164 @@
-//! Finds the volumes that have two replicas on one machine although another machine could take one,
-//! and plans the moves that separate them. Does no I/O.
+//! Finds the volumes whose replicas are too close together, and plans the moves that separate them.
+//! Does no I/O.
 //!
-//! Placement avoids this where it can, so such volumes date from when the cluster had fewer
-//! machines.
+//! Replicas are too close if they are in fewer racks or data centers than their placement asks for,
+//! or share a machine although another could take one. Placement avoids this where it can, so such
+//! volumes date from when the cluster had fewer machines, or a server had another location.
+//!
+//! Each move lowers the volume's [`Shortfall`], so the moves end.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 
-use dulse_master_raft::cluster_state::Move;
-use dulse_shared::{
-    id::ServerId,
-    wire::{DiskType, VolumeConfig},
-};
+use dulse_master_raft::cluster_state::{Move, desired::DesiredState};
+use dulse_shared::wire::{DiskType, VolumeConfig};
 
 use crate::{
     coding::ClusterView,
-    placement::{ServerCapacity, allows, capacities, is_staying, place_replica},
-    topology::{VolumeServer, host_of},
+    placement::{
+        RackSizes, ServerCapacity, Shortfall, Site, capacities, is_exact, is_staying,
+        machine_count, may_receive, place_moved_replica, rack_sizes, sites_of,
+    },
+    topology::VolumeServer,
 };
 
-/// A volume that has several replicas on one machine, although another machine could take one.
-pub(crate) struct ColocatedVolume<'a> {
+/// A volume whose replicas are too close together.
+pub(crate) struct CrowdedVolume<'a> {
     pub(crate) config: &'a VolumeConfig,
-    /// The move that separates the replicas. `None` if no other machine has a running server with
+    pub(crate) shortfall: Shortfall,
+    /// A move that separates the replicas further. `None` if no suitable server is running and has
     /// capacity.
     pub(crate) relief: Option<Move>,
+    /// Why that move is left to an operator, if it is.
+    pub(crate) hindrance: Option<Hindrance>,
 }
 
-/// The number of machines with a server that is neither drained nor forgotten.
-pub(crate) fn machine_count(ClusterView { state, topology }: ClusterView<'_>) -> usize {
-    let staying =
-        topology.servers().filter(|it| !it.url.is_empty() && is_staying(state, topology, it.id));
-    staying.map(|server| host_of(&server.url)).collect::<BTreeSet<_>>().len()
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum Hindrance {
+    /// The volume is older than the feature level that separates it, and an upgrade moves nothing.
+    Inherited,
+    /// A server names no rack or data center. Its flag may only have been forgotten.
+    UnknownLocation,
 }
 
-/// Returns the volumes with several replicas on one machine, in id order. There is capacity for all
-/// their proposed moves together.
-pub(crate) fn crowded_volumes(
-    cluster_view: ClusterView<'_>,
-) -> impl Iterator<Item = ColocatedVolume<'_>> {
+/// Returns the volumes whose replicas are too close together, in id order. There is capacity for
+/// all their proposed moves together.
+pub(crate) fn crowded_volumes<'a>(
+    cluster_view: ClusterView<'a>,
+    desired: &'a DesiredState,
+) -> impl Iterator<Item = CrowdedVolume<'a>> {
     let ClusterView { state, topology } = cluster_view;
-    let has_machines = machine_count(cluster_view) > 1;
-    let mut by_disk = HashMap::<&DiskType, Vec<ServerCapacity>>::new();
+    let machines = machine_count(state, topology);
+    let mut by_disk = HashMap::<&DiskType, (RackSizes, Vec<ServerCapacity>)>::new();
     let replicated =
         state.configs().filter(|config| config.coding.is_none() && config.members.len() > 1);
-    replicated.take_while(move |_| has_machines).filter_map(move |config| {
-        let (from, others) = split_members(cluster_view, config)?;
-        let is_elsewhere = |url: &str| others.iter().all(|it| host_of(&it.url) != host_of(url));
-        let could_take = |server: &VolumeServer| {
-            is_elsewhere(&server.url)
-                && is_staying(state, topology, server.id)
-                && topology.has_disk(server, &config.disk)
-                && allows(config.placement, &[&others[..], &[server]].concat())
-        };
-        if !topology.servers().any(could_take) {
+    replicated.filter_map(move |config| {
+        let replicas = Replicas::if_crowded(cluster_view, config, machines)?;
+        let (racks, capacities) = by_disk.entry(&config.disk).or_insert_with(|| {
+            let capacities = capacities(topology, state, &config.disk).unwrap_or_default();
+            (rack_sizes(topology, state, &config.disk), capacities)
+        });
+        let shortfall = replicas.shortfall;
+        if !shortfall.breaks_placement() && !replicas.could_be_separated(racks) {
             return None;
         }
-        let capacities = by_disk
-            .entry(&config.disk)
-            .or_insert_with(|| capacities(topology, state, &config.disk).unwrap_or_default());
-        let can_take = |capacity: &ServerCapacity| {
-            is_elsewhere(&capacity.url)
-                && topology.server(capacity.server).is_some_and(|server| {
-                    !server.volumes.contains_key(&config.id)
-                        && !server.has_unusable_files(config.id)
-                })
+        let exact = replicas.relief(capacities, true);
+        let relief = exact.or_else(|| replicas.relief(capacities, false));
+        // Earlier feature levels already separate machines, where the result is exact.
+        let is_permitted = desired.may_separate_racks(state, config.id)
+            || (exact.is_some()
+                && !shortfall.breaks_placement()
+                && desired.may_separate(state, config.id));
+        let hindrance = if replicas.has_unknown_location() {
+            Some(Hindrance::UnknownLocation)
+        } else {
+            (!is_permitted).then_some(Hindrance::Inherited)
         };
-        let bytes = topology.largest_replica_bytes(config);
-        let to = place_replica(config.placement, &others, capacities, bytes, can_take);
-        Some(ColocatedVolume { config, relief: to.map(|to| Move { from, to }) })
+        Some(CrowdedVolume { config, shortfall, relief, hindrance })
     })
 }
 
-/// Splits a volume's members into one that shares its machine with an earlier member, and the rest.
-/// `None` if all are on different machines.
-fn split_members<'a>(
-    ClusterView { topology, .. }: ClusterView<'a>,
-    config: &VolumeConfig,
-) -> Option<(ServerId, Vec<&'a VolumeServer>)> {
-    let mut members: Vec<&VolumeServer> =
-        config.members.iter().filter_map(|member| topology.server(member.server)).collect();
-    let mut machines = BTreeSet::new();
-    let repeated = members.iter().position(|server| !machines.insert(host_of(&server.url)))?;
-    Some((members.remove(repeated).id, members))
+/// The servers of a volume whose replicas are too close together.
+struct Replicas<'a> {
+    cluster_view: ClusterView<'a>,
+    config: &'a VolumeConfig,
+    servers: Vec<&'a VolumeServer>,
+    /// The number of machines in the cluster.
+    machines: usize,
+    shortfall: Shortfall,
+}
+
+impl<'a> Replicas<'a> {
+    /// `None` if the replicas are far enough apart, or a member's location is not known yet.
+    fn if_crowded(
+        cluster_view: ClusterView<'a>,
+        config: &'a VolumeConfig,
+        machines: usize,
+    ) -> Option<Self> {
+        let servers = config.members.iter().map(|member| {
+            cluster_view.topology.server(member.server).filter(|server| !server.rack.is_empty())
+        });
+        let servers: Vec<&VolumeServer> = servers.collect::<Option<_>>()?;
+        let shortfall = Shortfall::of(config.placement, &sites_of(&servers), machines);
+        (!shortfall.is_none()).then_some(Self {
+            cluster_view,
+            config,
+            servers,
+            machines,
+            shortfall,
+        })
+    }
+
+    fn has_unknown_location(&self) -> bool {
+        if self.shortfall.data_centers > 0 {
+            !self.servers.iter().all(|server| server.has_named_data_center())
+        } else {
+            self.shortfall.racks > 0 && !self.servers.iter().all(|server| server.has_named_rack())
+        }
+    }
+
+    /// Each member with the others. The primary, which is first, is the last to be moved.
+    fn departures(&self) -> impl Iterator<Item = (&'a VolumeServer, Vec<&'a VolumeServer>)> {
+        self.servers.iter().rev().map(|from| {
+            (*from, self.servers.iter().copied().filter(|other| other.id != from.id).collect())
+        })
+    }
+
+    fn is_better(&self, sites: &[Site<'_>]) -> bool {
+        Shortfall::of(self.config.placement, sites, self.machines) < self.shortfall
+    }
+
+    /// Whether any server of the cluster would separate the replicas, even if it is down or full.
+    fn could_be_separated(&self, racks: &RackSizes) -> bool {
+        let ClusterView { state, topology } = self.cluster_view;
+        self.departures().any(|(_, others)| {
+            let others = sites_of(&others);
+            topology.servers().any(|server| {
+                let site = Site::of(server);
+                self.is_better(&[&others[..], &[site]].concat())
+                    && is_staying(state, topology, server.id)
+                    && topology.has_disk(server, &self.config.disk)
+                    && may_receive(self.config.placement, racks, &others, site)
+            })
+        })
+    }
+
+    /// Plans a move that separates the replicas further, and charges it to its destination.
+    fn relief(&self, capacities: &mut [ServerCapacity], must_be_exact: bool) -> Option<Move> {
+        let topology = self.cluster_view.topology;
+        let VolumeConfig { id, placement, .. } = *self.config;
+        let bytes = topology.largest_replica_bytes(self.config);
+        self.departures().find_map(|(from, others)| {
+            let staying = sites_of(&others);
+            let can_take = |capacity: &ServerCapacity| {
+                let sites = [&staying[..], &[capacity.site()]].concat();
+                self.is_better(&sites)
+                    && (!must_be_exact || is_exact(placement, &sites))
+                    && topology.server(capacity.server).is_some_and(|server| {
+                        !server.volumes.contains_key(&id) && !server.has_unusable_files(id)
+                    })
+            };
+            let to = place_moved_replica(placement, &others, capacities, bytes, can_take)?;
+            Some(Move { from: from.id, to })
+        })
+    }
 }

@@ -1,4 +1,7 @@
-//! Whether redundant volumes survive the loss of a machine, in a cluster that has several.
+//! Whether redundant volumes survive the loss of a machine, in a cluster that has several, and of
+//! the racks and data centers that their replication names.
+
+use std::collections::BTreeMap;
 
 use dulse_master_raft::{
     cluster_state::{Move, desired::DesiredState},
@@ -13,7 +16,30 @@ use super::Report;
 use crate::{
     cluster::boards::CodingSurvey,
     coding::{ClusterView, DomainKind, DomainMap, VolumeHoldings},
-    convergence::{crowded_volumes, machine_count},
+    convergence::{CrowdedVolume, Hindrance, crowded_volumes},
+    placement::machine_count,
+};
+
+/// The words for one kind of failure domain that replicas share.
+struct Wording {
+    code: FindingCode,
+    fact: &'static str,
+    /// The remedy if no server can take a replica.
+    without_target: &'static str,
+}
+
+const MACHINES: Wording = Wording {
+    code: FindingCode::ReplicasShareMachine,
+    fact: "share a machine, and would be lost with it",
+    without_target: "no other machine has capacity, so start its servers, delete files, or add a \
+                     volume server",
+};
+
+const RACKS: Wording = Wording {
+    code: FindingCode::ReplicasMisplaced,
+    fact: "share a rack or data center although their replication separates them",
+    without_target: "correct the servers' --rack or --data-center, or add a volume server where \
+                     the replication needs one",
 };
 
 pub(super) fn examine(
@@ -22,56 +48,69 @@ pub(super) fn examine(
     desired: &DesiredState,
     survey: &CodingSurvey,
 ) {
-    let ClusterView { state, topology } = cluster_view;
+    let (in_rack, on_machine): (Vec<_>, Vec<_>) =
+        crowded_volumes(cluster_view, desired).partition(|it| it.shortfall.breaks_placement());
+    report_crowded(report, cluster_view, &on_machine, &MACHINES);
+    report_crowded(report, cluster_view, &in_rack, &RACKS);
+    examine_shards(report, cluster_view, survey);
+}
+
+fn report_crowded(
+    report: &mut Report,
+    ClusterView { state, topology }: ClusterView<'_>,
+    volumes: &[CrowdedVolume<'_>],
+    wording: &Wording,
+) {
     let mut moving = Vec::new();
     let mut blocked = Vec::new();
-    let mut inherited = Vec::new();
-    for crowded in crowded_volumes(cluster_view) {
+    let mut hindered = BTreeMap::<Hindrance, Vec<(VolumeId, Move)>>::new();
+    for crowded in volumes {
         let id = crowded.config.id;
-        match crowded.relief {
+        match (crowded.relief, crowded.hindrance) {
             _ if state.moves.contains_key(&id) => moving.push(id),
-            None => blocked.push(id),
-            Some(_) if desired.may_separate(state, id) => moving.push(id),
-            Some(relief) => inherited.push((id, relief)),
+            (None, _) => blocked.push(id),
+            (Some(_), None) => moving.push(id),
+            (Some(relief), Some(why)) => hindered.entry(why).or_default().push((id, relief)),
         }
     }
     let automatic = "one is moved automatically, a volume at a time, while all servers are up";
-    report.extend(finding(moving, automatic).map(Finding::in_progress));
-    let no_space =
-        "no other machine has capacity, so start its servers, delete files, or add a volume server";
-    report.extend(finding(blocked, no_space));
+    report.extend(wording.finding(moving, automatic).map(Finding::in_progress));
+    report.extend(wording.finding(blocked, wording.without_target));
 
     let command = |(id, Move { from, to }): &(VolumeId, Move)| {
         let [from, to] = [from, to].map(|server| topology.name_of(*server));
         format!("dulse volume move {id} --from {} --to {}", shell_word(&from), shell_word(&to))
     };
-    if let Some(first) = inherited.first() {
-        let remedy = format!(
-            "an upgrade moves nothing, so run `{}` and likewise for any others, or `dulse cluster \
-             balance` once the upgrade is finalized",
-            command(first)
-        );
-        let found = finding(inherited.iter().map(|(id, _)| *id).collect(), &remedy);
-        report.extend(found.map(|found| found.with_commands(inherited.iter().map(command))));
+    for (hindrance, moves) in hindered {
+        let first = moves.first().map(command).unwrap_or_default();
+        let remedy = match hindrance {
+            Hindrance::Inherited => format!(
+                "an upgrade moves nothing, so run `{first}` and likewise for any others, or `dulse \
+                 cluster balance` once the upgrade is finalized"
+            ),
+            Hindrance::UnknownLocation => format!(
+                "start their servers with --rack and --data-center, or run `{first}` and likewise \
+                 for any others"
+            ),
+        };
+        let found = wording.finding(moves.iter().map(|(id, _)| *id).collect(), &remedy);
+        report.extend(found.map(|found| found.with_commands(moves.iter().map(command))));
     }
-    examine_shards(report, cluster_view, survey);
 }
 
-fn finding(ids: Vec<VolumeId>, remedy: &str) -> Option<Finding> {
-    (!ids.is_empty()).then(|| {
-        let sentence = format!(
-            "replicas of {} share a machine, and would be lost with it: {remedy}",
-            named(ids)
-        );
-        Finding::new(FindingCode::ReplicasShareMachine, sentence)
-    })
+impl Wording {
+    fn finding(&self, ids: Vec<VolumeId>, remedy: &str) -> Option<Finding> {
+        (!ids.is_empty()).then(|| {
+            Finding::new(self.code, format!("replicas of {} {}: {remedy}", named(ids), self.fact))
+        })
+    }
 }
 
 /// Reports the coded volumes that would be lost with one machine. A volume that was encoded across
 /// one machine's disks stays there, although as replicas it would survive that machine.
 fn examine_shards(report: &mut Report, cluster_view: ClusterView<'_>, survey: &CodingSurvey) {
     let ClusterView { state, topology } = cluster_view;
-    if machine_count(cluster_view) < 2 {
+    if machine_count(state, topology) < 2 {
         return;
     }
     let [servers, machines] =

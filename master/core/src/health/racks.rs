@@ -1,4 +1,5 @@
-//! Checks whether the servers' racks and data centers satisfy the replication settings.
+//! Finds the servers that the replication settings cannot use, and the volumes whose replicas are
+//! further apart than those settings allow.
 //!
 //! A server's rack or data center can change at any restart, so the check uses the current
 //! locations rather than those at placement time.
@@ -19,8 +20,8 @@ use crate::{
     coding::ClusterView,
     convergence::ServedLayout,
     placement::{
-        ServerCapacity, allows, capacities, eligible_servers, is_staying, place_replica,
-        takes_volumes,
+        ServerCapacity, Shortfall, capacities, eligible_servers, is_staying, place_replica,
+        rack_sizes, satisfies, sites_of, takes_volumes,
     },
     plan::new_volumes::listed,
     topology::{Topology, VolumeServer},
@@ -32,28 +33,19 @@ const MAX_MOVES: usize = 10;
 pub(super) fn examine(report: &mut Report, cluster_view: ClusterView<'_>, served: &[ServedLayout]) {
     report.extend(unused_servers(cluster_view, served));
     let ClusterView { state, topology } = cluster_view;
-    let mut too_close = Vec::new();
-    let mut too_far = Vec::new();
     // Shards have rules of their own, and a missing replica has its own finding.
     let complete = state.configs().filter(|config| {
         let copies = config.placement.copies();
         config.coding.is_none() && copies > 1 && config.members.len() == copies
     });
-    for config in complete {
+    let is_too_far = |config: &&VolumeConfig| {
         let servers = members(topology, config);
-        if servers.len() == config.members.len() && !allows(config.placement, &servers) {
-            if is_too_close(config.placement, &servers) {
-                too_close.push(config)
-            } else {
-                too_far.push(config)
-            }
-        }
-    }
-    let fact = "share a rack or data center although their replication separates them";
-    report.extend(misplaced(cluster_view, &too_close, fact));
-    let fact =
-        "are further apart than their replication asks, which limits where they are repaired";
-    report.extend(misplaced(cluster_view, &too_far, fact).map(|it| it.at_most(Verdict::Healthy)));
+        servers.len() == config.members.len()
+            && !satisfies(state, config.placement, &servers)
+            && !Shortfall::of(config.placement, &sites_of(&servers), 0).breaks_placement()
+    };
+    let too_far: Vec<&VolumeConfig> = complete.filter(is_too_far).collect();
+    report.extend(too_far_apart(cluster_view, &too_far));
 }
 
 /// The finding for servers that get no new volumes, because their rack or data center has too few
@@ -70,11 +62,14 @@ fn unused_servers(
         topology.alive().flat_map(|server| &server.dirs).map(|dir| &dir.disk).collect();
     let mut used = HashSet::<ServerId>::new();
     for disk in disks {
+        let racks = rack_sizes(topology, state, disk);
         for placement in &placements {
             let suited = topology
                 .servers()
                 .filter(|it| is_staying(state, topology, it.id) && topology.has_disk(it, disk));
-            used.extend(eligible_servers(*placement, suited).iter().map(|server| server.id));
+            used.extend(
+                eligible_servers(*placement, &racks, suited).iter().map(|server| server.id),
+            );
         }
     }
     let unused = topology.alive().filter(|it| takes_volumes(state, it) && !used.contains(&it.id));
@@ -99,19 +94,7 @@ fn members<'a>(topology: &'a Topology, config: &VolumeConfig) -> Vec<&'a VolumeS
     servers.filter(|server| !server.rack.is_empty()).collect()
 }
 
-fn is_too_close(placement: ReplicaPlacement, servers: &[&VolumeServer]) -> bool {
-    let centers: BTreeSet<_> = servers.iter().map(|server| &server.data_center).collect();
-    let racks: BTreeSet<_> = servers.iter().map(|it| (&it.data_center, &it.rack)).collect();
-    let other_centers = usize::from(placement.other_data_centers());
-    centers.len() <= other_centers
-        || racks.len() <= other_centers + usize::from(placement.other_racks())
-}
-
-fn misplaced(
-    cluster_view: ClusterView<'_>,
-    configs: &[&VolumeConfig],
-    fact: &str,
-) -> Option<Finding> {
+fn too_far_apart(cluster_view: ClusterView<'_>, configs: &[&VolumeConfig]) -> Option<Finding> {
     if configs.is_empty() {
         return None;
     }
@@ -129,10 +112,12 @@ fn misplaced(
         None => "add a server where the replication needs one".to_owned(),
     };
     let sentence = format!(
-        "replicas of {} {fact}: correct the servers' --rack or --data-center, or {alternative}",
+        "replicas of {} are further apart than their replication asks, which limits where they are \
+         repaired: correct the servers' --rack or --data-center, or {alternative}",
         named(configs.iter().map(|config| config.id).collect())
     );
-    Some(Finding::new(FindingCode::ReplicasMisplaced, sentence).with_commands(commands))
+    let finding = Finding::new(FindingCode::ReplicasMisplaced, sentence).with_commands(commands);
+    Some(finding.at_most(Verdict::Healthy))
 }
 
 /// Finds a single replica move after which the volume satisfies its replication setting.

@@ -3,7 +3,10 @@
 //! A slot is free if its directory is not low on space, and it is not promised to a volume that is
 //! still to be created.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    sync::Arc,
+};
 
 use dulse_master_raft::cluster_state::ClusterState;
 use dulse_protocol::disk_progress::DiskStatus;
@@ -13,7 +16,11 @@ use dulse_shared::{
     wire::{DirReport, DiskType, Incarnation},
 };
 
-use super::{LocationFilter, PlacementError, pending::reserves_slot};
+use super::{
+    LocationFilter, PlacementError,
+    pending::reserves_slot,
+    racks::{RackSizes, Site},
+};
 use crate::topology::{Topology, VolumeServer, host_of};
 
 /// The free space with which a server has a free volume slot, unless `--max-volumes` limits it.
@@ -28,9 +35,8 @@ pub struct ServerCapacity {
     pub url: String,
     pub(crate) data_center: String,
     pub(crate) rack: String,
-    /// The number of machines in the server's rack with disks of this type, including those that
-    /// are down or full.
-    pub(crate) rack_machines: usize,
+    /// The sizes of all racks, for disks of this type.
+    pub(crate) racks: Arc<RackSizes>,
     pub free_slots: u64,
     /// The free bytes in the server's directories that are not low on space.
     pub(crate) free_bytes: u64,
@@ -55,11 +61,13 @@ impl ServerCapacity {
         host_of(&self.url)
     }
 
-    /// Whether replicas in this server's rack must be on separate machines, which they must if the
-    /// rack has enough. Otherwise an outage or a full machine would create volumes that permanently
-    /// depend on one machine.
+    pub(crate) fn site(&self) -> Site<'_> {
+        Site::new(&self.data_center, &self.rack, &self.url)
+    }
+
+    /// Whether replicas in this server's rack must be on separate machines.
     pub(crate) fn separates_machines(&self, placement: ReplicaPlacement) -> bool {
-        self.rack_machines > usize::from(placement.same_rack())
+        self.racks.separates_machines(placement, self.site())
     }
 
     /// Whether the server matches `location`, and so may be the primary.
@@ -162,9 +170,8 @@ pub(crate) fn all_capacities(
     let has_disk = |dirs: &[DirReport]| dirs.iter().any(|d| d.disk == *disk);
     let suited = servers.into_iter().filter(|server| has_disk(&server.dirs));
     let reserved = reserved_slots(topology, state, disk);
-    let machines = machines_by_rack(topology, state, disk);
+    let racks = Arc::new(rack_sizes(topology, state, disk));
     let capacity = |server: &VolumeServer| {
-        let rack = (&*server.data_center, &*server.rack);
         let reserved = reserved.get(&server.id).copied().unwrap_or(0);
         ServerCapacity {
             server: server.id,
@@ -172,7 +179,7 @@ pub(crate) fn all_capacities(
             url: server.url.clone(),
             data_center: server.data_center.clone(),
             rack: server.rack.clone(),
-            rack_machines: machines.get(&rack).map_or(0, BTreeSet::len),
+            racks: racks.clone(),
             free_slots: server.empty_slots(Some(disk)).saturating_sub(reserved),
             free_bytes: server.free_bytes(disk),
             new_replica_bytes: server.usable_bytes(disk, Work::Placement),
@@ -189,21 +196,18 @@ pub(crate) fn all_capacities(
     Ok(capacities)
 }
 
-/// For each data center and rack, the machines that have disks of this type. Drained and forgotten
-/// servers are left out.
-fn machines_by_rack<'a>(
-    topology: &'a Topology,
-    state: &ClusterState,
-    disk: &DiskType,
-) -> HashMap<(&'a str, &'a str), BTreeSet<&'a str>> {
-    let mut machines: HashMap<_, BTreeSet<_>> = HashMap::new();
-    for server in topology.servers() {
-        if is_staying(state, topology, server.id) && topology.has_disk(server, disk) {
-            let rack = (&*server.data_center, &*server.rack);
-            machines.entry(rack).or_default().insert(host_of(&server.url));
-        }
-    }
-    machines
+/// The sizes of the racks, counting the servers with disks of this type that belong to the cluster.
+pub(crate) fn rack_sizes(topology: &Topology, state: &ClusterState, disk: &DiskType) -> RackSizes {
+    let counts =
+        |it: &&VolumeServer| is_staying(state, topology, it.id) && topology.has_disk(it, disk);
+    RackSizes::of(state, topology.servers().filter(counts).map(Site::of))
+}
+
+/// The number of machines with a server that is neither drained nor forgotten.
+pub(crate) fn machine_count(state: &ClusterState, topology: &Topology) -> usize {
+    let staying =
+        topology.servers().filter(|it| !it.url.is_empty() && is_staying(state, topology, it.id));
+    staying.map(|server| host_of(&server.url)).collect::<BTreeSet<_>>().len()
 }
 
 /// For each server, the number of slots that are promised to volumes which its reported counts do

@@ -18,9 +18,19 @@ pub enum PlacementError {
     /// Every server in the requested location has run out of volume slots or is low on space.
     FullThere(LocationFilter),
     /// Servers have capacity, but not in enough racks or data centers.
-    TooClose(ReplicaPlacement),
+    TooClose(Shortage),
     /// Enough servers have capacity, but they share machines.
-    TooFewMachines(ReplicaPlacement),
+    TooFewMachines(Shortage),
+}
+
+/// A placement for which the servers with capacity are too few, or in the wrong places.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Shortage {
+    pub(super) placement: ReplicaPlacement,
+    /// Whether the cluster has other racks that the placement's last digit may use.
+    pub(super) may_span_racks: bool,
+    /// A placement with as many replicas that is possible, in more data centers.
+    pub(super) alternative: Option<ReplicaPlacement>,
 }
 
 impl PlacementError {
@@ -47,28 +57,52 @@ impl PlacementError {
                 "every volume server with {location} is full; add one there, free disk space, or \
                  request a different location"
             ),
-            Self::TooClose(placement) => format!(
-                "replication {placement} needs {}, all with free capacity; add servers, or request \
-                 replication=000 for a single replica (`dulse status` lists the servers)",
-                need_of(*placement)
+            Self::TooClose(shortage) => format!(
+                "replication {} needs {}, all with free capacity; add servers, or request {} \
+                 (`dulse status` lists the servers)",
+                shortage.placement,
+                shortage.need(),
+                shortage.way_out()
             ),
-            Self::TooFewMachines(placement) => format!(
-                "replication {placement} needs {} machines in one rack, but too few are up and \
-                 have free capacity; start the others or free disk space, or remove the servers of \
-                 a lost machine with `dulse cluster forget`",
-                placement.same_rack() + 1
+            Self::TooFewMachines(shortage) => format!(
+                "replication {} needs {} machines in one rack{}, but too few are up and have free \
+                 capacity; start the others or free disk space, or remove the servers of a lost \
+                 machine with `dulse cluster forget`",
+                shortage.placement,
+                shortage.placement.same_rack() + 1,
+                shortage.beyond_rack()
             ),
         }
     }
 }
 
-fn need_of(placement: ReplicaPlacement) -> String {
-    let mut need = format!("{} volume servers in one rack", placement.same_rack() + 1);
-    if placement.other_racks() > 0 {
-        need += &format!(", one in each of {} other racks", placement.other_racks());
+impl Shortage {
+    fn need(self) -> String {
+        let placement = self.placement;
+        let mut need = format!("{} volume servers in one rack", placement.same_rack() + 1);
+        need += self.beyond_rack();
+        if placement.other_racks() > 0 {
+            need += &format!(", one in each of {} other racks", placement.other_racks());
+        }
+        if placement.other_data_centers() > 0 {
+            need +=
+                &format!(", one in each of {} other data centers", placement.other_data_centers());
+        }
+        need
     }
-    if placement.other_data_centers() > 0 {
-        need += &format!(", one in each of {} other data centers", placement.other_data_centers());
+
+    const fn beyond_rack(self) -> &'static str {
+        if self.may_span_racks && self.placement.same_rack() > 0 {
+            " (or, if that rack has fewer, in its data center)"
+        } else {
+            ""
+        }
     }
-    need
+
+    fn way_out(self) -> String {
+        match self.alternative {
+            Some(wider) => format!("replication={wider} for replicas in other data centers"),
+            None => "replication=000 for a single replica".to_owned(),
+        }
+    }
 }

@@ -9,19 +9,29 @@ mod choice;
 mod eligibility;
 mod error;
 mod location;
+mod new_volumes;
 mod pending;
+mod racks;
+mod rules;
 mod targets;
 
-pub(crate) use capacity::{MIN_VOLUME_SPACE_BYTES, all_capacities, default_disk, is_staying};
+pub(crate) use capacity::{
+    MIN_VOLUME_SPACE_BYTES, all_capacities, default_disk, is_staying, machine_count, rack_sizes,
+};
 pub use capacity::{ServerCapacity, capacities, has_left, is_forgotten, takes_volumes};
-pub use choice::{allows, check_copies, place_replica, place_volumes};
-pub(crate) use choice::{can_place, choose_server};
+pub use choice::place_replica;
+pub(crate) use choice::{choose_server, place_moved_replica};
 pub(crate) use eligibility::eligible_servers;
 pub(crate) use error::{NO_WRITABLE_VOLUMES, PlacementError};
 pub use location::LocationFilter;
+pub(crate) use new_volumes::can_place;
+pub use new_volumes::{check_copies, place_volumes};
 pub(crate) use pending::is_to_be_created;
 #[cfg(test)]
 pub(crate) use pending::reserves_slot;
+pub(crate) use racks::{RackSizes, Site};
+pub(crate) use rules::{Shortfall, is_exact, may_receive, sites_of};
+pub use rules::{allows, satisfies};
 pub use targets::{ReplicaTarget, TargetFinder};
 
 #[cfg(test)]

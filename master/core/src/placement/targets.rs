@@ -8,7 +8,7 @@ use dulse_shared::{
     wire::{DiskType, VolumeConfig, VolumeState},
 };
 
-use super::{ServerCapacity, capacities, choose_server, place_replica};
+use super::{ServerCapacity, capacities, choose_server, place_moved_replica, place_replica};
 use crate::topology::{Topology, VolumeServer};
 
 /// The maximum number of concurrent replica transfers to one server. A low limit lets each finish
@@ -135,6 +135,10 @@ impl<'a> TargetFinder<'a> {
         };
         let is_lost = topology.reports_of(config).count() < config.log_copies();
         let mut place = |may_take: &dyn Fn(&ServerCapacity) -> bool| {
+            if !is_lost && moved.is_some() {
+                let placement = config.placement;
+                return place_moved_replica(placement, &servers, capacities, bytes, may_take);
+            }
             if !is_lost {
                 return place_replica(config.placement, &servers, capacities, bytes, may_take);
             }

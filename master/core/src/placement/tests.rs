@@ -1,12 +1,14 @@
 //! A placement is found exactly when an exhaustive search finds one.
 
-use std::collections::BTreeSet;
+mod racks;
+
+use std::{collections::BTreeSet, sync::Arc};
 
 use dulse_master_raft::cluster_state::{ClusterState, Command};
 use dulse_shared::{
     clock::BootTime,
     id::{ReplicaPlacement, ServerId},
-    wire::{DiskType, Heartbeat, Incarnation},
+    wire::{DiskType, FeatureLevel, Heartbeat, Incarnation},
 };
 use rand::{RngExt, SeedableRng, rngs::SmallRng};
 
@@ -33,7 +35,7 @@ pub(crate) fn keeps_rules(placement: ReplicaPlacement, members: &[&ServerCapacit
     let hosts: BTreeSet<&str> =
         beside.iter().map(|capacity| capacity.host()).chain([main.host()]).collect();
     servers.len() == placement.copies()
-        && (hosts.len() > beside.len() || main.rack_machines <= beside.len())
+        && (hosts.len() > beside.len() || !main.separates_machines(placement))
         && members.len() == placement.copies()
         && beside.len() == usize::from(placement.same_rack())
         && apart.len() == usize::from(placement.other_racks())
@@ -71,7 +73,7 @@ pub(crate) fn capacity(server: u128, place: (&str, &str), free_slots: u64) -> Se
         url: format!("host{server}:8080"),
         data_center: place.0.to_owned(),
         rack: place.1.to_owned(),
-        rack_machines: 1,
+        racks: Arc::default(),
         free_slots,
         free_bytes: free_slots << 30,
         new_replica_bytes: free_slots << 30,
@@ -84,6 +86,10 @@ pub(crate) fn capacity(server: u128, place: (&str, &str), free_slots: u64) -> Se
 
 /// Up to nine servers; a machine stands in one rack and may run several of them.
 fn drawn_capacities(rng: &mut SmallRng) -> Vec<ServerCapacity> {
+    drawn_at_level(FeatureLevel::GENERATIONS, rng)
+}
+
+fn drawn_at_level(feature_level: FeatureLevel, rng: &mut SmallRng) -> Vec<ServerCapacity> {
     let centers = rng.random_range(1..4);
     let racks = rng.random_range(1..4);
     let servers = rng.random_range(1..10);
@@ -95,13 +101,9 @@ fn drawn_capacities(rng: &mut SmallRng) -> Vec<ServerCapacity> {
         ServerCapacity { url, ..capacity(n, (&center, &rack), rng.random_range(0..3)) }
     });
     let capacities: Vec<ServerCapacity> = capacities.collect();
-    let counted = |capacity: &ServerCapacity| {
-        let is_beside =
-            |r: &&ServerCapacity| r.data_center == capacity.data_center && r.rack == capacity.rack;
-        let rack: Vec<&ServerCapacity> = capacities.iter().filter(is_beside).collect();
-        ServerCapacity { rack_machines: machines(&rack), ..capacity.clone() }
-    };
-    capacities.iter().map(counted).collect()
+    let state = ClusterState { feature_level, ..ClusterState::default() };
+    let racks = Arc::new(RackSizes::of(&state, capacities.iter().map(ServerCapacity::site)));
+    capacities.into_iter().map(|it| ServerCapacity { racks: racks.clone(), ..it }).collect()
 }
 
 fn drawn_placement(rng: &mut SmallRng) -> ReplicaPlacement {
@@ -248,7 +250,7 @@ fn replicas_share_no_machine_while_the_other_one_is_down_unless_it_is_forgotten(
             }),
         )
     };
-    assert_eq!(place(&state), (Err(PlacementError::TooFewMachines(placement)), None));
+    assert!(matches!(place(&state), (Err(PlacementError::TooFewMachines(_)), None)));
     state.apply(&Command::ForgetServer { server: server(3), run });
     assert_eq!(place(&state), (Ok(()), Some(server(2))));
 }

@@ -11,7 +11,7 @@ use rand::Rng;
 use crate::{
     placement::{
         LocationFilter, MIN_VOLUME_SPACE_BYTES, NO_WRITABLE_VOLUMES, PlacementError,
-        ServerCapacity, all_capacities, can_place, place_volumes,
+        ServerCapacity, Shortfall, Site, all_capacities, can_place, machine_count, place_volumes,
     },
     topology::Topology,
     volume_layout::{LayoutKey, Layouts},
@@ -106,6 +106,24 @@ impl GrowthRequest<'_> {
             ttl: key.ttl,
             disk: key.disk.clone(),
             members,
+        })
+    }
+
+    /// Whether a volume can be created on working disks, with replicas that are not too close
+    /// together.
+    pub(crate) fn can_separate(
+        &self,
+        state: &ClusterState,
+        topology: &Topology,
+        rng: &mut impl Rng,
+    ) -> bool {
+        let placement = self.key.placement;
+        let all = all_capacities(topology, state, &self.key.disk).unwrap_or_default();
+        let working = self.usable(&all, DiskStatus::Working);
+        place_volumes(placement, self.location, working, 1, rng).is_ok_and(|placed| {
+            let servers = placed.iter().flatten().filter_map(|(id, _)| topology.server(*id));
+            let sites: Vec<Site<'_>> = servers.map(Site::of).collect();
+            Shortfall::of(placement, &sites, machine_count(state, topology)).is_none()
         })
     }
 

@@ -374,6 +374,14 @@ impl VolumeServer {
         chosen.map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", ")
     }
 
+    pub(crate) fn has_named_data_center(&self) -> bool {
+        self.data_center != DEFAULT_DATA_CENTER
+    }
+
+    pub(crate) fn has_named_rack(&self) -> bool {
+        self.rack != DEFAULT_RACK
+    }
+
     /// The server's volume limit, summed over all directories.
     pub(crate) fn max_volumes(&self) -> u64 {
         self.dirs.iter().map(|dir| u64::from(dir.max_volumes)).sum()

@@ -10,7 +10,7 @@ use dulse_master_raft::cluster_state::ClusterState;
 use dulse_protocol::disk_progress::DiskStatus;
 use dulse_shared::{
     id::{Collection, ReplicaPlacement, ServerId, Ttl},
-    wire::{Condition, DiskType, VolumeConfig, VolumeReport, VolumeState},
+    wire::{Condition, DiskType, FeatureLevel, VolumeConfig, VolumeReport, VolumeState},
 };
 
 use super::{
@@ -18,7 +18,7 @@ use super::{
     VolumeLayout, VolumeStatus, WritableVolume, writable::WritableBuilder,
 };
 use crate::{
-    placement::{default_disk, is_to_be_created},
+    placement::{Shortfall, Site, default_disk, is_to_be_created, machine_count},
     topology::{
         Topology, VolumeServer,
         contradiction::{find_contradictions, is_same_kind},
@@ -39,6 +39,7 @@ impl Layouts {
             topology.servers().map(|server| (server.id, ServerEntry::of(server))).collect();
         let mut builder = Builder {
             servers,
+            machines: machine_count(state, topology),
             limit_bytes,
             layouts: HashMap::new(),
             built: Self {
@@ -61,6 +62,7 @@ impl Layouts {
 struct ServerEntry<'a> {
     server: &'a VolumeServer,
     place: Arc<ServerLocation>,
+    site: Site<'a>,
     /// The holder list for a volume whose only member is this server.
     alone: Arc<[Arc<ServerLocation>]>,
     /// The free bytes above the reserve, by disk type.
@@ -81,6 +83,7 @@ struct MemberView<'a> {
 
 struct Builder<'a> {
     servers: HashMap<ServerId, ServerEntry<'a>>,
+    machines: usize,
     limit_bytes: u64,
     layouts: HashMap<BorrowedKey<'a>, LayoutDraft>,
     built: Layouts,
@@ -93,6 +96,7 @@ type BorrowedKey<'a> = (&'a Collection, ReplicaPlacement, Ttl, &'a DiskType);
 #[derive(Default)]
 struct LayoutDraft {
     writable: WritableBuilder,
+    second_choices: usize,
     unreported: usize,
     returning: usize,
     needles: u64,
@@ -114,7 +118,7 @@ impl<'a> ServerEntry<'a> {
             let free = dir.free_bytes.saturating_sub(dir.min_free_bytes);
             *free_bytes.entry(dir.disk.0.as_str()).or_insert(0) += free;
         }
-        Self { server, alone: Arc::new([place.clone()]), place, free_bytes }
+        Self { server, site: Site::of(server), alone: Arc::new([place.clone()]), place, free_bytes }
     }
 }
 
@@ -180,6 +184,9 @@ impl<'a> Builder<'a> {
             holders: holders(&members),
             is_in_sync: is_in_sync(config, &members),
             is_stalled: members.iter().any(|member| member.disk > DiskStatus::Working),
+            is_second_choice: status == VolumeStatus::Writable
+                && (is_moving(state, config)
+                    || is_too_close(state, config, &members, self.machines)),
         };
         let is_heard =
             |member: &MemberView<'_>| member.seen.is_some_and(|seen| seen.server.seq > 0);
@@ -203,6 +210,7 @@ impl<'a> Builder<'a> {
         if let Some((volume, disk, place)) = with_space.filter(|_| status == VolumeStatus::Writable)
         {
             draft.writable.push(volume, disk, place);
+            draft.second_choices += usize::from(placed.is_second_choice);
         }
         *self.built.status_counts.entry(status).or_default() += 1;
         self.built.volumes.insert(config.id, placed);
@@ -228,11 +236,33 @@ impl LayoutDraft {
         VolumeLayout {
             remaining_bytes: writable.volumes().map(|volume| volume.remaining_bytes).sum(),
             needle_bytes: seen.min(limit_bytes / MAX_NEEDLE_SHARE).max(1),
+            second_choices: self.second_choices,
             unreported: self.unreported,
             returning: self.returning,
             writable,
         }
     }
+}
+
+/// Whether a replica is due to move. New files would make its copy longer.
+fn is_moving(state: &ClusterState, config: &VolumeConfig) -> bool {
+    state.feature_level >= FeatureLevel::STAGED_MOVES
+        && config.members.iter().any(|member| state.is_leaving(config.id, member.server))
+}
+
+/// Whether replicas share a rack or data center against their placement, or share one of several
+/// `machines` while another has none.
+fn is_too_close(
+    state: &ClusterState,
+    config: &VolumeConfig,
+    members: &[MemberView<'_>],
+    machines: usize,
+) -> bool {
+    if state.feature_level < FeatureLevel::LEAST_SEPARATION || members.len() < 2 {
+        return false;
+    }
+    let sites: Vec<Site<'_>> = members.iter().filter_map(|it| Some(it.seen?.site)).collect();
+    !Shortfall::of(config.placement, &sites, machines).is_none()
 }
 
 fn holders(members: &[MemberView<'_>]) -> Arc<[Arc<ServerLocation>]> {

@@ -3,7 +3,10 @@
 //! The figures are those of the last heartbeats. Disks that are low on space do not count, nor do
 //! servers that are stopping or dead.
 
-use std::{collections::HashMap, hash::Hash};
+use std::{
+    collections::{HashMap, HashSet},
+    hash::Hash,
+};
 
 use dulse_master_raft::cluster_state::ClusterState;
 use dulse_shared::{capacity::Work, id::ReplicaPlacement, wire::DiskType};
@@ -11,7 +14,7 @@ use serde::Serialize;
 
 use super::{LayoutKey, VolumeLayout};
 use crate::{
-    placement::{eligible_servers, takes_volumes},
+    placement::{RackSizes, Site, eligible_servers, rack_sizes, takes_volumes},
     topology::{Topology, VolumeServer, host_of, usable_bytes},
 };
 
@@ -70,22 +73,31 @@ impl UsableCapacity {
     ) -> Self {
         let suited =
             topology.alive().filter(|it| takes_volumes(state, it) && topology.has_disk(it, disk));
-        let servers = eligible_servers(placement, suited);
+        let racks = rack_sizes(topology, state, disk);
+        let servers = eligible_servers(placement, &racks, suited);
         let slots = servers.iter().map(|server| (*server, server.empty_slots(Some(disk))));
         Self {
-            volumes: replicated(slots.collect(), placement),
-            bytes: replicated(free_bytes(servers.into_iter(), Some(disk)), placement),
+            volumes: replicated(slots.collect(), placement, &racks),
+            bytes: replicated(free_bytes(servers.into_iter(), Some(disk)), placement, &racks),
         }
     }
 }
 
 /// How many bytes or volumes fit after replication, given each server's `free` amount. A placement
 /// that stays within a rack or a data center fills each separately.
-fn replicated(free: Vec<(&VolumeServer, u64)>, placement: ReplicaPlacement) -> u64 {
+fn replicated(
+    free: Vec<(&VolumeServer, u64)>,
+    placement: ReplicaPlacement,
+    racks: &RackSizes,
+) -> u64 {
     let spans_centers = placement.other_data_centers() > 0;
-    let spans_racks = spans_centers || placement.other_racks() > 0;
+    let short = free.iter().filter(|(server, _)| racks.is_short(placement, Site::of(server)));
+    let with_short_rack: HashSet<&String> = short.map(|(server, _)| &server.data_center).collect();
     let mut groups = HashMap::<_, Vec<_>>::new();
     for (server, amount) in free {
+        let spans_racks = spans_centers
+            || placement.other_racks() > 0
+            || with_short_rack.contains(&server.data_center);
         let center = (!spans_centers).then_some(&server.data_center);
         let rack = (!spans_racks).then_some(&server.rack);
         groups.entry((center, rack)).or_default().push((server, amount));

@@ -126,6 +126,9 @@ pub struct PlacedVolume {
     pub is_in_sync: bool,
     /// Whether a member's disk is stalled. Assignments then pick the volume only as a last resort.
     pub(crate) is_stalled: bool,
+    /// Whether a replica is being moved, or the replicas are too close together. The volume then
+    /// gets no new files while another can take them.
+    pub(crate) is_second_choice: bool,
 }
 
 /// The progress of the running repairs.
@@ -163,6 +166,10 @@ pub struct Layouts {
 impl Layouts {
     pub(crate) fn is_stalled(&self, id: VolumeId) -> bool {
         self.volumes.get(&id).is_some_and(|volume| volume.is_stalled)
+    }
+
+    pub(crate) fn is_second_choice(&self, id: VolumeId) -> bool {
+        self.volumes.get(&id).is_some_and(|volume| volume.is_second_choice)
     }
 
     /// The number of volumes whose status satisfies `is_counted`.

@@ -294,6 +294,8 @@ fn running_sums(weights: impl Iterator<Item = u64>) -> Vec<u64> {
 pub struct VolumeLayout {
     /// The volumes that assignments pick from.
     pub(crate) writable: Writable,
+    /// How many of the writable volumes get new files only if no other can take them.
+    pub(crate) second_choices: usize,
     /// The bytes that still fit into the writable volumes.
     pub(crate) remaining_bytes: u64,
     /// The mean record size, which an assignment of unknown size is expected to take.

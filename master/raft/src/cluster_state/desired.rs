@@ -59,6 +59,10 @@ pub struct DesiredState {
     /// volumes are separated only once an operator asks for it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_inherited: Option<VolumeId>,
+    /// The highest volume id from before feature level 7. Without a request, the replicas of these
+    /// volumes are only moved as earlier levels move them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    last_before_least_separation: Option<VolumeId>,
     /// The identity of the only voter's database file, recorded so that a restored copy of the file
     /// is detected.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -130,8 +134,8 @@ pub enum DesiredChange {
         placement: ReplicaPlacement,
         volumes: Vec<Lowering>,
     },
-    /// Allows the replicas of volumes from before feature level 4 to be moved to separate machines
-    /// automatically, like all others.
+    /// Allows the replicas of volumes from before an upgrade to be separated automatically, like
+    /// all others.
     ReleaseInherited,
     RecordDatabase {
         identity: Option<u64>,
@@ -175,6 +179,17 @@ impl DesiredState {
     /// operator's request.
     pub fn may_separate(&self, state: &ClusterState, id: VolumeId) -> bool {
         state.feature_level >= FeatureLevel::ROSTER && Some(id) > self.last_inherited
+    }
+
+    /// Whether a volume's replicas may also be moved to other racks and data centers automatically.
+    pub fn may_separate_racks(&self, state: &ClusterState, id: VolumeId) -> bool {
+        state.feature_level >= FeatureLevel::LEAST_SEPARATION
+            && Some(id) > self.last_before_least_separation
+    }
+
+    /// Whether some volumes are separated only after [`DesiredChange::ReleaseInherited`].
+    pub const fn has_inherited(&self) -> bool {
+        self.last_inherited.is_some() || self.last_before_least_separation.is_some()
     }
 
     /// Returns the volumes that have fewer replicas than `default` asks for, and that are raised
@@ -244,7 +259,10 @@ impl DesiredState {
                 ids = lower(state, *placement, volumes);
             }
             DesiredChange::RecordDatabase { identity } => self.sole_database = *identity,
-            DesiredChange::ReleaseInherited => self.last_inherited = None,
+            DesiredChange::ReleaseInherited => {
+                self.last_inherited = None;
+                self.last_before_least_separation = None;
+            }
             DesiredChange::DiscardVolumes { volumes } => return self.discard(state, volumes),
             DesiredChange::ChangeMarks { change } => {
                 return Arc::make_mut(&mut self.marks).apply(state, change);
@@ -417,12 +435,15 @@ impl ReplicatedState {
             Command::RestoreVolume(restored) => {
                 Arc::make_mut(&mut self.desired).receive(restored.volume.id);
             }
-            Command::RaiseFeatureLevel { level }
-                if self.cluster.feature_level < FeatureLevel::ROSTER
-                    && *level >= FeatureLevel::ROSTER =>
-            {
-                Arc::make_mut(&mut self.desired).last_inherited =
-                    self.cluster.volumes.keys().last().copied();
+            Command::RaiseFeatureLevel { level } => {
+                let reaches = |new| self.cluster.feature_level < new && *level >= new;
+                let last = self.cluster.volumes.keys().last().copied();
+                if reaches(FeatureLevel::ROSTER) {
+                    Arc::make_mut(&mut self.desired).last_inherited = last;
+                }
+                if reaches(FeatureLevel::LEAST_SEPARATION) {
+                    Arc::make_mut(&mut self.desired).last_before_least_separation = last;
+                }
             }
             _ => {}
         }
@@ -493,6 +514,27 @@ mod tests {
             state.apply(&DesiredChange::RaiseReplication { volume: id }.into());
         }
         state.cluster.configs().map(|config| config.placement.copies()).collect()
+    }
+
+    #[test]
+    fn volumes_from_before_level_7_change_racks_only_on_request() {
+        let mut state = ReplicatedState::default();
+        state.apply(&Command::RaiseFeatureLevel { level: FeatureLevel::GENERATIONS }.into());
+        create(&mut state, "");
+        state.apply(&Command::RaiseFeatureLevel { level: FeatureLevel::LEAST_SEPARATION }.into());
+        create(&mut state, "");
+        let stored = r#"{"last_before_least_separation":1}"#;
+        assert_eq!(serde_json::to_string(&state.desired).unwrap(), stored);
+        assert_eq!(serde_json::from_str::<DesiredState>(stored).unwrap(), *state.desired);
+
+        let movable = |ReplicatedState { cluster, desired }: &ReplicatedState| -> Vec<bool> {
+            assert!(cluster.configs().all(|it| desired.may_separate(cluster, it.id)));
+            cluster.configs().map(|it| desired.may_separate_racks(cluster, it.id)).collect()
+        };
+        assert_eq!(movable(&state), [false, true]);
+        assert!(state.desired.has_inherited());
+        state.apply(&DesiredChange::ReleaseInherited.into());
+        assert_eq!(movable(&state), [true, true]);
     }
 
     #[test]

@@ -127,6 +127,9 @@ impl World {
         let number = self.fleet.servers.len();
         let machine = if has_own_machine { number as u32 + 1 } else { 0 };
         let mut server = SimServer::new(number, machine, data_bytes, max_volumes);
+        if self.names_racks {
+            server.rack = format!("r{machine}");
+        }
         server.purges_on_demand = self.flaw != Some(Flaw::TrashHoldsItsSpace);
         self.history.push(format!(
             "{} with {} KiB and {max_volumes:?} slots",

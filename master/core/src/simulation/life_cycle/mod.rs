@@ -13,6 +13,7 @@ mod events;
 mod flaw;
 mod jobs;
 mod oracles;
+mod racks;
 mod runs;
 mod server;
 mod world;

@@ -23,6 +23,8 @@ use crate::simulation::runs::from_environment;
 const SEEDS: u64 = 8;
 const EXHAUSTIVE_SEEDS: u64 = 200;
 const EVENTS: usize = 6;
+/// From this seed on, each machine has a rack of its own, which must change nothing.
+const FIRST_WITH_RACKS: u64 = 1_000_000;
 
 /// Builds a random cluster of one to seven servers, on one machine or on one each, with or without
 /// a limit on their volumes.
@@ -34,9 +36,11 @@ fn drawn_world(seed: u64, flaw: Option<Flaw>) -> World {
         placement: ReplicaPlacement::from_byte(extra_replicas),
         is_implicit: true,
     };
-    let level =
-        if rng.random_bool(0.25) { FeatureLevel::ERASURE_CODING } else { FeatureLevel::HIGHEST };
+    let names_racks = seed >= FIRST_WITH_RACKS;
+    let is_old = rng.random_bool(0.25) && !names_racks;
+    let level = if is_old { FeatureLevel::ERASURE_CODING } else { FeatureLevel::HIGHEST };
     let mut world = World::new(seed, level, default, flaw);
+    world.names_racks = names_racks;
     world.history.push(format!("level {level}, replication {}", default.placement));
     let are_machines = rng.random_bool(0.7);
     let has_limits = rng.random_bool(0.3);
@@ -119,6 +123,17 @@ fn every_seed_satisfies_the_oracles() {
 #[ignore = "exhaustive"]
 fn exhaustive_more_seeds_satisfy_the_oracles() {
     assert_satisfied(SEEDS, EXHAUSTIVE_SEEDS);
+}
+
+#[test]
+fn a_rack_for_each_machine_satisfies_the_oracles() {
+    assert_satisfied(FIRST_WITH_RACKS, FIRST_WITH_RACKS + SEEDS);
+}
+
+#[test]
+#[ignore = "exhaustive"]
+fn exhaustive_more_seeds_with_racks_satisfy_the_oracles() {
+    assert_satisfied(FIRST_WITH_RACKS + SEEDS, FIRST_WITH_RACKS + EXHAUSTIVE_SEEDS);
 }
 
 fn assert_satisfied(first: u64, end: u64) {

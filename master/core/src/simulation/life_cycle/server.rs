@@ -70,6 +70,8 @@ pub(super) struct SimServer {
     pub(super) id: ServerId,
     pub(super) run: Incarnation,
     pub(super) machine: u32,
+    /// The value of `--rack`, or empty.
+    pub(super) rack: String,
     pub(super) is_up: bool,
     pub(super) total_bytes: u64,
     pub(super) max_volumes: Option<u32>,
@@ -96,6 +98,7 @@ impl SimServer {
             id: server(number as u128 + 1),
             run: Incarnation(1),
             machine,
+            rack: String::new(),
             is_up: true,
             total_bytes: RESERVE_BYTES + data_bytes,
             max_volumes,
@@ -232,6 +235,7 @@ impl SimServer {
         Heartbeat {
             incarnation: self.run,
             url: self.url(),
+            rack: self.rack.clone(),
             seq: self.seq,
             dirs: vec![dir],
             ..heartbeat(self.id.as_u128(), volumes)

@@ -79,6 +79,8 @@ pub(super) struct World {
     log: Arc<InMemoryLog>,
     pub(super) leader: Leader,
     pub(super) fleet: Fleet,
+    /// Whether each machine is given a rack of its own.
+    pub(super) names_racks: bool,
     pub(super) default_replication: DefaultReplication,
     /// The needles that were acknowledged and not deleted.
     pub(super) acknowledged: BTreeMap<VolumeId, Needles>,
@@ -122,6 +124,7 @@ impl World {
             clock,
             log,
             fleet: Fleet::default(),
+            names_racks: false,
             default_replication,
             acknowledged: BTreeMap::new(),
             next_needle: 0,
