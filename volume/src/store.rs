@@ -14,6 +14,7 @@ mod presence;
 mod replicas;
 mod restore;
 mod scan;
+pub(crate) mod staged_copies;
 pub(crate) mod stalls;
 mod stored_lineage;
 mod stubs;
@@ -90,6 +91,7 @@ struct Inner {
     /// The directory of each volume that is being created. Such a volume already takes a slot
     /// there.
     creating: Mutex<HashMap<VolumeId, Arc<DataDir>>>,
+    staged: staged_copies::StagedCopies,
     neighbours: Arc<Neighbours>,
     /// The interface through which stubs read their shards.
     shard_access: OnceLock<Arc<dyn ShardAccess>>,
@@ -158,6 +160,7 @@ impl Store {
             setting_aside: Mutex::default(),
             changing: Default::default(),
             creating: Mutex::default(),
+            staged: Default::default(),
             neighbours: Arc::new(Neighbours::of(me)),
             shard_access: OnceLock::new(),
             replaced: Mutex::default(),
@@ -303,7 +306,7 @@ impl Store {
         volumes.retain(|volume| takes_slot(volume));
         let in_use = self.0.dirs.iter().map(|dir| {
             let held = volumes.iter().filter(|volume| volume.dir().path() == dir.path()).count();
-            u32::try_from(held).unwrap_or(u32::MAX)
+            u32::try_from(held + self.0.staged.slots_in(dir)).unwrap_or(u32::MAX)
         });
         in_use.collect()
     }

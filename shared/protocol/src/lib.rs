@@ -13,5 +13,6 @@ pub mod json_request;
 pub mod legacy_heartbeat;
 pub mod marks;
 pub mod replicas;
+pub mod staging;
 pub mod status;
 pub mod wrong_port;

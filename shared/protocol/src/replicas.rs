@@ -1,7 +1,7 @@
 //! The leader's requests about single replicas, and what volume servers report about them.
 
 use dulse_shared::{
-    id::{ClusterId, VolumeId},
+    id::{ClusterId, ServerId, VolumeId},
     wire::{
         Epoch, GenerationId, Incarnation, LogReport, Neighbour, UnservedVolume, VolumeConfig,
         VolumeReport,
@@ -9,10 +9,14 @@ use dulse_shared::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::marks::{Position, VolumeMark};
+use crate::{
+    marks::{Position, VolumeMark},
+    staging::{StagingOrder, StagingProgress},
+};
 
 /// The leader's request that a server accept volume configurations: the released `Configure`, plus
-/// the volumes' marks. The response has a [`ReplicaStatus`] for each replica.
+/// the volumes' marks and staging orders. The response has a [`ReplicaStatus`] for each replica and
+/// each staged copy.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ConfigureReplicas {
     pub cluster: ClusterId,
@@ -21,6 +25,8 @@ pub struct ConfigureReplicas {
     pub volumes: Vec<VolumeConfig>,
     #[serde(default)]
     pub marks: Vec<VolumeMark>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub staging: Vec<StagingOrder>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -32,12 +38,19 @@ pub struct ReplicaStatus {
     pub writer: Option<Incarnation>,
     #[serde(default)]
     pub is_stale: bool,
+    /// The target of the last staging order before this poll, from which a new leader learns of the
+    /// staged copy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub move_target: Option<ServerId>,
+    /// Set if the server has a staged copy instead of a replica. `log` then only names its run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub staging: Option<StagingProgress>,
 }
 
 impl ReplicaStatus {
     /// Creates the status of a replica that has not compared its log with the volume's mark.
     pub const fn untested(id: VolumeId, log: LogReport) -> Self {
-        Self { id, log, writer: None, is_stale: false }
+        Self { id, log, writer: None, is_stale: false, move_target: None, staging: None }
     }
 }
 

@@ -124,7 +124,8 @@ pub(crate) fn commit_report(volume: &Volume) -> Option<CommitReport> {
 pub(crate) fn status(volume: &Volume, report: LogReport) -> io::Result<ReplicaStatus> {
     let replica = &volume.try_lock_log()?.replica;
     let writer = report.tip.and_then(|tip| replica.log().position_at(tip.end).writer);
-    Ok(ReplicaStatus { id: volume.id(), log: report, writer, is_stale: replica.is_stale() })
+    let is_stale = replica.is_stale();
+    Ok(ReplicaStatus { writer, is_stale, ..ReplicaStatus::untested(volume.id(), report) })
 }
 
 /// Describes this replica's log for an operator's reset, which would make it the authoritative one.

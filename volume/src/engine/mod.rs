@@ -9,6 +9,7 @@
 //! - [`salvage`]: repairs from a replica that is being replaced or is in the trash.
 //! - `displaced`: files that were removed or replaced while they were open.
 //! - `marks`: whether a replica is stale, and what may become of its files.
+//! - `moving`, `staged_files`: the source and the files of a move's staged copy.
 //! - `base`: the erasure-coded part of a volume.
 //! - `space`: the claim of a new replica, and uploads that another replica has no space for.
 
@@ -25,6 +26,7 @@ pub mod log;
 pub mod map;
 pub(crate) mod marks;
 pub mod metrics;
+pub(crate) mod moving;
 pub(crate) mod needle_data;
 mod obstacle;
 pub mod open;
@@ -33,5 +35,6 @@ pub mod records;
 pub mod salvage;
 pub mod scrub;
 pub(crate) mod space;
+pub(crate) mod staged_files;
 pub mod verified;
 pub mod volume;

@@ -5,7 +5,7 @@
 use std::{
     io,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicU64, Ordering},
     },
     time::{Duration, UNIX_EPOCH},
@@ -13,7 +13,7 @@ use std::{
 
 use dulse_shared::{
     clock::{BootTime, Clock},
-    id::{Collection, LogIndex, NeedleKey, Ttl, VolumeId},
+    id::{Collection, LogIndex, NeedleKey, ServerId, Ttl, VolumeId},
     wire::{
         Condition, Conversion, Epoch, Incarnation, Member, VolumeConfig, VolumeReport, VolumeState,
     },
@@ -95,8 +95,12 @@ pub struct Volume {
     pub(super) scrubbed: ScrubBook,
     /// The bytes received so far of a file transfer that will replace this replica.
     pub(super) arrived_bytes: AtomicU64,
+    /// The epoch in which this run installed the replica from another server's files, if it did.
+    pub(crate) installed_in: OnceLock<Epoch>,
     /// The time until which uploads are refused, because another replica has no space for them.
     pub(super) uploads_paused_until: Mutex<Option<BootTime>>,
+    /// The server that stages a copy of the volume, and when the leader last said so.
+    pub(super) move_target: Mutex<Option<(ServerId, BootTime)>>,
 }
 
 /// The volume's current configuration and what it allows, readable without the log's lock.

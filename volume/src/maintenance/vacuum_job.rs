@@ -24,6 +24,7 @@ use crate::{
     engine::{
         base::{base_of, stub_file, takes_slot},
         compact::{Compacted, CompactionError, compacted_bytes},
+        moving::move_target,
         volume::Volume,
     },
 };
@@ -70,7 +71,11 @@ impl Worker {
                     stub.request_vacuum();
                 }
                 coded.extend((!stub.wants_vacuum()).then_some(candidate));
-            } else if volume.config().coding.is_none() && volume.condition().takes_deletes() {
+            } else if volume.config().coding.is_none()
+                && volume.condition().takes_deletes()
+                // A vacuum would restart the copy of a move.
+                && move_target(&volume).is_none()
+            {
                 replicated.push(self.candidate(&volume, headroom));
             }
         }

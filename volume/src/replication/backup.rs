@@ -38,7 +38,11 @@ pub(super) async fn send_tail(
     let increment = on_blocking_pool(move || committed.increment(&request)).await;
     let increment = increment.map_err(unavailable)?;
     let header = length_prefixed(&increment.header).map_err(unavailable)?;
-    Ok(stream_files(Some(header), increment.ranges.into_iter().rev().collect(), replicator.rate))
+    Ok(stream_files(
+        Some(header),
+        increment.ranges.into_iter().rev().collect(),
+        Some(replicator.rate),
+    ))
 }
 
 /// Waits until this replica has committed every acknowledged write, and returns its committed log.

@@ -16,6 +16,7 @@ use tokio::time::timeout;
 
 use super::{send::Replicator, transfer::download};
 use crate::{
+    engine::log::Snapshot,
     io::blocking::on_blocking_pool,
     replica::{Disposal, LogExtent},
     store::{
@@ -73,7 +74,8 @@ pub(crate) async fn member_log(
     id: VolumeId,
 ) -> io::Result<LogExtent> {
     let path = format!("/replica/file?volume={id}&snapshot_only=true");
-    let (snapshot, _) = timeout(COMPARISON_TIMEOUT, download(replicator, member, &path)).await??;
+    let (snapshot, _): (Snapshot, _) =
+        timeout(COMPARISON_TIMEOUT, download(replicator, member, &path)).await??;
     Ok(snapshot.log)
 }
 

@@ -6,6 +6,7 @@
 //! - `send`, `receive`: the two ends of a log stream, in the framing of `frame`.
 //! - `ahead`: sends the data of a large upload before its record.
 //! - `transfer`: replaces a replica by another's files.
+//! - `staging`, `catch_up`: copy a volume to the target of a move, while it takes writes.
 //! - `backup`, `restore`: send a volume to a backup, and receive one from it.
 //! - `repair`: fetches intact records for corrupt ones.
 //! - `disposal`: removes surplus replicas, and serves an operator's choice between replicas.
@@ -13,6 +14,7 @@
 
 mod ahead;
 mod backup;
+mod catch_up;
 mod disposal;
 mod exhausted;
 mod frame;
@@ -20,6 +22,7 @@ mod receive;
 mod repair;
 mod restore;
 mod send;
+mod staging;
 mod transfer;
 
 pub use self::send::Replicator;

@@ -31,7 +31,8 @@ use futures_util::StreamExt;
 use serde::Deserialize;
 
 use super::{
-    ahead, disposal, exhausted, frame::Frames, repair::send_record, send::Replicator, transfer,
+    ahead, disposal, exhausted, frame::Frames, repair::send_record, send::Replicator, staging,
+    transfer,
 };
 use crate::{
     engine::{
@@ -63,6 +64,7 @@ pub(crate) fn routes(replicator: Replicator) -> Router {
         .route(route::CONFIGURE_REPLICA, post(configure))
         .route("/replica/epoch", get(epoch))
         .route("/replica/file", get(send_file))
+        .route(staging::ROUTE, get(staging::send_committed))
         .route("/replica/needle", get(send_record))
         .route("/replica/needles", get(needles))
         .route("/replica/described", get(described))
@@ -274,13 +276,15 @@ async fn until(condition: impl Fn() -> bool) -> io::Result<()> {
 
 /// Accepts configurations from the leading master, and reports each log's position.
 async fn configure(
-    State(Replicator { store, .. }): State<Replicator>,
-    JsonRequest(ConfigureReplicas { cluster, servers, volumes, marks }): JsonRequest<
-        ConfigureReplicas,
-    >,
+    State(replicator): State<Replicator>,
+    JsonRequest(request): JsonRequest<ConfigureReplicas>,
 ) -> Result<Json<Vec<ReplicaStatus>>, Problem> {
-    store.neighbours().meet(servers);
-    let configured =
-        on_blocking_pool(move || Ok(configure_replicas(&store, cluster, &volumes, &marks)));
+    let ConfigureReplicas { cluster, servers, volumes, marks, staging: orders } = request;
+    replicator.store.neighbours().meet(servers);
+    let configured = on_blocking_pool(move || {
+        let mut statuses = configure_replicas(&replicator.store, cluster, &volumes, &marks);
+        staging::apply_orders(&replicator, cluster, &volumes, &orders, &mut statuses);
+        Ok(statuses)
+    });
     configured.await.map(Json).map_err(|error| Problem::new(Code::Internal, error.to_string()))
 }

@@ -58,7 +58,7 @@ pub(super) async fn send_record(
         )
     };
     let record = intact.ok_or_else(no_such)?;
-    Ok(stream_files(None, vec![(record.dat, record.range)], replicator.rate))
+    Ok(stream_files(None, vec![(record.dat, record.range)], Some(replicator.rate)))
 }
 
 /// Repairs all known corrupt needles of a volume, and `suspect` if it proves corrupt.

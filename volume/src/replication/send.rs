@@ -24,6 +24,7 @@ use super::{
 use crate::{
     engine::{
         log::{Job, Outgoing, Records, SendQueue},
+        moving::move_target,
         records::Scanner,
         volume::Volume,
     },
@@ -215,12 +216,19 @@ impl OutgoingStream {
             ((message, first), self.left) = parts;
             records = Some(first);
         }
-        if let Some(records) = records.as_ref().filter(|_| is_repair(&message)) {
+        if let Some(records) = records.as_ref().filter(|_| self.is_paced(&message)) {
             self.replicator.rate.take(len(&records.range)).await;
         }
         let head = frame::head(message, None, records.as_ref().map_or(0, |r| len(&r.range)))?;
         self.records = records;
         Ok(Some((head, self)))
+    }
+
+    /// Whether the repair rate applies to a message. It does not to the end of a move, for which
+    /// clients' writes wait.
+    fn is_paced(&self, message: &Message) -> bool {
+        let volume = || self.replicator.store.volume(self.queue.volume);
+        is_repair(message) && volume().is_none_or(|volume| move_target(&volume).is_none())
     }
 
     /// Whether the message is catch-up traffic of an epoch that has ended.

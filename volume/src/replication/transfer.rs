@@ -1,14 +1,7 @@
 //! File transfer: replaces a replica by another server's files when it cannot catch up from the
 //! log, like Raft's `InstallSnapshot`.
 
-use std::{
-    collections::HashSet,
-    io::{self, IoSlice},
-    ops::Range,
-    path::Path,
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::HashSet, io, ops::Range, path::Path, sync::Arc, time::Duration};
 
 use axum::body::{Body, BodyDataStream};
 use bytes::Bytes;
@@ -20,17 +13,18 @@ use dulse_shared::{
 };
 use futures_util::stream;
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::{
     frame::{self, Frames},
     send::Replicator,
 };
 use crate::{
-    disk::{Claim, OpenMode, VolumeFile, staged_path, write_all_at},
+    disk::{Claim, OpenMode, VolumeFile, staged_path},
     engine::{
         log::Snapshot,
         space::{claim_for_repair, release_repair_claim},
+        staged_files,
         volume::Volume,
     },
     io::blocking::on_blocking_pool,
@@ -38,11 +32,11 @@ use crate::{
 
 /// The delay after a failed transfer.
 const PAUSE: Duration = Duration::from_secs(5);
-/// The number of bytes after which a transfer syncs. A single sync of a whole volume would stall
-/// every other sync on the disk.
-const UNSYNCED_BYTES: u64 = 4 << 20;
 /// The size of the length prefix before the snapshot header.
 const LEN_BYTES: usize = 4;
+
+/// The bytes of the files that another server sends.
+pub(super) type Download = Frames<BodyDataStream>;
 
 /// The volumes for which a transfer, or a needle repair, is running.
 #[derive(Debug, Default)]
@@ -114,17 +108,18 @@ async fn request(
     id: VolumeId,
     from: ServerId,
     options: &str,
-) -> io::Result<(Snapshot, Frames<BodyDataStream>)> {
+) -> io::Result<(Snapshot, Download)> {
     let source = replicator.store.neighbours().find(from).ok_or(io::ErrorKind::NotFound)?;
     let path = format!("/replica/file?volume={id}&pending_rows=true{options}");
     download(replicator, &source.cluster_url, &path).await
 }
 
-pub(super) async fn download(
+/// Requests files from another server. Returns their header, and the stream of their bytes.
+pub(super) async fn download<H: DeserializeOwned>(
     replicator: &Replicator,
     address: &str,
     path: &str,
-) -> io::Result<(Snapshot, Frames<BodyDataStream>)> {
+) -> io::Result<(H, Download)> {
     let body = replicator.peers.download(address, path).await.map_err(io::Error::other)?;
     let mut frames = Frames::new(body.into_data_stream());
     let len = frames.take(LEN_BYTES).await?;
@@ -138,6 +133,11 @@ async fn fetch(replicator: &Replicator, id: VolumeId, from: ServerId) -> io::Res
     let epoch = config.epoch;
     let work = work_of(&config, replicator.store.server());
     let (snapshot, mut frames) = request(replicator, id, from, "").await?;
+    // Imported records have no history, so their replica always seems to need a transfer, even
+    // directly after one.
+    if volume.installed_in.get() == Some(&epoch) && volume.report().log_end == snapshot.log.end {
+        return Ok(());
+    }
     let claimant = volume.clone();
     let bytes = snapshot.dat_len.saturating_add(snapshot.idx_len);
     let claim = on_blocking_pool(move || {
@@ -199,13 +199,7 @@ pub(super) async fn write_claimed(
     chunk: Bytes,
     at: u64,
 ) -> io::Result<()> {
-    on_blocking_pool(move || {
-        claim.consume(chunk.len() as u64)?;
-        write_all_at(&*file, &mut [IoSlice::new(&chunk)], at)?;
-        let end = at + chunk.len() as u64;
-        if end / UNSYNCED_BYTES > at / UNSYNCED_BYTES { file.sync_data() } else { Ok(()) }
-    })
-    .await
+    on_blocking_pool(move || staged_files::write_claimed(&*file, &claim, &chunk, at)).await
 }
 
 #[derive(Deserialize)]
@@ -243,7 +237,7 @@ pub(super) fn stream_volume(
         return Ok(first.into());
     }
     let files = vec![(idx, 0..snapshot.idx_len), (dat, 0..snapshot.dat_len)];
-    Ok(stream_files(Some(first), files, rate))
+    Ok(stream_files(Some(first), files, Some(rate)))
 }
 
 /// Encodes a header as JSON, prefixed with its length as a big-endian `u32`.
@@ -253,11 +247,11 @@ pub(super) fn length_prefixed(header: &impl Serialize) -> io::Result<Bytes> {
     Ok([&len.to_be_bytes()[..], &json].concat().into())
 }
 
-/// Streams `first`, and then the files in reverse order, at the given rate.
+/// Streams `first`, and then the files in reverse order, at the given rate if there is one.
 pub(super) fn stream_files(
     first: Option<Bytes>,
     files: Vec<(Arc<dyn VolumeFile>, Range<u64>)>,
-    rate: Arc<Pacer>,
+    rate: Option<Arc<Pacer>>,
 ) -> Body {
     let state = (first, files, rate);
     Body::from_stream(stream::try_unfold(state, async |(first, mut files, rate)| {
@@ -271,30 +265,11 @@ pub(super) fn stream_files(
             let read = move || frame::piece(&*file, &mut range).map(|piece| (piece, file, range));
             let (piece, file, range) = on_blocking_pool(read).await?;
             files.push((file, range));
-            rate.take(piece.len() as u64).await;
+            if let Some(rate) = &rate {
+                rate.take(piece.len() as u64).await;
+            }
             return Ok::<_, io::Error>(Some((piece, (None, files, rate))));
         }
         Ok(None)
     }))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::disk::{
-        simulated::{EIO, Fault, Operation},
-        test_dir,
-    };
-
-    #[tokio::test]
-    async fn a_transfer_syncs_as_it_goes_and_ends_if_that_fails() {
-        let (disk, dir) = test_dir();
-        let file = dir.files().open(&dir.path().join("staged"), OpenMode::CreateNew).unwrap();
-        let claim = Arc::new(dir.space().claim(Work::Repair, UNSYNCED_BYTES).unwrap());
-        let half = Bytes::from(vec![1; UNSYNCED_BYTES as usize / 2]);
-        disk.plan(Operation::Sync, None, 0, Fault::Fails(EIO));
-        write_claimed(file.clone(), claim.clone(), half.clone(), 0).await.unwrap();
-        let error = write_claimed(file, claim, half, UNSYNCED_BYTES / 2).await.unwrap_err();
-        assert_eq!(error.raw_os_error(), Some(EIO));
-    }
 }

@@ -144,6 +144,11 @@ impl Store {
         // for a minute.
         let run = self.0.opener.shared.run;
         let not_yet = ReplicaStatus::untested(id, LogReport { run, epoch: Epoch(0), tip: None });
+        if is_given && let Err(error) = self.install_staged_copy(cluster, &config) {
+            tracing::warn!(
+                "cannot use the staged copy of volume {id}, so it is copied again: {error}"
+            );
+        }
         if is_given && self.open_volume(id).is_none() {
             match self.create(cluster, config.clone()) {
                 Ok(_) => {}

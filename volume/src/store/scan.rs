@@ -5,7 +5,10 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::{deletion, unserved::Unserved};
-use crate::disk::{DataDir, DataDirError, VolumeName};
+use crate::{
+    disk::{DataDir, DataDirError, VolumeName},
+    engine::staged_files::remove_staged_copies,
+};
 
 /// Lists the volumes to open, each with its directory. An unreadable directory is marked as failed
 /// and skipped, unless it is the only usable one.
@@ -34,6 +37,12 @@ fn scan_dir(dir: &DataDir, unserved: &Mutex<Unserved>) -> Result<Vec<VolumeName>
     }
     // Finish moves first, so that a volume on its way to the trash is not reported as missing.
     deletion::finish_moves(dir);
+    if let Err(error) = remove_staged_copies(dir) {
+        tracing::warn!(
+            "{}: cannot remove the copies of unfinished moves: {error}",
+            dir.path().display()
+        );
+    }
     let scanned = unserved.lock().scan_leftovers(dir);
     scanned.map_err(|source| DataDirError::Io {
         action: "scan for files of interrupted operations",

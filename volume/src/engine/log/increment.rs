@@ -10,7 +10,7 @@ use dulse_shared::{
     wire::mirror::{ENDING_BYTES, KnownCopy, TailCursor, TailHeader, TailRequest},
 };
 
-use super::{index_file::IndexFile, sidecar::Checkpoint, snapshot::Snapshot};
+use super::{index_file::IndexFile, snapshot::Snapshot};
 use crate::{
     disk::{VolumeFile, read_exact_at},
     engine::volume::Volume,
@@ -48,13 +48,10 @@ impl Committed {
     /// Takes a snapshot of the committed part of `volume`. Blocks while a batch is written.
     pub(crate) fn of(volume: &Volume) -> io::Result<Self> {
         let log = volume.try_lock_log()?;
-        let (mut snapshot, [dat, idx]) = Snapshot::of(volume, &log)?;
-        let published = volume.published();
-        let appended = std::mem::replace(&mut snapshot.log.end, log.indexed);
+        let (mut snapshot, [dat, idx]) = Snapshot::of_committed(volume, &log)?;
         snapshot.log.history.forget_writers();
-        snapshot.dat_len = published.end;
-        snapshot.file.checkpoint = Checkpoint::of_copy(published.end);
-        let digest = (!log.idx_is_broken).then_some(published.counters.digest);
+        let appended = log.replica.log().end;
+        let digest = (!log.idx_is_broken).then_some(volume.published().counters.digest);
         Ok(Self { snapshot, dat, idx, digest, appended })
     }
 

@@ -66,6 +66,18 @@ impl Snapshot {
         Ok((snapshot, [published.dat.clone(), idx]))
     }
 
+    /// Takes a snapshot of the records that readers see. On a primary, those are the committed ones.
+    pub(in crate::engine) fn of_committed(
+        volume: &Volume,
+        log: &Log,
+    ) -> io::Result<(Self, [Arc<dyn VolumeFile>; 2])> {
+        let (mut snapshot, files) = Self::of(volume, log)?;
+        snapshot.log.end = log.indexed;
+        snapshot.dat_len = volume.published().end;
+        snapshot.file.checkpoint = Checkpoint::of_copy(snapshot.dat_len);
+        Ok((snapshot, files))
+    }
+
     pub(in crate::engine) fn width(&self) -> OffsetWidth {
         if self.is_large { OffsetWidth::Five } else { OffsetWidth::Four }
     }

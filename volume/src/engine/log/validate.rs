@@ -18,7 +18,7 @@ use super::{
     write::{Write, WriteError, Written},
 };
 use crate::{
-    engine::{space::are_uploads_paused, volume::Volume},
+    engine::{moving::is_handing_over, space::are_uploads_paused, volume::Volume},
     format::{
         CURRENT_VERSION, IndexRow, Offset, RowSize, TOMBSTONE_LEN, encode_tombstone, record_len,
     },
@@ -57,7 +57,8 @@ impl Batch {
             newest: HashMap::new(),
             waits: vec![false; writes.len()],
         };
-        let condition = volume.condition();
+        let least = if is_handing_over(volume) { Condition::Sealed } else { Condition::Writable };
+        let condition = volume.condition().max(least);
         let validate = |(index, write)| batch.add(volume, log, condition, index, write);
         let outcomes = writes.into_iter().enumerate().map(validate).collect();
         (batch, outcomes)

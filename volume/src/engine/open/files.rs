@@ -123,6 +123,16 @@ impl Files {
         Self::at(disk, dir, name, paths, width, OpenMode::Write)
     }
 
+    /// Opens `.dat` and `.idx` for writing, if the width of the index's offsets is known.
+    pub(in crate::engine) fn of_width(
+        disk: &Arc<dyn Disk>,
+        dir: &Path,
+        name: &VolumeName,
+        width: OffsetWidth,
+    ) -> Result<Self, OpenError> {
+        Self::at(disk, dir, name, [name.dat(dir), name.idx(dir)], width, OpenMode::Write)
+    }
+
     fn at(
         disk: &Arc<dyn Disk>,
         dir: &Path,

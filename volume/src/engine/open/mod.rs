@@ -18,5 +18,6 @@ mod walk;
 pub use files::{Files, OpenError};
 pub use leftovers::{Leftovers, find_leftovers, remove_leftovers, stray_names};
 pub use opener::{Opener, read_sidecar};
+pub(in crate::engine) use opener::{remove_created, require_absent};
 pub use recover::Recovered;
 pub use walk::{BadRecord, IndexRows, Subject, Walked, empty_needles, walk};

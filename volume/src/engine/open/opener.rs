@@ -3,7 +3,7 @@
 use std::{
     io,
     path::Path,
-    sync::{Arc, atomic::AtomicU64},
+    sync::{Arc, OnceLock, atomic::AtomicU64},
 };
 
 use dulse_protocol::{
@@ -111,13 +111,7 @@ impl Opener {
         let name = VolumeName { collection: config.collection.clone(), id: config.id };
         let disk = &**dir.files();
         let path = dir.path();
-        for taken in [name.dat(path), name.idx(path)] {
-            if disk.is_there(&taken).map_err(OpenError::at(&taken))? {
-                return Err(OpenError::at(&taken)(
-                    "cannot create the volume: the file already exists",
-                ));
-            }
-        }
+        require_absent(disk, path, &name)?;
         if let Err(error) = self.write_new_files(disk, path, cluster, config, &name) {
             remove_created(disk, path, &name);
             return Err(OpenError::at(&name.dat(path))(error));
@@ -158,6 +152,9 @@ impl Opener {
         let placed = placed.map_err(OpenError::at(&dat));
         placed
             .and_then(|()| self.open(dir, &name))
+            .inspect(|volume| {
+                volume.installed_in.get_or_init(|| sidecar.config.epoch);
+            })
             .inspect_err(|_| remove_created(disk, path, &name))
     }
 
@@ -257,7 +254,9 @@ impl Opener {
             verified: VerifiedLately::default(),
             scrubbed: ScrubBook::default(),
             arrived_bytes: AtomicU64::new(0),
+            installed_in: OnceLock::new(),
             uploads_paused_until: Mutex::default(),
+            move_target: Mutex::default(),
         };
         note_expiry(&volume, has_expired);
         note_damage(&volume, damage, bad);
@@ -266,9 +265,23 @@ impl Opener {
     }
 }
 
+/// Fails if a new volume would replace existing files.
+pub(in crate::engine) fn require_absent(
+    disk: &dyn Disk,
+    dir: &Path,
+    name: &VolumeName,
+) -> Result<(), OpenError> {
+    for taken in [name.dat(dir), name.idx(dir)] {
+        if disk.is_there(&taken).map_err(OpenError::at(&taken))? {
+            return Err(OpenError::at(&taken)("cannot create the volume: the file already exists"));
+        }
+    }
+    Ok(())
+}
+
 /// Removes the files of a failed creation or installation. They are not the only copy of any
 /// needle.
-fn remove_created(disk: &dyn Disk, dir: &Path, name: &VolumeName) {
+pub(in crate::engine) fn remove_created(disk: &dyn Disk, dir: &Path, name: &VolumeName) {
     let created = ["dat", "dulse", "idx", "vif"].map(|suffix| name.with_suffix(suffix));
     let created: Vec<String> = created.into_iter().chain(stray_names(name)).collect();
     if let Err(error) = remove_leftovers(disk, dir, &created) {
