@@ -40,10 +40,10 @@ use super::{
 use crate::config::ReadMode;
 
 /// The header that counts how many times a request has been forwarded.
-const FORWARDED: HeaderName = HeaderName::from_static("dulse-forwarded");
+pub(super) const FORWARDED: HeaderName = HeaderName::from_static("dulse-forwarded");
 /// The maximum number of times that a request is forwarded: once to a server that has the volume,
-/// and from there to the primary.
-const MAX_FORWARDS: u8 = 2;
+/// from there to the primary, and from there to its successor if the volume has just moved.
+const MAX_FORWARDS: u8 = 3;
 /// The timeout of a volume lookup. A master serves lookups from memory, but waits a second if it
 /// has just started.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
@@ -151,10 +151,7 @@ pub(super) async fn forward_write(
         // makes no progress.
         for _ in 0..MAX_WRITE_TIMEOUTS {
             sleep(limit).await;
-            if !matches!(
-                timeout(READ_TIMEOUT, state.http.download(url, "/healthz")).await,
-                Ok(Ok(_))
-            ) {
+            if !responds(state, url, READ_TIMEOUT).await {
                 return;
             }
         }
@@ -166,8 +163,9 @@ pub(super) async fn forward_write(
     }
 }
 
-/// Resolves once two lookups in a row no longer list `server` for the request's volume. A single
-/// such lookup could come from a master that has just started.
+/// Resolves once two lookups in a row no longer list `server` for the request's volume, and it does
+/// not respond. A single such lookup could come from a master that has just started. A server that
+/// responds may have passed the write on, at the end of a move.
 async fn await_death(state: &PublicPort, request: &Parts, server: &ServerPorts) {
     let mut misses = 0;
     while misses < 2 {
@@ -180,8 +178,13 @@ async fn await_death(state: &PublicPort, request: &Parts, server: &ServerPorts) 
             Err(LookupError::Unavailable(_)) => true,
             Err(LookupError::NoMaster(_)) => false,
         };
-        misses = if is_missing { misses + 1 } else { 0 };
+        let is_dead = is_missing && !responds(state, &server.public, LIVENESS_INTERVAL).await;
+        misses = if is_dead { misses + 1 } else { 0 };
     }
+}
+
+async fn responds(state: &PublicPort, url: &str, limit: Duration) -> bool {
+    matches!(timeout(limit, state.http.download(url, "/healthz")).await, Ok(Ok(_)))
 }
 
 /// Forwards a read to one server, and returns its response, even if that is an error.

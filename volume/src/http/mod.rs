@@ -11,6 +11,7 @@ mod changes;
 mod content_headers;
 mod delete;
 mod directory;
+mod epoch_change;
 mod error;
 mod failover;
 mod forward;

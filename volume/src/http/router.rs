@@ -25,7 +25,9 @@ use dulse_shared::{
 use futures_util::FutureExt;
 
 use super::{
-    changes, delete, forward, hung_disk,
+    changes, delete,
+    epoch_change::{self, EpochWait, FailedWrite},
+    forward, hung_disk,
     needle_path::{self, NeedlePath},
     pages,
     query::Query,
@@ -186,27 +188,57 @@ async fn change(state: &PublicPort, request: &Parts, body: Body) -> Result<Respo
         let text = format!("{name} is not supported on a write to a fid: omit it, or use S3");
         return refuse(request, body, Problem::new(Code::BadRequest, text)).await;
     }
-    match forward::write_target(state, request).await {
-        Ok(None) => change_here(state, request, body).await,
-        Ok(Some(server)) => Box::pin(forward::forward_write(state, request, body, &server)).await,
-        Err(problem) => refuse(request, body, problem).await,
+    change_at_primary(state, request, body).await
+}
+
+/// Performs or forwards a write, and does so again if a change of epoch interrupts it here.
+async fn change_at_primary(
+    state: &PublicPort,
+    original: &Parts,
+    mut body: Body,
+) -> Result<Response, Problem> {
+    let mut wait = EpochWait::new(state, forward::fid_of(original).map(|fid| fid.volume));
+    let mut repeated: Option<Box<Parts>> = None;
+    loop {
+        let request = repeated.as_deref().unwrap_or(original);
+        wait.begin_attempt().await;
+        let changed = match forward::write_target(state, request).await {
+            Ok(None) => change_here(state, request, body).await,
+            Ok(Some(server)) => {
+                return Box::pin(forward::forward_write(state, request, body, &server)).await;
+            }
+            Err(problem) => return refuse(request, body, problem).await,
+        };
+        body = match changed {
+            Err(FailedWrite { problem, body: Some(body) }) if wait.was_interrupted(&problem) => {
+                body
+            }
+            changed => return changed.map_err(|failed| failed.problem),
+        };
+        repeated = Some(Box::new(epoch_change::repeated(original)));
     }
 }
 
-async fn change_here(state: &PublicPort, request: &Parts, body: Body) -> Result<Response, Problem> {
+async fn change_here(
+    state: &PublicPort,
+    request: &Parts,
+    body: Body,
+) -> Result<Response, FailedWrite> {
     if let Err(problem) = hung_disk::admit(state, request).await {
-        return refuse(request, body, problem).await;
+        return Ok(refuse(request, body, problem).await?);
     }
     let changed = async {
         match request.method {
-            Method::DELETE => Box::pin(delete::delete(state, request)).await,
+            Method::DELETE => Box::pin(delete::delete(state, request))
+                .await
+                .map_err(|problem| FailedWrite { problem, body: Some(Body::empty()) }),
             _ => write::write(state, request, body).await,
         }
     };
     tokio::select! {
         biased;
         response = changed => response,
-        problem = hung_disk::interruption(state, request) => Err(problem),
+        problem = hung_disk::interruption(state, request) => Err(problem.into()),
     }
 }
 

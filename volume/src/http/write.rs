@@ -14,12 +14,13 @@ use bytes::Bytes;
 use dulse_shared::{
     id::{Fid, Ttl},
     net::{body_budget::Charge, gateway::Caller, incoming::Incoming},
-    wire::{Code, FeatureLevel, Problem, UploadResponse},
+    wire::{Code, Condition, FeatureLevel, Problem, UploadResponse},
 };
 use tokio::sync::oneshot;
 
 use super::{
     content_headers,
+    epoch_change::{FailedWrite, reopens_soon},
     error::{volume_not_here, write_problem},
     manifest_upload,
     needle_path::{self, NeedlePath},
@@ -44,7 +45,7 @@ pub(super) async fn write(
     state: &PublicPort,
     request: &Parts,
     body: Body,
-) -> Result<Response, Problem> {
+) -> Result<Response, FailedWrite> {
     let mut body = Incoming::new(&request.headers, body);
     let response = store(state, request, &mut body).await;
     if response.is_err() {
@@ -57,8 +58,8 @@ async fn store(
     state: &PublicPort,
     request: &Parts,
     body: &mut Incoming,
-) -> Result<Response, Problem> {
-    let path = needle_path::decode(request.uri.path())?;
+) -> Result<Response, FailedWrite> {
+    let path = needle_path::decode(request.uri.path()).map_err(Problem::from)?;
     let (path, volume, options) = target(state, request, &path)?;
     guard_s3(state, &volume, path.fid, request).await?;
     let mut ahead = SendAhead::new(&state.settings.links, &volume, body.announced_len());
@@ -70,8 +71,15 @@ async fn store(
         Box::pin(manifest_upload::check(state, path.fid, &upload)).await?;
     }
     ahead.finish(&upload.data).await;
+    let part = upload.part.take();
+    let failed = |problem, data: Option<NeedleData>| FailedWrite {
+        problem,
+        body: data.map(|data| upload::replay(&request.headers, part.as_deref(), data)),
+    };
     // The feature level may have been raised while the body arrived.
-    guard_s3(state, &volume, path.fid, request).await?;
+    if let Err(problem) = guard_s3(state, &volume, path.fid, request).await {
+        return Err(failed(problem, Some(upload.data)));
+    }
     let mut meta = options.meta(&upload, &request.headers, &volume);
     if state.settings.store.level().active() >= FeatureLevel::BLOCK_CHECKSUMS {
         upload.checksums.add_to(&mut meta.pairs);
@@ -85,13 +93,14 @@ async fn store(
     };
     let is_time_given = options.ts.is_some();
     let outcome = if needle.data.data_len() <= ATTACHED_BYTES {
-        writer::put(&volume, needle, is_time_given).await
+        let data = needle.data.clone();
+        writer::put(&volume, needle, is_time_given).await.map_err(|error| (error, Some(data)))
     } else {
         put_detached(state, volume.clone(), needle, is_time_given, reservation.into_charge(), ahead)
             .await
     };
-    match outcome.map_err(|error| write_problem(path.fid, &error))? {
-        PutOutcome::Stored => stored(upload, file_len),
+    match outcome.map_err(|(error, data)| failed(write_problem(path.fid, &error), data))? {
+        PutOutcome::Stored => Ok(stored(upload, file_len)?),
         PutOutcome::Unchanged => Ok(unchanged(&upload)),
     }
 }
@@ -109,7 +118,8 @@ async fn guard_s3(
 }
 
 /// Stores a needle in a task of its own, which holds the upload's `charge` until the write ends,
-/// even if the client disconnects. The bytes stay in memory or in a spool file until then.
+/// even if the client disconnects. The bytes stay in memory or in a spool file until then, and an
+/// error returns them.
 async fn put_detached(
     state: &PublicPort,
     volume: Arc<Volume>,
@@ -117,7 +127,7 @@ async fn put_detached(
     is_time_given: bool,
     charge: Charge,
     ahead: SendAhead,
-) -> Result<PutOutcome, WriteError> {
+) -> Result<PutOutcome, (WriteError, Option<NeedleData>)> {
     let (mut sender, receiver) = oneshot::channel();
     let id = volume.id();
     let tasks = state.settings.tasks.clone();
@@ -133,7 +143,7 @@ async fn put_detached(
             () = abandoned_at_stop => Err(WriteError::Unknown(id)),
         };
         // The client may be gone.
-        let _ = sender.send(outcome);
+        let _ = sender.send(outcome.map_err(|error| (error, Some(data.clone()))));
         drop(ahead);
         if data.is_spooled() {
             // Freeing the spool file's pages takes as long as many small requests.
@@ -142,7 +152,7 @@ async fn put_detached(
         }
         drop(charge);
     });
-    receiver.await.unwrap_or(Err(WriteError::Unknown(id)))
+    receiver.await.unwrap_or(Err((WriteError::Unknown(id), None)))
 }
 
 /// Validates all that is known without the body: the path, the volume and the options.
@@ -167,6 +177,8 @@ fn target<'a>(
     if let Err(refusal) = volume.check_takes_uploads()
         && volume.locate(path.fid.key).is_none()
         && !is_promised()
+        // The epoch has only just ended. The write is repeated once its body has arrived.
+        && !(refusal.condition == Condition::Sealed && reopens_soon(state, &volume, &volume.config()))
     {
         return Err(write_problem(path.fid, &refusal.into()));
     }

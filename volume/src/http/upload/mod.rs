@@ -13,9 +13,11 @@ mod inspect;
 mod multipart;
 mod raw;
 mod receive;
+mod replay;
 
 #[cfg(test)]
 pub(super) use self::headers::FileInfo;
 pub(super) use budget::UploadBudget;
 pub(super) use headers::{excerpt, pairs};
 pub(super) use receive::{Upload, receive};
+pub(super) use replay::replay;

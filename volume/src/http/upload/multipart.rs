@@ -63,7 +63,7 @@ pub(super) async fn receive<'a>(
     let File { headers, data, checksums } = form.file(&FormFields::of(request)).await?;
     let info = FileInfo::of_part(&headers, &request.headers)?;
     form.reservation.shrink_to(data.data_len());
-    Ok((Upload { data, checksums, info }, form.reservation))
+    Ok((Upload { data, checksums, info, part: Some(Box::new(headers)) }, form.reservation))
 }
 
 /// The boundary of a multipart form. `None` unless the content type is `multipart/form-data` and

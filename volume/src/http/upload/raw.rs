@@ -45,7 +45,7 @@ pub(super) async fn receive<'a>(
     let len = collector.len();
     let (data, checksums) = collector.finish().await?;
     reservation.shrink_to(len);
-    Ok((Upload { data, checksums, info }, reservation))
+    Ok((Upload { data, checksums, info, part: None }, reservation))
 }
 
 #[cfg(test)]

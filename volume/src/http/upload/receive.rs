@@ -2,7 +2,7 @@
 //!
 //! A refused body is left unread: the caller discards the rest.
 
-use axum::http::{Method, request::Parts};
+use axum::http::{HeaderMap, Method, request::Parts};
 use dulse_shared::{net::incoming::Incoming, wire::Problem};
 
 use super::{
@@ -21,6 +21,8 @@ pub(in crate::http) struct Upload {
     pub(in crate::http) data: NeedleData,
     pub(in crate::http) checksums: BlockChecksums,
     pub(in crate::http) info: FileInfo,
+    /// The headers of the file's part, if the upload is a form.
+    pub(in crate::http) part: Option<Box<HeaderMap>>,
 }
 
 /// Receives a request's body, spooling a large one to a file in `dir` if necessary. `base` is the
