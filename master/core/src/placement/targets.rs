@@ -40,6 +40,8 @@ pub struct TargetFinder<'a> {
     by_disk: HashMap<DiskType, Vec<ServerCapacity>>,
     /// The number of running transfers to each server.
     transfers: HashMap<ServerId, usize>,
+    /// The number of staged copies on each server. They delay other moves, but no repair.
+    staged: HashMap<ServerId, usize>,
 }
 
 impl<'a> TargetFinder<'a> {
@@ -59,7 +61,36 @@ impl<'a> TargetFinder<'a> {
                 *transfers.entry(target).or_default() += 1;
             }
         }
-        Self { state, topology, by_disk: HashMap::new(), transfers }
+        Self { state, topology, by_disk: HashMap::new(), transfers, staged: HashMap::new() }
+    }
+
+    /// Counts the staged copies on these servers, each as one transfer.
+    pub(crate) fn count_staged(&mut self, targets: impl Iterator<Item = ServerId>) {
+        for target in targets {
+            *self.staged.entry(target).or_default() += 1;
+        }
+    }
+
+    /// Whether `target`, which stages a copy of the volume, may still get its next replica. The copy
+    /// already has its space, its volume slot and its turn.
+    pub(crate) fn keeps(
+        &mut self,
+        config: &VolumeConfig,
+        moved: Option<&Move>,
+        target: ServerId,
+    ) -> bool {
+        let Self { state, topology, by_disk, .. } = self;
+        let find = || capacities(topology, state, &config.disk).unwrap_or_default();
+        let mut capacities = by_disk.entry(config.disk.clone()).or_insert_with(find).clone();
+        for capacity in capacities.iter_mut().filter(|capacity| capacity.server == target) {
+            capacity.free_slots = 1;
+            capacity.repair_slots = 1;
+            capacity.new_replica_bytes = u64::MAX;
+            capacity.repair_bytes = u64::MAX;
+        }
+        let mut finder = Self::new(state, topology, std::iter::empty());
+        finder.by_disk.insert(config.disk.clone(), capacities);
+        finder.find(config, moved, |server| server != target) == ReplicaTarget::On(target)
     }
 
     /// Reserves `bytes` for each replica that a volume would lack under `placement`, and returns
@@ -100,7 +131,7 @@ impl<'a> TargetFinder<'a> {
         moved: Option<&Move>,
         has_refused: impl Fn(ServerId) -> bool,
     ) -> ReplicaTarget {
-        let Self { state, topology, by_disk, transfers } = self;
+        let Self { state, topology, by_disk, transfers, staged } = self;
         let find = || capacities(topology, state, &config.disk).unwrap_or_default();
         let capacities = by_disk.entry(config.disk.clone()).or_insert_with(find);
         let holders: Vec<ServerId> = config.holders().map(|member| member.server).collect();
@@ -131,7 +162,9 @@ impl<'a> TargetFinder<'a> {
             return stub.map_or(ReplicaTarget::Nowhere, ReplicaTarget::On);
         }
         let is_free = |capacity: &ServerCapacity| {
-            transfers.get(&capacity.server).is_none_or(|n| *n < TRANSFERS_AT_ONCE)
+            let is_planned = config.state == VolumeState::Writable;
+            let staged = staged.get(&capacity.server).filter(|_| is_planned).unwrap_or(&0);
+            transfers.get(&capacity.server).unwrap_or(&0) + staged < TRANSFERS_AT_ONCE
         };
         let is_lost = topology.reports_of(config).count() < config.log_copies();
         let mut place = |may_take: &dyn Fn(&ServerCapacity) -> bool| {

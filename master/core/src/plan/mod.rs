@@ -13,3 +13,4 @@ pub(crate) mod new_volumes;
 pub mod recovery;
 pub mod replication;
 pub mod restore;
+pub mod staging;

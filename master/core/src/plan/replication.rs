@@ -13,6 +13,9 @@
 //! 3. *Open*, once enough replicas have the same log and no excluded server can still serve a read.
 //!    This commits the whole log, and the first member is the primary.
 //!
+//! A move is a repair that adds a member, and then a seal that leaves one out. [`super::staging`]
+//! keeps both short.
+//!
 //! A *stale* replica, which lacks the volume's mark, counts as absent except as the target of a repair.
 //!
 //! A report counts only for the epoch and the server run in which it was made. Nothing here knows
@@ -149,7 +152,26 @@ impl View<'_> {
         }
         let is_gone = members.iter().any(|member| !self.is_usable(*member));
         let is_moving = members.iter().any(|member| self.is_leaving(member));
-        is_gone || (is_moving && self.has_enough_replicas(members)) || self.is_stuck
+        let is_replaced = is_moving && self.has_enough_replicas(members);
+        is_gone || (is_replaced && !self.awaits_leaving_member()) || self.is_stuck
+    }
+
+    /// Whether a leaving member has yet to accept an epoch that commits its last writes. Only then
+    /// can it acknowledge them to their clients.
+    fn awaits_leaving_member(&self) -> bool {
+        let mut leaving = self.config.members.iter().filter(|member| self.is_leaving(member));
+        match self.config.state {
+            VolumeState::Writable => leaving.any(|member| {
+                let report = self.replica(*member).and_then(|replica| replica.report);
+                report.is_some_and(|report| report.epoch < self.config.epoch)
+            }),
+            VolumeState::Repairing { .. } => {
+                let last = self.config.last_writable.as_ref();
+                let primary = last.and_then(|last| last.members.first());
+                leaving.any(|member| Some(member) == primary)
+            }
+            VolumeState::ReadOnly { .. } => false,
+        }
     }
 
     /// The members of the sealed epoch. `None` while it is better to wait.
@@ -433,6 +455,8 @@ mod tests {
             cluster.reports(number, 1, 5);
         }
         assert_eq!(cluster.next(), Some((NextEpoch::Open, vec![1, 2, 3])));
+        assert_eq!(cluster.next(), None, "the clients of server 1 still wait");
+        cluster.reports(1, 1, 5);
         assert_eq!(cluster.next(), Some((NextEpoch::Seal, vec![2, 3])));
         cluster.reports(2, 1, 5);
         cluster.reports(3, 1, 5);

@@ -21,6 +21,12 @@ pub(super) fn has_leaving(state: &ClusterState, config: &VolumeConfig) -> bool {
     config.members.iter().any(|member| state.is_leaving(config.id, member.server))
 }
 
+/// Whether the volume needs another replica, not counting those that are leaving.
+pub(super) fn needs_replica(state: &ClusterState, config: &VolumeConfig) -> bool {
+    let staying = config.members.iter().filter(|it| !state.is_leaving(config.id, it.server));
+    staying.count() < config.log_copies()
+}
+
 /// Whether a move's source is no longer a member, and has deleted its replica. A drained server may have been shut
 /// down before it reported that, and needs no move to delete the replica if it returns.
 pub fn is_move_complete(
@@ -41,10 +47,14 @@ pub fn is_move_complete(
 pub(super) fn is_move_impossible(
     moved: &Move,
     config: &VolumeConfig,
+    state: &ClusterState,
     replacement: ReplicaTarget,
 ) -> bool {
     let is_idle = config.state == VolumeState::Writable || !config.names(moved.to);
-    is_idle && config.has_member(moved.from) && replacement == ReplicaTarget::Nowhere
+    is_idle
+        && config.has_member(moved.from)
+        && needs_replica(state, config)
+        && replacement == ReplicaTarget::Nowhere
 }
 
 /// Whether a new volume is still being created, on members that are all alive. It needs no repair.
@@ -143,18 +153,35 @@ pub fn configure_requests(
     let configs = volumes.iter().filter_map(|id| state.volume(*id));
     for config in configs.filter(|config| !is_being_created(state, topology, config)) {
         for server in replica_servers(config, topology).filter(|server| server.is_alive) {
-            let (_, request) = requests.entry(server.id).or_insert_with(|| {
-                let (servers, volumes, marks) = Default::default();
-                (server.cluster_url.clone(), ConfigureReplicas { cluster, servers, volumes, marks })
-            });
-            request.servers.extend(neighbours(config, topology));
-            request.volumes.push(config.clone());
+            let request = add_config(&mut requests, cluster, server, config, topology);
             if state.feature_level >= FeatureLevel::MARKS {
                 request.marks.push(marks.for_config(config));
             }
         }
     }
     requests
+}
+
+/// Adds a configuration to a server's request, unless it is there already. Returns the request.
+pub(super) fn add_config<'a>(
+    requests: &'a mut BTreeMap<ServerId, (String, ConfigureReplicas)>,
+    cluster: ClusterId,
+    server: &VolumeServer,
+    config: &VolumeConfig,
+    topology: &Topology,
+) -> &'a mut ConfigureReplicas {
+    let (_, request) = requests.entry(server.id).or_insert_with(|| {
+        let (servers, volumes, marks, staging) = Default::default();
+        (
+            server.cluster_url.clone(),
+            ConfigureReplicas { cluster, servers, volumes, marks, staging },
+        )
+    });
+    if request.volumes.iter().all(|known| known.id != config.id) {
+        request.servers.extend(neighbours(config, topology));
+        request.volumes.push(config.clone());
+    }
+    request
 }
 
 /// Whether the current epoch cannot progress: a replica reports that it waits for another without

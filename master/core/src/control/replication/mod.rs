@@ -2,11 +2,13 @@
 //!
 //! - `controller`: the loop, and all of its I/O.
 //! - `planner`: what the leader tracks between rounds, and the input for [`crate::plan::replication`].
+//! - `staged_moves`: the moves whose targets fetch a staged copy.
 //! - `facts`: predicates on the replicas of one volume.
 
 mod controller;
 mod facts;
 mod planner;
+mod staged_moves;
 
 pub(crate) use controller::ReplicationController;
 pub(crate) use facts::is_being_created;

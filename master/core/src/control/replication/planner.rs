@@ -15,23 +15,29 @@ use dulse_master_raft::cluster_state::{ClusterState, NextEpoch, VolumeChange};
 use dulse_protocol::{
     marks::{CommitReport, Position},
     replicas::{ConfigureReplicas, ReplicaStatus},
+    staging::StagingProgress,
 };
 use dulse_shared::{
     clock::BootTime,
     id::{ClusterId, ServerId, VolumeId},
-    wire::{Epoch, Incarnation, LEASE, VolumeConfig, VolumeState},
+    wire::{Epoch, Incarnation, LEASE, Member, VolumeConfig, VolumeState},
 };
 
 use super::facts::{
     cannot_resume, configure_requests, has_all_members, has_leaving, is_being_created,
     is_in_maintenance, is_move_complete, is_move_impossible, is_stuck, is_usable, lacks_replica,
-    needs_added_members, replica_servers,
+    needs_added_members, needs_replica, replica_servers,
 };
+use super::staged_moves::{StagedMoves, is_staged};
 use crate::{
     cluster::Cluster,
     placement::{ReplicaTarget, TargetFinder},
-    plan::replication::{CopyView, VolumeView, plan_epoch_with_stale},
+    plan::{
+        replication::{CopyView, VolumeView, plan_epoch_with_stale},
+        staging::target_for_epoch,
+    },
     topology::Topology,
+    volume_layout::Layouts,
 };
 
 /// The maximum number of volumes in one round. If more are degraded, they are served round-robin.
@@ -51,6 +57,7 @@ pub(crate) struct RepairPlanner {
     /// The term in which this master leads, and since when.
     tenure: Option<(u64, BootTime)>,
     degraded: BTreeMap<VolumeId, Degraded>,
+    staged: StagedMoves,
     /// The round-robin cursor: the last volume of the previous round.
     last: Option<VolumeId>,
 }
@@ -78,7 +85,8 @@ struct Degraded {
 
 impl RepairPlanner {
     pub(crate) fn new(cluster: Arc<Cluster>, repair_delay: Duration) -> Self {
-        Self { cluster, repair_delay, tenure: None, degraded: BTreeMap::new(), last: None }
+        let staged = StagedMoves::default();
+        Self { cluster, repair_delay, tenure: None, degraded: BTreeMap::new(), staged, last: None }
     }
 
     /// Selects this round's volumes, if this master leads.
@@ -86,19 +94,24 @@ impl RepairPlanner {
         let now = self.cluster.clock.boot();
         let leadership = self.cluster.log.leadership();
         let Some(cluster) = self.cluster.cluster_id().ok().filter(|_| leadership.is_leader) else {
-            self.tenure = None;
-            self.degraded.clear();
+            self.begin_tenure(None);
             return Round::Follower;
         };
         if self.tenure.is_none_or(|(term, _)| term != leadership.term) {
-            self.tenure = Some((leadership.term, now));
-            self.degraded.clear();
+            self.begin_tenure(Some((leadership.term, now)));
         }
         if self.cluster.read(|state, topology| self.cluster.awaits_members(state, topology)) {
             return Round::AwaitsServers;
         }
         self.find_degraded(now);
+        self.cluster.clone().read(|state, topology| self.advance_staged_moves(state, topology));
         Round::Due(cluster, self.next_due())
+    }
+
+    fn begin_tenure(&mut self, tenure: Option<(u64, BootTime)>) {
+        self.tenure = tenure;
+        self.degraded.clear();
+        self.staged = StagedMoves::default();
     }
 
     /// Returns the next epoch to commit for each volume that needs one, and the volumes whose move
@@ -106,15 +119,20 @@ impl RepairPlanner {
     pub(crate) fn end_round(&mut self, due: &[VolumeId]) -> (Vec<VolumeChange>, Vec<VolumeId>) {
         let now = self.cluster.clock.boot();
         self.note_stuck(due, now);
-        let (changes, ended) = self.plan(due);
+        self.staged.forget_ended();
+        let cluster = self.cluster.clone();
+        let layouts = cluster.layouts();
+        let (changes, ended) =
+            cluster.read(|state, topology| self.plan(due, state, topology, &layouts));
         self.restart_delays(&changes, now);
         (changes, ended)
     }
 
-    /// Whether any volume became degraded less than `age` ago.
+    /// Whether any volume became degraded less than `age` ago, or a move is about to end.
     pub(super) fn has_recent_work(&self, age: Duration) -> bool {
         let now = self.cluster.clock.boot();
         self.degraded.values().any(|degraded| now.since(degraded.since) < age)
+            || self.staged.is_urgent(now)
     }
 
     fn find_degraded(&mut self, now: BootTime) {
@@ -159,12 +177,18 @@ impl RepairPlanner {
         }
     }
 
-    /// The next volumes in round-robin order.
+    /// The next volumes in round-robin order, and those of all staged moves, for which writes may
+    /// have to wait.
     fn next_due(&mut self) -> Vec<VolumeId> {
         let behind = self.degraded.keys().filter(|id| Some(**id) > self.last);
         let first = self.degraded.keys().filter(|id| Some(**id) <= self.last);
-        let due: Vec<VolumeId> = behind.chain(first).take(MAX_AT_ONCE).copied().collect();
+        let mut due: Vec<VolumeId> = behind.chain(first).take(MAX_AT_ONCE).copied().collect();
         self.last = due.last().copied();
+        for id in self.staged.volumes() {
+            if !due.contains(&id) {
+                due.push(id);
+            }
+        }
         due
     }
 
@@ -176,7 +200,9 @@ impl RepairPlanner {
         due: &[VolumeId],
     ) -> BTreeMap<ServerId, (String, ConfigureReplicas)> {
         self.cluster.read_marks(|state, topology, marks| {
-            configure_requests(state, topology, marks, cluster, due)
+            let mut requests = configure_requests(state, topology, marks, cluster, due);
+            self.staged.add_orders(&mut requests, cluster, state, topology);
+            requests
         })
     }
 
@@ -211,6 +237,12 @@ impl RepairPlanner {
                 config.is_some_and(|c| c.state == VolumeState::Repairing { target: server })
             };
             match reports.iter().find(|replica| replica.id == id) {
+                Some(ReplicaStatus { staging: Some(StagingProgress::Failed), .. }) => {
+                    degraded.refused.insert(server, now);
+                }
+                Some(&ReplicaStatus { staging: Some(progress), log, .. }) => {
+                    self.staged.note_progress(id, Member { server, run: log.run }, progress);
+                }
                 Some(replica) => drop(degraded.reports.insert(server, *replica)),
                 None if self.cluster.log.read(is_target) => {
                     degraded.refused.insert(server, now);
@@ -236,73 +268,148 @@ impl RepairPlanner {
         });
     }
 
-    fn plan(&self, due: &[VolumeId]) -> (Vec<VolumeChange>, Vec<VolumeId>) {
-        let layouts = self.cluster.layouts();
-        let mut ended = Vec::new();
-        let now = self.cluster.clock.boot();
-        let now_secs = self.cluster.clock.wall_secs();
-        let changes = self.cluster.read(|state, topology| {
-            // Only running transfers count against a server's limit. A volume that needs a further
-            // replica keeps its finished target until it gets the next one, and if those counted,
-            // such volumes would wait for each other forever.
-            let degraded = self.degraded.iter().filter_map(|(id, degraded)| {
-                state.volume(*id).filter(|config| !degraded.has_caught_up(config))
-            });
-            let mut finder = TargetFinder::new(state, topology, degraded);
-            let mut due: Vec<&VolumeConfig> =
-                due.iter().filter_map(|id| state.volume(*id)).collect();
-            // Volumes without a target choose first, those with the fewest members before the
-            // others.
-            let is_target =
-                |config: &VolumeConfig| matches!(config.state, VolumeState::Repairing { .. });
-            due.sort_by_key(|config| (is_target(config), config.members.len()));
-            let planned = due.into_iter().filter_map(|config| {
-                let degraded = self.degraded.get(&config.id)?;
-                if is_being_created(state, topology, config) {
-                    return None;
-                }
-                let moved = state.moves.get(&config.id);
-                let is_in_sync =
-                    layouts.volumes.get(&config.id).is_some_and(|volume| volume.is_in_sync);
-                // Wait for a lost member to return, but only if one can: not for a volume that was
-                // never created, was admitted with one replica, or has lost nobody.
-                let is_early = !is_in_sync
-                    && config.last_writable.is_some()
-                    && now.since(degraded.since) < self.repair_delay
-                    && !state.unmade.contains(&config.id)
-                    && !needs_added_members(config, topology)
-                    && !has_all_members(config, topology);
-                let is_there = state.unmade.contains(&config.id) || topology.has_replica(config);
-                let replacement = if is_early {
-                    ReplicaTarget::Later
-                } else if !is_there || is_in_maintenance(config, state, topology, now_secs) {
-                    ReplicaTarget::Busy
-                } else {
-                    let moved = moved.filter(|moved| config.has_member(moved.from));
-                    finder.find(config, moved, |server| degraded.has_refused(server, now))
-                };
-                let replicas = self.views(config, state, topology, degraded, now);
-                let is_stuck = is_stuck(config, topology);
-                let view = VolumeView { config, copies: replicas, room: replacement, is_stuck };
-                let change = plan_epoch_with_stale(&view, &degraded.stale_servers());
-                if let Some(moved) = moved
-                    && change.is_none()
-                    && (is_move_complete(moved, config, state, topology)
-                        || is_move_impossible(moved, config, replacement))
-                {
-                    ended.push(config.id);
-                }
-                let change = change?;
-                // Open only once heartbeats list every member's replica. Otherwise the next round
-                // would treat that member as lost.
-                let is_known = |server| topology.live_report(server, config.id).is_some();
-                let is_ready = change.to != NextEpoch::Open
-                    || change.members.iter().all(|member| is_known(member.server));
-                is_ready.then_some(change)
-            });
-            planned.collect()
+    /// The volumes whose repair is still copying. A volume that needs a further replica keeps its
+    /// finished target until it gets the next one.
+    fn transfers<'a>(&self, state: &'a ClusterState) -> impl Iterator<Item = &'a VolumeConfig> {
+        let configs = self.degraded.iter().filter_map(|(id, degraded)| {
+            state.volume(*id).filter(|config| !degraded.has_caught_up(config))
         });
+        configs.filter(|config| matches!(config.state, VolumeState::Repairing { .. }))
+    }
+
+    /// Brings the staged moves up to date, and lets the repairs of lost replicas go first.
+    fn advance_staged_moves(&mut self, state: &ClusterState, topology: &Topology) {
+        self.staged.advance(state, topology);
+        let repairs = self.transfers(state).filter(|config| {
+            config.members.len() < config.log_copies()
+                && topology.has_replica(config)
+                && !self.staged.is_switching(config.id)
+        });
+        let ends = repairs.flat_map(|config| {
+            let target = match config.state {
+                VolumeState::Repairing { target } => Some(target),
+                _ => None,
+            };
+            config.members.first().map(|first| first.server).into_iter().chain(target)
+        });
+        let repairing = ends.collect();
+        self.staged.pause(state, &repairing);
+    }
+
+    fn plan(
+        &mut self,
+        due: &[VolumeId],
+        state: &ClusterState,
+        topology: &Topology,
+        layouts: &Layouts,
+    ) -> (Vec<VolumeChange>, Vec<VolumeId>) {
+        let now = self.cluster.clock.boot();
+        // Only running transfers count against a server's limit. Otherwise volumes that need
+        // several replicas would wait for each other forever.
+        let mut finder = TargetFinder::new(state, topology, self.transfers(state));
+        finder.count_staged(self.staged.targets());
+        let mut due: Vec<&VolumeConfig> = due.iter().filter_map(|id| state.volume(*id)).collect();
+        due.retain(|config| !is_being_created(state, topology, config));
+        // Volumes without a target choose first, those with the fewest members before the others.
+        let is_target =
+            |config: &VolumeConfig| matches!(config.state, VolumeState::Repairing { .. });
+        due.sort_by_key(|config| (is_target(config), config.members.len()));
+        let mut changes = Vec::new();
+        let mut ended = Vec::new();
+        for config in due {
+            let is_in_sync = layouts.volumes.get(&config.id).is_some_and(|it| it.is_in_sync);
+            let replacement = self
+                .reason_to_wait(config, state, topology, is_in_sync)
+                .unwrap_or_else(|| self.find_target(config, state, &mut finder));
+            let Some(degraded) = self.degraded.get(&config.id) else { continue };
+            let replicas = self.views(config, state, topology, degraded, now);
+            let is_stuck = is_stuck(config, topology);
+            let mut view = VolumeView { config, copies: replicas, room: replacement, is_stuck };
+            if is_staged(state, config) {
+                view.room = target_for_epoch(&view, self.staged.is_ready(config.id, topology));
+            }
+            let Some(change) = plan_epoch_with_stale(&view, &degraded.stale_servers()) else {
+                let has_ended = state.moves.get(&config.id).is_some_and(|moved| {
+                    is_move_complete(moved, config, state, topology)
+                        || is_move_impossible(moved, config, state, replacement)
+                });
+                ended.extend(has_ended.then_some(config.id));
+                continue;
+            };
+            // Open only once heartbeats list every member's replica. Otherwise the next round would
+            // treat that member as lost.
+            let is_known = |server| topology.live_report(server, config.id).is_some();
+            if change.to != NextEpoch::Open || change.members.iter().all(|it| is_known(it.server)) {
+                changes.push(change);
+            }
+        }
         (changes, ended)
+    }
+
+    /// Why no target is chosen for a volume in this round, if there is a reason.
+    fn reason_to_wait(
+        &self,
+        config: &VolumeConfig,
+        state: &ClusterState,
+        topology: &Topology,
+        is_in_sync: bool,
+    ) -> Option<ReplicaTarget> {
+        let clock = &self.cluster.clock;
+        let Some(degraded) = self.degraded.get(&config.id) else {
+            return Some(ReplicaTarget::Later);
+        };
+        // Wait for a lost member to return, but only if one can: not for a volume that was never
+        // created, was admitted with one replica, or has lost nobody.
+        let is_early = !is_in_sync
+            && config.last_writable.is_some()
+            && clock.since(degraded.since) < self.repair_delay
+            && !state.unmade.contains(&config.id)
+            && !needs_added_members(config, topology)
+            && !has_all_members(config, topology);
+        if is_early {
+            return Some(ReplicaTarget::Later);
+        }
+        let is_there = state.unmade.contains(&config.id) || topology.has_replica(config);
+        let is_busy = !is_there || is_in_maintenance(config, state, topology, clock.wall_secs());
+        is_busy.then_some(ReplicaTarget::Busy)
+    }
+
+    /// Chooses the server for a volume's next replica, and has it stage a copy if the volume is
+    /// writable. A server that already stages one is preferred.
+    fn find_target(
+        &mut self,
+        config: &VolumeConfig,
+        state: &ClusterState,
+        finder: &mut TargetFinder<'_>,
+    ) -> ReplicaTarget {
+        let id = config.id;
+        let now = self.cluster.clock.boot();
+        let Some(degraded) = self.degraded.get(&id) else { return ReplicaTarget::Later };
+        let moved = state.moves.get(&id).filter(|moved| config.has_member(moved.from));
+        let has_refused = |server| degraded.has_refused(server, now);
+        let mut keeps =
+            |target: &ServerId| !has_refused(*target) && finder.keeps(config, moved, *target);
+        if let Some(target) = self.staged.target(id) {
+            if keeps(&target) {
+                return ReplicaTarget::On(target);
+            }
+            self.staged.end(id);
+        }
+        let is_open = config.state == VolumeState::Writable;
+        if !(is_open && is_staged(state, config) && needs_replica(state, config)) {
+            return finder.find(config, moved, has_refused);
+        }
+        // The primary knows whether an earlier leader has begun a copy.
+        let primary = config.members.first().and_then(|first| degraded.reports.get(&first.server));
+        let Some(primary) = primary else { return ReplicaTarget::Busy };
+        let target = match primary.move_target.filter(keeps) {
+            Some(inherited) => ReplicaTarget::On(inherited),
+            None => finder.find(config, moved, has_refused),
+        };
+        if let ReplicaTarget::On(target) = target {
+            self.staged.begin(config, target, now);
+        }
+        target
     }
 
     /// The state of every server that has a replica, or had one in the last writable epoch.

@@ -6,6 +6,7 @@ use std::{
     ops::{Index, IndexMut},
 };
 
+use dulse_protocol::{replicas::ReplicaStatus, staging::StagingProgress};
 use dulse_shared::{
     capacity::Work,
     id::{LogIndex, ServerId, VolumeId},
@@ -102,6 +103,18 @@ impl Fleet {
             id: config.id,
             log: LogReport { run: self[at].run, epoch: replica.config.epoch, tip },
         })
+    }
+
+    /// Reports on the staged copy of a volume on the server `at`. The copy takes no time, and its
+    /// bytes count once a repair installs it. `None` if the server already has a replica.
+    pub(super) fn stage(&self, at: ServerId, config: &VolumeConfig) -> Option<ReplicaStatus> {
+        let server = Some(&self[at]).filter(|it| !it.replicas.contains_key(&config.id))?;
+        let source = self[config.members[0].server].replicas.get(&config.id)?;
+        let fits = server.can_create(Work::Placement)
+            && server.can_take(Work::Repair, source.file_bytes());
+        let progress = if fits { StagingProgress::Ready } else { StagingProgress::Failed };
+        let log = LogReport { run: server.run, epoch: Epoch(0), tip: None };
+        Some(ReplicaStatus { staging: Some(progress), ..ReplicaStatus::untested(config.id, log) })
     }
 
     /// Runs one step of all the background work on every running server.

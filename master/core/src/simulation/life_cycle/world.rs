@@ -249,12 +249,18 @@ impl World {
         let Round::Due(id, due) = self.leader.repair.begin_round() else { return Ok(false) };
         for (at, (_, request)) in self.leader.repair.requests(id, &due) {
             if self.fleet[at].is_up {
-                let reports: Vec<_> = request
+                let mut reports: Vec<_> = request
                     .volumes
                     .iter()
                     .filter_map(|config| self.fleet.configure(at, config))
                     .map(|report| ReplicaStatus::untested(report.id, report.log))
                     .collect();
+                let orders = request.staging.iter().filter(|order| order.target == at);
+                let staged = orders.filter_map(|order| {
+                    let config = request.volumes.iter().find(|it| it.id == order.volume)?;
+                    self.fleet.stage(at, config)
+                });
+                reports.extend(staged);
                 self.leader.repair.take_reports(
                     at,
                     request.volumes.iter().map(|config| config.id).collect(),
