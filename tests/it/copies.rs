@@ -1,6 +1,8 @@
 //! Volumes with two copies on running servers: equal, read and written through any of them, and whole
 //! again after one was lost.
 
+mod moves;
+
 use std::time::Duration;
 
 use dulse_shared::clock::Clock;

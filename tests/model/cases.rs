@@ -11,11 +11,11 @@ use crate::{
 };
 
 /// Most states of a search that is part of every run, and of one that takes minutes and gigabytes.
-const SMALL: usize = 5_000_000;
+pub(crate) const SMALL: usize = 5_000_000;
 const DEEP: usize = 100_000_000;
 
 /// Searches all of a scenario; fails with the shortest trace.
-fn holds(name: &str, scenario: Scenario, limit: usize) {
+pub(crate) fn holds(name: &str, scenario: Scenario, limit: usize) {
     match explore(&mut Search::new(scenario), limit) {
         Found::Nothing { states, depth } => eprintln!("{name}: {states} states, depth {depth}"),
         Found::TooMany { states, depth } => panic!("{name}: over {states} states, depth {depth}"),

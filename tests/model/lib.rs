@@ -3,7 +3,7 @@
 //!
 //! `cases` shows that no order violates a guarantee. `weakened` shows that each rule is needed,
 //! because without it some order does. Rules are broken around the product's code, never in it.
-//! `marks` does both for rollbacks and resets, and `coding` for erasure coding.
+//! `staging` does both for moves, `marks` for rollbacks and resets, and `coding` for erasure coding.
 
 #![cfg(test)]
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
@@ -18,6 +18,7 @@ mod marks;
 mod monitor;
 mod scenario;
 mod server;
+mod staging;
 mod steps;
 mod tables;
 mod weakened;

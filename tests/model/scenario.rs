@@ -27,6 +27,8 @@ pub(crate) struct Scenario {
     pub(crate) elsewhere: Elsewhere,
     /// Whether the first server's replica is to be moved.
     pub(crate) moves: bool,
+    /// Whether the move's target first fetches a staged copy, as from feature level 7.
+    pub(crate) stages: bool,
     /// What clients write, each once; equal ones in this order.
     pub(crate) writes: Vec<Write>,
     pub(crate) faults: Faults,
@@ -60,6 +62,8 @@ pub(crate) struct Faults {
     pub(crate) leaders: u8,
     /// A connection breaks, with one message on its way; the masters are asked for a new epoch.
     pub(crate) losses: u8,
+    /// The operator cancels the move.
+    pub(crate) cancellations: u8,
 }
 
 /// A rule that is broken.
@@ -85,6 +89,11 @@ pub(crate) enum Weakening {
     WriteIsPassedOnAgain,
     /// A new leader takes it that nobody has a lease which it did not grant.
     OldLeasesAreForgotten,
+    /// The target of a move takes its staged copy for the whole log.
+    StagedCopyIsComplete,
+    /// The source of a move takes writes in the epoch that it shares with its target.
+    WritesDuringHandover,
+    LeavingMemberIsNotAwaited,
 }
 
 impl Scenario {
@@ -93,6 +102,7 @@ impl Scenario {
             members,
             elsewhere: Elsewhere::Later,
             moves: false,
+            stages: false,
             writes: writes.to_vec(),
             faults,
             put_back: 0,

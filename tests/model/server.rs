@@ -61,6 +61,8 @@ pub(crate) struct Server {
     pub(crate) clients: u8,
     /// The directory as it was once.
     pub(crate) older: Option<Box<Disk>>,
+    /// The staged copy of a move, which no restart keeps.
+    pub(crate) staged: Option<Box<Disk>>,
 }
 
 /// What leaves a server.
@@ -86,7 +88,15 @@ impl Server {
         if let Some(stored) = disk.standing {
             core.recover_standing(stored);
         }
-        Self { core, me, accepted: disk.config.clone(), disk, clients: 0, older: None }
+        Self {
+            core,
+            me,
+            accepted: disk.config.clone(),
+            disk,
+            clients: 0,
+            older: None,
+            staged: None,
+        }
     }
 
     /// Steps the replica and performs its actions. A sync is a step of its own.
@@ -212,6 +222,26 @@ impl Server {
         let clients = self.clients;
         let older = self.older.clone();
         Self { clients, older, ..Self::started(self.me, disk) }
+    }
+
+    /// Stages the committed log of `from`, if that is a primary. Returns whether the copy has changed.
+    pub(crate) fn stage(&mut self, from: &Self) -> bool {
+        if !from.core.is_primary() {
+            return false;
+        }
+        let mut copy = Disk { config: self.accepted.clone(), synced: 0, ..from.disk.clone() };
+        copy.records.truncate(from.place(from.core.committed()));
+        copy.log.history = from.core.log().history.clone();
+        self.staged.replace(Box::new(copy)) != self.staged
+    }
+
+    /// Makes the staged copy the replica, if there is one and `config` repairs on this server.
+    pub(crate) fn install(&mut self, config: &VolumeConfig) {
+        let is_target = config.state == VolumeState::Repairing { target: self.me.server };
+        if let Some(copy) = self.staged.take_if(|_| is_target) {
+            let standing = self.disk.standing.map(|_| StoredStanding::default());
+            *self = Self::started(self.me, Disk { config: config.clone(), standing, ..*copy });
+        }
     }
 
     /// Every way in which the server can come back from a crash.

@@ -16,7 +16,7 @@ const MAX_EPOCHS: u64 = 24;
 impl Search {
     pub(crate) fn clients(&mut self, world: &World, found: &mut Steps) {
         for at in 0..self.scenario().servers() {
-            if self.tables.facts(world.servers[at]).is_primary {
+            if self.tables.facts(world.servers[at]).is_primary && !self.is_handing_over(world, at) {
                 self.write(world, at, found);
             }
             self.read(world, at, found);
@@ -115,8 +115,17 @@ impl Search {
         }
         let is_target = config.state == VolumeState::Repairing { target: server_id(at) };
         let mut server = world.servers[at];
+        let first = usize::from(index_of(config.members[0].server));
+        if self.scenario().is(Weakening::StagedCopyIsComplete)
+            && is_target
+            && self.tables.servers.value(server).staged.is_some()
+        {
+            let installed = self.tables.act(server, Stimulus::Configure(world.config)).unwrap();
+            let tip = self.tables.reported(world.reports[first]).and_then(|first| first.tip);
+            return self.pretend(world, at, installed.server, tip, found);
+        }
         if self.scenario().is(Weakening::CopyBeforeFence) && is_target {
-            let first = world.servers[usize::from(index_of(config.members[0].server))];
+            let first = world.servers[first];
             server = self.tables.act(server, Stimulus::CopyEarly(first)).unwrap().server;
         } else if !self.scenario().is(Weakening::EpochIsIgnored)
             || config.state == VolumeState::Writable
@@ -201,8 +210,8 @@ impl Search {
             _ if self.scenario().is(Weakening::OldLeasesAreForgotten) => 0,
             _ => u8::MAX,
         };
-        let World { config, reports, .. } = *world;
-        let key = PlanKey { config, reports, lost, leased, is_stuck };
+        let World { config, reports, is_leaving, is_ready, .. } = *world;
+        let key = PlanKey { config, reports, lost, leased, is_stuck, is_leaving, is_ready };
         let Some(config) = self.tables.plan(key) else { return };
         let agreed = self.tables.configs.value(config);
         let index = |member: &dulse_shared::wire::Member| usize::from(index_of(member.server));
@@ -248,7 +257,8 @@ impl Search {
         // In between nobody may lead. Servers then read without a lease if they accepted the newest
         // epoch that the masters know, which is as if the old leader went on granting them.
         if let Some(leaders) = world.left.leaders.checked_sub(1) {
-            let mut next = World { old_epoch: u8::try_from(newest).unwrap(), ..*world };
+            let mut next =
+                World { old_epoch: u8::try_from(newest).unwrap(), is_ready: false, ..*world };
             next.left.leaders = leaders;
             self.push(found, Label::Leader("another master leads"), next, None);
         }

@@ -3,9 +3,10 @@
 use std::{collections::BTreeMap, rc::Rc};
 
 use dulse_master::{
-    cluster_state::{ClusterState, Command},
+    cluster_state::{ClusterState, Command, VolumeChange},
     plan::replication::{CopyView, Room, VolumeView, plan_epoch},
 };
+use dulse_master_core::plan::staging::target_for_epoch;
 use dulse_shared::{
     id::{Collection, LogIndex, ServerId, Ttl, VolumeId},
     wire::{DiskType, Epoch, Incarnation, LogReport, LogTip, VolumeConfig, VolumeState},
@@ -44,6 +45,8 @@ pub(crate) enum Stimulus {
     Copy(u32),
     /// The same, though the server has not accepted the epoch in which it is to be copied.
     CopyEarly(u32),
+    /// The committed log of the server with this number, as a staged copy.
+    Stage(u32),
     Compact,
     KeepOlder,
 }
@@ -85,6 +88,8 @@ pub(crate) struct PlanKey {
     pub(crate) lost: u8,
     pub(crate) leased: u8,
     pub(crate) is_stuck: bool,
+    pub(crate) is_leaving: bool,
+    pub(crate) is_ready: bool,
 }
 
 /// See [`Tables::facts`].
@@ -204,6 +209,7 @@ impl Tables {
                 *server = server.copied(self.servers.value(from));
                 Some(Vec::new())
             }
+            Stimulus::Stage(from) => server.stage(self.servers.value(from)).then(Vec::new),
             Stimulus::Compact => server.compact(writes).then(Vec::new),
             Stimulus::KeepOlder => server.keep_older().then(Vec::new),
         }
@@ -245,6 +251,7 @@ impl Tables {
                 }
             }
         }
+        server.install(&config);
         server.step(Event::Configured(Box::new(config)), &[], self.scenario.weakened)
     }
 
@@ -398,7 +405,7 @@ impl Tables {
         let copy = |server: ServerId| CopyView {
             run: heard.get(&server).map_or(Incarnation(1), |report| report.run),
             is_present: !has(key.lost, server),
-            is_leaving: self.scenario.moves && server == server_id(0),
+            is_leaving: key.is_leaving && server == server_id(0),
             may_have_lease: has(key.leased, server),
             report: heard.get(&server).map(|report| self.weakened_report(*report)),
         };
@@ -413,8 +420,21 @@ impl Tables {
         let servers = (0..self.scenario.servers()).map(server_id);
         let known = servers.filter(|server| heard.contains_key(server) || config.names(*server));
         let copies = known.map(|server| (server, copy(server))).collect();
-        let view = VolumeView { config, copies, room, is_stuck: key.is_stuck };
-        Some(Command::ChangeVolumes { volumes: vec![plan_epoch(&view)?] })
+        let mut view = VolumeView { config, copies, room, is_stuck: key.is_stuck };
+        if self.scenario.stages {
+            // The model never removes a surplus replica, so a former target continues with its own.
+            view.room = target_for_epoch(&view, key.is_ready || heard.contains_key(&spare));
+        }
+        Some(Command::ChangeVolumes { volumes: vec![self.weakened_plan(view)?] })
+    }
+
+    fn weakened_plan(&self, mut view: VolumeView<'_>) -> Option<VolumeChange> {
+        let leaving = server_id(0);
+        let is_open = view.config.state == VolumeState::Writable;
+        if self.scenario.is(Weakening::LeavingMemberIsNotAwaited) && is_open {
+            view.copies.entry(leaving).and_modify(|replica| replica.report = None);
+        }
+        plan_epoch(&view)
     }
 
     fn weakened_report(&self, mut report: LogReport) -> LogReport {

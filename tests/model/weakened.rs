@@ -12,9 +12,14 @@ const LIMIT: usize = 1_000_000;
 
 /// A read cannot be explained when the rule is broken, and nothing is wrong within the same bounds when
 /// it is kept.
-fn is_needed(weakening: Weakening, scenario: Scenario) {
+pub(crate) fn is_needed(weakening: Weakening, scenario: Scenario) {
+    is_needed_for("a read cannot be explained", weakening, scenario);
+}
+
+/// `promise` is broken when the rule is, and nothing is wrong within the same bounds when it is kept.
+pub(crate) fn is_needed_for(promise: &'static str, weakening: Weakening, scenario: Scenario) {
     let mut weakened = Search::new(scenario.clone().with(|s| s.weakened = Some(weakening)));
-    match explore_for(&mut weakened, LIMIT, Some("a read cannot be explained")) {
+    match explore_for(&mut weakened, LIMIT, Some(promise)) {
         Found::Violation { promise, trace } => {
             eprintln!("{weakening:?}: {promise}:\n  {}", trace.join("\n  "));
         }

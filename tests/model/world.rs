@@ -41,6 +41,10 @@ pub(crate) struct World {
     pub(crate) put_back: u8,
     /// Whether a connection broke in this epoch.
     pub(crate) is_stuck: bool,
+    /// Whether the first server's replica is still to be moved.
+    pub(crate) is_leaving: bool,
+    /// Whether this leader has heard that the staged copy is ready.
+    pub(crate) is_ready: bool,
     /// Faults that can still happen.
     pub(crate) left: Faults,
 }
@@ -309,12 +313,15 @@ impl Model for Search {
             old_epoch: 0,
             put_back: 0,
             is_stuck: false,
+            is_leaving: scenario.moves,
+            is_ready: false,
             left: scenario.faults,
         }
     }
 
     fn fingerprint(&self, world: &World) -> u64 {
-        let Faults { crashes, put_backs, seals, compactions, leaders, losses } = world.left;
+        let Faults { crashes, put_backs, seals, compactions, leaders, losses, cancellations } =
+            world.left;
         let small = [
             world.started | world.repeated << 4,
             world.leases,
@@ -323,7 +330,7 @@ impl Model for Search {
             crashes | put_backs << 4,
             seals | compactions << 4,
             leaders | losses << 4,
-            0,
+            cancellations | u8::from(world.is_leaving) << 4 | u8::from(world.is_ready) << 5,
         ];
         let pair = |high: u32, low: u32| u64::from(high) << 32 | u64::from(low);
         let shorts = |words: &[u16]| words.iter().fold(0, |all, word| all << 16 | u64::from(*word));
@@ -366,9 +373,11 @@ impl Model for Search {
         self.restarts(world, found);
         self.leader(world, found);
         self.leases(world, found);
-        if found.is_empty() && !self.is_well(world) {
-            let breaks = Some("the volume is stuck");
-            found.push(Next { step: Label::End, state: *world, breaks });
+        self.staging(world, found);
+        if found.is_empty() {
+            let stuck = (!self.is_well(world)).then_some("the volume is stuck");
+            let breaks = stuck.or_else(|| self.unfinished_move(world));
+            found.extend(breaks.map(|_| Next { step: Label::End, state: *world, breaks }));
         }
     }
 }
