@@ -1,9 +1,12 @@
 """Measures the rate of repair, and read latency meanwhile.
 
-    scripts/check repair-rate [--dir DIR] [--volumes 20] [--rate 50]
+    scripts/check repair-rate [--dir DIR] [--volumes 20] [--rate 50] [--moves]
 
 A volume server with 20 volumes of 200 MB is lost, and the two others replace its replicas at 50 MB/s each. Needs 13 GB
 of disk space.
+
+With --moves, the primary replica of a volume of 200 MB, and then of 2 GB, moves three times instead. A client at each of
+the three servers reads, overwrites and deletes a file in it. A failed request is an error.
 """
 
 import argparse
@@ -19,6 +22,7 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 
 from costs import record_cost  # noqa: E402
+from repair_rate_moves import measure_moves  # noqa: E402
 from servers import ScriptError, Server, VolumeServer, get_json, request  # noqa: E402
 
 LIMIT_MB = 200
@@ -36,9 +40,15 @@ def main():
     parser.add_argument("--dir", default=os.environ.get("SCRATCH", "."), help="where data is kept meanwhile")
     parser.add_argument("--volumes", type=int, default=20, help="that the lost server has")
     parser.add_argument("--rate", type=int, default=50, help="MB a second that each server may send")
+    parser.add_argument("--moves", action="store_true", help="measure the waits during moves")
     options = parser.parse_args()
     scratch = os.path.join(options.dir, f"repair-rate-{os.getpid()}")
     os.makedirs(scratch)
+    if options.moves:
+        try:
+            return measure_moves(scratch, options.rate)
+        finally:
+            shutil.rmtree(scratch, ignore_errors=True)
     store = ["--max-volumes=200", f"--repair-rate={options.rate}MB"]
     masters = ["--default-replication=001", "--repair-delay=2s", f"--volume-size-limit={LIMIT_MB}MB"]
     first = Server("dulse", os.environ["DULSE"], os.path.join(scratch, "data"), [*store, *masters])
