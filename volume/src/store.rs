@@ -411,9 +411,9 @@ impl Store {
             let reserve = dir.min_free_bytes();
             [Work::Placement, Work::Reclaim].map(|work| work.usable_bytes(available, reserve))
         };
-        eligible
-            .map(|(dir, _)| dir)
-            .max_by_key(|dir| (!dir.liveness().is_stalled(), usable_bytes(dir)))
+        eligible.map(|(dir, _)| dir).max_by_key(|dir| {
+            (!dir.liveness().is_stalled(), !dir.liveness().is_slow(), usable_bytes(dir))
+        })
     }
 
     pub(crate) fn check_cluster(&self, theirs: ClusterId) -> Result<(), StoreError> {

@@ -6,6 +6,9 @@
 //! writes. Test writes check an idle disk, and distinguish one long operation from a disk that
 //! finishes nothing. [`DiskStatus`] has the two stages of a long wait.
 //!
+//! A disk that makes progress can still be *slow*. A long sync may just have had much to write, so it
+//! only causes test writes, and those decide.
+//!
 //! Time is counted in ticks, so a process that was paused does not blame its disk.
 
 use std::{
@@ -36,6 +39,11 @@ const STALL_LIMIT: Duration = Duration::from_secs(3);
 /// How long a disk may finish nothing before it counts as hung. A disk that is merely busy finishes
 /// something in this time.
 const HANG_LIMIT: Duration = Duration::from_secs(10);
+/// The duration from which a sync is slow. A busy hard disk needs about half of it.
+pub const SLOW_SYNC: Duration = Duration::from_secs(1);
+/// The number of consecutive slow test writes after which a disk counts as slow, so that one burst
+/// of writes does not divert uploads.
+const SLOW_TESTS: u32 = 3;
 /// How long a disk may have operations running, with none finishing, before it gets a test write.
 const TEST_AFTER: Duration = Duration::from_secs(1);
 /// How long a disk may be idle before it gets a test write. Each test costs a sync.
@@ -74,6 +82,10 @@ struct State {
     syncs: Operations,
     waited_ticks: AtomicU32,
     is_stalled: AtomicBool,
+    /// Whether a sync was slow since the last test write began.
+    has_slow_sync: AtomicBool,
+    /// The number of consecutive test writes that were slow.
+    slow_tests: AtomicU32,
     judge: Mutex<TickState>,
 }
 
@@ -140,7 +152,12 @@ impl DiskProgress {
 
     /// Runs and tracks a blocking sync, like [`Self::write`].
     pub fn sync<T>(&self, sync: impl FnOnce() -> T) -> T {
-        self.0.syncs.run(sync)
+        let began = Clock::System.boot();
+        let result = self.0.syncs.run(sync);
+        if Clock::System.since(began) >= SLOW_SYNC {
+            self.0.has_slow_sync.store(true, SeqCst);
+        }
+        result
     }
 
     /// Runs a blocking metadata change, such as creating or truncating a file. It counts as a
@@ -163,6 +180,25 @@ impl DiskProgress {
     /// Whether the disk is stalled or hung.
     pub fn is_stalled(&self) -> bool {
         self.0.is_stalled.load(SeqCst)
+    }
+
+    /// Whether each of the last few test writes took over [`SLOW_SYNC`].
+    pub fn is_slow(&self) -> bool {
+        self.0.slow_tests.load(SeqCst) >= SLOW_TESTS
+    }
+
+    /// Whether only a test write can tell if the disk is slow, or still is.
+    fn may_be_slow(&self) -> bool {
+        self.0.has_slow_sync.load(SeqCst) || self.0.slow_tests.load(SeqCst) > 0
+    }
+
+    /// Records the duration of a test write with data.
+    fn record_test(&self, took: Duration) {
+        let slow_tests = self.0.slow_tests.load(SeqCst).saturating_add(1);
+        self.0.slow_tests.store(if took >= SLOW_SYNC { slow_tests } else { 0 }, SeqCst);
+        if took < STALL_LIMIT {
+            self.0.is_stalled.store(false, SeqCst);
+        }
     }
 
     /// Whether the disk has made no progress for the last three seconds despite running operations.
@@ -244,7 +280,7 @@ impl DiskProgress {
         self.0.waited_ticks.store(writes.waited_ticks.max(syncs.waited_ticks), SeqCst);
         self.0.is_stalled.fetch_or(self.is_blocked(), SeqCst);
         let idle = TICK * writes.idle_ticks.max(syncs.idle_ticks);
-        self.is_stalled() || self.waited() >= TEST_AFTER || idle >= IDLE_LIMIT
+        self.is_stalled() || self.may_be_slow() || self.waited() >= TEST_AFTER || idle >= IDLE_LIMIT
     }
 
     fn waited(&self) -> Duration {
@@ -295,8 +331,10 @@ fn run_tests(disk: &Weak<State>, requests: Receiver<PathBuf>) {
         // While other operations wait for the disk, only a test with data proves that it makes
         // progress.
         let is_busy = progress.0.writes.is_running() || progress.0.syncs.is_running();
-        let has_data = began >= data_due_at || progress.is_stalled() || is_busy;
+        let is_suspect = progress.is_stalled() || progress.may_be_slow();
+        let has_data = began >= data_due_at || is_suspect || is_busy;
         if has_data {
+            progress.0.has_slow_sync.store(false, SeqCst);
             data_due_at = began.plus(DATA_INTERVAL);
         }
         let data: &[u8] = if has_data { b"dulse\n" } else { b"" };
@@ -304,8 +342,8 @@ fn run_tests(disk: &Weak<State>, requests: Receiver<PathBuf>) {
         if let Err(error) = progress.test(&dir, &mut file, data) {
             tracing::debug!("a test write to {} failed: {error}", dir.display());
         }
-        if has_data && Clock::System.since(began) < STALL_LIMIT {
-            progress.0.is_stalled.store(false, SeqCst);
+        if has_data {
+            progress.record_test(Clock::System.since(began));
         }
     }
 }
@@ -393,6 +431,17 @@ mod tests {
         assert!(!reached(DiskStatus::Stalled, 4));
         assert!(reached(DiskStatus::Stalled, 16));
         assert!(!reached(DiskStatus::Hung, 16));
+    }
+
+    #[test]
+    fn a_disk_is_slow_from_three_slow_tests_in_a_row_until_a_fast_one() {
+        let progress = DiskProgress::default();
+        let is_slow = [2, 2, 0, 2, 2, 2, 2, 0].map(|secs| {
+            progress.record_test(Duration::from_secs(secs));
+            assert_eq!(progress.may_be_slow(), secs > 0);
+            progress.is_slow()
+        });
+        assert_eq!(is_slow, [false, false, false, false, false, true, true, false]);
     }
 
     #[test]

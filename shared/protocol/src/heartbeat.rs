@@ -81,12 +81,14 @@ pub struct DiskState {
     pub is_stalled: bool,
     /// Whether the disk is hung, which is the second stage of a stall.
     pub hangs: bool,
+    /// Whether the disk makes progress, but each sync takes over a second.
+    pub is_slow: bool,
 }
 
 impl DiskState {
     pub fn new(device: u64, status: DiskStatus) -> Self {
         let is_stalled = status >= DiskStatus::Stalled;
-        Self { device, is_stalled, hangs: status == DiskStatus::Hung }
+        Self { device, is_stalled, hangs: status == DiskStatus::Hung, is_slow: false }
     }
 
     pub fn status(&self) -> DiskStatus {

@@ -51,7 +51,7 @@ fn file_count(server: &Server) -> u64 {
 
 #[test]
 #[ignore = "exhaustive"]
-fn exhaustive_a_leader_whose_syncs_take_two_seconds_fails_no_upload_and_keeps_getting_files() {
+fn exhaustive_a_leader_whose_syncs_take_two_seconds_fails_no_upload_and_is_not_called_stalled() {
     if !can_trace() {
         return;
     }
@@ -67,15 +67,41 @@ fn exhaustive_a_leader_whose_syncs_take_two_seconds_fails_no_upload_and_keeps_ge
     let slow_syncs = SlowSyncs::of(slow, 2, &scratch.path().join("trace"));
     // Together these rounds outlast the limit for a stall. A busy machine may cause a real one in between.
     for _ in 0..4 {
-        eventually("the slow disk stores files, and is not called stalled", LIMIT, || {
-            let before = file_count(slow);
+        eventually("the slow disk is not called stalled", LIMIT, || {
             submit_and_read(&witness.master_url(), 1);
             let is_stalled = health(witness)["findings"].to_string().contains("DISK_STALLED");
-            (file_count(slow) > before && !is_stalled).then_some(())
+            (!is_stalled).then_some(())
         });
     }
     drop(slow_syncs);
     submit_and_read(&slow.master_url(), 1);
+}
+
+#[test]
+#[ignore = "scenario"]
+fn scenario_a_disk_whose_syncs_take_two_seconds_is_named_and_avoided_until_it_recovers() {
+    if !can_trace() {
+        return;
+    }
+    let master = Server::builder().role(Role::Master).start();
+    let [slow, fast] = [(); 2].map(|()| master.volume_server().start());
+    grow(&master, "", &slow);
+    grow(&master, "", &fast);
+    let scratch = tempfile::tempdir().unwrap();
+    let slow_syncs = SlowSyncs::of(&slow, 2, &scratch.path().join("trace"));
+    let disk = format!("disk {} on ", slow.dir().display());
+    let is_named = || health(&master)["notices"].to_string().contains(&disk);
+    eventually("a healthy cluster with a notice", LIMIT, || {
+        (is_named() && health(&master)["verdict"] == "healthy").then_some(())
+    });
+    (0..20).for_each(|_| drop(submit(&master.master_url(), "on the fast disk")));
+    assert_eq!(file_count(&slow), 0);
+
+    drop(slow_syncs);
+    eventually("the disk gets files again", LIMIT, || {
+        submit(&master.master_url(), "on either disk");
+        (!is_named() && file_count(&slow) > 0).then_some(())
+    });
 }
 
 /// The follower hears of the first upload's commit only after it has synced the second.

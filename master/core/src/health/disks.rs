@@ -4,7 +4,7 @@
 //! A volume's status shows that something is wrong. These messages give the cause.
 
 use dulse_master_raft::finding::{Finding, Verdict};
-use dulse_protocol::replicas::UnservedCause;
+use dulse_protocol::{disk_progress::SLOW_SYNC, replicas::UnservedCause};
 use dulse_shared::{
     id::VolumeId,
     wire::{Condition, FindingCode, UnservedVolume, VolumeConfig, bounded_sentence},
@@ -45,6 +45,7 @@ pub(crate) fn findings(
                 warning.code == FindingCode::DiskStalled.as_str() && server.hung_disks() == 0;
             Finding { in_progress: is_slow, ..Finding::reported(&warning.code, sentence) }
         }));
+        findings.extend(of_slow_disks(server));
         findings.extend(of_troubled_volumes(server));
         findings.extend(of_unserved_volumes(server, &need));
     }
@@ -71,6 +72,18 @@ fn of_dirs(server: &VolumeServer) -> impl Iterator<Item = Finding> {
             dir.dir, server.url
         );
         Finding::new(FindingCode::DirectoryFailed, sentence)
+    })
+}
+
+fn of_slow_disks(server: &VolumeServer) -> impl Iterator<Item = Finding> {
+    server.slow_dirs().take(MAX_NAMED).map(|dir| {
+        let sentence = format!(
+            "disk {dir} on {} takes over {} s for a sync, so uploads use it only if no other disk can \
+             take them: reduce the load on it, or replace it",
+            server.url,
+            SLOW_SYNC.as_secs()
+        );
+        Finding::new(FindingCode::SlowSyncs, sentence).at_most(Verdict::Healthy)
     })
 }
 

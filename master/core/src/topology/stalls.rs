@@ -2,7 +2,8 @@
 //!
 //! A stalled disk is only the last choice for new data: its replicas stay members, and its space
 //! counts. A replica on a hung disk leaves its volume like a dead server's, but only if another
-//! replica's disk works.
+//! replica's disk works. A slow disk is the last choice like a stalled one, and otherwise counts as
+//! working.
 
 use dulse_protocol::{disk_progress::DiskStatus, heartbeat::DiskState};
 use dulse_shared::{
@@ -21,7 +22,7 @@ impl Topology {
         });
         let can_go_on = |other: &VolumeServer| {
             other.is_alive
-                && other.disk_of(config.id) == DiskStatus::Working
+                && other.judge_disk_of(config.id, DiskState::status) == DiskStatus::Working
                 && has_healthy_replica(other, config.id)
                 && !other.is_stale(config)
         };
@@ -34,7 +35,7 @@ impl Topology {
 impl VolumeServer {
     /// Whether all of the server's disks are stalled or hung.
     pub fn is_stalled(&self) -> bool {
-        self.best_disk() > DiskStatus::Working
+        self.best_disk(DiskState::status) > DiskStatus::Working
     }
 
     /// The number of the server's disks that are stalled or hung.
@@ -52,32 +53,52 @@ impl VolumeServer {
     }
 
     /// The status of the disk that holds the server's replica of the volume, or of its best disk if
-    /// it has none.
+    /// it has none. A slow disk counts as stalled.
     pub(crate) fn disk_of(&self, id: VolumeId) -> DiskStatus {
-        if self.stalled_disks() == 0 {
-            return DiskStatus::Working;
-        }
-        self.volumes
-            .get(&id)
-            .map_or_else(|| self.best_disk(), |report| self.status_of(report.device))
+        self.judge_disk_of(id, status_for_uploads)
     }
 
-    /// The status of the disk on which the server would create a replica.
+    /// The status of the disk on which the server would create a replica. A slow disk counts as
+    /// stalled.
     pub(crate) fn disk_for_new_replica(&self, disk: &DiskType) -> DiskStatus {
         let dirs = self.dirs.iter().zip(&self.file_systems);
         let usable = dirs
             .filter(|(dir, _)| dir.disk == *disk && !dir.is_low && dir.volumes < dir.max_volumes);
-        usable.map(|(_, device)| self.status_of(*device)).min().unwrap_or_else(|| self.best_disk())
+        let statuses = usable.map(|(_, device)| self.status_of(*device, status_for_uploads));
+        statuses.min().unwrap_or_else(|| self.best_disk(status_for_uploads))
     }
 
-    fn status_of(&self, device: u64) -> DiskStatus {
-        let disk = self.disks.iter().find(|disk| disk.device == device);
-        disk.map(DiskState::status).unwrap_or_default()
+    /// The directories whose disks are slow. A stalled disk has its own finding, and is left out.
+    pub(crate) fn slow_dirs(&self) -> impl Iterator<Item = &str> {
+        let is_slow = |device: u64| {
+            self.disks.iter().any(|disk| disk.device == device && disk.is_slow && !disk.is_stalled)
+        };
+        let dirs = self.dirs.iter().zip(&self.file_systems);
+        dirs.filter(move |(_, device)| is_slow(**device)).map(|(dir, _)| dir.dir.as_str())
     }
 
-    fn best_disk(&self) -> DiskStatus {
-        self.disks.iter().map(DiskState::status).min().unwrap_or_default()
+    fn judge_disk_of(&self, id: VolumeId, judge: Judge) -> DiskStatus {
+        if self.disks.iter().all(|disk| judge(disk) == DiskStatus::Working) {
+            return DiskStatus::Working;
+        }
+        let report = self.volumes.get(&id);
+        report.map_or_else(|| self.best_disk(judge), |report| self.status_of(report.device, judge))
     }
+
+    fn status_of(&self, device: u64, judge: Judge) -> DiskStatus {
+        self.disks.iter().find(|disk| disk.device == device).map(judge).unwrap_or_default()
+    }
+
+    fn best_disk(&self, judge: Judge) -> DiskStatus {
+        self.disks.iter().map(judge).min().unwrap_or_default()
+    }
+}
+
+/// Derives a disk's status from its report.
+type Judge = fn(&DiskState) -> DiskStatus;
+
+fn status_for_uploads(disk: &DiskState) -> DiskStatus {
+    disk.status().max(if disk.is_slow { DiskStatus::Stalled } else { DiskStatus::Working })
 }
 
 #[cfg(test)]
@@ -114,6 +135,9 @@ mod tests {
         };
         topology.note_disks(server(1), vec![DiskState::new(replica.device, DiskStatus::Hung)]);
         assert!(!waits(&topology));
+        let slow = DiskState { device: replica.device, is_slow: true, ..DiskState::default() };
+        topology.note_disks(server(2), vec![slow]);
+        assert!(!waits(&topology), "a slow disk works");
         topology.note_disks(server(2), vec![DiskState::new(replica.device, DiskStatus::Stalled)]);
         assert!(waits(&topology), "the third server is no member");
         topology.note_disks(server(2), Vec::new());

@@ -34,6 +34,10 @@ impl<'a> DiskLiveness<'a> {
         self.status() >= DiskStatus::Stalled
     }
 
+    pub(crate) fn is_slow(&self) -> bool {
+        self.0.failure().is_none() && self.0.progress.is_slow()
+    }
+
     pub(crate) fn hangs(&self) -> bool {
         self.status() == DiskStatus::Hung
     }
@@ -44,6 +48,6 @@ impl<'a> DiskLiveness<'a> {
     }
 
     pub(crate) fn disk_state(&self) -> DiskState {
-        DiskState::new(self.0.device(), self.status())
+        DiskState { is_slow: self.is_slow(), ..DiskState::new(self.0.device(), self.status()) }
     }
 }
