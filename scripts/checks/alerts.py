@@ -2,7 +2,8 @@
 
     scripts/check alerts [--dir DIR]
 
-Prints how long both took. Exit 1 if an alert does not fire or does not go away. Needs `prometheus` and openssl.
+Prints how long both took. Exit 1 if an alert does not fire or does not go away, or if a drain raises one.
+Needs `prometheus` and openssl.
 
 Three masters and three volume servers are scraped every second. What is broken in them is really broken:
 processes are killed, bytes of a volume file are changed. Prometheus loads the rules as they are, but for
@@ -114,6 +115,7 @@ def main():
 
 
 def play(cluster, prometheus):
+    drain_quietly(cluster, prometheus)
     caused = []
     for cause, broken, alerts in (
         ("a master is killed", a_master_killed, ["DulseMasterGone"]),
@@ -122,7 +124,7 @@ def play(cluster, prometheus):
         ("both servers of a volume are killed", both_servers_killed, ["DulseVolumesUnavailable"]),
         ("a disk has less room than is to stay free", disk_low, ["DulseDiskLow"]),
         ("a certificate has one day left", certificate_expiring, ["DulseCertificateExpiring"]),
-        ("a mirror stops", mirror_stopped, ["DulseMirrorLate"]),
+        ("a mirror stops", mirror_stopped, ["DulseMirrorLate", "DulseNeedsOperator"]),
         ("the queue of a paused target overflows", queue_full,
          ["DulseEventsLate", "DulseEventsDropped", "DulseReplicationBehind"]),
         ("a byte of the only copy of a file changes", byte_changed, ["DulseDataDamaged", "DulseRequestsFail"]),
@@ -138,6 +140,27 @@ def play(cluster, prometheus):
         caused += alerts
     if sorted(caused) != sorted(prometheus.rules):
         raise ScriptError(f"caused were {sorted(caused)}, but there are {sorted(prometheus.rules)}")
+
+
+def drain_quietly(cluster: Cluster, prometheus: Prometheus) -> None:
+    """Drains a server with data, and then takes it back. No alert may even be pending meanwhile."""
+    server = holders(cluster, upload(cluster, "001"))[0]
+    cluster.wait_until("no alert is left", lambda: not prometheus.alerts("pending", "firing"))
+    command = [os.environ["DULSE"], "cluster", "drain", server.address, f"--master={cluster.peers}"]
+    raised: set[str] = set()
+    with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as drain:
+        def has_ended() -> bool:
+            raised.update(prometheus.alerts("pending", "firing"))
+            return drain.poll() is not None
+
+        try:
+            cluster.wait_until("the drain ends", has_ended, LIMIT_S)
+        finally:
+            drain.kill()
+    if drain.returncode != 0 or raised:
+        raise ScriptError(f"a drain ended with {drain.returncode}, and raised {sorted(raised)}")
+    subprocess.run([*command, "--cancel"], check=True, capture_output=True)
+    print("a drain raises no alert", flush=True)
 
 
 def times(cluster, what, alerts, probe):

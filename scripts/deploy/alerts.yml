@@ -82,8 +82,12 @@ groups:
             permanently lost. Volumes that have another replica are re-replicated automatically.
 
       - alert: DulseCopiesMissing
-        # Copies of a lost server are made by themselves, which takes a while.
-        expr: max by (code) (dulse_health_findings{code=~"VOLUME_UNDER_REPLICATED|VOLUME_DEGRADED"} and on (instance) (dulse_raft_is_leader == 1)) > 0
+        # Copies of a lost server are made by themselves, which takes a while. So are those of a raised
+        # replication, for which no copy was lost.
+        expr: >-
+          max by (code) (dulse_health_findings{code=~"VOLUME_UNDER_REPLICATED|VOLUME_DEGRADED"} and on (instance) (dulse_raft_is_leader == 1)) > 0
+          unless on (code) label_replace(
+          dulse_health_findings{code="REPLICATION_PENDING"} > 0, "code", "VOLUME_UNDER_REPLICATED", "", "")
         for: 1h
         labels:
           severity: warning
@@ -92,6 +96,19 @@ groups:
           description: >-
             `dulse status` shows the progress of re-replication, and `dulse volume shards` that of rebuilds. If none
             is in progress, no other volume server has capacity: restart the unreachable server, or add one.
+
+      - alert: DulseNeedsOperator
+        # Whatever fails `dulse status --check`, also if a rule above has reported it sooner. Drains, moves
+        # and starts do not count.
+        expr: >-
+          max by (code) (dulse_health_needs_operator and on (instance) (dulse_raft_is_leader == 1)) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: The cluster needs an operator ({{ $labels.code }})
+          description: >-
+            `dulse status --check` prints the cause and the remedy.
 
       - alert: DulseDiskLow
         # Volumes stop to take files at the mark itself.
