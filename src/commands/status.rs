@@ -9,8 +9,16 @@ use crate::flags::{ClientArgs, OutputArgs};
 
 /// Show the cluster's health, disk usage and servers.
 #[derive(Debug, Args)]
-#[command(before_help = "Examples:\n  dulse status\n  dulse status --json --master a:9333,b:9333")]
+#[command(
+    before_help = "Examples:\n  dulse status\n  dulse status --check\n  dulse status --json --master a:9333,b:9333"
+)]
 pub(crate) struct StatusArgs {
+    /// Print only what needs an operator, and exit with 1 if anything does
+    ///
+    /// Work in progress passes, and a late backup fails. Waits for up to 20 seconds while the cluster
+    /// is starting.
+    #[arg(long, conflicts_with = "json")]
+    check: bool,
     #[command(flatten)]
     output: OutputArgs,
     #[command(flatten)]
@@ -19,6 +27,10 @@ pub(crate) struct StatusArgs {
 
 impl StatusArgs {
     pub(crate) async fn run(&self) -> Result<(), Exit> {
-        to_exit(command::status(&self.master.connect(None)?, self.output.json).await)
+        let client = self.master.connect(None)?;
+        if self.check {
+            return to_exit(command::status_check(&client).await);
+        }
+        to_exit(command::status(&client, self.output.json).await)
     }
 }

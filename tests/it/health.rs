@@ -12,6 +12,7 @@ mod machine_rows;
 mod machines;
 #[cfg(target_os = "linux")]
 mod masters;
+mod planned_work;
 mod racks;
 mod remedies;
 #[cfg(target_os = "linux")]
@@ -22,6 +23,7 @@ pub mod safety;
 mod servers;
 #[cfg(target_os = "linux")]
 mod stale_replicas;
+mod starting;
 mod unknowns;
 #[cfg(target_os = "linux")]
 mod whole_machines;

@@ -102,7 +102,10 @@ fn exhaustive_masters_that_all_lost_their_directories_recover_every_volume_and_r
     let asked = get(&format!("{}/dir/assign", addresses.url(0)));
     assert_eq!(asked.status, 503);
     assert!(asked.text().contains("dulse cluster recover --from"), "{}", asked.text());
-    let health = get(&format!("{}/cluster/health", addresses.url(1))).text();
+    let health = eventually("the end of the start", LIMIT, || {
+        let health = get(&format!("{}/cluster/health", addresses.url(1))).text();
+        (!health.contains("STARTING")).then_some(health)
+    });
     assert!(health.contains("NO_LEADER") && health.contains("dulse cluster recover"), "{health}");
 
     let planned = recover(&addresses.peers, &[&volumes[0]], &["--dry-run"]);

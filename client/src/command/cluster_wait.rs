@@ -3,8 +3,11 @@
 use std::time::Duration;
 
 use dulse_client_core::{
-    admin::cluster_health::ClusterHealth, error::ClientError, files::client::Client,
+    admin::cluster_health::{self, ClusterHealth, Finding},
+    error::ClientError,
+    files::client::Client,
 };
+use dulse_protocol::status::HealthState;
 use dulse_shared::wire::FindingCode;
 use tokio::time::Instant;
 
@@ -12,6 +15,9 @@ use super::Outcome;
 
 /// The polling interval.
 const PAUSE: Duration = Duration::from_millis(200);
+/// How long the progress messages name no remedy. Within this time, a server that is missing is
+/// probably still starting.
+const QUIET: Duration = Duration::from_secs(15);
 
 /// The readiness conditions, in addition to an elected leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -26,51 +32,70 @@ pub struct Wanted {
 
 /// Waits until the cluster is ready, and prints the unmet conditions to stderr whenever they change.
 pub async fn cluster_wait(client: &Client, wanted: Wanted) -> Result<Outcome, ClientError> {
-    let until = Instant::now() + wanted.timeout;
+    let began = Instant::now();
+    let until = began + wanted.timeout;
+    let mut unmet = Unmet::silence("no master has responded yet".to_owned());
     let mut told = String::new();
     loop {
-        let looked = tokio::time::timeout_at(until, client.health()).await;
-        let missing = match looked {
-            Ok(Ok(health)) => missing(&health, wanted),
-            Ok(Err(error)) => error.to_string(),
+        match tokio::time::timeout_at(until, cluster_health::fetch(client)).await {
+            Ok(Ok(status)) => unmet = Unmet::of(&status.health, status.state(), wanted),
+            Ok(Err(error)) => unmet = Unmet::silence(error.to_string()),
             // The previous status is more informative than the timeout.
-            Err(_) if told.is_empty() => "no master has responded yet".to_owned(),
-            Err(_) => told.clone(),
-        };
-        if missing.is_empty() {
+            Err(_) => {}
+        }
+        if unmet.brief.is_empty() {
             eprintln!("the cluster is ready");
             return Ok(Outcome::Done);
         }
         let next = Instant::now() + PAUSE;
         if next >= until {
-            eprintln!("error: the cluster was not ready within {:?}: {missing}", wanted.timeout);
+            eprintln!(
+                "error: the cluster was not ready within {:?}: {}",
+                wanted.timeout, unmet.full
+            );
             return Ok(Outcome::Partial);
         }
-        if missing != told {
-            eprintln!("waiting: {missing}");
-            told = missing;
+        let progress = if began.elapsed() < QUIET { &unmet.brief } else { &unmet.full };
+        if *progress != told {
+            eprintln!("waiting: {progress}");
+            told.clone_from(progress);
         }
         tokio::time::sleep_until(next).await;
     }
 }
 
-/// Describes the unmet conditions; empty if the cluster is ready.
-fn missing(health: &ClusterHealth, wanted: Wanted) -> String {
-    let mut missing = Vec::new();
-    if health.leader.is_empty() {
-        missing.push("the cluster has no leader".to_owned());
+/// Two descriptions of the unmet conditions. Both are empty if the cluster is ready.
+struct Unmet {
+    /// The conditions, and the codes of the findings.
+    brief: String,
+    /// The conditions, and the messages of the findings, which include their remedies.
+    full: String,
+}
+
+impl Unmet {
+    fn silence(error: String) -> Self {
+        Self { brief: "no master has responded yet".to_owned(), full: error }
     }
-    let alive = health.alive().saturating_sub(unreachable(health));
-    if alive < wanted.servers {
-        missing.push(format!("{alive} of {} volume servers are connected", wanted.servers));
+
+    fn of(health: &ClusterHealth, state: HealthState, wanted: Wanted) -> Self {
+        let mut conditions = Vec::new();
+        if health.leader.is_empty() {
+            conditions.push("the cluster has no leader".to_owned());
+        }
+        let alive = health.alive().saturating_sub(unreachable(health));
+        if alive < wanted.servers {
+            conditions.push(format!("{alive} of {} volume servers are connected", wanted.servers));
+        }
+        let describe = |part: fn(&Finding) -> &str| {
+            let mut parts: Vec<&str> = health.findings.iter().map(part).collect();
+            // The findings about one machine have the same message.
+            parts.dedup();
+            let unhealthy = (wanted.healthy && !health.is_healthy())
+                .then(|| format!("{}: {}", state.words(), parts.join("; ")));
+            conditions.iter().cloned().chain(unhealthy).collect::<Vec<_>>().join("; ")
+        };
+        Self { brief: describe(|it| &it.code), full: describe(|it| &it.sentence) }
     }
-    if wanted.healthy && !health.is_healthy() {
-        let mut sentences: Vec<&str> = health.findings.iter().map(|f| &*f.sentence).collect();
-        // The findings about one machine have the same message.
-        sentences.dedup();
-        missing.push(format!("{}: {}", health.verdict.replace('_', " "), sentences.join("; ")));
-    }
-    missing.join("; ")
 }
 
 /// Counts the servers that send heartbeats, but to which the masters cannot connect. Released
@@ -85,7 +110,7 @@ fn unreachable(health: &ClusterHealth) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use dulse_client_core::admin::cluster_health::{Finding, HealthyServer};
+    use dulse_client_core::admin::cluster_health::HealthyServer;
 
     use super::*;
 
@@ -105,7 +130,7 @@ mod tests {
         };
         let verdict = "at_risk".to_owned();
         let finding =
-            Finding { verdict: verdict.clone(), code: String::new(), sentence: "b is gone".into() };
+            Finding { verdict: verdict.clone(), code: "GONE".into(), sentence: "b is gone".into() };
         let mut health = ClusterHealth {
             verdict,
             findings: vec![finding],
@@ -118,6 +143,8 @@ mod tests {
             volumes: [].into(),
         };
         let wanted = |healthy, servers| Wanted { healthy, servers, timeout: PAUSE };
+        let unmet = |health: &ClusterHealth, wanted| Unmet::of(health, HealthState::AtRisk, wanted);
+        let missing = |health: &ClusterHealth, wanted| unmet(health, wanted).full;
         let text = missing(&health, wanted(true, 3));
         assert_eq!(
             text,
@@ -126,6 +153,7 @@ mod tests {
         health.leader = "a:1".to_owned();
         assert_eq!(missing(&health, wanted(false, 1)), "");
         assert_eq!(missing(&health, wanted(true, 1)), "at risk: b is gone");
+        assert_eq!(unmet(&health, wanted(true, 1)).brief, "at risk: GONE");
         health.verdict = "healthy".to_owned();
         assert_eq!(missing(&health, wanted(true, 1)), "");
         health.servers[0].url = "a:2".to_owned();

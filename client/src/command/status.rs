@@ -6,7 +6,7 @@ use dulse_client_core::{
     error::ClientError,
     files::client::Client,
 };
-use dulse_protocol::status::{DestinationKind, DestinationStatus, Safety};
+use dulse_protocol::status::{DestinationKind, DestinationStatus, HealthState, Safety};
 use dulse_shared::{
     plural::counted,
     size::ByteSize,
@@ -52,7 +52,7 @@ fn render(status: &HealthReport) -> String {
         verbatim: _,
     } = status;
     let mut text = match safety {
-        Some(safety) => safety_lines(health, safety),
+        Some(safety) => safety_lines(status.state(), safety),
         None => verdict_line(health),
     };
     text.extend(space.iter().map(|space| format!("space     {}\n", space.summary)));
@@ -92,8 +92,7 @@ fn render(status: &HealthReport) -> String {
 /// Formats the findings and notices, those that need an operator first, and then those in progress.
 /// Findings with the same message, such as those about one machine, are printed once.
 fn finding_lines(status: &HealthReport) -> String {
-    let findings = status.health.findings.iter().map(|it| (&*it.code, &*it.sentence));
-    let all = findings.chain(status.notices.iter().map(|it| (&*it.code, &*it.sentence)));
+    let all = status.all_findings().map(|(finding, sentence)| (finding.code, sentence));
     let mut distinct: Vec<(Vec<&str>, &str)> = Vec::new();
     for (code, sentence) in all {
         match distinct.iter_mut().find(|(_, known)| *known == sentence) {
@@ -120,16 +119,16 @@ fn destination_row(destination: &DestinationStatus) -> [String; 3] {
     [status.name.clone(), destination.state_text(), format!("{} s", status.age_secs)]
 }
 
-/// Formats the safety summary and the health verdict. The headline comes first, unless it only
-/// repeats the verdict.
-fn safety_lines(health: &ClusterHealth, safety: &Safety) -> String {
+/// Formats the safety summary and the health. The headline comes first, unless it only repeats the
+/// health.
+fn safety_lines(state: HealthState, safety: &Safety) -> String {
     let Safety { headline, next_step, data, service, backup, .. } = safety;
     let mut text = String::new();
-    if headline.text != health.verdict.replace('_', " ") {
+    if headline.text != state.words() {
         text += &format!("safety    {}\n", headline.text);
     }
     text.extend(next_step.iter().map(|step| format!("next      {step}\n")));
-    text += &verdict_line(health);
+    text += &format!("health    {}\n", state.words());
     let statements = [("data", data), ("service", service), ("backup", backup)];
     text.extend(statements.map(|(name, statement)| format!("{name:<10}{}\n", statement.text)));
     text

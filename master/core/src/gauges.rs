@@ -27,6 +27,7 @@ pub(crate) fn register(metrics: &Metrics, cluster: Arc<Cluster>, assessor: Arc<A
     metrics.add("master_build_info", "Always 1, with `role` and `version`", build);
     let found = CodeCounts::default();
     let noticed = CodeCounts::default();
+    let urgent = CodeCounts::default();
     metrics.compute(move |encoder| {
         let assessment = assessor.latest();
         encode_counts(encoder, &cluster)?;
@@ -36,6 +37,10 @@ pub(crate) fn register(metrics: &Metrics, cluster: Arc<Cluster>, assessor: Arc<A
         let findings = recount(&found, &assessment.health.findings);
         let help = "Active health findings, by `code`";
         encode_family(encoder, "health_findings", help, "code", findings)?;
+        let all = assessment.health.findings.iter().chain(&assessment.notices);
+        let for_operator = recount(&urgent, all.filter(|it| it.summary().needs_operator()));
+        let help = "Findings and notices for which somebody must act, by `code`";
+        encode_family(encoder, "health_needs_operator", help, "code", for_operator)?;
         let notices = recount(&noticed, &assessment.notices);
         encode_family(encoder, "health_notices", "Active notices, by `code`", "code", notices)
     });
@@ -106,7 +111,10 @@ fn encode_mirrors(
 /// of zero.
 type CodeCounts = Mutex<BTreeMap<String, u64>>;
 
-fn recount(counts: &CodeCounts, findings: &[Finding]) -> BTreeMap<String, u64> {
+fn recount<'a>(
+    counts: &CodeCounts,
+    findings: impl IntoIterator<Item = &'a Finding>,
+) -> BTreeMap<String, u64> {
     let mut counts = counts.lock();
     counts.values_mut().for_each(|count| *count = 0);
     for finding in findings {

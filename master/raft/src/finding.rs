@@ -3,6 +3,7 @@
 
 use std::borrow::Cow;
 
+use dulse_protocol::status::FindingSummary;
 use dulse_shared::{
     id::VolumeId,
     plural::listed,
@@ -14,12 +15,13 @@ use serde::{Deserialize, Serialize};
 /// lists all volumes.
 const MAX_NAMED: usize = 10;
 
-/// The finding codes that always count as work in progress, because their only remedy is to wait.
-const ALWAYS_IN_PROGRESS: [FindingCode; 6] = [
+/// The finding codes that count as work in progress by default, because their remedy is to wait.
+const IN_PROGRESS: [FindingCode; 7] = [
     FindingCode::Draining,
     FindingCode::MasterBehind,
     FindingCode::MasterJoining,
     FindingCode::MasterLagging,
+    FindingCode::Starting,
     FindingCode::VolumeBehind,
     FindingCode::VolumeMoving,
 ];
@@ -100,7 +102,7 @@ impl Finding {
             remedy: code.remedy().into(),
             commands: commands.map(str::to_owned).collect(),
             host: None,
-            in_progress: ALWAYS_IN_PROGRESS.contains(&code),
+            in_progress: IN_PROGRESS.contains(&code),
         }
     }
 
@@ -144,6 +146,14 @@ impl Finding {
     /// it is split at the colon.
     pub fn cause(&self) -> &str {
         self.sentence.split_once(": ").map_or(&self.sentence, |(cause, _)| cause)
+    }
+
+    pub fn summary(&self) -> FindingSummary<'_> {
+        FindingSummary {
+            code: &self.code,
+            is_notice: self.verdict.is_healthy(),
+            in_progress: self.in_progress,
+        }
     }
 
     pub fn is(&self, code: FindingCode) -> bool {

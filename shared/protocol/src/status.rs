@@ -4,13 +4,98 @@
 //! Masters write the text of the summaries, so that the page and the command cannot disagree.
 
 use dulse_shared::wire::{
-    MasterReport,
+    FindingCode, MasterReport,
     mirror::{MirrorReport, MirrorStatus},
 };
 use serde::{Deserialize, Serialize};
 
 /// How long a master may fail to respond to the leader before it counts as unreachable.
 const MASTER_SILENCE_MS: u64 = 3_000;
+
+/// The notices that need an operator although the cluster is healthy: a second copy of the data
+/// falls behind, or clients will soon be refused.
+const URGENT_NOTICES: [FindingCode; 9] = [
+    FindingCode::CertificateExpiring,
+    FindingCode::MirrorFailing,
+    FindingCode::MirrorLate,
+    FindingCode::S3EventsBacklog,
+    FindingCode::S3EventsDropped,
+    FindingCode::S3EventsLate,
+    FindingCode::S3ReplicationDropped,
+    FindingCode::S3ReplicationLate,
+    FindingCode::S3ReplicationPaused,
+];
+
+/// The properties of a finding that decide how it is shown, and whether monitors report it.
+#[derive(Clone, Copy, Debug)]
+pub struct FindingSummary<'a> {
+    pub code: &'a str,
+    pub is_notice: bool,
+    pub in_progress: bool,
+}
+
+impl FindingSummary<'_> {
+    /// Whether somebody must act. `dulse status --check` and the alert rules both rest on this.
+    pub fn needs_operator(&self) -> bool {
+        let is_urgent = || URGENT_NOTICES.iter().any(|code| code.as_str() == self.code);
+        !self.in_progress && (!self.is_notice || is_urgent())
+    }
+}
+
+/// The cluster's health as pages and commands show it. Unlike the verdict, by which scripts stop
+/// servers, it tells planned work and a start from a failure.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum HealthState {
+    Healthy,
+    /// All data is readable, and every finding ends without an operator.
+    InProgress,
+    /// A master has not had time to learn the cluster's health.
+    Starting,
+    AtRisk,
+    Unavailable,
+}
+
+impl HealthState {
+    /// The state of a cluster with `findings`, whose verdict is "unavailable" if `is_unavailable`.
+    pub fn of<'a>(
+        is_unavailable: bool,
+        findings: impl Iterator<Item = FindingSummary<'a>>,
+    ) -> Self {
+        let findings: Vec<_> = findings.filter(|finding| !finding.is_notice).collect();
+        let are_all_in_progress = findings.iter().all(|finding| finding.in_progress);
+        let is_starting = findings.iter().any(|it| it.code == FindingCode::Starting.as_str());
+        if is_starting && are_all_in_progress {
+            Self::Starting
+        } else if is_unavailable {
+            Self::Unavailable
+        } else if findings.is_empty() {
+            Self::Healthy
+        } else if are_all_in_progress {
+            Self::InProgress
+        } else {
+            Self::AtRisk
+        }
+    }
+
+    pub const fn words(self) -> &'static str {
+        match self {
+            Self::Healthy => "healthy",
+            Self::InProgress => "work in progress",
+            Self::Starting => "starting",
+            Self::AtRisk => "at risk",
+            Self::Unavailable => "unavailable",
+        }
+    }
+
+    pub const fn level(self) -> AttentionLevel {
+        match self {
+            Self::Healthy => AttentionLevel::Good,
+            Self::InProgress | Self::Starting => AttentionLevel::Info,
+            Self::AtRisk => AttentionLevel::Warning,
+            Self::Unavailable => AttentionLevel::Critical,
+        }
+    }
+}
 
 /// A summary of whether the data is safe: the `safety` field of `/cluster/health`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

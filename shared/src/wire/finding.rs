@@ -163,7 +163,7 @@ finding_codes! {
     VolumeUnderReplicated = "VOLUME_UNDER_REPLICATED", AtRisk,
         "Wait for the repair. If no server can take a replica, add one";
     VolumeMoving = "VOLUME_MOVING", AtRisk,
-        "Wait";
+        "Wait, unless the message names a step";
     ReplicasShareMachine = "REPLICAS_SHARE_MACHINE", AtRisk,
         "Wait while replicas are moved, or run the commands in the message";
     ReplicationPending = "REPLICATION_PENDING", AtRisk,
@@ -275,4 +275,7 @@ finding_codes! {
     // Backups
     S3GcPaused = "S3_GC_PAUSED", Notice,
         "Wait for the backup or download to end, or stop it";
+    // Startup
+    Starting = "STARTING", Unavailable,
+        "Wait";
 }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use dulse_protocol::status::{DestinationStatus, Safety, Space};
+use dulse_protocol::status::{DestinationStatus, FindingSummary, HealthState, Safety, Space};
 use dulse_shared::{
     net::{
         address::is_loopback,
@@ -15,12 +15,18 @@ use dulse_shared::{
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
+use tokio::time::Instant;
 
 use super::inventory::Inventory;
 use crate::{error::ClientError, files::client::Client};
 
 /// The timeout of a health request. It is short, because the response is served from memory.
 const LIMIT: Duration = Duration::from_secs(3);
+/// How long [`fetch_once_started`] waits. It exceeds a master's waits for a leader and for the
+/// servers together, after which that master reports the real findings.
+pub const STARTING_LIMIT: Duration = Duration::from_secs(20);
+/// The polling interval while the cluster is starting.
+const STARTING_PAUSE: Duration = Duration::from_millis(200);
 
 /// The cluster as one master sees it.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -86,6 +92,24 @@ pub struct HealthReport {
 }
 
 impl HealthReport {
+    /// The health as pages and commands show it.
+    pub fn state(&self) -> HealthState {
+        let findings = self.all_findings().map(|(finding, _)| finding);
+        HealthState::of(self.health.verdict == "unavailable", findings)
+    }
+
+    /// The findings and then the notices, each with its message.
+    pub fn all_findings(&self) -> impl Iterator<Item = (FindingSummary<'_>, &str)> {
+        let findings = self.health.findings.iter().map(|it| (&*it.code, &*it.sentence, false));
+        let notices = self.notices.iter().map(|it| (&*it.code, &*it.sentence, true));
+        findings.chain(notices).map(|(code, sentence, is_notice)| {
+            (
+                FindingSummary { code, is_notice, in_progress: self.is_in_progress(sentence) },
+                sentence,
+            )
+        })
+    }
+
     /// Whether the finding or notice with the message `sentence` is expected to resolve without an
     /// operator.
     pub fn is_in_progress(&self, sentence: &str) -> bool {
@@ -199,6 +223,19 @@ pub async fn fetch(client: &Client) -> Result<HealthReport, ClientError> {
         return Ok(status);
     }
     Ok(ask(client, &health.leader).await.unwrap_or(status))
+}
+
+/// Like [`fetch`], but waits while the cluster is starting, because its findings are unknown until
+/// then. Returns the report of a starting cluster only after [`STARTING_LIMIT`].
+pub async fn fetch_once_started(client: &Client) -> Result<HealthReport, ClientError> {
+    let until = Instant::now() + STARTING_LIMIT;
+    loop {
+        let status = fetch(client).await?;
+        if status.state() != HealthState::Starting || Instant::now() >= until {
+            return Ok(status);
+        }
+        tokio::time::sleep(STARTING_PAUSE).await;
+    }
 }
 
 pub(crate) async fn ask(client: &Client, address: &str) -> Result<HealthReport, ClientError> {

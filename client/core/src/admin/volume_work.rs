@@ -16,7 +16,7 @@ use dulse_shared::{
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use super::cluster_health::HealthyServer;
+use super::cluster_health::{HealthyServer, fetch_once_started};
 use crate::{error::ClientError, files::client::Client};
 
 /// The timeout for starting or polling a server's jobs, whose report is served from memory.
@@ -25,8 +25,9 @@ const REPORT_LIMIT: Duration = Duration::from_secs(5);
 const BACKOFF: Backoff = Backoff::constant(2, Duration::from_secs(1));
 
 /// The health findings that mean that a running server does not serve a replica that it should
-/// have. Scrubs and vacuums skip such replicas.
-const UNSERVED: [FindingCode; 4] = [
+/// have. Scrubs and vacuums skip such replicas. A master that is starting may hide such findings.
+const UNSERVED: [FindingCode; 5] = [
+    FindingCode::Starting,
     FindingCode::VolumeMissing,
     FindingCode::VolumeNotServed,
     FindingCode::VolumeOtherKind,
@@ -123,7 +124,7 @@ impl<W: VolumeWork> Work<W> {
         volume: Option<VolumeId>,
         request: &(impl Serialize + Sync),
     ) -> Result<Self, ClientError> {
-        let health = client.health().await?;
+        let health = fetch_once_started(client).await?.health;
         let (holders, missing) = match volume {
             Some(id) => (Some(client.lookup(id).await?), absent_servers(client, id).await?),
             None => (None, Vec::new()),

@@ -1168,6 +1168,9 @@ async fn health_says_in_one_response_who_leads_who_is_there_and_what_is_wrong() 
     let rig = Rig::new().await;
     let health = rig.fetch("/cluster/health").await.unwrap();
     assert_eq!(health["verdict"], "unavailable");
+    assert_eq!(health["findings"][0]["code"], "STARTING");
+    rig.cluster.clock.advance(std::time::Duration::from_secs(5));
+    let health = rig.fetch("/cluster/health").await.unwrap();
     assert_eq!(health["findings"][0]["code"], "NO_VOLUME_SERVER");
     rig.join(20).await;
     rig.assign("?writableVolumeCount=7").await.unwrap();

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use dulse_master_raft::{cluster_state::ClusterState, finding::named};
 use dulse_shared::{
-    id::VolumeId,
+    id::{ServerId, VolumeId},
     wire::{Condition, ReadOnlyReason, VolumeConfig, VolumeState},
 };
 use serde::Serialize;
@@ -20,6 +20,8 @@ pub enum Activity {
     ReplicaMissing,
     RepairStarted,
     RepairFinished,
+    MoveStarted,
+    MoveEnded,
     VolumeFull,
     MasterJoined,
     MasterLeft,
@@ -35,6 +37,8 @@ impl Activity {
             Self::ReplicaMissing => "replica missing",
             Self::RepairStarted => "repair started",
             Self::RepairFinished => "repair finished",
+            Self::MoveStarted => "move started",
+            Self::MoveEnded => "move ended",
             Self::VolumeFull => "volume full",
             Self::MasterJoined => "master joined",
             Self::MasterLeft => "master left",
@@ -51,12 +55,29 @@ type VolumeEvent = (Activity, &'static str);
 const MISSING: VolumeEvent = (Activity::ReplicaMissing, "too few replicas for writes:");
 const COPYING: VolumeEvent = (Activity::RepairStarted, "copying a replica of");
 const REPAIRED: VolumeEvent = (Activity::RepairFinished, "all replicas are in sync:");
+const MOVING: VolumeEvent = (Activity::MoveStarted, "moving a replica of");
+const MOVED: VolumeEvent = (Activity::MoveEnded, "moved a replica of");
+const NOT_MOVED: VolumeEvent = (Activity::MoveEnded, "cancelled the move of");
 const FULL: VolumeEvent = (Activity::VolumeFull, "reached the size limit:");
 
 #[derive(Default)]
 pub(crate) struct VolumeObserver {
     /// The last event of each volume that is not repaired yet.
     degraded: BTreeMap<VolumeId, VolumeEvent>,
+    /// The volumes that are being moved, each with its members from before the move.
+    moving: BTreeMap<VolumeId, Vec<ServerId>>,
+}
+
+/// Whether a member's replica is due to move to another server.
+pub(crate) fn has_leaving_member(state: &ClusterState, config: &VolumeConfig) -> bool {
+    config.members.iter().any(|member| state.is_leaving(config.id, member.server))
+}
+
+/// Whether a replica is being copied although the volume has enough members. Only a move does that,
+/// also one that was cancelled meanwhile.
+pub(crate) fn is_gaining_extra_replica(config: &VolumeConfig) -> bool {
+    let VolumeState::Repairing { target } = config.state else { return false };
+    !config.has_member(target) && config.members.len() >= config.log_copies()
 }
 
 impl VolumeObserver {
@@ -68,9 +89,11 @@ impl VolumeObserver {
         after: &Layouts,
     ) -> Vec<(Activity, String)> {
         self.degraded.retain(|id, _| state.volumes.contains_key(id));
+        self.moving.retain(|id, _| state.volumes.contains_key(id));
         let mut events = BTreeMap::<VolumeEvent, Vec<VolumeId>>::new();
         for config in state.configs() {
-            if let Some(event) = self.repair_event(config) {
+            let moved = self.move_event(state, config);
+            for event in moved.into_iter().chain(self.repair_event(config)) {
                 events.entry(event).or_default().push(config.id);
             }
         }
@@ -89,9 +112,34 @@ impl VolumeObserver {
             .collect()
     }
 
+    fn move_event(&mut self, state: &ClusterState, config: &VolumeConfig) -> Option<VolumeEvent> {
+        let has_target = state.moves.get(&config.id).is_some_and(|it| config.has_member(it.from));
+        let is_copied = has_target || is_gaining_extra_replica(config);
+        let Some(before) = self.moving.get(&config.id) else {
+            if is_copied {
+                self.moving.insert(config.id, config.members.iter().map(|it| it.server).collect());
+            }
+            return is_copied.then_some(MOVING);
+        };
+        let is_moved = before.iter().any(|server| !config.has_member(*server));
+        let awaits_seal =
+            config.members.len() > config.log_copies() && has_leaving_member(state, config);
+        if is_copied || awaits_seal || config.state != VolumeState::Writable {
+            return None;
+        }
+        self.moving.remove(&config.id);
+        Some(if is_moved { MOVED } else { NOT_MOVED })
+    }
+
     fn repair_event(&mut self, config: &VolumeConfig) -> Option<VolumeEvent> {
         let event = match config.state {
             VolumeState::Writable => return self.degraded.remove(&config.id).map(|_| REPAIRED),
+            VolumeState::Repairing { .. }
+                if self.moving.contains_key(&config.id)
+                    && config.members.len() >= config.log_copies() =>
+            {
+                return None;
+            }
             VolumeState::Repairing { .. } => COPYING,
             VolumeState::ReadOnly { reason: ReadOnlyReason::MissingCopies } => MISSING,
             VolumeState::ReadOnly { reason: ReadOnlyReason::Resolving } => return None,

@@ -30,7 +30,7 @@ use tokio::sync::{RwLock, watch};
 use super::{
     boards::{
         CodingBoard, ColocationBoard, CommitBoard, ConvergenceBoard, DiscrepancyBoard, EventBoard,
-        GatewayBoard, MasterBoard, StopTurn, StopTurns,
+        GatewayBoard, MasterBoard, OnsetBoard, StopTurn, StopTurns,
     },
     leases::Leases,
     rebuild_budget::RebuildBudget,
@@ -63,6 +63,7 @@ pub struct Cluster {
     pub colocations: ColocationBoard,
     pub convergence: ConvergenceBoard,
     pub(crate) discrepancies: DiscrepancyBoard,
+    pub(crate) onsets: OnsetBoard,
     /// The servers that the last round of recovery from one surviving master waited for.
     /// `dulse cluster forget` reads it.
     pub awaited_servers: Mutex<BTreeMap<ServerId, Incarnation>>,
@@ -113,6 +114,7 @@ impl Cluster {
             colocations: ColocationBoard::default(),
             convergence: ConvergenceBoard::default(),
             discrepancies: DiscrepancyBoard::default(),
+            onsets: OnsetBoard::default(),
             awaited_servers: Mutex::default(),
             stop_turns: Mutex::default(),
             clock,
@@ -243,6 +245,7 @@ impl Cluster {
     /// layouts. A death rebuilds them whatever the budget.
     pub fn tick(&self) {
         self.observe_leader();
+        self.observe_peers();
         let mut topology = self.topology.lock();
         self.follow_desired(&mut topology);
         let dead = topology.expire(self.clock.boot());
@@ -284,6 +287,15 @@ impl Cluster {
     fn observe_leader(&self) {
         let happened = self.events.observe_leader(&self.log.leadership());
         self.events.record(happened, self.wall_ms());
+    }
+
+    /// Records which peers this master waits for.
+    pub(crate) fn observe_peers(&self) {
+        let unreported = self.read(|_, topology| {
+            let servers = topology.servers().map(|server| server.id);
+            servers.filter(|id| !topology.has_reported(*id)).collect()
+        });
+        self.onsets.observe_peers(&*self.log, unreported, self.clock.boot());
     }
 
     fn observe_volumes(&self, new: &Layouts) {
@@ -372,6 +384,7 @@ impl Cluster {
         let layouts = self.log.read(|state| Layouts::build(state, topology, limit_bytes));
         self.events.record(self.events.observe_servers(topology), self.wall_ms());
         self.observe_volumes(&layouts);
+        self.log.read(|state| self.onsets.observe_pauses(state, &layouts, began));
         self.discrepancies.observe(&layouts, &*self.log, &self.clock);
         self.layouts.send_if_modified(|present| {
             let is_new = **present != layouts;

@@ -9,14 +9,14 @@ use dulse_master_raft::{
 use dulse_protocol::status::DestinationStatus;
 use dulse_shared::{
     id::VolumeId,
-    wire::{CodingStatus, EventTargetStatus, FindingCode, MasterReport, S3Status},
+    wire::{CodingStatus, EventTargetStatus, FindingCode, MasterReport, S3Status, VolumeConfig},
 };
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Health, Report, copies, disks, event_targets, machines, masters, mirrors, outages, processes,
-    progress, protection::ProtectionFacts, racks, replicas, report::Redundancy, role::AssessorRole,
-    s3_status, servers, tolerance::Tolerance, uploads, volumes,
+    Health, Report, backups, copies, disks, event_targets, machines, masters, mirrors, outages,
+    processes, progress, protection::ProtectionFacts, racks, replicas, report::Redundancy,
+    role::AssessorRole, s3_status, servers, tolerance::Tolerance, uploads, volumes,
 };
 use crate::{
     cluster::{Cluster, upgrade},
@@ -83,9 +83,9 @@ pub(crate) fn assess(cluster: &Cluster, vantage: &AssessorRole<'_>) -> Assessmen
         }
         let counts = examine_storage(
             &mut report,
+            cluster,
             cluster_view,
             marks,
-            &layouts,
             &unconfirmed,
             coding,
             vantage,
@@ -104,7 +104,9 @@ pub(crate) fn assess(cluster: &Cluster, vantage: &AssessorRole<'_>) -> Assessmen
     examine_services(&mut report, cluster, s3.as_ref(), &erasure_coding);
     let event_targets = event_targets::examine(&mut report, cluster);
     let mirrors = mirrors::read(cluster);
+    let protection = ProtectionFacts::of(cluster);
     report.extend(mirrors.iter().flat_map(mirrors::notices));
+    report.extend(backups::notices(protection.last_backup, protection.unsound_backups));
 
     let report = outsider_report(cluster).unwrap_or(report);
     let redundancy = Redundancy::of(counts.with_one_replica, tolerance.machines);
@@ -118,7 +120,7 @@ pub(crate) fn assess(cluster: &Cluster, vantage: &AssessorRole<'_>) -> Assessmen
         mirrors,
         unreachable_masters: masters::unreachable(&masters, vantage),
         masters,
-        protection: Some(ProtectionFacts::of(cluster)),
+        protection: Some(protection),
         unavailable_volumes: counts.unavailable,
         under_replicated_volumes: counts.under_replicated,
         stop_turn: turn_holder(cluster),
@@ -212,13 +214,14 @@ fn examine_services(
 
 fn examine_storage(
     report: &mut Report,
+    cluster: &Cluster,
     cluster_view: ClusterView<'_>,
     marks: &Marks,
-    layouts: &Layouts,
     unconfirmed: &BTreeSet<VolumeId>,
     erasure_coding: &CodingStatus,
     vantage: &AssessorRole<'_>,
 ) -> volumes::Counts {
+    let layouts = &*cluster.layouts();
     let need = |id| match layouts.volumes.get(&id) {
         Some(volume) if !volume.holders.is_empty() => disks::FileImportance::Replica,
         None if cluster_view.state.deleted.contains(id) => disks::FileImportance::None,
@@ -232,15 +235,14 @@ fn examine_storage(
     let has_leader = !matches!(vantage, AssessorRole::Leaderless { .. });
     // A follower never gets a confirmation, so it reports a missing volume as it sees it.
     let awaits_confirmation = |volume| is_leader && unconfirmed.contains(&volume);
-    let counts = volumes::examine(
-        report,
-        cluster_view,
-        layouts,
-        erasure_coding,
-        &explained,
-        awaits_confirmation,
+    let is_overdue = |config: &VolumeConfig| volumes::is_overdue(cluster, config);
+    let knowledge = volumes::Knowledge {
         has_leader,
-    );
+        explained: &explained,
+        awaits_confirmation: &awaits_confirmation,
+        is_overdue: &is_overdue,
+    };
+    let counts = volumes::examine(report, cluster_view, layouts, erasure_coding, &knowledge);
     report.extend(disks::findings(cluster_view.topology, need));
     counts
 }

@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use super::{
     assessment::{Assessment, assess},
     role::AssessorRole,
+    starting::{CATCHING_UP, ELECTING},
 };
 use crate::{cluster::Cluster, control::growth::Provisioner};
 
@@ -52,11 +53,14 @@ impl Assessor {
         if let Ok(assessment) = self.as_leader() {
             return assessment;
         }
+        // Only the leader can tell whether a master without a cluster id is joining one.
+        let is_empty = self.cluster.cluster_id().is_err() && !self.cluster.log.is_elected();
+        let can_relay = is_empty || self.cluster.log.why_leaderless().is_none();
         let assessment = match self.cluster.log.leadership().leader {
-            Some(leader) if self.cluster.log.why_leaderless().is_none() => self.relay(leader).await,
+            Some(leader) if can_relay => self.relay(leader).await,
             _ => self.alone(&self.cluster.log.reachable_masters().await),
         };
-        let assessment = Arc::new(assessment);
+        let assessment = Arc::new(assessment.unless_premature(&self.cluster));
         *self.relayed.lock() = Some((assessment.clone(), self.cluster.clock.boot()));
         assessment
     }
@@ -66,7 +70,7 @@ impl Assessor {
         self.as_leader()
             .ok()
             .or_else(|| self.last_relayed())
-            .unwrap_or_else(|| Arc::new(self.alone(&[])))
+            .unwrap_or_else(|| Arc::new(self.alone(&[]).unless_premature(&self.cluster)))
     }
 
     pub(crate) fn last_relayed(&self) -> Option<Arc<Assessment>> {
@@ -85,8 +89,8 @@ impl Assessor {
             return Ok(assessment.clone());
         }
         let failing = self.provisioner.failing_servers();
-        let assessment =
-            Arc::new(assess(&self.cluster, &AssessorRole::Leader { failing: &failing }));
+        let assessment = assess(&self.cluster, &AssessorRole::Leader { failing: &failing });
+        let assessment = Arc::new(assessment.unless_premature(&self.cluster));
         let took = self.cluster.clock.since(began);
         let is_large = self.cluster.layouts().volumes.len() > MANY_VOLUMES;
         *computed = is_large.then(|| (assessment.clone(), began.plus(took * REUSE_FACTOR)));
@@ -111,6 +115,9 @@ impl Assessor {
                 for master in &mut assessment.masters {
                     master.is_this_one = own.as_ref().is_some_and(|own| own.node == master.node);
                 }
+                if self.cluster.cluster_id().is_err() {
+                    return assessment.starting(CATCHING_UP);
+                }
                 assessment.supplement(self.cluster.log.findings());
                 assessment
             }
@@ -118,9 +125,14 @@ impl Assessor {
                 let mut assessment = self.alone(&self.cluster.log.reachable_masters().await);
                 // A leader of an older version has no such route.
                 let is_older = matches!(error, PeerError::Refused { status: 404, .. });
-                if !is_older && self.cluster.log.why_leaderless().is_none() {
-                    assessment.note_unreachable_leader(&error.to_string());
+                if is_older || self.cluster.log.why_leaderless().is_some() {
+                    return assessment;
                 }
+                // The leader has just handed over, or its successor is not confirmed yet.
+                if matches!(error, PeerError::Refused { code: Some(Code::NoLeader), .. }) {
+                    return assessment.starting(ELECTING);
+                }
+                assessment.note_unreachable_leader(&error.to_string());
                 assessment
             }
         }

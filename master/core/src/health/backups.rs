@@ -2,9 +2,12 @@
 //!
 //! The masters cannot see the backup itself, so they do not know whether it still exists.
 
-use dulse_master_raft::cluster_state::Command;
+use dulse_master_raft::{cluster_state::Command, finding::Finding};
 use dulse_protocol::status::{BackupReport, DestinationKind};
-use dulse_shared::wire::{Code, Commit, FeatureLevel, Problem};
+use dulse_shared::{
+    net::pages::in_words,
+    wire::{Code, Commit, FeatureLevel, FindingCode, Problem},
+};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -54,6 +57,9 @@ pub(super) struct BackupAge {
     pub(super) age_secs: u64,
     pub(super) is_mirror: bool,
     pub(super) is_late: bool,
+    /// Whether the backup has no name, and so no `--max-age` of its own.
+    #[serde(default)]
+    pub(super) is_unnamed: bool,
 }
 
 /// The recent backups that cannot be relied on, because they are damaged or share a file system
@@ -97,7 +103,8 @@ pub(super) fn last(cluster: &Cluster) -> (LastBackup, UnreliableBackups) {
         let age_secs = now_ms.saturating_sub(began_at_ms) / 1_000;
         // Ignore a backup dated in the future, which would look new until the clock caught up.
         let is_past = began_at_ms <= now_ms.saturating_add(MAX_SKEW_MS);
-        is_past.then_some(BackupAge { age_secs, is_mirror, is_late: age_secs > late_secs })
+        let is_late = age_secs > late_secs;
+        is_past.then_some(BackupAge { age_secs, is_mirror, is_late, is_unnamed: false })
     };
     let mut protecting = Vec::new();
     let mut shared = Vec::new();
@@ -114,6 +121,7 @@ pub(super) fn last(cluster: &Cluster) -> (LastBackup, UnreliableBackups) {
         let Some(stored) = cluster.log.catalog_row(key) else { continue };
         let row = serde_json::from_str::<Row>(&stored.value).ok();
         let unnamed = row.as_ref().and_then(|row| round(row.began_at_ms, LATE_SECS, false));
+        let unnamed = unnamed.map(|round| BackupAge { is_unnamed: true, ..round });
         // A backup from before the upgrade probably used the directory that is now known to share
         // the data's file system.
         let is_doubtful = row.as_ref().is_some_and(|row| !row.is_checked)
@@ -136,6 +144,30 @@ pub(super) fn last(cluster: &Cluster) -> (LastBackup, UnreliableBackups) {
     (last, UnreliableBackups { on_shared_file_system: newest(&shared), is_unnamed_damaged })
 }
 
+/// The notices about backups without a name. No command retires such a backup, so it is late only
+/// while there is no newer one.
+pub(super) fn notices(
+    last: LastBackup,
+    unsound: UnreliableBackups,
+) -> impl Iterator<Item = Finding> {
+    let newest = match last {
+        LastBackup::Complete(round) => Some(round),
+        _ => unsound.on_shared_file_system,
+    };
+    let late = newest.filter(|round| round.is_unnamed && round.is_late).map(|round| {
+        let sentence = format!(
+            "the last backup is {} old: run `dulse cluster backup DIR`",
+            in_words(round.age_secs)
+        );
+        Finding::new(FindingCode::MirrorLate, sentence)
+    });
+    let damaged = unsound.is_unnamed_damaged.then(|| {
+        let sentence = "a backup without a name is damaged: see the output of its last run";
+        Finding::new(FindingCode::MirrorFailing, sentence)
+    });
+    late.into_iter().chain(damaged)
+}
+
 fn newest(rounds: &[Option<BackupAge>]) -> Option<BackupAge> {
     rounds.iter().flatten().min_by_key(|round| round.age_secs).copied()
 }
@@ -143,6 +175,19 @@ fn newest(rounds: &[Option<BackupAge>]) -> Option<BackupAge> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_late_or_damaged_backup_without_a_name_needs_an_operator() {
+        let urgent = |is_late, is_unnamed, is_unnamed_damaged| -> Vec<String> {
+            let round = BackupAge { age_secs: 1, is_mirror: false, is_late, is_unnamed };
+            let unsound = UnreliableBackups { is_unnamed_damaged, ..UnreliableBackups::default() };
+            let notices = notices(LastBackup::Complete(round), unsound);
+            notices.filter(|it| it.summary().needs_operator()).map(|it| it.code.into()).collect()
+        };
+        assert!(urgent(false, true, false).is_empty());
+        assert!(urgent(true, false, false).is_empty(), "a named one has its own notice");
+        assert_eq!(urgent(true, true, true), ["MIRROR_LATE", "MIRROR_FAILING"]);
+    }
 
     #[test]
     fn the_stored_rows_are_read_and_written_unchanged() {

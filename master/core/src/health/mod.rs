@@ -6,6 +6,8 @@
 //!
 //! - `masters`, `servers`, `outages`, `disks`, `s3_status`, `volumes`, `uploads`, `progress`,
 //!   `machines`, `tolerance`, `processes`, `replicas`, `racks`, `backups`: the checks.
+//! - `drains`, `moves`: the checks of planned work, and the words that pages show for it.
+//! - `starting`: holds back the findings that are premature on a master that has just started.
 //! - `report`: their findings. `assessment`: runs them all. `assessor`: how any master obtains the
 //!   result.
 //! - `safety`: summarizes the result in a few sentences, with the facts in `protection`.
@@ -20,13 +22,17 @@ mod assessor;
 pub mod backups;
 mod copies;
 pub(crate) mod disks;
+pub mod drains;
 mod event_targets;
 pub mod file_systems;
 pub(crate) mod forecast;
 mod machines;
 mod masters;
 pub mod mirrors;
+pub mod moves;
 mod outages;
+#[cfg(test)]
+mod planned_work_tests;
 pub(crate) mod processes;
 mod progress;
 mod protection;
@@ -38,6 +44,7 @@ mod role;
 mod s3_status;
 mod safety;
 mod servers;
+mod starting;
 #[cfg(test)]
 mod tests;
 mod tolerance;

@@ -7,20 +7,18 @@ use std::collections::BTreeSet;
 
 use dulse_master_raft::{
     cluster_state::desired::DesiredState,
-    finding::{Finding, named, shell_word},
+    finding::{Finding, named},
 };
 use dulse_shared::{
     id::{Collection, VolumeId},
-    plural::counted,
-    wire::{FindingCode, VolumeConfig, VolumeState},
+    wire::FindingCode,
 };
 
-use super::Report;
+use super::{Report, drains, moves};
 use crate::{
     cluster::Cluster,
-    coding::{ClusterView, drain_obstacle, is_membership_stable, is_short_of},
+    coding::{ClusterView, is_membership_stable, is_short_of},
     convergence::{next_raise, pending_raises},
-    placement::TargetFinder,
     plan::new_volumes::listed,
 };
 
@@ -34,7 +32,8 @@ pub(super) fn examine(
     desired: &DesiredState,
 ) {
     examine_replication(report, cluster, cluster_view, desired);
-    examine_drains(report, cluster, cluster_view);
+    let blocked = drains::examine(report, cluster_view, &cluster.coding.survey());
+    report.extend(moves::finding(cluster_view.state, &cluster.layouts(), &blocked));
     let narrowed = desired.wanted_codes.iter().filter(|(id, code)| {
         cluster_view.state.volume(**id).is_some_and(|config| is_short_of(config, **code))
     });
@@ -114,48 +113,5 @@ fn examine_replication(
         report.add(
             Finding::new(FindingCode::ReplicationBelowDefault, sentence).with_commands(commands),
         );
-    }
-}
-
-fn examine_drains(report: &mut Report, cluster: &Cluster, cluster_view: ClusterView<'_>) {
-    let ClusterView { state, topology } = cluster_view;
-    let survey = cluster.coding.survey();
-    for server in topology.alive().filter(|server| state.leaving.contains(&server.id)) {
-        let mut finder = TargetFinder::new(state, topology, std::iter::empty());
-        let held = state
-            .configs()
-            .filter(|config| config.has_member(server.id) || config.has_shard_on(server.id));
-        let held: Vec<&VolumeConfig> = held.collect();
-        let blocked = held
-            .iter()
-            .filter(|config| config.state == VolumeState::Writable)
-            .filter_map(|config| {
-                let obstacle = if config.has_shard_on(server.id) {
-                    drain_obstacle(cluster_view, &survey, config, server.id)
-                } else {
-                    (!finder.has_target(config))
-                        .then(|| "no other server can take a replica".to_owned())
-                };
-                Some((config.id, obstacle?))
-            });
-        let (ids, obstacles): (Vec<VolumeId>, Vec<String>) = blocked.unzip();
-        let url = &server.url;
-        if let Some(obstacle) = obstacles.first() {
-            let sentence = format!(
-                "the drain of {url} is blocked for {} ({obstacle}): add a volume server or delete files, or cancel \
-                 it with `dulse cluster drain --cancel {url}`",
-                named(ids)
-            );
-            let cancel = format!("dulse cluster drain --cancel {}", shell_word(url));
-            report.add(Finding::new(FindingCode::DrainBlocked, sentence).with_commands([cancel]));
-        } else if !held.is_empty() {
-            report.find(
-                FindingCode::Draining,
-                format!(
-                    "{url} is being drained, and still holds data of {}: keep it running",
-                    counted(held.len(), "volume")
-                ),
-            );
-        }
     }
 }

@@ -1,6 +1,7 @@
 //! The findings of an assessment, and the verdict that follows from them.
 
 use dulse_master_raft::finding::{Finding, Verdict};
+use dulse_protocol::status::HealthState;
 use dulse_shared::wire::{Condition, FindingCode};
 use serde::{Deserialize, Serialize};
 
@@ -41,27 +42,37 @@ impl Health {
         self.findings.iter().filter(|finding| finding.is(code)).count()
     }
 
+    /// The health as pages and commands show it.
+    pub fn state(&self) -> HealthState {
+        state_of(self.verdict, &self.findings)
+    }
+
     pub(super) fn of(mut findings: Vec<Finding>, redundancy: Redundancy) -> Self {
         findings.sort_by_key(|finding| (std::cmp::Reverse(finding.verdict), finding.in_progress));
         let verdict = findings.first().map_or(Verdict::Healthy, |finding| finding.verdict);
-        let summary = match verdict {
-            Verdict::Healthy if redundancy == Redundancy::None => {
+        let summary = match state_of(verdict, &findings) {
+            HealthState::Healthy if redundancy == Redundancy::None => {
                 "Uploads, reads and deletes work. Some volumes have a single replica, and would be lost with their disk."
             }
-            Verdict::Healthy if redundancy == Redundancy::WithinMachine => {
+            HealthState::Healthy if redundancy == Redundancy::WithinMachine => {
                 "Uploads, reads and deletes work, and every volume has all its replicas. Some volumes would be lost with their machine."
             }
-            Verdict::Healthy => {
+            HealthState::Healthy => {
                 "Uploads, reads and deletes work, and every volume has all its replicas."
             }
-            Verdict::AtRisk if findings.iter().all(|finding| finding.in_progress) => {
+            HealthState::InProgress => {
                 "All data is readable, and the work in progress needs no operator."
             }
-            Verdict::AtRisk => "All data is readable, but the findings below need attention.",
-            Verdict::Unavailable => "Some data cannot currently be read or written.",
+            HealthState::Starting => "The cluster's health is not known yet.",
+            HealthState::AtRisk => "All data is readable, but the findings below need attention.",
+            HealthState::Unavailable => "Some data cannot currently be read or written.",
         };
         Self { verdict, summary: summary.to_owned(), findings }
     }
+}
+
+fn state_of(verdict: Verdict, findings: &[Finding]) -> HealthState {
+    HealthState::of(verdict == Verdict::Unavailable, findings.iter().map(Finding::summary))
 }
 
 /// The findings and notices collected so far.

@@ -34,6 +34,7 @@ const REDUCED_REDUNDANCY: &[FindingCode] = &[
     FindingCode::MasterLagging,
     FindingCode::NoLeader,
     FindingCode::ServerGone,
+    FindingCode::Starting,
     FindingCode::VolumeBehind,
     FindingCode::VolumeDegraded,
     FindingCode::VolumeMissing,

@@ -5,7 +5,7 @@
 //! reported as unknown.
 
 use dulse_master_raft::finding::Verdict;
-use dulse_protocol::status::{AttentionLevel, DestinationStatus, Safety, StatusLine};
+use dulse_protocol::status::{AttentionLevel, DestinationStatus, HealthState, Safety, StatusLine};
 use dulse_shared::{
     net::pages::in_words,
     plural::counted,
@@ -30,27 +30,29 @@ impl Assessment {
         let backup_age_secs = rounds.map(|round| round.age_secs).min();
         let is_backed_up = protecting.is_some_and(|round| !round.is_late);
         let is_unprotected = self.has_single_copies() && !is_backed_up;
-        let verdict = self.health.verdict;
-        let (level, headline) = match verdict {
+        let state = self.health.state();
+        let (level, headline) = match state {
             // "Unavailable" would suggest that stored data cannot be read.
             _ if is_only_full(&self.health) => (AttentionLevel::Warning, "readable, but full"),
-            Verdict::Healthy if is_unprotected => match last_backup {
+            HealthState::Healthy if is_unprotected => match last_backup {
                 LastBackup::None => (AttentionLevel::Warning, "one copy, no backup"),
                 LastBackup::Complete(_) => (AttentionLevel::Warning, "one copy, old backup"),
                 _ => (AttentionLevel::Warning, "one copy, backup unknown"),
             },
-            Verdict::Healthy => (AttentionLevel::Good, verdict.words()),
-            Verdict::AtRisk if self.health.findings.iter().all(|it| it.in_progress) => {
-                (AttentionLevel::Info, "work in progress")
-            }
-            Verdict::AtRisk => (AttentionLevel::Warning, verdict.words()),
-            Verdict::Unavailable => (AttentionLevel::Critical, verdict.words()),
+            _ => (state.level(), state.words()),
+        };
+        let is_starting = state == HealthState::Starting;
+        let (data, service) = if is_starting {
+            let unknown = StatusLine::new(AttentionLevel::Info, "Not known yet.");
+            (unknown.clone(), unknown)
+        } else {
+            (data(self), present_outage(&self.health).unwrap_or_else(|| next_outage(self)))
         };
         Safety {
             headline: StatusLine::new(level, headline),
-            next_step: is_unprotected.then(|| self.next_step()),
-            data: data(self),
-            service: present_outage(&self.health).unwrap_or_else(|| next_outage(self)),
+            next_step: (is_unprotected && !is_starting).then(|| self.next_step()),
+            data,
+            service,
             backup: backup(last_backup, unsound, &self.mirrors),
             backup_age_secs,
         }
@@ -255,7 +257,7 @@ mod tests {
     use super::*;
 
     fn round(age_secs: u64) -> BackupAge {
-        BackupAge { age_secs, is_mirror: false, is_late: age_secs > 30 }
+        BackupAge { age_secs, is_mirror: false, is_late: age_secs > 30, is_unnamed: false }
     }
 
     #[test]

@@ -35,7 +35,7 @@ fn cluster(
 }
 
 /// Builds [`cluster`] on a log that the caller can control.
-fn cluster_on(
+pub(super) fn cluster_on(
     log: Arc<InMemoryLog>,
     replication: &str,
     members: u128,
@@ -71,7 +71,7 @@ fn cluster_on(
     cluster
 }
 
-fn assessed(cluster: &Cluster) -> Assessment {
+pub(super) fn assessed(cluster: &Cluster) -> Assessment {
     assess(cluster, &AssessorRole::Leader { failing: &HashSet::new() })
 }
 

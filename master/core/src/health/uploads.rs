@@ -5,10 +5,10 @@ use std::collections::{HashMap, HashSet};
 
 use dulse_shared::{
     id::VolumeId,
-    wire::{DiskType, FeatureLevel, FindingCode, Member},
+    wire::{DiskType, FeatureLevel, FindingCode, Member, VolumeReport},
 };
 
-use super::{Report, role::AssessorRole};
+use super::{Report, moves::is_paused_by_move, role::AssessorRole, volumes::is_overdue};
 use crate::{
     cluster::Cluster,
     coding::{ClusterView, is_membership_stable},
@@ -48,7 +48,9 @@ pub(super) fn examine(
         else {
             continue;
         };
-        if has_volume(cluster_view, &layouts, key, failing) {
+        if has_volume(cluster_view, &layouts, key, failing)
+            || has_moving_volume(cluster, cluster_view, &layouts, key)
+        {
             limited.get_or_insert((key, error));
         } else if let Some((_, keys)) = blocked.iter_mut().find(|(known, _)| *known == error) {
             keys.push(key);
@@ -156,6 +158,24 @@ fn has_volume(
                     .is_none_or(|volume| volume.status == VolumeStatus::Creating)
                 && !config.members.iter().any(|member| failing.contains(member))
         })
+}
+
+/// Whether a volume with space takes uploads again as soon as a step of its move has ended.
+fn has_moving_volume(
+    cluster: &Cluster,
+    ClusterView { state, topology }: ClusterView<'_>,
+    layouts: &Layouts,
+    key: &LayoutKey,
+) -> bool {
+    let mut open = state.configs().filter(|it| key.is_of(it) && !it.closed && it.coding.is_none());
+    open.any(|config| {
+        let has_space =
+            |(_, report): (_, &VolumeReport)| report.size_bytes < layouts.volume_size_limit_bytes;
+        let status = layouts.volumes.get(&config.id).map(|placed| placed.status);
+        status.is_some_and(|status| is_paused_by_move(state, topology, config, status))
+            && topology.reports_of(config).all(has_space)
+            && !is_overdue(cluster, config)
+    })
 }
 
 /// Explains why the cluster is full, and whether automatic moves will resolve it.

@@ -3,17 +3,21 @@
 //! A volume's status names only its most severe condition, so a full volume would hide a missing
 //! replica. Each property is therefore checked separately here.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use dulse_master_raft::finding::{Finding, named};
 use dulse_shared::{
     id::{ServerId, VolumeId},
     size::ByteSize,
-    wire::{CodingStatus, Condition, FindingCode, VolumeConfig, VolumeState},
+    wire::{CodingStatus, Condition, FeatureLevel, FindingCode, VolumeConfig, VolumeState},
 };
 
-use super::{Report, finding_code};
+use super::{Report, finding_code, moves::is_moving};
 use crate::{
+    cluster::Cluster,
     coding::ClusterView,
     control::replication::is_being_created,
     placement::TargetFinder,
@@ -21,6 +25,25 @@ use crate::{
     topology::has_healthy_replica,
     volume_layout::{Layouts, PlacedVolume, RepairProgressTotals, VolumeStatus},
 };
+
+/// How long a volume that has all its replicas may take no writes before that needs an operator. It
+/// exceeds the time for which writes wait for a move.
+pub(super) const PAUSE_LIMIT: Duration = Duration::from_secs(30);
+
+/// What the assessing master knows about the volumes, besides their configurations and reports.
+pub(super) struct Knowledge<'a> {
+    pub(super) has_leader: bool,
+    /// The volumes with no replica in service whose remedy other findings give.
+    pub(super) explained: &'a BTreeSet<VolumeId>,
+    /// Whether a volume may be missing only because of a change that this leader has not seen.
+    pub(super) awaits_confirmation: &'a dyn Fn(VolumeId) -> bool,
+    pub(super) is_overdue: &'a dyn Fn(&VolumeConfig) -> bool,
+}
+
+/// Whether a volume that has all its replicas has taken no writes for over [`PAUSE_LIMIT`].
+pub(super) fn is_overdue(cluster: &Cluster, config: &VolumeConfig) -> bool {
+    cluster.onsets.paused_for(config, cluster.clock.boot()) > PAUSE_LIMIT
+}
 
 #[derive(Clone, Copy, Default)]
 pub(super) struct Counts {
@@ -43,39 +66,40 @@ enum VolumeProblem {
     UnderReplicated {
         has_target: bool,
     },
-    Moving,
+    /// All replicas are present, but the volume is read-only for a step of a move.
+    Moving {
+        is_overdue: bool,
+    },
     /// All replicas are present, but do not accept deletes yet.
-    Resuming,
+    Resuming {
+        is_overdue: bool,
+    },
     OldFormat,
     /// The volume's files have a problem, such as corruption or diverged replicas.
     Reported(VolumeStatus),
 }
 
 /// Adds the findings about volumes, and counts the unavailable and under-replicated ones.
-/// `explained` lists the volumes with no replica in service whose remedy other findings give.
-/// `awaits_confirmation` says whether a volume may be missing only because of a change that this
-/// leader has not seen.
 pub(super) fn examine(
     report: &mut Report,
     cluster_view: ClusterView<'_>,
     layouts: &Layouts,
     coding: &CodingStatus,
-    explained: &BTreeSet<VolumeId>,
-    awaits_confirmation: impl Fn(VolumeId) -> bool,
-    has_leader: bool,
+    knowledge: &Knowledge<'_>,
 ) -> Counts {
+    let Knowledge { explained, awaits_confirmation, .. } = knowledge;
     let ClusterView { state, topology } = cluster_view;
     let mut finder = TargetFinder::new(state, topology, std::iter::empty());
     let mut groups = BTreeMap::<VolumeProblem, Vec<VolumeId>>::new();
     let mut counts = Counts::default();
     for config in state.configs() {
         let Some(placed) = layouts.volumes.get(&config.id) else { continue };
-        let availability = match availability(cluster_view, config, placed, &mut finder, has_leader)
+        let availability = match availability(cluster_view, config, placed, &mut finder, knowledge)
         {
             Some(VolumeProblem::Unreadable(VolumeStatus::NotThere))
                 if awaits_confirmation(config.id) =>
             {
-                Some(VolumeProblem::Resuming)
+                Some(VolumeProblem::Resuming { is_overdue: false })
             }
             found => found,
         };
@@ -113,7 +137,7 @@ fn availability(
     config: &VolumeConfig,
     placed: &PlacedVolume,
     finder: &mut TargetFinder<'_>,
-    has_leader: bool,
+    knowledge: &Knowledge<'_>,
 ) -> Option<VolumeProblem> {
     let ClusterView { state, topology } = cluster_view;
     let is_missing = matches!(placed.status, VolumeStatus::NotThere | VolumeStatus::OtherKind);
@@ -128,7 +152,7 @@ fn availability(
             .live_report(server, config.id)
             .is_some_and(|(_, report)| report.condition != Condition::Starting)
     };
-    if !has_leader
+    if !knowledge.has_leader
         && config.is_shared()
         && !config.holders().all(|holder| is_running(holder.server))
     {
@@ -142,15 +166,6 @@ fn availability(
         let has_target = is_copied || finder.has_target(config);
         return Some(VolumeProblem::UnderReplicated { has_target });
     }
-    if is_copied {
-        let is_moved =
-            config.members.iter().any(|member| state.is_leaving(config.id, member.server));
-        return Some(if is_moved {
-            VolumeProblem::Moving
-        } else {
-            VolumeProblem::UnderReplicated { has_target: true }
-        });
-    }
     let is_waiting = topology.reports_of(config).any(|(_, report)| {
         report.epoch != config.epoch
             || matches!(
@@ -158,7 +173,17 @@ fn availability(
                 Condition::Starting | Condition::Stuck | Condition::Sealed
             )
     });
-    (is_waiting || config.state != VolumeState::Writable).then_some(VolumeProblem::Resuming)
+    if !is_waiting && config.state == VolumeState::Writable {
+        return None;
+    }
+    let is_overdue = (knowledge.is_overdue)(config);
+    Some(if is_moving(state, topology, config) {
+        VolumeProblem::Moving { is_overdue }
+    } else if is_copied {
+        VolumeProblem::UnderReplicated { has_target: true }
+    } else {
+        VolumeProblem::Resuming { is_overdue }
+    })
 }
 
 fn condition(
@@ -216,15 +241,16 @@ fn describe(
                     .to_owned() };
             (FindingCode::VolumeUnderReplicated, format!("under-replicated and read-only, also for deletes: {remedy}"))
         }
-        VolumeProblem::Moving => {
-            (FindingCode::VolumeMoving, format!("read-only while a replica is moved{}", progress(repairs)))
+        VolumeProblem::Moving { is_overdue } => {
+            let fact = format!("read-only while a replica is moved{}", progress(repairs));
+            let is_staged = cluster_view.state.feature_level >= FeatureLevel::STAGED_MOVES;
+            let remedy = if is_staged { READ_LOGS } else { FINALIZE };
+            (FindingCode::VolumeMoving, with_remedy_if(is_overdue, &fact, remedy))
         }
-        VolumeProblem::Resuming => (
-            FindingCode::VolumeBehind,
-            "read-only until every replica has applied the latest configuration: check the volume servers' logs \
-             if this persists"
-                .to_owned(),
-        ),
+        VolumeProblem::Resuming { is_overdue } => {
+            let fact = "read-only until every replica has applied the latest configuration";
+            (FindingCode::VolumeBehind, with_remedy_if(is_overdue, fact, READ_LOGS))
+        }
         VolumeProblem::OldFormat => {
             let sentence = format!("{subject} in an older file format, which is readable but takes no deletes: upload a \
                  file again if it must be deletable");
@@ -237,8 +263,25 @@ fn describe(
         ids.iter().map(move |id| command.replace("ID", &id.to_string()))
     });
     let finding = Finding::new(code, format!("{subject} {predicate}")).with_commands(commands);
-    let is_repaired = trouble == VolumeProblem::UnderReplicated { has_target: true };
-    report.add(if is_repaired { finding.in_progress() } else { finding });
+    let in_progress = matches!(
+        trouble,
+        VolumeProblem::UnderReplicated { has_target: true }
+            | VolumeProblem::Moving { is_overdue: false }
+            | VolumeProblem::Resuming { is_overdue: false }
+    );
+    report.add(Finding { in_progress, ..finding });
+}
+
+const READ_LOGS: &str = "check the volume servers' logs";
+const FINALIZE: &str =
+    "after `dulse cluster finalize-upgrade`, volumes take writes while they move";
+
+fn with_remedy_if(is_overdue: bool, fact: &str, remedy: &str) -> String {
+    if is_overdue {
+        format!("{fact}, and that has lasted over {} s: {remedy}", PAUSE_LIMIT.as_secs())
+    } else {
+        fact.to_owned()
+    }
 }
 
 /// Lists the volumes' members for a message: by address, or by id if a server has sent no heartbeat

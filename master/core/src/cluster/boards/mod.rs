@@ -11,6 +11,7 @@ mod discrepancies;
 mod events;
 mod gateways;
 mod masters;
+mod onsets;
 mod stop_turn;
 
 pub(crate) use coding::{CodingBoard, CodingSettings, CodingSurvey, is_rebuilding, spare_shards};
@@ -24,4 +25,5 @@ pub(crate) use events::{EventBoard, NumberedEvent};
 pub(crate) use gateways::GatewayBoard;
 pub use gateways::GatewayView;
 pub(crate) use masters::{MasterBoard, ProcessInfo};
+pub(crate) use onsets::{Awaited, OnsetBoard};
 pub(crate) use stop_turn::{StopTurn, StopTurns};

@@ -1,0 +1,81 @@
+//! Tells a planned move of a replica from a repair, for the findings and the pages.
+//!
+//! A move passes through the same read-only epochs as a repair, but the volume keeps all its
+//! replicas. Its finding still makes the verdict "at risk", because scripts stop servers by that.
+
+use std::collections::BTreeSet;
+
+use dulse_master_raft::{
+    cluster_state::ClusterState,
+    finding::{Finding, named},
+};
+use dulse_shared::{
+    id::VolumeId,
+    wire::{Condition, FindingCode, VolumeConfig},
+};
+
+use crate::{
+    cluster::activity::{has_leaving_member, is_gaining_extra_replica},
+    topology::{Topology, has_healthy_replica},
+    volume_layout::{Layouts, VolumeStatus},
+};
+
+/// The state that pages and JSON show for a volume that [`is_paused_by_move`].
+pub const STATE_WORD: &str = "moving";
+/// The message for [`STATE_WORD`].
+pub const STATE_SENTENCE: &str = "has all its replicas, and is read-only while one of them moves";
+
+/// Whether a replica of the volume is being moved, or its source has yet to delete it, while the
+/// volume has all its replicas.
+pub fn is_moving(state: &ClusterState, topology: &Topology, config: &VolumeConfig) -> bool {
+    let is_on_drained_server =
+        || state.leaving.iter().any(|server| topology.live_report(*server, config.id).is_some());
+    let is_planned = state.moves.contains_key(&config.id)
+        || is_gaining_extra_replica(config)
+        || config.holders().any(|holder| state.leaving.contains(&holder.server))
+        || is_on_drained_server();
+    let sound = topology
+        .reports_of(config)
+        .filter(|(server, _)| has_healthy_replica(server, config.id) && !server.is_stale(config));
+    is_planned && sound.count() >= config.log_copies()
+}
+
+/// Whether a volume has `status` only because of the epochs of a move.
+pub fn is_paused_by_move(
+    state: &ClusterState,
+    topology: &Topology,
+    config: &VolumeConfig,
+    status: VolumeStatus,
+) -> bool {
+    // A follower may apply the epoch with the new member before that member has reported to it.
+    let is_between_epochs = matches!(
+        status,
+        VolumeStatus::Behind
+            | VolumeStatus::MissingCopies
+            | VolumeStatus::NotThere
+            | VolumeStatus::OnServer(Condition::Starting)
+    );
+    is_between_epochs && is_moving(state, topology, config)
+}
+
+/// The finding for the volumes that take writes while their move is queued or copying. The
+/// `blocked` ones are left out, so that they do not keep servers from restarting.
+pub(super) fn finding(
+    state: &ClusterState,
+    layouts: &Layouts,
+    blocked: &BTreeSet<VolumeId>,
+) -> Option<Finding> {
+    if state.leaving.is_empty() && state.moves.is_empty() {
+        return None;
+    }
+    let moving = state.configs().filter(|config| {
+        has_leaving_member(state, config)
+            && !blocked.contains(&config.id)
+            && layouts.volumes.get(&config.id).is_some_and(|placed| placed.is_in_sync)
+    });
+    let ids: Vec<VolumeId> = moving.map(|config| config.id).collect();
+    (!ids.is_empty()).then(|| {
+        let sentence = format!("a replica of {} is being moved to another server", named(ids));
+        Finding::new(FindingCode::VolumeMoving, sentence)
+    })
+}

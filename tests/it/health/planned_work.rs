@@ -1,0 +1,102 @@
+//! `dulse status --check` passes during planned work, and fails when somebody must act.
+
+use std::{collections::BTreeSet, thread};
+
+use serde_json::Value;
+
+use super::{LIMIT, await_finding, await_healthy, health};
+use crate::{
+    backup::commands::{administer, command, succeeds},
+    harness::{Server, eventually, run},
+    masters::{Addresses, ready, submit},
+    needles::{Needles, body, grow},
+};
+
+/// Whether `dulse status --check` passes, and what it prints.
+pub(super) fn check(master: &Server) -> (bool, String) {
+    let output = run(&mut command(master, "status --check"));
+    assert!(matches!(output.status.code(), Some(0 | 1)), "{output:?}");
+    (output.status.success(), String::from_utf8(output.stdout).unwrap())
+}
+
+fn findings(health: &Value) -> &[Value] {
+    health["findings"].as_array().unwrap()
+}
+
+/// Runs `work`, and asserts meanwhile that no master raises an alarm. Returns the codes of the
+/// findings that were shown.
+fn calm_during(masters: &[Server], work: impl FnOnce() + Send) -> BTreeSet<String> {
+    let mut codes = BTreeSet::new();
+    thread::scope(|scope| {
+        let work = scope.spawn(work);
+        while !work.is_finished() {
+            for master in masters {
+                let health = health(master);
+                for finding in findings(&health) {
+                    assert_eq!(finding["in_progress"], true, "{finding}");
+                    codes.insert(finding["code"].as_str().unwrap().to_owned());
+                }
+            }
+            let (passes, text) = check(&masters[0]);
+            assert!(passes, "{text}");
+            let status = administer(&masters[0], "status");
+            assert!(!status.contains("at risk"), "{status}");
+        }
+    });
+    codes
+}
+
+#[test]
+#[ignore = "scenario"]
+fn scenario_adding_balancing_and_draining_raise_no_alarm_on_any_master() {
+    let addresses = Addresses::choose();
+    let flags = ["--default-replication=001"];
+    let masters = ready((0..3).map(|n| addresses.master_with(n, &flags)).collect());
+    let servers = [(); 2].map(|()| addresses.volume_server());
+    let master = &masters[0];
+    await_healthy(master);
+    grow(master, 6);
+    let mut needles = Needles::default();
+    (0..30).for_each(|seed| drop(needles.put(master, &body(seed, 100_000))));
+    masters.iter().for_each(|master| drop(await_healthy(master)));
+
+    let mut added = None;
+    let codes = calm_during(&masters, || {
+        added = Some(addresses.volume_server());
+        administer(master, "cluster balance");
+        let leaving = servers[0].volume_url().replace("http://", "");
+        administer(master, &format!("cluster drain {leaving}"));
+        await_healthy(master);
+    });
+    assert!(codes.contains("VOLUME_MOVING"), "{codes:?}");
+    assert!(
+        codes.iter().all(|code| !code.contains("REPLICA") && code != "VOLUME_STALE"),
+        "{codes:?}"
+    );
+    let events = administer(master, "cluster events");
+    assert!(events.contains("moved a replica of") && !events.contains("repair"), "{events}");
+    needles.assert_kept(master);
+}
+
+#[test]
+#[ignore = "scenario"]
+fn scenario_the_check_fails_for_a_late_backup_and_for_a_lost_server() {
+    let server = Server::builder().start();
+    let mut other = server.volume_server().start();
+    submit(&server.master_url(), "a file");
+    await_healthy(&server);
+    assert!(check(&server).0);
+
+    let dir = tempfile::tempdir().unwrap();
+    succeeds(&server, "cluster backup --name nightly --max-age 1s", dir.path());
+    let text = eventually("a late backup", LIMIT, || Some(check(&server)).filter(|it| !it.0)).1;
+    assert!(text.starts_with("MIRROR_LATE: the backup nightly"), "{text}");
+    assert_eq!(health(&server)["verdict"], "healthy");
+    administer(&server, "cluster forget-mirror nightly");
+    assert!(check(&server).0);
+
+    other.kill9();
+    await_finding(&server, "SERVER_GONE");
+    let (passes, text) = check(&server);
+    assert!(!passes && text.contains("SERVER_GONE"), "{text}");
+}
