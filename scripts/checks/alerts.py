@@ -145,6 +145,8 @@ def play(cluster, prometheus):
 def drain_quietly(cluster: Cluster, prometheus: Prometheus) -> None:
     """Drains a server with data, and then takes it back. No alert may even be pending meanwhile."""
     server = holders(cluster, upload(cluster, "001"))[0]
+    # An evaluation that began before the first scrape finds no leader, and may not have ended yet.
+    time.sleep(2)
     cluster.wait_until("no alert is left", lambda: not prometheus.alerts("pending", "firing"))
     command = [os.environ["DULSE"], "cluster", "drain", server.address, f"--master={cluster.peers}"]
     raised: set[str] = set()
