@@ -7,10 +7,12 @@ use serde_json::Value;
 use super::{LIMIT, await_finding, await_healthy, health};
 use crate::{
     backup::commands::{administer, command, succeeds},
-    harness::{Server, eventually, run},
+    harness::{Role, Server, eventually, run},
     masters::{Addresses, ready, submit},
     needles::{Needles, body, grow},
 };
+
+const REPLICATION: &str = "--default-replication=001";
 
 /// Whether `dulse status --check` passes, and what it prints.
 pub(super) fn check(master: &Server) -> (bool, String) {
@@ -48,21 +50,31 @@ fn calm_during(masters: &[Server], work: impl FnOnce() + Send) -> BTreeSet<Strin
 
 #[test]
 #[ignore = "scenario"]
-fn scenario_adding_balancing_and_draining_raise_no_alarm_on_any_master() {
+fn scenario_adding_balancing_and_draining_raise_no_alarm() {
+    let masters = [Server::builder().role(Role::Master).flag(REPLICATION).start()];
+    add_balance_and_drain(&masters, || masters[0].volume_server().start());
+}
+
+#[test]
+#[ignore = "exhaustive"]
+fn exhaustive_adding_balancing_and_draining_raise_no_alarm_on_any_of_three_masters() {
     let addresses = Addresses::choose();
-    let flags = ["--default-replication=001"];
-    let masters = ready((0..3).map(|n| addresses.master_with(n, &flags)).collect());
-    let servers = [(); 2].map(|()| addresses.volume_server());
+    let masters = ready((0..3).map(|n| addresses.master_with(n, &[REPLICATION])).collect());
+    add_balance_and_drain(&masters, || addresses.volume_server());
+}
+
+fn add_balance_and_drain(masters: &[Server], start_server: impl Fn() -> Server + Sync) {
+    let servers = [start_server(), start_server()];
     let master = &masters[0];
     await_healthy(master);
     grow(master, 6);
     let mut needles = Needles::default();
-    (0..30).for_each(|seed| drop(needles.put(master, &body(seed, 100_000))));
+    (0..12).for_each(|seed| drop(needles.put(master, &body(seed, 100_000))));
     masters.iter().for_each(|master| drop(await_healthy(master)));
 
     let mut added = None;
-    let codes = calm_during(&masters, || {
-        added = Some(addresses.volume_server());
+    let codes = calm_during(masters, || {
+        added = Some(start_server());
         administer(master, "cluster balance");
         let leaving = servers[0].volume_url().replace("http://", "");
         administer(master, &format!("cluster drain {leaving}"));

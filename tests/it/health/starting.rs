@@ -7,8 +7,7 @@ use serde_json::Value;
 
 use super::{LIMIT, await_finding, await_healthy, planned_work::check};
 use crate::{
-    backup::commands::administer,
-    harness::{Role, Server, eventually},
+    harness::{Role, Server, dulse, eventually, run},
     http::attempt,
     masters::{Addresses, ready, submit, try_submit},
 };
@@ -32,10 +31,12 @@ fn scenario_a_restarted_master_is_starting_and_then_reports_a_server_that_stays_
     let mut master = Server::builder().role(Role::Master).start();
     let mut server = master.volume_server().start();
     submit(&master.master_url(), "the only copy");
+    let url = master.master_url();
     server.kill9();
     master.kill9();
     master.spawn();
-    assert_eq!(first_codes(&master.master_url()), ["STARTING"]);
+    assert_eq!(first_codes(&url), ["STARTING"]);
+    master.await_ready();
 
     let (passes, text) = check(&master);
     assert!(!passes && text.contains("SERVER_GONE") && !text.contains("STARTING"), "{text}");
@@ -56,11 +57,14 @@ fn scenario_a_rebooted_cluster_is_starting_and_is_awaited_without_remedies() {
     let (first, others) = servers.split_first_mut().unwrap();
     first.spawn();
     assert_eq!(first_codes(&addresses.url(0)), ["STARTING"]);
-    let waited = thread::scope(|scope| {
-        let wait = scope.spawn(|| administer(first, "cluster wait --healthy --servers 3"));
+    let wait = ["cluster", "wait", "--healthy", "--servers=3", "--master", &addresses.peers];
+    let output = thread::scope(|scope| {
+        let wait = scope.spawn(|| run(dulse().args(wait)));
         others.iter_mut().for_each(|server| server.spawn());
         wait.join().unwrap()
     });
+    let waited = String::from_utf8(output.stderr).unwrap();
+    assert!(output.status.success(), "{waited}");
     assert!(!waited.contains("dulse "), "{waited}");
 }
 
