@@ -271,7 +271,8 @@ finding_codes! {
     ServerUnused = "SERVER_UNUSED", Notice,
         "Correct its `--rack` or `--data-center`, add servers beside it, or change the replication";
     ReplicasMisplaced = "REPLICAS_MISPLACED", AtRisk,
-        "Correct the servers' `--rack` or `--data-center`, or run the commands in the message";
+        "Wait while replicas are moved, correct the servers' `--rack` or `--data-center`, or run \
+         the commands in the message";
     // Backups
     S3GcPaused = "S3_GC_PAUSED", Notice,
         "Wait for the backup or download to end, or stop it";

@@ -23,7 +23,7 @@ use crate::{
 /// The state that pages and JSON show for a volume that [`is_paused_by_move`].
 pub const STATE_WORD: &str = "moving";
 /// The message for [`STATE_WORD`].
-pub const STATE_SENTENCE: &str = "has all its replicas, and is read-only while one of them moves";
+pub const STATE_SENTENCE: &str = "has all its replicas, and one of them is being moved";
 
 /// Whether a replica of the volume is being moved, or its source has yet to delete it, while the
 /// volume has all its replicas.
