@@ -4,4 +4,6 @@ mod destroyed;
 mod ext4;
 mod files;
 mod full;
+pub(crate) mod read_only;
 mod slow;
+mod slow_masters;

@@ -23,6 +23,7 @@ use super::{
     database::Contents,
     storage_thread::Storage,
     type_config::{Entry, LogId, TypeConfig, Vote},
+    vote_hold::VoteHold,
 };
 use crate::{
     catalog::text_bytes,
@@ -52,13 +53,14 @@ pub(super) fn entry_bytes(entry: &Entry) -> usize {
 pub(super) struct LogStore {
     mirror: Arc<RwLock<Contents>>,
     storage: Storage,
+    pub(super) vote_hold: VoteHold,
 }
 
 impl LogStore {
     /// Creates the store from the `contents` that the database held when it was opened, and the
     /// storage thread that now owns the database.
     pub(super) fn new(contents: Contents, storage: Storage) -> Self {
-        Self { mirror: Arc::new(RwLock::new(contents)), storage }
+        Self { mirror: Arc::new(RwLock::new(contents)), storage, vote_hold: VoteHold::default() }
     }
 
     /// The last vote, and the last entry that is known to be committed.
@@ -140,7 +142,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
+        let pending = self.vote_hold.begin(vote.leader_id);
         self.storage.save_vote(*vote).await?;
+        pending.finish();
         self.mirror.write().vote = Some(*vote);
         Ok(())
     }

@@ -11,6 +11,7 @@ mod database;
 mod database_file;
 mod discovery;
 mod divergence;
+mod early_votes;
 mod error;
 mod format;
 mod founding;
@@ -42,6 +43,7 @@ mod timeline;
 mod timing;
 mod type_config;
 mod unused;
+mod vote_hold;
 
 #[cfg(test)]
 mod tests;

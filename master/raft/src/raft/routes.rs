@@ -22,6 +22,7 @@ use dulse_shared::{
 use futures_util::{FutureExt, StreamExt};
 use openraft::{
     alias,
+    async_runtime::watch::WatchReceiver,
     errors::{Fatal, RaftError},
     raft::{
         AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderResponse,
@@ -211,7 +212,12 @@ async fn vote(State(raft): State<Raft>, body: Bytes) -> JsonResult<VoteResponse<
 }
 
 async fn pre_vote(State(raft): State<Raft>, body: Bytes) -> JsonResult<VoteResponse<TypeConfig>> {
-    raft.core.pre_vote(request(&raft, &body)?).await.map(Json).map_err(stopped)
+    let asked: VoteRequest<TypeConfig> = request(&raft, &body)?;
+    if raft.log.vote_hold.candidate().is_some_and(|held| held != asked.vote.leader_id) {
+        let vote = raft.status.metrics.borrow_watched().vote;
+        return Ok(Json(VoteResponse::new(vote, None, false)));
+    }
+    raft.core.pre_vote(asked).await.map(Json).map_err(stopped)
 }
 
 async fn snapshot(

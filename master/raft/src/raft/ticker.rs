@@ -3,6 +3,7 @@
 //! openraft abandons a heartbeat after one heartbeat interval and a vote after its shortest election
 //! timeout, so its own timers give either fast failover or tolerance of latency. They are all set to
 //! the election timeout and serve as deadlines. Whether a vote is granted remains its decision.
+//! [`early_votes`] helps disks that miss the deadline of a vote.
 
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use dulse_shared::clock::Clock;
 use openraft::{ServerState, async_runtime::watch::WatchReceiver, errors::Fatal};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::{node::Raft, type_config::TypeConfig};
+use super::{early_votes, node::Raft, type_config::TypeConfig};
 
 /// Sends heartbeats while this node leads, and otherwise calls elections when they are due. Runs
 /// until the node stops.
@@ -56,15 +57,33 @@ async fn follow(raft: &Raft) -> Result<(), Fatal<TypeConfig>> {
             since = now;
             was_suspended = true;
         } else if now >= since + wait {
-            if raft.sole_voter.allows_election() && !status.is_sidelined() {
-                raft.core.trigger().elect(true).await?;
-            }
+            call_election(raft).await?;
             attempts = attempts.saturating_add(1);
-            (since, wait) = (now, election_delay(raft, attempts));
+            (since, wait) = (Instant::now(), election_delay(raft, attempts));
         }
         if let Ok(Err(_)) = timeout_at(since + wait, role.changed()).await {
             return Err(Fatal::Stopped);
         }
+    }
+    Ok(())
+}
+
+/// Calls an election, unless this master may not lead or an earlier election still needs time.
+async fn call_election(raft: &Raft) -> Result<(), Fatal<TypeConfig>> {
+    if !raft.sole_voter.allows_election() || raft.status.is_sidelined() {
+        return Ok(());
+    }
+    let mut role = raft.core.server_metrics();
+    let vote = role.borrow_watched().vote;
+    let is_due = tokio::select! {
+        biased;
+        // Another election has begun or ended. If this master has won it, heartbeats are due.
+        _ = role.wait_until(|role| role.vote != vote || role.state == ServerState::Leader) => false,
+        is_due = early_votes::collect(raft) => is_due?,
+    };
+    if is_due {
+        // The pre-vote also keeps this master from voting for itself during a leader's lease.
+        raft.core.trigger().elect(true).await?;
     }
     Ok(())
 }

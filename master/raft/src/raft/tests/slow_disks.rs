@@ -122,6 +122,14 @@ async fn a_leader_is_elected_although_each_vote_takes_most_of_the_election_timeo
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_is_elected_although_each_vote_takes_longer_than_the_election_timeout() {
+    let disks = Arc::new(Disks { has_slow_votes: true.into(), ..Disks::default() });
+    let masters = Masters::start(&disks, Duration::from_millis(500)).await;
+    masters.leader().await.proposals.propose(grant(1)).await.unwrap();
+    masters.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_commit_waits_for_the_disk_of_a_follower_that_confirms_the_leader() {
     let disks = Arc::new(Disks::default());
     let masters = Masters::start(&disks, Duration::from_secs(3)).await;
