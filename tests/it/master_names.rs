@@ -1,5 +1,7 @@
 //! Finding the masters: one that is named names the others, and they are followed when they move.
 
+mod exchanged;
+
 use std::{path::Path, time::Duration};
 
 use dulse_master::{Master, MasterConfig};

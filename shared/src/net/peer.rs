@@ -7,6 +7,7 @@ mod connector;
 mod error;
 mod expect_continue;
 mod pools;
+mod resolution;
 #[cfg(test)]
 mod tests;
 
@@ -15,7 +16,7 @@ use std::{error::Error, fmt, sync::Arc, time::Duration};
 use axum::body::Body;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use http::{Request, Response, Uri, header, uri::PathAndQuery};
+use http::{Request, Response, StatusCode, Uri, header, uri::PathAndQuery};
 use http_body_util::{BodyExt, Collected, LengthLimitError, Limited};
 use hyper::body::Incoming;
 use hyper_util::client::legacy;
@@ -23,10 +24,12 @@ use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::timeout;
 
 pub use self::error::{CallError, PeerError};
+#[doc(hidden)]
+pub use self::resolution::Resolution;
 use self::{
     connector::Connector,
     error::{innermost, unreachable},
-    pools::Pools,
+    pools::{Destinations, Pools},
 };
 pub use super::cluster_trust::Distrust;
 use super::{cluster_identity::ClusterIdentity, cluster_trust::causes, public_tls::Authorities};
@@ -44,7 +47,7 @@ const MAX_RESPONSE_BYTES: usize = 64 << 20;
 /// An HTTP client for other servers. Cheap to clone; clones share the connection pools.
 #[derive(Clone, Debug)]
 pub struct PeerClient {
-    http: Arc<Pools>,
+    http: Arc<Destinations>,
     scheme: &'static str,
 }
 
@@ -60,7 +63,7 @@ impl PeerClient {
     }
 
     fn with(connector: Connector, is_secure: bool) -> Self {
-        let http = Arc::new(Pools::new(connector));
+        let http = Arc::new(Destinations::new(connector));
         Self { http, scheme: if is_secure { "https" } else { "http" } }
     }
 
@@ -151,7 +154,7 @@ impl PeerClient {
         let path = request.uri().clone();
         let answer = self.forward(address, request).await?;
         let status = answer.status();
-        if status.is_success() || status == http::StatusCode::SWITCHING_PROTOCOLS {
+        if status.is_success() || status == StatusCode::SWITCHING_PROTOCOLS {
             return Ok(answer);
         }
         let body = read_body(address, answer).await.unwrap_or_default();
@@ -171,14 +174,29 @@ impl PeerClient {
         address: &str,
         request: Request<Body>,
     ) -> Result<Response<Incoming>, PeerError> {
-        let response = self.start_request(address, request)?;
-        response.await.map_err(|error| self.no_response(address, &error))
+        let pools = self.http.pools(address);
+        let response = self.start_request(&pools, address, request)?;
+        let response = response.await.map_err(|error| self.no_response(address, &error))?;
+        match pools.resolution() {
+            Some(resolution) if may_be_misdirected(&response) => resolution.note_refusal(),
+            Some(resolution) => resolution.note_request(),
+            None => {}
+        }
+        Ok(response)
+    }
+
+    /// Tells the owner of an upgraded connection to `address` when to replace it. Call this before
+    /// the connection is opened. `None` for an IP address.
+    #[doc(hidden)]
+    pub fn resolution(&self, address: &str) -> Option<Arc<Resolution>> {
+        self.http.pools(address).resolution().cloned()
     }
 
     /// Starts sending a request. This function is not async, so that hyper's client is compiled
     /// only in this crate.
     fn start_request(
         &self,
+        pools: &Pools,
         address: &str,
         mut request: Request<Body>,
     ) -> Result<legacy::ResponseFuture, PeerError> {
@@ -186,7 +204,7 @@ impl PeerClient {
         let uri = Uri::try_from(self.url(address, path));
         *request.uri_mut() = uri.map_err(|error| no_request(address, &error))?;
         request.headers_mut().insert(LEVEL_HEADER, FeatureLevel::HIGHEST.0.into());
-        Ok(self.http.request(expect_continue::hold_back_body(request)))
+        Ok(pools.request(expect_continue::hold_back_body(request)))
     }
 
     fn no_response(&self, address: &str, error: &legacy::Error) -> PeerError {
@@ -198,6 +216,16 @@ impl PeerClient {
             Some(distrust) => PeerError::Distrust { address: address.to_owned(), distrust },
             None => unreachable(address, CallError::Broken(innermost(error))),
         }
+    }
+}
+
+/// Whether a response is one that a server gives to a request for another: it lacks the volume, has
+/// another id, or is not the primary or the leader. The 404 for a missing needle has no body.
+fn may_be_misdirected(response: &Response<Incoming>) -> bool {
+    match response.status() {
+        StatusCode::NOT_FOUND => response.headers().contains_key(header::CONTENT_TYPE),
+        StatusCode::CONFLICT | StatusCode::SERVICE_UNAVAILABLE => true,
+        _ => false,
     }
 }
 

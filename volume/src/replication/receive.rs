@@ -84,12 +84,31 @@ struct LogStreamQuery {
     from: ServerId,
 }
 
+/// The server that a request is meant for. Earlier releases name none.
+#[derive(Deserialize)]
+struct Recipient {
+    to: Option<ServerId>,
+}
+
+impl Recipient {
+    /// Fails if the request is for another server, whose address this one has taken over. This one
+    /// may have the volume too, or be the sender.
+    fn check(&self, store: &Store) -> Result<(), Problem> {
+        match self.to.filter(|to| *to != store.server()) {
+            Some(to) => Err(Problem::new(Code::Conflict, format!("this is not server {to}"))),
+            None => Ok(()),
+        }
+    }
+}
+
 /// Passes a stream of messages to the volume's writer thread, in order.
 async fn receive_log(
     State(replicator): State<Replicator>,
     Query(LogStreamQuery { volume: id, from }): Query<LogStreamQuery>,
+    Query(recipient): Query<Recipient>,
     body: Body,
 ) -> Result<(), Problem> {
+    recipient.check(&replicator.store)?;
     let has_news = AtomicBool::new(false);
     let chunks = body.into_data_stream().inspect(|_| has_news.store(true, Ordering::Relaxed));
     let mut frames = Frames::new(chunks);
@@ -188,7 +207,9 @@ pub(super) fn find(store: &Store, id: VolumeId) -> Result<Arc<Volume>, Problem> 
 async fn epoch(
     State(Replicator { store, .. }): State<Replicator>,
     Query(query): Query<VolumeQuery>,
+    Query(recipient): Query<Recipient>,
 ) -> Result<Json<Epoch>, Problem> {
+    recipient.check(&store)?;
     Ok(Json(find(&store, query.volume)?.config().epoch))
 }
 

@@ -123,10 +123,10 @@ impl Replicator {
     pub(crate) async fn confirm(&self, volume: &Volume) -> Option<bool> {
         let config = volume.config();
         let (others, all) = self.store.neighbours().others(volume);
-        let path = format!("/replica/epoch?volume={}", volume.id());
-        let requests = others
-            .iter()
-            .map(|other| self.peers.fetch::<Epoch>(&other.cluster_url, &path, CONFIRM_TIMEOUT));
+        let requests = others.iter().map(|other| async move {
+            let path = format!("/replica/epoch?volume={}&to={}", volume.id(), other.server);
+            self.peers.fetch::<Epoch>(&other.cluster_url, &path, CONFIRM_TIMEOUT).await
+        });
         let epochs: Vec<Epoch> = join_all(requests).await.into_iter().flatten().collect();
         let newest = epochs.iter().max()?;
         Some(epochs.len() == all && *newest <= config.epoch)
@@ -144,7 +144,7 @@ impl Replicator {
             );
             return self.store.note_stuck(volume, to);
         };
-        let path = format!("/replica/log?volume={volume}&from={}", self.store.server());
+        let path = format!("/replica/log?volume={volume}&from={}&to={to}", self.store.server());
         let replicator = self.clone();
         let sender = OutgoingStream { replicator: self.clone(), queue, records: None, left: None };
         // End the body when the server stops: the connection outlives this task, and would keep the

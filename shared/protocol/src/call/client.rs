@@ -2,7 +2,8 @@
 //!
 //! Each runtime has its own connection to each server, so a call wakes no other thread. When a
 //! caller abandons a call, its connection gets no new calls, because the network may have dropped
-//! it. The calls already on that connection still finish.
+//! it. The calls already on that connection still finish. The same happens when the server's name
+//! moves to another address.
 
 use std::{
     collections::HashMap,
@@ -19,7 +20,7 @@ use axum::{
     http::{Request, header},
 };
 use bytes::Bytes;
-use dulse_shared::net::peer::{CallError, PeerClient, PeerError};
+use dulse_shared::net::peer::{CallError, PeerClient, PeerError, Resolution};
 use futures_util::{
     FutureExt, StreamExt, TryStreamExt,
     future::{BoxFuture, ready},
@@ -59,6 +60,14 @@ pub struct CallClient {
 struct ConnectionHandle {
     calls: mpsc::Sender<Call>,
     is_open: Arc<AtomicBool>,
+    /// Where the server's name led when the connection was opened. `None` for an IP address.
+    resolution: Option<Arc<Resolution>>,
+}
+
+impl ConnectionHandle {
+    fn takes_calls(&self) -> bool {
+        !self.calls.is_closed() && self.resolution.as_ref().is_none_or(|it| !it.is_outdated())
+    }
 }
 
 struct Call {
@@ -118,19 +127,27 @@ impl CallClient {
         }
         let outcome = outcome.await.unwrap_or_else(|_| broken(address, "the runtime has stopped"));
         guard.link = None;
+        match (&link.resolution, &outcome) {
+            (Some(resolution), CallOutcome::Returned(Err(PeerError::Refused { .. }))) => {
+                resolution.note_refusal();
+            }
+            (Some(resolution), _) => resolution.note_request(),
+            (None, _) => {}
+        }
         outcome
     }
 
     fn link(&self, address: &str) -> Arc<ConnectionHandle> {
         let runtime = Handle::current();
         if let Some(servers) = self.connections.read().get(&runtime.id())
-            && let Some(link) = servers.get(address).filter(|link| !link.calls.is_closed())
+            && let Some(link) = servers.get(address).filter(|link| link.takes_calls())
         {
             return link.clone();
         }
-        self.remove(&|link| link.calls.is_closed());
+        self.remove(&|link| !link.takes_calls());
         let (calls, queue) = mpsc::channel(MAX_QUEUED_CALLS);
-        let link = Arc::new(ConnectionHandle { calls, is_open: Arc::default() });
+        let resolution = self.peers.resolution(address);
+        let link = Arc::new(ConnectionHandle { calls, is_open: Arc::default(), resolution });
         let connection = Connection {
             is_open: link.is_open.clone(),
             peers: self.peers.clone(),

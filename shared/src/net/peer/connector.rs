@@ -5,6 +5,7 @@ use std::{
     future::Future,
     io,
     pin::Pin,
+    sync::Arc,
     task::{Context, Poll},
     time::Duration,
 };
@@ -22,7 +23,10 @@ use tokio::{
 use tokio_rustls::TlsConnector;
 use tower::Service;
 
-use super::error::{CallError, PeerError, innermost, unreachable};
+use super::{
+    error::{CallError, PeerError, innermost, unreachable},
+    resolution::Resolution,
+};
 use crate::{
     net::{
         cluster_identity::ClusterIdentity,
@@ -61,6 +65,8 @@ enum PeerAuthentication {
 pub(super) struct Connector {
     tcp: HttpConnector,
     expected: PeerAuthentication,
+    /// Records the addresses that are reached, if this connector serves one host name.
+    pub(super) resolution: Option<Arc<Resolution>>,
 }
 
 impl Connector {
@@ -90,7 +96,7 @@ impl Connector {
         platform::limit_unacknowledged(&mut tcp, most_unread);
         // Accept https URLs: TLS is layered on top of this connector.
         tcp.enforce_http(false);
-        Self { tcp, expected }
+        Self { tcp, expected, resolution: None }
     }
 }
 
@@ -106,13 +112,20 @@ impl Service<Uri> for Connector {
     fn call(&mut self, uri: Uri) -> Self::Future {
         let address = uri.authority().map_or_else(String::new, ToString::to_string);
         let host = uri.host().unwrap_or_default().to_owned();
-        let own = own_ports::find(&address).and_then(|own| format!("http://{own}").parse().ok());
+        let own: Option<Uri> =
+            own_ports::find(&address).and_then(|own| format!("http://{own}").parse().ok());
+        // This process's own ports are reached without DNS, which therefore cannot contradict them.
+        let resolution = self.resolution.clone().filter(|_| own.is_none());
         let connecting = self.tcp.call(own.unwrap_or(uri));
         let expected = self.expected.clone();
         Box::pin(async move {
             let opening = async {
                 let stream = connecting.await.map_err(|error| no_connection(&address, &error))?;
-                let stream = BudgetedStream::new(stream.into_inner());
+                let stream = stream.into_inner();
+                if let (Some(resolution), Ok(peer)) = (resolution, stream.peer_addr()) {
+                    resolution.note_connection(peer);
+                }
+                let stream = BudgetedStream::new(stream);
                 let secure = match expected {
                     PeerAuthentication::Any => return Ok(Box::new(stream) as Box<dyn PeerStream>),
                     PeerAuthentication::Member(tls, name) => {
