@@ -37,6 +37,10 @@ struct Store {
 impl Store {
     async fn start(dir: &Path, wall_secs: u64) -> Self {
         let clock = Clock::manual(wall_secs * 1_000_000_000);
+        Self::start_with_clocks(dir, clock.clone(), clock).await
+    }
+
+    async fn start_with_clocks(dir: &Path, master_clock: Clock, volume_clock: Clock) -> Self {
         let metrics = Metrics::default();
         let tasks = Tasks::new();
         let config = MasterConfig {
@@ -51,9 +55,9 @@ impl Store {
             repair_delay: Duration::from_secs(10),
             max_needle_bytes: MAX_NEEDLE_BYTES,
         };
-        let master = Master::start(config, clock.clone(), metrics.clone(), &tasks).await.unwrap();
+        let master = Master::start(config, master_clock, metrics.clone(), &tasks).await.unwrap();
         let config = volume_config(dir, &master);
-        let volume = VolumeServer::start(config, clock, metrics, &tasks).await.unwrap();
+        let volume = VolumeServer::start(config, volume_clock, metrics, &tasks).await.unwrap();
         volume.ready().await;
         Self { master, volume, tasks }
     }
@@ -190,4 +194,24 @@ fn await_verdict(store: &Store, verdict: &str) {
         (get(&format!("{}/cluster/health", store.master_url())).json()["verdict"] == verdict)
             .then_some(())
     });
+}
+
+#[test]
+fn a_file_that_was_stored_while_its_server_s_clock_was_behind_lives_for_its_whole_ttl() {
+    const HOUR: Duration = Duration::from_secs(3600);
+    let dir = tempfile::tempdir().unwrap();
+    let [right, behind] = [(); 2].map(|()| Clock::manual(NEXT_DAY * 1_000_000_000));
+    behind.jump_back(48 * HOUR);
+    let store = runtime().block_on(Store::start_with_clocks(dir.path(), right, behind.clone()));
+    let url = format!("{}/submit?ttl=1d", store.master_url());
+    let stored = send(Method::POST, &url, &[("content-type", "text/plain")], b"kept".to_vec());
+    assert_eq!(stored.status, 201, "{}", stored.text());
+    let url = format!("{}/{}", store.volume_url(), stored.json()["fid"].as_str().unwrap());
+
+    behind.jump_ahead(48 * HOUR);
+    behind.jump_ahead(23 * HOUR);
+    assert_eq!(get(&url).text(), "kept");
+    behind.jump_ahead(2 * HOUR);
+    assert_eq!(get(&url).status, 404);
+    runtime().block_on(store.stop());
 }

@@ -3,6 +3,9 @@
 //! A wrong clock that hides needles does no lasting harm, but a deletion is permanent. So nothing
 //! is deleted in the first hour after the start, while the machine's clock may still be set, nor
 //! unless every master that has responded agrees with it within a minute.
+//!
+//! A clock that is behind would shorten the life of the needles that it stamps, for good. So a
+//! needle with a TTL is stamped by the masters' clocks if they are later.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -44,6 +47,18 @@ impl ClockTrust {
         let has_run = now.boot.since(self.started) >= WAIT_AFTER_START;
         let agree = masters.values().all(|master| is_close(master - ahead_ns(now)));
         (has_run && agree && !masters.is_empty()).then_some(now.wall_ns / 1_000_000_000)
+    }
+
+    /// The time from which a new needle's TTL runs, in nanoseconds since 1970: the later of this
+    /// clock and the median of the masters' clocks. Of two middle clocks the later counts, because a
+    /// needle that expires late is not lost.
+    pub(crate) fn ttl_start_ns(&self) -> u64 {
+        let now = self.clock.read();
+        let mut masters: Vec<i128> = self.masters.lock().values().copied().collect();
+        masters.sort_unstable();
+        let Some(median) = masters.get(masters.len() / 2) else { return now.wall_ns };
+        let median_ns = i128::from(now.wall_ns) + median - ahead_ns(now);
+        u64::try_from(median_ns).unwrap_or_default().max(now.wall_ns)
     }
 
     /// Records a master's current wall time, and logs a warning if it differs.
@@ -113,6 +128,25 @@ mod tests {
         clock.advance(12 * SECOND);
         trust.heard_since(sent, "one", wall_ns);
         assert_eq!(trust.differences(), [("one".to_owned(), 0.0)]);
+    }
+
+    #[test]
+    fn a_ttl_runs_from_the_later_of_this_clock_and_the_median_of_the_masters() {
+        let start_secs = |masters_ahead_secs: &[i64]| {
+            let clock = Clock::manual(NOW_SECS * 1_000_000_000);
+            let trust = ClockTrust::new(clock.clone());
+            for (master, ahead_secs) in masters_ahead_secs.iter().enumerate() {
+                let wall_ns = clock.wall_ns().strict_add_signed(ahead_secs * 1_000_000_000);
+                trust.heard(&master.to_string(), wall_ns);
+            }
+            clock.advance(SECOND);
+            trust.ttl_start_ns() / 1_000_000_000 - NOW_SECS
+        };
+        assert_eq!(start_secs(&[]), 1);
+        assert_eq!(start_secs(&[500, 0, 500]), 501, "this machine is behind");
+        assert_eq!(start_secs(&[500, 0]), 501, "and one master is down");
+        assert_eq!(start_secs(&[0, 500, 0]), 1, "one master is ahead");
+        assert_eq!(start_secs(&[-500, -500, 0]), 1, "this machine is ahead");
     }
 
     #[test]

@@ -88,7 +88,7 @@ impl Batch {
             None => volume.existing(key, write.cookie()).map_err(WriteError::Unreadable)?,
         };
         self.waits[index] = existing.is_some_and(|existing| !existing.is_committed);
-        let ts = Ts::next(volume.clock().wall_ns(), log.last_ts);
+        let ts = Ts::next(wall_ns_for(volume, &write), log.last_ts);
         let (bytes, size, cookie, written) = match write {
             Write::Put(needle) => {
                 if existing.is_some_and(|existing| existing.cookie != needle.cookie) {
@@ -128,6 +128,16 @@ impl Batch {
         };
         self.end = end;
         Ok(offset)
+    }
+}
+
+/// The time with which to stamp a write. A needle's TTL runs from it.
+fn wall_ns_for(volume: &Volume, write: &Write) -> u64 {
+    match write {
+        Write::Put(needle) if needle.meta.ttl.duration().is_some() => {
+            volume.shared.clock_trust.ttl_start_ns()
+        }
+        _ => volume.clock().wall_ns(),
     }
 }
 
