@@ -13,7 +13,8 @@ use crate::{
     harness::{Server, dulse, eventually, run},
     health::{await_finding, await_healthy, health},
     http::{attempt, get, send},
-    needles::{Needles, body, grow},
+    needles::{Needles, body, grow, try_assign},
+    s3_client::Caller,
 };
 
 fn scrub(server: &Server, args: &[&str]) -> Output {
@@ -122,6 +123,28 @@ fn scenario_a_flipped_byte_is_found_named_and_kept_from_readers() {
     assert_eq!(answer.status, 201, "{}", answer.text());
     one.assert_kept(&server);
     assert_eq!(status_of(&server, volume)["State"], "writable");
+}
+
+#[test]
+fn a_needle_without_an_intact_replica_is_corrupt_through_every_server() {
+    let gateway = Server::builder().flag("--max-volumes=1").start();
+    // Another collection takes this server's only slot, so that it forwards every read.
+    assert!(try_assign(&gateway, "collection=other").is_ok());
+    let holder = gateway.volume_server().start();
+    let [file, object] = [1, 2].map(|seed| body(seed, 50_000));
+    let fid = Needles::default().put(&gateway, &file).fid;
+    let s3 = Caller::of(&gateway);
+    s3.put("/bucket", Vec::new());
+    s3.put("/bucket/key", object.clone());
+    damage(&holder, &file);
+    damage(&holder, &object);
+
+    let url = format!("{}/{fid}", gateway.volume_url());
+    get(&url).error(500, "corrupt");
+    assert_eq!(send(Method::HEAD, &url, &[], Vec::new()).status, 500);
+    let response = s3.get("/bucket/key");
+    assert_eq!(response.status, 500, "{}", response.text());
+    assert!(response.text().contains("corrupt"), "{}", response.text());
 }
 
 #[test]

@@ -386,24 +386,30 @@ async fn first_success(
 
 /// Tries the servers in turn. Returns the first response that is not a server error, and its
 /// sender.
-pub(super) async fn ask_others(
+async fn ask_others(
     state: &PublicPort,
     request: &Parts,
     servers: impl Iterator<Item = ServerPorts>,
 ) -> Option<(ServerPorts, Response)> {
     for server in servers {
-        let response = send(state, &server, forwarded(request, Body::empty()));
-        match timeout(read_timeout(request), response).await {
-            Ok(Ok(response)) if !response.status().is_server_error() => {
-                return Some((server, response));
-            }
-            Ok(Err(error)) => {
-                tracing::warn!("cannot forward a read to another volume server: {error}")
-            }
-            _ => {}
+        let response = ask(state, request, &server).await;
+        if let Some(response) = response.filter(|it| !it.status().is_server_error()) {
+            return Some((server, response));
         }
     }
     None
+}
+
+/// Forwards a read to one server. Returns its response of any status, if one arrives in time.
+pub(super) async fn ask(
+    state: &PublicPort,
+    request: &Parts,
+    server: &ServerPorts,
+) -> Option<Response> {
+    let response = send(state, server, forwarded(request, Body::empty()));
+    let response = timeout(read_timeout(request), response).await.ok()?;
+    let log = |error: &_| tracing::warn!("cannot forward a read to another volume server: {error}");
+    response.inspect_err(log).ok()
 }
 
 async fn send(

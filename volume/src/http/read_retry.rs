@@ -2,13 +2,16 @@
 
 use std::time::Duration;
 
-use axum::{http::request::Parts, response::Response};
-use dulse_shared::net::gateway::Caller;
+use axum::{
+    http::{StatusCode, request::Parts},
+    response::Response,
+};
+use dulse_shared::{net::gateway::Caller, wire::PeerLocation};
 use tokio::time::{Instant, sleep};
 
 use super::{
     forward::{
-        LookupError, ask_others, fid_of, forward_count, holder_ports, lacks_volume, look_up,
+        LookupError, ask, fid_of, forward_count, holder_ports, lacks_volume, look_up,
         read_from_other_replica,
     },
     state::PublicPort,
@@ -63,13 +66,34 @@ pub(super) async fn await_failover(state: &PublicPort, request: &Parts) -> Optio
             Ok(_) | Err(LookupError::Unavailable(_)) => return None,
             Err(LookupError::NoMaster(_)) => Vec::new(),
         };
-        for holder in holders {
-            let response = ask_others(state, request, std::iter::once(holder_ports(holder))).await;
-            if let Some((_, response)) = response.filter(|(_, it)| !lacks_volume(it)) {
-                return Some(response);
-            }
+        if let Some(response) = final_response(state, request, holders).await {
+            return Some(response);
         }
         sleep(FAILOVER_PAUSE).await;
     }
     None
+}
+
+/// Asks the holders in turn, and returns a response that no failover would change. That is the
+/// first one that is no server error, or an error if every holder has failed to read the needle.
+async fn final_response(
+    state: &PublicPort,
+    request: &Parts,
+    holders: Vec<PeerLocation>,
+) -> Option<Response> {
+    let mut failure = None;
+    let mut may_recover = false;
+    for holder in holders {
+        match ask(state, request, &holder_ports(holder)).await {
+            // The status of `corrupt` and of an I/O error. The response to a HEAD names no code.
+            Some(response) if response.status() == StatusCode::INTERNAL_SERVER_ERROR => {
+                failure = Some(response);
+            }
+            Some(response) if !response.status().is_server_error() && !lacks_volume(&response) => {
+                return Some(response);
+            }
+            _ => may_recover = true,
+        }
+    }
+    failure.filter(|_| !may_recover)
 }
