@@ -6,6 +6,7 @@
 //! without it. An unknown one is created. If no directory has an identity, all are new.
 
 use std::{
+    io,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -201,8 +202,15 @@ impl FoundDir<'_> {
             Some(lock) => (path, lock),
             None => create_and_lock(&**files, &path)?,
         };
+        let has_joined = stored.as_ref().is_some_and(|stored| stored.identity.cluster.is_some());
         if stored.as_ref() != Some(file) {
-            write_identity(&**files, &path, file)?;
+            match write_identity(&**files, &path, file) {
+                // A read-only directory is served under the identity that it has, and catches up at a
+                // later start.
+                Err(DataDirError::Io { source, .. })
+                    if has_joined && source.kind() == io::ErrorKind::ReadOnlyFilesystem => {}
+                written => written?,
+            }
         }
         let space = DirSpace::open(files, &path, self.config.limits.min_free_space, file_systems);
         let space = space.map_err(io_error("determine the free space", &path))?;

@@ -41,7 +41,11 @@ impl Unserved {
             entries.iter().filter(|entry| !entry.is_dir).map(|entry| entry.name.as_str()).collect();
         for (name, leftovers) in find_leftovers(&files) {
             match leftovers {
-                Leftovers::Unmade(files) => remove_leftovers(disk, dir.path(), &files)?,
+                Leftovers::Unmade(files) => match remove_leftovers(disk, dir.path(), &files) {
+                    // These files hold no data, and must not keep the other volumes out of service.
+                    Err(error) if error.kind() == io::ErrorKind::ReadOnlyFilesystem => {}
+                    removed => removed?,
+                },
                 Leftovers::Lost(beside) => {
                     let reason = format!(
                         "{} is missing although {} exists: restore it from a backup, or move the \

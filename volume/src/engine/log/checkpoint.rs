@@ -196,10 +196,11 @@ impl Log {
         })
     }
 
-    /// A checkpoint over all published records. If the volume is damaged or its index is broken,
-    /// the previous checkpoint stays, and the next recovery rescans from there.
+    /// A checkpoint over all published records. If the volume is damaged or its index is broken
+    /// or read-only, the previous checkpoint stays, and the next recovery rescans from there.
     fn next_checkpoint(&self, volume: &Volume) -> Checkpoint {
-        if self.idx_is_broken || volume.obstacle.condition() == Some(Condition::Damaged) {
+        let lacks_rows = self.idx_is_broken || self.idx.is_read_only();
+        if lacks_rows || volume.obstacle.condition() == Some(Condition::Damaged) {
             return self.checkpoint;
         }
         let published = volume.published();

@@ -8,7 +8,6 @@ use dulse_shared::id::LogIndex;
 
 use super::{index_file::load_rows, volume_log::Log};
 use crate::{
-    disk::OpenMode,
     engine::volume::{Located, Volume},
     format::IndexRow,
 };
@@ -98,7 +97,7 @@ fn locate(
     let row_bytes = volume.width.row_len() as u64;
     let start = log.idx.len().checked_sub((log.indexed.0 - first.0) * row_bytes);
     let start = start.filter(|_| !log.idx_is_broken).ok_or_else(incomplete)?;
-    let idx = volume.dir.files().open(&volume.name.idx(volume.dir.path()), OpenMode::Read)?;
+    let idx = log.idx.open_to_read(volume)?;
     let mut rows = Vec::new();
     load_rows(&*idx, volume.width, start..start + count * row_bytes, |row| rows.push(row))?;
     if rows.len() as u64 != count {

@@ -33,19 +33,53 @@ pub struct IndexFile {
     width: OffsetWidth,
     len: u64,
     crc: u32,
+    /// The last rows, which are only in memory because the file cannot be written. `None` if it can.
+    unstored: Option<Arc<Vec<u8>>>,
 }
 
 impl IndexFile {
     /// Wraps the index rows in the first `len` bytes of `file`, whose CRC-32C is `crc`. Later bytes
     /// are overwritten by appends, or removed by [`IndexFile::trim`].
     pub fn over(file: Arc<dyn VolumeFile>, width: OffsetWidth, len: u64, crc: u32) -> Self {
-        Self { file: Some(file), closed_as: None, width, len, crc }
+        Self { file: Some(file), closed_as: None, width, len, crc, unstored: None }
+    }
+
+    /// Like [`IndexFile::over`], for a file that cannot be written. Appended rows stay in memory.
+    pub(in crate::engine) fn read_only(
+        file: Arc<dyn VolumeFile>,
+        width: OffsetWidth,
+        len: u64,
+        crc: u32,
+    ) -> Self {
+        Self { unstored: Some(Arc::default()), ..Self::over(file, width, len, crc) }
+    }
+
+    /// Whether rows may be missing from the file, so that no checkpoint may cover them.
+    pub(super) fn is_read_only(&self) -> bool {
+        self.unstored.is_some()
+    }
+
+    /// Returns the rows of `volume` as a file that can be read without the log's lock.
+    pub(super) fn open_to_read(&self, volume: &Volume) -> io::Result<Arc<dyn VolumeFile>> {
+        if self.is_read_only() {
+            return self.contents();
+        }
+        volume.dir.files().open(&volume.name.idx(volume.dir.path()), OpenMode::Read)
+    }
+
+    /// The open file, followed by any rows that are only in memory.
+    fn contents(&self) -> io::Result<Arc<dyn VolumeFile>> {
+        let file = self.file()?.clone();
+        let Some(rows) = self.unstored.clone() else { return Ok(file) };
+        Ok(Arc::new(ExtendedIndex { file, file_len: self.len - rows.len() as u64, rows }))
     }
 
     /// Closes the file, whose rows must be durable. [`IndexFile::sync`] does nothing until it is
-    /// reopened.
+    /// reopened. A read-only index stays open, because it could not be reopened.
     pub fn close(&mut self) {
-        if let Some(file) = self.file.take() {
+        if !self.is_read_only()
+            && let Some(file) = self.file.take()
+        {
             self.closed_as = file.stamp();
         }
     }
@@ -79,7 +113,11 @@ impl IndexFile {
     /// Truncates the file after the last row.
     pub fn trim(&self) -> io::Result<()> {
         let file = self.file()?;
-        if file.len()? == self.len { Ok(()) } else { file.truncate(self.len) }
+        if self.is_read_only() || file.len()? == self.len {
+            Ok(())
+        } else {
+            file.truncate(self.len)
+        }
     }
 
     pub fn append(&mut self, rows: impl Iterator<Item = IndexRow>) -> io::Result<()> {
@@ -87,7 +125,10 @@ impl IndexFile {
         for row in rows {
             row.write_to(&mut bytes, self.width);
         }
-        write_all_at(&**self.file()?, &mut [IoSlice::new(&bytes)], self.len)?;
+        match &mut self.unstored {
+            Some(unstored) => Arc::make_mut(unstored).extend(&bytes),
+            None => write_all_at(&**self.file()?, &mut [IoSlice::new(&bytes)], self.len)?,
+        }
         self.len += bytes.len() as u64;
         self.crc = crc32c::crc32c_append(self.crc, &bytes);
         Ok(())
@@ -98,7 +139,7 @@ impl IndexFile {
         let mut bytes = vec![0; self.width.row_len()];
         let behind = count.saturating_mul(bytes.len() as u64);
         let position = self.len.checked_sub(behind).ok_or(io::ErrorKind::UnexpectedEof)?;
-        read_exact_at(&**self.file()?, &mut bytes, position)?;
+        read_exact_at(&*self.contents()?, &mut bytes, position)?;
         IndexRow::parse(&bytes, self.width).ok_or_else(|| io::ErrorKind::InvalidData.into())
     }
 
@@ -121,7 +162,8 @@ impl IndexFile {
 
     /// Makes the rows durable.
     pub fn sync(&self) -> io::Result<()> {
-        self.file.as_ref().map_or(Ok(()), |file| file.sync_data())
+        let written = self.file.as_ref().filter(|_| !self.is_read_only());
+        written.map_or(Ok(()), |file| file.sync_data())
     }
 
     /// The length of the index in bytes.
@@ -137,6 +179,29 @@ impl IndexFile {
     /// CRC-32C of all rows.
     pub fn crc(&self) -> u32 {
         self.crc
+    }
+}
+
+/// The first `file_len` bytes of an index file, followed by rows in memory.
+#[derive(Debug)]
+pub(super) struct ExtendedIndex {
+    pub(super) file: Arc<dyn VolumeFile>,
+    pub(super) file_len: u64,
+    pub(super) rows: Arc<Vec<u8>>,
+}
+
+impl VolumeFile for ExtendedIndex {
+    fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+        let distance = usize::try_from(offset.abs_diff(self.file_len)).unwrap_or(usize::MAX);
+        if offset < self.file_len {
+            let len = buffer.len().min(distance);
+            return self.file.read_at(&mut buffer[..len], offset);
+        }
+        io::Read::read(&mut self.rows.get(distance..).unwrap_or_default(), buffer)
+    }
+
+    fn len(&self) -> io::Result<u64> {
+        Ok(self.file_len + self.rows.len() as u64)
     }
 }
 

@@ -6,11 +6,12 @@ use dulse_shared::id::LogIndex;
 use serde::{Deserialize, Serialize};
 
 use super::{
+    index_file::ExtendedIndex,
     sidecar::{Checkpoint, FileFacts},
     volume_log::Log,
 };
 use crate::{
-    disk::{OpenMode, VolumeFile},
+    disk::VolumeFile,
     engine::{verified::Place, volume::Volume},
     format::{IndexRow, OffsetWidth},
     replica::LogExtent,
@@ -42,7 +43,7 @@ impl Snapshot {
         let (mut snapshot, [dat, file]) = Self::of(volume, &log)?;
         let mut rows = Vec::new();
         log.pending_rows().for_each(|row| row.write_to(&mut rows, volume.width));
-        let idx = ExtendedIndex { file, file_len: snapshot.idx_len, rows };
+        let idx = ExtendedIndex { file, file_len: snapshot.idx_len, rows: rows.into() };
         snapshot.idx_len = idx.len()?;
         Ok((snapshot, [dat, Arc::new(idx)]))
     }
@@ -62,7 +63,7 @@ impl Snapshot {
             log: log.replica.log().clone(),
             mended: log.repaired_records,
         };
-        let idx = volume.dir.files().open(&volume.name.idx(volume.dir.path()), OpenMode::Read)?;
+        let idx = log.idx.open_to_read(volume)?;
         Ok((snapshot, [published.dat.clone(), idx]))
     }
 
@@ -107,28 +108,5 @@ impl Log {
         let index = other.parting(self.replica.log())?;
         let offset = self.offset_of(volume, index).ok()?;
         Some((index, Place { revision: volume.published().revision, offset }))
-    }
-}
-
-/// The first `file_len` bytes of an index file, followed by rows in memory.
-#[derive(Debug)]
-struct ExtendedIndex {
-    file: Arc<dyn VolumeFile>,
-    file_len: u64,
-    rows: Vec<u8>,
-}
-
-impl VolumeFile for ExtendedIndex {
-    fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        let distance = usize::try_from(offset.abs_diff(self.file_len)).unwrap_or(usize::MAX);
-        if offset < self.file_len {
-            let len = buffer.len().min(distance);
-            return self.file.read_at(&mut buffer[..len], offset);
-        }
-        io::Read::read(&mut self.rows.get(distance..).unwrap_or_default(), buffer)
-    }
-
-    fn len(&self) -> io::Result<u64> {
-        Ok(self.file_len + self.rows.len() as u64)
     }
 }

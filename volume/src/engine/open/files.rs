@@ -254,15 +254,19 @@ impl Files {
     }
 }
 
-fn write_denial(disk: &dyn Disk, path: &Path) -> Option<String> {
-    let error = disk.open(path, OpenMode::Write).err()?;
-    (error.kind() == io::ErrorKind::PermissionDenied).then(|| {
-        format!(
-            "{} {NOT_WRITABLE}, so it takes no uploads or deletes: correct its owner or mode, and \
-             restart the server",
-            path.display()
-        )
-    })
+/// The message for the operator if this process may not write the file at `path`.
+pub(super) fn write_denial(disk: &dyn Disk, path: &Path) -> Option<String> {
+    let remedy = match disk.open(path, OpenMode::Write).err()?.kind() {
+        io::ErrorKind::PermissionDenied => "correct its owner or mode",
+        io::ErrorKind::ReadOnlyFilesystem => {
+            "check its read-only file system, mount it for writing"
+        }
+        _ => return None,
+    };
+    Some(format!(
+        "{} {NOT_WRITABLE}, so it takes no uploads or deletes: {remedy}, and restart the server",
+        path.display()
+    ))
 }
 
 fn read_superblock(dat: &dyn VolumeFile, path: &Path) -> Result<Superblock, OpenError> {

@@ -17,13 +17,13 @@ use dulse_shared::{
 use parking_lot::{Mutex, RwLock};
 
 use super::{
-    files::{Files, OpenError},
+    files::{Files, OpenError, write_denial},
     leftovers::{remove_leftovers, stray_names},
     recover::{AFTER_FOREIGN, Recovered},
     walk::BadRecord,
 };
 use crate::{
-    disk::{DataDir, Disk, VolumeName, replace_file, staged_path, write_file},
+    disk::{DataDir, Disk, OpenMode, VolumeName, replace_file, staged_path, write_file},
     engine::{
         compact::finish_swap,
         displaced::Displacement,
@@ -67,9 +67,12 @@ impl Opener {
             );
             return Err(OpenError::at(&name.dat(dir.path()))(reason));
         }
-        finish_swap(&**dir.files(), dir.path(), name)?;
+        finish_swap(&**dir.files(), dir.path(), name).map_err(|error| {
+            let denial = write_denial(&**dir.files(), &name.dat(dir.path()));
+            denial.map_or(error, OpenError::at(dir.path()))
+        })?;
         let files = Files::open_to_serve(dir.files(), dir.path(), name, self.default_width)?;
-        require_writable_if_shared(&files, sidecar.as_ref())?;
+        require_writable_if_needed(&files, sidecar.as_ref())?;
         let facts = sidecar.as_ref().map(|sidecar| files.check_superblock(sidecar)).transpose()?;
         let recovered = files.recover(facts, &dir.trash(), self.shared.clock.wall_ns())?;
         let sidecar = sidecar.unwrap_or_else(|| {
@@ -294,14 +297,21 @@ pub(in crate::engine) fn remove_created(disk: &dyn Disk, dir: &Path, name: &Volu
 }
 
 /// Fails if the files are read-only and the volume has other members. Such a replica can join no
-/// epoch, and without one only a sole member may serve reads.
-fn require_writable_if_shared(files: &Files, sidecar: Option<&Sidecar>) -> Result<(), OpenError> {
-    let is_replicated = files.superblock.placement.copies() > 1;
-    let is_shared = sidecar.map_or(is_replicated, |sidecar| sidecar.config.is_shared());
-    match &files.write_denial {
-        Some(denial) if is_shared => Err(OpenError::at(&files.dir)(denial)),
-        _ => Ok(()),
-    }
+/// epoch, and without one only a sole member may serve reads. Also fails for a foreign volume on a
+/// read-only file system, whose adoption could not be stored.
+fn require_writable_if_needed(files: &Files, sidecar: Option<&Sidecar>) -> Result<(), OpenError> {
+    let Some(denial) = &files.write_denial else { return Ok(()) };
+    let must_write = match sidecar {
+        Some(sidecar) => sidecar.config.is_shared(),
+        None => files.superblock.placement.copies() > 1 || is_on_read_only_disk(files),
+    };
+    if must_write { Err(OpenError::at(&files.dir)(denial)) } else { Ok(()) }
+}
+
+/// Whether the file system refuses writes. Its mount flags do not show that after an error of ext4.
+fn is_on_read_only_disk(files: &Files) -> bool {
+    let opened = files.disk.open(&files.name.dat(&files.dir), OpenMode::Write);
+    opened.is_err_and(|error| error.kind() == io::ErrorKind::ReadOnlyFilesystem)
 }
 
 fn note_write_denial(volume: &Volume, files: &Files) {
@@ -401,7 +411,12 @@ impl Files {
 fn remove_stray(disk: &dyn Disk, path: &Path) {
     match disk.remove(path) {
         Ok(()) => tracing::info!("removed {}, left over from a crash", path.display()),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+        // A read-only file system refuses to remove even a file that does not exist.
+        Err(error)
+            if matches!(
+                error.kind(),
+                io::ErrorKind::NotFound | io::ErrorKind::ReadOnlyFilesystem
+            ) => {}
         Err(error) => tracing::warn!("cannot remove {}: {error}", path.display()),
     }
 }

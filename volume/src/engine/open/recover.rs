@@ -8,7 +8,7 @@
 //! acknowledged record that was corrupted later. In a file that dulse may not have written, only
 //! zeros are truncated.
 
-use std::{io, ops::Range};
+use std::{io, ops::Range, sync::Arc};
 
 use dulse_shared::id::{LogIndex, Ts};
 
@@ -17,7 +17,7 @@ use super::{
     walk::{BadRecord, IndexRows, Subject, Walked, walk},
 };
 use crate::{
-    disk::{CACHED_AS_ONE_BYTES, FileRange, OpenMode, Trash, replace_file, staged_path},
+    disk::{CACHED_AS_ONE_BYTES, FileRange, NoFile, OpenMode, Trash, replace_file, staged_path},
     engine::{
         counters::Counters,
         log::{
@@ -78,7 +78,7 @@ impl Files {
         let subject = self.subject(facts);
         let Some(facts) = facts else {
             return if self.ends_with_its_index().map_err(OpenError::at(&idx_path))? {
-                self.as_indexed()
+                self.as_indexed(None)
             } else {
                 self.rebuild(&subject, trash, now_ns)
             };
@@ -89,17 +89,27 @@ impl Files {
             return self.rebuild(&subject, trash, now_ns);
         }
         if dat_len <= self.dat_len {
-            return match self.replay(&subject, facts, walked, trash, now_ns) {
-                // An index that lacks rows and is not open for writing can still be replaced.
-                Err(_) if self.write_denial.is_some() => self.rebuild(&subject, trash, now_ns),
-                replayed => replayed,
-            };
+            return self.replay(&subject, facts, walked, trash, now_ns);
         }
         let found = self.dat_len;
         let damage = format!(
             "the volume file is truncated to {found} of {dat_len} bytes: restore it from a backup"
         );
-        Ok(Recovered { damage: Some(damage), ..self.as_indexed()? })
+        Ok(Recovered { damage: Some(damage), ..self.as_indexed(Some(facts))? })
+    }
+
+    /// Whether recovery keeps new index rows in memory. A foreign volume's must be stored, because
+    /// its first checkpoint covers them.
+    fn keeps_rows_in_memory(&self, facts: Option<FileFacts>) -> bool {
+        self.write_denial.is_some() && facts.is_some()
+    }
+
+    fn index_over(&self, facts: Option<FileFacts>, len: u64, crc: u32) -> IndexFile {
+        if self.keeps_rows_in_memory(facts) {
+            IndexFile::read_only(self.idx.clone(), self.width, len, crc)
+        } else {
+            IndexFile::over(self.idx.clone(), self.width, len, crc)
+        }
     }
 
     /// Loads the rows in the first `len` bytes of the index. Also returns the length and the
@@ -114,12 +124,12 @@ impl Files {
     }
 
     /// Recovers the volume's state from the index alone, without reading any record.
-    fn as_indexed(&self) -> Result<Recovered, OpenError> {
+    fn as_indexed(&self, facts: Option<FileFacts>) -> Result<Recovered, OpenError> {
         let idx_path = self.name.idx(&self.dir);
         self.sync_and_evict(self.subject(None).first())
             .map_err(OpenError::at(&self.name.dat(&self.dir)))?;
         let (walked, len, crc) = self.load_index(u64::MAX).map_err(OpenError::at(&idx_path))?;
-        let idx = IndexFile::over(self.idx.clone(), self.width, len, crc);
+        let idx = self.index_over(facts, len, crc);
         idx.trim().map_err(OpenError::at(&idx_path))?;
         let (map, mut counters, _) = walked.into_map(self.superblock.version);
         counters.modified_at_secs = self.disk.modified_at_secs(&self.name.dat(&self.dir));
@@ -164,7 +174,7 @@ impl Files {
         let damage = self.truncate_tail(subject, &walked, trash, now_ns)?;
         // Overwrite the index before trimming it, so that after an interruption the next start
         // finds the same rows.
-        let mut idx = IndexFile::over(self.idx.clone(), self.width, idx_len, idx_crc32c);
+        let mut idx = self.index_over(Some(facts), idx_len, idx_crc32c);
         let is_covered = rows.is_empty();
         let kept = if walked.has_lost_its_end {
             Ok(())
@@ -214,9 +224,13 @@ impl Files {
                 "the index does not match the checkpoint: rebuilding it");
         }
         let new_path = staged_path(&idx_path);
-        let new =
-            self.disk.open(&new_path, OpenMode::WriteOrCreate).map_err(OpenError::at(&new_path))?;
-        let mut idx = IndexFile::over(new, self.width, 0, 0);
+        let is_in_memory = self.keeps_rows_in_memory(subject.facts);
+        let mut idx = if is_in_memory {
+            IndexFile::read_only(Arc::new(NoFile), self.width, 0, 0)
+        } else {
+            let new = self.disk.open(&new_path, OpenMode::WriteOrCreate);
+            IndexFile::over(new.map_err(OpenError::at(&new_path))?, self.width, 0, 0)
+        };
         idx.trim().map_err(OpenError::at(&new_path))?;
         let mut rows = Vec::with_capacity(ROWS_PER_WRITE);
         let mut write = |row: &IndexRow| {
@@ -241,9 +255,10 @@ impl Files {
             )));
         }
         let finished = idx.append(rows.drain(..)).and_then(|()| idx.sync());
-        finished
-            .and_then(|()| replace_file(&*self.disk, &new_path, &idx_path))
-            .map_err(OpenError::at(&new_path))?;
+        finished.map_err(OpenError::at(&new_path))?;
+        if !is_in_memory {
+            replace_file(&*self.disk, &new_path, &idx_path).map_err(OpenError::at(&new_path))?;
+        }
         let damage = self.truncate_tail(subject, &walked, trash, now_ns)?;
         let log_from = subject.facts.map_or(AFTER_FOREIGN, |facts| facts.log.index);
         let next_index = log_from.after(walked.log_records);
@@ -261,7 +276,13 @@ impl Files {
         if offset >= self.dat_len {
             return Ok(());
         }
-        self.dat.sync_data()?;
+        match self.dat.sync_data() {
+            // ext4 refuses every sync once an error has made it read-only.
+            Err(error)
+                if self.write_denial.is_some()
+                    && error.kind() == io::ErrorKind::ReadOnlyFilesystem => {}
+            synced => synced?,
+        }
         let start = offset / CACHED_AS_ONE_BYTES * CACHED_AS_ONE_BYTES;
         self.dat.forget_cached(start..self.dat_len)
     }
