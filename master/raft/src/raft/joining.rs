@@ -81,7 +81,11 @@ pub(super) fn finding(raft: &Raft) -> Option<Finding> {
     let message = missing_from_list(raft).or_else(|| unlisted_applicant(raft))?;
     let in_progress = matches!(
         *raft.joining.plan.lock(),
-        Some(AdmissionPlan::AddLearners(_) | AdmissionPlan::Promote)
+        Some(
+            AdmissionPlan::AddLearners(_)
+                | AdmissionPlan::Promote
+                | AdmissionPlan::Blocked(Obstacle::Rejoining(_))
+        )
     );
     Some(Finding { in_progress, ..Finding::new(FindingCode::MastersMissing, message) })
 }
