@@ -35,3 +35,11 @@ def add_host_names(scratch: Path, addresses: Mapping[str, str]) -> None:
     """After `isolate`, makes more names resolve."""
     with (scratch / "hosts").open("a") as hosts:
         hosts.writelines(f"{address} {name}\n" for name, address in addresses.items())
+
+
+def set_host_names(scratch: Path, addresses: Mapping[str, str]) -> None:
+    """After `isolate`, replaces all names but localhost. No lookup meanwhile sees an empty file."""
+    text = "".join(f"{address} {name}\n" for name, address in {"localhost": "127.0.0.1", **addresses}.items())
+    # The file is bind-mounted, so it cannot be replaced by a rename.
+    with (scratch / "hosts").open("r+") as hosts:
+        hosts.write(text.ljust((scratch / "hosts").stat().st_size, "\n"))

@@ -1,4 +1,4 @@
-"""Puts small clusters through ordinary events and an operator's mistakes, and checks the status and requests.
+"""Puts small clusters through planned work, ordinary events and mistakes, and checks the status and requests.
 
     scripts/check operator [--seeds A..B,N,... | --quick] [--only KIND] [--minutes N] [--jobs N] [--skip STEP,...]
                            [--verbose]
@@ -6,13 +6,21 @@
 Each seed starts a cluster in its own network namespace, with loopback addresses as machines. In all of them, dulse must
 never discard the last copy of a file unasked.
 
-An even seed has four ordinary events: a slow or busy disk, a pause of one or all processes, a cancelled or interrupted
-move or drain, or a planned restart during large S3 uploads. A disk may also be slow during another event, and counts as
-slow until the last sync that it holds has ended. Clients use the fid API and S3 throughout, and never retry. After each
-event, the cluster must become healthy within a minute without a command, and must have raised no alarm about its data,
-directories or clocks. No request to a running server may fail while a majority of the masters and enough volume servers
-run. Two kinds of request are only counted: an S3 write whose commit is cut off by a pause or a crash of the leader, and
-one during which this machine was too busy to run the servers. If most are of the second kind, lower --jobs.
+A multiple of four has only planned work, four times: a server is added, drained or retired, or the cluster is balanced,
+sometimes with slow syncs on every disk. Clients upload, read, overwrite and delete by fid and through S3, also on the
+volumes that move, and never retry. No request may fail, `dulse status --check` must pass, and no finding may advise a
+remedy. A failure during which this machine was too busy to run the servers is only counted.
+
+Any other even seed has four ordinary events: a slow or busy disk, an election with slow syncs, a pause of one or all
+processes, a cancelled or interrupted move or drain, a changed rack or address, or a planned restart during large S3
+uploads. A disk may also be slow during another event, and counts as slow until the last sync that it holds has ended.
+Clients upload and read throughout, and never retry. After each event, the cluster must become healthy within a minute
+without a command, and must have raised no alarm about its data, directories or clocks. No request to a running server
+may fail while a majority of the masters and enough volume servers run. Two kinds of request are only counted: an S3
+write whose commit is cut off by a pause or a crash of the leader, and one during which this machine was too busy to run
+the servers. If most are of the second kind, lower --jobs.
+
+In even seeds, servers may have racks, and may advertise names.
 
 An odd seed takes ten steps with uploads in between: wrong flags, emptied, copied, swapped and rolled-back directories,
 misplaced volume files, stopped and frozen servers, hung and moved disks, blocked ports, growth, drains and restarts. A
@@ -24,7 +32,7 @@ and in odd seeds `safe-to-stop` with what follows a stop. A claim may be false f
 
     --seeds A..B   from A up to, but not including, B, or single seeds; 0..300 by default
     --quick        a few seeds, for CI
-    --only KIND    `ordinary` for the even seeds, or `mistakes` for the odd ones
+    --only KIND    `growth` for the multiples of four, `ordinary` for the other even seeds, or `mistakes`
     --minutes N    begin no seed after this time, or after a violation
     --jobs N       seeds at a time; they mostly wait, so the default is 8 for each core
     --skip STEP    leave out steps or events, to shorten a failing history
@@ -43,6 +51,7 @@ import time
 from functools import partial
 from pathlib import Path
 
+from operator_growth import play_growth
 from operator_history import STEPS, play
 from operator_nodes import allow_blocking
 from operator_ordinary import play_ordinary
@@ -53,13 +62,14 @@ from launcher import run
 from seeds import Journal, parse_seeds, play_seeds
 
 DEFAULT_SEEDS = range(300)
-# Mistakes in each starting shape, and ordinary events on three servers.
-QUICK_SEEDS = (1, 2, 7, 13, 21)
+# Mistakes in each starting shape, ordinary events, and planned work.
+QUICK_SEEDS = (1, 2, 4, 7, 13, 21)
 JOBS_PER_CORE = 8
+KINDS = {"growth": play_growth, "ordinary": play_ordinary, "mistakes": play}
 
 
-def is_ordinary(seed: int) -> bool:
-    return seed % 2 == 0
+def kind_of(seed: int) -> str:
+    return ("growth", "mistakes", "ordinary", "mistakes")[seed % 4]
 
 
 def play_seed(options: argparse.Namespace, journal: Journal, scratch: Path) -> None:
@@ -72,7 +82,7 @@ def play_seed(options: argparse.Namespace, journal: Journal, scratch: Path) -> N
     run("mount", "-t", "tmpfs", "-o", "size=2g", "tmpfs", root)
     site = Site(journal.seed, root, logs)
     try:
-        (play_ordinary if is_ordinary(journal.seed) else play)(site, options.skip)
+        KINDS[kind_of(journal.seed)](site, options.skip)
     finally:
         site.close()
         journal.steps = [f"  logs: {logs}", *site.journal]
@@ -95,16 +105,16 @@ def parse_options() -> argparse.Namespace:
     which = parser.add_mutually_exclusive_group()
     which.add_argument("--seeds", type=parse_seeds, default=DEFAULT_SEEDS)
     which.add_argument("--quick", dest="seeds", action="store_const", const=QUICK_SEEDS)
-    parser.add_argument("--only", choices=("ordinary", "mistakes"))
+    parser.add_argument("--only", choices=KINDS)
     parser.add_argument("--minutes", type=positive(float))
     parser.add_argument("--jobs", type=positive(int), default=JOBS_PER_CORE * len(os.sched_getaffinity(0)))
     parser.add_argument("--skip", type=parse_steps, default=set())
     parser.add_argument("--verbose", action="store_true")
     options = parser.parse_args()
     if options.only:
-        options.seeds = [seed for seed in options.seeds if is_ordinary(seed) == (options.only == "ordinary")]
+        options.seeds = [seed for seed in options.seeds if kind_of(seed) == options.only]
     if not options.seeds:
-        parser.error(f"--only {options.only} leaves no seed: even seeds have ordinary events, and odd ones mistakes")
+        parser.error(f"--only {options.only} leaves no seed: --help says which seeds are of that kind")
     return options
 
 

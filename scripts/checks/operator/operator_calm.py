@@ -39,6 +39,7 @@ ALARM_CODES = {
 }
 SLOW_DISK_CODES = {"DISK_STALLED", "SLOW_SYNCS"}
 UNKNOWN_COMMIT = "the outcome of the S3 catalog transaction is unknown"
+STARVED = "on a starved machine"
 SHOWN_FAILURES = 6
 # Slower requests are logged.
 NOTABLE_LATENCY_S = 3
@@ -81,7 +82,7 @@ class Timeline:
         return any(first <= ended and began <= last + STARVATION_ECHO_S for first, last in self.starved_rounds)
 
     def is_up(self, node: Node) -> bool:
-        return node not in self.nodes("down", time.monotonic(), math.inf)
+        return node.is_running and node not in self.nodes("down", time.monotonic(), math.inf)
 
     def could_serve(self, request: Request) -> bool:
         """Each event begins in a healthy cluster, so every file has all its replicas."""
@@ -93,7 +94,7 @@ class Timeline:
         down |= self.nodes("missed", request.began - REJOIN_S, request.ended)
         if request.stores_data:
             draining = self.nodes("draining", request.began, request.ended)
-            return len(servers - down - draining) >= self.site.promised_replicas
+            return self.site.has_room(servers - down - draining)
         return len(servers & down) < self.site.promised_replicas
 
 
@@ -115,6 +116,10 @@ class Watcher:
     def __exit__(self, *_: object) -> None:
         self._is_over.set()
         self._thread.join()
+
+    def await_round(self) -> None:
+        """Waits until it has seen how busy the machine was."""
+        time.sleep(2 * WATCH_PAUSE_S)
 
     def _watch(self) -> None:
         rounds = 0
@@ -146,38 +151,27 @@ class Judge:
 
     def require_calm(self) -> None:
         """Call when an event is over. Raises one Violation for all that it has caused."""
-        found = dict(self._lasting_findings())
+        found = _lasting_findings(self.site)
         requests = self.traffic.collect()
         if any(request.failure for request in requests):
-            # Until the watcher has seen how busy the machine was.
-            time.sleep(2 * WATCH_PAUSE_S)
+            self.watcher.await_round()
         found |= self._failures(requests)
-        found |= self._alarms()
+        found |= self.alarms()
         self._since = time.monotonic()
         if found:
             raise Violation(" + ".join(sorted(found)), "\n".join(found.values()))
         audit(self.site)
 
-    def _lasting_findings(self) -> Iterator[tuple[str, str]]:
-        stopwatch = Stopwatch(self.site)
-        while True:
-            if ended := [node for node in self.site.nodes if not node.is_running]:
-                yield "server-exits", f"{ended[0]} has exited with {ended[0].exit_code}:\n{ended[0].log_tail(5)}"
-                return
-            statuses = {node: it for node in self.site.masters() if (it := status_of(node.master_address))}
-            if len(statuses) == len(self.site.masters()) and are_healthy(statuses):
-                return
-            if stopwatch.elapsed_s > HEALTH_LIMIT_S:
-                findings = {str(finding) for status in statuses.values() for finding in status.findings}
-                yield "needs-operator", f"after {HEALTH_LIMIT_S} s: {'; '.join(findings) or 'a master is silent'}"
-                return
-            stopwatch.pause()
+    def could_serve(self, request: Request) -> bool:
+        return self.timeline.could_serve(request)
 
     def _failures(self, requests: Iterable[Request]) -> dict[str, str]:
         failed = []
         for request in requests:
             excuse = self._excuse(request)
             self.site.counts[f"requests {excuse or 'that could be served'}"] += 1
+            if request.failure and excuse == STARVED:
+                self.site.counts[f"failures {STARVED}"] += 1
             if request.failure or request.ended - request.began > NOTABLE_LATENCY_S:
                 self.site.log("requests.log", f"{self._describe(request)} {f'({excuse})' if excuse else ''}")
             if request.failure and not excuse:
@@ -191,19 +185,19 @@ class Judge:
         timeline = self.timeline
         if request.is_wrong:
             return None
-        if not timeline.could_serve(request):
+        if not self.could_serve(request):
             return "without enough running servers"
         # A silenced leader may have committed it, and S3 promises never to apply a write twice.
         silenced = timeline.nodes("silenced", request.began, request.ended)
         if UNKNOWN_COMMIT in (request.failure or "") and any(node.has_master for node in silenced):
             return "whose commit was cut off with the leader"
-        return "on a starved machine" if timeline.was_starved(request.began, request.ended) else None
+        return STARVED if timeline.was_starved(request.began, request.ended) else None
 
     def _describe(self, request: Request) -> str:
         times = f"from {request.began - self.site.began:.1f} to {request.ended - self.site.began:.1f} s"
         return f"{request.name} at {request.target}, {times}: {request.failure or 'served'}"
 
-    def _alarms(self) -> dict[str, str]:
+    def alarms(self) -> dict[str, str]:
         findings = self.watcher.findings
         self.watcher.findings = {}
         # The syncs of a starved machine wait too.
@@ -217,3 +211,24 @@ class Judge:
             if finding.code in false_codes or any(flag in line for line in finding.commands for flag in CONSENT_FLAGS)
         ]
         return {"false-alarm": "\n".join(alarms)} if alarms else {}
+
+
+def await_health(site: Site) -> None:
+    """Raises Violation unless the cluster becomes healthy without a command."""
+    for kind, detail in _lasting_findings(site).items():
+        raise Violation(kind, detail)
+
+
+def _lasting_findings(site: Site) -> dict[str, str]:
+    """Waits until the cluster is healthy. Returns what keeps it from that, by the kind of violation."""
+    stopwatch = Stopwatch(site)
+    while True:
+        if ended := [node for node in site.nodes if not node.is_running]:
+            return {"server-exits": f"{ended[0]} has exited with {ended[0].exit_code}:\n{ended[0].log_tail(5)}"}
+        statuses = {node: it for node in site.masters() if (it := status_of(node.master_address))}
+        if len(statuses) == len(site.masters()) and are_healthy(statuses):
+            return {}
+        if stopwatch.elapsed_s > HEALTH_LIMIT_S:
+            findings = {str(finding) for status in statuses.values() for finding in status.findings}
+            return {"needs-operator": f"after {HEALTH_LIMIT_S} s: {'; '.join(findings) or 'a master is silent'}"}
+        stopwatch.pause()

@@ -12,6 +12,8 @@ VOLUME_LIST = re.compile(r"\bvolumes? \(?(\d+(?:, \d+)*)\b(?!\.\d)")
 NO_REMEDY = re.compile(r"\b[A-Z]{2,}\b|masters add$|^dulse status")
 # Findings about files that are kept, but not served.
 SPARE_REPLICA_CODES = ("REPLICA_UNASSIGNED", "REPLICA_SET_ASIDE")
+# With these, a master's status may be its own view, and not the leader's.
+LEADERLESS_CODES = ("NO_LEADER", "STARTING")
 UNIQUE_WRITES = "that the cluster lacks"
 
 
@@ -23,14 +25,16 @@ class Finding:
     commands: tuple[str, ...]
     # The release has no list of commands, so they were taken from the message.
     is_prose: bool
+    # It ends without an operator.
+    is_in_progress: bool = False
 
     @staticmethod
     def parse(stated: Any) -> "Finding":
         sentence, remedy = stated["sentence"], stated.get("remedy", "")
         text = sentence if remedy in sentence else f"{sentence}: {remedy}"
-        if "commands" in stated:
-            return Finding(stated["code"], text, tuple(stated["commands"]), is_prose=False)
-        return Finding(stated["code"], text, quoted_commands(text), is_prose=True)
+        is_prose = "commands" not in stated
+        commands = quoted_commands(text) if is_prose else tuple(stated["commands"])
+        return Finding(stated["code"], text, commands, is_prose, bool(stated.get("in_progress")))
 
     def addresses(self) -> set[str]:
         return set(ADDRESS.findall(" ".join([self.text, *self.commands])))
@@ -83,7 +87,11 @@ class Status:
 
     @property
     def has_leader(self) -> bool:
-        return all(finding.code not in ("NO_LEADER", "MASTER_REMOVED") for finding in self.findings)
+        return all(finding.code not in (*LEADERLESS_CODES, "MASTER_REMOVED") for finding in self.findings)
+
+    @property
+    def is_starting(self) -> bool:
+        return any(finding.code == "STARTING" for finding in self.findings)
 
     def replicas_of(self, volume: int) -> int:
         is_excepted = "REPLICATION_BELOW_DEFAULT" in self.notices
@@ -93,6 +101,11 @@ class Status:
 def status_of(master: str) -> Status | None:
     response = send(master, "/ui/status.json")
     return Status.parse(json.loads(response.body)) if response.status == 200 else None
+
+
+def leads(master: str) -> bool:
+    response = send(master, "/cluster/status")
+    return response.status == 200 and bool(json.loads(response.body).get("IsLeader"))
 
 
 def is_ready(address: str) -> bool:

@@ -6,24 +6,32 @@ Each event ends with every server running and none draining. It returns False if
 import time
 from collections.abc import Iterator
 from concurrent.futures import wait
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from random import Random
 
 from operator_calm import Timeline
-from operator_claims import status_of
+from operator_claims import leads, status_of
 from operator_ledger import FILE_BYTES
-from operator_nodes import Node
+from operator_nodes import STAGED, Flags, Node
 from operator_procedures import insist
 from operator_site import Site
 from operator_slow_disk import Speed
+from operator_stopwatch import Stopwatch
 from operator_traffic import Traffic
+
+from seeds import Violation
 
 MIB = 1 << 20
 # From a memory card to a busy network disk.
 DISK_RATES = (2 * MIB, 5 * MIB, 20 * MIB)
 DISK_LATENCIES_S = (0.01, 0.05, 0.2, 0.8)
+# A disk with this rate delays a sync only by its latency.
+SLOW_SYNC_RATE = 1000 * MIB
+ELECTION_SYNC_S = 0.6
+ELECTION_LIMIT_S = 15
+ELECTION_PAUSE_S = 0.3
 # The servers may share their storage.
 ALL_DISKS_SHARE = 0.2
 # Around the time after which a disk is stalled, and below that after which its replicas are replaced.
@@ -38,7 +46,12 @@ LARGE_SIZES = (2 * MIB, 3 * MIB, 5 * MIB, 10 * MIB)
 # Most last longer than `prepare-stop` takes.
 UPLOAD_DURATIONS_S = (2, 10)
 LONGEST_DELAY_S = 4
-MOMENTS = {"at a random time": 1, "when a replica is created": 1, "when a replica has its data": 2}
+MOMENTS = {
+    "at a random time": 1,
+    "when a copy is staged": 2,
+    "when a replica is created": 1,
+    "when a replica has its data": 2,
+}
 COPY_LIMIT_S = 8
 LOOK_PAUSE_S = 0.01
 
@@ -56,13 +69,15 @@ class Scene:
         return self.random.random() < share
 
 
+def random_slow_disks(scene: Scene) -> AbstractContextManager[None]:
+    nodes = _owners_of_disks(scene)
+    return slow_disks(scene, nodes, Speed(scene.random.choice(DISK_RATES), scene.random.choice(DISK_LATENCIES_S)))
+
+
 @contextmanager
-def slow_disks(scene: Scene) -> Iterator[None]:
+def slow_disks(scene: Scene, nodes: list[Node], speed: Speed) -> Iterator[None]:
     """For the time of another event."""
     site = scene.site
-    random = scene.random
-    nodes = _owners_of_disks(scene)
-    speed = Speed(random.choice(DISK_RATES), random.choice(DISK_LATENCIES_S))
     site.note(f"slow the disk of {_names(nodes)} to {speed}")
     disks = [node.slow_disk for node in nodes if node.slow_disk]
     with scene.timeline.period("slow", *nodes):
@@ -86,6 +101,33 @@ def busy_disks(scene: Scene) -> bool:
             disk.occupy(duration_s)
         time.sleep(duration_s)
     return True
+
+
+def election_with_slow_syncs(scene: Scene) -> bool:
+    """Each vote needs a sync, as on busy hard disks."""
+    site = scene.site
+    if len(site.masters()) < 3:
+        return False
+    with slow_disks(scene, site.masters(), Speed(SLOW_SYNC_RATE, ELECTION_SYNC_S)):
+        time.sleep(scene.random.uniform(0, LONGEST_DELAY_S))
+        leader = _await_leader(site, site.masters())
+        site.note(f"kill {leader}, the leader")
+        with scene.timeline.period("down", leader), scene.timeline.period("silenced", leader):
+            leader.halt(is_orderly=False)
+            successor = _await_leader(site, [node for node in site.masters() if node is not leader])
+            site.note(f"  {successor} leads; start {leader}")
+            leader.launch()
+            leader.await_announcement()
+    return True
+
+
+def _await_leader(site: Site, masters: list[Node]) -> Node:
+    stopwatch = Stopwatch(site)
+    while not (leader := next((node for node in masters if leads(node.master_address)), None)):
+        if stopwatch.elapsed_s > ELECTION_LIMIT_S:
+            raise Violation("no-leader", f"none of {_names(masters)} leads after {ELECTION_LIMIT_S} s")
+        stopwatch.pause(ELECTION_PAUSE_S)
+    return leader
 
 
 def large_uploads(scene: Scene) -> bool:
@@ -120,7 +162,7 @@ def planned_restart(scene: Scene) -> bool:
         time.sleep(scene.random.uniform(0.2, UPLOAD_DURATIONS_S[0]))
         if not is_prepared_early:
             insist(site, *prepare)
-        _restart(scene, node, is_orderly=True)
+        restart(scene, node, is_orderly=True)
     return True
 
 
@@ -168,7 +210,8 @@ def _begin_copying(scene: Scene, *command: str) -> None:
     """Interrupts the command at a random time, or as soon as a disk shows that a copy has progressed."""
     moment = scene.random.choices(list(MOMENTS), list(MOMENTS.values()))[0]
     delay_s = scene.random.uniform(0.3, LONGEST_DELAY_S)
-    before = _volume_files(scene.site)
+    directory = STAGED if moment == "when a copy is staged" else "."
+    before = _volume_files(scene.site, directory)
     with scene.site.running(*command) as has_ended:
         if moment == "at a random time":
             time.sleep(delay_s)
@@ -176,18 +219,18 @@ def _begin_copying(scene: Scene, *command: str) -> None:
             least_bytes = 0 if moment == "when a replica is created" else FILE_BYTES
             deadline = time.monotonic() + COPY_LIMIT_S
             while not has_ended() and time.monotonic() < deadline:
-                sizes = _volume_files(scene.site)
+                sizes = _volume_files(scene.site, directory)
                 if any(sizes[file] >= least_bytes for file in sizes.keys() - before.keys()):
                     break
                 time.sleep(LOOK_PAUSE_S)
     scene.site.note(f"  interrupt the command {moment}")
 
 
-def _volume_files(site: Site) -> dict[Path, int]:
-    """The size of each."""
+def _volume_files(site: Site, directory: str) -> dict[Path, int]:
+    """The size of each, in this directory of every server."""
     sizes = {}
     for node in site.volume_servers():
-        for path in node.directory.glob("[0-9]*.dat"):
+        for path in (node.directory / directory).glob("[0-9]*.dat"):
             with suppress(FileNotFoundError):
                 sizes[path] = path.stat().st_size
     return sizes
@@ -199,7 +242,7 @@ def _interrupt(scene: Scene, nodes: list[Node]) -> None:
     if how == "pause":
         _pause(scene, [node])
     else:
-        _restart(scene, node, is_orderly=how == "stop")
+        restart(scene, node, is_orderly=how == "stop")
 
 
 def _pause(scene: Scene, nodes: list[Node]) -> None:
@@ -220,13 +263,14 @@ def _pause(scene: Scene, nodes: list[Node]) -> None:
     scene.traffic.send_one_of_each()
 
 
-def _restart(scene: Scene, node: Node, *, is_orderly: bool) -> None:
+def restart(scene: Scene, node: Node, *, is_orderly: bool, changed_flags: Flags | None = None) -> None:
     absence_s = scene.random.choice(ABSENCES_S)
     scene.site.note(f"{'stop' if is_orderly else 'kill'} {node}, and start it after {absence_s} s")
     with scene.timeline.period("down", node), scene.timeline.period("silenced", *([] if is_orderly else [node])):
         node.halt(is_orderly=is_orderly)
         scene.traffic.send_one_of_each()
         time.sleep(absence_s)
+        node.reconfigure(changed_flags or {})
         node.launch()
         node.await_announcement()
     scene.site.note(f"  {node} is ready")

@@ -29,7 +29,10 @@ class Response:
     location: str = ""
 
     def __str__(self) -> str:
-        return f"{self.status or 'no response:'} {self.body[:200].decode(errors='replace').strip()}"
+        return self.describe(200)
+
+    def describe(self, limit_bytes: int) -> str:
+        return f"{self.status or 'no response:'} {self.body[:limit_bytes].decode(errors='replace').strip()}"
 
 
 @dataclass(eq=False)
@@ -118,9 +121,12 @@ class Ledger:
         self.written_off += len(lost)
 
 
-def send(address: str, path: str, body: bytes | None = None, limit_s: float = REQUEST_LIMIT_S) -> Response:
-    """A GET, or a POST if there is a body."""
-    method, headers = ("GET", {}) if body is None else ("POST", {"Content-Type": "application/octet-stream"})
+def send(
+    address: str, path: str, body: bytes | None = None, limit_s: float = REQUEST_LIMIT_S, method: str | None = None
+) -> Response:
+    """By default a GET, or a POST if there is a body."""
+    method = method or ("GET" if body is None else "POST")
+    headers = {} if body is None else {"Content-Type": "application/octet-stream"}
     try:
         status, received, content = request(address, method, path, body, headers, timeout=limit_s)
     except (OSError, http.client.HTTPException) as error:

@@ -29,6 +29,9 @@ REPAIR_DELAY_S = 2
 # Idle masters cost less, a busy machine causes fewer elections, and repairs begin within a step.
 MASTER_TIMERS = ["--raft-heartbeat-interval=150ms", "--raft-election-timeout=1s", f"--repair-delay={REPAIR_DELAY_S}s"]
 SET_ASIDE = "set-aside"
+# The directory in which a move collects its copy.
+STAGED = "staged"
+LOCATION_FLAGS = ("ip", "bind", "advertise", "rack")
 
 
 @dataclass(frozen=True)
@@ -43,6 +46,8 @@ class Node(Process):
     def __init__(self, name: str, role: Role, flags: Flags, repair_rate: str, root: Path, logs: Path) -> None:
         super().__init__(logs / f"{name}.log")
         self.role, self.repair_rate = role, repair_rate
+        # A volume server may be started as `dulse server`, with peers that do not include it.
+        self.subcommand = role
         self.intended, self.flags = flags, dict(flags)
         self.directory, self.backup = root / name, root / f"{name}.backup"
         # A volume server uses it if it exists. It is inside the first, so that both are copied or erased together.
@@ -70,11 +75,20 @@ class Node(Process):
 
     @property
     def machine(self) -> str:
-        return self.flags.get("ip", DEFAULT_HOST)
+        return self.flags.get("ip", self.flags.get("bind", DEFAULT_HOST))
+
+    @property
+    def rack(self) -> str:
+        return self.flags.get("rack", "")
 
     @property
     def advertised_host(self) -> str:
         return self.flags.get("advertise", self.machine)
+
+    @property
+    def intended_host(self) -> str:
+        """What it advertises with its right command."""
+        return self.intended.get("advertise", self.intended.get("ip", DEFAULT_HOST))
 
     @property
     def volume_port(self) -> int:
@@ -151,11 +165,23 @@ class Node(Process):
         except FileNotFoundError:
             return None
 
+    def reconfigure(self, flags: Flags) -> None:
+        """Changes its right command, from its next launch on."""
+        self.intended = self.intended | flags
+        self.flags = dict(self.intended)
+
+    def copy_command(self, model: "Node") -> None:
+        """Gives it the command of another machine, except for the flags that say where it is."""
+        shared = {name: value for name, value in model.intended.items() if name not in LOCATION_FLAGS}
+        self.subcommand = model.subcommand
+        self.intended = {name: value for name, value in self.intended.items() if name in LOCATION_FLAGS}
+        self.reconfigure(shared)
+
     def launch(self) -> None:
         variables = {name: value for name, value in self.flags.items() if name.isupper()}
         flags = [f"--{name}={value}" for name, value in self.flags.items() if name not in variables]
-        command = [os.environ["DULSE"], self.role, *(f"--dir={disk}" for disk in self.disks), *flags]
-        command += MASTER_TIMERS if self.has_master else []
+        command = [os.environ["DULSE"], self.subcommand, *(f"--dir={disk}" for disk in self.disks), *flags]
+        command += MASTER_TIMERS if self.subcommand != "volume" else []
         command += [f"--repair-rate={self.repair_rate}"] if self.has_volumes else []
         self.unopened.clear()
         self.known_addresses |= self.advertised_addresses

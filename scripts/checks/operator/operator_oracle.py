@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from operator_claims import ADDRESS, Finding, Status, is_ready
+from operator_claims import ADDRESS, LEADERLESS_CODES, Finding, Status, is_ready
 from operator_ledger import File, Response, send
 from operator_nodes import CLUSTER_PORT_OFFSET, Node, accepts
 from operator_site import Site
@@ -22,6 +22,8 @@ DETECTION_S = 30
 LEAST_DETECTION_SHARE = 1 / 3
 # The status has settled once all masters are healthy, or their findings have stayed the same for so long.
 STEADY_S, SETTLE_LIMIT_S, SETTLE_PAUSE_S = 2.5, 12, 0.6
+# A master that is starting hides all other findings, for up to 15 seconds.
+STARTING_LIMIT_S = 16
 # While there is a leader, a mark follows a write within three seconds.
 MARK_LAG_S = 3.5
 # What dulse exits with when it refuses its command or its directory.
@@ -80,10 +82,11 @@ class Observation:
         return self._reachable[address]
 
     def spread(self, file: File) -> dict[str, int]:
-        """On how many running servers and machines it is. Copies of one directory are one server."""
+        """On how many running servers, machines and racks it is. Copies of one directory are one server."""
         holders = [node for node in self.holders[file] if node.is_awake and node in self.identities]
         servers = len({self.identities[node].server for node in holders})
-        return {"servers": servers, "machines": min(servers, len({node.machine for node in holders}))}
+        machines = min(servers, len({node.machine for node in holders}))
+        return {"servers": servers, "machines": machines, "racks": len({node.rack for node in holders})}
 
     def describe(self, file: File) -> str:
         places = sorted(f"{node} at {node.machine}" + " (down)" * (not node.is_awake) for node in self.holders[file])
@@ -124,7 +127,9 @@ def settle(site: Site) -> dict[Node, Status]:
         codes = {(node, finding.code) for node, status in statuses.items() for finding in status.findings}
         if codes != last:
             last, changed_s = codes, stopwatch.elapsed_s
-        if are_healthy(statuses) or stopwatch.elapsed_s > min(changed_s + STEADY_S, SETTLE_LIMIT_S):
+        is_starting = any(status.is_starting for status in statuses.values())
+        limit_s = STARTING_LIMIT_S if is_starting else min(changed_s + STEADY_S, SETTLE_LIMIT_S)
+        if are_healthy(statuses) or stopwatch.elapsed_s > limit_s:
             return statuses
         stopwatch.pause(SETTLE_PAUSE_S)
 
@@ -236,7 +241,7 @@ def _false_tolerance(seen: Observation, master: Node, status: Status) -> Iterato
 def _false_count(seen: Observation, master: Node, status: Status) -> Iterator[Contradiction]:
     """`dulse cluster wait --servers N` must not succeed with fewer than N that can be used."""
     unreachable = [address for address in status.connected if not seen.is_reachable(address)]
-    if not unreachable or any(finding.code == "NO_LEADER" for finding in status.findings):
+    if not unreachable or any(finding.code in LEADERLESS_CODES for finding in status.findings):
         return
     count = sum(seen.is_reachable(address) for address in {it.volume_address for it in seen.site.volume_servers()}) + 1
     wait = ("cluster", "wait", f"--servers={count}", "--timeout=1s", f"--master={master.master_address}")
@@ -254,6 +259,9 @@ def _missing_replicas(seen: Observation, master: Node, status: Status) -> Iterat
             yield Contradiction("healthy-lacks-replica", f"{master} {file.volume}", detail)
         elif spread["machines"] < min(replicas, machines):
             yield Contradiction("healthy-shares-machine", f"{master} {file.volume}", detail)
+        elif spread["racks"] < seen.site.promised_racks:
+            detail = f"{master} is healthy, but {seen.describe(file)}, in one rack"
+            yield Contradiction("healthy-shares-rack", f"{master} {file.volume}", detail)
 
 
 def _unnamed_trouble(seen: Observation, master: Node) -> Iterator[Contradiction]:
@@ -269,7 +277,7 @@ def _unnamed_trouble(seen: Observation, master: Node) -> Iterator[Contradiction]
 def _missing_servers(seen: Observation, master: Node, status: Status) -> Iterator[Contradiction]:
     running = {seen.identities[node].server for node in seen.members}
     for server, address in seen.site.roster.items():
-        if server not in running:
+        if server not in running and not seen.site.is_replaced(server):
             detail = f"{master} is healthy, but the volume server that was at {address} is gone"
             yield Contradiction("healthy-omits-server", f"{master} {server}", detail)
     for address in status.connected:

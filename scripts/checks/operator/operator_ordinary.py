@@ -1,11 +1,12 @@
 """One seed without mistakes: a cluster under traffic, and ordinary events, after each of which it must be calm."""
 
 import time
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import nullcontext
 from random import Random
 
 import operator_events as events
+import operator_locations as locations
 from operator_calm import Judge, Timeline, Watcher
 from operator_events import MIB, Scene
 from operator_remedies import follow_remedies
@@ -22,12 +23,19 @@ EVENTS: dict[Callable[[Scene], bool], int] = {
     events.planned_restart: 4,
     events.interrupted_move: 4,
     events.cancelled_drain: 3,
+    events.election_with_slow_syncs: 2,
+    locations.change_rack: 3,
+    locations.change_address: 4,
 }
 SLOW_DISK_SHARE = 0.4
 # By the number of `dulse server` and of `dulse volume` processes.
 SHAPES = {(1, 0): 1, (1, 1): 2, (1, 2): 2, (3, 0): 5, (3, 1): 2}
 # At the lower rate, the copy of a volume takes seconds.
 REPAIR_RATES = ("100MB", "100MB", "8MB")
+RACKS_SHARE = 0.5
+# Of the replicated clusters with racks, these have replication 010.
+ACROSS_RACKS_SHARE = 0.5
+NAMES_SHARE = 0.4
 FIRST_OBJECT_BYTES = 8 * MIB
 # The cluster may react to an event only after it has ended.
 AFTERMATH_S = 2
@@ -35,8 +43,7 @@ AFTERMATH_S = 2
 
 def play_ordinary(site: Site, skipped: Collection[int]) -> None:
     """Raises Violation. Each event has its own random numbers, so leaving one out changes the others little."""
-    site.dulse("cluster", "new-secret", str(site.secret))
-    _set_up(site, Random(f"{site.seed} ordinary"))
+    set_up(site, Random(f"{site.seed} ordinary"), SHAPES, REPAIR_RATES)
     timeline = Timeline(site)
     with Traffic(site, timeline.is_up) as traffic, Watcher(site, timeline) as watcher:
         judge = Judge(site, timeline, traffic, watcher)
@@ -53,25 +60,38 @@ def play_ordinary(site: Site, skipped: Collection[int]) -> None:
 
 
 def _play_event(scene: Scene) -> None:
-    with events.slow_disks(scene) if scene.chance(SLOW_DISK_SHARE) else nullcontext():
+    with events.random_slow_disks(scene) if scene.chance(SLOW_DISK_SHARE) else nullcontext():
         while not scene.random.choices(list(EVENTS), list(EVENTS.values()))[0](scene):
             pass
         time.sleep(AFTERMATH_S)
     scene.site.counts["ordinary events"] += 1
 
 
-def _set_up(site: Site, random: Random) -> None:
-    servers, volume_servers = random.choices(list(SHAPES), list(SHAPES.values()))[0]
-    site.repair_rate = random.choice(REPAIR_RATES)
-    hosts = [site.new_machine() for _ in range(servers)]
-    is_replicated = servers > 1 or (volume_servers > 0 and random.random() < 0.4)
+def set_up(site: Site, random: Random, shapes: Mapping[tuple[int, int], int], repair_rates: Sequence[str]) -> None:
+    """Starts a cluster, and waits until it is healthy."""
+    site.dulse("cluster", "new-secret", str(site.secret))
+    server_count, volume_server_count = random.choices(list(shapes), list(shapes.values()))[0]
+    site.repair_rate = random.choice(repair_rates)
+    is_replicated = server_count > 1 or (volume_server_count > 0 and random.random() < 0.4)
+    site.has_names = random.random() < NAMES_SHARE
+    site.has_racks = random.random() < RACKS_SHARE
     replication = "001" if is_replicated else "000"
-    flags = {"peers": ",".join(hosts)} if servers > 1 else {"default-replication": replication}
-    for host in hosts:
-        site.add("server", flags | GATEWAY_FLAGS | {"ip": host})
-    for _ in range(volume_servers):
-        site.add_volume_server()
-    site.note(f"start {', '.join(map(str, site.nodes))}; replication {replication}; repair rate {site.repair_rate}")
+    if is_replicated and site.has_racks and random.random() < ACROSS_RACKS_SHARE:
+        replication = "010"
+        site.promised_racks = 2
+
+    for _ in range(server_count):
+        site.locate(site.add("server", GATEWAY_FLAGS | {"ip": site.new_machine()}), random)
+    flags = {"peers": ",".join(node.intended_host for node in site.nodes)} if server_count > 1 else {}
+    if server_count == 1 or replication != "001":
+        flags["default-replication"] = replication
+    for node in site.nodes:
+        node.reconfigure(flags)
+    for _ in range(volume_server_count):
+        site.locate(site.add_volume_server(), random)
+
+    nodes = ", ".join(f"{node}" + f" in {node.rack}" * site.has_racks for node in site.nodes)
+    site.note(f"start {nodes}{', by name' * site.has_names}; replication {replication}; repair rate {site.repair_rate}")
     for node in site.nodes:
         node.slow_disk = SlowDisk()
         node.launch()

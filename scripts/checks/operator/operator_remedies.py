@@ -13,7 +13,7 @@ from functools import partial
 from pathlib import Path
 from random import Random
 
-from operator_claims import ADDRESS, SPARE_REPLICA_CODES, Finding, Status, quoted_commands
+from operator_claims import ADDRESS, LEADERLESS_CODES, SPARE_REPLICA_CODES, Finding, Status, quoted_commands
 from operator_nodes import Node, start
 from operator_oracle import are_healthy, audit, emptied_masters, settle
 from operator_prose import (
@@ -329,7 +329,7 @@ def _new_machines(site: Site, findings: list[Finding]) -> Iterator[Action]:
     for node in site.lost:
         if node.has_master and (not site.masters() or any(_names(finding, node) for finding in findings)):
             yield Action(f"replace {node} by an empty machine at its address", partial(_replace, site, node))
-    has_leader = all(finding.code != "NO_LEADER" for finding in findings)
+    has_leader = all(finding.code not in LEADERLESS_CODES for finding in findings)
     if has_leader and any(ASKS_FOR_SERVER.search(finding.text) for finding in findings):
         for ordinal in ("a", "another"):
             yield Action(f"add {ordinal} volume server", lambda: start(site.add_volume_server()), is_repeatable=False)

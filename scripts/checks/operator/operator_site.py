@@ -6,16 +6,18 @@ import shutil
 import subprocess
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
+from random import Random
 
 from operator_claims import Status, status_of
 from operator_ledger import File, Ledger, Response
 from operator_nodes import SET_ASIDE, Flags, Node, Role, base_environment, start
 
+from isolation import set_host_names
 from launcher import Process, attempt
 from seeds import Violation
 
@@ -81,6 +83,11 @@ class Site:
         # How often the rarer situations were reached.
         self.counts = Counter[str]()
         self.promised_replicas = 1
+        # The number of racks that each file must be in.
+        self.promised_racks = 1
+        self.has_racks = False
+        # Whether servers advertise names, which resolve through the namespace's hosts file.
+        self.has_names = False
         self._machines = self._names = 0
 
     def note(self, text: str) -> None:
@@ -104,11 +111,30 @@ class Site:
         return self.nodes[-1]
 
     def add_volume_server(self, beside: Node | None = None) -> Node:
-        flags = {"master": ",".join(node.intended.get("ip", "127.0.0.1") for node in self.masters(self.lost))}
+        flags = {"master": ",".join(node.intended_host for node in self.masters(self.lost))}
         if beside is None:
             return self.add("volume", flags | {"ip": self.new_machine()})
         address = {name: value for name, value in beside.intended.items() if name == "ip"}
         return self.add("volume", flags | address | {"port": str(8080 + self._names)})
+
+    def locate(self, node: Node, random: Random) -> None:
+        """Gives a node that has not run yet a name and a rack, if the site has those."""
+        if self.has_names:
+            node.reconfigure({"bind": node.intended.pop("ip"), "advertise": f"{node}.test"})
+            self.publish_names()
+        if self.has_racks:
+            racks = sorted({other.rack for other in self.nodes} - {""})
+            may_share = 1 < self.promised_racks <= len(racks)
+            node.reconfigure({"rack": random.choice([f"rack-of-{node}", *(racks if may_share else [])])})
+
+    def publish_names(self) -> None:
+        """Makes each name resolve to its server's present address."""
+        named = [node for node in self.nodes if "bind" in node.flags]
+        set_host_names(self.root.parent, {node.advertised_host: node.machine for node in named})
+
+    def has_room(self, servers: Collection[Node]) -> bool:
+        """Whether these volume servers suffice for all replicas of a file."""
+        return len(servers) >= self.promised_replicas and len({node.rack for node in servers}) >= self.promised_racks
 
     def masters(self, also: list[Node] | None = None) -> list[Node]:
         return [node for node in self.nodes + (also or []) if node.has_master]
@@ -158,11 +184,18 @@ class Site:
         self.real_masters = {inode for node in statuses if (inode := node.master_inode())}
         self.promised_replicas = max(self.promised_replicas, *(it.default_replicas for it in statuses.values()))
         connected = {address for status in statuses.values() for address in status.connected}
+        self.roster = {server: address for server, address in self.roster.items() if not self.is_replaced(server)}
         for node in self.volume_servers():
             identity = node.identity()
             is_staying = identity and identity.server not in self.draining and not node.is_draining
             if identity and is_staying and node.is_awake and node.volume_address in connected:
                 self.roster[identity.server] = node.volume_address
+
+    def is_replaced(self, server: str) -> bool:
+        """Whether another directory runs where a server of the roster was. The masters may then forget that server."""
+        addresses = {self.roster[server], *self.last_addresses.get(server, ())}
+        awake = {node: it.server for node in self.volume_servers() if node.is_awake and (it := node.identity())}
+        return server not in awake.values() and any(node.volume_address in addresses for node in awake)
 
     def note_destruction(self) -> None:
         """Call after the operator has changed a directory."""
@@ -223,7 +256,9 @@ class Site:
             print("$ dulse", *words, f"\n{outcome.output}\nexit code {outcome.code}", file=log)
         # A command that fails may have taken effect, unless it asks for consent.
         if outcome.code == 0 or (outcome.code != 2 and not any(flag in outcome.output for flag in CONSENT_FLAGS)):
-            self.ledger.drop(at_stake)
+            # A monitor runs commands from its own thread, which must not write to the ledger.
+            if at_stake:
+                self.ledger.drop(at_stake)
             self._note_command(words)
         if outcome.code == 0 and "--yes" in words and (lost := LOST_VOLUMES.search(outcome.output)):
             self.ledger.give_up(file for file in self.ledger.files if str(file.volume) in lost[1].split(", "))

@@ -31,6 +31,7 @@ MAX_REQUESTS = 64
 OTHER_BYTES = "other bytes"
 SMALL_OBJECT_BYTES = 4000
 PIECE_BYTES = 256 << 10
+SHOWN_ERROR_BYTES = 1000
 
 
 @dataclass(frozen=True)
@@ -90,11 +91,15 @@ class Traffic:
     def collect(self) -> list[Request]:
         """Waits for the requests that have begun since the last call, and enters their files in the ledger."""
         requests = [self._requests.pop(0).result() for _ in range(len(self._requests))]
+        self.update_ledger()
+        return requests
+
+    def update_ledger(self) -> None:
+        """Enters the files that have been acknowledged since the last call."""
         known = set(self.site.ledger.files)
         new = [file for file in self._files if file not in known]
         self.site.ledger.files += new
         self.site.ledger.uploads += len(new)
-        return requests
 
     def send_one_of_each(self) -> None:
         for begin in self._small_requests():
@@ -103,12 +108,12 @@ class Traffic:
     def upload_large(self, gateway: Node, size_bytes: int, duration_s: float, is_multipart: bool) -> Future[Request]:
         name = "large S3 multipart upload" if is_multipart else "large S3 PUT"
         upload = partial(self._put_object, gateway, size_bytes, duration_s, is_multipart)
-        return self._begin(name, gateway, upload, stores_data=True)
+        return self.begin(name, gateway, upload, stores_data=True)
 
     def read_all_objects(self) -> None:
         for stored in list(self.objects):
             gateway = self._random.choice(self.gateways())
-            self._begin("S3 GET", gateway, partial(_read_object, gateway, stored), stores_data=False).result()
+            self.begin("S3 GET", gateway, partial(_read_object, gateway, stored), stores_data=False).result()
 
     def _keep_sending(self) -> None:
         while not self._is_over.wait(self._random.uniform(0, 2 * MEAN_PAUSE_S)):
@@ -122,7 +127,7 @@ class Traffic:
         requests: list[Callable[[], Future[Request]]] = []
 
         def offer(name: str, target: Node, call: Callable[[Node], None], *, stores_data: bool) -> None:
-            requests.append(partial(self._begin, name, target, partial(call, target), stores_data=stores_data))
+            requests.append(partial(self.begin, name, target, partial(call, target), stores_data=stores_data))
 
         if masters := list(filter(self.is_up, self.site.masters())):
             offer("/submit", choose(masters), self._submit, stores_data=True)
@@ -134,7 +139,9 @@ class Traffic:
                 offer("S3 GET", choose(gateways), partial(_read_object, stored=choose(small)), stores_data=False)
         return requests
 
-    def _begin(self, name: str, target: Node, call: Callable[[], None], *, stores_data: bool) -> Future[Request]:
+    def begin(self, name: str, target: Node, call: Callable[[], None], *, stores_data: bool) -> Future[Request]:
+        """Sends a request, and records it. `call` raises RequestFailed unless the request succeeds."""
+
         def perform() -> Request:
             began = time.monotonic()
             failure = None
@@ -150,7 +157,7 @@ class Traffic:
 
     def _submit(self, master: Node) -> None:
         content = os.urandom(FILE_BYTES)
-        response = _require(send(master.master_address, "/submit", content, PATIENCE_S), 201)
+        response = require_status(call_fid(master.master_address, "POST", "submit", content), 201)
         self._files.append(File(json.loads(response.body)["fid"], content, self.site.promised_replicas))
 
     def _put_object(
@@ -173,7 +180,7 @@ class Traffic:
 
 
 def _read_file(server: Node, file: File) -> None:
-    if _require(send(server.volume_address, f"/{file.fid}", limit_s=PATIENCE_S), 200).body != file.content:
+    if require_status(call_fid(server.volume_address, "GET", file.fid), 200).body != file.content:
         raise RequestFailed(f"{OTHER_BYTES} for {file.fid}")
 
 
@@ -182,7 +189,11 @@ def _read_object(gateway: Node, stored: StoredObject) -> None:
         raise RequestFailed(f"{OTHER_BYTES} for {stored.key}")
 
 
-def _call(
+def call_fid(address: str, method: str, path: str, body: bytes | None = None) -> Response:
+    return send(address, f"/{path}", body, PATIENCE_S, method)
+
+
+def call_s3(
     gateway: Node, method: str, key: str, body: Iterator[bytes] | None = None, size_bytes: int = 0, query: str = ""
 ) -> Response:
     client = S3(f"{gateway.machine}:{S3_PORT}", ACCESS_KEY, SECRET_KEY)
@@ -191,9 +202,13 @@ def _call(
         status, _, content = client.call(method, f"{BUCKET}/{key}", body, headers, query, PATIENCE_S)
     except OSError as error:
         raise RequestFailed(f"no response: {error}") from None
-    if status != 200:
-        raise RequestFailed(f"{status} {re.sub('(<[^>]*>)+', ' ', content.decode(errors='replace')).strip()}")
-    return Response(status, content)
+    return Response(status, content if status < 300 else re.sub(b"(<[^>]*>)+", b" ", content))
+
+
+def _call(
+    gateway: Node, method: str, key: str, body: Iterator[bytes] | None = None, size_bytes: int = 0, query: str = ""
+) -> Response:
+    return require_status(call_s3(gateway, method, key, body, size_bytes, query), 200)
 
 
 def _paced(content: bytes, duration_s: float) -> Iterator[bytes]:
@@ -203,9 +218,9 @@ def _paced(content: bytes, duration_s: float) -> Iterator[bytes]:
         yield content[offset : offset + PIECE_BYTES]
 
 
-def _require(response: Response, status: int) -> Response:
+def require_status(response: Response, status: int) -> Response:
     if response.status != status:
-        raise RequestFailed(str(response))
+        raise RequestFailed(response.describe(SHOWN_ERROR_BYTES))
     return response
 
 
