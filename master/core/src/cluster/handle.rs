@@ -6,7 +6,7 @@
 //! lock. In a large cluster a rebuild is slow, so [`RebuildBudget`] may defer it to a later tick.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -67,8 +67,6 @@ pub struct Cluster {
     /// The servers that the last round of recovery from one surviving master waited for.
     /// `dulse cluster forget` reads it.
     pub awaited_servers: Mutex<BTreeMap<ServerId, Incarnation>>,
-    /// The volumes of which a server stages a copy, as of the leader's last round of replication.
-    pub(crate) staged_volumes: Mutex<BTreeSet<VolumeId>>,
     pub stop_turns: Mutex<StopTurns>,
     /// Held shared while volume files that belong to no cluster are imported. A recovery holds it
     /// exclusively, to stop such imports.
@@ -118,7 +116,6 @@ impl Cluster {
             discrepancies: DiscrepancyBoard::default(),
             onsets: OnsetBoard::default(),
             awaited_servers: Mutex::default(),
-            staged_volumes: Mutex::default(),
             stop_turns: Mutex::default(),
             clock,
             admissions: RwLock::default(),

@@ -59,12 +59,10 @@ fn needs(topology: &Topology, config: &VolumeConfig, server: ServerId) -> bool {
 }
 
 /// Adds the findings about the drains of running servers, and returns the volumes that cannot move.
-/// The `staged` volumes have a target, whose slot and space their copies already take.
 pub(super) fn examine(
     report: &mut Report,
     cluster_view: ClusterView<'_>,
     survey: &CodingSurvey,
-    staged: &BTreeSet<VolumeId>,
 ) -> BTreeSet<VolumeId> {
     let ClusterView { state, topology } = cluster_view;
     let mut all_blocked = BTreeSet::new();
@@ -72,8 +70,7 @@ pub(super) fn examine(
         let mut finder = TargetFinder::new(state, topology, std::iter::empty());
         let held: Vec<&VolumeConfig> =
             state.configs().filter(|config| needs(topology, config, server.id)).collect();
-        let blocked =
-            held.iter().filter(|it| it.state == VolumeState::Writable && !staged.contains(&it.id));
+        let blocked = held.iter().filter(|config| config.state == VolumeState::Writable);
         let blocked = blocked.filter_map(|config| {
             let obstacle = if config.has_shard_on(server.id) {
                 drain_obstacle(cluster_view, survey, config, server.id)

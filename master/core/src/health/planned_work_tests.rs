@@ -170,17 +170,6 @@ fn a_blocked_drain_needs_an_operator_and_does_not_hold_up_restarts() {
 }
 
 #[test]
-fn a_staged_copy_that_takes_the_last_slot_does_not_block_its_drain() {
-    let dirs = [dir(1, 1), dir(1, 1), dir(1, 1)];
-    let log = Arc::new(InMemoryLog::founded(true));
-    let site = Site { cluster: cluster_on(log.clone(), "001", 2, &dirs, report(1)), log, seq: 1 };
-    site.drain(true);
-    assert_eq!(codes(&assessed(&site.cluster)), ["DRAIN_BLOCKED"]);
-    site.cluster.staged_volumes.lock().insert(volume(1));
-    assert_eq!(site.assert_calm(), Verdict::AtRisk);
-}
-
-#[test]
 fn a_replica_that_is_lost_during_a_drain_is_missing() {
     let mut site = Site::with_servers(3);
     site.drain(true);

@@ -32,8 +32,7 @@ pub(super) fn examine(
     desired: &DesiredState,
 ) {
     examine_replication(report, cluster, cluster_view, desired);
-    let staged = cluster.staged_volumes.lock().clone();
-    let blocked = drains::examine(report, cluster_view, &cluster.coding.survey(), &staged);
+    let blocked = drains::examine(report, cluster_view, &cluster.coding.survey());
     report.extend(moves::finding(cluster_view.state, &cluster.layouts(), &blocked));
     let narrowed = desired.wanted_codes.iter().filter(|(id, code)| {
         cluster_view.state.volume(**id).is_some_and(|config| is_short_of(config, **code))
