@@ -111,6 +111,7 @@ fn exhaustive_a_body_larger_than_a_needle_is_a_413_before_it_is_sent() {
                 let answer = raw(&url, [head.into_bytes()]);
                 assert!(answer.starts_with("HTTP/1.1 413 "), "{verb} {url}{path}: {answer}");
                 assert!(answer.contains("\"code\":\"too_large\""), "{answer}");
+                assert!(answer.contains("`dulse put`"), "{answer}");
             });
         }
     });

@@ -158,8 +158,8 @@ pub fn max_body_bytes(max_needle_bytes: u64) -> u64 {
 /// The error for an upload that exceeds the needle size limit.
 pub fn too_large(max_needle_bytes: u64) -> Problem {
     let text = format!(
-        "the upload exceeds the fixed needle size limit of {}; nothing was stored: split the file \
-         and upload the parts",
+        "the upload exceeds the fixed needle size limit of {}; nothing was stored: upload the \
+         file with `dulse put`, which splits it into chunks",
         ByteSize(max_needle_bytes)
     );
     Problem::new(Code::TooLarge, text)
