@@ -81,13 +81,13 @@ mod tests {
 
     #[test]
     fn a_machine_is_omitted_only_if_no_peer_can_be_it() {
-        let remote = ["192.0.2.1", "192.0.2.2", "192.0.2.3"];
+        let remote = ["203.0.113.1", "203.0.113.2", "203.0.113.3"];
         assert!(omits(&remote, None));
-        assert!(omits(&remote, Some("192.0.2.4")));
-        assert!(!omits(&remote, Some("192.0.2.2")), "it is behind NAT");
+        assert!(omits(&remote, Some("203.0.113.4")));
+        assert!(!omits(&remote, Some("203.0.113.2")), "it is behind NAT");
         assert!(!omits(&[], None), "it is a single master");
-        assert!(!omits(&["192.0.2.1", "127.0.0.1"], None));
-        assert!(!omits(&["192.0.2.1", "127.0.0.1"], Some("192.0.2.4")), "it has two addresses");
+        assert!(!omits(&["203.0.113.1", "127.0.0.1"], None));
+        assert!(!omits(&["203.0.113.1", "127.0.0.1"], Some("203.0.113.4")), "it has two addresses");
         assert!(!omits(&["localhost"], Some("127.0.0.1")));
         assert!(omits(&["127.0.0.1"], Some("127.0.0.4")));
     }
