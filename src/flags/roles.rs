@@ -171,7 +171,7 @@ pub(crate) struct ClusterArgs {
     #[arg(long, value_name = "SIZE", env = "DULSE_VOLUME_SIZE_LIMIT", value_parser = parse_bytes)]
     pub(crate) volume_size_limit: Option<NonZeroU64>,
     /// Default replication, as digits XYZ: X extra replicas in other data centers, Y in other racks, Z on
-    /// other servers of the rack [default: 001 with --peers or several --dir, else 000].
+    /// other servers, in the same rack if it has enough [default: 001 with --peers or several --dir, else 000].
     #[arg(long, value_name = "XYZ", env = "DULSE_DEFAULT_REPLICATION", value_parser = parse_replication)]
     pub(crate) default_replication: Option<ReplicaPlacement>,
     /// Delay before a missing replica is replaced.
