@@ -18,6 +18,7 @@ use dulse_shared::{
     net::{
         gateway::Caller,
         peer::PeerError,
+        public_url::direct_address,
         token::{Claim, TokenKeys},
     },
     wire::Code,
@@ -207,7 +208,8 @@ impl FidRestore {
             request
         });
         let timeout = BASE_TIMEOUT + Duration::from_secs(body_bytes / MIN_BYTES_PER_SEC);
-        Ok(self.client.http().send(&server.public_url, request, timeout).await?)
+        let address = direct_address(&server.url, &server.public_url);
+        Ok(self.client.http().send(address, request, timeout).await?)
     }
 }
 

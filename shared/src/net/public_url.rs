@@ -1,8 +1,10 @@
-//! Support for `{host}` in `--public-url`, which stands for the host by which each client reached
-//! the cluster.
+//! The two special forms of `--public-url`: with `{host}`, and with a path.
 //!
-//! A container has one name on its host and another for its sibling containers, and no fixed
-//! address suits both.
+//! `{host}` stands for the host by which each client reached the cluster. A container has one name
+//! on its host and another for its sibling containers, and no fixed address suits both.
+//!
+//! A URL with a path is a proxy's location for downloads. The proxy may choose any server, refuse
+//! writes and drop queries, so dulse gives that URL to applications, but sends no request to it.
 
 use http::{HeaderMap, header, uri::Authority};
 
@@ -19,8 +21,9 @@ pub fn request_host(headers: &HeaderMap) -> Option<&str> {
     Some(host_of(authority)).filter(|host| is_valid && (1..=MAX_HOST_BYTES).contains(&host.len()))
 }
 
-/// Returns the host of `HOST` or `HOST:PORT`. An IPv6 address keeps its brackets.
+/// Returns the host of `HOST[:PORT][/PATH]`. An IPv6 address keeps its brackets.
 pub fn host_of(address: &str) -> &str {
+    let address = address.split_once('/').map_or(address, |(authority, _path)| authority);
     match address.rsplit_once(':') {
         Some((host, port)) if !port.ends_with(']') => host,
         _ => address,
@@ -32,9 +35,33 @@ pub fn with_host(address: &str, host: &str) -> String {
     address.replacen(host_of(address), host, 1)
 }
 
+/// Whether a public URL has a path, and so names a proxy instead of a server.
+#[doc(hidden)]
+pub fn is_proxy_location(public_url: &str) -> bool {
+    public_url.contains('/')
+}
+
+/// The address at which a client can send any request to a server with these two URLs.
+#[doc(hidden)]
+pub fn direct_address<'a>(url: &'a str, public_url: &'a str) -> &'a str {
+    if is_proxy_location(public_url) { url } else { public_url }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn replacing_the_host_keeps_the_port_and_the_path() {
+        for (address, replaced) in [
+            ("{host}/files", "b/files"),
+            ("a:81/a/a", "b:81/a/a"),
+            ("[::1]/files", "b/files"),
+            ("[::1]:81", "b:81"),
+        ] {
+            assert_eq!(with_host(address, "b"), replaced);
+        }
+    }
 
     #[test]
     fn only_a_plain_host_is_taken_from_a_request() {

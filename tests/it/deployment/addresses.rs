@@ -2,7 +2,7 @@
 
 use reqwest::Method;
 
-use super::command;
+use super::{command, succeed};
 use crate::{
     harness::{Server, free_port},
     http::{get, send},
@@ -51,6 +51,50 @@ fn a_volume_server_redirects_to_the_host_that_its_client_used() {
 
     let (code, text) = command(&["volume", "--public-url={hostname}:81"]);
     assert!(code == 2 && text.contains("the only placeholder"), "{text}");
+}
+
+#[test]
+fn a_public_url_with_a_path_is_given_to_applications_and_gets_no_request_from_dulse() {
+    // Nothing listens there, as if the proxy refused every request.
+    let location = format!("127.0.0.1:{}/files", free_port());
+    let server = Server::builder().flag(format!("--public-url={location}/")).start();
+    let master = server.master_url();
+    let fid = submit(&master, "data");
+    let headers = [("content-type", "application/octet-stream")];
+    let stored = send(Method::POST, &format!("{master}/submit"), &headers, "data".into()).json();
+    assert_eq!(stored["fileUrl"], format!("{location}/{}", stored["fid"].as_str().unwrap()));
+    let found = get(&format!("{master}/dir/lookup?fileId={fid}")).json();
+    let own_address = server.volume_url().replace("http://", "");
+    for place in [&get(&format!("{master}/dir/assign")).json(), &found["locations"][0]] {
+        assert_eq!([&place["url"], &place["publicUrl"]], [&own_address, &location]);
+    }
+    assert!(get(&format!("{master}/ui")).text().contains(&format!("{}/ui", server.volume_url())));
+
+    let flag = format!("--master={}", server.master_address());
+    assert_eq!(succeed(&["get", &flag, &format!("{location}/{fid}")]), "data");
+    succeed(&["delete", &flag, stored["fid"].as_str().unwrap()]);
+    let put = succeed(&["put", &flag, "--json", "Cargo.toml"]);
+    assert!(put.contains(&format!("http://{location}/")), "{put}");
+
+    let other = server.volume_server().flag("--read-mode=redirect").start();
+    for redirecting in [&master, &other.volume_url()] {
+        let target = get(&format!("{redirecting}/{fid}")).header("location");
+        assert_eq!(target.unwrap(), format!("{}/{fid}", server.volume_url()));
+    }
+}
+
+#[test]
+fn a_public_url_has_no_scheme_and_a_plain_path() {
+    for (url, reason) in [
+        ("https://example.com/files", "without a scheme"),
+        ("/files", "without a scheme"),
+        ("example.com/files?a=b", "the path may have"),
+        ("example.com/a/../b", "the path may have"),
+        ("example.com/{host}", "the path may have"),
+    ] {
+        let (code, text) = command(&["volume", &format!("--public-url={url}")]);
+        assert!(code == 2 && text.contains(reason), "{url}: {text}");
+    }
 }
 
 #[test]

@@ -15,6 +15,7 @@ use dulse_shared::{
         cluster_identity::ClusterIdentity,
         peer::{PeerClient, PeerError},
         public_tls::Authorities,
+        public_url::direct_address,
         token::bearer,
     },
     wire::{
@@ -352,7 +353,7 @@ async fn try_each<T, F: Future<Output = Result<T, ClientError>>>(
 ) -> Result<T, ClientError> {
     let mut last_error = no_location(volume);
     for location in known.iter() {
-        match attempt(location.public_url.clone()).await {
+        match attempt(direct_address(&location.url, &location.public_url).to_owned()).await {
             Err(error) if error.is_passing() => last_error = error,
             outcome => return outcome,
         }

@@ -13,6 +13,7 @@ use dulse_shared::{
     id::Fid,
     net::{
         peer::{CallError, PeerError},
+        public_url::direct_address,
         token::bearer,
     },
     wire::AssignResponse,
@@ -140,7 +141,8 @@ impl Client {
         source: &Source,
         options: &UploadOptions,
     ) -> Result<Stored, ClientError> {
-        let AssignResponse { fid, public_url: server, auth, .. } = assigned;
+        let AssignResponse { fid, url, public_url, auth, .. } = assigned;
+        let server = direct_address(url, public_url);
         let attempt_state = Arc::new(AttemptState::new(options.progress.clone()));
         let limit = UPLOAD_BASE_LIMIT + Duration::from_secs(source.len() / SLOWEST_LINK);
         let mut request =
@@ -158,13 +160,13 @@ impl Client {
         let response = tokio::select! {
             response = self.http().send(server, request, Duration::MAX) => response,
             () = attempt_state.stalled(limit) => {
-                Err(PeerError::Unreachable { url: server.clone(), source: CallError::Slow(limit) })
+                Err(PeerError::Unreachable { url: server.to_owned(), source: CallError::Slow(limit) })
             }
         };
         if let Some(reason) = attempt_state.failure() {
             return Err(source.failed(reason));
         }
-        let url = self.url_of(server, *fid);
+        let url = self.url_of(public_url, *fid);
         let Some((etag, arrived)) = checksum(response?.headers()) else {
             return Err(ClientError::unreadable(&url, "no checksum in the ETag header".to_owned()));
         };

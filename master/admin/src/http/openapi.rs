@@ -6,7 +6,7 @@
 use axum::{extract::State, http::HeaderMap};
 use dulse_master_core::http::{params::Params, render::Reply, state::HttpState};
 use dulse_shared::{
-    net::public_url::{request_host, with_host},
+    net::public_url::{is_proxy_location, request_host, with_host},
     wire::{Code, Problem},
 };
 use serde_json::{Map, Value};
@@ -41,6 +41,9 @@ pub(super) async fn volume(
 fn volume_server_address(state: &HttpState, headers: &HeaderMap) -> Option<String> {
     state.cluster.read(|_, topology| {
         let server = *topology.sorted_by_location(|server| server.is_alive).first()?;
+        if is_proxy_location(&server.public_url) {
+            return Some(server.url.clone());
+        }
         Some(match request_host(headers).filter(|_| server.follows_request_host) {
             Some(host) => with_host(&server.public_url, host),
             None => server.public_url.clone(),

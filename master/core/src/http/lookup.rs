@@ -14,7 +14,7 @@ use dulse_shared::{
     id::{Fid, VolumeId},
     net::{
         gateway::Caller,
-        public_url::{HOST_PLACEHOLDER, with_host},
+        public_url::{HOST_PLACEHOLDER, direct_address, is_proxy_location, with_host},
         token::{TokenKeys, bearer},
     },
     wire::{
@@ -147,7 +147,8 @@ pub(super) async fn redirect(
     let place = volume.holders.choose(&mut rand::rng());
     let place = place.ok_or_else(|| unavailable(&state.cluster, fid.volume))?;
     let asked = uri.path_and_query().map_or(path, PathAndQuery::as_str);
-    let target = state.relay.http.url(&for_client(place, &headers).public_url, asked);
+    let Location { url, public_url } = for_client(place, &headers);
+    let target = state.relay.http.url(direct_address(&url, &public_url), asked);
     let target = HeaderValue::from_str(&target).map_err(|_| {
         let message = format!(
             "cannot redirect to the volume server: its public address {:?} is not valid in a \
@@ -288,9 +289,12 @@ fn unavailable(cluster: &Cluster, id: VolumeId) -> Problem {
 }
 
 /// A server's addresses for a lookup by another volume server, which replaces the host placeholder
-/// for its own client. Below feature level 3 it may not know how, so no placeholder is sent.
+/// for its own client. Below feature level 3 it may not know how, so no placeholder is sent. That
+/// server only redirects to the public URL, so it gets no proxy's location.
 fn for_peer(place: &ServerLocation, level: FeatureLevel) -> Location {
-    let public_url = if place.follows_request_host && level >= FeatureLevel::CONVERGENCE {
+    let public_url = if is_proxy_location(&place.public_url) {
+        place.url.clone()
+    } else if place.follows_request_host && level >= FeatureLevel::CONVERGENCE {
         with_host(&place.public_url, HOST_PLACEHOLDER)
     } else {
         place.public_url.clone()

@@ -7,7 +7,10 @@ use dulse_protocol::status::{DestinationStatus, Safety, Space};
 use dulse_shared::{
     clock::Clock,
     id::{ClusterId, ServerId},
-    net::pages::in_words,
+    net::{
+        pages::in_words,
+        public_url::{direct_address, is_proxy_location},
+    },
     wire::{
         CodingStatus, DirReport, EventTargetStatus, FeatureLevel, MasterReport, S3Status,
         VolumeConfig, VolumeReport,
@@ -119,6 +122,7 @@ pub struct ClusterTotals {
 pub struct ServerView {
     pub id: String,
     pub url: String,
+    /// The address at which external clients reach this very server, so never a proxy's location.
     pub public_url: String,
     #[serde(skip)]
     pub follows_request_host: bool,
@@ -337,8 +341,8 @@ fn server_views(replicated: &ClusterState, topology: &Topology, clock: &Clock) -
     let view = |server: &VolumeServer| ServerView {
         id: server.id.to_string(),
         url: server.url.clone(),
-        public_url: server.public_url.clone(),
-        follows_request_host: server.follows_request_host,
+        public_url: direct_address(&server.url, &server.public_url).to_owned(),
+        follows_request_host: server.follows_request_host && !is_proxy_location(&server.public_url),
         cluster_url: server.cluster_url.clone(),
         data_center: server.data_center.clone(),
         rack: server.rack.clone(),
