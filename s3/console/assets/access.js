@@ -34,13 +34,17 @@ async function writePolicy(bucket, policy) {
   else await send('DELETE', bucket, { policy: '' });
 }
 
-/// Null if the key may not ask.
-export async function isPublic(bucket) {
+/// As `{ isPublic, isWritable }`, or null if the key may not ask.
+export async function readPublicAccess(bucket) {
   const xml = await unless('AccessDenied', unless('NoSuchBucketPolicy', call('GET', bucket, { policyStatus: '' })));
-  return xml && textOf(xml, 'IsPublic').toLowerCase() === 'true';
+  const isSet = name => textOf(xml, name).toLowerCase() === 'true';
+  return xml && { isPublic: isSet('IsPublic'), isWritable: isSet('AllowsPublicWrites') };
 }
 
-export const accessBadge = isOpen => isOpen ? badge('Public', 'warn') : badge('Not public', 'good');
+export function accessBadge({ isPublic, isWritable }) {
+  if (isWritable) return badge('Public write', 'bad');
+  return isPublic ? badge('Public', 'warn') : badge('Not public', 'good');
+}
 
 /// The presets and the editor of the bucket policy.
 class AccessCard {
@@ -58,10 +62,10 @@ class AccessCard {
   }
 
   async fill() {
-    const [policy, isOpen] = await Promise.all([readPolicy(this.bucket), isPublic(this.bucket)]);
+    const [policy, access] = await Promise.all([readPolicy(this.bucket), readPublicAccess(this.bucket)]);
     const prefixes = statementsOf(policy).map(statement => publicPrefixOf(statement, this.bucket));
     const others = prefixes.filter(prefix => prefix === null).length;
-    this.card.querySelector('.state').replaceChildren(isOpen === null ? '' : accessBadge(isOpen));
+    this.card.querySelector('.state').replaceChildren(access ? accessBadge(access) : '');
     this.card.querySelector('summary small').textContent = others ? count(others, 'custom statement') : '';
     this.card.querySelector('tbody').replaceChildren();
     prefixes.filter(prefix => prefix !== null).forEach(prefix => this.#addPrefix(prefix));
@@ -75,7 +79,7 @@ class AccessCard {
   async makePrivate() {
     await this.#change(policy => withoutPublicPrefix(policy, this.bucket));
     await removePublicGrants(this.bucket).finally(() => this.fill());
-    if (await isPublic(this.bucket)) {
+    if ((await readPublicAccess(this.bucket))?.isPublic) {
       throw new Error('A custom statement still makes the bucket public. Edit the policy, or block public access.');
     }
     return 'The bucket is private. An object with a public ACL stays public unless you block public access.';

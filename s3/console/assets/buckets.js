@@ -1,6 +1,6 @@
 // The list of buckets, with the access, usage and quota of each.
 
-import { accessBadge, isPublic } from './access.js';
+import { accessBadge, readPublicAccess } from './access.js';
 import { addRow, dateOf, deleteButton, element, faint, load, onSubmit, openView } from './dom.js';
 import { bucketHref, refresh } from './routes.js';
 import { MESSAGES, call, isDenied, unless } from './s3.js';
@@ -60,14 +60,14 @@ function addBucket(view, entry) {
 
 /// A bucket whose status cannot be read must not look private.
 async function fillAccess({ bucket, accessCell }) {
-  let isOpen = null;
+  let access = null;
   try {
-    isOpen = await isPublic(bucket);
-    if (isOpen === null) accessCell.title = 'This key lacks the permission s3:GetBucketPolicyStatus.';
+    access = await readPublicAccess(bucket);
+    if (!access) accessCell.title = 'This key lacks the permission s3:GetBucketPolicyStatus.';
   } catch (error) {
     accessCell.title = error.message;
   }
-  accessCell.replaceChildren(isOpen === null ? faint('Unknown') : accessBadge(isOpen));
+  accessCell.replaceChildren(access ? accessBadge(access) : faint('Unknown'));
 }
 
 async function fillUsage({ bucket, sizeCell, quotaCell }) {

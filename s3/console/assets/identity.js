@@ -14,7 +14,7 @@ function describe({ created, isDisabled, permissions, description, groupMapping,
   const facts = [
     `Created ${dateOf(created)}.`,
     isDisabled && 'Disabled.',
-    permissions && `Built-in permissions: ${permissions}`,
+    permissions && `Built-in permissions: ${permissions}.`,
     ...groupMapping.map(([theirs, ours]) => `The provider's group "${theirs}" joins ${ours}.`),
     ...notices.map(notice => `Notice: ${notice}.`),
     description,
@@ -49,7 +49,7 @@ const membersOf = group => ({
 const groupsOf = user => ({
   id: 'groups',
   title: 'Groups',
-  hint: 'A user can do only what its own policies or those of its groups allow.',
+  hint: 'The policies of its groups apply to a user, as do its own policies and built-in permissions.',
   labels: ['Group name', 'Add to group', 'Remove'],
   list: () => listGroupsOf(user),
   candidates: () => listIdentities('Group'),

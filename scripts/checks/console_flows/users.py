@@ -40,9 +40,14 @@ def add_policy(page: Page, **fields: str) -> str:
 
 
 def users(page: Page, gateway: Gateway) -> None:
-    gateway.admin("s3", "add-user", iam_name(), "--bucket=photos", f"--bucket={bucket_name()}")
+    built_in = iam_name()
+    gateway.admin("s3", "add-user", built_in, "--bucket=photos", f"--bucket={bucket_name()}")
     page.press("#tabs", "Users")
     page.require_text("#rows", "photos:read")
+    page.press("#view", built_in, built_in)
+    page.require_text(".notice", "photos:read")
+    page.require_text("#groups", "its own policies and built-in permissions")
+    page.press("#path", "Users")
     page.fill("#create-user", name=HTML)
     page.press("#create-user", "Create user", error="name")
     user = create_user(page)

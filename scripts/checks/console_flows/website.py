@@ -67,13 +67,16 @@ def card(page: Page, gateway: Gateway) -> None:
 
 
 def public_marks(page: Page, gateway: Gateway) -> None:
-    private, by_policy, by_acl = (gateway.create_bucket() for _ in range(3))
+    private, readable, by_policy, by_acl = (gateway.create_bucket() for _ in range(4))
+    make_public(gateway, readable, "s3:GetObject")
     make_public(gateway, by_policy, "s3:PutObject")
     gateway.call("PUT", by_acl, "acl", headers={"x-amz-acl": "public-read-write"})
     page.go()
-    marks = [page.browser.run(ACCESS_OF, bucket) for bucket in (private, by_policy, by_acl)]
-    gateway.expect("the marks", marks, ["Not public", "Public", "Public"])
+    marks = [page.browser.run(ACCESS_OF, bucket) for bucket in (private, readable, by_policy, by_acl)]
+    gateway.expect("the marks", marks, ["Not public", "Public", "Public write", "Public write"])
     page.picture("public-buckets")
+    page.go(f"{by_policy}/", "settings")
+    page.require_text("#access .state", "Public write")
     _, lister = gateway.create_user(allow("s3:ListBucket", f"arn:aws:s3:::{by_policy}"))
     page.sign_in(lister.access_key, lister.secret_key)
     gateway.expect("the mark for a key that may not ask", page.browser.run(ACCESS_OF, by_policy), "Unknown")

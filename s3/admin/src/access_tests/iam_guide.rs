@@ -69,6 +69,33 @@ async fn a_statement_for_the_anonymous_user_id_is_public() {
 }
 
 #[tokio::test]
+async fn the_policy_status_reports_public_writes_exactly_if_anyone_can_upload() {
+    for (statement, acl, block, is_writable) in [
+        ("Allow to * s3:Get* bucket/*", "public-read", "BlockPublicAcls", false),
+        ("Allow to * s3:* bucket/*", "private", "IgnorePublicAcls", true),
+        ("Allow to * s3:PutObject bucket/*", "private", "RestrictPublicBuckets", false),
+        ("Allow to app s3:* bucket/*", "public-read", "BlockPublicAcls", false),
+        ("Allow to app s3:* bucket/*", "public-read-write", "RestrictPublicBuckets", true),
+        ("Allow to app s3:* bucket/*", "public-read-write", "IgnorePublicAcls", false),
+    ] {
+        let cluster = Cluster::new().await;
+        cluster.user("app", &[]).await;
+        cluster.set_policy(&[statement]).await;
+        cluster.send(&cluster.root, "PUT /bucket?acl", &[("x-amz-acl", acl)], "").await.ok();
+        let root = "PublicAccessBlockConfiguration";
+        let blocks = format!("<{root}><{block}>true</{block}></{root}>");
+        cluster.as_root("PUT /bucket?publicAccessBlock", &blocks).await;
+        let status = cluster.as_root("GET /bucket?policyStatus", "").await.text;
+        let upload = cluster.plain(&None, "PUT /bucket/anonymous").await;
+        assert_eq!(
+            [status.contains("<AllowsPublicWrites>true<"), upload.status == 200],
+            [is_writable; 2],
+            "{statement}, {acl}, {block}"
+        );
+    }
+}
+
+#[tokio::test]
 async fn the_name_of_a_tag_ignores_case_and_a_second_spelling_evades_nothing() {
     let cluster = Cluster::new().await;
     let objects = [

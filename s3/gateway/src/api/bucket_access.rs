@@ -73,12 +73,18 @@ pub(super) async fn delete_policy(cx: &Context) -> S3Result<Response> {
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
+/// `AllowsPublicWrites` is a dulse extension for the console. It is sent only if it is true.
 pub(super) async fn policy_status(cx: &Context) -> S3Result<Response> {
     let bucket = &cx.auth_state.rules.bucket;
     let policy = &cx.auth_state.rules.policy;
     let by_acl = bucket.acl.is_public() && !bucket.blocks().ignore_public_acls;
+    let is_writable_by_acl = by_acl && bucket.acl.allows_public_writes();
+    let is_writable_by_policy = !bucket.blocks().restrict_public_buckets
+        && policy.as_ref().is_some_and(|policy| policy.allows_public_writes());
+    let is_writable = is_writable_by_acl || is_writable_by_policy;
     Ok(respond("PolicyStatus", |xml| {
-        xml.value("IsPublic", by_acl || policy.as_ref().is_some_and(|policy| policy.is_public()));
+        xml.value("IsPublic", by_acl || policy.as_ref().is_some_and(|policy| policy.is_public()))
+            .optional("AllowsPublicWrites", is_writable.then_some("true"));
     }))
 }
 

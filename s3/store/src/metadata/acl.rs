@@ -104,6 +104,14 @@ impl Acl {
     pub fn is_public(&self) -> bool {
         self.stated().iter().any(|(grantee, _)| grantee.is_public())
     }
+
+    /// Whether a group such as everyone may write, or may change this ACL.
+    pub fn allows_public_writes(&self) -> bool {
+        use AclPermission::{FullControl, Write, WriteAcp};
+        self.stated().iter().any(|(grantee, permission)| {
+            grantee.is_public() && matches!(permission, Write | WriteAcp | FullControl)
+        })
+    }
 }
 
 impl Grantee {

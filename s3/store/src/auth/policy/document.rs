@@ -306,4 +306,12 @@ impl Policy {
     pub fn is_public(&self) -> bool {
         self.statements.iter().any(|statement| statement.is_public)
     }
+
+    /// Whether a public statement allows an action that changes the bucket or its objects.
+    pub fn allows_public_writes(&self) -> bool {
+        let writes = Action::ALL.iter().filter(|action| action.is_s3() && !action.is_read());
+        let public = self.statements.iter().filter(|statement| statement.is_public);
+        let allowed = public.fold(ActionSet::default(), |all, it| all.union(it.actions));
+        writes.copied().any(|action| allowed.contains(action))
+    }
 }
