@@ -2,12 +2,12 @@
 
     scripts/check admin-pages [--scheme light|dark]... [--pictures DIR]
 
-The browser reaches a follower through a reverse proxy that replaces Host. It uses the admin token in light, and the
-root key of a separate gateway in dark. A server is drained and forgotten from the pages. Without a credential, from
-another origin, or without a confirmation, nothing may change. Names that contain HTML must stay text, and each page
-must fit a phone. Exit 1 on a violation.
+The browser reaches a follower through a reverse proxy that replaces Host, and serves it under a path. It uses the admin
+token in light, and the root key of a separate gateway in dark. A server is drained by keyboard, and forgotten. Without
+a credential, from another origin, or without a confirmation, nothing may change. Names that contain HTML must stay
+text, and each page must fit a phone and pass axe-core. Every tab must show a risk. Exit 1 on a violation.
 
-Needs chromium and chromedriver.
+Needs chromium, chromedriver and npm.
 """
 
 import argparse
@@ -21,6 +21,8 @@ from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
+from accessibility import ESCAPE, Keyboard, audit
+
 from browser import Browser
 from cluster import Cluster
 from dulse_process import Dulse
@@ -32,6 +34,8 @@ from servers import get_json, request, say
 TOKEN = "the-admin-token-of-this-check"
 MARKUP = "<img src=x id=injected>"
 LIMIT_S = 120
+PROXY_PATH = "/storage/dulse"
+OTHER_TABS = ("fids", "s3", "volumes", "collections", "events", "servers")
 SHOWN_FIELDS = """
 const fields = [...document.querySelectorAll('#action input:not([type=radio])')];
 return fields.filter(field => field.checkVisibility()).map(field => field.name);
@@ -52,15 +56,18 @@ def require(condition: object, what: str) -> None:
 
 @contextlib.contextmanager
 def reverse_proxy(upstream: str) -> Iterator[str]:
-    """Yields its origin. Its own page /blank has no content security policy."""
+    """Yields the URL under which it serves `upstream`. Its own page /blank has no content security policy."""
 
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
             status, headers, body = 200, {"Content-Type": "text/html"}, b"<!doctype html>"
-            if self.path != "/blank":
+            path = self.path.removeprefix(PROXY_PATH)
+            if path == self.path and path != "/favicon.ico":
+                status = 404
+            elif path != "/blank":
                 sent = self.rfile.read(int(self.headers.get("Content-Length", 0)))
                 forwarded = {**dict(self.headers.items()), "Host": upstream}
-                status, headers, body = request(upstream, self.command, self.path, sent, forwarded)
+                status, headers, body = request(upstream, self.command, path, sent, forwarded)
             self.send_response_only(status)
             for name, value in headers.items():
                 self.send_header(name, value)
@@ -75,7 +82,7 @@ def reverse_proxy(upstream: str) -> Iterator[str]:
     with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
         threading.Thread(target=server.serve_forever, daemon=True).start()
         try:
-            yield f"http://127.0.0.1:{server.server_port}"
+            yield f"http://127.0.0.1:{server.server_port}{PROXY_PATH}"
         finally:
             server.shutdown()
 
@@ -104,17 +111,22 @@ def running_cluster(directory: Path) -> Iterator[Cluster]:
 
 
 class Operator:
-    """Uses the pages at one origin."""
+    """Uses the pages under one URL."""
 
     def __init__(self, browser: Browser, origin: str, scheme: str, pictures: Path | None) -> None:
         self.browser, self.origin, self.scheme, self.pictures = browser, origin, scheme, pictures
+        self.keyboard = Keyboard(browser)
 
-    def visit(self, path: str) -> None:
+    def examine(self, view: str) -> None:
         for width in (380, 1280):
             self.browser.look(width, 800, self.scheme == "dark")
-            self.browser.open(self.origin + path)
-            fits = self.browser.run("return document.documentElement.scrollWidth <= innerWidth")
-            require(fits, f"{path} fits {width} px")
+            fits = "return document.documentElement.scrollWidth <= innerWidth"
+            self.browser.wait(f"{view} fits {width} px", fits)
+            audit(self.browser, f"{view} at {width} px")
+
+    def visit(self, path: str) -> None:
+        self.browser.open(self.origin + path)
+        self.examine(path)
         require(MARKUP in self.text("main"), f"{path} shows a name as text")
         require(not self.browser.run("return document.getElementById('injected')"), f"no name is markup on {path}")
 
@@ -187,6 +199,7 @@ def refusals(operator: Operator, master: str, server: str) -> None:
     operator.expect("input")
     operator.submit(**{name: value if name == "access" else value + "x" for name, value in credentials.items()})
     operator.expect("refused", "wrong")
+    operator.examine("the dialog")
     operator.picture("sign-in")
     operator.submit(**credentials)
     operator.expect("preview", "will move")
@@ -195,10 +208,51 @@ def refusals(operator: Operator, master: str, server: str) -> None:
     say(f"{operator.scheme}: nothing runs without a credential, from another origin, or unconfirmed")
 
 
+def drain_by_keyboard(operator: Operator, server: str) -> None:
+    keyboard, drain = operator.keyboard, f"Drain {server}"
+    keyboard.activate("Skip to content")
+    require(keyboard.focused() == "#main", "the tabs can be skipped")
+    keyboard.activate(drain)
+    operator.expect("preview", "will move")
+    keyboard.press(ESCAPE)
+    require(keyboard.focused() == drain, "closing the dialog returns the focus to its button")
+    keyboard.activate(drain)
+    operator.expect("preview", "will move")
+    keyboard.activate("Confirm")
+    operator.expect("done", "can be shut down")
+    is_withdrawn = f"return !document.querySelector('button[title=\"{drain}\"]')"
+    operator.browser.wait("a drained server offers no drain", is_withdrawn)
+    keyboard.activate("Close")
+    require(keyboard.focused(), "the focus outlasts its button")
+
+
+def sort_by_keyboard(operator: Operator) -> None:
+    operator.keyboard.activate("Size")
+    operator.browser.wait("the new order", "return document.querySelector('[aria-sort]')?.textContent.includes('Size')")
+    require(operator.keyboard.focused().startswith("Size"), "sorting keeps the focus")
+
+
+def other_pages_under_path(operator: Operator, master: str, volume_server: str) -> None:
+    """The browser logs an error for each request that leaves the proxy's path."""
+    browser = operator.browser
+    # Without a stored endpoint, the console of a master without S3 would ask the default port.
+    session = [get_json(master, "/cluster/health")["gateways"][0]["address"], ACCESS_KEY, SECRET_KEY, ""]
+    browser.run("sessionStorage.setItem(...arguments)", f"dulse{PROXY_PATH}", json.dumps(session))
+    browser.open(f"{operator.origin}/ui/s3")
+    browser.wait("the console lists buckets", "return document.body.innerText.includes('No buckets yet')")
+    browser.open(f"{operator.origin}/ui/s3?next={PROXY_PATH}/ui/events")
+    browser.wait("the console's script runs", "return document.querySelector('#enter').checkVisibility()")
+    require("admin pages" in operator.text("#enter h1"), "the console returns to a page under the path")
+    with reverse_proxy(volume_server) as url:
+        browser.open(f"{url}/ui")
+        browser.wait("the graphs' data", "return document.querySelector('#graphs canvas, #no-traffic:not([hidden])')")
+        operator.examine("a volume server's page")
+        browser.open(f"{operator.origin}/blank")
+
+
 def server_actions(operator: Operator, cluster: Cluster, master: str) -> None:
     leaving, other = cluster.volume_servers[:2]
-    operator.press(f"Drain {leaving.address}")
-    operator.confirm("will move", "can be shut down")
+    drain_by_keyboard(operator, leaving.address)
     leaving.stop()
     operator.press(f"Forget {leaving.address}")
     operator.confirm("No volume will be lost", "no volumes were lost")
@@ -215,6 +269,7 @@ def volume_actions(operator: Operator, volume: str) -> None:
     operator.visit("/ui/collections")
     operator.picture("collections")
     operator.visit("/ui/volumes")
+    sort_by_keyboard(operator)
     operator.press("Scrub all volumes")
     operator.confirm("will be read", " 0 corrupt")
     operator.visit(f"/ui/volumes/{volume}")
@@ -230,11 +285,27 @@ def volume_actions(operator: Operator, volume: str) -> None:
     operator.visit("/ui/events")
 
 
+def risk_on_every_tab(operator: Operator, cluster: Cluster) -> None:
+    """The volume that was erasure-coded has a shard on each server, so none can be replaced."""
+    absent = cluster.volume_servers[2]
+    absent.kill9()
+    for tab in OTHER_TABS:
+        operator.browser.open(f"{operator.origin}/ui/{tab}")
+        is_shown = "return document.querySelector('#outage:not([hidden])')?.textContent.includes('At risk')"
+        operator.browser.wait(f"the risk on {tab}", is_shown, LIMIT_S)
+    operator.examine("the warning")
+    absent.start()
+    operator.browser.wait("the warning ends", "return document.getElementById('outage').hidden", LIMIT_S)
+
+
 def accepted_loss(operator: Operator, cluster: Cluster, master: str) -> None:
     """Forgetting the only replica needs a second confirmation."""
     lost = cluster.volume_servers[-1]
     get_json(master, f"/dir/assign?replication=000&dataNode={lost.address}")
+    operator.visit("/ui")
     lost.kill9()
+    is_announced = "return /at risk|unavailable/.test(document.getElementById('announcement').textContent)"
+    operator.browser.wait("the new verdict is announced", is_announced, LIMIT_S)
     operator.visit("/ui")
     operator.press(f"Forget {lost.address}")
     operator.expect("preview", "loses this data")
@@ -263,6 +334,8 @@ def check(scheme: str, pictures: Path | None) -> None:
         for fid, data in (moved, coded):
             holder = get_json(master, f"/dir/lookup?volumeId={fid}")["locations"][0]["url"]
             require(request(holder, "GET", f"/{fid}")[2] == data, f"{fid} is intact")
+        other_pages_under_path(operator, master, other)
+        risk_on_every_tab(operator, cluster)
         accepted_loss(operator, cluster, master)
         # The browser logs each refused request.
         errors = [line for line in operator.browser.hear()[0] if "/ui/actions" not in line.replace("actions.js", "")]

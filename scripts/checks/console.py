@@ -5,12 +5,13 @@
 
 Every effect is verified through S3, and every question is declined once, which must change nothing. After each step
 the page must fit a desktop and a phone, and have no script error, no unexpected error message and no element that came
-from a name. A read-only key tries every change. --large also restores a version of more than 5 GiB and downloads an
-archive of 2 GiB, and needs 17 GiB of disk. Exit 1 on a violation.
+from a name. axe-core audits each step that shows something new. A read-only key tries every change. --large also
+restores a version of more than 5 GiB and downloads an archive of 2 GiB, and needs 17 GiB of disk. Exit 1 on a
+violation.
 
 --pictures saves what the flows show. --screenshots runs no flow, and takes the manual's pictures instead.
 
-Needs chromium and chromedriver.
+Needs chromium, chromedriver and npm.
 """
 
 import argparse
@@ -25,6 +26,7 @@ from console_flows import (
     cors,
     details,
     identities,
+    keyboard,
     objects,
     permissions,
     previews,
@@ -49,6 +51,7 @@ from servers import say
 Flow = Callable[[Page, Gateway], None]
 FLOWS: dict[str, Flow] = {
     "buckets": objects.buckets,
+    "keyboard": keyboard.walk,
     "objects": objects.objects,
     "transfers": objects.transfers,
     "cancelled-upload": uploads.cancellation,

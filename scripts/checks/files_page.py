@@ -1,12 +1,13 @@
 """Stores, finds, previews and deletes files on the Files page in Chromium, and reads the cluster page's answers.
 
-    scripts/check files-page [--flow files|one-origin|answers]... [--look light|dark|phone]... [--pictures DIR]
+    scripts/check files-page [--flow NAME]... [--look light|dark|phone]... [--pictures DIR]
 
     files       upload with progress, reload, find, preview and delete; over TLS in dark
     one-origin  behind a proxy that gives master and volume server one origin, stored HTML and SVG never run
+    proxy-path  with the pages under a path, and downloads at a location that refuses deletes
     answers     the four answers fit the first screen while the cluster is healthy, at risk and full
 
-Exit 1 on a violation. Needs chromium, chromedriver and openssl.
+axe-core audits every view. Exit 1 on a violation. Needs chromium, chromedriver, npm and openssl.
 """
 
 import argparse
@@ -21,6 +22,8 @@ from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
+
+from accessibility import audit
 
 from browser import Browser
 from dulse_process import Dulse
@@ -87,6 +90,7 @@ class Visitor:
         require(self.browser.run("return document.documentElement.scrollWidth <= innerWidth"), f"{name} fits")
         require(not self.browser.run("return document.getElementById('injected')"), f"no name is markup in {name}")
         require(not re.search(r"\d[KMGT]?B\b", self.text("main")), f"sizes have a space in {name}")
+        audit(self.browser, f"{name} in {self.look}")
         if self.pictures:
             self.browser.screenshot(self.pictures / f"{name}-{self.look}.png", is_whole)
 
@@ -121,11 +125,11 @@ class Visitor:
         conditions: dict[str, Any] = {"offline": False, "latency": 0, "downloadThroughput": -1}
         self.browser._command("Network.emulateNetworkConditions", uploadThroughput=bytes_per_s, **conditions)
 
-    def leave(self) -> None:
+    def leave(self, statuses: str = "404|503") -> None:
         """A page that stayed open would log errors once its server is killed."""
         self.browser.open("data:,")
         # Chromium logs every 4xx and 5xx response, and each script that the sandbox blocks.
-        expected = re.compile(r"responded with a status of (404|503)|frame is sandboxed")
+        expected = re.compile(f"responded with a status of ({statuses})|frame is sandboxed")
         lines = self.browser._ask("POST", "/se/log", {"type": "browser"})
         errors = [line for line in lines if line["level"] == "SEVERE" and not expected.search(line["message"])]
         require(not errors, f"no script errors: {errors}")
@@ -134,7 +138,7 @@ class Visitor:
 def upload(visitor: Visitor, origin: str) -> dict[str, str]:
     browser = visitor.browser
     browser.open(f"{origin}/ui")
-    browser.click("nav a[href='/ui/fids']")
+    browser.click("nav a[href$='/ui/fids']")
     browser.wait("the script runs", "return document.querySelector('#chosen')?.multiple")
     visitor.examine("empty")
     chosen = {
@@ -199,17 +203,23 @@ def files(visitor: Visitor, looks: list[str]) -> None:
 
 @contextlib.contextmanager
 def one_origin(port: int, server: Dulse) -> Iterator[None]:
-    """Passes fids to the volume server and the rest to the master. It serves /unguarded/NAME itself."""
+    """Passes fids to the volume server and the rest to the master. It serves /unguarded/NAME itself.
+
+    Like the guide's nginx, it also serves downloads, and nothing else, at /files/FID. /pages/ is the master again.
+    """
 
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
             if name := self.path.partition("/unguarded/")[2]:
                 kind = "text/html" if name.endswith("html") else "image/svg+xml"
                 status, headers, body = 200, {"Content-Type": kind}, ACTIVE[name].encode()
+            elif self.path.startswith("/files/") and self.command != "GET":
+                status, headers, body = 403, {}, b""
             else:
-                upstream = server.volume if self.path[1:2].isdigit() else server.master
+                path = re.sub("^/(files|pages)/", "/", self.path)
+                upstream = server.volume if path[1:2].isdigit() else server.master
                 sent = self.rfile.read(int(self.headers.get("Content-Length", 0)))
-                status, headers, body = request(upstream, self.command, self.path, sent, dict(self.headers.items()))
+                status, headers, body = request(upstream, self.command, path, sent, dict(self.headers.items()))
             self.send_response_only(status)
             for header, value in headers.items():
                 self.send_header(header, value)
@@ -258,6 +268,25 @@ def active_content(visitor: Visitor, looks: list[str]) -> None:
             visitor.delete()
         visitor.leave()
     say("on one origin, stored HTML and SVG ran neither in a preview nor at their URLs")
+
+
+def proxy_path(visitor: Visitor, looks: list[str]) -> None:
+    browser, port = visitor.browser, reserve_port()
+    proxy = f"127.0.0.1:{port}"
+    visitor.use(looks[0])
+    with Dulse(visitor.scratch / "under-path", f"--public-url={proxy}/files") as server, one_origin(port, server):
+        browser.open(f"http://{proxy}/pages/ui/fids")
+        visitor.await_text("#upload", f"http://{proxy}/pages/submit")
+        visitor.drop(visitor.write("sunset.png", gradient_png(64, 40)))
+        url = visitor.listed(1)["sunset.png"]
+        require(url.startswith(f"http://{proxy}/files/"), f"{url} is at the proxy's location")
+        browser.click(".file-name")
+        visitor.await_picture()
+        require(browser.run("return location.pathname") == "/pages/ui/fids", "the file's page is under the path")
+        visitor.delete()
+        require(request(proxy, "GET", url.removeprefix(f"http://{proxy}"))[0] == 404, "the file is deleted")
+        visitor.leave("403|404")
+    say("under a proxy's path, a file was uploaded, previewed and deleted")
 
 
 def read_answers(visitor: Visitor, looks: list[str], state: str, *expected: str) -> None:
@@ -313,7 +342,13 @@ def answers(visitor: Visitor, looks: list[str]) -> None:
 
 
 def main() -> None:
-    flows = {"files": files, "one-origin": active_content, "one-copy": one_copy, "answers": answers}
+    flows = {
+        "files": files,
+        "one-origin": active_content,
+        "proxy-path": proxy_path,
+        "one-copy": one_copy,
+        "answers": answers,
+    }
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--flow", action="append", choices=flows)
     parser.add_argument("--look", action="append", choices=LOOKS)

@@ -161,7 +161,8 @@ async function load(name) {
   const samples = {};
   let date;
   for (const source of sources) {
-    const response = await fetch(`/ui/${source}.json?span=${name}`, { cache: 'no-store', signal: AbortSignal.timeout(LIMIT_MS) });
+    const url = new URL(`${source}.json?span=${name}`, import.meta.url);
+    const response = await fetch(url, { cache: 'no-store', signal: AbortSignal.timeout(LIMIT_MS) });
     if (!response.ok) throw new Error(`status ${response.status}`);
     samples[source] = await response.json();
     date = response.headers.get('Date');

@@ -2,9 +2,11 @@
 // the pages say the same, as of when they were loaded.
 'use strict';
 
-const REFRESH_MS = 2000, LIMIT_MS = 10000;
+const REFRESH_MS = 2000, SILENCE_MS = 3500, LIMIT_MS = 10000;
 
 let heard = Date.now(), isAsking = false, isWanted = false;
+/// The URL that the page shows. After a change of order or filter, nothing waits.
+let shownUrl = location.href;
 
 /// Whether somebody selects text there, or is at a link by the keyboard. How the cluster is never waits.
 function isBusy(part) {
@@ -15,11 +17,26 @@ function isBusy(part) {
   return isHeld && !['health', 'findings', 'numbers', 'server'].includes(part.id);
 }
 
-/// An action's button keeps the focus, although its row changes with every heartbeat.
+/// The control in `part` that takes the place of `old`. A count changes a link's text, and sorting its target.
+function counterpart(old, part) {
+  const controls = [...part.querySelectorAll(old.localName)];
+  const labelOf = control => control.title || control.textContent.replace(/[↑↓]/, '').trim();
+  const hasLabel = control => labelOf(control) === labelOf(old);
+  const hasTarget = control => old.hasAttribute('href') && control.getAttribute('href') === old.getAttribute('href');
+  return controls.find(control => hasLabel(control) && hasTarget(control)) ?? controls.find(hasLabel) ?? controls.find(hasTarget);
+}
+
+/// A control keeps the focus, although its row changes with every heartbeat.
 function replace(shown, part) {
-  const focused = shown.querySelector('button:focus')?.outerHTML;
+  const focused = shown.contains(document.activeElement) && document.activeElement;
+  const verdictOf = section => section.querySelector('[data-verdict]')?.textContent;
+  // A screen reader follows only an element that stays.
+  if (verdictOf(shown) !== verdictOf(part)) document.getElementById('announcement').textContent = `Status: ${verdictOf(part)}`;
   shown.replaceWith(part);
-  [...part.querySelectorAll('button')].find(button => button.outerHTML === focused)?.focus({ preventScroll: true });
+  if (!focused) return;
+  const successor = counterpart(focused, part);
+  if (!successor) part.tabIndex = -1;
+  (successor ?? part).focus({ preventScroll: true });
 }
 
 async function refresh() {
@@ -27,7 +44,8 @@ async function refresh() {
   if (isAsking) return;
   isAsking = true;
   try {
-    const answer = await fetch(location.href, { cache: 'no-store', signal: AbortSignal.timeout(LIMIT_MS) });
+    const url = location.href;
+    const answer = await fetch(url, { cache: 'no-store', signal: AbortSignal.timeout(LIMIT_MS) });
     const text = await answer.text();
     if (!answer.ok) throw new Error(text);
     const page = new DOMParser().parseFromString(text, 'text/html');
@@ -35,8 +53,10 @@ async function refresh() {
     for (const part of page.querySelectorAll('[data-live]')) {
       const shown = document.getElementById(part.id);
       if (shown?.querySelector('details[open]')) part.querySelector('details')?.setAttribute('open', '');
-      if (shown && shown.outerHTML !== part.outerHTML && !isBusy(shown)) replace(shown, part);
+      if (shown?.hasAttribute('tabindex')) part.tabIndex = -1;
+      if (shown && shown.outerHTML !== part.outerHTML && (url !== shownUrl || !isBusy(shown))) replace(shown, part);
     }
+    shownUrl = url;
     heard = Date.now();
   } catch { /* The page says when nobody answers. */ }
   isAsking = false;
@@ -46,9 +66,10 @@ async function refresh() {
 setInterval(() => {
   if (document.hidden) return void (heard = Date.now());
   const silence = document.getElementById('silence');
-  const seconds = Math.round((Date.now() - heard) / 1000);
-  silence.hidden = seconds < 4;
-  silence.textContent = `No response for ${seconds} s: this page may be out of date`;
+  silence.hidden = Date.now() - heard < SILENCE_MS;
+  // A count of seconds would make a screen reader repeat the alert.
+  const text = `No response since ${new Date(heard).toLocaleTimeString()}: this page may be out of date`;
+  if (silence.textContent !== text) silence.textContent = text;
 }, 1000);
 
 setInterval(() => document.hidden || refresh(), REFRESH_MS);
@@ -56,7 +77,6 @@ document.addEventListener('visibilitychange', () => document.hidden || refresh()
 
 function go(query) {
   history.replaceState(null, '', query);
-  document.activeElement.closest('[data-live]') && document.activeElement.blur();
   refresh();
 }
 

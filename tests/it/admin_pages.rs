@@ -8,3 +8,4 @@ mod graphs;
 mod inventory;
 mod operator;
 mod overview;
+mod proxy;

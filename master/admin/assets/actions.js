@@ -12,6 +12,7 @@ const CONTINUES = 'The work continues, but a balance starts no further round.';
 const dialog = document.getElementById('action');
 const form = dialog.querySelector('form');
 const part = name => document.getElementById(`action-${name}`);
+const buttonTitled = title => [...document.querySelectorAll('button[data-action]')].find(button => button.title === title);
 const base64 = bytes => btoa(String.fromCharCode(...bytes));
 const adminKey = secret => [...sha256(utf8(`dulse-admin:${secret}`))];
 
@@ -54,7 +55,7 @@ async function send(request) {
   const signature = base64(hmac(Uint8Array.from(key), `${now}\n${base64(sha256(utf8(body)))}`));
   const headers = { 'Content-Type': 'application/json', 'X-Dulse-Signature': `${now}:${signature}:${encodeURIComponent(access)}` };
   if (token) headers['X-Dulse-Session-Token'] = token;
-  const response = await fetch('/ui/actions', { method: 'POST', headers, body });
+  const response = await fetch(new URL('actions', import.meta.url), { method: 'POST', headers, body });
   if (response.ok) return response.json();
   // A proxy's error is not JSON.
   const { error } = await response.json().catch(() => ({ error: `status ${response.status}` }));
@@ -99,7 +100,8 @@ function show(stage, message = '') {
   part('close').textContent = hasStarted ? 'Close' : 'Cancel';
   part('next').textContent = stage === 'preview' ? 'Confirm' : 'Preview';
   part('next').hidden = hasStarted;
-  part('next').disabled = stage === 'waiting';
+  // Not `disabled`, which would take the focus away.
+  part('next').ariaDisabled = String(stage === 'waiting');
 }
 
 function reset(target) {
@@ -162,6 +164,7 @@ document.addEventListener('click', event => {
 
 form.addEventListener('submit', event => {
   event.preventDefault();
+  if (dialog.dataset.stage === 'waiting') return;
   if (dialog.dataset.stage === 'preview') return void start();
   if (!credentials()) signIn();
   preview();
@@ -169,6 +172,8 @@ form.addEventListener('submit', event => {
 
 // Only what was previewed can be confirmed.
 form.addEventListener('input', event => event.target.closest('[data-for], [name=method]') && reset(attempt.target));
+// A key that is held down must not confirm the preview that it has asked for.
+form.addEventListener('keydown', event => event.repeat && event.key === 'Enter' && event.preventDefault());
 // The second click of a double click on Preview must not confirm.
 part('next').addEventListener('click', event => event.detail > 1 && event.preventDefault());
 
@@ -178,13 +183,17 @@ part('sign-out').addEventListener('click', () => {
 });
 part('console').addEventListener('click', () => {
   sessionStorage.setItem(INTERRUPTED, part('title').textContent);
-  location.assign(`/ui/s3?${new URLSearchParams({ next: location.pathname + location.search })}`);
+  location.assign(new URL(`s3?${new URLSearchParams({ next: location.pathname + location.search })}`, import.meta.url));
 });
 part('close').addEventListener('click', () => dialog.close());
-dialog.addEventListener('close', () => { if (!dialog.open) attempt = null; });
+dialog.addEventListener('close', () => {
+  if (dialog.open) return;
+  attempt = null;
+  // A refresh may have replaced the button that opened the dialog.
+  (buttonTitled(part('title').textContent) ?? document.querySelector('main')).focus({ preventScroll: true });
+});
 
 // Back from the console, the action that led there is previewed.
 const interrupted = sessionStorage.getItem(INTERRUPTED);
 sessionStorage.removeItem(INTERRUPTED);
-const buttons = [...document.querySelectorAll('button[data-action]')];
-if (credentials()) buttons.find(button => button.title === interrupted)?.click();
+if (credentials()) buttonTitled(interrupted)?.click();

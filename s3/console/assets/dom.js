@@ -29,7 +29,8 @@ export function openView(template) {
 /// Shows a new modal dialog, which is removed when it is closed.
 export function openDialog(id, title, ...content) {
   const close = element('button', { type: 'button', autofocus: true, onclick: () => dialog.close() }, 'Close');
-  const header = element('header', {}, element('h2', {}, title), close);
+  // A long title scrolls, which a keyboard can do only if it gets the focus.
+  const header = element('header', {}, element('h2', { tabIndex: 0 }, title), close);
   const dialog = element('dialog', { id, className: 'panel', ariaLabel: title }, header, ...content);
   dialog.addEventListener('close', () => dialog.remove());
   document.body.appendChild(dialog).showModal();
@@ -86,11 +87,17 @@ export async function load(status, read) {
   }
 }
 
+/// A control loses the focus when it is disabled. It gets it back unless something else has it.
+function refocus(control) {
+  if (document.activeElement === document.body) control.focus({ preventScroll: true });
+}
+
 /// Runs an action. The nearest status element shows the text that it returns, or its error.
 async function act(control, action) {
   const status = control.closest(':has(> .status)').querySelector(':scope > .status');
   const label = control.ariaLabel ?? control.textContent;
   const content = [...control.childNodes];
+  const hadFocus = control.matches(':focus');
   control.disabled = true;
   say(status, '');
   say(control.closest('.card')?.querySelector(':scope > .status') ?? status, '');
@@ -104,6 +111,7 @@ async function act(control, action) {
   }
   control.replaceChildren(...content);
   control.disabled = false;
+  if (hadFocus) refocus(control);
 }
 
 /// The action gets a function that shows its progress on the button.
@@ -134,7 +142,7 @@ export function addRow(body, contents, buttons = []) {
   const headings = body.closest('table').tHead.rows[0].cells;
   const cells = [...contents, actions].map((content, index) => {
     const cell = element('td', { className: headings[index].className }, content);
-    cell.dataset.is = headings[index].textContent;
+    cell.dataset.is = headings[index].matches('.actions') ? '' : headings[index].textContent;
     return cell;
   });
   return body.appendChild(element('tr', {}, ...cells));
@@ -145,11 +153,13 @@ export function loadPages(view, addPage) {
   const more = view.querySelector('.more');
   let next = {};
   const loadPage = () => load(view.querySelector('.listing'), async () => {
+    const hadFocus = more.matches(':focus');
     more.disabled = true;
     try {
       next = await addPage(next);
     } finally {
       more.disabled = false;
+      if (hadFocus) refocus(more);
     }
     more.hidden = !next;
     return view.querySelector('tbody tr') ? '' : 'Nothing here yet.';

@@ -42,6 +42,14 @@ function tabs({ bucket, prefix, view, kind: shown }) {
   ];
 }
 
+/// The most specific part comes first, because a browser's tab shows only the beginning.
+function viewTitle({ bucket, folder, view, kind, name }) {
+  if (kind) return name ? `${kind} ${name}` : titleOf(kind);
+  if (!bucket) return 'Buckets';
+  if (view === 'settings') return `Settings of ${bucket}`;
+  return view === 'versions' ? `Versions in ${bucket}/${folder}` : `${bucket}/${folder}`;
+}
+
 function viewOf({ bucket, view, kind, name }) {
   if (kind === 'Policy') return showManagedPolicies;
   if (kind) return name ? showIdentity : showIdentities;
@@ -52,6 +60,8 @@ function viewOf({ bucket, view, kind, name }) {
 
 function show() {
   const route = currentRoute();
+  $('view-title').textContent = viewTitle(route);
+  document.title = `${viewTitle(route)} · S3 · dulse`;
   const crumbs = breadcrumbs(route).flatMap(([text, href]) => [' / ', element('a', { href }, text)]);
   $('path').replaceChildren(...crumbs.slice(1));
   $('tabs').replaceChildren(...tabs(route).map(([text, href, isCurrent]) =>
@@ -63,6 +73,8 @@ function navigate() {
   document.querySelectorAll('dialog.panel').forEach(dialog => dialog.close());
   report();
   show();
+  // The link that led here is gone, and a screen reader should say where it led.
+  $('view-title').focus();
 }
 
 // For scripts that drive the page.

@@ -1,8 +1,10 @@
 // The credentials that this tab is signed in with. The console and the admin pages' actions share them.
 
-const STORAGE_KEY = 'dulse';
+/// The path under which a proxy serves the pages, or nothing. Two clusters can share an origin, but not credentials.
+export const ROOT_PATH = new URL('..', import.meta.url).pathname.slice(0, -1);
+const STORAGE_KEY = `dulse${ROOT_PATH}`;
 /// Of those that were entered in the dialog of an action.
-export const ACTIONS_STORAGE_KEY = 'dulse-admin';
+export const ACTIONS_STORAGE_KEY = `dulse-admin${ROOT_PATH}`;
 
 /// As `{ address, access, secret, token }`, or null. `token` is empty unless they are temporary.
 export function storedCredentials() {

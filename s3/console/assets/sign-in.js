@@ -4,7 +4,7 @@
 
 import { $, element, load, say, whileBusy } from './dom.js';
 import { call, unless } from './s3.js';
-import { forgetCredentials, holderOf, sessionOf, storeCredentials, storedCredentials } from './session.js';
+import { ROOT_PATH, forgetCredentials, holderOf, sessionOf, storeCredentials, storedCredentials } from './session.js';
 import { useCredentials } from './signing.js';
 import { finishSignIn, listProviders, startSignIn, takeResponse } from './sso.js';
 
@@ -21,7 +21,8 @@ function endpointOf(address) {
 function nextPage() {
   const next = new URLSearchParams(location.search).get('next');
   const url = next && URL.canParse(next, location.origin) && new URL(next, location.origin);
-  return url && url.origin === location.origin && /^\/($|ui($|\/))/.test(url.pathname) ? url : null;
+  const isBelowRoot = url && url.origin === location.origin && url.pathname.startsWith(ROOT_PATH);
+  return isBelowRoot && /^\/($|ui($|\/))/.test(url.pathname.slice(ROOT_PATH.length)) ? url : null;
 }
 
 function providerButton(endpoint, provider, all) {
@@ -50,6 +51,7 @@ async function offerProviders() {
 
 function showForm() {
   form.hidden = false;
+  document.title = 'Sign in · S3 · dulse';
   whileBusy(offerProviders);
 }
 
@@ -107,6 +109,7 @@ addEventListener('session-ended', ({ detail: message }) => {
   if (!form.hidden || $('files').hidden) return;
   showForm();
   say($('note'), message, 'bad');
+  form.elements.access.focus();
   scrollTo(0, 0);
 });
 

@@ -9,7 +9,7 @@ import { sha256, utf8 } from './sha256.js';
 import { parseXml, textOf } from './xml.js';
 
 const STORAGE_KEY = 'dulse-sign-in';
-const REDIRECT_URI = `${location.origin}/ui/s3`;
+const REDIRECT_URI = new URL('s3', import.meta.url).href;
 const TIMEOUT_MS = 10_000;
 /// Each is requested if the provider offers it. Dex and Okta name a person's groups only for the last.
 const OPTIONAL_SCOPES = ['profile', 'email', 'groups'];

@@ -5,6 +5,8 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
+from accessibility import audit
+
 from browser import Browser
 from process import ScriptError
 
@@ -70,6 +72,11 @@ OVERFLOWING = """
 const boxes = [document.documentElement, ...document.querySelectorAll('.scroll, .card, dialog[open]')];
 return boxes.filter(box => box.scrollWidth > box.clientWidth).map(box => box.id || box.className || box.localName);
 """
+# The kinds of elements that are shown, each with its surroundings.
+KINDS = """
+const kindOf = one => `${one.closest('[id]')?.id} ${one.localName} ${one.getAttribute('class')} ${one.dataset.tone}`;
+return [...new Set([...document.body.querySelectorAll('*')].filter(one => one.checkVisibility()).map(kindOf))];
+"""
 
 
 class Page:
@@ -77,6 +84,7 @@ class Page:
         self.browser, self.master, self.endpoint = browser, master, endpoint
         self.scratch, self.pictures = scratch, pictures
         self.scheme = "light"
+        self.audited: set[str] = set()
         self.steps = self.declined = self.refused = 0
 
     def sign_in(self, access_key: str, secret_key: str, token: str = "", error: str = "") -> None:
@@ -200,10 +208,15 @@ class Page:
         self.browser.run(ACKNOWLEDGE)
         if self.texts(".injected"):
             raise ScriptError(f"{step}: a name became an element")
+        # An audit takes longer than a step, and most steps show nothing new.
+        unaudited = {f"{self.scheme} {kind}" for kind in self.browser.run(KINDS)} - self.audited
+        self.audited |= unaudited
         for width in (PHONE_PX, DESKTOP_PX):
             self._look(width)
             if overflowing := self.browser.run(OVERFLOWING):
                 raise ScriptError(f"{step}: {overflowing} overflow at {width} px")
+            if unaudited:
+                audit(self.browser, f"{step} at {width} px")
         self._check_log(step)
         self.steps += 1
         self.refused += bool(error)

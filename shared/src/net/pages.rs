@@ -1,8 +1,9 @@
 //! What the web pages of all servers share: static assets, template helpers and response headers.
 //!
-//! Pages load nothing from other hosts, and remain readable without JavaScript.
+//! Pages load nothing from other hosts, and remain readable without JavaScript. Their links to the
+//! same server are relative, so that a proxy can serve them under any path.
 
-use std::fmt::Display;
+use std::{fmt::Display, ops::Deref};
 
 use axum::{
     Json,
@@ -25,6 +26,7 @@ const SCRIPT: &str = "text/javascript; charset=utf-8";
 const ASSETS: &[(&str, &str, &str)] = &[
     ("/ui/style.css", CSS, include_str!("../../pages/style.css")),
     ("/ui/page.js", SCRIPT, include_str!("../../pages/page.js")),
+    ("/ui/focus.js", SCRIPT, include_str!("../../pages/focus.js")),
     ("/ui/graphs.js", SCRIPT, include_str!("../../pages/graphs.js")),
     ("/ui/graph-points.js", SCRIPT, include_str!("../../pages/graph-points.js")),
     ("/ui/units.js", SCRIPT, include_str!("../../pages/units.js")),
@@ -122,6 +124,38 @@ impl Frame {
             0 => "never".to_owned(),
             secs => format!("{} ago", in_words(now_secs.saturating_sub(*secs))),
         }
+    }
+}
+
+/// The [`Frame`] of a page at a known path, to which it dereferences.
+#[doc(hidden)]
+#[derive(Clone, Debug)]
+pub struct PageFrame {
+    /// The relative URL of the server's `/`, without the final slash.
+    pub root: String,
+    frame: Frame,
+}
+
+impl PageFrame {
+    pub fn new(frame: Frame, uri: &Uri) -> Self {
+        let root = match uri.path().matches('/').count() {
+            0 | 1 => ".".to_owned(),
+            slashes => vec![".."; slashes - 1].join("/"),
+        };
+        Self { root, frame }
+    }
+
+    /// The URL of a master's `/`, without the final slash.
+    pub fn master(&self) -> &str {
+        if self.cluster.is_empty() { &self.root } else { &self.cluster }
+    }
+}
+
+impl Deref for PageFrame {
+    type Target = Frame;
+
+    fn deref(&self) -> &Frame {
+        &self.frame
     }
 }
 

@@ -55,7 +55,7 @@ fn a_machine_with_many_volume_servers_shows_the_dead_one_and_links_to_the_rest()
     let last = servers.iter_mut().max_by_key(|server| address(server)).unwrap();
     let forget = format!("Forget {}", address(last));
     last.kill9();
-    let link = r#"href="/ui/servers?q=127.0.0.1:">1 more<"#;
+    let link = r#"href="./ui/servers?q=127.0.0.1:">1 more<"#;
     let page = await_page(&master, &[">1 machine<", r#""dot-warn">127.0.0.1<"#, &forget, link]);
     assert_eq!(page.matches(r#"class="server""#).count(), 4, "{page}");
     assert!(fetch(&master, "/ui/servers?q=127.0.0.1:").text().contains("5 volume servers"));

@@ -15,7 +15,7 @@ use dulse_shared::{
     history::Sample,
     id::{ClusterId, Collection, VolumeId},
     net::{
-        pages::{Frame, asset, graphs, page},
+        pages::{Frame, PageFrame, asset, graphs, page},
         public_url::{HOST_PLACEHOLDER, host_of, request_host, with_host},
         table::{Column, Table},
     },
@@ -188,7 +188,7 @@ const COLUMNS: [Column<VolumeLine>; 8] = [
 #[derive(Template)]
 #[template(path = "server.html")]
 struct ServerPage {
-    frame: Frame,
+    frame: PageFrame,
     overview: Overview,
     table: Table<VolumeLine>,
     now: Sample,
@@ -243,6 +243,6 @@ fn server(state: &PublicPort, request: &Parts) -> Result<Response, Problem> {
     };
     let masters: Vec<_> = overview.masters.iter().map(link).collect();
     let cluster = masters.first().map(|(_, url)| url.clone()).unwrap_or_default();
-    let frame = Frame { cluster, tab: "" };
+    let frame = PageFrame::new(Frame { cluster, tab: "" }, &request.uri);
     page(ServerPage { frame, overview, table, now: state.settings.history.now(), masters }.render())
 }

@@ -15,7 +15,7 @@ const matches = () => [...list.children].filter(row => !row.hidden);
 function rowOf({ fid, fileUrl, name, size, at }) {
   const link = element('a', { className: 'file-url', href: `//${fileUrl}`, rel: 'noreferrer' }, fileUrl);
   const row = element('li', {},
-    element('a', { className: 'file-name', href: `/ui/fids?${new URLSearchParams({ fid })}` }, element('bdi', {}, name)),
+    element('a', { className: 'file-name', href: `fids?${new URLSearchParams({ fid })}` }, element('bdi', {}, name)),
     element('span', { className: 'file-detail' }, link, element('span', { className: 'faint' }, `${bytes(size)} · ${dateOf(at)}`)),
     element('span', { className: 'buttons' }, copiesLink(element('button', { type: 'button' }, 'Copy URL'), link)));
   row.dataset.text = `${name} ${link.href}`.toLowerCase();

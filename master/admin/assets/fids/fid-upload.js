@@ -20,7 +20,7 @@ function submit(file, signal, onProgress) {
   return new Promise((resolve, reject) => {
     signal.throwIfAborted();
     const request = new XMLHttpRequest();
-    request.open('POST', '/submit');
+    request.open('POST', $('upload').action);
     request.responseType = 'json';
     request.setRequestHeader('Content-Type', 'application/octet-stream');
     request.setRequestHeader('Content-Disposition', `inline; filename*=UTF-8''${encodeName(file.name)}`);
@@ -107,6 +107,8 @@ export function acceptUploads(onStored) {
   if (!form) return;
   Object.assign($('chosen'), { multiple: true, className: 'unseen' });
   $('choose').hidden = false;
+  // Behind a proxy, only the browser knows the scheme and the path.
+  $('submit-url').textContent = form.action;
   form.addEventListener('change', () => {
     uploadAll([...$('chosen').files], onStored);
     form.reset();

@@ -9,12 +9,20 @@ const { fid, isMissing } = $('fids').dataset;
 const link = $('file-url');
 const forgetThis = () => forget(upload => upload.fid === fid);
 
-async function send(options) {
+async function send(url, options) {
   try {
-    return await fetch(link.href, { cache: 'no-store', ...options });
+    return await fetch(url, { cache: 'no-store', ...options });
   } catch {
-    throw new Error(`this browser cannot reach ${link.origin}. Check that server's --public-url`);
+    throw new Error(`this browser cannot reach ${new URL(url, location).origin}. Check that server's --public-url`);
   }
+}
+
+/// A proxy for downloads may refuse the method, which looks like no response if it has another origin.
+async function sendDeletion() {
+  const { directUrl } = $('delete').dataset, options = { method: 'DELETE' };
+  if (!directUrl) return send(link.href, options);
+  const response = await send(link.href, options).catch(() => null);
+  return response && ![403, 405].includes(response.status) ? response : send(directUrl, options);
 }
 
 /// A proxy's error is not JSON.
@@ -23,7 +31,7 @@ const errorOf = (response, body) => new Error(body.error ?? `the server returned
 
 async function previewText(place, status) {
   try {
-    const response = await send({});
+    const response = await send(link.href);
     if (!response.ok) throw errorOf(response, await bodyOf(response));
     say(status, await showText(place, response));
   } catch (error) {
@@ -32,7 +40,7 @@ async function previewText(place, status) {
 }
 
 async function remove() {
-  const response = await send({ method: 'DELETE' }), body = await bodyOf(response);
+  const response = await sendDeletion(), body = await bodyOf(response);
   const wasGone = response.status === 404 && body.size === 0;
   if (response.status !== 202 && !wasGone) throw errorOf(response, body);
   forgetThis();

@@ -8,7 +8,7 @@ use dulse_master_core::http::{
     disk_usage::DiskUsage, params::Params, render::Reply, state::HttpState, view::all_volumes,
 };
 use dulse_shared::net::{
-    pages::{Frame, page},
+    pages::{PageFrame, page},
     table::{Column, Table},
 };
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -34,7 +34,7 @@ struct CollectionView {
 
 impl CollectionView {
     fn volumes_link(&self) -> String {
-        format!("/ui/volumes?q={}", utf8_percent_encode(self.label(), NON_ALPHANUMERIC))
+        format!("volumes?q={}", utf8_percent_encode(self.label(), NON_ALPHANUMERIC))
     }
 
     fn label(&self) -> &str {
@@ -52,7 +52,7 @@ struct CollectionList {
 #[derive(Template)]
 #[template(path = "collections.html")]
 struct CollectionsPage {
-    frame: Frame,
+    frame: PageFrame,
     table: Table<CollectionView>,
     trash_bytes: u64,
 }
@@ -87,7 +87,7 @@ fn list(state: &HttpState) -> CollectionList {
 pub(super) async fn as_page(State(state): State<HttpState>, uri: Uri) -> Reply {
     let CollectionList { collections, trash_bytes } = list(&state);
     let table = Table::new(collections, &COLUMNS, &uri, |collection| collection.label().to_owned());
-    page(CollectionsPage { frame: frame("Collections"), table, trash_bytes }.render())
+    page(CollectionsPage { frame: frame("Collections", &uri), table, trash_bytes }.render())
 }
 
 pub(super) async fn as_json(State(state): State<HttpState>, params: Params) -> Reply {

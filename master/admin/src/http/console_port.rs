@@ -7,18 +7,18 @@ use askama::Template;
 use axum::{
     Router,
     extract::Request,
-    http::{StatusCode, header},
+    http::{StatusCode, Uri, header},
     middleware::{Next, from_fn},
     response::Response,
     routing::get,
 };
 use dulse_protocol::wrong_port::{is_s3_request, refuse_s3};
 use dulse_shared::{
-    net::pages::{Frame, page},
+    net::pages::{PageFrame, page},
     wire::Problem,
 };
 
-use super::{assets, ui};
+use super::{assets, frame::frame, ui};
 
 /// The paths that serve the console page. They include those of MinIO's console, so that bookmarks
 /// keep working.
@@ -27,7 +27,7 @@ const PAGE_PATHS: [&str; 5] = ["/", "/browser", "/login", "/ui", "/ui/s3"];
 #[derive(Template)]
 #[template(path = "console_alone.html")]
 struct ConsolePage {
-    frame: Frame,
+    frame: PageFrame,
     s3_port: u16,
     is_open: bool,
 }
@@ -39,7 +39,9 @@ pub fn console_routes(s3_port: u16) -> Router {
         .route("/ui/{asset}", get(assets::assets))
         // Health checks that are written for MinIO often use this port.
         .route("/minio/health/live", get(async || StatusCode::OK));
-    let with_page = |routes: Router, path| routes.route(path, get(async move || console(s3_port)));
+    let with_page = |routes: Router, path| {
+        routes.route(path, get(async move |uri: Uri| console(s3_port, &uri)))
+    };
     let routes = PAGE_PATHS.into_iter().fold(assets, with_page);
     routes.layer(from_fn(move |request: Request, next: Next| async move {
         if is_s3_request(request.headers()) {
@@ -49,9 +51,9 @@ pub fn console_routes(s3_port: u16) -> Router {
     }))
 }
 
-fn console(s3_port: u16) -> Result<Response, Problem> {
+fn console(s3_port: u16, uri: &Uri) -> Result<Response, Problem> {
     let mut response =
-        page(ConsolePage { frame: Frame::default(), s3_port, is_open: false }.render())?;
+        page(ConsolePage { frame: frame("", uri), s3_port, is_open: false }.render())?;
     response.headers_mut().insert(header::CONTENT_SECURITY_POLICY, ui::FILES_POLICY);
     Ok(response)
 }

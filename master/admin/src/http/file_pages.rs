@@ -10,7 +10,7 @@ use askama::Template;
 use axum::{
     body::Body,
     extract::State,
-    http::{HeaderMap, Request, StatusCode, header},
+    http::{HeaderMap, Request, StatusCode, Uri, header},
 };
 use dulse_master_core::http::{
     client_location::for_client, lookup::holders, params::Params, render::Reply, state::HttpState,
@@ -18,10 +18,11 @@ use dulse_master_core::http::{
 use dulse_shared::{
     id::Fid,
     net::{
-        pages::{Frame, page},
+        pages::{PageFrame, page},
         peer::PeerError,
+        public_url::is_proxy_location,
     },
-    wire::{Code, Problem},
+    wire::{Code, Location, Problem},
 };
 use percent_encoding::percent_decode_str;
 
@@ -50,7 +51,7 @@ enum Access {
 #[derive(Template)]
 #[template(path = "fids.html")]
 struct UploadPage {
-    frame: Frame,
+    frame: PageFrame,
     access: Access,
     /// The cluster's id, because a browser may remember uploads to an earlier cluster at the same
     /// address.
@@ -62,7 +63,7 @@ struct UploadPage {
 #[derive(Template)]
 #[template(path = "fid.html")]
 struct FilePage {
-    frame: Frame,
+    frame: PageFrame,
     access: Access,
     cluster: String,
     /// The requested fid, or the text as entered if it is not a valid fid.
@@ -76,6 +77,8 @@ struct StoredFile {
     /// The file's URL without a scheme, like every address in the API. Behind a proxy, only the
     /// browser knows the scheme.
     url: String,
+    /// The file's URL on a volume server itself, if `url` is at a proxy that may refuse deletes.
+    direct_url: Option<String>,
     metadata: FileMetadata,
 }
 
@@ -111,10 +114,11 @@ impl FilePage {
 
 pub(super) async fn files(
     State(state): State<HttpState>,
+    uri: Uri,
     params: Params,
     headers: HeaderMap,
 ) -> Reply {
-    let frame = frame("Files");
+    let frame = frame("Files", &uri);
     let access = Access::of(&state);
     let cluster = state.cluster.cluster_id().map(|id| id.to_string()).unwrap_or_default();
     let asked = params.value("fid");
@@ -170,8 +174,12 @@ async fn describe(state: &HttpState, fid: Fid, headers: &HeaderMap) -> Result<St
         let request = Request::head(format!("/{fid}")).body(Body::empty());
         match state.relay.http.send(&place.url, request, HEAD_LIMIT).await {
             Ok(response) => {
-                let url = format!("{}/{fid}", for_client(place, headers).public_url);
-                return Ok(StoredFile { url, metadata: FileMetadata::of(response.headers()) });
+                let Location { url, public_url } = for_client(place, headers);
+                return Ok(StoredFile {
+                    url: format!("{public_url}/{fid}"),
+                    direct_url: is_proxy_location(&public_url).then(|| format!("{url}/{fid}")),
+                    metadata: FileMetadata::of(response.headers()),
+                });
             }
             Err(PeerError::Refused { status: 404, .. }) => {
                 let message = "no file has this fid: it was deleted, has expired, or is mistyped";

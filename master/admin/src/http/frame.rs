@@ -1,7 +1,8 @@
 //! The layout around a master's pages.
 
-use dulse_shared::net::pages::Frame;
+use axum::http::Uri;
+use dulse_shared::net::pages::{Frame, PageFrame};
 
-pub(super) fn frame(tab: &'static str) -> Frame {
-    Frame { cluster: String::new(), tab }
+pub(super) fn frame(tab: &'static str, uri: &Uri) -> PageFrame {
+    PageFrame::new(Frame { cluster: String::new(), tab }, uri)
 }

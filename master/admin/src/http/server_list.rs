@@ -16,7 +16,7 @@ use dulse_master_core::http::{
     view::{ClusterDetails, ServerView, health_view},
 };
 use dulse_shared::net::{
-    pages::{Frame, page},
+    pages::{PageFrame, page},
     table::Table,
 };
 
@@ -36,7 +36,7 @@ pub(super) struct ServerRow {
 #[derive(Template)]
 #[template(path = "servers.html")]
 struct ServersPage {
-    frame: Frame,
+    frame: PageFrame,
     table: Table<ServerRow>,
     has_locations: bool,
     masters: Vec<MasterRow>,
@@ -100,7 +100,7 @@ pub(super) async fn as_page(State(state): State<HttpState>, uri: Uri, headers: H
         format!("{url} {state} {} {location} {version}", row.trouble().unwrap_or_default())
     });
     page(
-        ServersPage { frame: frame("Cluster"), table, has_locations, masters, information }
+        ServersPage { frame: frame("Cluster", &uri), table, has_locations, masters, information }
             .render(),
     )
 }

@@ -25,7 +25,7 @@ use dulse_shared::{
     history::Sample,
     net::{
         address::{DEFAULT_S3_PORT, ServerAddress},
-        pages::{Frame, graphs, page},
+        pages::{PageFrame, graphs, page},
         table::{Column, Table},
     },
 };
@@ -40,7 +40,7 @@ use super::{
 #[derive(Template)]
 #[template(path = "cluster.html")]
 struct ClusterPage<'a> {
-    frame: Frame,
+    frame: PageFrame,
     /// The cluster's status, without its volume servers, which are in `rows`.
     view: &'a StatusView,
     rows: &'a [ServerRow],
@@ -79,7 +79,7 @@ impl<'a> FindingLine<'a> {
 #[derive(Template)]
 #[template(path = "volumes.html")]
 struct VolumesPage {
-    frame: Frame,
+    frame: PageFrame,
     table: Table<VolumeView>,
     /// The number of volumes in each state.
     states: BTreeMap<String, usize>,
@@ -88,14 +88,14 @@ struct VolumesPage {
 #[derive(Template)]
 #[template(path = "events.html")]
 struct EventsPage {
-    frame: Frame,
+    frame: PageFrame,
     table: Table<EventView>,
 }
 
 #[derive(Template)]
 #[template(path = "files.html")]
 struct FilesPage {
-    frame: Frame,
+    frame: PageFrame,
     s3_port: u16,
     is_open: bool,
 }
@@ -171,12 +171,12 @@ pub(super) fn own_address(state: &HttpState, headers: &HeaderMap) -> String {
     host.map(|host| host.to_string()).or_else(advertised).unwrap_or_default()
 }
 
-pub(super) async fn cluster(State(state): State<HttpState>, headers: HeaderMap) -> Reply {
+pub(super) async fn cluster(State(state): State<HttpState>, uri: Uri, headers: HeaderMap) -> Reply {
     let mut view = status_view(&state, EventScope::All).await;
     let masters = master_rows(&state, &view.information);
     let rows = take_rows(&state, &mut view.information, &headers);
     let cluster_page = ClusterPage {
-        frame: frame("Cluster"),
+        frame: frame("Cluster", &uri),
         view: &view,
         rows: &rows,
         machines: machines(&view.information, &masters, &rows),
@@ -207,7 +207,7 @@ pub(super) async fn volumes(State(state): State<HttpState>, uri: Uri) -> Reply {
         let servers = volume.servers.join(" ");
         format!("{id} {collection} {state} {ttl} {disk} {servers}")
     });
-    page(VolumesPage { frame: frame("Volumes"), table, states }.render())
+    page(VolumesPage { frame: frame("Volumes", &uri), table, states }.render())
 }
 
 pub(super) async fn events(State(state): State<HttpState>, uri: Uri) -> Reply {
@@ -215,15 +215,15 @@ pub(super) async fn events(State(state): State<HttpState>, uri: Uri) -> Reply {
     let table = Table::new(events, &[], &uri, |one| {
         format!("{} {}", one.event.kind_words(), one.event.text)
     });
-    page(EventsPage { frame: frame("Events"), table }.render())
+    page(EventsPage { frame: frame("Events", &uri), table }.render())
 }
 
 /// Serves the S3 console, a file browser whose script signs each request and sends it to the S3
 /// port.
-pub(super) async fn files(State(state): State<HttpState>) -> Reply {
+pub(super) async fn files(State(state): State<HttpState>, uri: Uri) -> Reply {
     let s3_port = state.s3_port.get().copied().unwrap_or(DEFAULT_S3_PORT);
     let is_open = state.is_open();
-    let mut response = page(FilesPage { frame: frame("S3"), s3_port, is_open }.render())?;
+    let mut response = page(FilesPage { frame: frame("S3", &uri), s3_port, is_open }.render())?;
     response.headers_mut().insert(header::CONTENT_SECURITY_POLICY, FILES_POLICY);
     Ok(response)
 }

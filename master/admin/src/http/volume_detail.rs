@@ -15,7 +15,7 @@ use dulse_master_core::{
 };
 use dulse_shared::{
     id::{ServerId, VolumeId},
-    net::pages::{Frame, page},
+    net::pages::{PageFrame, page},
     wire::{Problem, ShardState, ShardStatus, VolumeConfig, VolumeReport, VolumeState},
 };
 use serde::Serialize;
@@ -44,7 +44,7 @@ pub(super) struct ReplicaView {
 #[derive(Template)]
 #[template(path = "volume.html")]
 struct VolumePage {
-    frame: Frame,
+    frame: PageFrame,
     detail: VolumeDetail,
     now_secs: u64,
 }
@@ -108,7 +108,7 @@ fn replicas(config: &VolumeConfig, topology: &Topology) -> Vec<ReplicaView> {
 pub(super) async fn as_page(State(state): State<HttpState>, uri: Uri) -> Reply {
     let detail = detail(&state, &uri)?;
     let now_secs = state.cluster.clock.wall_secs();
-    page(VolumePage { frame: frame("Volumes"), detail, now_secs }.render())
+    page(VolumePage { frame: frame("Volumes", &uri), detail, now_secs }.render())
 }
 
 pub(super) async fn as_json(State(state): State<HttpState>, uri: Uri, params: Params) -> Reply {
