@@ -3,6 +3,7 @@
 
 mod actions;
 mod credentials;
+mod drain;
 mod files;
 mod graphs;
 mod inventory;

@@ -86,10 +86,10 @@ fn scenario_the_address_of_a_process_names_all_its_disks() {
     let _others = [(); 2].map(|()| server.volume_server().start());
     let text = succeed(&format!("cluster drain {process}"));
     assert!(text.contains("has no volumes left"), "{text}");
-    eventually("three drained disks", LIMIT, || (count_plans("draining") == 3).then_some(()));
+    eventually("three drained disks", LIMIT, || (count_plans("drained") == 3).then_some(()));
     assert_eq!(succeed(&format!("get {fid}")), "kept");
     succeed(&format!("cluster drain {process} --cancel"));
-    eventually("no drained disk", LIMIT, || (count_plans("draining") == 0).then_some(()));
+    eventually("no drained disk", LIMIT, || (count_plans("drained") == 0).then_some(()));
 }
 
 #[test]

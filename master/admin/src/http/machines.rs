@@ -27,6 +27,8 @@ pub(super) struct Machine<'a> {
 enum MachineCondition {
     Down,
     Impaired,
+    /// All is well, but a server is being drained or awaits its removal.
+    Leaving,
     Working,
 }
 
@@ -46,6 +48,8 @@ impl Machine<'_> {
             || self.servers.iter().any(|it| it.trouble().is_some())
         {
             MachineCondition::Impaired
+        } else if self.servers.iter().any(|it| it.server.drain.is_some()) {
+            MachineCondition::Leaving
         } else {
             MachineCondition::Working
         }
@@ -62,6 +66,7 @@ impl Machine<'_> {
         match self.condition() {
             MachineCondition::Down => "bad",
             MachineCondition::Impaired => "warn",
+            MachineCondition::Leaving => "working",
             MachineCondition::Working => "good",
         }
     }

@@ -48,19 +48,18 @@ impl ServerRow {
         self.server.is_alive && self.server.state != "unreachable"
     }
 
-    /// Why the server needs attention, in a word or two, or `None` if it does not.
+    /// Why the server needs attention, in a word or two, or `None` if it does not. A drain is planned
+    /// work, and needs none.
     pub(super) fn trouble(&self) -> Option<&'static str> {
-        let ServerView { state, dirs, plan, .. } = &self.server;
+        let ServerView { state, dirs, plan, drain, .. } = &self.server;
         if *state != "alive" {
             Some(self.server.state_words())
         } else if dirs.iter().any(|dir| dir.trouble.is_some()) {
             Some("disk failed")
         } else if dirs.iter().any(|dir| dir.is_low) {
             Some("disk full")
-        } else if plan == "draining" {
-            Some("draining")
         } else {
-            (!plan.is_empty()).then_some("maintenance")
+            (drain.is_none() && !plan.is_empty()).then_some("maintenance")
         }
     }
 
@@ -86,7 +85,7 @@ pub(super) fn take_rows(
         server,
     };
     let mut rows: Vec<ServerRow> = information.servers.drain(..).map(row).collect();
-    rows.sort_by_key(|row| (row.is_up(), row.trouble().is_none()));
+    rows.sort_by_key(|row| (row.is_up(), row.trouble().is_none(), row.server.drain.is_none()));
     rows
 }
 
@@ -96,8 +95,9 @@ pub(super) async fn as_page(State(state): State<HttpState>, uri: Uri, headers: H
     let rows = take_rows(&state, &mut information, &headers);
     let has_locations = rows.iter().any(|row| !row.server.location.is_empty());
     let table = Table::new(rows, &[], &uri, |row| {
-        let ServerView { url, state, location, version, .. } = &row.server;
-        format!("{url} {state} {} {location} {version}", row.trouble().unwrap_or_default())
+        let ServerView { url, state, plan, location, version, .. } = &row.server;
+        let trouble = row.trouble().unwrap_or_default();
+        format!("{url} {state} {trouble} {plan} {location} {version}")
     });
     page(
         ServersPage { frame: frame("Cluster", &uri), table, has_locations, masters, information }

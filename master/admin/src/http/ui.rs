@@ -20,7 +20,7 @@ use dulse_master_core::{
     },
 };
 use dulse_master_raft::finding::Finding;
-use dulse_protocol::status::{AttentionLevel, StatusLine};
+use dulse_protocol::status::{AttentionLevel, HealthState, StatusLine};
 use dulse_shared::{
     history::Sample,
     net::{
@@ -135,6 +135,22 @@ impl ClusterPage<'_> {
             AttentionLevel::Warning => "warn",
             AttentionLevel::Critical => "bad",
         }
+    }
+
+    /// The CSS class of the headline, which is informative only while the cluster works or starts.
+    fn headline_class(&self) -> &'static str {
+        let headline = &self.view.information.safety.headline;
+        if headline.level == AttentionLevel::Info { "working" } else { self.css_class(headline) }
+    }
+
+    /// Whether this master has yet to hear from the servers, so that their absence means nothing.
+    fn is_starting(&self) -> bool {
+        self.view.health.state() == HealthState::Starting
+    }
+
+    /// The CSS class of a role that lacks some of its servers.
+    fn absence_class(&self) -> &'static str {
+        if self.is_starting() { "working" } else { "bad" }
     }
 
     /// Returns the lines of findings to show: the most severe first, then notices, then work in

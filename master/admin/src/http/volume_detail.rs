@@ -75,7 +75,7 @@ pub(super) fn detail_of(state: &HttpState, id: VolumeId) -> Result<VolumeDetail,
         let config = replicated.volume(id).ok_or_else(|| no_such_volume(id))?;
         let absent = absent_servers(replicated, topology, config);
         Ok(VolumeDetail {
-            volume: volume_view(config, topology, &layouts),
+            volume: volume_view(config, replicated, topology, &layouts),
             replicas: replicas(config, topology),
             shards: coded.map(|coded| coded.shards).unwrap_or_default(),
             absent_servers: absent.into_iter().map(|id| topology.name_of(id)).collect(),

@@ -1,5 +1,7 @@
 //! The data of the status page, rendered as HTML at `/ui` and as JSON at `/ui/status.json`.
 
+mod volumes;
+
 use std::collections::BTreeMap;
 
 use dulse_master_raft::{cluster_state::ClusterState, finding::Finding, raft::Leadership};
@@ -13,22 +15,26 @@ use dulse_shared::{
     },
     wire::{
         CodingStatus, DirReport, EventTargetStatus, FeatureLevel, MasterReport, S3Status,
-        VolumeConfig, VolumeReport,
+        VolumeReport,
     },
 };
 use serde::Serialize;
 
-use super::{css, disk_usage::DiskUsage, overview::Overview, state::HttpState, status};
+use self::volumes::count_by_state;
+pub use self::volumes::{VolumeView, all_volumes, collection_label, volume_view};
+use super::{disk_usage::DiskUsage, overview::Overview, state::HttpState, status};
 use crate::{
     cluster::boards::{EventScope, GatewayView, NumberedEvent},
     health::{
-        Assessment, Health, Tolerance, absences, disks,
+        Assessment, Health, Tolerance, absences,
+        drains::DrainStage,
+        moves,
         processes::{self, Process},
     },
     placement::{has_left, is_forgotten},
     plan::admission::{Admission, plan_admission},
     topology::{Topology, VolumeServer},
-    volume_layout::{Capacity, Layouts, RepairProgressTotals, VolumeStatus},
+    volume_layout::{Capacity, Layouts, RepairProgressTotals},
 };
 
 /// The number of events on the cluster page. The events page shows them all.
@@ -141,6 +147,8 @@ pub struct ServerView {
     /// A description of the server's drain or maintenance period, or an empty string if it has
     /// neither.
     pub plan: String,
+    #[serde(skip)]
+    pub drain: Option<DrainStage>,
     /// Whether this server is dead, and another server has or had the same address.
     #[serde(skip)]
     pub shares_address: bool,
@@ -164,56 +172,6 @@ pub struct EventView {
     #[serde(flatten)]
     pub event: NumberedEvent,
     pub(super) secs_ago: u64,
-}
-
-#[derive(Serialize)]
-pub struct VolumeView {
-    #[doc(hidden)]
-    pub id: u32,
-    #[doc(hidden)]
-    pub collection: String,
-    #[doc(hidden)]
-    pub replication: String,
-    /// The code and the stage of an erasure-coded volume, in words.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[doc(hidden)]
-    pub erasure_coding: Option<String>,
-    #[doc(hidden)]
-    pub ttl: String,
-    #[doc(hidden)]
-    pub disk: String,
-    #[doc(hidden)]
-    pub state: &'static str,
-    #[doc(hidden)]
-    pub reason: String,
-    /// The CSS class that sets the colour of the volume's state.
-    #[serde(skip)]
-    #[doc(hidden)]
-    pub css_class: &'static str,
-    /// The number of replicas on live servers.
-    #[doc(hidden)]
-    pub copies: usize,
-    /// The number of replicas that the volume should have. After a failover it has fewer members
-    /// than this.
-    #[serde(skip)]
-    #[doc(hidden)]
-    pub wanted_copies: usize,
-    /// Whether any server has reported the volume to this master. The sizes and counts come from
-    /// the last report.
-    #[doc(hidden)]
-    pub is_known: bool,
-    #[doc(hidden)]
-    pub epoch: u64,
-    #[doc(hidden)]
-    pub size_bytes: u64,
-    #[doc(hidden)]
-    pub live_needles: u64,
-    #[doc(hidden)]
-    pub live_bytes: u64,
-    #[doc(hidden)]
-    pub garbage_bytes: u64,
-    #[doc(hidden)]
-    pub servers: Vec<String>,
 }
 
 /// Builds the data of the status page, without the list of volumes.
@@ -250,10 +208,7 @@ pub fn event_views(state: &HttpState, most: usize, scope: EventScope) -> Vec<Eve
 pub async fn health_view(state: &HttpState) -> HealthView {
     let assessment = state.assessor.current().await;
     state.cluster.rebuild_if_stale();
-    let mut volumes = BTreeMap::new();
-    for volume in state.cluster.layouts().volumes.values() {
-        *volumes.entry(volume.status.word()).or_default() += 1;
-    }
+    let volumes = count_by_state(state);
     let information = ClusterDetails::of(state, &assessment);
     HealthView { health: assessment.health.clone(), information, volumes }
 }
@@ -317,18 +272,19 @@ fn sums(
 }
 
 /// The number of volumes that `server` reports at an older epoch than the committed one. It is
-/// usually 0, because a server catches up within a heartbeat.
-fn volumes_behind(server: &VolumeServer, replicated: &ClusterState) -> usize {
+/// usually 0, because a server catches up within a heartbeat. The epochs of a move do not count.
+fn volumes_behind(server: &VolumeServer, replicated: &ClusterState, topology: &Topology) -> usize {
     let is_behind = |report: &&VolumeReport| {
-        replicated.volumes.get(&report.id).is_some_and(|config| config.epoch > report.epoch)
+        replicated.volumes.get(&report.id).is_some_and(|config| {
+            config.epoch > report.epoch && !moves::is_moving(replicated, topology, config)
+        })
     };
     server.volumes.values().filter(is_behind).count()
 }
 
-fn plan_for(replicated: &ClusterState, server: ServerId, now_secs: u64) -> String {
+fn maintenance_of(replicated: &ClusterState, server: ServerId, now_secs: u64) -> String {
     let until_secs = replicated.awaited.get(&server).copied().unwrap_or(0);
     match until_secs.saturating_sub(now_secs) {
-        _ if replicated.leaving.contains(&server) => "draining".to_owned(),
         0 => String::new(),
         secs => format!("in maintenance for another {secs} s"),
     }
@@ -338,7 +294,7 @@ fn server_views(replicated: &ClusterState, topology: &Topology, clock: &Clock) -
     let now = clock.boot();
     let now_secs = clock.wall_secs();
     let absent = absences::volumes_of_absent(replicated, topology);
-    let view = |server: &VolumeServer| ServerView {
+    let view = |server: &VolumeServer, drain: Option<DrainStage>| ServerView {
         id: server.id.to_string(),
         url: server.url.clone(),
         public_url: direct_address(&server.url, &server.public_url).to_owned(),
@@ -359,13 +315,17 @@ fn server_views(replicated: &ClusterState, topology: &Topology, clock: &Clock) -
         },
         shares_address: !server.is_alive
             && topology.servers().any(|other| other.id != server.id && other.url == server.url),
-        plan: plan_for(replicated, server.id, now_secs),
+        plan: match drain {
+            Some(stage) => stage.words().to_owned(),
+            None => maintenance_of(replicated, server.id, now_secs),
+        },
+        drain,
         has_reported: topology.has_reported(server.id),
         heard_secs_ago: now.since(server.last_seen).as_secs_f64(),
         volumes: absent.get(&server.id).copied().unwrap_or(server.volumes.len()),
         max_volumes: server.max_volumes(),
         free_slots: server.empty_slots(None),
-        volumes_behind: volumes_behind(server, replicated),
+        volumes_behind: volumes_behind(server, replicated, topology),
         dirs: server.dirs.clone(),
     };
     let servers = topology.sorted_by_location(|server| {
@@ -375,63 +335,7 @@ fn server_views(replicated: &ClusterState, topology: &Topology, clock: &Clock) -
             || (server.seq == 0 && has_left(replicated, topology, server));
         !server.url.is_empty() && !is_over
     });
-    servers.into_iter().map(view).collect()
-}
-
-/// Builds a view of every volume in the cluster.
-pub fn all_volumes(state: &HttpState) -> Vec<VolumeView> {
-    let layouts = state.cluster.layouts();
-    state.cluster.read(|replicated, topology| {
-        replicated.configs().map(|config| volume_view(config, topology, &layouts)).collect()
-    })
-}
-
-pub fn volume_view(config: &VolumeConfig, topology: &Topology, layouts: &Layouts) -> VolumeView {
-    // A volume that was committed after the layouts were built counts as not reported yet.
-    let status =
-        layouts.volumes.get(&config.id).map_or(VolumeStatus::NotThere, |volume| volume.status);
-    // A missing member makes a volume unavailable only if it is the last one.
-    let is_missed = matches!(status, VolumeStatus::ServerGone | VolumeStatus::NotThere);
-    let effect = if is_missed && topology.has_replica(config) {
-        VolumeStatus::MissingCopies
-    } else {
-        status
-    };
-    let report = topology.last_report_of(config);
-    VolumeView {
-        id: config.id.as_u32(),
-        collection: config.collection.to_string(),
-        replication: config.placement.to_string(),
-        erasure_coding: config.coding.as_deref().and_then(|coding| {
-            Some(format!("{}, {}", coding.generations.last()?.code, coding.stage.words()))
-        }),
-        ttl: config.ttl.to_string(),
-        disk: config.disk.0.clone(),
-        state: status.word(),
-        reason: reason_in_words(effect, config, topology),
-        css_class: css::of_volume(effect),
-        copies: topology.reports_of(config).count(),
-        wanted_copies: match config.coding {
-            Some(_) => config.members.len(),
-            None => config.members.len().max(config.placement.copies()),
-        },
-        is_known: report.is_some(),
-        epoch: config.epoch.0,
-        size_bytes: report.map_or(0, VolumeReport::logical_bytes),
-        live_needles: report.map_or(0, |report| report.live_needles),
-        live_bytes: report.map_or(0, |report| report.live_bytes),
-        garbage_bytes: report.map_or(0, |report| report.garbage_bytes),
-        servers: config.members.iter().map(|member| topology.name_of(member.server)).collect(),
-    }
-}
-
-/// The message for a volume's status, followed by the cause that a member reports.
-fn reason_in_words(status: VolumeStatus, config: &VolumeConfig, topology: &Topology) -> String {
-    let sentence = status.sentence();
-    match disks::reason_of(config, topology) {
-        Some(reason) => format!("{sentence}; {reason}"),
-        None => sentence.to_owned(),
-    }
+    servers.into_iter().map(|it| view(it, DrainStage::of(replicated, topology, it.id))).collect()
 }
 
 fn refused(replicated: &ClusterState, topology: &Topology) -> Vec<String> {
@@ -445,11 +349,6 @@ fn refused(replicated: &ClusterState, topology: &Topology) -> Vec<String> {
         }
     });
     refused.collect()
-}
-
-/// A collection's name for display, which is `(default)` for the empty name.
-pub fn collection_label(name: &str) -> &str {
-    if name.is_empty() { "(default)" } else { name }
 }
 
 impl EventView {
@@ -471,26 +370,5 @@ impl ServerView {
             return "last contact unknown".to_owned();
         }
         format!("last seen {} ago", in_words(self.heard_secs_ago as u64))
-    }
-}
-
-impl VolumeView {
-    #[doc(hidden)]
-    pub fn collection_label(&self) -> &str {
-        collection_label(&self.collection)
-    }
-
-    /// The volume's state for display, with spaces instead of underscores.
-    #[doc(hidden)]
-    pub fn state_words(&self) -> String {
-        self.state.replace('_', " ")
-    }
-
-    /// The percentage of the file that is garbage.
-    #[doc(hidden)]
-    pub fn garbage_percent(&self) -> u64 {
-        let scaled = u128::from(self.garbage_bytes) * 100;
-        let percent = scaled.checked_div(u128::from(self.size_bytes)).unwrap_or(0);
-        u64::try_from(percent).unwrap_or(100)
     }
 }

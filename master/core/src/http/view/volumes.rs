@@ -1,0 +1,177 @@
+//! A volume as the pages and their JSON show it. A volume that only a move has paused is shown as
+//! moving, and not by the states that it shares with a repair.
+
+use std::collections::BTreeMap;
+
+use dulse_master_raft::cluster_state::ClusterState;
+use dulse_shared::wire::{VolumeConfig, VolumeReport};
+use serde::Serialize;
+
+use crate::{
+    health::{disks, moves},
+    http::{css, state::HttpState},
+    topology::Topology,
+    volume_layout::{Layouts, VolumeStatus},
+};
+
+#[derive(Serialize)]
+pub struct VolumeView {
+    #[doc(hidden)]
+    pub id: u32,
+    #[doc(hidden)]
+    pub collection: String,
+    #[doc(hidden)]
+    pub replication: String,
+    /// The code and the stage of an erasure-coded volume, in words.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[doc(hidden)]
+    pub erasure_coding: Option<String>,
+    #[doc(hidden)]
+    pub ttl: String,
+    #[doc(hidden)]
+    pub disk: String,
+    #[doc(hidden)]
+    pub state: &'static str,
+    #[doc(hidden)]
+    pub reason: String,
+    /// The CSS class that sets the colour of the volume's state.
+    #[serde(skip)]
+    #[doc(hidden)]
+    pub css_class: &'static str,
+    /// The number of replicas on live servers.
+    #[doc(hidden)]
+    pub copies: usize,
+    /// The number of replicas that the volume should have. After a failover it has fewer members
+    /// than this.
+    #[serde(skip)]
+    #[doc(hidden)]
+    pub wanted_copies: usize,
+    /// Whether any server has reported the volume to this master. The sizes and counts come from
+    /// the last report.
+    #[doc(hidden)]
+    pub is_known: bool,
+    #[doc(hidden)]
+    pub epoch: u64,
+    #[doc(hidden)]
+    pub size_bytes: u64,
+    #[doc(hidden)]
+    pub live_needles: u64,
+    #[doc(hidden)]
+    pub live_bytes: u64,
+    #[doc(hidden)]
+    pub garbage_bytes: u64,
+    #[doc(hidden)]
+    pub servers: Vec<String>,
+}
+
+impl VolumeView {
+    #[doc(hidden)]
+    pub fn collection_label(&self) -> &str {
+        collection_label(&self.collection)
+    }
+
+    /// The volume's state for display, with spaces instead of underscores.
+    #[doc(hidden)]
+    pub fn state_words(&self) -> String {
+        self.state.replace('_', " ")
+    }
+
+    /// The percentage of the file that is garbage.
+    #[doc(hidden)]
+    pub fn garbage_percent(&self) -> u64 {
+        let scaled = u128::from(self.garbage_bytes) * 100;
+        let percent = scaled.checked_div(u128::from(self.size_bytes)).unwrap_or(0);
+        u64::try_from(percent).unwrap_or(100)
+    }
+}
+
+/// Builds a view of every volume in the cluster.
+pub fn all_volumes(state: &HttpState) -> Vec<VolumeView> {
+    let layouts = state.cluster.layouts();
+    state.cluster.read(|replicated, topology| {
+        replicated
+            .configs()
+            .map(|config| volume_view(config, replicated, topology, &layouts))
+            .collect()
+    })
+}
+
+/// The number of volumes in each state.
+pub(super) fn count_by_state(state: &HttpState) -> BTreeMap<&'static str, usize> {
+    let layouts = state.cluster.layouts();
+    let mut volumes = BTreeMap::new();
+    state.cluster.read(|replicated, topology| {
+        for (id, volume) in &layouts.volumes {
+            let is_moving = replicated.volume(*id).is_some_and(|config| {
+                moves::is_paused_by_move(replicated, topology, config, volume.status)
+            });
+            let word = if is_moving { moves::STATE_WORD } else { volume.status.word() };
+            *volumes.entry(word).or_default() += 1;
+        }
+    });
+    volumes
+}
+
+pub fn volume_view(
+    config: &VolumeConfig,
+    replicated: &ClusterState,
+    topology: &Topology,
+    layouts: &Layouts,
+) -> VolumeView {
+    // A volume that was committed after the layouts were built counts as not reported yet.
+    let status =
+        layouts.volumes.get(&config.id).map_or(VolumeStatus::NotThere, |volume| volume.status);
+    // A missing member makes a volume unavailable only if it is the last one.
+    let is_missed = matches!(status, VolumeStatus::ServerGone | VolumeStatus::NotThere);
+    let effect = if is_missed && topology.has_replica(config) {
+        VolumeStatus::MissingCopies
+    } else {
+        status
+    };
+    let (state, reason, css_class) =
+        if moves::is_paused_by_move(replicated, topology, config, status) {
+            (moves::STATE_WORD, moves::STATE_SENTENCE.to_owned(), "working")
+        } else {
+            (status.word(), reason_in_words(effect, config, topology), css::of_volume(effect))
+        };
+    let report = topology.last_report_of(config);
+    VolumeView {
+        id: config.id.as_u32(),
+        collection: config.collection.to_string(),
+        replication: config.placement.to_string(),
+        erasure_coding: config.coding.as_deref().and_then(|coding| {
+            Some(format!("{}, {}", coding.generations.last()?.code, coding.stage.words()))
+        }),
+        ttl: config.ttl.to_string(),
+        disk: config.disk.0.clone(),
+        state,
+        reason,
+        css_class,
+        copies: topology.reports_of(config).count(),
+        wanted_copies: match config.coding {
+            Some(_) => config.members.len(),
+            None => config.members.len().max(config.placement.copies()),
+        },
+        is_known: report.is_some(),
+        epoch: config.epoch.0,
+        size_bytes: report.map_or(0, VolumeReport::logical_bytes),
+        live_needles: report.map_or(0, |report| report.live_needles),
+        live_bytes: report.map_or(0, |report| report.live_bytes),
+        garbage_bytes: report.map_or(0, |report| report.garbage_bytes),
+        servers: config.members.iter().map(|member| topology.name_of(member.server)).collect(),
+    }
+}
+
+/// The message for a volume's status, followed by the cause that a member reports.
+fn reason_in_words(status: VolumeStatus, config: &VolumeConfig, topology: &Topology) -> String {
+    let sentence = status.sentence();
+    match disks::reason_of(config, topology) {
+        Some(reason) => format!("{sentence}; {reason}"),
+        None => sentence.to_owned(),
+    }
+}
+
+/// A collection's name for display, which is `(default)` for the empty name.
+pub fn collection_label(name: &str) -> &str {
+    if name.is_empty() { "(default)" } else { name }
+}
