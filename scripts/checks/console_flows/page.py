@@ -19,7 +19,7 @@ window.confirm = question => { observed.questions.push(question); return observe
 navigator.clipboard.writeText = async text => { observed.copied = text; };
 const original = window.fetch;
 window.fetch = (url, options) => {
-  if (!['GET', 'HEAD'].includes(options.method) && !/[?&]Action=(List|Get)/.test(url)) observed.changes++;
+  if (!['GET', 'HEAD'].includes(options.method ?? 'GET') && !/[?&]Action=(List|Get)/.test(url)) observed.changes++;
   return original(url, options);
 };
 """
