@@ -1,6 +1,8 @@
 //! Volumes that SeaweedFS wrote, served from a copied data directory: `dulse volume --dir` is all
 //! it takes. Every answer is compared with the one SeaweedFS gave.
 
+mod second_copies;
+
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
@@ -134,11 +136,17 @@ pub(crate) fn assert_served(master_url: &str, expected: &[Expected]) {
 struct Cluster {
     master: Server,
     a: Server,
-    b: Server,
+    b: Option<Server>,
     scratch: tempfile::TempDir,
 }
 
 fn cluster(width: &str) -> Cluster {
+    let mut cluster = cluster_without_b(width);
+    cluster.start_b();
+    cluster
+}
+
+fn cluster_without_b(width: &str) -> Cluster {
     let scratch = tempfile::tempdir().unwrap();
     let dir_a = scratch.path().join("a");
     let dir_b = scratch.path().join("b");
@@ -149,9 +157,20 @@ fn cluster(width: &str) -> Cluster {
     let a = master.volume_server().dir(&dir_a).flag("--max-volumes=100").start();
     await_admission(&master.master_url(), &volumes_of(&dir_a, ""));
     await_admission(&master.master_url(), &volumes_of(&dir_a, DOUBLED));
-    let b = master.volume_server().dir(&dir_b).start();
-    await_admission(&master.master_url(), &volumes_of(&dir_b, ""));
-    Cluster { master, a, b, scratch }
+    Cluster { master, a, b: None, scratch }
+}
+
+impl Cluster {
+    fn dir_b(&self) -> PathBuf {
+        self.scratch.path().join("b")
+    }
+
+    fn start_b(&mut self) {
+        let ids = volumes_of(&self.dir_b(), "");
+        self.b =
+            Some(self.master.volume_server().dir(self.dir_b()).flag("--max-volumes=100").start());
+        await_admission(&self.master.master_url(), &ids);
+    }
 }
 
 pub(crate) fn await_admission(master_url: &str, ids: &[u64]) {
@@ -191,29 +210,8 @@ fn volumes_with_5_byte_offsets_are_served_as_seaweedfs_served_them() {
 }
 
 #[test]
-fn the_second_copy_of_a_doubled_volume_is_left_untouched() {
-    let mut cluster = cluster("offset4");
-    let doubled = volumes_of(&golden("offset4").join("a"), DOUBLED);
-    assert_served(&cluster.master.master_url(), &lasting("offset4"));
-    assert!(cluster.b.terminate().success());
-    for id in &doubled {
-        for end in ["dat", "idx", "vif"] {
-            let name = format!("{DOUBLED}_{id}.{end}");
-            let original = std::fs::read(golden("offset4").join("b").join(&name)).unwrap();
-            let copy = std::fs::read(cluster.scratch.path().join("b").join(&name)).unwrap();
-            assert!(copy == original, "b/{name} was changed");
-        }
-        let lookup = get(&format!("{}/dir/lookup?volumeId={id}", cluster.master.master_url()));
-        let locations = lookup.json()["locations"].as_array().unwrap().clone();
-        assert_eq!(locations.len(), 1, "{}", lookup.text());
-        let url = locations[0]["url"].as_str().unwrap();
-        assert_eq!(format!("http://{url}"), cluster.a.volume_url());
-    }
-}
-
-#[test]
 fn an_admitted_volume_is_closed_and_new_ids_go_on_above_it() {
-    let cluster = cluster("offset4");
+    let cluster = cluster_without_b("offset4");
     let status = get(&format!("{}/status", cluster.a.volume_url())).json();
     let volumes = status["Volumes"].as_array().unwrap();
     let doubled = volumes_of(&golden("offset4").join("a"), DOUBLED);

@@ -38,7 +38,7 @@ use crate::{
     cluster::{Cluster, boards::ConvergenceSettings},
     coding::{self, Coordinator},
     control::{
-        growth::Provisioner, liveness::Watches, marks, master_probes, reachability,
+        cleanup, growth::Provisioner, liveness::Watches, marks, master_probes, reachability,
         replication::ReplicationController,
     },
     convergence,
@@ -148,6 +148,7 @@ pub fn spawn_loops(http: &HttpState, raft: &Raft, tasks: &Tasks) {
         http_too.forecaster.observe(&http_too.cluster, &inner).await;
     });
     tasks.spawn_loop("master probes", master_probes::run(http.cluster.clone(), http.peers.clone()));
+    tasks.spawn_loop("cleanup", cleanup::run(http.cluster.clone(), http.peers.clone()));
     tasks.spawn_loop("server probes", reachability::run(http.cluster.clone(), http.peers.clone()));
     let assigner = http.assigner.clone();
     let inner = tasks.clone();

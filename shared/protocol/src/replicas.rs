@@ -75,6 +75,37 @@ pub struct SetAsideReplica {
     pub name: String,
     pub path: String,
     pub contents: ReplicaContents,
+    /// For a [second copy](SecondCopies), how it differed from the volume when it was set aside.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub differences: Option<Differences>,
+}
+
+/// The leader's order to compare and set aside *second copies*: files without a sidecar that have
+/// the id, collection and TTL of a volume which was adopted from another server.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct SecondCopies {
+    pub cluster: ClusterId,
+    /// Each volume, with the cluster address of a member to compare the copy with.
+    pub volumes: Vec<(VolumeId, String)>,
+}
+
+impl SecondCopies {
+    /// The route of this order: `POST` on a volume server's cluster port. The work goes on after the
+    /// response.
+    pub const ROUTE: &str = "/replica/second-copies";
+}
+
+/// The files in which a second copy differs from its volume. It is stored beside the copy.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Differences {
+    pub count: u64,
+    /// The first few differences, each a fid and a phrase for operators.
+    pub first: Vec<String>,
+}
+
+impl Differences {
+    /// The file beside a second copy that lists its differences, one to a line.
+    pub const LIST_FILE: &str = "differences.txt";
 }
 
 /// The phrase by which [`UnservedCause::of`] recognizes a volume of another cluster.

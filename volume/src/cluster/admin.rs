@@ -20,7 +20,7 @@ use dulse_shared::{
 };
 use serde::Deserialize;
 
-use super::masters::Masters;
+use super::{masters::Masters, second_copies};
 use crate::{
     io::blocking::on_blocking_pool,
     maintenance::Maintenance,
@@ -40,6 +40,7 @@ pub(crate) fn cluster_routes(
         .route(route::VACUUM, get(vacuum_report).post(start_vacuum))
         .with_state(maintenance);
     let identity = ServerIdentity { server: store.server(), incarnation };
+    let second_copy_routes = second_copies::routes(replicator.clone());
     let replication_routes = replication::routes(replicator);
     let held =
         Router::new().route(route::VOLUMES, get(held_volumes)).with_state((store.clone(), masters));
@@ -52,6 +53,7 @@ pub(crate) fn cluster_routes(
         .merge(jobs)
         .merge(held)
         .merge(replication_routes)
+        .merge(second_copy_routes)
 }
 
 async fn levels(State(store): State<Store>) -> Json<ServerLevels> {

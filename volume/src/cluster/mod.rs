@@ -5,6 +5,7 @@
 //!   responses cause.
 //! - `disk_work`: keeps heartbeats from waiting for a disk.
 //! - `redundancy`: finds the volumes of a refused server whose records the cluster also has.
+//! - `second_copies`: compares a second copy of an adopted volume with a member, and sets it aside.
 //! - `watch`: the long poll that tells this server of configuration changes, and the master of a
 //!   crash.
 //! - `warnings`: early signs of trouble that heartbeats include.
@@ -20,6 +21,7 @@ mod orders;
 mod redundancy;
 pub(crate) mod report_context;
 pub(crate) mod report_numbers;
+mod second_copies;
 pub(crate) mod tokens;
 mod warnings;
 mod watch;

@@ -10,12 +10,16 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use dulse_protocol::replicas::{ReplicaContents, SetAsideReplica};
+use dulse_protocol::replicas::{Differences, ReplicaContents, SetAsideReplica};
 
-use super::{DataDir, Disk, VolumeName, read_small_file, trash::COMPANIONS, write_file};
+use super::{
+    DataDir, Disk, VolumeName, durable_replace, read_small_file, trash::COMPANIONS, write_file,
+};
 
 const DIRECTORY: &str = "set-aside";
 const CONTENTS_FILE: &str = "contents.json";
+/// The file with the [`Differences`] of a second copy, from feature level 7 on.
+const DIFFERENCES_FILE: &str = "differences.json";
 
 #[derive(Clone, Copy)]
 pub(crate) struct SetAside<'a> {
@@ -58,15 +62,40 @@ impl<'a> SetAside<'a> {
             write_file(disk, &path.join(CONTENTS_FILE), &serde_json::to_vec(&contents)?)?;
             self.move_files(volume, &["dat"], home, &path)?;
         }
-        self.finish_moves().map(|()| path)
+        // Another volume may lack its `.dat` because a new replica of it is being created.
+        self.finish_moves_of(|other| other.id == volume.id).map(|()| path)
+    }
+
+    /// Records how the second copy that was set aside in `path` differs from its volume. `list` is
+    /// the text for operators. Without this record, the copy counts as one that may differ.
+    pub(crate) fn record_differences(
+        &self,
+        path: &Path,
+        differences: &Differences,
+        list: &str,
+    ) -> io::Result<()> {
+        let disk = self.disk();
+        // An empty list means that nothing differs, so a crash must not leave a partial one.
+        durable_replace(disk, &path.join(Differences::LIST_FILE), list.as_bytes())?;
+        durable_replace(disk, &path.join(DIFFERENCES_FILE), &serde_json::to_vec(differences)?)
     }
 
     /// Completes the moves that a crash or an error interrupted.
     pub(crate) fn finish_moves(&self) -> io::Result<()> {
+        self.finish_moves_of(|_| true)
+    }
+
+    fn finish_moves_of(&self, is_meant: impl Fn(&VolumeName) -> bool) -> io::Result<()> {
+        let disk = self.disk();
         for Entry { volume, path, .. } in self.entries()?.iter().rev() {
-            if !self.disk().is_there(&volume.dat(self.dir.path()))? {
-                self.move_files(volume, &COMPANIONS, self.dir.path(), path)?;
+            if !is_meant(volume) || disk.is_there(&volume.dat(self.dir.path()))? {
+                continue;
             }
+            // A second copy has no sidecar, so one in the data directory is a later replica's.
+            let is_second_copy = disk.is_there(&path.join(DIFFERENCES_FILE))?;
+            let mut suffixes = COMPANIONS.to_vec();
+            suffixes.retain(|suffix| !is_second_copy || *suffix != "dulse");
+            self.move_files(volume, &suffixes, self.dir.path(), path)?;
         }
         Ok(())
     }
@@ -107,10 +136,15 @@ impl<'a> SetAside<'a> {
     /// Describes a set-aside replica for the masters. If its `contents.json` is unreadable, default
     /// contents are reported.
     pub(crate) fn report(&self, Entry { name, volume, path }: Entry) -> SetAsideReplica {
-        let stored = read_small_file(self.disk(), &path.join(CONTENTS_FILE)).ok().flatten();
-        let contents =
-            stored.and_then(|json| serde_json::from_slice(&json).ok()).unwrap_or_default();
-        SetAsideReplica { volume: volume.id, name, path: path.display().to_string(), contents }
+        let read = |file| read_small_file(self.disk(), &path.join(file)).ok().flatten();
+        let contents = read(CONTENTS_FILE).and_then(|json| serde_json::from_slice(&json).ok());
+        SetAsideReplica {
+            volume: volume.id,
+            name,
+            path: path.display().to_string(),
+            contents: contents.unwrap_or_default(),
+            differences: read(DIFFERENCES_FILE).and_then(|json| serde_json::from_slice(&json).ok()),
+        }
     }
 
     /// Durably moves the volume's files with these suffixes. A file that is missing, or already
@@ -136,9 +170,42 @@ impl<'a> SetAside<'a> {
     /// Removes the entry's emptied directory. A failure is only logged, because a directory without
     /// a `.dat` is ignored.
     fn remove_directory(&self, entry: &Entry) {
-        let removed = self.disk().remove(&entry.path.join(CONTENTS_FILE));
+        let disk = self.disk();
+        let records = [CONTENTS_FILE, DIFFERENCES_FILE, Differences::LIST_FILE];
+        let removed = records
+            .iter()
+            .map(|file| entry.path.join(file))
+            .try_for_each(|path| if disk.is_there(&path)? { disk.remove(&path) } else { Ok(()) });
         if let Err(error) = removed.and_then(|()| std::fs::remove_dir(&entry.path)) {
             tracing::warn!("cannot remove {}: {error}", entry.path.display());
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use dulse_shared::id::VolumeId;
+
+    use super::*;
+    use crate::disk::test_dir;
+
+    #[test]
+    fn a_second_copy_never_gets_the_sidecar_of_a_replica_that_is_being_created() {
+        let (_disk, dir) = test_dir();
+        let set_aside = SetAside::of(&dir);
+        let disk = set_aside.disk();
+        let [first, second] = [1, 2]
+            .map(|n| VolumeName { collection: Default::default(), id: VolumeId::new(n).unwrap() });
+        for volume in [&first, &second] {
+            write_file(disk, &volume.dat(dir.path()), b"adopted elsewhere").unwrap();
+        }
+        let path = set_aside.take(&first, ReplicaContents::default(), 0).unwrap();
+        let sidecar = first.sidecar(dir.path());
+        write_file(disk, &sidecar, b"of the new replica").unwrap();
+        set_aside.take(&second, ReplicaContents::default(), 0).unwrap();
+        assert!(disk.is_there(&sidecar).unwrap());
+        set_aside.record_differences(&path, &Differences::default(), "").unwrap();
+        set_aside.finish_moves().unwrap();
+        assert!(disk.is_there(&sidecar).unwrap());
     }
 }

@@ -1,7 +1,7 @@
 //! Connects an open volume to the rules for marks in [`crate::replica`]. A mark is a position that
 //! the masters know to be acknowledged, and a replica without it is stale.
 
-use std::io;
+use std::{io, path::PathBuf};
 
 use dulse_protocol::{
     marks::{CommitReport, Position, VolumeMark},
@@ -176,9 +176,22 @@ pub(crate) fn is_duplicate(volume: &Volume, member: &LogExtent, digest: u64) -> 
     Ok((is_proven || report.digest == digest) && is_contained_in(volume, member)?)
 }
 
+/// Whether the replica and a member with the log `member` and this `digest` were imported from
+/// different files, and not written since. Their logs then agree, although their needles do not.
+pub(crate) fn is_other_import(
+    volume: &Volume,
+    member: &LogExtent,
+    digest: u64,
+) -> io::Result<bool> {
+    let report = volume.report();
+    let tip = volume.try_lock_log()?.replica.log().tip();
+    let is_imported = tip.epoch == Epoch::default() && report.live_needles > 0;
+    Ok(is_imported && tip == member.tip() && report.digest != digest)
+}
+
 /// Takes the replica out of service like [`Volume::withdraw`], but keeps its files under
-/// `set-aside/` instead of in the trash.
-pub(crate) fn set_aside(volume: &Volume) -> io::Result<()> {
+/// `set-aside/` instead of in the trash. Returns their directory.
+pub(crate) fn set_aside(volume: &Volume) -> io::Result<PathBuf> {
     let contents =
         ReplicaContents { base: base_of(volume), ..ReplicaContents::from(&volume.report()) };
     let mut log = volume.log();
@@ -191,5 +204,5 @@ pub(crate) fn set_aside(volume: &Volume) -> io::Result<()> {
          `dulse status`",
         path.display()
     );
-    Ok(())
+    Ok(path)
 }

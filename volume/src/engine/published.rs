@@ -131,6 +131,13 @@ impl Published {
         (live.collect(), piece.next)
     }
 
+    /// One page of the keys from `first` on, those of deleted needles included, and the first key of
+    /// the next page.
+    pub(crate) fn keys_from(&self, first: NeedleKey) -> (Vec<NeedleKey>, Option<NeedleKey>) {
+        let piece = self.piece(first);
+        (piece.entries.into_iter().map(|(key, _)| key).collect(), piece.next)
+    }
+
     pub(super) fn locate(&self, key: NeedleKey) -> Option<Located> {
         let Entry { offset, size } = self.map.lookup(key)?;
         Some(self.record_at(offset, size))

@@ -3,7 +3,9 @@
 
 use std::{io, sync::Arc};
 
-use dulse_protocol::replicas::{ChosenReplica, NamedReplica, SetAsideReplica, SurplusReplica};
+use dulse_protocol::replicas::{
+    ChosenReplica, Differences, NamedReplica, SetAsideReplica, SurplusReplica,
+};
 use dulse_shared::{id::VolumeId, wire::Epoch};
 
 use super::Store;
@@ -55,6 +57,7 @@ pub(crate) fn remove_surplus(
         // compared.
         _ if volume.is_foreign() && volume.report().digest == order.digest => Disposal::Trash,
         _ if volume.is_foreign() => Disposal::SetAside,
+        _ if marks::is_other_import(&volume, member, order.digest)? => Disposal::SetAside,
         disposal if expendable == Expendable::UncommittedTail => disposal,
         disposal if marks::is_duplicate(&volume, member, order.digest)? => disposal,
         _ => Disposal::SetAside,
@@ -64,6 +67,29 @@ pub(crate) fn remove_surplus(
         tracing::info!("removed the replica of volume {}: it is no longer needed", volume.id());
     }
     Ok(())
+}
+
+/// Sets a second copy of an adopted volume aside, with its differences and their `list`. Does nothing
+/// if the copy has been adopted or removed since it was compared.
+pub(crate) fn set_aside_second_copy(
+    store: &Store,
+    copy: &Arc<Volume>,
+    differences: &Differences,
+    list: &str,
+) -> io::Result<()> {
+    let _changing = store.0.changing.lock(copy.id());
+    let is_open = store.open_volume(copy.id()).is_some_and(|open| Arc::ptr_eq(&open, copy));
+    // A copy that was adopted has an epoch.
+    if !is_open || !give_up(copy, Epoch::default()) {
+        return Ok(());
+    }
+    close(copy);
+    let _setting_aside = store.0.setting_aside.lock();
+    let path = marks::set_aside(copy)?;
+    let recorded = SetAside::of(copy.dir()).record_differences(&path, differences, list);
+    list_set_aside(store);
+    store.remove(copy);
+    recorded
 }
 
 /// The replicas that are set aside, as last listed. It does not block.

@@ -230,6 +230,9 @@ async fn reset(cluster: &Cluster, peers: &PeerClient, choice: &ResetChoice) -> R
     require_shards(cluster, &config, choice, choice.base)?;
     let chosen: ChosenReplica = choice.send(cluster, peers, NamedReplica::CHOOSE_ROUTE).await?;
     require_shards(cluster, &config, choice, chosen.base)?;
+    if choice.set_aside.is_some() && chosen.position.tip.epoch == Epoch::default() {
+        set_others_aside(cluster, peers, &config, choice).await?;
+    }
     let reset = Reset {
         id,
         member: Member { server: choice.server, run: chosen.run },
@@ -246,6 +249,25 @@ async fn reset(cluster: &Cluster, peers: &PeerClient, choice: &ResetChoice) -> R
         "volume {id} continues with the replica on {} at an operator's request",
         choice.name
     );
+    Ok(())
+}
+
+/// Sets the volume's replicas on all other running servers aside. The log of imported files looks
+/// the same whatever they hold, so those replicas would otherwise pass as equal to the chosen one.
+async fn set_others_aside(
+    cluster: &Cluster,
+    peers: &PeerClient,
+    config: &VolumeConfig,
+    choice: &ResetChoice,
+) -> Result<(), Problem> {
+    let others: Vec<ResetChoice> = cluster.read(|state, topology| {
+        let mut found = find_replicas(state, topology, config);
+        found.retain(|it| it.set_aside().is_none() && it.server.id != choice.server);
+        found.iter().map(|replica| ResetChoice::of(config.id, replica)).collect()
+    });
+    for other in others {
+        other.send::<()>(cluster, peers, NamedReplica::SET_ASIDE_ROUTE).await?;
+    }
     Ok(())
 }
 

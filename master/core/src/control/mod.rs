@@ -8,10 +8,12 @@
 //! - `marks`: records how far each volume is committed. `surplus`: finds the replicas that may be
 //!   removed.
 //! - `growth`: creates volumes, and deletes expired ones.
+//! - `cleanup`: forgets replaced servers, and has second copies of adopted volumes set aside.
 //!
 //! Every master receives heartbeats and detects failures. Only the leader acts, and it commits each
 //! decision through Raft before it tells a server.
 
+pub(crate) mod cleanup;
 pub mod enrollment;
 pub mod growth;
 pub(crate) mod heartbeat;

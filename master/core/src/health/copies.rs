@@ -1,19 +1,33 @@
-//! Findings about servers that are refused because they run on a copy of another's directory.
+//! Findings about copied files: servers that are refused because they run on a copy of another's
+//! directory, and second copies of adopted volumes.
+
+use std::collections::BTreeMap;
 
 use dulse_master_raft::{
     cluster_state::marks::Marks,
-    finding::{Finding, move_aside, named, shell_word},
+    finding::{Finding, Verdict, move_aside, named, shell_word},
 };
+use dulse_protocol::replicas::{Differences, SetAsideReplica};
 use dulse_shared::{
     id::VolumeId,
-    wire::{CodingStatus, FeatureLevel, FindingCode, MasterReport, ShardState},
+    plural::counted,
+    wire::{CodingStatus, FeatureLevel, FindingCode, MasterReport, ShardState, bounded_sentence},
 };
 
 use crate::{
     coding::ClusterView,
     control::enrollment::level_4::{diverged, older_files},
-    topology::{RefusedCopy, has_healthy_replica, host_of, replicas::needed_from},
+    topology::{
+        RefusedCopy, VolumeServer, has_healthy_replica, host_of,
+        replicas::{
+            has_all_replicas, has_corrupt_member, has_current_replica, needed_from, original_of,
+        },
+    },
 };
+
+/// The maximum number of differing second copies that get a finding. Further ones appear as these
+/// are resolved.
+const MAX_DIFFERING: usize = 20;
 
 /// The volumes whose last intact data may be in the refused directory `copy`.
 fn possibly_unique_volumes(
@@ -144,4 +158,111 @@ pub(super) fn finding(
         )
     });
     Finding::new(FindingCode::ServerCopy, sentence).with_commands([accept])
+}
+
+/// The differences of a second copy that is set aside, if they tell what it is worth. They do not
+/// once the volume has no current replica, or has corrupt needles that the copy may have intact.
+pub(super) fn known_differences<'a>(
+    ClusterView { state, topology }: ClusterView<'_>,
+    replica: &'a SetAsideReplica,
+) -> Option<&'a Differences> {
+    let config = state.volume(replica.volume)?;
+    replica.differences.as_ref().filter(|_| {
+        has_current_replica(state, topology, config) && !has_corrupt_member(topology, config)
+    })
+}
+
+/// The findings about second copies of adopted volumes: those that are still to be set aside, and
+/// those with [`known_differences`].
+pub(super) fn second_copy_findings(cluster_view: ClusterView<'_>) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    let mut differing = Vec::new();
+    for server in cluster_view.topology.alive() {
+        let mut identical = BTreeMap::new();
+        for copy in &server.set_aside {
+            match known_differences(cluster_view, copy) {
+                Some(differences) if differences.count == 0 => {
+                    identical.insert(copy.volume, copy);
+                }
+                Some(differences) if differing.len() < MAX_DIFFERING => {
+                    differing.push(differing_copy(server, copy, differences));
+                }
+                _ => {}
+            }
+        }
+        findings.extend(pending_copies(cluster_view, server));
+        findings.extend(identical_copies(cluster_view, server, &identical));
+    }
+    findings.append(&mut differing);
+    findings
+}
+
+fn pending_copies(
+    ClusterView { state, topology }: ClusterView<'_>,
+    server: &VolumeServer,
+) -> Option<Finding> {
+    let files = server.foreign.iter();
+    let pending = files.filter(|file| original_of(state, topology, server, file).is_some());
+    let ids: Vec<VolumeId> = pending.map(|file| file.id).collect();
+    (!ids.is_empty()).then(|| {
+        let sentence = format!(
+            "{} has second copies of {}, adopted from other servers: they are being compared and set \
+             aside, and it can then take replicas of them",
+            server.url,
+            named(ids)
+        );
+        Finding::new(FindingCode::ReplicaSetAside, sentence).in_progress()
+    })
+}
+
+/// The notice for a server's copies that do not differ. It suggests discarding only those whose
+/// volumes have all their replicas.
+fn identical_copies(
+    ClusterView { state, topology }: ClusterView<'_>,
+    server: &VolumeServer,
+    copies: &BTreeMap<VolumeId, &SetAsideReplica>,
+) -> Option<Finding> {
+    if copies.is_empty() {
+        return None;
+    }
+    let spare = copies.values().filter(|copy| {
+        state.volume(copy.volume).is_some_and(|config| has_all_replicas(topology, config))
+    });
+    let commands: Vec<String> = spare.map(|copy| repair_command(server, copy, "discard")).collect();
+    let step = match commands.first() {
+        Some(command) => format!("to free their space, discard each, as with `{command}`"),
+        None => "keep them until those volumes have all their replicas".to_owned(),
+    };
+    let sentence = format!(
+        "{} has set aside second copies of {}, with the same files as the adopted ones: {step}",
+        server.url,
+        named(copies.keys().copied().collect())
+    );
+    let finding = Finding::new(FindingCode::ReplicaSetAside, sentence);
+    Some(finding.at_most(Verdict::Healthy).with_commands(commands))
+}
+
+fn differing_copy(
+    server: &VolumeServer,
+    copy: &SetAsideReplica,
+    differences: &Differences,
+) -> Finding {
+    let [keep, discard] = ["from", "discard"].map(|flag| repair_command(server, copy, flag));
+    let sentence = format!(
+        "{} has set aside a second copy of volume {} in {}, which differs in {} ({}; see {} there): \
+         save those that you need with `dulse export`, then run `{discard}`. To continue with the copy \
+         instead, run `{keep}`",
+        server.url,
+        copy.volume,
+        copy.path,
+        counted(differences.count, "file"),
+        bounded_sentence(&differences.first.join("; ")),
+        Differences::LIST_FILE
+    );
+    Finding::new(FindingCode::ReplicaSetAside, sentence).with_commands([discard])
+}
+
+fn repair_command(server: &VolumeServer, copy: &SetAsideReplica, flag: &str) -> String {
+    let name = format!("{}/{}", server.url, copy.name);
+    format!("dulse volume repair {} --{flag} {}", copy.volume, shell_word(&name))
 }

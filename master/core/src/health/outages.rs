@@ -5,15 +5,22 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use dulse_master_raft::finding::{Finding, shell_word};
-use dulse_shared::wire::{FindingCode, MasterReport};
+use dulse_master_raft::{
+    cluster_state::marks::Marks,
+    finding::{Finding, shell_word},
+};
+use dulse_shared::{
+    net::address::is_loopback,
+    wire::{FindingCode, MasterReport},
+};
 
 use super::Report;
 use crate::{
     coding::ClusterView,
+    control::cleanup::{awaits_only_repairs, is_replaced},
     placement::has_left,
     plan::new_volumes::listed,
-    topology::{Topology, VolumeServer, host_of},
+    topology::{VolumeServer, host_of},
 };
 
 /// The masters and volume servers that are down on one machine.
@@ -23,23 +30,21 @@ struct Outage<'a> {
     servers: Vec<&'a VolumeServer>,
 }
 
-/// Adds the findings about masters and volume servers that are down. `gone_masters` lists the
-/// addresses of the `masters` that are down.
+/// Adds the findings about masters and volume servers that are down, except for
+/// [`replaced_servers`]. `gone_masters` lists the addresses of the `masters` that are down.
 pub(super) fn examine(
     report: &mut Report,
-    ClusterView { state, topology }: ClusterView<'_>,
+    cluster_view: ClusterView<'_>,
     masters: &[MasterReport],
     gone_masters: &[String],
     has_leader: bool,
 ) {
+    let ClusterView { state, topology } = cluster_view;
     let mut outages = BTreeMap::<&str, Outage<'_>>::new();
     for address in gone_masters {
         outages.entry(host_of(address)).or_default().masters.push(address);
     }
-    let gone = topology.servers().filter(|server| {
-        !server.is_alive && !server.url.is_empty() && !has_left(state, topology, server)
-    });
-    for server in gone {
+    for server in gone_servers(cluster_view).filter(|it| !is_replaced(state, topology, it)) {
         if topology.copies.iter().any(|copy| copy.server == server.id) {
             report.add(outlived_by_copy(server));
         } else {
@@ -51,9 +56,10 @@ pub(super) fn examine(
     let running = other_masters.chain(topology.alive().map(|server| &server.url));
     let running: BTreeSet<&str> = running.map(|address| host_of(address)).collect();
     for (host, outage) in outages {
-        if running.contains(host) || outage.masters.len() + outage.servers.len() == 1 {
+        let is_alone = outage.masters.len() + outage.servers.len() == 1;
+        if is_alone || running.contains(host) || peers_beyond(host, masters).is_some() {
             report.extend(outage.masters.iter().map(|address| master_gone(address, has_leader)));
-            report.extend(servers_gone(topology, host, &outage.servers));
+            report.extend(outage.servers.iter().map(|server| server_gone(server, masters)));
         } else {
             report.extend(machine_gone(host, &outage, has_leader));
         }
@@ -100,29 +106,69 @@ fn master_gone(address: &str, has_leader: bool) -> Finding {
     Finding::new(FindingCode::MasterGone, sentence)
 }
 
-/// The findings for the down `servers` of a machine on which other servers may still be running.
-fn servers_gone(topology: &Topology, host: &str, servers: &[&VolumeServer]) -> Vec<Finding> {
-    let is_replaced = |server: &VolumeServer| topology.alive().any(|other| other.url == server.url);
-    let is_machine_replaced = servers.len() > 1 && servers.iter().all(|it| is_replaced(it));
+/// The finding for a server that is down, on a machine where others may still be running.
+fn server_gone(server: &VolumeServer, masters: &[MasterReport]) -> Finding {
+    let url = &server.url;
+    let command = forget(url);
+    let advice = match peers_beyond(host_of(url), masters) {
+        Some(peers) => format!(
+            "has a loopback address, but the cluster now spans machines: restart it with `--peers \
+             {peers}` and the masters' --cluster-secret-file"
+        ),
+        None => format!(
+            "is {}, so its replicas are out of service: start it again",
+            state_of(server.stopping)
+        ),
+    };
+    let sentence =
+        format!("volume server {url} {advice}. If it is permanently lost, run `{command}`");
+    Finding::new(FindingCode::ServerGone, sentence).with_commands([command])
+}
+
+/// The masters as `--peers` takes them, if `host` is a loopback address and no master has one. A
+/// server there is left from the time when the cluster was a single machine.
+fn peers_beyond(host: &str, masters: &[MasterReport]) -> Option<String> {
+    let mut addresses: Vec<&str> = masters.iter().map(|master| &*master.address).collect();
+    addresses.sort_unstable();
+    let is_remote = |address: &&str| !is_loopback(host_of(address));
+    (is_loopback(host) && !addresses.is_empty() && addresses.iter().all(is_remote))
+        .then(|| addresses.join(","))
+}
+
+/// The findings for the servers at whose addresses new ones run. An operator is needed only for those
+/// that the leader will not forget by itself.
+pub(super) fn replaced_servers(cluster_view: ClusterView<'_>, marks: &Marks) -> Vec<Finding> {
+    let ClusterView { state, topology } = cluster_view;
+    let gone: Vec<&VolumeServer> = gone_servers(cluster_view).collect();
     let finding = |server: &&VolumeServer| {
-        let url = &server.url;
-        let name = if is_machine_replaced { host } else { url };
+        let host = host_of(&server.url);
+        let of_machine = || gone.iter().filter(|other| host_of(&other.url) == host);
+        let is_machine_replaced =
+            of_machine().count() > 1 && of_machine().all(|it| is_replaced(state, topology, it));
+        let name = if is_machine_replaced { host } else { &server.url };
+        let fact = format!("a new server has replaced the one at {name}");
+        if awaits_only_repairs(state, topology, marks, server) {
+            let sentence =
+                format!("{fact}: the old one is forgotten once every volume has all its replicas");
+            return Finding::new(FindingCode::ServerGone, sentence).in_progress();
+        }
         let command = forget(name);
-        let sentence = if is_replaced(server) {
-            format!(
-                "a new server has replaced the one at {name}, and the cluster still waits for the old \
-                 one: run `{command}`"
-            )
-        } else {
-            format!(
-                "volume server {url} is {}, so its replicas are out of service: start it again. If it \
-                 is permanently lost, run `{command}`",
-                state_of(server.stopping)
-            )
-        };
+        let sentence = format!(
+            "{fact}, and the old one may have files that the cluster lacks: start it on its own disks \
+             again, or run `{command}`"
+        );
         Finding::new(FindingCode::ServerGone, sentence).with_commands([command])
     };
-    servers.iter().map(finding).collect()
+    gone.iter().filter(|server| is_replaced(state, topology, server)).map(finding).collect()
+}
+
+/// The servers that are down, and still belong to the cluster.
+fn gone_servers(
+    ClusterView { state, topology }: ClusterView<'_>,
+) -> impl Iterator<Item = &VolumeServer> {
+    topology.servers().filter(move |server| {
+        !server.is_alive && !server.url.is_empty() && !has_left(state, topology, server)
+    })
 }
 
 /// The finding for a server that is down while a copy of its directory runs. It does not suggest

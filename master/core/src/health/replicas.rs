@@ -1,4 +1,5 @@
-//! Findings about replicas that are not in service: stale ones, unassigned ones, and those that are set aside.
+//! Findings about replicas that are not in service: stale ones, unassigned ones, those that are set aside, and
+//! those of replaced servers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +13,11 @@ use dulse_shared::{
     wire::{FeatureLevel, FindingCode, VolumeConfig},
 };
 
-use super::Report;
+use super::{
+    Report,
+    copies::{known_differences, second_copy_findings},
+    outages::replaced_servers,
+};
 use crate::{
     coding::ClusterView,
     topology::{
@@ -51,11 +56,27 @@ pub(super) fn examine(
     is_leader: bool,
     unconfirmed: &BTreeSet<VolumeId>,
 ) -> BTreeSet<VolumeId> {
-    let ClusterView { state, topology } = cluster_view;
+    report.extend(replaced_servers(cluster_view, marks));
     let mut explained = with_unwritable_files(cluster_view);
-    if state.feature_level < FeatureLevel::MARKS {
-        return explained;
+    if cluster_view.state.feature_level >= FeatureLevel::MARKS {
+        report.extend(second_copy_findings(cluster_view));
+        explained.extend(examine_standings(report, cluster_view, marks, is_leader, unconfirmed));
     }
+    explained
+}
+
+/// Adds the findings about stale and unassigned replicas, and about those that are set aside. Returns
+/// the volumes whose remedy they give, or `SERVER_COPY` does.
+fn examine_standings(
+    report: &mut Report,
+    cluster_view: ClusterView<'_>,
+    marks: &Marks,
+    is_leader: bool,
+    unconfirmed: &BTreeSet<VolumeId>,
+) -> BTreeSet<VolumeId> {
+    let ClusterView { state, topology } = cluster_view;
+    let mut explained = BTreeSet::new();
+    let is_second_copy = |copy| known_differences(cluster_view, copy).is_some();
     let mut choices = Vec::new();
     let mut groups = BTreeMap::<_, Vec<&VolumeConfig>>::new();
     let ids: BTreeSet<_> = topology.alive().flat_map(|it| out_of_service(state, it)).collect();
@@ -72,6 +93,7 @@ pub(super) fn examine(
             let is_best = best.is_some_and(|best| std::ptr::eq(best, replica));
             let cause = match replica.standing {
                 ReplicaStanding::Current => continue,
+                ReplicaStanding::SetAside(copy) if is_second_copy(copy) => continue,
                 // This master may have missed the epoch that excluded the replica.
                 ReplicaStanding::Stale if !is_leader && replica.has_sidecar => continue,
                 // This master may have missed the epoch that made the replica a member.

@@ -1,12 +1,12 @@
 //! Decides whether a foreign volume, whose files no cluster has claimed, joins this cluster.
 //!
-//! It is admitted if its id is free. Otherwise its files stay untouched, and the server is told why
-//! and what to do.
+//! It is admitted if its id is free. Otherwise its files are kept, and the server is told why and
+//! what to do.
 
 use dulse_master_raft::cluster_state::{ClusterState, Command};
 use dulse_shared::{
     id::ServerId,
-    wire::{ForeignVolume, Incarnation, RefusedVolume, VolumeConfig},
+    wire::{FeatureLevel, ForeignVolume, Incarnation, RefusedVolume, VolumeConfig},
 };
 
 use crate::topology::{Topology, VolumeServer, replicas::may_be_replica};
@@ -46,6 +46,16 @@ pub(crate) fn plan_admission(
         Some(holder) => format!("is in use on {}", topology.name_of(holder.server)),
         None => "was deleted".to_owned(),
     };
+    let is_second_copy = state.feature_level >= FeatureLevel::STAGED_MOVES
+        && config.is_some_and(|config| config.closed && may_be_replica(config, foreign));
+    if is_second_copy {
+        let reason = format!(
+            "volume ID {} {fate}, so this second copy is compared with it and set aside: see `dulse \
+             status`",
+            foreign.id
+        );
+        return Admission::Refused(RefusedVolume { id: foreign.id, reason });
+    }
     let reason = format!(
         "volume ID {} {fate}; the file with this ID in collection {:?} on {} was not modified: \
          move it away if it is a duplicate, or extract its contents with `dulse export`",

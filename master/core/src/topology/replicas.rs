@@ -12,7 +12,7 @@ use dulse_protocol::replicas::{ReplicaContents, SetAsideReplica};
 use dulse_shared::{
     id::VolumeId,
     plural::counted,
-    wire::{Condition, Epoch, ForeignVolume, VolumeConfig},
+    wire::{Condition, Epoch, FeatureLevel, ForeignVolume, VolumeConfig, VolumeState},
 };
 
 use super::{
@@ -207,6 +207,43 @@ fn is_holder(state: &ClusterState, config: &VolumeConfig, server: &VolumeServer)
 pub(crate) fn may_be_replica(config: &VolumeConfig, file: &ForeignVolume) -> bool {
     (config.id, &config.collection, config.ttl) == (file.id, &file.collection, file.ttl)
         && (config.closed || file.is_own)
+}
+
+/// If `file` on `server` is a *second copy* of a volume that was adopted from another server, returns
+/// a member to compare it with. While no member has a current replica, the file may be the last copy,
+/// and stays in place.
+pub(crate) fn original_of<'a>(
+    state: &ClusterState,
+    topology: &'a Topology,
+    server: &VolumeServer,
+    file: &ForeignVolume,
+) -> Option<&'a VolumeServer> {
+    let config = state.volume(file.id).filter(|config| {
+        state.feature_level >= FeatureLevel::STAGED_MOVES
+            && config.closed
+            && may_be_replica(config, file)
+            && !is_holder(state, config, server)
+    })?;
+    let mut members = topology.reports_of(config).map(|(member, _)| member);
+    members.find(|member| in_place(state, member, config).is_some_and(|it| it.is_current()))
+}
+
+/// Whether a volume has all its replicas and is writable, with every member and every holder of a
+/// shard running.
+pub(crate) fn has_all_replicas(topology: &Topology, config: &VolumeConfig) -> bool {
+    let healthy = topology
+        .reports_of(config)
+        .filter(|(server, _)| has_healthy_replica(server, config.id) && !server.is_stale(config));
+    let generations = config.coding.iter().flat_map(|coding| &coding.generations);
+    let mut shard_holders = generations.flat_map(|generation| &generation.holders);
+    config.state == VolumeState::Writable
+        && healthy.count() >= config.log_copies()
+        && shard_holders.all(|id| topology.server(*id).is_some_and(|server| server.is_alive))
+}
+
+/// Whether a member reports corrupt needles, which any other copy may still have intact.
+pub(crate) fn has_corrupt_member(topology: &Topology, config: &VolumeConfig) -> bool {
+    topology.reports_of(config).any(|(_, report)| report.has_bad_needles)
 }
 
 /// Whether a replica of the volume needs its sidecar to be trusted: the volume has a mark in its

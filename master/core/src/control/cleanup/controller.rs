@@ -1,0 +1,71 @@
+//! Forgets replaced servers, and orders second copies of adopted volumes to be set aside.
+
+use std::{sync::Arc, time::Duration};
+
+use dulse_master_raft::cluster_state::Command;
+use dulse_protocol::replicas::SecondCopies;
+use dulse_shared::{net::peer::PeerClient, wire::Member};
+use futures_util::future::join_all;
+
+use super::replaced::servers_to_forget;
+use crate::{
+    cluster::Cluster,
+    topology::{VolumeServer, replicas::original_of},
+};
+
+const INTERVAL: Duration = Duration::from_secs(1);
+/// The maximum number of second copies in one order. The rest follow when it is carried out.
+const MAX_ORDERED: usize = 64;
+/// The timeout of an order, to which the server responds before it begins.
+const ORDER_TIMEOUT: Duration = Duration::from_secs(2);
+
+pub(crate) async fn run(cluster: Arc<Cluster>, peers: PeerClient) {
+    loop {
+        tokio::time::sleep(cluster.clock.until_tick(INTERVAL)).await;
+        if cluster.log.leads() {
+            forget_replaced(&cluster).await;
+            set_second_copies_aside(&cluster, &peers).await;
+        }
+    }
+}
+
+async fn forget_replaced(cluster: &Cluster) {
+    let now_secs = cluster.clock.wall_secs();
+    let due = cluster
+        .read_marks(|state, topology, marks| servers_to_forget(state, topology, marks, now_secs));
+    for Member { server, run } in due {
+        let url = cluster.read(|_, topology| topology.name_of(server));
+        match cluster.log.propose(Command::ForgetServer { server, run }).await {
+            Ok(_) => tracing::info!(
+                "forgot the old volume server {server} at {url}: a new one runs there, and every \
+                 volume has all its replicas"
+            ),
+            Err(error) => {
+                tracing::warn!("cannot forget the old volume server at {url}, will retry: {error}");
+            }
+        }
+        cluster.refresh();
+    }
+}
+
+async fn set_second_copies_aside(cluster: &Cluster, peers: &PeerClient) {
+    // An operator may be putting such a copy in service.
+    let Ok(_alone) = cluster.decisions.try_lock() else { return };
+    let Ok(id) = cluster.cluster_id() else { return };
+    let orders: Vec<(String, SecondCopies)> = cluster.read(|state, topology| {
+        let order_for = |server: &VolumeServer| {
+            let copies = server.foreign.iter().filter_map(|file| {
+                Some((file.id, original_of(state, topology, server, file)?.cluster_url.clone()))
+            });
+            let order = SecondCopies { cluster: id, volumes: copies.take(MAX_ORDERED).collect() };
+            (!order.volumes.is_empty()).then(|| (server.cluster_url.clone(), order))
+        };
+        topology.alive().filter_map(order_for).collect()
+    });
+    let sent = orders.iter().map(|(address, order)| {
+        peers.post::<_, ()>(address, SecondCopies::ROUTE, order, ORDER_TIMEOUT)
+    });
+    for error in join_all(sent).await.into_iter().filter_map(Result::err) {
+        tracing::warn!("cannot have second copies of volumes set aside, will retry: {error}");
+    }
+}
