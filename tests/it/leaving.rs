@@ -1,5 +1,8 @@
 //! Servers that leave the cluster, and volumes that are deleted.
 
+mod cancellation;
+mod replacement;
+
 use std::process::Output;
 
 use crate::{

@@ -17,7 +17,16 @@ const PAUSE: Duration = Duration::from_secs(1);
 
 /// Runs an admin operation on replicas, volumes or servers, and prints its progress and result.
 pub async fn change_copies(client: &Client, change: &ChangeCopies) -> Result<Outcome, ClientError> {
-    follow(|| client.change_copies(change)).await
+    let mut told = String::new();
+    let mut progress = client.change_copies(change).await?;
+    while progress.left > 0 {
+        if progress.done != told {
+            eprintln!("{}", progress.done);
+            told = progress.done;
+        }
+        progress = poll_progress(PAUSE, || client.progress_of(change)).await?;
+    }
+    print_result(&progress)
 }
 
 /// Like [`change_copies`], for a change of the cluster's servers or its replication.
@@ -25,32 +34,15 @@ pub async fn change_cluster(
     client: &Client,
     change: &ChangeCluster,
 ) -> Result<Outcome, ClientError> {
-    follow(|| client.change_cluster(change)).await
+    print_result(&client.change_cluster(change).await?)
 }
 
-/// Repeats a request until its work is done, and prints the progress.
-async fn follow<F: Future<Output = Result<CopiesChanged, ClientError>>>(
-    request: impl Fn() -> F,
-) -> Result<Outcome, ClientError> {
-    let mut told = String::new();
-    let mut progress = request().await?;
-    loop {
-        let CopiesChanged { done, left, is_asked } = progress;
-        if is_asked {
-            say::data(&done)?;
-            eprintln!("nothing was changed: pass --yes to confirm");
-            return Ok(Outcome::Partial);
-        }
-        if left == 0 {
-            say::data(&done)?;
-            return Ok(Outcome::Done);
-        }
-        if done != told {
-            eprintln!("{done}");
-            told = done;
-        }
-        progress = poll_progress(PAUSE, &request).await?;
+fn print_result(result: &CopiesChanged) -> Result<Outcome, ClientError> {
+    say::data(&result.done)?;
+    if result.is_asked {
+        eprintln!("nothing was changed: pass --yes to confirm");
     }
+    Ok(Outcome::of(!result.is_asked))
 }
 
 /// Prints the differences between a volume's replicas. With `from`, instead keeps that server's

@@ -14,6 +14,11 @@ use crate::{
     staging::{StagingOrder, StagingProgress},
 };
 
+/// The route that reports the progress of a drain, a move or a balance, and never starts it again:
+/// `POST` on the leader's cluster port. Takes the `ChangeCopies` that started the operation, and
+/// returns a `CopiesChanged`. Releases up to 0.2.0 lack it.
+pub const PROGRESS_ROUTE: &str = "/admin/copies/progress";
+
 /// The leader's request that a server accept volume configurations: the released `Configure`, plus
 /// the volumes' marks and staging orders. The response has a [`ReplicaStatus`] for each replica and
 /// each staged copy.

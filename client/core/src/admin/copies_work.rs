@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use dulse_protocol::replicas::PROGRESS_ROUTE;
 use dulse_shared::{
     id::{NeedleKey, VolumeId},
     net::peer::PeerError,
@@ -43,6 +44,16 @@ impl Client {
     /// Sends an admin operation on replicas, volumes or servers to the leader.
     pub async fn change_copies(&self, change: &ChangeCopies) -> Result<CopiesChanged, ClientError> {
         self.post_to_the_leader(route::CHANGE_REPLICAS, change, CHANGE_LIMIT).await
+    }
+
+    /// Asks for the progress of the operation that `change` has started. Fails if it was cancelled.
+    #[doc(hidden)]
+    pub async fn progress_of(&self, change: &ChangeCopies) -> Result<CopiesChanged, ClientError> {
+        match self.post_to_the_leader(PROGRESS_ROUTE, change, CHANGE_LIMIT).await {
+            // Earlier releases report progress only in response to the request itself.
+            Err(error) if error.code() == Some(Code::NoRoute) => self.change_copies(change).await,
+            progress => progress,
+        }
     }
 
     /// Sends a change of the cluster's servers or its replication to the leader.

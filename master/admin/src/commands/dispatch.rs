@@ -45,6 +45,25 @@ pub(crate) async fn change(
     announce_result(cluster, peers, &destructive, result, |changed| !changed.is_asked).await
 }
 
+/// Reports the progress of the operation that `request` has started, and fails if that was
+/// cancelled. Repeating the request instead would undo the cancellation.
+pub(crate) async fn progress(
+    cluster: &Cluster,
+    peers: &PeerClient,
+    request: &ChangeCopies,
+) -> Result<CopiesChanged, Problem> {
+    match request {
+        ChangeCopies::Drain { server, stays: false } => {
+            removal::drain_progress(cluster, peers, server).await
+        }
+        ChangeCopies::Move { volume, to, .. } => moves::move_progress(cluster, *volume, to),
+        ChangeCopies::Balance { is_dry_run: false } => moves::continue_balance(cluster).await,
+        _ => {
+            Err(Problem::new(Code::BadRequest, "only a drain, a move and a balance have progress"))
+        }
+    }
+}
+
 /// Like [`change`], for the requests that need feature level 4.
 pub(crate) async fn change_cluster(
     cluster: &Cluster,
@@ -87,8 +106,11 @@ async fn change_replicas(
         ChangeCopies::Balance { is_dry_run } => {
             return moves::balance(cluster, *is_dry_run).await;
         }
-        ChangeCopies::Drain { server, stays } => {
-            return removal::drain(cluster, peers, server, *stays).await;
+        ChangeCopies::Drain { server, stays: false } => {
+            return removal::drain(cluster, peers, server).await;
+        }
+        ChangeCopies::Drain { server, stays: true } => {
+            return removal::cancel_drain(cluster, server).await;
         }
         ChangeCopies::Forget { server, is_sure } => {
             return removal::forget(cluster, server, *is_sure).await;

@@ -26,7 +26,7 @@ use dulse_shared::{
 
 use super::response::completed;
 
-/// Starts to move one replica. Repeating the request reports its progress.
+/// Starts to move one replica, unless that move is under way or done.
 pub(crate) async fn move_replica(
     cluster: &Cluster,
     id: VolumeId,
@@ -42,15 +42,47 @@ pub(crate) async fn move_replica(
         let is_leaving = state.moves.get(&id).is_some_and(|leaving| leaving.from == target);
         Ok::<_, Problem>((moved, moved.is_none() && is_leaving))
     })?;
+    if is_recalled {
+        *cluster.convergence.cancelled_move.lock() = Some(id);
+    }
     if moved.is_some() || is_recalled {
         begin(cluster, vec![(id, moved)]).await?;
     }
-    if moved.is_none() {
-        return Ok(completed(format!("{to} has a replica of volume {id}")));
+    Ok(describe_move(id, to, moved.is_some()))
+}
+
+/// Reports the progress of a move. Fails if it has ended without a replica on its target.
+pub(crate) fn move_progress(
+    cluster: &Cluster,
+    id: VolumeId,
+    to: &str,
+) -> Result<CopiesChanged, Problem> {
+    let to = cluster.server_name(to);
+    cluster.read(|state, topology| {
+        let config = state.volume(id).ok_or_else(|| no_such_volume(id))?;
+        let target = find_target(state, topology, id, to)?;
+        let cause = match state.moves.get(&id).filter(|moved| moved.to == target) {
+            Some(moved) if topology.live_report(moved.from, id).is_some() => {
+                return Ok(describe_move(id, to, true));
+            }
+            _ if config.has_member(target) => return Ok(describe_move(id, to, false)),
+            Some(_) => "the source server has no usable replica",
+            None => "the move was cancelled, or that server could not take the replica",
+        };
+        let message = format!(
+            "volume {id} has not moved to {to}, because {cause}: repeat this command to try again"
+        );
+        Err(Problem::new(Code::Conflict, message))
+    })
+}
+
+fn describe_move(id: VolumeId, to: &str, is_under_way: bool) -> CopiesChanged {
+    if !is_under_way {
+        return completed(format!("{to} has a replica of volume {id}"));
     }
     let summary =
         format!("moving a replica of volume {id} to {to}; the volume is read-only during the move");
-    Ok(CopiesChanged { left: 1, ..completed(summary) })
+    CopiesChanged { left: 1, ..completed(summary) }
 }
 
 /// Resolves the target of a move. If `name` covers several servers, prefers the one that is
@@ -137,11 +169,34 @@ fn choose(
     Ok(Some(moved))
 }
 
-/// Starts the moves that balance the servers. Repeating the request reports their progress.
+/// Starts to balance the servers. That may take several rounds of moves, and [`continue_balance`]
+/// starts the later ones.
 pub(crate) async fn balance(cluster: &Cluster, is_dry_run: bool) -> Result<CopiesChanged, Problem> {
-    if !is_dry_run && cluster.log.desired().last_inherited.is_some() {
-        cluster.log.propose_desired(DesiredChange::ReleaseInherited).await?;
+    if !is_dry_run {
+        *cluster.convergence.cancelled_move.lock() = None;
+        if cluster.log.desired().last_inherited.is_some() {
+            cluster.log.propose_desired(DesiredChange::ReleaseInherited).await?;
+        }
     }
+    balance_round(cluster, is_dry_run).await
+}
+
+/// Reports the progress of a balance, and starts its next round if one is due. Fails once an
+/// operator has cancelled a move.
+pub(crate) async fn continue_balance(cluster: &Cluster) -> Result<CopiesChanged, Problem> {
+    let cancelled = *cluster.convergence.cancelled_move.lock();
+    if let Some(id) = cancelled {
+        let message = format!(
+            "the move of volume {id} was cancelled, so this balance starts no further moves: start \
+             another one to continue"
+        );
+        return Err(Problem::new(Code::Conflict, message));
+    }
+    balance_round(cluster, false).await
+}
+
+/// Reports the moves that are under way. If there are none, starts those that would help.
+async fn balance_round(cluster: &Cluster, is_dry_run: bool) -> Result<CopiesChanged, Problem> {
     let survey = cluster.coding.survey();
     let (under_way, planned) = cluster.read(|state, topology| {
         // A move whose source is no longer a member only waits for that server to delete its
@@ -229,4 +284,71 @@ fn balance_shards(cluster: &Cluster, is_dry_run: bool) -> Option<CopiesChanged> 
         cluster.coding.wake.notify_one();
     }
     Some(CopiesChanged { left, ..completed(lines) })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use dulse_master_core::testing::{InMemoryLog, heartbeat, plain_layout, report, server};
+    use dulse_shared::{
+        clock::Clock,
+        wire::{Incarnation, VolumeReport},
+    };
+
+    use super::*;
+
+    const SOURCE: &str = "127.0.0.1:8081";
+    const TARGET: &str = "127.0.0.1:8082";
+
+    /// Server 1 has two volumes of 10 GiB, and server 2 has none.
+    fn unbalanced() -> Cluster {
+        let log = Arc::new(InMemoryLog::founded(true));
+        let layout = plain_layout();
+        log.apply(&Command::CreateVolumes {
+            collection: layout.collection,
+            placement: layout.placement,
+            ttl: layout.ttl,
+            disk: layout.disk,
+            members: vec![vec![(server(1), Incarnation(1))]; 2],
+        });
+        let cluster = Cluster::new(log, Some(30 << 30), Clock::manual(1));
+        let large = |n| VolumeReport { size_bytes: 10 << 30, live_needles: 1, ..report(n) };
+        for beat in [heartbeat(1, vec![large(1), large(2)]), heartbeat(2, Vec::new())] {
+            cluster
+                .update_topology(|topology, now| ((), topology.receive(beat, now).unwrap().change));
+        }
+        cluster
+    }
+
+    fn moving(cluster: &Cluster) -> Vec<VolumeId> {
+        cluster.log.read(|state| state.moves.keys().copied().collect())
+    }
+
+    #[tokio::test]
+    async fn neither_a_balance_nor_a_move_is_started_again_by_asking_for_its_progress() {
+        let cluster = unbalanced();
+        assert_eq!(balance(&cluster, false).await.unwrap().left, 1);
+        let id = moving(&cluster)[0];
+        assert_eq!(continue_balance(&cluster).await.unwrap().left, 1);
+        assert_eq!(move_progress(&cluster, id, TARGET).unwrap().left, 1);
+
+        move_replica(&cluster, id, None, SOURCE).await.unwrap();
+        let ended = continue_balance(&cluster).await.unwrap_err();
+        assert!(ended.message.contains("starts no further moves"), "{ended:?}");
+        assert_eq!(move_progress(&cluster, id, TARGET).unwrap_err().code, Code::Conflict);
+        assert_eq!(moving(&cluster), []);
+
+        assert_eq!(balance(&cluster, false).await.unwrap().left, 1);
+        assert_eq!(continue_balance(&cluster).await.unwrap().left, 1);
+    }
+
+    #[tokio::test]
+    async fn the_progress_of_a_finished_move_does_not_cancel_the_next_one() {
+        let cluster = unbalanced();
+        let id = report(1).id;
+        move_replica(&cluster, id, None, TARGET).await.unwrap();
+        assert_eq!(move_progress(&cluster, id, SOURCE).unwrap().left, 0);
+        assert_eq!(moving(&cluster), [id]);
+    }
 }

@@ -6,6 +6,7 @@
 mod drain;
 mod last_copy;
 mod obstacle;
+mod remaining;
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -29,7 +30,7 @@ use dulse_shared::{
     wire::{Code, Commit, CopiesChanged, FeatureLevel, Incarnation, Member, Problem, VolumeConfig},
 };
 
-pub(crate) use self::drain::{drain, preview_drain};
+pub(crate) use self::drain::{cancel_drain, drain, drain_progress, preview_drain};
 use self::last_copy::check_no_last_copy;
 use super::response::{completed, unconfirmed};
 
@@ -161,6 +162,8 @@ async fn await_exit(cluster: &Cluster, address: &str) {
 /// The effect of forgetting a server, or all servers of a machine.
 pub(super) struct ForgetPlan {
     servers: Vec<Member>,
+    /// What is forgotten, in words that tell it from a server that now runs at its address.
+    pub(super) subject: String,
     lost: Deletions,
     /// The server's volumes that have files on running servers, but no replica in service.
     recoverable: Vec<VolumeId>,
@@ -168,9 +171,20 @@ pub(super) struct ForgetPlan {
     pub(super) warning: Option<String>,
 }
 
+/// Whether a new server runs at the address of one of these dead ones.
+fn is_replaced(topology: &Topology, servers: &[Member]) -> bool {
+    let mut known = servers.iter().filter_map(|it| topology.server(it.server));
+    known.any(|old| topology.alive().any(|new| new.url == old.url))
+}
+
 pub(super) fn plan_forget(cluster: &Cluster, address: &str) -> Result<ForgetPlan, Problem> {
     cluster.read(|state, topology| {
         let servers = find_gone(state, topology, address)?;
+        let subject = if is_replaced(topology, &servers) {
+            format!("the old server at {address}")
+        } else {
+            address.to_owned()
+        };
         let is_named = |server| servers.iter().any(|named| named.server == server);
         let survey = cluster.coding.survey();
         let is_gone = |holder| is_named(holder) || is_forgotten(state, topology, holder);
@@ -200,7 +214,7 @@ pub(super) fn plan_forget(cluster: &Cluster, address: &str) -> Result<ForgetPlan
                 }
             };
             format!(
-                "{address} has the only replica, or an irreplaceable shard, of {}: forgetting the server \
+                "{subject} has the only replica, or an irreplaceable shard, of {}: forgetting the server \
                  loses this data{shards}",
                 lost.names()
             )
@@ -210,13 +224,13 @@ pub(super) fn plan_forget(cluster: &Cluster, address: &str) -> Result<ForgetPlan
         let recoverable: Vec<_> = recoverable.map(|config| config.id).collect();
         let doubt = (!recoverable.is_empty()).then(|| {
             format!(
-                "{address} may have the only current replica of {}: the files on running servers may lack its \
+                "{subject} may have the only current replica of {}: the files on running servers may lack its \
                  last writes",
                 named(recoverable.clone())
             )
         });
         let warning = warning.into_iter().chain(doubt).reduce(|loss, doubt| format!("{loss}; {doubt}"));
-        Ok(ForgetPlan { servers, lost, recoverable, warning })
+        Ok(ForgetPlan { servers, subject, lost, recoverable, warning })
     })
 }
 
@@ -237,7 +251,8 @@ pub(crate) async fn forget(
     if let Some(outcome) = unknown {
         return outcome;
     }
-    let ForgetPlan { servers, lost, recoverable, warning } = plan_forget(cluster, address)?;
+    let ForgetPlan { servers, subject, lost, recoverable, warning } =
+        plan_forget(cluster, address)?;
     if let Some(warning) = warning.filter(|_| !is_sure) {
         return Ok(unconfirmed(warning));
     }
@@ -247,11 +262,13 @@ pub(crate) async fn forget(
         _ => format!("lost {}", lost.names()),
     };
     delete_all(cluster, &lost, DeletionReason::Lost).await?;
-    for Member { server, run } in servers {
+    for &Member { server, run } in &servers {
         cluster.log.propose(Command::ForgetServer { server, run }).await?;
     }
     cluster.refresh();
-    let mut summary = format!("removed {address} from the cluster; {given_up}");
+    let has_successor = cluster.read(|_, topology| is_replaced(topology, &servers));
+    let successor = if has_successor { ", and its replacement stays in service" } else { "" };
+    let mut summary = format!("removed {subject} from the cluster{successor}; {given_up}");
     if !recoverable.is_empty() {
         summary += &format!(
             "; other servers have files of {} that are not in service: see `dulse status`",

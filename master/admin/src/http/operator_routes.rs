@@ -14,7 +14,10 @@ use dulse_master_core::{
         state::{HandlerContext, HttpState},
     },
 };
-use dulse_protocol::status::{CommandReport, LineDelivery};
+use dulse_protocol::{
+    replicas::PROGRESS_ROUTE,
+    status::{CommandReport, LineDelivery},
+};
 use dulse_shared::wire::{
     ChangeCluster, ChangeCoding, ChangeCopies, ChangeMasters, CodingStatus, CopiesChanged,
     FinalizedUpgrade, Masters, RecoveryOutcome, StartRecovery, route,
@@ -41,6 +44,7 @@ pub fn operator_routes() -> Router<HttpState> {
         .route(COLOCATIONS, get(colocations))
         .route(route::RECOVER, post(recover))
         .route(route::CHANGE_REPLICAS, post(change_replicas))
+        .route(PROGRESS_ROUTE, post(progress))
         .route(ChangeCluster::ROUTE, post(change_cluster))
         .route(ChangeCoding::ROUTE, post(change_coding))
         .route(FinalizedUpgrade::ROUTE, post(finalize_upgrade))
@@ -136,6 +140,15 @@ async fn change_replicas(
     }
     state.cluster.log.require_leadership()?;
     dispatch::change(&state.cluster, &state.peers, &request).await.map(Json)
+}
+
+async fn progress(
+    State(state): State<HttpState>,
+    body: JsonBody<ChangeCopies>,
+) -> JsonReply<CopiesChanged> {
+    let request = parsed(body, "progress request")?;
+    state.cluster.log.require_leadership()?;
+    dispatch::progress(&state.cluster, &state.peers, &request).await.map(Json)
 }
 
 async fn change_cluster(

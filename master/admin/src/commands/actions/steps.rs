@@ -60,8 +60,8 @@ fn preview_maintenance(cluster: &Cluster, server: &str, secs: u64) -> Result<Str
 }
 
 fn preview_forget(cluster: &Cluster, server: &str) -> Result<ActionOutcome, Problem> {
-    let loss = removal::plan_forget(cluster, server)?.warning;
-    let harmless = || format!("{server} will be removed from the cluster. No volume will be lost.");
+    let removal::ForgetPlan { subject, warning: loss, .. } = removal::plan_forget(cluster, server)?;
+    let harmless = || format!("This removes {subject} from the cluster. No volume will be lost.");
     let message = loss.clone().unwrap_or_else(harmless);
     Ok(ActionOutcome { loss, ..ActionOutcome::new(State::Preview, message) })
 }
@@ -73,10 +73,8 @@ async fn start(
     accepted_loss: Option<&str>,
 ) -> Result<ActionOutcome, Problem> {
     Ok(match action {
-        Action::Drain { server } => removal::drain(cluster, peers, server, false).await?.into(),
-        Action::CancelDrain { server } => {
-            removal::drain(cluster, peers, server, true).await?.into()
-        }
+        Action::Drain { server } => removal::drain(cluster, peers, server).await?.into(),
+        Action::CancelDrain { server } => removal::cancel_drain(cluster, server).await?.into(),
         Action::Maintenance { server, secs } => ActionOutcome::new(
             State::Done,
             maintenance::set_maintenance(cluster, server, *secs).await?,
@@ -124,9 +122,10 @@ async fn progress(
         Action::Drain { server } if !is_draining(cluster, server)? => {
             Ok(ActionOutcome::new(State::Failed, format!("{server} is no longer being drained")))
         }
-        // These actions get their progress by repeating the request, as the commands do. A balance
-        // may need several rounds of moves.
-        Action::Drain { .. } | Action::Balance {} => start(cluster, peers, action, None).await,
+        Action::Drain { server } => {
+            Ok(removal::drain_progress(cluster, peers, server).await?.into())
+        }
+        Action::Balance {} => Ok(moves::continue_balance(cluster).await?.into()),
         Action::Vacuum { .. } => jobs::progress::<VolumeVacuum>(cluster, peers, ticket?).await,
         Action::Scrub { .. } => jobs::progress::<VolumeScrub>(cluster, peers, ticket?).await,
         Action::Encode { volume, .. } => Ok(encoding::progress(cluster, *volume, ticket?.code)),

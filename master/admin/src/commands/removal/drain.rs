@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use dulse_master_core::{
     cluster::Cluster,
     coding::needs_narrower_code,
-    placement::{has_left, is_forgotten, takes_volumes},
-    topology::{Topology, VolumeServer, addresses::find_servers, replicas::has_current_replica},
+    placement::{has_left, is_forgotten},
+    topology::{Topology, addresses::find_servers, replicas::has_current_replica},
 };
 use dulse_master_raft::{
     cluster_state::{ClusterState, Command},
@@ -20,55 +20,104 @@ use dulse_shared::{
     wire::{Code, CopiesChanged, Problem, VolumeConfig},
 };
 
-use super::obstacle::obstacles;
+use super::{obstacle::obstacles, remaining::check_others};
 use crate::commands::{
     colocation::{ShutdownEffect, departure},
     response::completed,
 };
 
-/// Starts or cancels a drain, which also moves a master off the drained disk. Repeating the request reports how many
-/// volumes remain.
+/// Starts a drain, which also moves a master off the drained disk, and reports how many volumes
+/// remain.
 pub(crate) async fn drain(
     cluster: &Cluster,
     peers: &PeerClient,
     address: &str,
-    stays: bool,
+) -> Result<CopiesChanged, Problem> {
+    let address = cluster.server_name(address);
+    let servers = cluster.read(|state, topology| to_drain(state, topology, address))?;
+    set_leaving(cluster, &servers, true).await?;
+    report(cluster, peers, &servers, address).await
+}
+
+/// Reports how many volumes remain in a drain. Fails unless all the named servers are being drained.
+pub(crate) async fn drain_progress(
+    cluster: &Cluster,
+    peers: &PeerClient,
+    address: &str,
 ) -> Result<CopiesChanged, Problem> {
     let address = cluster.server_name(address);
     let servers = cluster.read(|state, topology| {
-        if stays { to_keep(state, topology, address) } else { to_drain(state, topology, address) }
+        let servers = named_servers(state, topology, address)?;
+        if !servers.is_empty() && servers.iter().all(|server| state.leaving.contains(server)) {
+            return Ok(servers);
+        }
+        let message = format!(
+            "{address} is no longer being drained, and may still have data: the drain was \
+             cancelled, or the server was replaced or forgotten"
+        );
+        Err(Problem::new(Code::Conflict, message))
     })?;
-    for &server in &servers {
-        if cluster.log.read(|state| state.leaving.contains(&server)) == stays {
-            cluster.log.propose(Command::DrainServer { server, is_leaving: !stays }).await?;
+    report(cluster, peers, &servers, address).await
+}
+
+pub(crate) async fn cancel_drain(
+    cluster: &Cluster,
+    address: &str,
+) -> Result<CopiesChanged, Problem> {
+    let address = cluster.server_name(address);
+    let servers = cluster.read(|state, topology| to_keep(state, topology, address))?;
+    set_leaving(cluster, &servers, false).await?;
+    Ok(completed(format!("drain cancelled: {address} accepts new volumes again")))
+}
+
+async fn set_leaving(
+    cluster: &Cluster,
+    servers: &[ServerId],
+    is_leaving: bool,
+) -> Result<(), Problem> {
+    for &server in servers {
+        if cluster.log.read(|state| state.leaving.contains(&server)) != is_leaving {
+            cluster.log.propose(Command::DrainServer { server, is_leaving }).await?;
             cluster.refresh();
         }
     }
-    if stays {
-        return Ok(completed(format!("drain cancelled: {address} accepts new volumes again")));
-    }
+    Ok(())
+}
+
+async fn report(
+    cluster: &Cluster,
+    peers: &PeerClient,
+    servers: &[ServerId],
+    address: &str,
+) -> Result<CopiesChanged, Problem> {
     let (left, obstacles) = cluster.read(|state, topology| {
         let is_there = |config: &&VolumeConfig| {
             servers.iter().any(|server| depends_on(state, topology, config, *server))
         };
-        (state.configs().filter(is_there).count(), all_obstacles(state, topology, &servers))
+        // A leader that has just started may not have heard from the servers yet.
+        let obstacles = if cluster.awaits_members(state, topology) {
+            Vec::new()
+        } else {
+            all_obstacles(state, topology, servers)
+        };
+        (state.configs().filter(is_there).count(), obstacles)
     });
     if left == 0 {
-        return conclude(cluster, peers, &servers, address).await;
+        return conclude(cluster, peers, servers, address).await;
     }
     let mut summary = format!("draining {address}: {} remaining", counted(left, "volume"));
     for obstacle in obstacles {
         summary += &format!("; {obstacle}");
     }
-    if is_narrowing(cluster, &servers) {
+    if is_narrowing(cluster, servers) {
         summary += "; too few failure domains remain for the present erasure code, so volumes get a \
                  narrower one or are decoded";
     }
     Ok(CopiesChanged { left, ..completed(summary) })
 }
 
-/// Returns the servers that `address` names, or fails if too few servers would remain without them.
-fn to_drain(
+/// Returns the servers that `address` names, without the forgotten disks of a machine.
+fn named_servers(
     state: &ClusterState,
     topology: &Topology,
     address: &str,
@@ -77,6 +126,16 @@ fn to_drain(
     if servers.len() > 1 {
         servers.retain(|server| !is_forgotten(state, topology, *server));
     }
+    Ok(servers)
+}
+
+/// Returns the servers that `address` names, or fails if too few servers would remain without them.
+fn to_drain(
+    state: &ClusterState,
+    topology: &Topology,
+    address: &str,
+) -> Result<Vec<ServerId>, Problem> {
+    let servers = named_servers(state, topology, address)?;
     if !servers.iter().all(|server| state.leaving.contains(server)) {
         check_others(state, topology, &servers, address)?;
     }
@@ -207,44 +266,4 @@ fn is_narrowing(cluster: &Cluster, servers: &[ServerId]) -> bool {
             coded.any(|config| needs_narrower_code(state, topology, config, server))
         })
     })
-}
-
-/// Fails unless enough other servers remain to take the replicas that `servers` hold.
-fn check_others(
-    state: &ClusterState,
-    topology: &Topology,
-    servers: &[ServerId],
-    address: &str,
-) -> Result<(), Problem> {
-    let held = state.configs().filter(|it| servers.iter().any(|server| it.has_member(*server)));
-    let is_other =
-        |other: &&VolumeServer| !servers.contains(&other.id) && takes_volumes(state, other);
-    let others = topology.alive().filter(is_other).count();
-    if servers.len() > 1 && others == 0 {
-        let urls: Vec<String> = servers.iter().map(|server| topology.name_of(*server)).collect();
-        let message = format!(
-            "cannot drain {address}: no volume server would remain; add one first, or name a single \
-             one of {}",
-            urls.join(", ")
-        );
-        return Err(Problem::new(Code::Conflict, message));
-    }
-    let replicas = held.map(|config| config.placement.copies()).max().unwrap_or(0);
-    if others >= replicas {
-        return Ok(());
-    }
-    let mut message = format!(
-        "cannot drain {address}: {replicas} replicas need {replicas} volume servers, but only {others} \
-         would remain; add one first, or lower the replication with `dulse cluster set-replication`"
-    );
-    let unused = topology.servers().filter(|it| !servers.contains(&it.id) && !is_other(it));
-    match unused.filter(|other| !is_forgotten(state, topology, other.id)).min_by_key(|s| s.is_alive)
-    {
-        Some(other) if state.leaving.contains(&other.id) => {
-            message += &format!(", or cancel the drain of {}", other.url);
-        }
-        Some(other) => message += &format!(", or bring {} back", other.url),
-        None => {}
-    }
-    Err(Problem::new(Code::Conflict, message))
 }

@@ -1,7 +1,7 @@
 //! Explains why a drain cannot move a server's replicas, and how to unblock it. The functions are
 //! pure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use dulse_master_core::{
     placement::{ServerCapacity, TargetFinder, capacities, place_replica},
@@ -25,7 +25,7 @@ pub(super) fn obstacles(
     for config in state.configs().filter(|config| config.has_member(server)) {
         let cause = if !topology.has_replica(config) && !state.unmade.contains(&config.id) {
             "no running server has a replica: start the server".to_owned()
-        } else if needs_target(state, config) && !finder.has_target(config) {
+        } else if needs_target(state, topology, config) && !finder.has_target(config) {
             why_no_target(state, topology, config)
         } else {
             continue;
@@ -36,9 +36,21 @@ pub(super) fn obstacles(
     volumes.into_iter().map(message).collect()
 }
 
-fn needs_target(state: &ClusterState, config: &VolumeConfig) -> bool {
-    let staying = config.members.iter().filter(|member| !state.leaving.contains(&member.server));
-    staying.count() < config.log_copies() && !matches!(config.state, VolumeState::Repairing { .. })
+/// Whether a server has yet to be found for one of the volume's replicas. A server that is chosen
+/// already, or that has a replica which can catch up, would not pass as a new target.
+fn needs_target(state: &ClusterState, topology: &Topology, config: &VolumeConfig) -> bool {
+    let is_under_way = matches!(config.state, VolumeState::Repairing { .. })
+        || state.moves.get(&config.id).is_some_and(|moved| config.has_member(moved.from));
+    let can_join = |server: &&VolumeServer| {
+        server.volumes.get(&config.id).is_some_and(|report| {
+            report.epoch <= config.epoch
+                && (&report.collection, report.ttl) == (&config.collection, config.ttl)
+        })
+    };
+    let mut staying: BTreeSet<ServerId> = config.members.iter().map(|it| it.server).collect();
+    staying.extend(topology.alive().filter(can_join).map(|server| server.id));
+    staying.retain(|server| !state.leaving.contains(server));
+    !is_under_way && staying.len() < config.log_copies()
 }
 
 /// Explains why no server can take a replica of the volume, by relaxing one placement constraint
@@ -47,7 +59,8 @@ fn why_no_target(state: &ClusterState, topology: &Topology, config: &VolumeConfi
     let mut targets = capacities(topology, state, &config.disk).unwrap_or_default();
     targets.retain(|capacity| config.holders().all(|holder| holder.server != capacity.server));
     if targets.is_empty() {
-        let disk = if config.disk == Default::default() {
+        let mut dirs = topology.alive().flat_map(|server| &server.dirs);
+        let disk = if config.disk == Default::default() && dirs.all(|dir| dir.disk == config.disk) {
             String::new()
         } else {
             format!(" with a disk of type {:?}", config.disk.0)
@@ -87,7 +100,7 @@ fn why_no_target(state: &ClusterState, topology: &Topology, config: &VolumeConfi
 #[cfg(test)]
 mod tests {
     use dulse_master_core::testing::{dir, heartbeat, plain_layout, report, server};
-    use dulse_master_raft::cluster_state::Command;
+    use dulse_master_raft::cluster_state::{Command, Move};
     use dulse_shared::{
         clock::BootTime,
         wire::{DirReport, Heartbeat, Incarnation, VolumeReport},
@@ -97,6 +110,10 @@ mod tests {
 
     /// Volume 1 has replicas on servers 1 and 2, and server 1 is drained.
     fn obstacle(third: Option<Heartbeat>) -> String {
+        obstacle_during(None, third)
+    }
+
+    fn obstacle_during(moved: Option<Move>, third: Option<Heartbeat>) -> String {
         let mut state = ClusterState::default();
         let layout = plain_layout();
         let placement = "001".parse().unwrap();
@@ -108,12 +125,23 @@ mod tests {
             members: vec![vec![(server(1), Incarnation(1)), (server(2), Incarnation(1))]],
         });
         state.apply(&Command::DrainServer { server: server(1), is_leaving: true });
+        state.apply(&Command::MoveCopies { volumes: vec![(report(1).id, moved)] });
         let mut topology = Topology::default();
         let holder = |n| heartbeat(n, vec![VolumeReport { placement, ..report(1) }]);
         for heartbeat in [holder(1), holder(2)].into_iter().chain(third) {
             topology.receive(heartbeat, BootTime::default()).unwrap();
         }
         obstacles(&state, &topology, server(1)).concat()
+    }
+
+    #[test]
+    fn a_volume_whose_target_is_chosen_or_has_its_files_meets_no_obstacle() {
+        assert_eq!(obstacle(Some(heartbeat(3, vec![report(1)]))), "");
+        let moved = Move { from: server(1), to: server(3) };
+        let filled = Heartbeat { dirs: vec![dir(1, 1)], ..heartbeat(3, Vec::new()) };
+        assert_eq!(obstacle_during(Some(moved), Some(filled)), "");
+        let of_other_kind = VolumeReport { ttl: "1d".parse().unwrap(), ..report(1) };
+        assert_ne!(obstacle(Some(heartbeat(3, vec![of_other_kind]))), "");
     }
 
     #[test]

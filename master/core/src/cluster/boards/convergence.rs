@@ -10,7 +10,10 @@ use std::{
 };
 
 use dulse_master_raft::cluster_state::desired::DefaultReplication;
-use dulse_shared::{clock::BootTime, id::ReplicaPlacement};
+use dulse_shared::{
+    clock::BootTime,
+    id::{ReplicaPlacement, VolumeId},
+};
 use parking_lot::Mutex;
 
 use crate::volume_layout::LayoutKey;
@@ -32,6 +35,9 @@ pub struct ConvergenceBoard {
     refused_assigns: AtomicU64,
     /// The voting masters whose default replication differs from this master's.
     pub(crate) dissenters: Mutex<Vec<String>>,
+    /// The last volume whose move an operator has cancelled since a balance was started. That
+    /// balance must end, because its next round would plan the same move.
+    pub cancelled_move: Mutex<Option<VolumeId>>,
 }
 
 impl ConvergenceBoard {

@@ -1,0 +1,142 @@
+//! Refuses a drain that would leave too few servers for the replicas, and names the one step that
+//! allows it. The functions are pure.
+
+use std::collections::BTreeMap;
+
+use dulse_master_core::{
+    placement::{is_forgotten, takes_volumes},
+    topology::{Topology, VolumeServer},
+};
+use dulse_master_raft::cluster_state::ClusterState;
+use dulse_shared::{
+    id::ServerId,
+    wire::{Code, DiskType, Problem},
+};
+
+/// Fails unless enough other servers, with the right disks, remain to take the replicas that
+/// `servers` hold.
+pub(super) fn check_others(
+    state: &ClusterState,
+    topology: &Topology,
+    servers: &[ServerId],
+    address: &str,
+) -> Result<(), Problem> {
+    let refused = |why| Err(Problem::new(Code::Conflict, format!("cannot drain {address}: {why}")));
+    let others: Vec<&VolumeServer> = topology
+        .servers()
+        .filter(|it| !servers.contains(&it.id) && !is_forgotten(state, topology, it.id))
+        .collect();
+    if servers.len() > 1 && !others.iter().any(|other| takes_volumes(state, other)) {
+        let urls: Vec<String> = servers.iter().map(|server| topology.name_of(*server)).collect();
+        return refused(format!(
+            "no volume server would remain; add one first, or name a single one of {}",
+            urls.join(", ")
+        ));
+    }
+    let mut needed = BTreeMap::<&DiskType, usize>::new();
+    for config in state.configs().filter(|it| servers.iter().any(|server| it.has_member(*server))) {
+        let replicas = needed.entry(&config.disk).or_default();
+        *replicas = config.placement.copies().max(*replicas);
+    }
+    let shortages = needed.into_iter().map(|(disk, count)| shortage(state, &others, disk, count));
+    shortages.flatten().next().map_or(Ok(()), refused)
+}
+
+/// Explains why `others` cannot hold this many replicas on disks of this type, if they cannot.
+fn shortage(
+    state: &ClusterState,
+    others: &[&VolumeServer],
+    disk: &DiskType,
+    replicas: usize,
+) -> Option<String> {
+    // A server that has not reported may have any disk.
+    let (suited, unsuited): (Vec<&VolumeServer>, Vec<&VolumeServer>) =
+        others.iter().partition(|it| it.seq == 0 || it.dirs.iter().any(|dir| dir.disk == *disk));
+    let remaining = suited.iter().filter(|other| takes_volumes(state, other)).count();
+    if remaining >= replicas {
+        return None;
+    }
+    let (kind, flag) = if unsuited.is_empty() && *disk == DiskType::default() {
+        (String::new(), String::new())
+    } else {
+        (format!(" with a disk of type {}", disk.0), format!(" with `--dir DIR:{}`", disk.0))
+    };
+    let cause = if remaining == 0 {
+        format!("it is the only volume server{kind} in service, so its data has nowhere to go")
+    } else {
+        format!(
+            "{replicas} replicas need {replicas} volume servers{kind}, but only {remaining} would remain"
+        )
+    };
+    // A server that was replaced at its address cannot simply be started.
+    let is_replaced = |server: &VolumeServer| {
+        !server.is_alive && others.iter().any(|other| other.is_alive && other.url == server.url)
+    };
+    let unused = suited.iter().filter(|it| !takes_volumes(state, it) && !is_replaced(it));
+    let step = match unused.min_by_key(|other| (state.leaving.contains(&other.id), !other.is_alive))
+    {
+        Some(other) if !state.leaving.contains(&other.id) => {
+            format!("bring {} back first", other.url)
+        }
+        Some(other) if other.is_alive => format!("cancel the drain of {} first", other.url),
+        _ if remaining == 0 => format!("add one{flag} first"),
+        _ => format!(
+            "add one{flag} first, or lower the replication with `dulse cluster set-replication`"
+        ),
+    };
+    Some(format!("{cause}; {step}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use dulse_master_core::testing::{dir, heartbeat, plain_layout, server};
+    use dulse_master_raft::cluster_state::Command;
+    use dulse_shared::{
+        clock::BootTime,
+        wire::{DirReport, Heartbeat, Incarnation},
+    };
+
+    use super::*;
+
+    /// Why server 1 cannot be drained, if it has the only volume, and the servers have these disks.
+    fn refusal(disks: &[&str], leaving: Option<u128>) -> Option<String> {
+        let layout = plain_layout();
+        let mut state = ClusterState::default();
+        state.apply(&Command::CreateVolumes {
+            collection: layout.collection,
+            placement: layout.placement,
+            ttl: layout.ttl,
+            disk: DiskType(disks[0].to_owned()),
+            members: vec![vec![(server(1), Incarnation(1))]],
+        });
+        state.leaving.extend(leaving.map(server));
+        let mut topology = Topology::default();
+        for (n, disk) in (1..).zip(disks) {
+            let dirs = vec![DirReport { disk: DiskType((*disk).to_owned()), ..dir(8, 0) }];
+            let heartbeat = Heartbeat { dirs, ..heartbeat(n, Vec::new()) };
+            topology.receive(heartbeat, BootTime::default()).unwrap();
+        }
+        check_others(&state, &topology, &[server(1)], "a").err().map(|problem| problem.message)
+    }
+
+    #[test]
+    fn the_refusal_to_drain_the_only_server_names_that_cause_and_one_step() {
+        assert_eq!(
+            refusal(&["hdd"], None).unwrap(),
+            "cannot drain a: it is the only volume server in service, so its data has nowhere to go; \
+             add one first"
+        );
+        let beside_drained = refusal(&["hdd", "hdd"], Some(2)).unwrap();
+        assert!(beside_drained.ends_with("; cancel the drain of 127.0.0.1:8082 first"));
+    }
+
+    #[test]
+    fn the_only_server_of_its_disk_type_is_not_drained() {
+        for [own, other] in [["ssd", "hdd"], ["hdd", "ssd"]] {
+            let message = refusal(&[own, other], None).unwrap();
+            assert!(message.contains(&format!("only volume server with a disk of type {own}")));
+            assert!(message.ends_with(&format!("add one with `--dir DIR:{own}` first")));
+            assert_eq!(refusal(&[own, other, own], None), None);
+        }
+    }
+}
