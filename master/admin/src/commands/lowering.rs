@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use dulse_master_core::{
     cluster::Cluster,
     convergence::flags_of_others,
-    placement::{allows, has_left, is_forgotten},
+    placement::{allows, has_left, is_forgotten, satisfies},
     topology::{Topology, VolumeServer, addresses::find_servers},
     volume_layout::{Layouts, VolumeStatus},
 };
@@ -219,9 +219,10 @@ impl Planner<'_> {
                 !self.keep.contains(&spare.id),
                 self.state.leaving.contains(&spare.id),
                 machines.len(),
+                allows(self.placement, &rest),
             );
             let moved = Move { from: spare.id, to: rest.first()?.id };
-            allows(self.placement, &rest).then_some((rank, moved))
+            satisfies(self.state, self.placement, &rest).then_some((rank, moved))
         });
         // `max_by_key` takes the last of equally ranked members, so the primary, which is first,
         // stays.

@@ -174,7 +174,7 @@ fn choose(
 pub(crate) async fn balance(cluster: &Cluster, is_dry_run: bool) -> Result<CopiesChanged, Problem> {
     if !is_dry_run {
         *cluster.convergence.cancelled_move.lock() = None;
-        if cluster.log.desired().last_inherited.is_some() {
+        if cluster.log.desired().has_inherited() {
             cluster.log.propose_desired(DesiredChange::ReleaseInherited).await?;
         }
     }

@@ -83,8 +83,8 @@ fn why_no_target(state: &ClusterState, topology: &Topology, config: &VolumeConfi
         && !fits(|capacity| (capacity.free_slots, capacity.new_replica_bytes) = (1, u64::MAX))
     {
         format!(
-            "replication {} allows none of the other servers: add one on another machine in the same \
-             rack",
+            "replication {} allows none of the other servers: add one on another machine, in the \
+             rack and data center of the drained server",
             config.placement
         )
     } else if targets.iter().all(has_files) {
