@@ -14,6 +14,7 @@ use rustix::process::Signal;
 
 use crate::{
     harness::{Role, Server, dulse, eventually, run},
+    health::{await_finding, health},
     http::{get, send},
     masters::{Addresses, ready},
     needles::{Needles, body, grow},
@@ -158,6 +159,13 @@ fn a_volume_takes_writes_while_it_is_copied_and_a_cancellation_changes_no_epoch(
     assert_eq!(site.holders(), [0]);
     let listed = get(&format!("{}/status", site.servers[1].volume_url())).json();
     assert_eq!(listed["Volumes"].as_array().map_or(0, Vec::len), 0, "{listed}");
+    // The copy takes the target's only slot, which must not look like a lack of capacity.
+    let health = eventually("the slot is reported as taken", LIMIT, || {
+        let health = health(site.master());
+        let servers = health["servers"].as_array()?;
+        servers.iter().all(|server| server["free_slots"] == 0).then(|| health.to_string())
+    });
+    assert!(!health.contains("DRAIN_BLOCKED"), "{health}");
 
     site.set_drain(0, true);
     eventually("the copy is deleted", LIMIT, || (!site.staged_file(1).exists()).then_some(()));
@@ -287,7 +295,7 @@ fn scenario_a_copy_begins_again_after_a_vacuum_and_keeps_a_corrupt_record_visibl
     site.servers[1].signal(Signal::CONT);
 
     site.await_move_from(0);
-    crate::health::await_finding(site.master(), "VOLUME_CORRUPT");
+    await_finding(site.master(), "VOLUME_CORRUPT");
     let status = |file: usize| get(&site.url(1, &site.fids[file])).status;
     assert!((0..6).all(|file| status(file) == 404));
     assert!(status(6) >= 500);
@@ -311,6 +319,18 @@ fn scenario_the_death_of_a_target_changes_no_epoch_and_its_restart_deletes_the_c
     assert!(!site.staged_file(first).exists());
     assert_eq!(site.epoch(), epoch);
     site.needles.assert_kept(site.master());
+}
+
+#[test]
+#[ignore = "scenario"]
+fn scenario_a_copy_that_fails_blocks_the_drain_and_leaves_the_volume_open() {
+    let mut site = Site::new("000", "100MB", 2, 1);
+    let epoch = site.epoch();
+    std::fs::write(site.servers[1].dir().join("staged"), "not a directory").unwrap();
+    site.set_drain(0, false);
+    await_finding(site.master(), "DRAIN_BLOCKED");
+    site.delete(0, 1);
+    assert_eq!(site.epoch(), epoch);
 }
 
 #[test]

@@ -120,7 +120,10 @@ impl<'a> TargetFinder<'a> {
     /// Whether any server could take another replica of a volume, now or after its running
     /// transfers.
     pub fn has_target(&mut self, config: &VolumeConfig) -> bool {
-        self.find(config, None, |_| false) != ReplicaTarget::Nowhere
+        let staged = &self.topology.staged;
+        let has_failed = |server| staged.failures.contains(&(config.id, server));
+        staged.volumes.contains(&config.id)
+            || self.find(config, None, has_failed) != ReplicaTarget::Nowhere
     }
 
     /// Finds a server for one more replica, among those that have not recently refused it. For a

@@ -14,6 +14,7 @@ mod copies;
 pub mod replicas;
 mod server;
 mod servers;
+mod staged;
 mod stalls;
 mod ticks;
 
@@ -26,5 +27,6 @@ pub(crate) use server::{
 pub use server::{TopologyChange, VolumeServer, has_healthy_replica};
 pub use servers::Topology;
 pub(crate) use servers::{HeartbeatReceipt, Rejection};
+pub(crate) use staged::StagedCopies;
 #[cfg(test)]
 pub(crate) use ticks::SILENT_TICKS;

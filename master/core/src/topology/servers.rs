@@ -21,6 +21,7 @@ use super::{
         DeathCause, SILENCE_LIMIT, ServerDetails, TopologyChange, Unreachable, VolumeServer,
         replica_bytes,
     },
+    staged::StagedCopies,
     ticks::Ticks,
 };
 
@@ -37,6 +38,7 @@ pub struct Topology {
     /// The roster of volume servers, as of the last applied Raft entry.
     roster: Arc<Roster>,
     pub copies: RefusedCopies,
+    pub(crate) staged: StagedCopies,
     ticks: Ticks,
 }
 

@@ -36,7 +36,7 @@ use crate::{
         replication::{CopyView, VolumeView, plan_epoch_with_stale},
         staging::target_for_epoch,
     },
-    topology::Topology,
+    topology::{StagedCopies, Topology, TopologyChange},
     volume_layout::Layouts,
 };
 
@@ -79,6 +79,8 @@ struct Degraded {
     reports: BTreeMap<ServerId, ReplicaStatus>,
     /// The targets that failed to create or fill a replica, and when.
     refused: BTreeMap<ServerId, BootTime>,
+    /// Those of `refused` that failed to stage a copy.
+    staging_failures: BTreeSet<ServerId>,
     /// The repair epochs that got stuck.
     stuck: BTreeSet<Epoch>,
 }
@@ -105,6 +107,7 @@ impl RepairPlanner {
         }
         self.find_degraded(now);
         self.cluster.clone().read(|state, topology| self.advance_staged_moves(state, topology));
+        self.publish_staged_copies(now);
         Round::Due(cluster, self.next_due())
     }
 
@@ -112,6 +115,22 @@ impl RepairPlanner {
         self.tenure = tenure;
         self.degraded.clear();
         self.staged = StagedMoves::default();
+        self.publish_staged_copies(self.cluster.clock.boot());
+    }
+
+    /// Tells the status which moves are under way, and where they have failed.
+    fn publish_staged_copies(&self, now: BootTime) {
+        let failures = self.degraded.iter().flat_map(|(id, degraded)| {
+            let recent =
+                degraded.staging_failures.iter().filter(move |it| degraded.has_refused(**it, now));
+            recent.map(move |server| (*id, *server))
+        });
+        let volumes = self.staged.copies().map(|(id, _)| id).collect();
+        let staged = StagedCopies { volumes, failures: failures.collect() };
+        self.cluster.update_topology(|topology, _| {
+            topology.staged = staged;
+            ((), TopologyChange::None)
+        });
     }
 
     /// Returns the next epoch to commit for each volume that needs one, and the volumes whose move
@@ -239,6 +258,7 @@ impl RepairPlanner {
             match reports.iter().find(|replica| replica.id == id) {
                 Some(ReplicaStatus { staging: Some(StagingProgress::Failed), .. }) => {
                     degraded.refused.insert(server, now);
+                    degraded.staging_failures.insert(server);
                 }
                 Some(&ReplicaStatus { staging: Some(progress), log, .. }) => {
                     self.staged.note_progress(id, Member { server, run: log.run }, progress);
@@ -307,7 +327,7 @@ impl RepairPlanner {
         // Only running transfers count against a server's limit. Otherwise volumes that need
         // several replicas would wait for each other forever.
         let mut finder = TargetFinder::new(state, topology, self.transfers(state));
-        finder.count_staged(self.staged.targets());
+        finder.count_staged(self.staged.copies().map(|(_, target)| target));
         let mut due: Vec<&VolumeConfig> = due.iter().filter_map(|id| state.volume(*id)).collect();
         due.retain(|config| !is_being_created(state, topology, config));
         // Volumes without a target choose first, those with the fewest members before the others.
@@ -447,8 +467,8 @@ impl RepairPlanner {
 
 impl Degraded {
     fn new(since: BootTime) -> Self {
-        let (reports, refused, stuck) = Default::default();
-        Self { since, reports, refused, stuck }
+        let (reports, refused, staging_failures, stuck) = Default::default();
+        Self { since, reports, refused, staging_failures, stuck }
     }
 
     /// Whether the target of a repair has the whole log. Only the poll shows this, because

@@ -135,8 +135,9 @@ impl StagedMoves {
         self.moves.get(&id).filter(|staged| !staged.is_switching).map(|staged| staged.target)
     }
 
-    pub(super) fn targets(&self) -> impl Iterator<Item = ServerId> {
-        self.moves.keys().filter_map(|id| self.target(*id))
+    /// The staged copies, each as its volume and its server.
+    pub(super) fn copies(&self) -> impl Iterator<Item = (VolumeId, ServerId)> {
+        self.moves.keys().filter_map(|id| Some((*id, self.target(*id)?)))
     }
 
     /// Whether the current run of the volume's target has reported its copy as ready.
