@@ -2,10 +2,11 @@
 //!
 //! - `controller`: the loop, and all of its I/O.
 //! - `planner`: what the leader tracks between rounds, and the input for [`crate::plan::replication`].
-//! - `staged_moves`: the moves whose targets fetch a staged copy.
+//! - `degraded`, `staged_moves`: its state for one volume, and for the moves with a staged copy.
 //! - `facts`: predicates on the replicas of one volume.
 
 mod controller;
+mod degraded;
 mod facts;
 mod planner;
 mod staged_moves;

@@ -20,9 +20,10 @@ use dulse_protocol::{
 use dulse_shared::{
     clock::BootTime,
     id::{ClusterId, ServerId, VolumeId},
-    wire::{Epoch, Incarnation, LEASE, Member, VolumeConfig, VolumeState},
+    wire::{Incarnation, LEASE, Member, VolumeConfig, VolumeState},
 };
 
+use super::degraded::Degraded;
 use super::facts::{
     cannot_resume, configure_requests, has_all_members, has_leaving, is_being_created,
     is_in_maintenance, is_move_complete, is_move_impossible, is_stuck, is_usable, lacks_replica,
@@ -45,8 +46,6 @@ const MAX_AT_ONCE: usize = 256;
 /// The number of stuck repair epochs after which another target is chosen. The current target then
 /// cannot reach the members, or cannot store what they send.
 const MAX_STUCK: usize = 3;
-/// How long a target that failed is excluded from the volume's repair.
-const REFUSAL_PAUSE: Duration = Duration::from_secs(60);
 
 /// Plans failovers, repairs and moves on the leader. Its state is in memory only, and is discarded
 /// whenever the Raft term changes.
@@ -69,20 +68,6 @@ pub(crate) enum Round {
     /// lost.
     AwaitsServers,
     Due(ClusterId, Vec<VolumeId>),
-}
-
-/// A volume that is degraded, read-only or being moved.
-struct Degraded {
-    /// When the volume was found to be degraded. The repair delay counts from then.
-    since: BootTime,
-    /// Each server's latest log position.
-    reports: BTreeMap<ServerId, ReplicaStatus>,
-    /// The targets that failed to create or fill a replica, and when.
-    refused: BTreeMap<ServerId, BootTime>,
-    /// Those of `refused` that failed to stage a copy.
-    staging_failures: BTreeSet<ServerId>,
-    /// The repair epochs that got stuck.
-    stuck: BTreeSet<Epoch>,
 }
 
 impl RepairPlanner {
@@ -465,45 +450,13 @@ impl RepairPlanner {
     }
 }
 
-impl Degraded {
-    fn new(since: BootTime) -> Self {
-        let (reports, refused, staging_failures, stuck) = Default::default();
-        Self { since, reports, refused, staging_failures, stuck }
-    }
-
-    /// Whether the target of a repair has the whole log. Only the poll shows this, because
-    /// heartbeats count committed records.
-    fn has_caught_up(&self, config: &VolumeConfig) -> bool {
-        let VolumeState::Repairing { target } = config.state else { return false };
-        let tip =
-            |server| self.reports.get(&server).filter(|it| it.log.epoch == config.epoch)?.log.tip;
-        tip(target).is_some()
-            && tip(target) == config.members.first().and_then(|first| tip(first.server))
-    }
-
-    fn stale_servers(&self) -> Vec<ServerId> {
-        self.reports
-            .iter()
-            .filter(|(_, status)| status.is_stale)
-            .map(|(server, _)| *server)
-            .collect()
-    }
-
-    fn is_refused(&self, now: BootTime) -> bool {
-        self.refused.keys().any(|server| self.has_refused(*server, now))
-    }
-
-    fn has_refused(&self, server: ServerId, now: BootTime) -> bool {
-        self.refused.get(&server).is_some_and(|refused| now.since(*refused) < REFUSAL_PAUSE)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use dulse_master_raft::cluster_state::Command;
     use dulse_shared::{clock::Clock, wire::VolumeReport};
 
     use super::*;
+    use crate::control::replication::degraded::REFUSAL_PAUSE;
     use crate::testing::{InMemoryLog, LIMIT, heartbeat, plain_layout, report, server, volume};
 
     #[test]
