@@ -108,4 +108,5 @@ BENCHMARKS_REPORTED = (
     "first-run",
     "memory-limit",
     "peers",
+    "repair-rate --moves",
 )

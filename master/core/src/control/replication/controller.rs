@@ -148,7 +148,7 @@ fn log_change(change: &VolumeChange) {
     match to {
         NextEpoch::Seal => tracing::info!("volume {id} is read-only: {replicas} replicas remain"),
         NextEpoch::Repair { target } => {
-            tracing::info!("resynchronizing volume {id} on server {target}");
+            tracing::info!("bringing the replica of volume {id} on server {target} up to date");
         }
         NextEpoch::Open => tracing::info!("volume {id} has {replicas} replicas in sync"),
     }
