@@ -148,3 +148,15 @@ fn scenario_replicas_in_an_extra_data_center_are_a_notice_whose_remedy_works() {
     wait_until_whole(&master);
     run_remedy(&master, &await_code(&master, "notices", "REPLICAS_MISPLACED"));
 }
+
+#[test]
+#[ignore = "scenario"]
+fn scenario_replicas_in_three_racks_are_lowered_to_two() {
+    let master = master("002");
+    let _servers = ["a", "b", "c"].map(|rack| in_rack(&master, rack).start());
+    let fid = eventually("a fid", LIMIT, || try_assign(&master, "collection=photos").ok()).fid;
+    wait_until_whole(&master);
+    assert_eq!(holders(&master, &fid).len(), 3);
+    administer(&master, "collection replication photos 001 --yes");
+    eventually("two replicas", LIMIT, || (holders(&master, &fid).len() == 2).then_some(()));
+}
