@@ -221,6 +221,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "legacy_heartbeat",
             "heartbeat",
             "replicas",
+            "staging",
             "disk_progress",
             "marks",
             "status",

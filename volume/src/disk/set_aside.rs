@@ -190,6 +190,15 @@ mod tests {
     use crate::disk::test_dir;
 
     #[test]
+    fn the_differences_keep_their_format() {
+        let stored = include_str!("../../../tests/fixtures/differences-1.json").trim_end();
+        let first = vec!["3,01637037d6 is unreadable in the copy".to_owned()];
+        let differences = Differences { count: 7, first };
+        assert_eq!(serde_json::from_str::<Differences>(stored).unwrap(), differences);
+        assert_eq!(serde_json::to_string(&differences).unwrap(), stored);
+    }
+
+    #[test]
     fn a_second_copy_never_gets_the_sidecar_of_a_replica_that_is_being_created() {
         let (_disk, dir) = test_dir();
         let set_aside = SetAside::of(&dir);

@@ -39,7 +39,10 @@ use crate::{
     io::blocking::on_blocking_pool,
     store::{
         StoreError,
-        staged_copies::{Order, StagedCopy},
+        staged_copies::{
+            Order, StagedCopy, begin_staged_copy, cancel_staged_copy, remove_staged_copy,
+            renew_staged_copy,
+        },
     },
 };
 
@@ -77,7 +80,7 @@ pub(super) fn apply_orders(
                 let staging = Some(stage(replicator, cluster, config, order.is_paused));
                 statuses.push(ReplicaStatus { staging, ..ReplicaStatus::untested(config.id, log) });
             }
-            (None, _) => store.cancel_staged_copy(config.id),
+            (None, _) => cancel_staged_copy(store, config.id),
         }
     }
 }
@@ -92,10 +95,10 @@ fn stage(
     let store = &replicator.store;
     let received_at = store.shared().clock.boot();
     let order = Order { config: config.clone(), is_paused, received_at };
-    if let Some(progress) = store.renew_staged_copy(&order) {
+    if let Some(progress) = renew_staged_copy(store, &order) {
         return progress;
     }
-    match store.begin_staged_copy(cluster, order) {
+    match begin_staged_copy(store, cluster, order) {
         Ok(copy) => {
             let task = StagingTask { replicator: replicator.clone(), id: config.id, copy };
             replicator.tasks.spawn_in_background(task.run());
@@ -129,7 +132,7 @@ impl StagingTask {
             }
         }
         let store = self.replicator.store.clone();
-        if let Err(error) = on_blocking_pool(move || store.remove_staged_copy(id)).await {
+        if let Err(error) = on_blocking_pool(move || remove_staged_copy(&store, id)).await {
             tracing::warn!(
                 "cannot remove the staged copy of volume {id} before a restart: {error}"
             );

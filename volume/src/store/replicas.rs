@@ -15,7 +15,8 @@ use dulse_shared::{
 use parking_lot::Mutex;
 
 use super::{
-    Store, StoreError, disposal::dispose, parallel::in_parallel, stubs::check_staged_stub,
+    Store, StoreError, disposal::dispose, parallel::in_parallel,
+    staged_copies::install_staged_copy, stubs::check_staged_stub,
 };
 use crate::engine::{log::Snapshot, marks, salvage::repair_staged, volume::Volume};
 
@@ -144,7 +145,7 @@ impl Store {
         // for a minute.
         let run = self.0.opener.shared.run;
         let not_yet = ReplicaStatus::untested(id, LogReport { run, epoch: Epoch(0), tip: None });
-        if is_given && let Err(error) = self.install_staged_copy(cluster, &config) {
+        if is_given && let Err(error) = install_staged_copy(self, cluster, &config) {
             tracing::warn!(
                 "cannot use the staged copy of volume {id}, so it is copied again: {error}"
             );

@@ -80,97 +80,95 @@ impl StagedCopies {
     }
 }
 
-impl Store {
-    /// Renews the order of a volume's staged copy, and returns its progress. `None` if there is no
-    /// copy.
-    pub(crate) fn renew_staged_copy(&self, order: &Order) -> Option<StagingProgress> {
-        let copy = self.0.staged.find(order.config.id)?;
-        if copy.has_ended(&self.shared().clock) {
-            // A new copy can begin once the files of this one are removed.
-            return Some(StagingProgress::Copying);
-        }
-        copy.order.lock().clone_from(order);
-        Some(*copy.progress.lock())
+/// Renews the order of a volume's staged copy, and returns its progress. `None` if there is no
+/// copy.
+pub(crate) fn renew_staged_copy(store: &Store, order: &Order) -> Option<StagingProgress> {
+    let copy = store.0.staged.find(order.config.id)?;
+    if copy.has_ended(&store.shared().clock) {
+        // A new copy can begin once the files of this one are removed.
+        return Some(StagingProgress::Copying);
     }
+    copy.order.lock().clone_from(order);
+    Some(*copy.progress.lock())
+}
 
-    /// Reserves a slot for a new staged copy. The caller must fetch it, and then call
-    /// [`Self::remove_staged_copy`].
-    pub(crate) fn begin_staged_copy(
-        &self,
-        cluster: ClusterId,
-        order: Order,
-    ) -> Result<Arc<StagedCopy>, StoreError> {
-        self.check_cluster(cluster)?;
-        let id = order.config.id;
-        let _changing = self.0.changing.lock(id);
-        if self.has_files_of(id) || self.0.staged.find(id).is_some() {
-            return Err(StoreError::Exists(id));
-        }
-        let creating = self.0.creating.lock();
-        let dir = self.emptiest_dir(&order.config, &creating).ok_or(StoreError::NoRoom(id))?;
-        let name = VolumeName { collection: order.config.collection.clone(), id };
-        let copy = Arc::new(StagedCopy {
-            cluster,
-            dir: dir.clone(),
-            order: Mutex::new(order),
-            progress: Mutex::new(StagingProgress::Copying),
-            is_verified: AtomicBool::new(false),
-            is_closed: AtomicBool::new(false),
-            files: Mutex::new(StagedFiles::new(dir.clone(), name)),
-        });
-        self.0.staged.0.lock().insert(id, copy.clone());
-        Ok(copy)
+/// Reserves a slot for a new staged copy. The caller must fetch it, and then call
+/// [`remove_staged_copy`].
+pub(crate) fn begin_staged_copy(
+    store: &Store,
+    cluster: ClusterId,
+    order: Order,
+) -> Result<Arc<StagedCopy>, StoreError> {
+    store.check_cluster(cluster)?;
+    let id = order.config.id;
+    let _changing = store.0.changing.lock(id);
+    if has_files_of(store, id) || store.0.staged.find(id).is_some() {
+        return Err(StoreError::Exists(id));
     }
+    let creating = store.0.creating.lock();
+    let dir = store.emptiest_dir(&order.config, &creating).ok_or(StoreError::NoRoom(id))?;
+    let name = VolumeName { collection: order.config.collection.clone(), id };
+    let copy = Arc::new(StagedCopy {
+        cluster,
+        dir: dir.clone(),
+        order: Mutex::new(order),
+        progress: Mutex::new(StagingProgress::Copying),
+        is_verified: AtomicBool::new(false),
+        is_closed: AtomicBool::new(false),
+        files: Mutex::new(StagedFiles::new(dir.clone(), name)),
+    });
+    store.0.staged.0.lock().insert(id, copy.clone());
+    Ok(copy)
+}
 
-    pub(crate) fn cancel_staged_copy(&self, id: VolumeId) {
-        if let Some(copy) = self.0.staged.find(id) {
-            copy.close();
-        }
-    }
-
-    /// Removes a staged copy that has ended, with its files unless they were installed. Blocks.
-    pub(crate) fn remove_staged_copy(&self, id: VolumeId) -> io::Result<()> {
-        let Some(copy) = self.0.staged.find(id) else { return Ok(()) };
+pub(crate) fn cancel_staged_copy(store: &Store, id: VolumeId) {
+    if let Some(copy) = store.0.staged.find(id) {
         copy.close();
-        let removed = copy.files.lock().remove();
-        self.0.staged.0.lock().remove(&id);
-        self.0.changed.send_replace(());
-        removed
     }
+}
 
-    /// Ends the volume's staged copy, and opens its verified part as the replica of the repair
-    /// epoch `config`. Returns `false` if there is nothing to open.
-    pub(super) fn install_staged_copy(
-        &self,
-        cluster: ClusterId,
-        config: &VolumeConfig,
-    ) -> Result<bool, StoreError> {
-        let id = config.id;
-        let Some(copy) = self.0.staged.find(id) else { return Ok(false) };
-        self.check_cluster(cluster)?;
-        let _changing = self.0.changing.lock(id);
-        if !copy.is_verified.load(Ordering::SeqCst) || self.has_files_of(id) {
-            copy.close();
-            return Ok(false);
-        }
-        // Lock the files first, because the task removes them once the copy is closed.
-        let mut files = copy.files.lock();
-        if !copy.close() {
-            return Ok(false);
-        }
-        self.0.replaced.lock().insert(id);
-        let opened = files.install(&self.0.opener, cluster, config.clone());
-        let installed = opened.map(|volume| volume.inspect(|it| self.insert(it.clone())));
-        self.0.replaced.lock().remove(&id);
-        self.0.changed.send_replace(());
-        let installed = installed.map_err(|error| StoreError::of(id, &error))?;
-        // Another server may have the records that are corrupt here.
-        Ok(installed.inspect(|volume| volume.ask_to_mend(None)).is_some())
-    }
+/// Removes a staged copy that has ended, with its files unless they were installed. Blocks.
+pub(crate) fn remove_staged_copy(store: &Store, id: VolumeId) -> io::Result<()> {
+    let Some(copy) = store.0.staged.find(id) else { return Ok(()) };
+    copy.close();
+    let removed = copy.files.lock().remove();
+    store.0.staged.0.lock().remove(&id);
+    store.0.changed.send_replace(());
+    removed
+}
 
-    fn has_files_of(&self, id: VolumeId) -> bool {
-        self.open_volume(id).is_some()
-            || self.0.unserved.lock().has(id)
-            || self.0.replaced.lock().contains(&id)
+/// Ends the volume's staged copy, and opens its verified part as the replica of the repair
+/// epoch `config`. Returns `false` if there is nothing to open.
+pub(super) fn install_staged_copy(
+    store: &Store,
+    cluster: ClusterId,
+    config: &VolumeConfig,
+) -> Result<bool, StoreError> {
+    let id = config.id;
+    let Some(copy) = store.0.staged.find(id) else { return Ok(false) };
+    store.check_cluster(cluster)?;
+    let _changing = store.0.changing.lock(id);
+    if !copy.is_verified.load(Ordering::SeqCst) || has_files_of(store, id) {
+        copy.close();
+        return Ok(false);
     }
+    // Lock the files first, because the task removes them once the copy is closed.
+    let mut files = copy.files.lock();
+    if !copy.close() {
+        return Ok(false);
+    }
+    store.0.replaced.lock().insert(id);
+    let opened = files.install(&store.0.opener, cluster, config.clone());
+    let installed = opened.map(|volume| volume.inspect(|it| store.insert(it.clone())));
+    store.0.replaced.lock().remove(&id);
+    store.0.changed.send_replace(());
+    let installed = installed.map_err(|error| StoreError::of(id, &error))?;
+    // Another server may have the records that are corrupt here.
+    Ok(installed.inspect(|volume| volume.ask_to_mend(None)).is_some())
+}
+
+fn has_files_of(store: &Store, id: VolumeId) -> bool {
+    store.open_volume(id).is_some()
+        || store.0.unserved.lock().has(id)
+        || store.0.replaced.lock().contains(&id)
 }

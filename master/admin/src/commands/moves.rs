@@ -80,8 +80,7 @@ fn describe_move(id: VolumeId, to: &str, is_under_way: bool) -> CopiesChanged {
     if !is_under_way {
         return completed(format!("{to} has a replica of volume {id}"));
     }
-    let summary =
-        format!("moving a replica of volume {id} to {to}; the volume is read-only during the move");
+    let summary = format!("moving a replica of volume {id} to {to}");
     CopiesChanged { left: 1, ..completed(summary) }
 }
 
@@ -213,10 +212,7 @@ async fn balance_round(cluster: &Cluster, is_dry_run: bool) -> Result<CopiesChan
         )
     });
     if under_way > 0 {
-        let summary = format!(
-            "moving {}; each volume is read-only while it is copied",
-            counted(under_way, "replica")
-        );
+        let summary = format!("moving {}", counted(under_way, "replica"));
         return Ok(CopiesChanged {
             left: if is_dry_run { 0 } else { under_way },
             ..completed(summary)

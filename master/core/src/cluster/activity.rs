@@ -3,7 +3,7 @@
 //!
 //! Volumes that change together share one event.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use dulse_master_raft::{cluster_state::ClusterState, finding::named};
 use dulse_shared::{
@@ -85,6 +85,7 @@ impl VolumeObserver {
     pub(crate) fn observe(
         &mut self,
         state: &ClusterState,
+        staged: &BTreeSet<VolumeId>,
         before: &Layouts,
         after: &Layouts,
     ) -> Vec<(Activity, String)> {
@@ -92,7 +93,7 @@ impl VolumeObserver {
         self.moving.retain(|id, _| state.volumes.contains_key(id));
         let mut events = BTreeMap::<VolumeEvent, Vec<VolumeId>>::new();
         for config in state.configs() {
-            let moved = self.move_event(state, config);
+            let moved = self.move_event(state, config, staged.contains(&config.id));
             for event in moved.into_iter().chain(self.repair_event(config)) {
                 events.entry(event).or_default().push(config.id);
             }
@@ -112,8 +113,14 @@ impl VolumeObserver {
             .collect()
     }
 
-    fn move_event(&mut self, state: &ClusterState, config: &VolumeConfig) -> Option<VolumeEvent> {
-        let has_target = state.moves.get(&config.id).is_some_and(|it| config.has_member(it.from));
+    fn move_event(
+        &mut self,
+        state: &ClusterState,
+        config: &VolumeConfig,
+        is_staged: bool,
+    ) -> Option<VolumeEvent> {
+        let has_target = state.moves.get(&config.id).is_some_and(|it| config.has_member(it.from))
+            || (is_staged && has_leaving_member(state, config));
         let is_copied = has_target || is_gaining_extra_replica(config);
         let Some(before) = self.moving.get(&config.id) else {
             if is_copied {

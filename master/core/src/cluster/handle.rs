@@ -298,10 +298,11 @@ impl Cluster {
         self.onsets.observe_peers(&*self.log, unreported, self.clock.boot());
     }
 
-    fn observe_volumes(&self, new: &Layouts) {
+    fn observe_volumes(&self, topology: &Topology, new: &Layouts) {
         let old = self.layouts();
         let mut observer = self.events.volume_observer.lock();
-        for (kind, text) in self.log.read(|state| observer.observe(state, &old, new)) {
+        let staged = &topology.staged.volumes;
+        for (kind, text) in self.log.read(|state| observer.observe(state, staged, &old, new)) {
             self.events.record_activity(kind, "", text, self.wall_ms());
         }
     }
@@ -383,7 +384,7 @@ impl Cluster {
             self.volume_size_limit_bytes.unwrap_or_else(|| volume_size_limit(topology));
         let layouts = self.log.read(|state| Layouts::build(state, topology, limit_bytes));
         self.events.record(self.events.observe_servers(topology), self.wall_ms());
-        self.observe_volumes(&layouts);
+        self.observe_volumes(topology, &layouts);
         self.log.read(|state| self.onsets.observe_pauses(state, &layouts, began));
         self.discrepancies.observe(&layouts, &*self.log, &self.clock);
         self.layouts.send_if_modified(|present| {

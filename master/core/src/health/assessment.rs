@@ -1,6 +1,6 @@
 //! The single assessment of the cluster that every page, command and metric shows.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 use dulse_master_raft::{
     cluster_state::marks::Marks,
@@ -59,6 +59,18 @@ pub struct Assessment {
 }
 
 pub(crate) fn assess(cluster: &Cluster, vantage: &AssessorRole<'_>) -> Assessment {
+    let roster = cluster.log.desired().roster.clone();
+    let assessment = assess_once(cluster, vantage);
+    // The topology has a copy of the roster. A server that was forgotten after that copy was taken
+    // would look lost.
+    if Arc::ptr_eq(&roster, &cluster.log.desired().roster) {
+        assessment
+    } else {
+        assess_once(cluster, vantage)
+    }
+}
+
+fn assess_once(cluster: &Cluster, vantage: &AssessorRole<'_>) -> Assessment {
     refresh(cluster);
     let layouts = cluster.layouts();
     let masters = cluster.log.masters();

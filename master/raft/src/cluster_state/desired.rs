@@ -523,7 +523,7 @@ mod tests {
         create(&mut state, "");
         state.apply(&Command::RaiseFeatureLevel { level: FeatureLevel::LEAST_SEPARATION }.into());
         create(&mut state, "");
-        let stored = r#"{"last_before_least_separation":1}"#;
+        let stored = include_str!("../../../../tests/fixtures/desired-state-7.json").trim_end();
         assert_eq!(serde_json::to_string(&state.desired).unwrap(), stored);
         assert_eq!(serde_json::from_str::<DesiredState>(stored).unwrap(), *state.desired);
 

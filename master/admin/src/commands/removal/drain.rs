@@ -219,8 +219,7 @@ pub(crate) fn preview_drain(cluster: &Cluster, address: &str) -> Result<String, 
         let effect = match held.map(|config| config.id).collect::<Vec<_>>() {
             ids if ids.is_empty() => format!("{address} has no volumes, and will get none."),
             ids => format!(
-                "{address} will get no new volumes, and its data of {} will move to other servers. \
-                 A volume is read-only while it is copied.",
+                "{address} will get no new volumes, and its data of {} will move to other servers.",
                 named(ids)
             ),
         };

@@ -23,13 +23,15 @@ use dulse_shared::{
     wire::{Incarnation, LEASE, Member, VolumeConfig, VolumeState},
 };
 
-use super::degraded::Degraded;
-use super::facts::{
-    cannot_resume, configure_requests, has_all_members, has_leaving, is_being_created,
-    is_in_maintenance, is_move_complete, is_move_impossible, is_stuck, is_usable, lacks_replica,
-    needs_added_members, needs_replica, replica_servers,
+use super::{
+    degraded::Degraded,
+    facts::{
+        cannot_resume, configure_requests, has_all_members, has_leaving, is_being_created,
+        is_in_maintenance, is_move_complete, is_move_impossible, is_stuck, is_usable,
+        lacks_replica, needs_added_members, needs_replica, replica_servers,
+    },
+    staged_moves::{StagedMoves, is_staged},
 };
-use super::staged_moves::{StagedMoves, is_staged};
 use crate::{
     cluster::Cluster,
     placement::{ReplicaTarget, TargetFinder},
@@ -113,8 +115,10 @@ impl RepairPlanner {
         let volumes = self.staged.copies().map(|(id, _)| id).collect();
         let staged = StagedCopies { volumes, failures: failures.collect() };
         self.cluster.update_topology(|topology, _| {
+            // The next rebuild of the layouts records the moves' events.
+            let is_same = topology.staged == staged;
             topology.staged = staged;
-            ((), TopologyChange::None)
+            ((), if is_same { TopologyChange::None } else { TopologyChange::Sizes })
         });
     }
 
