@@ -30,7 +30,7 @@ REPAIR_DELAY_S = 2
 MASTER_TIMERS = ["--raft-heartbeat-interval=150ms", "--raft-election-timeout=1s", f"--repair-delay={REPAIR_DELAY_S}s"]
 SET_ASIDE = "set-aside"
 # The directory in which a move collects its copy.
-STAGED = "staged"
+STAGED = ".dulse-staged"
 LOCATION_FLAGS = ("ip", "bind", "advertise", "rack")
 
 

@@ -1,9 +1,9 @@
 //! The files of a staged copy: a prefix of a primary's files, which grows in rounds. Each round
 //! appends what the primary has committed since the last one, and verifies that from the disk.
 //!
-//! The files lie in `staged/`, where nothing takes them for a replica, and every start empties that
-//! directory. Verification is the engine's own recovery, so it leaves an index and a checkpoint
-//! with which the installed replica opens without a scan.
+//! The files lie in `.dulse-staged/`, where nothing takes them for a replica, and every start
+//! empties that directory. Verification is the engine's own recovery, so it leaves an index and a
+//! checkpoint with which the installed replica opens without a scan.
 
 use std::{
     io::{self, IoSlice},
@@ -30,7 +30,8 @@ use crate::disk::{
     Claim, DataDir, OpenMode, VolumeFile, VolumeName, replace_file, staged_path, write_all_at,
 };
 
-const DIRECTORY: &str = "staged";
+/// A name that no operator would give to a directory of volumes, because a start deletes those.
+const DIRECTORY: &str = ".dulse-staged";
 /// The number of bytes after which a transfer syncs. A single sync of a whole volume would stall
 /// every other sync on the disk.
 const UNSYNCED_BYTES: u64 = 4 << 20;
