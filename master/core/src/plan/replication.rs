@@ -312,6 +312,7 @@ mod tests {
     };
 
     use super::*;
+    use crate::plan::staging::target_for_epoch;
 
     const fn server(number: u128) -> ServerId {
         ServerId::from_u128(number)
@@ -322,6 +323,8 @@ mod tests {
         state: ClusterState,
         copies: BTreeMap<ServerId, CopyView>,
         room: ReplicaTarget,
+        /// Whether the staged copy is ready. `None` if moves are not staged.
+        is_copy_ready: Option<bool>,
     }
 
     impl Cluster {
@@ -342,7 +345,7 @@ mod tests {
                 report: None,
             };
             let copies = [1, 2].map(|number| (server(number), replica)).into();
-            Self { state, copies, room: ReplicaTarget::Later }
+            Self { state, copies, room: ReplicaTarget::Later, is_copy_ready: None }
         }
 
         fn config(&self) -> &VolumeConfig {
@@ -366,7 +369,10 @@ mod tests {
             let Self { copies, room, .. } = self;
             let copies = copies.clone();
             let room = *room;
-            let view = VolumeView { config: self.config(), copies, room, is_stuck: false };
+            let mut view = VolumeView { config: self.config(), copies, room, is_stuck: false };
+            if let Some(is_ready) = self.is_copy_ready {
+                view.room = target_for_epoch(&view, is_ready);
+            }
             let change = plan_epoch(&view)?;
             let next = change.members.iter().map(|member| member.server.as_u128()).collect();
             let planned = (change.to, next);
@@ -439,6 +445,23 @@ mod tests {
         assert!(matches!(cluster.config().state, VolumeState::ReadOnly { .. }));
         cluster.reports(2, 1, 5);
         assert_eq!(cluster.next(), None);
+    }
+
+    #[test]
+    fn a_member_that_restarts_during_a_staged_move_catches_up_before_the_volume_opens() {
+        let mut cluster = Cluster::new();
+        cluster.replica(1).is_leaving = true;
+        cluster.room = ReplicaTarget::On(server(3));
+        cluster.is_copy_ready = Some(false);
+        assert_eq!(cluster.next(), None, "the volume stays open during the copy");
+        cluster.replica(2).run = Incarnation(2);
+        assert_eq!(cluster.next(), Some((NextEpoch::Seal, vec![1])));
+        cluster.reports(1, 1, 6);
+        cluster.reports(2, 1, 5);
+        assert_eq!(cluster.next(), Some((NextEpoch::Repair { target: server(2) }, vec![1])));
+        cluster.reports(1, 1, 6);
+        cluster.reports(2, 1, 6);
+        assert_eq!(cluster.next(), Some((NextEpoch::Open, vec![1, 2])));
     }
 
     #[test]

@@ -29,9 +29,16 @@ pub fn target_for_epoch(view: &VolumeView<'_>, is_ready: bool) -> ReplicaTarget 
 fn reopens_first(view: &VolumeView<'_>) -> bool {
     let config = view.config;
     let is_leaving = |server| view.copies.get(&server).is_some_and(|replica| replica.is_leaving);
+    let tip = |server| {
+        let report = view.copies.get(&server)?.report?;
+        report.tip.filter(|_| report.epoch == config.epoch)
+    };
+    let first_tip = config.members.first().and_then(|first| tip(first.server));
+    // A former member must catch up first, or the volume would open without it.
     let can_be_member = |server| {
+        let can_rejoin = !is_leaving(server) && first_tip.is_some() && tip(server) == first_tip;
         view.copies.get(&server).is_some_and(|replica| replica.is_present)
-            && (config.has_member(server) || !is_leaving(server))
+            && (config.has_member(server) || can_rejoin)
     };
     let last_members = config.last_writable.as_ref().map_or(0, |last| last.members.len());
     config.state != VolumeState::Writable
