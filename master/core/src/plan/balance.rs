@@ -55,6 +55,8 @@ pub fn plan_moves(
         while moves.len() < MAX_MOVES
             && let Some(next) = next_move(state, &mut finder, &mut loads)
         {
+            // A volume has one move at a time.
+            loads.iter_mut().for_each(|load| load.replicas.retain(|(id, _)| *id != next.0));
             moves.push(next);
         }
     }
@@ -186,6 +188,32 @@ mod tests {
         let planned = plan_moves(&state, &topology, &BTreeMap::new()).into_iter();
         let size = |id: VolumeId| sizes[id.as_u32() as usize - 1];
         planned.map(|(id, m)| (m.from.as_u128(), m.to.as_u128(), size(id))).collect()
+    }
+
+    #[test]
+    fn a_plan_moves_only_one_replica_of_a_volume() {
+        let mut state = ClusterState::default();
+        let key = plain_layout();
+        let placement = "001".parse().unwrap();
+        state.apply(&Command::CreateVolumes {
+            collection: key.collection,
+            placement,
+            ttl: key.ttl,
+            disk: key.disk,
+            members: vec![vec![(server(1), Incarnation(1)), (server(2), Incarnation(1))]; 4],
+        });
+        let mut topology = Topology::default();
+        for (n, count) in [(1, 4), (2, 4), (3, 0)] {
+            let replica = |id| VolumeReport { size_bytes: 10 * GB, placement, ..report(id) };
+            let mut last_seen = heartbeat(n, (1..=count).map(replica).collect());
+            last_seen.dirs = vec![dir(100, 0)];
+            last_seen.dirs[0].free_bytes = 60 * GB;
+            last_seen.dirs[0].total_bytes = 100 * GB;
+            topology.receive(last_seen, BootTime::default()).unwrap();
+        }
+        let planned = plan_moves(&state, &topology, &BTreeMap::new());
+        let volumes: Vec<u32> = planned.iter().map(|(id, _)| id.as_u32()).collect();
+        assert_eq!(volumes, [1, 2]);
     }
 
     #[test]
