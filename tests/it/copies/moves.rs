@@ -3,6 +3,7 @@
 use std::{
     io::{Read, Write},
     net::TcpStream,
+    os::unix::fs::FileExt,
     path::PathBuf,
     sync::atomic::{AtomicBool, Ordering},
     time::Duration,
@@ -121,7 +122,7 @@ impl Site {
     }
 
     fn staged_file(&self, server: usize) -> PathBuf {
-        self.servers[server].dir().join("staged/1.dat")
+        self.servers[server].dir().join(".dulse-staged/1.dat")
     }
 
     /// Waits until a server has begun a staged copy, and returns that server.
@@ -291,7 +292,7 @@ fn scenario_a_copy_begins_again_after_a_vacuum_and_keeps_a_corrupt_record_visibl
     site.command(&["volume", "vacuum", "--volume", "1", "--garbage-threshold", "0"]);
     let dat = site.servers[0].dir().join("1.dat");
     let file = std::fs::OpenOptions::new().write(true).open(dat).unwrap();
-    std::os::unix::fs::FileExt::write_all_at(&file, b"corrupt", 10_000).unwrap();
+    file.write_all_at(b"corrupt", 10_000).unwrap();
     site.servers[1].signal(Signal::CONT);
 
     site.await_move_from(0);
@@ -315,7 +316,11 @@ fn scenario_the_death_of_a_target_changes_no_epoch_and_its_restart_deletes_the_c
     let second = 3 - first;
     eventually("another target", LIMIT, || site.staged_file(second).exists().then_some(()));
     site.delete(0, 1);
+    let operators = site.servers[first].dir().join("staged");
+    std::fs::create_dir(&operators).unwrap();
+    std::fs::write(operators.join("7.dat"), "waiting to be imported").unwrap();
     site.servers[first].restart();
+    assert!(operators.join("7.dat").exists());
     assert!(!site.staged_file(first).exists());
     assert_eq!(site.epoch(), epoch);
     site.needles.assert_kept(site.master());
@@ -326,11 +331,29 @@ fn scenario_the_death_of_a_target_changes_no_epoch_and_its_restart_deletes_the_c
 fn scenario_a_copy_that_fails_blocks_the_drain_and_leaves_the_volume_open() {
     let mut site = Site::new("000", "100MB", 2, 1);
     let epoch = site.epoch();
-    std::fs::write(site.servers[1].dir().join("staged"), "not a directory").unwrap();
+    std::fs::write(site.servers[1].dir().join(".dulse-staged"), "not a directory").unwrap();
     site.set_drain(0, false);
     await_finding(site.master(), "DRAIN_BLOCKED");
     site.delete(0, 1);
     assert_eq!(site.epoch(), epoch);
+}
+
+#[test]
+#[ignore = "scenario"]
+fn scenario_a_drain_waits_while_its_server_has_the_only_intact_records() {
+    let mut site = Site::new("001", "1MB", 6, 1);
+    let [primary, follower] = site.holders()[..] else { panic!("two replicas") };
+    let dat =
+        std::fs::OpenOptions::new().write(true).open(site.servers[primary].dir().join("1.dat"));
+    let dat = dat.unwrap();
+    for file in 0..6 {
+        dat.write_all_at(b"corrupt", (file * FILE_BYTES + 10_000) as u64).unwrap();
+    }
+    site.command(&["cluster", "drain", &site.address(follower)]);
+    site.servers[follower].kill9();
+    for (file, fid) in (0..).zip(&site.fids) {
+        assert!(get(&site.url(2, fid)).body == body(file, FILE_BYTES), "{fid}");
+    }
 }
 
 #[test]
@@ -347,7 +370,9 @@ fn scenario_a_new_leader_continues_the_copy_of_a_drain() {
 
     eventually("the move", LIMIT, || (site.holders() == [target]).then_some(()));
     let others = (1..4).filter(|server| *server != target);
-    assert!(others.into_iter().all(|server| !site.servers[server].dir().join("staged").exists()));
+    assert!(
+        others.into_iter().all(|server| !site.servers[server].dir().join(".dulse-staged").exists())
+    );
     site.needles.assert_kept(site.master());
 }
 

@@ -98,7 +98,8 @@ async fn report(
         let obstacles = if cluster.awaits_members(state, topology) {
             Vec::new()
         } else {
-            all_obstacles(state, topology, servers)
+            let corruption = corruption_obstacle(state, topology, servers);
+            all_obstacles(state, topology, servers).into_iter().chain(corruption).collect()
         };
         (state.configs().filter(is_there).count(), obstacles)
     });
@@ -167,6 +168,26 @@ fn all_obstacles(state: &ClusterState, topology: &Topology, servers: &[ServerId]
     servers.iter().flat_map(|server| obstacles(state, topology, *server)).collect()
 }
 
+/// Names the volumes whose corrupt needles keep the drain from ending, if there are any.
+fn corruption_obstacle(
+    state: &ClusterState,
+    topology: &Topology,
+    servers: &[ServerId],
+) -> Option<String> {
+    let is_held_back = |config: &&VolumeConfig| {
+        topology.reports_of(config).any(|(_, member)| member.has_bad_needles)
+            && servers.iter().any(|server| may_have_last_intact_records(topology, config, *server))
+    };
+    let ids: Vec<_> = state.configs().filter(is_held_back).map(|config| config.id).collect();
+    (!ids.is_empty()).then(|| {
+        format!(
+            "it is still needed to repair the corrupt needles of {}: if that does not end, see \
+             `dulse status`",
+            named(ids)
+        )
+    })
+}
+
 /// Whether a volume may still need `server`. Being left out of a sealed epoch does not release a
 /// server: its replica must also have been replaced.
 fn depends_on(
@@ -183,6 +204,23 @@ fn depends_on(
     config.holders().any(|holder| holder.server == server)
         || config.has_shard_on(server)
         || (has_files && !is_replaced())
+        || may_have_last_intact_records(topology, config, server)
+}
+
+/// Whether a running former member may have records that are corrupt on the members. A copy takes
+/// over its source's corruption, which is repaired only afterwards, and reported in the new epoch.
+fn may_have_last_intact_records(
+    topology: &Topology,
+    config: &VolumeConfig,
+    server: ServerId,
+) -> bool {
+    let Some((_, own)) = topology.live_report(server, config.id) else { return false };
+    let is_origin = own.has_bad_needles && config.placement.copies() == 1;
+    let opened = config.last_writable.as_ref().map(|last| last.epoch).unwrap_or_default();
+    let mut members = topology.reports_of(config).map(|(_, report)| report);
+    !config.has_member(server)
+        && !is_origin
+        && members.any(|member| member.has_bad_needles || member.epoch < opened)
 }
 
 /// Fails if the server has out-of-service files that await an operator's decision, because a drain
