@@ -78,7 +78,10 @@ fn shortage(
         Some(other) if !state.leaving.contains(&other.id) => {
             format!("bring {} back first", other.url)
         }
-        Some(other) if other.is_alive => format!("cancel the drain of {} first", other.url),
+        // With a server left, the operator may be shrinking the cluster on purpose.
+        Some(other) if other.is_alive && remaining == 0 => {
+            format!("cancel the drain of {} first", other.url)
+        }
         _ if remaining == 0 => format!("add one{flag} first"),
         _ => format!(
             "add one{flag} first, or lower the replication with `dulse cluster set-replication`"
