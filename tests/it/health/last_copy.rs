@@ -235,9 +235,9 @@ fn begin_slow_copy(machines: &Machines, words: &[&str]) -> ([Server; 3], Files) 
     command.args(words).env("DULSE_MASTER", machines.master(0)).stdout(Stdio::null());
     command.env("DULSE_CLUSTER_SECRET_FILE", machines.dir(0).with_file_name("secret"));
     let mut running = command.spawn().unwrap();
-    // After several batches, the master has heard that the new replica has records.
     eventually("a part arrives", LIMIT, || {
-        (fs::metadata(machines.dir(2).join("1.dat")).ok()?.len() > 2_500_000).then_some(())
+        (fs::metadata(machines.dir(2).join(".dulse-staged/1.dat")).ok()?.len() > 2_500_000)
+            .then_some(())
     });
     running.kill().unwrap();
     running.wait().unwrap();
@@ -266,11 +266,10 @@ fn scenario_a_drain_that_is_cancelled_during_a_copy_leaves_nothing_behind() {
 fn scenario_a_move_whose_target_has_paused_can_be_repeated() {
     let machines = Machines::new();
     let command = ["volume", "move", "1", "--to", &machines.volume(2)];
-    let ([_master, mut source, target], files) = begin_slow_copy(&machines, &command);
+    let ([master, mut source, target], files) = begin_slow_copy(&machines, &command);
     target.signal(Signal::STOP);
-    let url = format!("http://{}/{}", machines.volume(1), files[0].0);
     eventually("the move is given up", LIMIT, || {
-        (send(Method::DELETE, &format!("{url}_99"), &[], Vec::new()).status == 404).then_some(())
+        master.stderr().contains("the replica move of volume 1 has ended").then_some(())
     });
     target.signal(Signal::CONT);
     await_single_replica(&machines, &files);
