@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use dulse_master_core::{
     placement::{ServerCapacity, TargetFinder, capacities, place_replica},
-    topology::{Topology, VolumeServer},
+    topology::{Topology, VolumeServer, has_healthy_replica},
 };
 use dulse_master_raft::{cluster_state::ClusterState, finding::named};
 use dulse_shared::{
@@ -25,6 +25,8 @@ pub(super) fn obstacles(
     for config in state.configs().filter(|config| config.has_member(server)) {
         let cause = if !topology.has_replica(config) && !state.unmade.contains(&config.id) {
             "no running server has a replica: start the server".to_owned()
+        } else if has_only_failed_replicas(topology, config) {
+            "it has no replica without a fault: correct that as `dulse status` says".to_owned()
         } else if needs_target(state, topology, config) && !finder.has_target(config) {
             why_no_target(state, topology, config)
         } else {
@@ -34,6 +36,11 @@ pub(super) fn obstacles(
     }
     let message = |(cause, ids)| format!("{} cannot move, because {cause}", named(ids));
     volumes.into_iter().map(message).collect()
+}
+
+fn has_only_failed_replicas(topology: &Topology, config: &VolumeConfig) -> bool {
+    topology.has_replica(config)
+        && topology.reports_of(config).all(|(server, _)| !has_healthy_replica(server, config.id))
 }
 
 /// Whether a server has yet to be found for one of the volume's replicas. A server that is chosen

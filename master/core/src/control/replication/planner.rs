@@ -39,7 +39,7 @@ use crate::{
         replication::{CopyView, VolumeView, plan_epoch_with_stale},
         staging::target_for_epoch,
     },
-    topology::{StagedCopies, Topology, TopologyChange},
+    topology::{StagedCopies, Topology, TopologyChange, has_healthy_replica},
     volume_layout::Layouts,
 };
 
@@ -379,7 +379,14 @@ impl RepairPlanner {
             return Some(ReplicaTarget::Later);
         }
         let is_there = state.unmade.contains(&config.id) || topology.has_replica(config);
-        let is_busy = !is_there || is_in_maintenance(config, state, topology, clock.wall_secs());
+        // A failed replica cannot be copied, and must not take the turn of another move.
+        let has_failed = |member: &Member| {
+            let replica = topology.live_report(member.server, config.id);
+            replica.is_some_and(|(server, _)| !has_healthy_replica(server, config.id))
+        };
+        let is_busy = !is_there
+            || (config.state == VolumeState::Writable && config.members.iter().all(has_failed))
+            || is_in_maintenance(config, state, topology, clock.wall_secs());
         is_busy.then_some(ReplicaTarget::Busy)
     }
 

@@ -20,7 +20,7 @@ use dulse_shared::{
 };
 
 use super::facts::{add_config, has_leaving, needs_replica};
-use crate::topology::Topology;
+use crate::topology::{Topology, has_healthy_replica};
 
 /// How long a new copy is polled at short intervals. A small volume is ready by then.
 const POLLED_CLOSELY_FOR: Duration = Duration::from_secs(2);
@@ -66,7 +66,11 @@ impl StagedMove {
         is_staged(state, config)
             && needs_replica(state, config)
             && !config.has_member(self.target)
-            && source.is_some_and(|source| source.is_alive && source.incarnation == self.source.run)
+            && source.is_some_and(|source| {
+                source.is_alive
+                    && source.incarnation == self.source.run
+                    && has_healthy_replica(source, config.id)
+            })
     }
 }
 
