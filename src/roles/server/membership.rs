@@ -54,7 +54,8 @@ pub(super) fn refuse_master_state(dirs: &[PathBuf]) -> Result<(), Exit> {
     match dirs.iter().find(|dir| has_master_state(dir)) {
         Some(dir) => Err(Exit::Usage(format!(
             "this machine is not in --peers, but {} holds a master's state: list this machine's \
-             address in --peers, or start on an empty --dir to join without a master",
+             address in --peers, or, if that master is in no cluster, move its `master` subdirectory \
+             aside to join without one",
             dir.display()
         ))),
         None => Ok(()),
