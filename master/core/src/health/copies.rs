@@ -228,8 +228,14 @@ fn identical_copies(
     let spare = copies.values().filter(|copy| {
         state.volume(copy.volume).is_some_and(|config| has_all_replicas(topology, config))
     });
-    let commands: Vec<String> = spare.map(|copy| repair_command(server, copy, "discard")).collect();
+    let (ids, commands): (Vec<VolumeId>, Vec<String>) =
+        spare.map(|copy| (copy.volume, repair_command(server, copy, "discard"))).unzip();
     let step = match commands.first() {
+        Some(command) if ids.len() < copies.len() => format!(
+            "to free space, discard those of {}, as with `{command}`. Keep the others until their \
+             volumes have all their replicas",
+            named(ids)
+        ),
         Some(command) => format!("to free their space, discard each, as with `{command}`"),
         None => "keep them until those volumes have all their replicas".to_owned(),
     };
