@@ -8,6 +8,7 @@ use std::time::Duration;
 use dulse_master_core::{
     cluster::Cluster,
     control::replication::configure_requests,
+    placement::is_forgotten,
     topology::{
         Topology,
         addresses::{find_holder, no_such_volume},
@@ -42,6 +43,7 @@ pub(super) struct ResetChoice {
     set_aside: Option<String>,
     base: Option<GenerationId>,
     is_current: bool,
+    is_second_copy: bool,
 }
 
 impl ResetChoice {
@@ -54,6 +56,7 @@ impl ResetChoice {
             set_aside: replica.set_aside().map(|replica| replica.name.clone()),
             base: replica.contents.base,
             is_current: replica.is_current(),
+            is_second_copy: replica.set_aside().is_some_and(|it| it.differences.is_some()),
         }
     }
 
@@ -228,6 +231,9 @@ async fn reset(cluster: &Cluster, peers: &PeerClient, choice: &ResetChoice) -> R
     let config = config.ok_or_else(|| no_such_volume(id))?;
     // Check first, because choosing a set-aside replica swaps it with the one in service.
     require_shards(cluster, &config, choice, choice.base)?;
+    if choice.is_second_copy {
+        require_all_holders(cluster, &config)?;
+    }
     let chosen: ChosenReplica = choice.send(cluster, peers, NamedReplica::CHOOSE_ROUTE).await?;
     require_shards(cluster, &config, choice, chosen.base)?;
     if choice.set_aside.is_some() && chosen.position.tip.epoch == Epoch::default() {
@@ -250,6 +256,23 @@ async fn reset(cluster: &Cluster, peers: &PeerClient, choice: &ResetChoice) -> R
         choice.name
     );
     Ok(())
+}
+
+/// Fails while a holder of the volume is down, because [`set_others_aside`] would miss its replica.
+fn require_all_holders(cluster: &Cluster, config: &VolumeConfig) -> Result<(), Problem> {
+    let absent = cluster.read(|state, topology| {
+        let mut holders = config.holders().map(|holder| holder.server);
+        let is_down = |id| topology.server(id).is_none_or(|server| !server.is_alive);
+        let absent = holders.find(|id| is_down(*id) && !is_forgotten(state, topology, *id));
+        absent.map(|id| topology.name_of(id))
+    });
+    let Some(server) = absent else { return Ok(()) };
+    let message = format!(
+        "cannot continue with a second copy of volume {} while {server} is down: start that server, \
+         or remove it with `dulse cluster forget`",
+        config.id
+    );
+    Err(Problem::new(Code::Conflict, message))
 }
 
 /// Sets the volume's replicas on all other running servers aside. The log of imported files looks
