@@ -170,7 +170,7 @@ fn scenario_the_server_of_the_first_screen_grows_into_the_cluster() {
     recipe.start(&mut machines);
     // The second volume server still runs as it did.
     machines[1].run_script(
-        "until dulse status --master 10.0.0.2 | grep '127.0.0.1:8081.* --peers 10.0.0.1'; do sleep 0.2; done",
+        "until dulse status --master 10.0.0.2 | grep '127.0.0.1:8081.*--peers 10.0.0.1'; do sleep 0.2; done",
     );
     assert!(machines[0].servers.remove(0).terminate().success());
     machines[0].spawn(&recipe.restart_volume_server);
