@@ -1,11 +1,17 @@
 //! Requests for a volume that the asked server has not.
 
-use std::time::Duration;
+use std::{
+    io::{Read, Write},
+    net::TcpStream,
+    thread::sleep,
+    time::Duration,
+};
 
 use reqwest::Method;
+use rustix::process::Signal;
 
 use crate::{
-    harness::{Server, eventually},
+    harness::{Role, Server, eventually},
     http::{attempt, get, send},
     masters::Addresses,
     needles::Needles,
@@ -45,4 +51,31 @@ fn scenario_a_master_that_has_not_joined_reports_no_volume_as_absent() {
         let lookup = || attempt(Method::GET, &url, &[], Vec::new()).ok();
         eventually("the master listens", Duration::from_secs(30), lookup).error(503, "not_ready");
     }
+}
+
+#[test]
+fn a_forwarded_upload_is_finished_by_a_server_that_is_stopping() {
+    // More than the socket buffers hold, so the holder is reading by the time it has been sent.
+    let body = vec![b'x'; 48 << 20];
+    let master = Server::builder().role(Role::Master).start();
+    let holder = master.volume_server().start();
+    let assigned = get(&format!("{}/dir/assign", master.master_url())).json();
+    let fid = assigned["fid"].as_str().unwrap();
+    let forwarder = master.volume_server().start();
+
+    let address = forwarder.volume_url().replace("http://", "");
+    let mut upload = TcpStream::connect(&address).unwrap();
+    let head = format!(
+        "PUT /{fid} HTTP/1.1\r\nHost: {address}\r\nContent-Length: {}\r\nConnection: close\r\n\r\n",
+        body.len() + 1
+    );
+    upload.write_all(head.as_bytes()).unwrap();
+    upload.write_all(&body).unwrap();
+    holder.signal(Signal::TERM);
+    // The forwarder checks the holder several times meanwhile, and finds its port closed.
+    sleep(Duration::from_secs(3));
+    upload.write_all(b"x").unwrap();
+    let mut response = String::new();
+    upload.read_to_string(&mut response).unwrap();
+    assert!(response.starts_with("HTTP/1.1 201"), "{response}");
 }

@@ -17,7 +17,7 @@ use dulse_shared::{
     id::{Fid, VolumeId},
     net::{
         gateway::{Caller, ServerPorts},
-        peer::PeerError,
+        peer::{CallError, PeerError},
         public_url::{HOST_PLACEHOLDER, host_of, request_host},
     },
     wire::{Code, Neighbour, PeerLocation, PeerLookup, Problem},
@@ -163,9 +163,9 @@ pub(super) async fn forward_write(
     }
 }
 
-/// Resolves once two lookups in a row no longer list `server` for the request's volume, and it does
-/// not respond. A single such lookup could come from a master that has just started. A server that
-/// responds may have passed the write on, at the end of a move.
+/// Resolves once two lookups in a row no longer list `server` for the request's volume, and it is
+/// silent. A single such lookup could come from a master that has just started. A server that is not
+/// silent may have passed the write on, at the end of a move.
 async fn await_death(state: &PublicPort, request: &Parts, server: &ServerPorts) {
     let mut misses = 0;
     while misses < 2 {
@@ -178,9 +178,19 @@ async fn await_death(state: &PublicPort, request: &Parts, server: &ServerPorts) 
             Err(LookupError::Unavailable(_)) => true,
             Err(LookupError::NoMaster(_)) => false,
         };
-        let is_dead = is_missing && !responds(state, &server.public, LIVENESS_INTERVAL).await;
+        let is_dead = is_missing && is_silent(state, &server.public).await;
         misses = if is_dead { misses + 1 } else { 0 };
     }
+}
+
+/// Whether the server's machine neither responds nor refuses a connection. A stopping server closes
+/// its port but finishes its requests, and one that has exited resets their connections.
+async fn is_silent(state: &PublicPort, url: &str) -> bool {
+    let probe = timeout(LIVENESS_INTERVAL, state.http.download(url, "/healthz")).await;
+    !matches!(
+        probe,
+        Ok(Ok(_) | Err(PeerError::Unreachable { source: CallError::NobodyListens(_), .. }))
+    )
 }
 
 async fn responds(state: &PublicPort, url: &str, limit: Duration) -> bool {
