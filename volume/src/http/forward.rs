@@ -54,7 +54,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(3);
 /// added for a long body.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(15);
 /// The maximum number of times that a forwarded write's timeout runs. It restarts while the server
-/// passes health checks, because the write may be queued.
+/// is not silent, because the write may be queued.
 const MAX_WRITE_TIMEOUTS: u32 = 8;
 /// How often a forwarded write without a response asks the masters whether its server is alive.
 const LIVENESS_INTERVAL: Duration = Duration::from_millis(400);
@@ -151,7 +151,7 @@ pub(super) async fn forward_write(
         // makes no progress.
         for _ in 0..MAX_WRITE_TIMEOUTS {
             sleep(limit).await;
-            if !responds(state, url, READ_TIMEOUT).await {
+            if is_silent(state, url, READ_TIMEOUT).await {
                 return;
             }
         }
@@ -178,23 +178,19 @@ async fn await_death(state: &PublicPort, request: &Parts, server: &ServerPorts) 
             Err(LookupError::Unavailable(_)) => true,
             Err(LookupError::NoMaster(_)) => false,
         };
-        let is_dead = is_missing && is_silent(state, &server.public).await;
+        let is_dead = is_missing && is_silent(state, &server.public, LIVENESS_INTERVAL).await;
         misses = if is_dead { misses + 1 } else { 0 };
     }
 }
 
 /// Whether the server's machine neither responds nor refuses a connection. A stopping server closes
 /// its port but finishes its requests, and one that has exited resets their connections.
-async fn is_silent(state: &PublicPort, url: &str) -> bool {
-    let probe = timeout(LIVENESS_INTERVAL, state.http.download(url, "/healthz")).await;
+async fn is_silent(state: &PublicPort, url: &str, limit: Duration) -> bool {
+    let probe = timeout(limit, state.http.download(url, "/healthz")).await;
     !matches!(
         probe,
         Ok(Ok(_) | Err(PeerError::Unreachable { source: CallError::NobodyListens(_), .. }))
     )
-}
-
-async fn responds(state: &PublicPort, url: &str, limit: Duration) -> bool {
-    matches!(timeout(limit, state.http.download(url, "/healthz")).await, Ok(Ok(_)))
 }
 
 /// Forwards a read to one server, and returns its response, even if that is an error.

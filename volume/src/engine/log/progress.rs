@@ -26,8 +26,8 @@ const LIMIT_WITHOUT_MEMBER: Duration = Duration::from_secs(3);
 /// How long a write waits without progress while the volume awaits a new epoch with the same
 /// members.
 const LIMIT_BETWEEN_EPOCHS: Duration = Duration::from_secs(10);
-/// How long a write waits without progress while the volume seems to work. The writer thread
-/// detects a stalled member sooner, unless that thread hangs itself.
+/// How long a write waits without progress while the volume seems to work, or ends a move. The
+/// writer thread detects a stalled member sooner, unless that thread hangs itself.
 const LIMIT: Duration = Duration::from_secs(30);
 
 /// A counter that rises whenever a volume makes progress on its writes, so that waiting clients can
@@ -85,7 +85,9 @@ impl<'a> StallTimer<'a> {
 
     fn limit(&self) -> Duration {
         let config = self.volume.config();
-        if self.volume.condition().takes_deletes() {
+        // A move's last epoch with the source has an extra member, and commits the pending writes.
+        let is_moving = config.members.len() > config.log_copies();
+        if is_moving || self.volume.condition().takes_deletes() {
             LIMIT
         } else if config.members.len() < config.log_copies() {
             LIMIT_WITHOUT_MEMBER
