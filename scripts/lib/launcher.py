@@ -19,12 +19,14 @@ FIRST_PAUSE_S, LONGEST_PAUSE_S = 0.02, 0.2
 _reserved_ports: set[int] = set()
 
 
-def reserve_port() -> int:
-    """A free port that no other process was given, even one that does not listen yet."""
-    while (port := int(free_port())) in _reserved_ports:
-        pass
-    _reserved_ports.add(port)
-    return port
+def reserve_port(following: int = 0) -> int:
+    """A free port that no other process was given, even one that does not listen yet. Nor were the `following` ones."""
+    while True:
+        port = int(free_port())
+        ports = range(port, port + following + 1)
+        if _reserved_ports.isdisjoint(ports):
+            _reserved_ports.update(ports)
+            return port
 
 
 def environment() -> dict[str, str]:

@@ -11,6 +11,7 @@ ISOLATED = "namespaces ip"
 NETWORKS = "root namespaces ip"
 SLOW_LINKS = f"{NETWORKS} tc /dev/net/tun"
 LOOP_DEVICES = "root namespaces /dev/loop-control losetup mkfs.ext4"
+SLOW_DISKS = f"{LOOP_DEVICES} /dev/fuse cc pkg-config /usr/include/fuse3"
 POSTGRES = "/usr/lib/postgresql/*/bin/initdb|initdb"
 WITH_MINIO = f"{ISOLATED} micromamba"
 WRK = f"{ISOLATED} wrk"
@@ -162,10 +163,10 @@ GROUPS = {
         "peers": Check(
             "bench/peers/peers.py",
             Small(
-                "--systems dulse --workloads submit,s3,fid,website,keys,versions,parts --servers 1 --sizes 1k"
-                " --parts 12 --seconds 0.2 --rounds 1"
+                "--systems dulse --workloads submit,s3,fid,website,keys,versions,parts,slow-sync,idle-replicas"
+                " --servers 1 --sizes 1k --parts 12 --replicas 24 --idle-seconds 0.5 --seconds 0.2 --rounds 1"
             ),
-            WRK,
+            f"{WRK} {SLOW_DISKS}",
             "micromamba openssl",
         ),
     },

@@ -9,6 +9,7 @@ import threading
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from typing import ClassVar
 
 from results import LABELS, Case, Figure, Round
 from schedule import FAILURES, Schedule
@@ -26,7 +27,7 @@ SETTLE_S, CPU_WINDOW_S = 45, 20
 class IdleDulse(Dulse):
     """Runs with the default settings, because scrubs are part of what an idle server does."""
 
-    FLAGS = ()
+    FLAGS: ClassVar[Sequence[str]] = ()
 
 
 class ThreeDiskDulse(IdleDulse):
@@ -49,7 +50,7 @@ def watching_idle_servers(schedule: Schedule, kinds: Mapping[str, type[Store]], 
     ):
         try:
             counts = [
-                background.submit(_watch, stores, case, settle_s, window_s, cancelled)
+                background.submit(watch, stores, case, settle_s, window_s, cancelled)
                 for stores, case in ((clusters, IDLE_WRITES), (servers, IDLE_DISKS))
             ]
             say(f"the count of idle writes ends in {settle_s + window_s:g} s")
@@ -62,14 +63,14 @@ def watching_idle_servers(schedule: Schedule, kinds: Mapping[str, type[Store]], 
 
 
 def _measure_cpu(schedule: Schedule, stores: Sequence[Store], window_s: float) -> None:
-    schedule.results.figures.extend(_watch(stores, IDLE_CPU, 0, window_s, threading.Event()))
+    schedule.results.figures.extend(watch(stores, IDLE_CPU, 0, window_s, threading.Event()))
     for store in stores:
         if schedule.profile_directory and store.name == "dulse" and not store.has_exited():
             with schedule.profiler(store, IDLE_CPU):
                 time.sleep(window_s)
 
 
-def _watch(
+def watch(
     stores: Sequence[Store], case: Case, settle_s: float, window_s: float, cancelled: threading.Event
 ) -> list[Figure]:
     """Each figure has the CPU of all servers of a store, and the bytes of the server that wrote most."""

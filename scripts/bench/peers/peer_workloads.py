@@ -11,12 +11,14 @@ from cold_reads import read_cold
 from counted_uploads import TLS_CASE, CountedUploads
 from encrypted_stores import ENCRYPTED_STORES, EncryptedClient
 from idle import watching_idle_servers
+from idle_replicas import compare_idle_replicas
 from large_object import Location, put_in_parts, put_needle, put_whole
 from metadata_requests import DELETE_CASE, HEAD_CASE, LIST_CASE, VERSIONS_CASE, Keys, delete_versions
 from part_reads import FEW_PARTS, POSITIONS, PartReads, parts_case
 from results import KIB, MIB, Case
 from schedule import Schedule
 from scrub_reads import SCRUB_CASE, Scrubs
+from slow_syncs import SLOW_JOURNAL_CASE, SLOW_SYNC_CASE, compare_slow_syncs
 from store import Store
 from systems import STORES
 from tls_stores import TLS_STORES
@@ -33,6 +35,7 @@ class Selection:
     servers: Sequence[int]
     sizes: Sequence[int]
     idle_seconds: float
+    replicas: int
 
 
 def _s3(selection: Selection, workload: str) -> None:
@@ -106,6 +109,11 @@ def _lone(selection: Selection, workload: str) -> None:
         schedule.compare([LoneClient(store, put.size_bytes, limit) for store in stores], put)
 
 
+def _slow_syncs(case: Case, selection: Selection, _workload: str) -> None:
+    if "PUT" in selection.schedule.operations:
+        compare_slow_syncs(selection.schedule, case)
+
+
 def _tls(selection: Selection, _workload: str) -> None:
     schedule = selection.schedule
     if "PUT" in schedule.operations:
@@ -153,6 +161,10 @@ def _scrub(selection: Selection, _workload: str) -> None:
         selection.schedule.take_turns({store: Scrubs(store).run for store in stores}, SCRUB_CASE)
 
 
+def _idle_replicas(selection: Selection, _workload: str) -> None:
+    compare_idle_replicas(selection.schedule, selection.replicas, selection.idle_seconds)
+
+
 def run_workloads(selection: Selection, names: Sequence[str]) -> None:
     with contextlib.ExitStack() as stack:
         if IDLE in names:
@@ -174,12 +186,15 @@ WORKLOADS: dict[str, Callable[[Selection, str], None]] = {
     "fid-large": partial(_fid, 64 * MIB),
     "fid-range": partial(_ranges, put_needle),
     "lone": _lone,
+    "slow-sync": partial(_slow_syncs, SLOW_SYNC_CASE),
+    "slow-journal": partial(_slow_syncs, SLOW_JOURNAL_CASE),
     "tls": _tls,
     "website": _website,
     "keys": _keys,
     "versions": _versions,
     "parts": _parts,
     "scrub": _scrub,
+    "idle-replicas": _idle_replicas,
 }
 # The workload that runs beside all the others.
 IDLE = "idle"

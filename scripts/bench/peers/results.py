@@ -40,6 +40,8 @@ CONDITIONS = {
     "range-multipart": "cold range of a multipart upload",
     "fid-range": "cold range",
     "lone": "three servers, one connection",
+    "slow-sync": "three servers, one connection, slow syncs",
+    "slow-journal": "three servers, one connection, slow syncs with a journal",
     "tls": "three servers, TLS",
     "website": "website port",
     "anonymous": "anonymous",
@@ -49,6 +51,8 @@ IDLE_SUBJECTS = {
     "idle": "three servers",
     "idle-writes": "the busiest of three servers",
     "idle-disks": "one server with three disks",
+    "idle-replicas": "twelve disks with replicas",
+    "idle-empty": "twelve empty disks",
 }
 
 

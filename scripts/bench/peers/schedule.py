@@ -72,7 +72,11 @@ class Schedule:
 
     @contextlib.contextmanager
     def deployed(
-        self, kinds: Mapping[str, type[Store]], cases: Sequence[Case], prefix: str = ""
+        self,
+        kinds: Mapping[str, type[Store]],
+        cases: Sequence[Case],
+        prefix: str = "",
+        mount_disks: Callable[[Store], None] | None = None,
     ) -> Iterator[list[Store]]:
         """The stores that started. The figures of the others are invalid. `prefix` is for their directories."""
         with contextlib.ExitStack() as stack:
@@ -82,6 +86,8 @@ class Schedule:
                 store.directory = store.directory.with_name(prefix + store.name)
                 store.directory.mkdir()
                 stack.callback(store.stop)
+                if mount_disks:
+                    mount_disks(store)
             launched = [store for store in stores if self._start(store, store.launch, cases)]
             ready = [store for store in launched if self._start(store, store.prepare, cases)]
             yield ready

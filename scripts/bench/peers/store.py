@@ -35,6 +35,8 @@ class Store(ABC):
         self.name, self.program, self.servers, self.s3 = name, program, servers, s3
         self.directory = Path(os.environ["SCRATCH"], name)
         self.processes: list[Process] = []
+        # The disks that are mounted below `directory`.
+        self.mounts = contextlib.ExitStack()
         # The addresses that receive the load.
         self.s3_address = self.master = self.volume = ""
         # Those of every server, for a load that is spread.
@@ -114,6 +116,7 @@ class Store(ABC):
         """Kills the servers and removes their data."""
         for process in self.processes:
             process.kill9()
+        self.mounts.close()
         shutil.rmtree(self.directory, ignore_errors=True)
 
     def cpu_seconds(self) -> float:

@@ -5,10 +5,12 @@ from dataclasses import dataclass
 from cold_ranges import RANGE_BYTES
 from counted_uploads import TLS_CASE
 from idle import IDLE_CPU, IDLE_DISKS, IDLE_WRITES
+from idle_replicas import IDLE_EMPTY, IDLE_REPLICAS
 from metadata_requests import DELETE_CASE, HEAD_CASE, LIST_CASE, VERSIONS_CASE
 from part_reads import FEW_PARTS, POSITIONS, parts_case
 from results import KIB, MIB, Case, Metric, Results
 from scrub_reads import SCRUB_CASE
+from slow_syncs import SLOW_JOURNAL_CASE, SLOW_SYNC_CASE
 from website_pages import ANONYMOUS_CASE, PAGE_CASE
 
 UNITS: dict[Metric, str] = {
@@ -76,6 +78,7 @@ HEADLINES = [
     *_of("fid", "PUT", KIB, "efficiency"),
     *_of("fid", "GET", KIB, "cpu_us"),
     *(Headline(Case("lone", 3, verb, KIB), metric) for verb in ("PUT", "GET") for metric in ("cpu_us", "serial_ms")),
+    *(Headline(case, "serial_ms") for case in (SLOW_SYNC_CASE, SLOW_JOURNAL_CASE)),
     Headline(TLS_CASE, "efficiency"),
     Headline(PAGE_CASE, "cpu_us"),
     Headline(PAGE_CASE, "cpu_us", over=(ANONYMOUS_CASE, "an anonymous S3 GET")),
@@ -84,7 +87,8 @@ HEADLINES = [
     Headline(SCRUB_CASE, "read_per_byte"),
     Headline(IDLE_WRITES, "mb_per_day"),
     Headline(IDLE_DISKS, "mb_per_day"),
-    Headline(IDLE_CPU, "core_percent"),
+    *(Headline(case, "core_percent") for case in (IDLE_CPU, IDLE_EMPTY, IDLE_REPLICAS)),
+    Headline(IDLE_REPLICAS, "core_percent", over=(IDLE_EMPTY, "twelve empty disks")),
 ]
 
 

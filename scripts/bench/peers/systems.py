@@ -23,8 +23,8 @@ def _addresses(count: int) -> list[str]:
     return _addresses_at([LOOPBACK] * count)
 
 
-def _addresses_at(hosts: Sequence[str]) -> list[str]:
-    return [f"{host}:{reserve_port()}" for host in hosts]
+def _addresses_at(hosts: Sequence[str], following_ports: int = 0) -> list[str]:
+    return [f"{host}:{reserve_port(following_ports)}" for host in hosts]
 
 
 def _port(address: str) -> int:
@@ -51,8 +51,9 @@ class Dulse(Store):
     DISKS: ClassVar[int] = 1
 
     def launch(self) -> None:
-        self.masters, self.gateways = _addresses_at(self.hosts), _addresses_at(self.hosts)
-        self.volumes = volumes = _addresses_at(self.hosts)
+        # With several disks, their masters and volume servers have the ports that follow.
+        self.masters, self.gateways = _addresses_at(self.hosts, self.DISKS), _addresses_at(self.hosts)
+        self.volumes = volumes = _addresses_at(self.hosts, self.DISKS)
         self.master, self.volume, self.s3_address = self.masters[0], volumes[0], self.gateways[0]
         flags = list(self.FLAGS)
         if self.s3:

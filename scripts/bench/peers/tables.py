@@ -5,6 +5,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from clients import MAX_READ_BYTES, fid_connections, s3_connections
 from cold_ranges import NEEDLE_BYTES, OBJECT_BYTES
 from large_object import PART_BYTES
+from loop_disks import LATENCY_MS
 from results import KIB, LABELS, MIB, Case, Figure, Metric, Results, servers_label, size_label
 from summary import Headline, all_headlines
 
@@ -107,6 +108,7 @@ def _systems(results: Results) -> Iterator[str]:
 
 def _title(workload: str, servers: int) -> str:
     ranges = f"S3, one connection, cold ranges of {size_label(OBJECT_BYTES)}"
+    lone = "S3, one connection, at each of three servers in turn"
     return {
         "submit": f"Uploads to /submit and reads of their fileUrl, {servers_label(servers)}",
         "s3": f"S3, {servers_label(servers)}",
@@ -118,7 +120,9 @@ def _title(workload: str, servers: int) -> str:
         "single": "S3, one connection",
         "sse": "S3 with SSE-S3",
         "cold": "S3, cold objects",
-        "lone": "S3, one connection, at each of three servers in turn",
+        "lone": lone,
+        "slow-sync": f"{lone}, with syncs of {LATENCY_MS} ms",
+        "slow-journal": f"{lone}, with flushes of {LATENCY_MS} ms below ext4's journal",
         "tls": "S3, three servers, TLS for clients and between servers",
         "website": "Index documents on the website port",
         "anonymous": "The same objects through S3, without a signature",

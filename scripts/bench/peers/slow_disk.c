@@ -1,0 +1,88 @@
+/* A FUSE file system of one file, which passes requests to an image after a delay. Each request has its own thread,
+ * so the delays overlap.
+ *
+ *     slow_disk IMAGE DELAYS MOUNT_POINT
+ *
+ * MOUNT_POINT is a regular file. DELAYS holds a `struct delays`, which may be overwritten at any time.
+ * The image is never synced, so that the speed of the disk below it does not count.
+ */
+
+#define FUSE_USE_VERSION 312
+
+#include <errno.h>
+#include <fcntl.h>
+#include <fuse.h>
+#include <signal.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <sys/mman.h>
+#include <sys/prctl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+/* More than a loop device's queue of 128 requests. */
+#define MAX_REQUESTS 256
+#define THREAD_OPTIONS "-omax_threads=256,max_idle_threads=256"
+
+struct delays {
+    uint32_t read_us;
+    uint32_t flush_us;
+};
+
+static int image;
+static volatile const struct delays *delays;
+
+static void delay(uint32_t microseconds) {
+    if (microseconds > 0) {
+        usleep(microseconds);
+    }
+}
+
+static int result_of(ssize_t returned) {
+    return returned < 0 ? -errno : (int)returned;
+}
+
+static void *on_init(struct fuse_conn_info *connection, struct fuse_config *config) {
+    /* By default, the kernel sends only twelve asynchronous requests at a time. */
+    connection->max_background = MAX_REQUESTS;
+    connection->congestion_threshold = MAX_REQUESTS;
+    return NULL;
+}
+
+static int on_getattr(const char *path, struct stat *status, struct fuse_file_info *file) {
+    return result_of(fstat(image, status));
+}
+
+static int on_read(const char *path, char *data, size_t size, off_t offset, struct fuse_file_info *file) {
+    delay(delays->read_us);
+    return result_of(pread(image, data, size, offset));
+}
+
+static int on_write(const char *path, const char *data, size_t size, off_t offset, struct fuse_file_info *file) {
+    return result_of(pwrite(image, data, size, offset));
+}
+
+static int on_fsync(const char *path, int is_data_only, struct fuse_file_info *file) {
+    delay(delays->flush_us);
+    return 0;
+}
+
+int main(int count, char **arguments) {
+    static const struct fuse_operations operations = {
+        .init = on_init, .getattr = on_getattr, .read = on_read, .write = on_write, .fsync = on_fsync,
+    };
+    if (count != 4) {
+        fputs("usage: slow_disk IMAGE DELAYS MOUNT_POINT\n", stderr);
+        return 2;
+    }
+    /* Otherwise the mounts would outlive a check that was killed. */
+    prctl(PR_SET_PDEATHSIG, SIGKILL);
+    image = open(arguments[1], O_RDWR);
+    delays = mmap(NULL, sizeof *delays, PROT_READ, MAP_SHARED, open(arguments[2], O_RDONLY), 0);
+    if (image < 0 || delays == MAP_FAILED) {
+        perror("cannot open IMAGE or DELAYS");
+        return 1;
+    }
+    char *options[] = {arguments[0], "-f", THREAD_OPTIONS, arguments[3]};
+    return fuse_main(4, options, &operations, NULL);
+}
