@@ -17,7 +17,7 @@ use crate::{
     cluster::boards::CodingSurvey,
     coding::{ClusterView, drain_obstacle},
     placement::TargetFinder,
-    topology::Topology,
+    topology::{Topology, VolumeServer},
 };
 
 /// How far the drain of a server has come.
@@ -34,8 +34,8 @@ impl DrainStage {
         if !state.leaving.contains(&server) {
             return None;
         }
-        // A drain does not move the files that await an operator's decision.
-        let keeps_files = topology.server(server).is_some_and(|it| !it.set_aside.is_empty());
+        let keeps_files =
+            topology.server(server).is_some_and(|it| !left_behind(state, it).is_empty());
         let is_needed = keeps_files || state.configs().any(|it| needs(topology, it, server));
         Some(if is_needed { Self::Draining } else { Self::Drained })
     }
@@ -47,6 +47,17 @@ impl DrainStage {
             Self::Drained => "drained",
         }
     }
+}
+
+/// The volumes whose files a drain does not move, because they await an operator: they are set
+/// aside, not adopted, or cannot be opened. A replica that cannot be opened is repaired instead.
+pub fn left_behind(state: &ClusterState, server: &VolumeServer) -> BTreeSet<VolumeId> {
+    let set_aside = server.set_aside.iter().map(|replica| replica.volume);
+    let foreign = server.foreign.iter().filter(|file| file.live_needles > 0).map(|file| file.id);
+    let unknown = server.unserved.iter().filter(|file| {
+        state.volume(file.id).is_none_or(|config| config.collection != file.collection)
+    });
+    set_aside.chain(foreign).chain(unknown.map(|file| file.id)).collect()
 }
 
 /// Whether a volume still needs `server`. A failover releases a member only once it is replaced.

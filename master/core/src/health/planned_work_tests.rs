@@ -7,7 +7,9 @@ use dulse_master_raft::{
     finding::Verdict,
 };
 use dulse_protocol::{heartbeat::DiskState, status::HealthState};
-use dulse_shared::wire::{Condition, DirReport, Heartbeat, Incarnation, Member, VolumeReport};
+use dulse_shared::wire::{
+    Condition, DirReport, Heartbeat, Incarnation, Member, UnservedVolume, VolumeReport,
+};
 
 use super::{
     Assessment, AssessorRole, assess,
@@ -20,7 +22,7 @@ use super::{
 };
 use crate::{
     cluster::{Cluster, boards::EventScope},
-    testing::{InMemoryLog, LIMIT, dir, heartbeat, report, server, volume},
+    testing::{InMemoryLog, LIMIT, dir, foreign, heartbeat, report, server, volume},
 };
 
 /// Volume 1 with replication 001 on servers 1 and 2. Each server has one slot, so no other volume
@@ -120,6 +122,27 @@ impl Site {
 
 fn codes(assessment: &Assessment) -> Vec<&str> {
     assessment.health.findings.iter().map(|finding| &*finding.code).collect()
+}
+
+#[test]
+fn a_server_with_files_that_no_drain_moves_is_not_drained() {
+    let unserved = |id| {
+        let reason = "unreadable".to_owned();
+        vec![UnservedVolume { id: volume(id), collection: Default::default(), reason }]
+    };
+    for (foreign, unserved, stage) in [
+        (vec![foreign(9, "000")], Vec::new(), DrainStage::Draining),
+        (Vec::new(), unserved(9), DrainStage::Draining),
+        (Vec::new(), unserved(1), DrainStage::Drained),
+    ] {
+        let mut site = Site::with_servers(3);
+        site.drain(true);
+        site.play_move();
+        let beat = Heartbeat { seq: site.seq + 1, foreign, unserved, ..heartbeat(1, Vec::new()) };
+        site.cluster
+            .update_topology(|topology, now| ((), topology.receive(beat, now).unwrap().change));
+        assert_eq!(site.stage(), Some(stage));
+    }
 }
 
 #[test]

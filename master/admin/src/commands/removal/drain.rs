@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use dulse_master_core::{
     cluster::Cluster,
     coding::needs_narrower_code,
+    health::drains::left_behind,
     placement::{has_left, is_forgotten},
     topology::{Topology, addresses::find_servers, replicas::has_current_replica},
 };
@@ -230,11 +231,11 @@ fn require_no_kept_files(
     server: ServerId,
     address: &str,
 ) -> Result<(), Problem> {
-    let kept: BTreeSet<_> = cluster.read_marks(|_, topology, marks| {
+    let kept: BTreeSet<_> = cluster.read_marks(|state, topology, marks| {
         let Some(server) = topology.server(server) else { return BTreeSet::new() };
         let lost =
             marks.lost().map(|config| config.id).filter(|id| server.volumes.contains_key(id));
-        lost.chain(server.set_aside.iter().map(|replica| replica.volume)).collect()
+        lost.chain(left_behind(state, server)).collect()
     });
     if kept.is_empty() {
         return Ok(());
