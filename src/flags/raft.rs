@@ -17,14 +17,14 @@ pub(crate) struct RaftArgs {
     #[arg(long, value_name = "TIME", env = "DULSE_RAFT_HEARTBEAT_INTERVAL", default_value = "125ms",
         value_parser = |text: &str| parse_timer(text, MasterOptions::HEARTBEAT_INTERVALS))]
     raft_heartbeat_interval: Duration,
-    /// Raft log entries between two snapshots; a fifth as many are kept for lagging followers.
+    /// Raft log entries between two snapshots; at least a fifth as many are kept for lagging followers.
     #[arg(long, value_name = "N", env = "DULSE_RAFT_SNAPSHOT_ENTRIES",
         default_value_t = MasterOptions::default().snapshot_entries)]
     raft_snapshot_entries: NonZeroU32,
-    /// Time between two scrubs of the S3 catalog; 0 scrubs only at start.
-    #[arg(long, value_name = "TIME", env = "DULSE_CATALOG_SCRUB_INTERVAL", default_value = "1h",
+    /// Time between two scrubs of the S3 catalog; 0 scrubs only at start [default: 1h for each 512 MiB, up to a week].
+    #[arg(long, value_name = "TIME", env = "DULSE_CATALOG_SCRUB_INTERVAL",
         value_parser = parse_interval)]
-    catalog_scrub_interval: Duration,
+    catalog_scrub_interval: Option<Duration>,
 }
 
 impl RaftArgs {
@@ -33,7 +33,8 @@ impl RaftArgs {
         options.election_timeout = self.raft_election_timeout;
         options.heartbeat_interval = self.raft_heartbeat_interval;
         options.snapshot_entries = self.raft_snapshot_entries;
-        options.scrub_interval = self.catalog_scrub_interval;
+        options.scrub_interval = self.catalog_scrub_interval.unwrap_or(options.scrub_interval);
+        options.is_scrub_interval_implicit = self.catalog_scrub_interval.is_none();
         options
     }
 }

@@ -42,8 +42,8 @@ pub struct MasterConfig {
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct MasterOptions {
-    /// The number of log entries between two snapshots. A fifth as many are kept from before the
-    /// latest snapshot.
+    /// The number of log entries between two snapshots. At least a fifth as many are kept from
+    /// before the latest snapshot.
     pub snapshot_entries: NonZeroU32,
     /// How long a follower waits without hearing from the leader before it calls an election.
     /// `None` derives the timeout from measured latency.
@@ -53,6 +53,9 @@ pub struct MasterOptions {
     /// The time between two scrubs of the catalog file. With zero, the file is scrubbed only at
     /// start.
     pub scrub_interval: Duration,
+    /// Whether the scrub interval is a default instead of set by a flag. It then grows with the
+    /// catalog, up to a week.
+    pub is_scrub_interval_implicit: bool,
     /// Whether the unauthenticated fid API is disabled, so that only S3 is served.
     pub s3_only: bool,
     /// The policy that chooses the erasure code for full volumes. `None` means `auto` in a new
@@ -87,6 +90,7 @@ impl Default for MasterOptions {
             election_timeout: None,
             heartbeat_interval: Duration::from_millis(125),
             scrub_interval: Duration::from_secs(3_600),
+            is_scrub_interval_implicit: false,
             s3_only: false,
             erasure_coding: None,
             erasure_after: Duration::from_secs(3_600),

@@ -44,6 +44,8 @@ pub enum Pool {
     S3Documents,
     /// Data of S3 uploads that waits to be hashed.
     S3Digests,
+    /// Entries of the Raft log that are kept for a master that is away.
+    RaftLog,
 }
 
 impl Pool {
@@ -75,7 +77,7 @@ impl Pool {
             Self::SmallUploads | Self::Spools => (4, 256 * MIB),
             // The cap holds twenty of S3's largest needles.
             Self::LargeUploads => (6, 164 * MIB),
-            Self::Images => (2, 256 * MIB),
+            Self::Images | Self::RaftLog => (2, 256 * MIB),
             Self::ReadCaches => (1, 8 * MIB),
             Self::Relay => (4, 256 * MIB),
             Self::CatalogCache => (4, 64 * MIB),
@@ -91,7 +93,7 @@ impl Pool {
 mod tests {
     use super::{Pool::*, *};
 
-    const ALL: [Pool; 13] = [
+    const ALL: [Pool; 14] = [
         Sockets,
         Responses,
         SmallUploads,
@@ -105,6 +107,7 @@ mod tests {
         S3Forms,
         S3Documents,
         S3Digests,
+        RaftLog,
     ];
 
     #[test]

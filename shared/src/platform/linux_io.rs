@@ -1,15 +1,31 @@
 //! Linux's control over the page cache and over sockets.
 
-use std::{fs::File, io, num::NonZeroU64, time::Duration};
+use std::{
+    fs::File,
+    io::{self, IoSliceMut},
+    num::NonZeroU64,
+    time::Duration,
+};
 
 use hyper_util::client::legacy::connect::HttpConnector;
-use rustix::fs::{Advice, fadvise};
+use rustix::{
+    fs::{Advice, fadvise},
+    io::{ReadWriteFlags, preadv2},
+};
 use socket2::SockRef;
 
 /// Evicts the clean pages of `len` bytes at `offset` from the page cache. Without a length, evicts
 /// up to the end of the file.
 pub fn evict(file: &File, offset: u64, len: Option<NonZeroU64>) -> io::Result<()> {
     Ok(fadvise(file, offset, len, Advice::DontNeed)?)
+}
+
+/// Fills `buffer` from the page cache without waiting for the disk, and returns whether that was
+/// possible.
+#[doc(hidden)]
+pub fn read_cached(file: &File, buffer: &mut [u8], offset: u64) -> bool {
+    let len = buffer.len();
+    preadv2(file, &mut [IoSliceMut::new(buffer)], offset, ReadWriteFlags::NOWAIT) == Ok(len)
 }
 
 /// Lets the kernel queue at most `bytes` that it has not sent.

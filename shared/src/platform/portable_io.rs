@@ -10,6 +10,12 @@ pub fn evict(_file: &File, _offset: u64, _len: Option<NonZeroU64>) -> io::Result
     Ok(())
 }
 
+/// Reads nothing, because any read might wait for the disk.
+#[doc(hidden)]
+pub fn read_cached(_file: &File, _buffer: &mut [u8], _offset: u64) -> bool {
+    false
+}
+
 /// Does nothing, so the size of the send buffer stays the only limit on unsent data.
 pub(crate) fn limit_unsent(_socket: &SockRef<'_>, _bytes: u32) -> io::Result<()> {
     Ok(())

@@ -57,6 +57,8 @@ impl FeatureLevel {
     pub const STAGED_MOVES: Self = Self(7);
     /// The level from which a placement's digits are the least separation of its replicas.
     pub const LEAST_SEPARATION: Self = Self(7);
+    /// The level from which masters store the checksums of their catalog's pages.
+    pub const STORED_PAGE_CHECKSUMS: Self = Self(7);
     /// The highest level that this build supports.
     pub const HIGHEST: Self = Self::STAGED_MOVES;
 

@@ -2,6 +2,8 @@
 
 use std::{fs, time::Duration};
 
+use dulse_catalog::{Catalog, Item, Scan};
+
 use crate::{
     harness::{dulse, eventually, run},
     masters::quorum::{LIMIT, Quorum, SHORT_LOG},
@@ -121,5 +123,27 @@ fn scenario_timers_can_be_set_within_their_limits() {
     for flag in ["--raft-election-timeout=100ms", "--raft-heartbeat-interval=1s"] {
         let output = run(dulse().args(["master", flag]));
         assert!(String::from_utf8_lossy(&output.stderr).contains("must be between"), "{flag}");
+    }
+}
+
+#[test]
+#[ignore = "scenario"]
+fn scenario_a_large_catalog_is_downloaded_only_after_missing_a_tenth_of_its_size() {
+    let mut quorum = Quorum::start(3, &[SHORT_LOG]);
+    quorum.elect(0);
+    let store = |quorum: &Quorum, name: &str, count: usize, bytes: usize| {
+        (0..count).for_each(|n| quorum.store(&format!("{name}-{n}"), &".".repeat(bytes)));
+    };
+    store(&quorum, "before", 200, 100_000);
+    for (count, bytes, downloads) in [(100, 1_000, 0), (60, 100_000, 1)] {
+        quorum.masters[2].terminate();
+        store(&quorum, "missed", count, bytes);
+        quorum.masters[2].restart();
+        quorum.elect(2);
+        assert_eq!(quorum.masters[2].stderr().matches("received the catalog").count(), downloads);
+        let scan = Scan { from: "missed".into(), to: "n".into(), limit: 1, ..Scan::default() };
+        let page = quorum.runtime.block_on(Catalog::scan(&quorum.catalog, &scan)).unwrap();
+        assert!(matches!(&page.items[..], [Item::Row(_, row)] if row.value.len() == bytes));
+        quorum.elect(0);
     }
 }

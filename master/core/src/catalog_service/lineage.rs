@@ -258,7 +258,7 @@ impl LineageKeeper {
 /// A deposed leader may read stale rows, but then cannot commit.
 impl Catalog for LineageKeeper {
     fn get<'a>(&'a self, keys: &'a [String]) -> BoxFuture<'a, Result<Vec<Option<Row>>, Problem>> {
-        Box::pin(async { self.raft.catalog.rows(keys).map_err(unreadable) })
+        Box::pin(async { self.raft.catalog.get(keys).await.map_err(unreadable) })
     }
 
     fn scan<'a>(&'a self, scan: &'a Scan) -> BoxFuture<'a, Result<Page, Problem>> {

@@ -123,7 +123,7 @@ impl CatalogService {
         if keys.iter().any(|key| key == OUTDATED_KEY) {
             self.prepare_deletions().await?;
         }
-        self.0.raft.catalog.rows(keys).map_err(|error| self.read_failed(&error))
+        self.0.raft.catalog.get(keys).await.map_err(|error| self.read_failed(&error))
     }
 
     /// Checks that it is safe to delete data. Fails while a rollback of the catalog could still be

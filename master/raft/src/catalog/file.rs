@@ -7,28 +7,16 @@
 //!
 //! Later versions must keep the `meta` checksum: it tells a newer file from a damaged one.
 
-use std::{io, ops::Bound, path::Path, sync::Arc};
+use std::{io, ops::Bound, sync::Arc};
 
 use dulse_catalog::checksum::{Digest, row_checksum};
-use dulse_shared::{
-    memory::Pool,
-    wire::{FeatureLevel, Row},
-};
+use dulse_shared::wire::{FeatureLevel, Row};
 use redb::{
-    Database, ReadOnlyTable, ReadTransaction, ReadableDatabase, ReadableTableMetadata,
-    TableDefinition, TableError,
+    ReadOnlyTable, ReadTransaction, ReadableTableMetadata, TableDefinition, TableError,
+    WriteTransaction,
 };
 
-use super::{
-    checked_file::CheckedFile,
-    corruption::{corrupt, failed, guarded},
-    shadow::ShadowFile,
-};
-use crate::storage::full_disk::Retries;
-
-/// The cache size of a database opened with `open_shadow`. It is small because a scrub or salvage
-/// reads each page once.
-const SHADOW_CACHE_BYTES: usize = 1 << 20;
+use super::corruption::{corrupt, failed, guarded};
 
 type PlainValue = (u64, &'static str);
 type Raw = &'static [u8];
@@ -103,108 +91,26 @@ fn header_checksum(version: u64, applied: u64, digest: Digest) -> u64 {
     crc32c::crc32c(numbers.as_flattened()).into()
 }
 
-/// The catalog's open redb database.
-pub(super) struct CatalogFile {
-    /// The database, which is `None` only during drop.
-    database: Option<Database>,
-    shadow: Option<ShadowFile>,
-    /// Controls whether writes wait for space on a full disk. Disabled while the file is staged,
-    /// because deleting a staged file frees its space.
-    pub(super) retries: Retries,
-}
-
-impl CatalogFile {
-    pub(super) fn open(path: &Path) -> io::Result<Self> {
-        Self::open_with_cache(path, Pool::CatalogCache.bytes() as usize)
+/// Writes what `fill` writes, and then `header`, in `transaction`. `header` must have the new log
+/// position, and the digest from before these writes.
+pub(super) fn write_tables(
+    transaction: &WriteTransaction,
+    header: Header,
+    fill: impl FnOnce(&mut Writer) -> io::Result<()>,
+) -> io::Result<()> {
+    let mut digest = header.digest;
+    let writer = match header.format {
+        Format::Plain => transaction.open_table(PLAIN_ROWS).map(Writer::Plain),
+        Format::Checksummed => transaction
+            .open_table(CHECKSUMMED_ROWS)
+            .map(|table| Writer::Checksummed(table, &mut digest)),
+    };
+    fill(&mut writer.map_err(failed)?)?;
+    let mut meta = transaction.open_table(META).map_err(failed)?;
+    for (name, number) in (Header { digest, ..header }).fields() {
+        meta.insert(name, number).map_err(failed)?;
     }
-
-    /// Opens an existing file after verifying all its pages. Otherwise a commit on corrupt
-    /// bookkeeping pages would panic twice within redb and abort the process, again after every
-    /// restart.
-    pub(super) fn open_verified(path: &Path) -> io::Result<Self> {
-        Self::open_shadow(path)?.verify_pages()?;
-        Self::open(path)
-    }
-
-    pub(super) fn open_with_cache(path: &Path, bytes: usize) -> io::Result<Self> {
-        let retries = Retries::default();
-        let file = CheckedFile::open(path, retries.clone()).map_err(failed)?;
-        let open =
-            || redb::Builder::new().set_cache_size(bytes).create_with_backend(file).map_err(failed);
-        Ok(Self { database: Some(guarded(open)?), shadow: None, retries })
-    }
-
-    /// Opens the file without locking or changing it: redb's writes stay in memory. Nothing may
-    /// write to the file during this call.
-    pub(super) fn open_shadow(path: &Path) -> io::Result<Self> {
-        let shadow = ShadowFile::open(path).map_err(failed)?;
-        let mut file = Self::open_on(shadow.clone())?;
-        file.shadow = Some(shadow);
-        Ok(file)
-    }
-
-    pub(super) fn open_on(backend: impl redb::StorageBackend) -> io::Result<Self> {
-        let mut builder = redb::Builder::new();
-        builder.set_cache_size(SHADOW_CACHE_BYTES);
-        let database = guarded(|| builder.create_with_backend(backend).map_err(failed))?;
-        Ok(Self { database: Some(database), shadow: None, retries: Retries::default() })
-    }
-
-    /// Verifies redb's own page checksums, which its reads ignore.
-    pub(super) fn verify_pages(&mut self) -> io::Result<()> {
-        let database = self.database.as_mut().ok_or(io::ErrorKind::NotConnected)?;
-        guarded(|| database.check_integrity().map(drop).map_err(failed))
-    }
-
-    pub(super) fn begin_read(&self) -> io::Result<ReadTransaction> {
-        self.database()?.begin_read().map_err(failed)
-    }
-
-    /// Durably commits what `fill` writes. `header` must have the new log position, and the digest
-    /// from before these writes.
-    pub(super) fn write(
-        &self,
-        header: Header,
-        fill: impl FnOnce(&mut Writer) -> io::Result<()>,
-    ) -> io::Result<()> {
-        guarded(|| {
-            let mut transaction = self.database()?.begin_write().map_err(failed)?;
-            // Without quick repair, the next start after a crash reads the whole file.
-            transaction.set_quick_repair(true);
-            {
-                let mut digest = header.digest;
-                let writer = match header.format {
-                    Format::Plain => transaction.open_table(PLAIN_ROWS).map(Writer::Plain),
-                    Format::Checksummed => transaction
-                        .open_table(CHECKSUMMED_ROWS)
-                        .map(|table| Writer::Checksummed(table, &mut digest)),
-                };
-                fill(&mut writer.map_err(failed)?)?;
-                let mut meta = transaction.open_table(META).map_err(failed)?;
-                for (name, number) in (Header { digest, ..header }).fields() {
-                    meta.insert(name, number).map_err(failed)?;
-                }
-            }
-            transaction.commit().map_err(failed)
-        })
-    }
-
-    fn database(&self) -> io::Result<&Database> {
-        Ok(self.database.as_ref().ok_or(io::ErrorKind::NotConnected)?)
-    }
-}
-
-impl Drop for CatalogFile {
-    fn drop(&mut self) {
-        self.shadow.iter().for_each(ShadowFile::detach);
-        let closed = guarded(|| {
-            drop(self.database.take());
-            Ok(())
-        });
-        if let Err(error) = closed {
-            tracing::warn!("a catalog file was not closed cleanly: {error}");
-        }
-    }
+    Ok(())
 }
 
 /// Changes rows within a transaction.

@@ -1,4 +1,4 @@
-//! Flushing, scrubbing, migrating and replacing the catalog file. Every call here blocks.
+//! Flushing, migrating and replacing the catalog file, and storing its checksums. Every call here blocks.
 //!
 //! A new file is built under another name, verified, renamed, and its directory synced. So a crash
 //! leaves the old file or the new one, and the log is never purged for a file that could still vanish.
@@ -13,11 +13,13 @@ use parking_lot::RwLockUpgradableReadGuard;
 use tokio_util::sync::CancellationToken;
 
 use super::{
+    checksum_file::ChecksumFile,
     corruption::corrupt,
-    file::{CatalogFile, Format, Header, Writer},
+    database::{CatalogFile, checksums_path},
+    disk_file::DiskFile,
+    file::{Format, Header, Writer},
     merge::UnflushedRows,
     rows::Catalog,
-    shrink::ROW_OVERHEAD_BYTES,
     state::State,
     view::View,
 };
@@ -56,24 +58,21 @@ impl Catalog {
         })
     }
 
-    /// Verifies every row, the row count and the digest, reading from the file system instead of
-    /// redb's cache. Returns the total size of the rows in bytes.
-    pub(crate) fn scrub(&self, stop: &CancellationToken) -> io::Result<u64> {
-        let writing = self.0.writing.lock();
-        // Holding the serving view keeps later flushes from reusing the pages that the scrub reads.
-        self.read(
-            |_| (),
-            |(), view| {
-                let shadow = self.shadow_of(view)?;
-                drop(writing);
-                let mut bytes = 0;
-                shadow.for_each(|key, row| {
-                    bytes += (key.len() + row.value.len()) as u64 + ROW_OVERHEAD_BYTES;
-                    unless_stopped(stop)
-                })?;
-                Ok(bytes)
-            },
-        )
+    /// Whether the file's page checksums should be stored anew. Each flush then adds its own.
+    pub(crate) fn needs_checksums_stored(&self) -> bool {
+        let state = self.0.state.read();
+        state.may_store_checksums
+            && state.damage.is_none()
+            && state.view.checksums().is_some_and(|checksums| checksums.needs_storing())
+    }
+
+    pub(crate) fn store_checksums(&self) -> io::Result<()> {
+        let _writing = self.0.writing.lock();
+        self.check_dir()?;
+        let Some(checksums) = self.0.state.read().view.checksums().cloned() else { return Ok(()) };
+        let path = checksums_path(&self.0.path);
+        checksums.store(ChecksumFile::new(DiskFile::open(&path, true)?))?;
+        fsync_dir(parent(&path))
     }
 
     pub(crate) fn needs_migration(&self) -> bool {
@@ -90,6 +89,9 @@ impl Catalog {
         self.read(
             |_| (),
             |(), view| {
+                if view.file.is_some() && view.header.format == Format::Plain {
+                    CatalogFile::open_shadow(&self.0.path, None)?.verify_pages()?;
+                }
                 let shadow = self.shadow_of(view)?;
                 self.install(self.stage(view.header.applied, |writer| {
                     shadow.for_each(|key, row| unless_stopped(stop).and(writer.set(key, Some(row))))
@@ -100,15 +102,11 @@ impl Catalog {
 
     /// Opens a second view of the same state as `view`, which bypasses the serving cache. The
     /// caller must hold `writing`.
-    fn shadow_of(&self, view: &View) -> io::Result<View> {
+    pub(super) fn shadow_of(&self, view: &View) -> io::Result<View> {
         if view.file.is_none() {
             return Ok(View::default());
         }
-        let mut file = CatalogFile::open_shadow(&self.0.path)?;
-        if view.header.format == Format::Plain {
-            file.verify_pages()?;
-        }
-        let shadow = View::of(file)?;
+        let shadow = View::of(CatalogFile::open_shadow(&self.0.path, view.checksums().cloned())?)?;
         if shadow.header != view.header {
             return Err(corrupt("the catalog file's header does not match the last one written"));
         }
@@ -147,6 +145,9 @@ impl Catalog {
         let replaced = state.advance(staged);
         // Closing a file takes a sync, which readers should not wait for.
         drop(state);
+        if let Some(checksums) = replaced.checksums() {
+            checksums.stop_storing();
+        }
         drop(replaced);
         synced
     }

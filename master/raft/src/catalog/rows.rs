@@ -20,7 +20,7 @@ use tokio::sync::{Notify, Semaphore};
 
 use super::{
     corruption::{corrupt, is_corrupt},
-    file::CatalogFile,
+    database::CatalogFile,
     merge::{MergedRows, UnflushedRows},
     persist::remove_staged,
     state::{Change, State, between},
@@ -109,10 +109,11 @@ impl Catalog {
         self.0.damage_found.notified().await;
     }
 
-    /// Allows the catalog to use the file format of feature level `level`.
+    /// Allows the catalog to use the file formats of feature level `level`.
     pub(crate) fn raise_level(&self, level: FeatureLevel) {
         let mut state = self.0.state.write();
         state.format = state.format.max(level.into());
+        state.may_store_checksums |= level >= FeatureLevel::STORED_PAGE_CHECKSUMS;
     }
 
     /// Whether a flush is due, because the unflushed rows fill over a quarter of their memory
@@ -126,6 +127,21 @@ impl Catalog {
     pub fn must_flush(&self) -> bool {
         let state = self.0.state.read();
         state.changed_bytes as u64 > Pool::CatalogChanges.bytes() && state.damage.is_none()
+    }
+
+    /// Whether reads have lately waited for the disk. They then belong on the blocking pool, which
+    /// otherwise costs more than the read.
+    pub(crate) fn has_recent_misses(&self) -> bool {
+        self.0.state.read().view.file.as_ref().is_some_and(|file| file.misses.are_recent())
+    }
+
+    /// Reads like `rows`, but leaves the runtime's thread free if the disk is likely to be read.
+    pub async fn get(&self, keys: &[String]) -> io::Result<Vec<Option<Row>>> {
+        if !self.has_recent_misses() {
+            return self.rows(keys);
+        }
+        let keys = keys.to_vec();
+        self.blocking(move |catalog| catalog.rows(&keys)).await
     }
 
     /// Reads the rows with these keys from one consistent state. An absent row is `None`.
@@ -170,7 +186,9 @@ impl Catalog {
         if entry <= state.applied {
             return Ok(Vec::new());
         }
-        let decided = state.require_health().and_then(|()| state.decide(entry, commits));
+        let decided = state
+            .require_health()
+            .and_then(|()| state.view.unless_damaged(state.decide(entry, commits)));
         let mut state = RwLockUpgradableReadGuard::upgrade(state);
         match decided {
             Ok((held, changes)) => {
@@ -199,7 +217,7 @@ impl Catalog {
         let view = state.view.clone();
         let generation = state.generation;
         drop(state);
-        read(copied, &view).inspect_err(|error| self.report(generation, error))
+        view.unless_damaged(read(copied, &view)).inspect_err(|error| self.report(generation, error))
     }
 
     /// Takes the catalog out of service if `error` is corruption and `generation` is still the

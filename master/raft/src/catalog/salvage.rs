@@ -19,7 +19,8 @@ use self::{
 };
 use super::{
     corruption::{guarded, is_corrupt},
-    file::{CatalogFile, Header, Table},
+    database::CatalogFile,
+    file::{Header, Table},
     persist::update,
     rows::Catalog,
     state::Change,
@@ -104,7 +105,7 @@ impl Catalog {
             return Ok(cached);
         }
         let opened = guarded(|| {
-            let file = CatalogFile::open_shadow(&self.0.path)?;
+            let file = CatalogFile::open_shadow(&self.0.path, None)?;
             let transaction = file.begin_read()?;
             let header = guarded(|| Header::read(&transaction)).ok().or(header);
             let table = Some(Arc::new(Table::open(&transaction)?));

@@ -7,6 +7,8 @@ use std::{fs::File, io, os::unix::fs::FileExt, path::Path, sync::Arc};
 
 use parking_lot::Mutex;
 
+use super::page_checksums::PageChecksums;
+
 #[derive(Clone, Debug)]
 pub(super) struct ShadowFile(Arc<Mutex<Option<Attached>>>);
 
@@ -14,14 +16,16 @@ pub(super) struct ShadowFile(Arc<Mutex<Option<Attached>>>);
 struct Attached {
     file: File,
     len: u64,
+    checksums: Option<Arc<PageChecksums>>,
     /// The offset and data of each write, oldest first. Opening a database writes only a few pages.
     writes: Vec<(u64, Vec<u8>)>,
 }
 
 impl ShadowFile {
-    pub(super) fn open(path: &Path) -> io::Result<Self> {
+    pub(super) fn open(path: &Path, checksums: Option<Arc<PageChecksums>>) -> io::Result<Self> {
         let file = File::open(path)?;
-        let attached = Attached { len: file.metadata()?.len(), file, writes: Vec::new() };
+        let attached =
+            Attached { len: file.metadata()?.len(), file, checksums, writes: Vec::new() };
         Ok(Self(Arc::new(Mutex::new(Some(attached)))))
     }
 
@@ -49,13 +53,19 @@ impl redb::StorageBackend for ShadowFile {
             if attached.file.read_exact_at(out, offset).is_err() {
                 out.fill(0);
             }
+            let mut is_from_file = true;
             for (at, data) in &attached.writes {
                 let start = offset.max(*at);
                 let end = (offset + out.len() as u64).min(at + data.len() as u64);
                 if start < end {
                     let overlap = |base: u64| (start - base) as usize..(end - base) as usize;
                     out[overlap(offset)].copy_from_slice(&data[overlap(*at)]);
+                    is_from_file = false;
                 }
+            }
+            let checksums = attached.checksums.as_ref().filter(|_| is_from_file);
+            if checksums.is_some_and(|checksums| !checksums.verify(offset, out)) {
+                out.fill(0);
             }
         })
     }

@@ -19,12 +19,16 @@ const MAX_REWRITTEN_BYTES: u64 = 256 << 20;
 pub(super) const ROW_OVERHEAD_BYTES: u64 = 20;
 
 impl Catalog {
-    /// Scrubs the catalog file, and rewrites it if it is mostly free pages. This call blocks.
-    pub(crate) fn scrub_and_shrink(&self, stop: &CancellationToken) -> io::Result<()> {
-        let row_bytes = self.scrub(stop)?;
-        let file_bytes = fs::metadata(&self.0.path).map_or(0, |file| file.blocks() * 512);
+    /// The space that the catalog file takes on its disk. This call blocks.
+    pub(crate) fn file_bytes(&self) -> u64 {
+        fs::metadata(&self.0.path).map_or(0, |file| file.blocks() * 512)
+    }
+
+    /// Rewrites the catalog file if it is mostly free pages. `row_bytes` is the size of its rows,
+    /// as a scrub has found it. This call blocks.
+    pub(crate) fn shrink(&self, row_bytes: u64, stop: &CancellationToken) -> io::Result<()> {
         if row_bytes <= MAX_REWRITTEN_BYTES
-            && file_bytes > MIN_FILE_BYTES.max(row_bytes * MAX_OVERHEAD)
+            && self.file_bytes() > MIN_FILE_BYTES.max(row_bytes * MAX_OVERHEAD)
         {
             self.migrate(stop)?;
             tracing::info!("rewrote the catalog file, to free the space of deleted rows");
@@ -56,7 +60,7 @@ mod tests {
             (0..8_000).map(|n| (format!("{n:04}"), Some("v".repeat(3_000).into()))).collect(),
         );
         let full = file();
-        catalog.scrub_and_shrink(&stop).unwrap();
+        catalog.shrink(catalog.scrub().unwrap(), &stop).unwrap();
         assert_eq!(file().ino(), full.ino());
 
         commit(
@@ -64,7 +68,7 @@ mod tests {
             (0..8_000).filter(|n| n % 100 != 99).map(|n| (format!("{n:04}"), None)).collect(),
         );
         assert!(file().blocks() > full.blocks() / 2);
-        catalog.scrub_and_shrink(&stop).unwrap();
+        catalog.shrink(catalog.scrub().unwrap(), &stop).unwrap();
         assert!(file().blocks() < full.blocks() / 10);
         commit(3, vec![("new".to_owned(), Some("row".into()))]);
         drop(catalog);

@@ -38,6 +38,8 @@ pub(super) struct State {
     pub(super) applied: u64,
     /// The format that the cluster's feature level calls for.
     pub(super) format: Format,
+    /// Whether the cluster's feature level allows stored page checksums.
+    pub(super) may_store_checksums: bool,
     /// The file generation: how many times the file has been replaced. Corruption found in an
     /// earlier file is ignored.
     pub(super) generation: u64,

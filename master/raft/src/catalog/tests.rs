@@ -2,13 +2,14 @@
 //! power cuts, after which it resumes from its file.
 
 mod damage;
+mod stored_checksums;
 
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
 use dulse_shared::wire::{Commit, FeatureLevel, Fold, Item, Row, Scan};
 use rand::{RngExt, SeedableRng, rngs::SmallRng};
 
-use super::{Catalog, file::CatalogFile, view::View};
+use super::{Catalog, database::CatalogFile, page_checksums::PageChecksums, view::View};
 use crate::storage::simulated_file::{Operation, SimulatedFile};
 
 const SEEDS: u64 = 6;
@@ -35,7 +36,8 @@ struct Life {
 
 fn open(file: &SimulatedFile, seed: u64) -> Catalog {
     file.forget_cached();
-    let view = View::of(CatalogFile::open_on(file.open()).unwrap()).unwrap();
+    let checksums = PageChecksums::compute(&file.open()).unwrap();
+    let view = View::of(CatalogFile::open_on(file.open(), checksums, 1 << 20).unwrap()).unwrap();
     let catalog = Catalog::new(PathBuf::new(), view);
     catalog.raise_level(if seed.is_multiple_of(3) {
         FeatureLevel::INITIAL

@@ -16,7 +16,9 @@ use dulse_shared::wire::Row;
 
 use super::{
     corruption::{corrupt, failed, guarded},
-    file::{CatalogFile, Header, KeyedRow, Range, StoredRow, Table},
+    database::CatalogFile,
+    file::{Header, KeyedRow, Range, StoredRow, Table},
+    page_checksums::PageChecksums,
 };
 
 /// The keys whose lookups a view caches. Every commit reads them, and they are usually absent,
@@ -47,6 +49,19 @@ impl View {
             Ok((Header::read(&transaction)?, Some(Arc::new(Table::open(&transaction)?))))
         })?;
         Ok(Self { header, table, file: Some(file), cached: Arc::default() })
+    }
+
+    pub(super) fn checksums(&self) -> Option<&Arc<PageChecksums>> {
+        self.file.as_ref()?.checksums.as_ref()
+    }
+
+    /// Returns `result`, or a corruption error if any read of the file has met a damaged page. redb
+    /// may ignore such a page, or answer later calls with an unrelated error.
+    pub(super) fn unless_damaged<T>(&self, result: io::Result<T>) -> io::Result<T> {
+        if self.checksums().is_some_and(|checksums| checksums.has_found_damage()) {
+            return Err(corrupt("a database page is unreadable or fails its checksum"));
+        }
+        result
     }
 
     pub(super) fn row(&self, key: &str) -> io::Result<Option<Row>> {

@@ -29,7 +29,7 @@ use super::{
     node::{Node, Raft, RaftConfig},
     peers::Peers,
     proposals::Proposals,
-    retention::LogRetention,
+    retention::{LogRetention, min_kept_entries},
     runtime::RaftRuntime,
     sole_voter::SoleVoterGuard,
     state_machine::{AppliedState, StateMachine},
@@ -285,8 +285,6 @@ fn core_config(timing: Timing, options: MasterOptions) -> Result<Config, String>
     }
     let timeout_ms = milliseconds(timing.election_timeout);
     let snapshot_entries = u64::from(options.snapshot_entries.get());
-    // Keep some entries before the snapshot, for followers that lag only a little.
-    let entries_kept = snapshot_entries / 5;
     let config = Config {
         cluster_name: "dulse".to_owned(),
         // These values only set deadlines and the leader's lease, because our ticker triggers
@@ -304,8 +302,9 @@ fn core_config(timing: Timing, options: MasterOptions) -> Result<Config, String>
         enable_pre_vote: Some(true),
         enable_leader_restore: Some(false),
         snapshot_policy: SnapshotPolicy::LogsSinceLast(snapshot_entries),
-        max_in_snapshot_log_to_keep: entries_kept,
-        replication_lag_threshold: snapshot_entries + entries_kept,
+        // The log is purged by its size, in `maintenance::purge_log`.
+        max_in_snapshot_log_to_keep: u64::MAX,
+        replication_lag_threshold: snapshot_entries + min_kept_entries(&options),
         max_payload_entries: ENTRIES_PER_REQUEST,
         install_snapshot_timeout: milliseconds(SNAPSHOT_LIMIT),
         api_channel_size: Some(CORE_QUEUE),

@@ -1,6 +1,6 @@
 //! The Raft log store: an in-memory mirror in front of the storage thread.
 //!
-//! The mirror holds every entry that is not purged, usually a few thousand. Reads therefore never
+//! The mirror holds every entry that is not purged. Reads therefore never
 //! touch the disk, and an entry is readable as soon as it is appended. The mirror is ahead of the
 //! disk only by entries that have not been reported as durable. Votes and truncations enter it
 //! after they are durable.
@@ -10,7 +10,10 @@ use std::{
     fmt::Debug,
     io,
     ops::{Bound, RangeBounds},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
 };
 
 use openraft::{
@@ -48,10 +51,16 @@ pub(super) fn entry_bytes(entry: &Entry) -> usize {
     FRAMING_BYTES + payload
 }
 
+fn total_bytes<'a>(entries: impl IntoIterator<Item = &'a Entry>) -> usize {
+    entries.into_iter().map(entry_bytes).sum()
+}
+
 /// A handle to the Raft log, in memory and on disk. Clones share the log.
 #[derive(Clone)]
 pub(super) struct LogStore {
     mirror: Arc<RwLock<Contents>>,
+    /// The size of the mirror's entries as JSON.
+    bytes: Arc<AtomicUsize>,
     storage: Storage,
     pub(super) vote_hold: VoteHold,
 }
@@ -60,7 +69,29 @@ impl LogStore {
     /// Creates the store from the `contents` that the database held when it was opened, and the
     /// storage thread that now owns the database.
     pub(super) fn new(contents: Contents, storage: Storage) -> Self {
-        Self { mirror: Arc::new(RwLock::new(contents)), storage, vote_hold: VoteHold::default() }
+        let bytes = Arc::new(total_bytes(contents.log.values()).into());
+        let mirror = Arc::new(RwLock::new(contents));
+        Self { mirror, bytes, storage, vote_hold: VoteHold::default() }
+    }
+
+    /// The last entry to purge so that the log has at most `kept_bytes`, but none from `first_kept`
+    /// on. `None` if there is nothing to purge.
+    pub(super) fn last_to_purge(&self, kept_bytes: usize, first_kept: u64) -> Option<u64> {
+        let mirror = self.mirror.read();
+        let mut excess = self.bytes.load(Ordering::Relaxed).saturating_sub(kept_bytes);
+        let mut last = None;
+        for (index, entry) in mirror.log.range(..first_kept) {
+            if excess == 0 {
+                break;
+            }
+            excess = excess.saturating_sub(entry_bytes(entry));
+            last = Some(*index);
+        }
+        last
+    }
+
+    fn note_removed(&self, entries: &BTreeMap<u64, Entry>) {
+        self.bytes.fetch_sub(total_bytes(entries.values()), Ordering::Relaxed);
     }
 
     /// The last vote, and the last entry that is known to be committed.
@@ -170,6 +201,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     {
         let entries: Vec<Entry> = entries.into_iter().collect();
         let mirrored = entries.iter().map(|entry| (entry.log_id.index, entry.clone()));
+        self.bytes.fetch_add(total_bytes(&entries), Ordering::Relaxed);
         self.mirror.write().log.extend(mirrored);
         self.storage.append(entries, callback).await
     }
@@ -177,24 +209,24 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> Result<(), io::Error> {
         let last = last_log_id.map(|log_id| log_id.index);
         self.storage.truncate(last).await?;
-        let mut mirror = self.mirror.write();
-        match last.map(|last| last.checked_add(1)) {
-            None => mirror.log.clear(),
-            Some(Some(first_removed)) => drop(mirror.log.split_off(&first_removed)),
-            Some(None) => {}
+        if let Some(first_removed) = last.map_or(Some(0), |last| last.checked_add(1)) {
+            let removed = self.mirror.write().log.split_off(&first_removed);
+            self.note_removed(&removed);
         }
         Ok(())
     }
 
     async fn purge(&mut self, log_id: LogId) -> Result<(), io::Error> {
-        {
+        let removed = {
             let mut mirror = self.mirror.write();
-            mirror.log = match log_id.index.checked_add(1) {
+            let kept = match log_id.index.checked_add(1) {
                 Some(first_kept) => mirror.log.split_off(&first_kept),
                 None => BTreeMap::new(),
             };
             mirror.purged = Some(log_id);
-        }
+            std::mem::replace(&mut mirror.log, kept)
+        };
+        self.note_removed(&removed);
         self.storage.purge(log_id).await
     }
 }

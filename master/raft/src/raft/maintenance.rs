@@ -1,14 +1,19 @@
-//! Periodic work on the catalog file: flushes, snapshots, scrubs and format migration.
+//! Periodic work on the log and the catalog file: flushes, snapshots, purges, format migration and
+//! stored checksums.
 
 use std::{io, time::Duration};
 
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
-use super::{node::Raft, state_machine::flush};
-use crate::catalog::is_corrupt;
+use super::{
+    node::Raft,
+    retention::{kept_log_bytes, min_kept_entries},
+    state_machine::flush,
+};
+use crate::{catalog::Catalog, config::MasterOptions};
 
 const TICK: Duration = Duration::from_secs(1);
-/// The pause before retrying a migration that failed, probably for lack of disk space.
+/// The pause before retrying an update of the files that failed, probably for lack of disk space.
 const RETRY_PAUSE: Duration = Duration::from_secs(60);
 
 /// Flushes the catalog and takes snapshots, to keep the unflushed rows and the log small. Runs
@@ -29,17 +34,34 @@ pub(super) async fn flush_and_snapshot(raft: &Raft) {
     }
 }
 
-/// Scrubs the catalog at start and then every `interval`, unless that is zero. Also migrates its
-/// file format once the feature level allows.
-pub(super) async fn scrub_and_migrate(raft: &Raft, interval: Duration) {
-    let mut next_scrub = Some(Instant::now());
-    loop {
-        if next_scrub.is_some_and(|due| Instant::now() >= due) {
-            if let Err(error) = raft.scrub_catalog().await {
-                report(raft, "scrub", &error);
-            }
-            next_scrub = Instant::now().checked_add(interval).filter(|_| !interval.is_zero());
+/// Purges the log after each snapshot, down to what a returning master should find. Runs until the
+/// node stops.
+pub(super) async fn purge_log(raft: &Raft, options: &MasterOptions) {
+    let mut snapshots = raft.retention.snapshots();
+    snapshots.mark_changed();
+    while snapshots.changed().await.is_ok() {
+        let index = *snapshots.borrow_and_update();
+        // The core purges only what it knows to be in a snapshot.
+        raft.status.wait_until(|status| status.log_bounds().snapshot >= index).await;
+        let kept_bytes = if raft.status.membership().nodes().count() == 1 {
+            0
+        } else {
+            let catalog_bytes = raft.catalog.blocking(|catalog| Ok(catalog.file_bytes())).await;
+            kept_log_bytes(catalog_bytes.unwrap_or(0))
+        };
+        let first_kept = (index + 1).saturating_sub(min_kept_entries(options));
+        if let Some(last) = raft.log.last_to_purge(kept_bytes, first_kept)
+            && raft.core.trigger().purge_log(last).await.is_err()
+        {
+            return;
         }
+    }
+}
+
+/// Migrates the catalog's file format and stores its page checksums, once the feature level allows.
+/// Runs until the node stops.
+pub(super) async fn update_files(raft: &Raft) {
+    loop {
         if raft.catalog.needs_migration() {
             let stop = raft.stopping.clone();
             match raft.catalog.blocking(move |catalog| catalog.migrate(&stop)).await {
@@ -50,25 +72,17 @@ pub(super) async fn scrub_and_migrate(raft: &Raft, interval: Duration) {
                 }
             }
         }
+        if raft.catalog.needs_checksums_stored()
+            && let Err(error) = raft.catalog.blocking(Catalog::store_checksums).await
+        {
+            report(raft, "checksum update", &error);
+            sleep(RETRY_PAUSE).await;
+        }
         sleep(TICK).await;
     }
 }
 
-impl Raft {
-    /// Scrubs the catalog file, and shrinks it if needed. Corruption is not returned as an error,
-    /// because the catalog records it itself.
-    pub(super) async fn scrub_catalog(&self) -> io::Result<()> {
-        let stop = self.stopping.clone();
-        match self.catalog.blocking(move |catalog| catalog.scrub_and_shrink(&stop)).await {
-            Ok(()) => _ = self.counters.scrubs.inc(),
-            Err(error) if is_corrupt(&error) => {}
-            Err(error) => return Err(error),
-        }
-        Ok(())
-    }
-}
-
-fn report(raft: &Raft, task: &str, error: &io::Error) {
+pub(super) fn report(raft: &Raft, task: &str, error: &io::Error) {
     raft.counters.maintenance_failures.inc();
     tracing::warn!("catalog {task} failed: {error}");
 }

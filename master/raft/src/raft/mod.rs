@@ -32,6 +32,7 @@ mod retention;
 mod routes;
 mod rpc;
 mod runtime;
+mod scrubbing;
 mod sole_voter;
 mod state_machine;
 mod status;

@@ -36,6 +36,7 @@ use super::{
     retention::LogRetention,
     routes,
     runtime::RaftRuntime,
+    scrubbing,
     sole_voter::SoleVoterGuard,
     state_machine::AppliedState,
     status::Status,
@@ -126,7 +127,7 @@ impl Raft {
     /// node fails later, it stops `tasks`. A full disk is not a failure: the node waits for space.
     pub async fn start(config: RaftConfig, tasks: &Tasks) -> Result<Self, RaftStartError> {
         let is_lone = config.peers.is_empty();
-        let scrub_interval = config.options.scrub_interval;
+        let options = config.options;
         let raft = bootstrap::open(config).await?;
         if is_lone && let Err(error) = bootstrap::lead_alone(&raft).await {
             raft.stop().await;
@@ -137,7 +138,7 @@ impl Raft {
         raft.spawn("disk progress", tasks, async move { monitor::watch_own_disk(&watched).await });
         raft.spawn_watch(tasks);
         raft.spawn_discovery(tasks);
-        raft.spawn_maintenance(scrub_interval, tasks);
+        raft.spawn_maintenance(options, tasks);
         Ok(raft)
     }
 
@@ -232,12 +233,14 @@ impl Raft {
         });
     }
 
-    fn spawn_maintenance(&self, scrub_interval: Duration, tasks: &Tasks) {
+    fn spawn_maintenance(&self, options: MasterOptions, tasks: &Tasks) {
         let raft = self.clone();
         self.spawn("catalog maintenance", tasks, async move {
             tokio::join!(
                 maintenance::flush_and_snapshot(&raft),
-                maintenance::scrub_and_migrate(&raft, scrub_interval),
+                maintenance::purge_log(&raft, &options),
+                maintenance::update_files(&raft),
+                scrubbing::run(&raft, &options),
                 monitor::run(&raft),
             );
         });

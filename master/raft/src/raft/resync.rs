@@ -18,7 +18,14 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::{error::ProposeError, monitor, node::Raft, rpc, type_config::NodeId};
+use super::{
+    error::ProposeError,
+    monitor,
+    node::Raft,
+    rpc,
+    scrubbing::{self, Pace},
+    type_config::NodeId,
+};
 use crate::{catalog::mark_outdated, cluster_state::Command};
 
 /// The first pause after a failed attempt to fetch the catalog. It doubles up to
@@ -146,7 +153,7 @@ impl Raft {
             )
         };
         // Scrub first, so that a rebuild does not stop at damage which no read has found yet.
-        self.scrub_catalog().await.map_err(failed)?;
+        scrubbing::scrub(self, Pace::Full).await.map_err(failed)?;
         let term = self.status.confirmed_term().ok_or(ProposeError::NotLeader { leader: None })?;
         if self.catalog.damage().is_none() {
             return Ok(None);

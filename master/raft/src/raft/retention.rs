@@ -1,4 +1,7 @@
-//! Decides whether a snapshot may be taken now, which purges the log before it.
+//! Decides when a snapshot is taken, and how much of the log before it is kept.
+//!
+//! A master that was away catches up from the log, or else downloads the whole catalog. So the
+//! larger the catalog, the more log is kept.
 //!
 //! A master that receives the catalog continues with the log written meanwhile. If that log were
 //! purged, it would need the catalog again, and under load would never finish. So a transfer
@@ -6,8 +9,11 @@
 
 use std::{sync::Arc, time::Duration};
 
+use dulse_shared::memory::Pool;
 use parking_lot::Mutex;
-use tokio::time::Instant;
+use tokio::{sync::watch, time::Instant};
+
+use crate::config::MasterOptions;
 
 /// The size of the log since the last snapshot at which a new one is due, however few the entries.
 const DUE_BYTES: usize = 16 << 20;
@@ -17,6 +23,27 @@ pub(super) const MAX_HELD_BYTES: usize = 1 << 30;
 /// How long each sign of progress from a catalog transfer postpones snapshots. A running transfer
 /// progresses more often than this.
 const HOLD: Duration = Duration::from_secs(5);
+/// The size of the catalog file below which a download is so quick that no log is kept to avoid it.
+const SMALL_CATALOG_BYTES: u64 = 16 << 20;
+/// The size of the catalog file as a multiple of the log that is kept.
+const CATALOG_BYTES_PER_LOG_BYTE: u64 = 10;
+/// The memory of a log entry as a multiple of its size as JSON, rounded up.
+const MEMORY_PER_LOG_BYTE: u64 = 2;
+
+/// The entries before a snapshot that are always kept, for followers that lag only a little.
+pub(super) fn min_kept_entries(options: &MasterOptions) -> u64 {
+    u64::from(options.snapshot_entries.get()) / 5
+}
+
+/// The size up to which the log is kept for other masters, beside a catalog file of `catalog_bytes`.
+/// It stays short, because the log is in memory, and redb reads all of `raft.redb` after a crash.
+pub(super) fn kept_log_bytes(catalog_bytes: u64) -> usize {
+    if catalog_bytes < SMALL_CATALOG_BYTES {
+        return 0;
+    }
+    let limit = Pool::RaftLog.bytes() / MEMORY_PER_LOG_BYTE;
+    (catalog_bytes / CATALOG_BYTES_PER_LOG_BYTE).min(limit) as usize
+}
 
 /// The state that decides when a snapshot is due, and when a catalog transfer postpones it. Clones
 /// share the state.
@@ -28,6 +55,8 @@ struct State {
     bytes_since_snapshot: usize,
     held_until: Option<Instant>,
     is_requested: bool,
+    /// The last entry of the latest snapshot that this master has taken.
+    snapshot_index: watch::Sender<u64>,
 }
 
 impl LogRetention {
@@ -59,8 +88,14 @@ impl LogRetention {
         state.is_requested || state.bytes_since_snapshot > DUE_BYTES
     }
 
-    pub(super) fn note_snapshot(&self) {
+    pub(super) fn note_snapshot(&self, index: u64) {
         let mut state = self.0.lock();
         (state.bytes_since_snapshot, state.is_requested) = (0, false);
+        state.snapshot_index.send_replace(index);
+    }
+
+    /// Follows the last entry of the snapshots that this master takes. It is 0 before the first.
+    pub(super) fn snapshots(&self) -> watch::Receiver<u64> {
+        self.0.lock().snapshot_index.subscribe()
     }
 }

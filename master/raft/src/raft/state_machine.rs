@@ -206,7 +206,13 @@ impl StateMachine {
                 if self.catalog.must_flush() {
                     flush(&self.catalog, &self.storage).await?;
                 }
-                let made = self.catalog.apply(entry.log_id.index, commits)?;
+                let index = entry.log_id.index;
+                let made = if self.catalog.has_recent_misses() {
+                    let commits = commits.clone();
+                    self.catalog.blocking(move |catalog| catalog.apply(index, &commits)).await?
+                } else {
+                    self.catalog.apply(index, commits)?
+                };
                 self.applied.note_catalog(entry.log_id, self.catalog.applied());
                 return Ok(Some(Outcome::Committed { made }));
             }
@@ -302,9 +308,10 @@ impl RaftSnapshotBuilder<TypeConfig> for StateMachine {
             return Ok(Snapshot { meta, snapshot });
         };
         // A repair advances the catalog without passing through the state.
-        snapshot.cluster.catalog = flushed.min(meta.last_log_id.map_or(0, |log_id| log_id.index));
+        let index = meta.last_log_id.map_or(0, |log_id| log_id.index);
+        snapshot.cluster.catalog = flushed.min(index);
         self.storage.save_snapshot(SnapshotJson::new(&meta, snapshot.clone())).await?;
-        self.retention.note_snapshot();
+        self.retention.note_snapshot(index);
         Ok(Snapshot { meta, snapshot })
     }
 }

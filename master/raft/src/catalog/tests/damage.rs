@@ -1,6 +1,8 @@
 //! Catalog files with flipped bits and zeroed pages: reads, commits, transfers, migration and salvage.
 
-use std::{fs, os::unix::fs::FileExt, path::PathBuf};
+mod lazy_verification;
+
+use std::{fs, os::unix::fs::FileExt, path::PathBuf, sync::Arc};
 
 use axum::body::{Body, to_bytes};
 use dulse_shared::wire::{Commit, FeatureLevel, Item, Scan};
@@ -9,9 +11,7 @@ use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 
 use crate::catalog::{
-    CATALOG_FILE, Catalog,
-    file::{CatalogFile, Format},
-    is_corrupt,
+    CATALOG_FILE, Catalog, Scrub, ScrubStep, database::CatalogFile, file::Format, is_corrupt,
     view::View,
 };
 
@@ -133,7 +133,7 @@ fn any_flipped_bit_is_harmless_or_detected_and_a_salvage_invents_no_row() {
         let catalog = stored.open();
         catalog.apply(2, &[put("~ not listed", "")]).unwrap();
         let flushed = if seed % 3 == 0 { catalog.flush().map(drop) } else { Ok(()) };
-        let scrubbed = flushed.and_then(|()| catalog.scrub(&CancellationToken::new()).map(drop));
+        let scrubbed = flushed.and_then(|()| catalog.scrub().map(drop));
         let read = scrubbed.and_then(|()| catalog.rows(&keys));
         if let Ok(read) = read {
             assert!(read == rows, "seed {seed}");
@@ -190,11 +190,40 @@ fn a_scrub_reads_past_the_cache_and_a_salvage_uses_it() {
     let stored = Stored::new(LEVEL);
     let catalog = stored.open();
     all(&catalog).unwrap();
-    catalog.scrub(&CancellationToken::new()).unwrap();
+    catalog.scrub().unwrap();
     stored.flip("value-077");
-    assert!(is_corrupt(&catalog.scrub(&CancellationToken::new()).unwrap_err()));
+    assert!(is_corrupt(&catalog.scrub().unwrap_err()));
     assert_eq!(catalog.salvage(2).unwrap().rows_lost, Some(0));
     assert!(all(&catalog).unwrap() == stored.rows);
+}
+
+#[test]
+fn a_scrub_continues_in_the_view_of_each_flush_and_verifies_every_row_once() {
+    let stored = Stored::new(LEVEL);
+    let catalog = stored.open();
+    let all_bytes = catalog.scrub().unwrap();
+    let mut scrub = Scrub::new(catalog.clone());
+    for entry in 2.. {
+        let outdated = Arc::downgrade(catalog.0.state.read().view.table.as_ref().unwrap());
+        if entry % 50 == 0 {
+            catalog.apply(entry, &[put(&key(0), &value(0))]).unwrap();
+            catalog.flush().unwrap();
+        }
+        match scrub.step().unwrap() {
+            ScrubStep::More(rest) => scrub = rest,
+            ScrubStep::Done { row_bytes } => return assert_eq!(row_bytes, all_bytes),
+        }
+        assert_eq!(outdated.upgrade().is_none(), entry % 50 == 0, "entry {entry}");
+    }
+}
+
+#[test]
+fn a_scrub_finds_a_changed_page_whose_rows_are_intact() {
+    let stored = Stored::new(LEVEL);
+    let catalog = stored.open();
+    stored.damage("value-077", |page, _| page[PAGE_BYTES - 1] ^= 1);
+    assert!(is_corrupt(&catalog.scrub().unwrap_err()));
+    assert!(catalog.damage().is_some());
 }
 
 #[tokio::test]
@@ -335,6 +364,6 @@ fn the_fixture_of_format_2_opens_whole() {
     let mut fixture = flate2::read::GzDecoder::new(fs::File::open(fixture).unwrap());
     std::io::copy(&mut fixture, &mut fs::File::create(&stored.path).unwrap()).unwrap();
     let catalog = stored.open();
-    catalog.scrub(&CancellationToken::new()).unwrap();
+    catalog.scrub().unwrap();
     assert!(!catalog.needs_migration() && all(&catalog).unwrap() == stored.rows);
 }

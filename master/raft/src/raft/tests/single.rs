@@ -72,6 +72,7 @@ async fn the_log_is_purged_behind_a_snapshot_and_a_restart_reads_both() {
             outcome.unwrap();
         }
     }
+    raft.status.wait_until(|status| status.log_bounds().purged > 0).await;
     let applied = raft.applied.index();
     raft.stop().await;
 

@@ -1,0 +1,73 @@
+//! A redb back end on a locked file, which notices when its reads miss the page cache.
+
+use std::{fs::File, io, os::unix::fs::FileExt, path::Path, sync::Arc, time::Duration};
+
+use dulse_shared::{
+    clock::{BootTime, Clock},
+    platform::read_cached,
+};
+use parking_lot::Mutex;
+
+/// How long after a miss further ones are expected.
+const RECENT: Duration = Duration::from_secs(10);
+
+#[derive(Debug)]
+pub(super) struct DiskFile {
+    file: File,
+    pub(super) misses: CacheMisses,
+}
+
+/// When a read of a file last had to wait for the disk. Clones share the time.
+#[derive(Clone, Debug, Default)]
+pub(super) struct CacheMisses(Arc<Mutex<Option<BootTime>>>);
+
+impl CacheMisses {
+    pub(super) fn are_recent(&self) -> bool {
+        let last = *self.0.lock();
+        last.is_some_and(|last| Clock::System.since(last) < RECENT)
+    }
+}
+
+impl DiskFile {
+    /// Opens or creates the file, and locks it.
+    pub(super) fn open_locked(path: &Path) -> io::Result<Self> {
+        let opened = Self::open(path, true)?;
+        opened.file.try_lock()?;
+        Ok(opened)
+    }
+
+    pub(super) fn open(path: &Path, may_create: bool) -> io::Result<Self> {
+        let file = File::options().read(true).write(true).create(may_create).open(path)?;
+        Ok(Self { file, misses: CacheMisses::default() })
+    }
+}
+
+impl redb::StorageBackend for DiskFile {
+    fn len(&self) -> io::Result<u64> {
+        Ok(self.file.metadata()?.len())
+    }
+
+    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        if read_cached(&self.file, out, offset) {
+            return Ok(());
+        }
+        *self.misses.0.lock() = Some(Clock::System.boot());
+        self.file.read_exact_at(out, offset)
+    }
+
+    fn set_len(&self, len: u64) -> io::Result<()> {
+        self.file.set_len(len)
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        self.file.sync_data()
+    }
+
+    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        self.file.write_all_at(data, offset)
+    }
+
+    fn close(&self) -> io::Result<()> {
+        self.file.unlock()
+    }
+}
