@@ -24,8 +24,9 @@ use crate::engine::{
     volume::Volume,
 };
 
-/// The longest time for which one write waits, over all its attempts.
-const WAIT_LIMIT: Duration = Duration::from_secs(20);
+/// The longest time for which one write waits, over all its attempts. With syncs of 600 ms, as on a
+/// busy hard disk, the end of a move takes about 20 s.
+const WAIT_LIMIT: Duration = Duration::from_secs(45);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A write that has failed.

@@ -14,7 +14,7 @@ use dulse_shared::id::{LogIndex, ServerId};
 
 use super::outbox::Outgoing;
 use crate::{
-    engine::volume::Volume,
+    engine::{moving::move_target, volume::Volume},
     replica::{Message, MessageBody},
 };
 
@@ -85,12 +85,16 @@ impl<'a> StallTimer<'a> {
 
     fn limit(&self) -> Duration {
         let config = self.volume.config();
-        // A move's last epoch with the source has an extra member, and commits the pending writes.
-        let is_moving = config.members.len() > config.log_copies();
-        if is_moving || self.volume.condition().takes_deletes() {
+        // A move commits the pending writes only in its epoch with an extra member, which slow
+        // disks reach late.
+        let is_moving =
+            config.members.len() > config.log_copies() || move_target(self.volume).is_some();
+        if self.volume.condition().takes_deletes() {
             LIMIT
         } else if config.members.len() < config.log_copies() {
             LIMIT_WITHOUT_MEMBER
+        } else if is_moving {
+            LIMIT
         } else {
             LIMIT_BETWEEN_EPOCHS
         }
