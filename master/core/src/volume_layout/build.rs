@@ -157,6 +157,11 @@ impl<'a> MemberView<'a> {
         let Some(report) = self.report else {
             return if is_to_be_created(state, config, server) {
                 VolumeStatus::Creating
+            } else if server.stopping
+                && state.unmade.contains(&config.id)
+                && !server.ever_had(config.id)
+            {
+                VolumeStatus::Stopping
             } else {
                 VolumeStatus::NotThere
             };

@@ -89,6 +89,9 @@ fn every_reason_not_to_write_is_told() {
     assert_eq!(status(&state, Some(other)), VolumeStatus::ServerGone, "not a member");
     let stopping = Heartbeat { stopping: true, ..heartbeat(1, vec![report(1)]) };
     assert_eq!(status(&state, Some(stopping)), VolumeStatus::Stopping);
+    let stops_before_creating = || Some(Heartbeat { stopping: true, ..heartbeat(1, vec![]) });
+    assert_eq!(status(&state, stops_before_creating()), VolumeStatus::Stopping);
+    assert_eq!(status(&made, stops_before_creating()), VolumeStatus::NotThere);
 }
 
 #[test]
