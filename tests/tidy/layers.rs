@@ -215,6 +215,7 @@ const LAYERS: &[(&str, &[&str])] = &[
         "shared/protocol/src/",
         &[
             "body_custody",
+            "coding_poll",
             "call",
             "wrong_port",
             "json_request",

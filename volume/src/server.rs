@@ -57,7 +57,7 @@ use crate::{
     io::blocking::on_blocking_pool,
     maintenance::{Maintenance, purge},
     replication::{Replicator, warn_primaries},
-    store::{Store, gauges, stalls::watch_disks},
+    store::{ReportTable, Store, gauges, stalls::watch_disks},
 };
 
 /// The file systems that this process uses. It runs one volume server per disk, and servers whose
@@ -255,6 +255,7 @@ impl VolumeServer {
             traffic: self.traffic.clone(),
             tokens: TokenKeeper::new(self.store.clone()),
             redundancy: Arc::default(),
+            upkeep: Arc::default(),
             is_beside_master: options.is_beside_master,
         };
         tasks.spawn("masters", report_to_all(reports));
@@ -270,7 +271,7 @@ impl VolumeServer {
         let traffic = self.traffic.clone();
         let look = move || Look {
             traffic: traffic.total(),
-            used_bytes: store.reports().iter().map(|report| report.size_bytes).sum(),
+            used_bytes: ReportTable::of(&store).size_bytes(),
             free_bytes: store.free_bytes(),
         };
         tasks.spawn("history", async move { kept.keep(clock, inner, look).await });

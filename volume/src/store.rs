@@ -12,6 +12,7 @@ mod locks;
 mod parallel;
 mod presence;
 mod replicas;
+mod report_table;
 mod restore;
 mod scan;
 pub(crate) mod staged_copies;
@@ -41,19 +42,19 @@ pub use self::{
     foreign::{Foreign, ForeignVolumes},
     replicas::Neighbours,
 };
-use self::{level::StoredLevel, parallel::in_parallel, presence::ProbeCursor, unserved::Unserved};
+use self::{level::StoredLevel, parallel::in_parallel, unserved::Unserved};
 pub(crate) use self::{
     presence::{has_displaced_files, restore_files},
     replicas::configure_replicas,
+    report_table::{ChangedReports, ReportTable},
     restore::IncomingVolume,
     stored_lineage::StoredLineage,
     stubs::{connect_stubs, shared_neighbours},
     witness::StoredCatalogPosition,
 };
 use crate::{
-    disk::{DataDir, DataDirError, VolumeName},
+    disk::{DataDir, DataDirError, ProbeSchedule, VolumeName},
     engine::{
-        base::takes_slot,
         displaced::restore_now,
         log::close,
         open::Opener,
@@ -100,7 +101,9 @@ struct Inner {
     changed: watch::Sender<()>,
     /// Held while joining a cluster, because masters of two clusters may respond at once.
     joining: Mutex<()>,
-    probe_cursor: Mutex<ProbeCursor>,
+    probes: Mutex<ProbeSchedule<VolumeId>>,
+    /// Lock it before `volumes`, and before any lock of a volume.
+    report_table: Mutex<ReportTable>,
 }
 
 /// Why a volume cannot be created, or its configuration cannot be accepted.
@@ -151,6 +154,7 @@ impl Store {
             level: StoredLevel::of(&dirs),
             lineage: StoredLineage::open(&dirs, witness.latest().is_some()),
             witness,
+            probes: Mutex::new(presence::probe_schedule(&dirs)),
             dirs,
             opener,
             volumes: RwLock::default(),
@@ -166,7 +170,7 @@ impl Store {
             replaced: Mutex::default(),
             changed: watch::Sender::new(()),
             joining: Mutex::default(),
-            probe_cursor: Mutex::default(),
+            report_table: Mutex::default(),
         }));
         let found = scan::find_volumes(&store.0.dirs, &store.0.unserved)?;
         let threads = std::thread::available_parallelism().map_or(1, usize::from);
@@ -190,7 +194,9 @@ impl Store {
     fn insert(&self, volume: Arc<Volume>) {
         stubs::connect_stub(self, &volume);
         let mut volumes = self.0.volumes.write();
+        let dirty = volume.dir().dirty().flag_of(volume.id());
         volumes.insert(volume.id(), volume);
+        dirty.set();
     }
 
     /// Returns the volume with this id if it is served, which excludes foreign volumes.
@@ -302,11 +308,9 @@ impl Store {
     }
 
     fn slots_in_use(&self) -> Vec<u32> {
-        let mut volumes = self.open_volumes();
-        volumes.retain(|volume| takes_slot(volume));
-        let in_use = self.0.dirs.iter().map(|dir| {
-            let held = volumes.iter().filter(|volume| volume.dir().path() == dir.path()).count();
-            u32::try_from(held + self.0.staged.slots_in(dir)).unwrap_or(u32::MAX)
+        let usage = ReportTable::of(self).usage_by_dir();
+        let in_use = self.0.dirs.iter().zip(usage).map(|(dir, usage)| {
+            u32::try_from(usage.slots + self.0.staged.slots_in(dir)).unwrap_or(u32::MAX)
         });
         in_use.collect()
     }
@@ -319,16 +323,7 @@ impl Store {
     /// The highest needle key below `bound` in any served volume. Keys of plain files in S3's
     /// collection count without `PLAIN_KEY_BIT`, as the masters granted them.
     pub fn max_key_below(&self, bound: u64) -> u64 {
-        let highest = |volume: &Arc<Volume>| {
-            let published = volume.published();
-            let highest = published.max_key_below(bound);
-            if !volume.collection().is_s3() {
-                return highest;
-            }
-            let plain = published.max_key_below(bound.saturating_add(PLAIN_KEY_BIT));
-            highest.max(plain.saturating_sub(PLAIN_KEY_BIT))
-        };
-        self.volumes().iter().map(highest).max().unwrap_or(0)
+        self.volumes().iter().map(|volume| max_key_in(volume, bound)).max().unwrap_or(0)
     }
 
     /// Returns a receiver that is notified of every change that warrants an immediate heartbeat.
@@ -433,6 +428,17 @@ impl Store {
             restore_now(volume);
         });
     }
+}
+
+/// What [`Store::max_key_below`] finds in one volume.
+pub(crate) fn max_key_in(volume: &Volume, bound: u64) -> u64 {
+    let published = volume.published();
+    let highest = published.max_key_below(bound);
+    if !volume.collection().is_s3() {
+        return highest;
+    }
+    let plain = published.max_key_below(bound.saturating_add(PLAIN_KEY_BIT));
+    highest.max(plain.saturating_sub(PLAIN_KEY_BIT))
 }
 
 /// How many volumes a directory may hold: the configured number, or else the volumes in use plus as

@@ -135,6 +135,9 @@ pub struct Orders {
     /// The S3 catalog's position, which the server stores so that a rollback of the masters can be
     /// detected.
     pub catalog_position: Option<CatalogPosition>,
+    /// The master's applied Raft index. A server that joins, moves or is forgotten changes it, so
+    /// the list of servers need not be fetched while it stays. Earlier releases do not send it.
+    pub applied_index: Option<u64>,
 }
 
 /// Why a master does not accept a volume server. Each variant holds a message with the remedy.

@@ -7,6 +7,7 @@
 
 pub mod body_custody;
 pub mod call;
+pub mod coding_poll;
 pub mod disk_progress;
 pub mod heartbeat;
 pub mod json_request;

@@ -15,18 +15,18 @@ use std::{
 
 use dulse_protocol::heartbeat::{HeartbeatRequest, HeartbeatResponse, Orders, Refusal};
 use dulse_shared::{
-    id::VolumeId,
     net::{
         address::ServerAddress,
         public_url::{HOST_PLACEHOLDER, host_of},
     },
-    wire::{FeatureLevel, Heartbeat, HeartbeatAnswer, VolumeReport, Watch},
+    wire::{FeatureLevel, Heartbeat, HeartbeatAnswer, Watch},
 };
-use tokio::{sync::Notify, task::spawn_blocking};
+use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 pub use super::report_context::Introduction;
 use super::{
+    deltas::{Delta, DeltaTracker},
     disk_work::DiskWork,
     heartbeat_error::{ReporterError, log_failure},
     heartbeat_request,
@@ -94,14 +94,12 @@ pub(crate) struct Reporter {
     dropped: CancellationToken,
     /// Cancelled after the last report.
     ended: CancellationToken,
-    /// The number and the contents of the last acknowledged report.
-    base: Option<(u64, HashMap<VolumeId, VolumeReport>)>,
+    deltas: DeltaTracker,
     /// The limit below which the master tracks needle keys. Heartbeats report the highest key under
     /// it.
     keys_below: u64,
     /// The feature level in the master's last response.
     level: FeatureLevel,
-    measuring: DiskWork,
     /// Runs the disk work that stores and applies the master's responses.
     storing: DiskWork,
     marks: PendingMarks,
@@ -116,17 +114,17 @@ impl Reporter {
     ) -> Self {
         let news = Arc::default();
         let ended = CancellationToken::new();
-        let (measuring, storing, marks) = Default::default();
+        let (storing, marks) = Default::default();
+        let deltas = DeltaTracker::new(context.store.clone());
         Self {
             context,
             master,
             news,
             dropped,
             ended,
-            base: None,
+            deltas,
             keys_below: u64::MAX,
             level: FeatureLevel::HIGHEST,
-            measuring,
             storing,
             marks,
         }
@@ -151,23 +149,26 @@ impl Reporter {
     pub(crate) async fn run(mut self) {
         let mut changes = self.context.store.subscribe();
         let mut requests = self.context.numbers.requests();
+        let mut is_periodic = false;
         while !self.context.tasks.is_stopping() && !self.dropped.is_cancelled() {
+            self.context.upkeep.run(&self.context.store, is_periodic).await;
             let pause = self.turn().await;
             // Changes do not matter to a master of another cluster.
             let may_hurry = pause < OTHER_CLUSTER_RETRY;
-            tokio::select! {
-                () = tokio::time::sleep(pause) => {}
-                _ = changes.changed(), if may_hurry => {}
-                _ = requests.changed(), if may_hurry => {}
-                () = self.news.notified(), if may_hurry => {}
-                () = self.dropped.cancelled() => {}
-                () = self.context.tasks.stopped() => {}
-            }
+            is_periodic = tokio::select! {
+                () = tokio::time::sleep(pause) => true,
+                _ = changes.changed(), if may_hurry => false,
+                _ = requests.changed(), if may_hurry => false,
+                () = self.news.notified(), if may_hurry => false,
+                () = self.dropped.cancelled() => false,
+                () = self.context.tasks.stopped() => false,
+            };
         }
         if self.dropped.is_cancelled() {
             self.context.store.shared().clock_trust.forget(&self.master.to_string());
-        } else if self.base.is_some() {
+        } else if self.deltas.has_base() {
             self.context.tokens.draw_now().await;
+            self.context.upkeep.run(&self.context.store, false).await;
             // Best effort: otherwise the masters detect the stop themselves.
             drop(self.beat(true).await);
         }
@@ -180,10 +181,6 @@ impl Reporter {
         let (outcome, pause) = match self.beat(false).await {
             Ok(pause) => return pause,
             Err(ReporterError::Stopping) => return Duration::ZERO,
-            Err(error @ ReporterError::Unmeasured(_)) => {
-                tracing::error!("cannot send a heartbeat to master {}: {error}", self.master);
-                return INTERVAL;
-            }
             Err(error @ (ReporterError::OtherCluster(_) | ReporterError::EmptyMaster(_))) => {
                 tracing::error!(
                     "ignoring master {}, which belongs to a different cluster: {error}; if the \
@@ -204,7 +201,7 @@ impl Reporter {
             Err(ReporterError::Refused(reason)) => {
                 tracing::error!("master {} refuses this server: {reason}", self.master);
                 // The master keeps nothing of a refused server, so it needs full reports.
-                self.base = None;
+                self.deltas.reset();
                 let ReportContext { redundancy, replicator, .. } = &self.context;
                 redundancy.clone().compare(replicator, self.master.cluster());
                 self.context.masters.learn_from(&self.master, &self.context.peers).await;
@@ -224,19 +221,10 @@ impl Reporter {
 
     /// Sends a heartbeat and applies the response. Returns the delay before the next one.
     async fn beat(&mut self, stopping: bool) -> Result<Duration, ReporterError> {
-        let store = self.context.store.clone();
-        let measure = |store: &Store| {
-            store.measure();
-            store.expire_volumes();
-        };
-        self.measuring.run(&store, measure).await;
         let seq = self.context.numbers.next();
-        let reports = spawn_blocking(move || {
-            store.reports().into_iter().map(|report| (report.id, report)).collect()
-        });
-        let reports: HashMap<_, _> = reports.await?;
-        let report = self.compose(seq, &reports, stopping);
-        let facts = heartbeat_request::facts(&self.context, &report, &reports);
+        let delta = self.deltas.collect(self.keys_below);
+        let report = self.compose(seq, delta, stopping);
+        let facts = heartbeat_request::facts(&self.context, &report);
         let request = HeartbeatRequest { report, facts };
         let cluster_port = self.master.cluster();
         let sent = self.context.store.shared().clock.boot();
@@ -265,7 +253,11 @@ impl Reporter {
             0 if request.report.since != 0 => Duration::ZERO,
             _ => self.context.store.shared().clock.until_tick(INTERVAL),
         };
-        self.base = is_acknowledged.then_some((seq, reports));
+        if is_acknowledged {
+            self.deltas.acknowledge(seq);
+        } else {
+            self.deltas.reset();
+        }
         self.join(&response)?;
         self.marks.add(std::mem::take(&mut orders.marks));
         // Store the feature level before volumes are admitted, because they may hold S3 needles
@@ -283,6 +275,7 @@ impl Reporter {
             self.context.store.level().confirm();
             self.context.redundancy.clear();
             self.context.numbers.note_received(response.acknowledged);
+            *self.context.masters.applied_index.lock() = orders.applied_index;
             self.context.masters.note_reachability(orders.unreachable);
         }
         self.apply_volume_orders(response, is_ready).await;
@@ -322,15 +315,10 @@ impl Reporter {
         }
     }
 
-    fn compose(
-        &self,
-        seq: u64,
-        reports: &HashMap<VolumeId, VolumeReport>,
-        stopping: bool,
-    ) -> Heartbeat {
+    fn compose(&self, seq: u64, delta: Delta, stopping: bool) -> Heartbeat {
         let store = &self.context.store;
         let introduction = self.context.introduction.clone();
-        let (since, volumes, gone) = changes(self.base.as_ref(), reports);
+        let Delta { since, volumes, gone, max_key } = delta;
         Heartbeat {
             server: store.server(),
             incarnation: introduction.incarnation,
@@ -354,7 +342,7 @@ impl Reporter {
             unserved: store.unserved(),
             warnings: [self.context.masters.process_warnings.lock().clone(), warnings(store)]
                 .concat(),
-            max_key: store.max_key_below(self.keys_below),
+            max_key,
             stopping,
             traffic: self.context.traffic.total(),
         }
@@ -428,7 +416,7 @@ impl Reporter {
     /// shows that its memory was reverted. It may have acted in ways that it has forgotten, so it
     /// sends no last report.
     fn restart_after_revert(&mut self) -> ReporterError {
-        self.base = None;
+        self.deltas.reset();
         let reason = "this server was reverted to a snapshot with its memory, and must start again";
         self.context.tasks.fail_for_restart(reason.to_owned());
         ReporterError::Stopping
@@ -438,19 +426,4 @@ impl Reporter {
     fn first_dir(&self) -> String {
         self.context.store.dirs().into_iter().next().map_or_else(String::new, |dir| dir.dir)
     }
-}
-
-/// Computes the delta against `base`: the base's report number, the changed volumes, and the
-/// removed volumes. Without a base, returns 0 and all volumes.
-fn changes(
-    base: Option<&(u64, HashMap<VolumeId, VolumeReport>)>,
-    reports: &HashMap<VolumeId, VolumeReport>,
-) -> (u64, Vec<VolumeReport>, Vec<VolumeId>) {
-    let Some((since, known)) = base else {
-        return (0, reports.values().cloned().collect(), Vec::new());
-    };
-    let differs = |report: &&VolumeReport| known.get(&report.id) != Some(report);
-    let changed = reports.values().filter(differs).cloned().collect();
-    let gone = known.keys().filter(|id| !reports.contains_key(id)).copied().collect();
-    (*since, changed, gone)
 }

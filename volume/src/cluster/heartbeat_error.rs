@@ -4,7 +4,6 @@ use dulse_shared::{
     net::{address::ServerAddress, peer::PeerError},
     wire::Code,
 };
-use tokio::task::JoinError;
 
 pub(super) fn log_failure(master: &ServerAddress, error: &PeerError) {
     let advice = match error {
@@ -22,10 +21,6 @@ pub(super) fn log_failure(master: &ServerAddress, error: &PeerError) {
 /// Why a heartbeat failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ReporterError {
-    /// The volumes' status could not be collected. No heartbeat is sent, because it would report
-    /// that there are no volumes.
-    #[error("internal error while collecting volume status ({0}): see the preceding log messages")]
-    Unmeasured(#[from] JoinError),
     /// The request failed or was refused.
     #[error(transparent)]
     Master(PeerError),

@@ -1,45 +1,39 @@
 //! The facts that accompany a report, and the request that carries both to a master of any release.
 
-use std::{collections::HashMap, sync::LazyLock, time::Duration};
+use std::{sync::LazyLock, time::Duration};
 
 use dulse_protocol::{
     heartbeat::{self, HeartbeatReply, HeartbeatRequest, HeartbeatResponse, ServerFacts},
     legacy_heartbeat::{self, LegacyResponse, decode_refusal},
 };
 use dulse_shared::{
-    id::VolumeId,
     net::{
         peer::{CallError, PeerClient, PeerError},
         public_tls::PublicTls,
         public_url::HOST_PLACEHOLDER,
     },
     platform,
-    wire::{Code, FeatureLevel, Heartbeat, VolumeReport},
+    wire::{Code, FeatureLevel, Heartbeat},
 };
 
 use super::report_context::ReportContext;
 use crate::{
     engine::marks::{commit_report, stale_in},
-    store::{StoredCatalogPosition, disposal::set_aside},
+    store::{ReportTable, StoredCatalogPosition, disposal::set_aside},
 };
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 static BOOT_ID: LazyLock<Option<String>> = LazyLock::new(platform::boot_id);
 
-/// Collects the server facts that accompany a report. `heartbeat` lists only the changed volumes,
-/// and `reports` has all of them.
-pub(super) fn facts(
-    context: &ReportContext,
-    heartbeat: &Heartbeat,
-    reports: &HashMap<VolumeId, VolumeReport>,
-) -> ServerFacts {
+/// Collects the server facts that accompany a report.
+pub(super) fn facts(context: &ReportContext, heartbeat: &Heartbeat) -> ServerFacts {
     let ReportContext { store, tls, introduction, .. } = context;
     let tokens = context.tokens.current();
     let dirs = || store.data_dirs().iter();
     let changed = heartbeat.volumes.iter().filter_map(|report| store.volume(report.id));
-    let stopped = reports.values().filter(|report| !report.condition.takes_deletes());
-    let stopped = stopped.filter_map(|report| store.volume(report.id));
+    let troubled = ReportTable::troubled_volumes(store).into_iter();
+    let stopped = troubled.filter(|volume| !volume.condition().takes_deletes());
     ServerFacts {
         commits: changed.filter_map(|volume| commit_report(&volume)).collect(),
         stale: stopped.filter_map(|volume| Some((volume.id(), stale_in(&volume)?))).collect(),

@@ -37,6 +37,8 @@ pub struct Masters {
     is_refused: AtomicBool,
     /// Whether the leader last said that it cannot call this server.
     pub(crate) is_unreachable: AtomicBool,
+    /// The applied Raft index in the leader's last response, if it had one.
+    pub(crate) applied_index: Mutex<Option<u64>>,
     /// Warnings that heartbeats carry on behalf of the process that runs this server.
     pub(crate) process_warnings: Mutex<Vec<Warning>>,
 }
@@ -88,6 +90,7 @@ impl Masters {
             list: Mutex::new(list),
             is_refused: false.into(),
             is_unreachable: false.into(),
+            applied_index: Mutex::default(),
             process_warnings: Mutex::default(),
         }
     }

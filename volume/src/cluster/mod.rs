@@ -3,7 +3,8 @@
 //!
 //! - `masters`: which masters it reports to. `heartbeat`: the reports. `orders`: what their
 //!   responses cause.
-//! - `disk_work`: keeps heartbeats from waiting for a disk.
+//! - `deltas`: the volumes that a master has yet to hear about.
+//! - `upkeep`: the disk work before a heartbeat. `disk_work`: keeps heartbeats from waiting for it.
 //! - `redundancy`: finds the volumes of a refused server whose records the cluster also has.
 //! - `second_copies`: compares a second copy of an adopted volume with a member, and sets it aside.
 //! - `watch`: the long poll that tells this server of configuration changes, and the master of a
@@ -12,6 +13,7 @@
 //! - `admin`: the routes of the cluster port.
 
 pub mod admin;
+mod deltas;
 mod disk_work;
 pub mod heartbeat;
 mod heartbeat_error;
@@ -23,5 +25,6 @@ pub(crate) mod report_context;
 pub(crate) mod report_numbers;
 mod second_copies;
 pub(crate) mod tokens;
+mod upkeep;
 mod warnings;
 mod watch;

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 
 use super::{
     masters::Masters, redundancy::RedundancyCheck, report_numbers::ReportNumbers,
-    tokens::TokenKeeper,
+    tokens::TokenKeeper, upkeep::Upkeep,
 };
 use crate::{replication::Replicator, store::Store};
 
@@ -54,5 +54,6 @@ pub(crate) struct ReportContext {
     pub(crate) masters: Arc<Masters>,
     pub(crate) tokens: Arc<TokenKeeper>,
     pub(crate) redundancy: Arc<RedundancyCheck>,
+    pub(crate) upkeep: Arc<Upkeep>,
     pub(crate) is_beside_master: bool,
 }

@@ -10,7 +10,6 @@
 //! older copy.
 
 use std::{
-    hash::{DefaultHasher, Hash, Hasher},
     io,
     sync::{
         Arc,
@@ -30,7 +29,7 @@ use crate::{
     disk::{DataDir, JsonFile, log_ends::LogEnds, token_file::DirectoryTokens},
     engine::open::read_sidecar,
     io::blocking::on_blocking_pool,
-    store::Store,
+    store::{ReportTable, Store},
 };
 
 const TICK: Duration = Duration::from_millis(500);
@@ -154,8 +153,7 @@ impl TokenKeeper {
         if last.is_some_and(|(at, _)| now.since(at) < interval) {
             return Ok(());
         }
-        let reports = self.store.reports();
-        let digest = digest(&reports);
+        let digest = ReportTable::of(&self.store).log_digest();
         if last.is_some_and(|(_, before)| before == digest) {
             return Ok(());
         }
@@ -163,7 +161,7 @@ impl TokenKeeper {
         if self.has_marks() {
             self.dirs().try_for_each(|dir| LogEnds::delete(dir))?;
         } else {
-            self.store_log_ends(&reports)?;
+            self.store_log_ends(&self.store.reports())?;
         }
         let mut next = self.current();
         let value = rand::random();
@@ -254,16 +252,6 @@ fn outdated_volumes(ends: &LogEnds, reports: &[VolumeReport]) -> Vec<VolumeId> {
         tracing::error!(volume = %id, "its files are older than those that this server had");
     }
     ids
-}
-
-/// A hash of the volumes' log ends, which changes with every write.
-fn digest(reports: &[VolumeReport]) -> u64 {
-    let of_each = reports.iter().map(|report| {
-        let mut hasher = DefaultHasher::new();
-        (report.id, report.log_end).hash(&mut hasher);
-        hasher.finish()
-    });
-    of_each.fold(0, u64::wrapping_add)
 }
 
 fn is_swapped(dir: &DataDir) -> bool {

@@ -9,7 +9,7 @@ use axum::{
     routing::{get, post},
 };
 use bytes::Bytes;
-use dulse_protocol::json_request::JsonRequest;
+use dulse_protocol::{coding_poll::PollQuery, json_request::JsonRequest};
 use dulse_shared::{
     id::{ServerId, VolumeId},
     wire::{
@@ -117,10 +117,11 @@ fn failed(error: impl Display) -> Problem {
 
 async fn poll(
     State(service): Service,
+    Query(query): Query<PollQuery>,
     JsonRequest(poll): JsonRequest<CodingPoll>,
-) -> Result<Json<CodingReport>, Problem> {
+) -> Result<Json<Option<CodingReport>>, Problem> {
     service.check_cluster(poll.cluster)?;
-    spawn_blocking(move || Json(service.poll(poll))).await.map_err(failed)
+    spawn_blocking(move || Json(query.respond(service.poll(poll)))).await.map_err(failed)
 }
 
 async fn order(

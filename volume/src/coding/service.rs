@@ -144,7 +144,12 @@ async fn keep_on_disk(shards: Arc<ShardStore>, tasks: Tasks) {
     let has_shards = |shards: &Arc<ShardStore>| !shards.is_empty();
     tokio::join!(
         repeat(tasks.clone(), shards.clone(), has_shards, |shards| shards.probe_next()),
-        repeat(tasks, shards.clone(), has_shards, ShardStore::restore_due),
+        repeat(
+            tasks,
+            shards.clone(),
+            |shards| shards.may_have_displaced(),
+            ShardStore::restore_due
+        ),
     );
     if let Err(error) = spawn_blocking(move || shards.restore_now()).await {
         tracing::error!("cannot check the shard files before stopping: {error}");

@@ -9,7 +9,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     io::{self, IoSlice},
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, atomic::AtomicBool},
     time::Duration,
 };
 
@@ -21,8 +21,8 @@ use dulse_shared::{
 use parking_lot::{Mutex, RwLock};
 
 use crate::disk::{
-    Claim, DataDir, OpenMode, ShardFile, Trash, VolumeFile, parse_shard_name, replace_file,
-    shard_name, staged_path, write_all_at,
+    Claim, DataDir, OpenMode, ProbeSchedule, ShardFile, Trash, VolumeFile, parse_shard_name,
+    replace_file, shard_name, staged_path, write_all_at,
 };
 
 /// How long a discarded shard stays readable for downloads and backups that already use it, unless
@@ -41,9 +41,8 @@ pub(crate) struct ShardStore {
     writing: Mutex<BTreeSet<ShardId>>,
     /// Held while a shard is installed or discarded.
     changing: Mutex<()>,
-    /// The shard after which the next round of probes continues. `None` to start from the first
-    /// shard.
-    probed_last: Mutex<Option<ShardId>>,
+    probes: Mutex<ProbeSchedule<ShardId>>,
+    may_have_displaced: AtomicBool,
 }
 
 #[derive(Clone, Debug)]
@@ -84,14 +83,15 @@ impl ShardStore {
                 }
             }
         }
-        let (writing, changing, probed_last) = Default::default();
+        let (writing, changing) = Default::default();
         Self {
             dirs: dirs.to_vec(),
             clock,
             shards: RwLock::new(shards),
             writing,
             changing,
-            probed_last,
+            probes: Mutex::new(ProbeSchedule::new(dirs, presence::SHARDS_PER_TURN)),
+            may_have_displaced: AtomicBool::new(false),
         }
     }
 

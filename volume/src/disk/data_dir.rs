@@ -28,6 +28,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     VolumeName,
+    dirty::DirtyVolumes,
     file::{Disk, Lock, durable_replace, read_small_file},
     space::DirSpace,
     trash::Trash,
@@ -128,6 +129,7 @@ pub struct DataDir {
     /// The moving average of the sync latency, in microseconds.
     mean_sync: AtomicU64,
     progress: DiskProgress,
+    dirty: Arc<DirtyVolumes>,
     /// The lock that keeps other processes out of the directory. `None` if the directory could not
     /// be opened.
     lock: Mutex<Option<Box<dyn Lock>>>,
@@ -182,6 +184,7 @@ impl DataDir {
             failing_since: Mutex::default(),
             failure: OnceLock::new(),
             mean_sync: AtomicU64::default(),
+            dirty: Arc::default(),
             lock: Mutex::new(lock),
         }
     }
@@ -377,6 +380,10 @@ impl DataDir {
     /// The directory's space accounting, which admits and counts writes.
     pub(crate) fn space(&self) -> &Arc<DirSpace> {
         &self.space
+    }
+
+    pub(crate) fn dirty(&self) -> &Arc<DirtyVolumes> {
+        &self.dirty
     }
 
     /// The size of the reserve: the free space that new volumes and fid assignments must leave.

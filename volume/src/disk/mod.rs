@@ -4,6 +4,8 @@
 //! - `direct_writer`: long writes past the page cache. `platform`: what only Linux offers.
 //! - `data_dir`, `open_dirs`, `names`: directories, their identity, and the names in them.
 //! - `mount_guard`, `presence`: whether paths still name the open directories and files.
+//!   `probe_schedule`: which are checked when.
+//! - `dirty`: the volumes of a directory that have changed.
 //! - `capacity`, `space`: free space and its admission control. `trash`: deleted files.
 //! - `set_aside`: replicas that are kept for an operator.
 //! - `shard_file`, `stub`: the files of erasure-coded volumes. `seaweedfs_shards`: those of
@@ -12,6 +14,7 @@
 mod capacity;
 mod data_dir;
 mod direct_writer;
+mod dirty;
 mod file;
 mod json_file;
 pub(crate) mod log_ends;
@@ -20,6 +23,7 @@ mod names;
 mod open_dirs;
 mod platform;
 pub(crate) mod presence;
+mod probe_schedule;
 mod real;
 pub(crate) mod seaweedfs_shards;
 mod set_aside;
@@ -35,6 +39,7 @@ mod trash;
 pub(crate) use capacity::FileSystems;
 pub use data_dir::{DataDir, DataDirError, IDENTITY_FILE, Identity};
 pub(crate) use direct_writer::DirectWriter;
+pub(crate) use dirty::DirtyFlag;
 pub(crate) use file::begin_reading_only;
 pub use file::{
     CACHED_AS_ONE_BYTES, Capacity, DirEntry, Disk, FileRange, Lock, NoFile, OpenMode, VolumeFile,
@@ -49,6 +54,7 @@ pub use open_dirs::{cluster_of, identity_of, open_data_dirs};
 #[cfg(test)]
 pub(crate) use platform::thread_io::count_io;
 pub use presence::FileStamp;
+pub(crate) use probe_schedule::ProbeSchedule;
 pub use real::{RealDisk, RealFile};
 pub(crate) use set_aside::{Entry as SetAsideEntry, SetAside};
 pub(crate) use shard_file::{ShardFile, parse_shard_name, shard_name};

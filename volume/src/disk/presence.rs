@@ -45,6 +45,13 @@ impl FileStamp {
         Self { inode: (metadata.dev(), metadata.ino()), len: metadata.len(), modified }
     }
 
+    /// How long further changes may leave the modification time as it is. The kernel's clock for
+    /// it advances every 10 ms or faster, but some file systems store only every other second.
+    pub(super) fn granularity(self) -> Duration {
+        let (_, nanos) = self.modified;
+        Duration::from_millis(if nanos == 0 { 2_100 } else { 100 })
+    }
+
     /// Whether both stamps have the same inode and length. An inode alone identifies only an open
     /// file, because the number of a removed one is reused at once.
     pub(crate) fn is_same_file(self, other: Self) -> bool {

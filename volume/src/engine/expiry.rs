@@ -87,18 +87,26 @@ fn is_unused(volume: &Volume, log: &Log) -> bool {
         && volume.clock().since(log.checkpointed_at) >= UNUSED_FOR
 }
 
-/// Whether all needles have expired and the grace period is over. Never true for an empty volume,
-/// nor for a failed or damaged one, which is left to the operator.
+/// When the volume is due to expire unless it is written, in seconds since 1970. 0 if it has stayed
+/// unused for too long.
+pub(crate) fn expires_at_secs(volume: &Volume) -> Option<u64> {
+    let has_stayed_unused = was_never_written(volume)
+        && volume.log.try_lock().is_some_and(|log| is_unused(volume, &log));
+    if has_stayed_unused { Some(0) } else { end_of_lifetime_secs(volume) }
+}
+
+/// Whether all needles have expired and the grace period is over.
 fn is_due(volume: &Volume) -> bool {
-    let Some(lifetime) = volume.ttl().volume_lifetime() else {
-        return false;
-    };
-    if volume.is_foreign() {
-        return false;
-    }
+    end_of_lifetime_secs(volume).is_some_and(|over_at| {
+        volume.shared.clock_trust.secs_to_delete_by().is_some_and(|now| over_at <= now)
+    })
+}
+
+/// When the grace period after the last needle's TTL ends. `None` for an empty volume, and for a
+/// failed or damaged one, which is left to the operator.
+fn end_of_lifetime_secs(volume: &Volume) -> Option<u64> {
+    let lifetime = volume.ttl().volume_lifetime().filter(|_| !volume.is_foreign())?;
     let written_at = volume.published().counters.modified_at_secs;
-    let over_at = written_at.saturating_add(lifetime.as_secs());
-    written_at != 0
-        && volume.condition() < Condition::Damaged
-        && volume.shared.clock_trust.secs_to_delete_by().is_some_and(|now| over_at <= now)
+    (written_at != 0 && volume.condition() < Condition::Damaged)
+        .then(|| written_at.saturating_add(lifetime.as_secs()))
 }

@@ -1,7 +1,8 @@
 //! The storage engine, over [`crate::disk`]: each volume is a log of records, and an in-memory map
 //! of its live needles.
 //!
-//! - [`volume`]: one open volume. `published`: what readers see of it.
+//! - [`volume`]: one open volume. `published`: what readers see of it. `tracked`: notices changes
+//!   of its report.
 //! - [`log`]: the commit path. `needle_data`: the data of a write.
 //! - [`open`]: creation and crash recovery.
 //! - [`map`]: needle locations in memory. [`records`]: scans of a volume file.
@@ -36,5 +37,6 @@ pub mod salvage;
 pub mod scrub;
 pub(crate) mod space;
 pub(crate) mod staged_files;
+mod tracked;
 pub mod verified;
 pub mod volume;

@@ -1,14 +1,20 @@
 //! A failure that keeps a volume read-only until its server restarts.
 
 use dulse_shared::wire::{Condition, bounded_sentence};
-use parking_lot::RwLock;
+
+use super::tracked::Tracked;
+use crate::disk::DirtyFlag;
 
 /// The most severe condition that has stopped a volume's writes, such as a disk failure or expiry,
 /// and its message.
-#[derive(Debug, Default)]
-pub(super) struct WriteBlocker(RwLock<Option<(Condition, Option<String>)>>);
+#[derive(Debug)]
+pub(super) struct WriteBlocker(Tracked<Option<(Condition, Option<String>)>>);
 
 impl WriteBlocker {
+    pub(super) fn new(dirty: &DirtyFlag) -> Self {
+        Self(Tracked::new(None, dirty))
+    }
+
     /// Records a condition, unless an equally severe one came first: later failures are usually its
     /// consequences.
     pub(super) fn set(&self, condition: Condition, message: Option<&str>) {

@@ -18,7 +18,7 @@ use dulse_shared::{
         Condition, Conversion, Epoch, Incarnation, Member, VolumeConfig, VolumeReport, VolumeState,
     },
 };
-use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard};
+use parking_lot::{Mutex, MutexGuard, RwLockReadGuard};
 
 pub use super::published::{Located, Published};
 use super::{
@@ -32,6 +32,7 @@ use super::{
     obstacle::WriteBlocker,
     records::Scanner,
     scrub::ScrubBook,
+    tracked::Tracked,
     verified::VerifiedLately,
 };
 use crate::{
@@ -66,6 +67,26 @@ pub struct Shared {
     pub lease: Lease,
 }
 
+/// What the conditions of all volumes in a directory depend on, as of one moment.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Surroundings {
+    pub(crate) size_limit_bytes: u64,
+    has_failed: bool,
+    is_exhausted: bool,
+    is_low: bool,
+}
+
+impl Surroundings {
+    pub(crate) fn of(dir: &DataDir, shared: &Shared) -> Self {
+        Self {
+            size_limit_bytes: shared.volume_size_limit_bytes.load(Ordering::Relaxed),
+            has_failed: dir.failure().is_some(),
+            is_exhausted: dir.is_exhausted(),
+            is_low: dir.is_low(),
+        }
+    }
+}
+
 /// An open volume: one replica's files, log and needle map.
 #[derive(Debug)]
 pub struct Volume {
@@ -77,15 +98,15 @@ pub struct Volume {
     pub(super) shared: Arc<Shared>,
     /// This server and its current run, as a volume's configuration names a member.
     pub(super) me: Member,
-    pub(super) served: RwLock<ServingState>,
-    pub(super) published: RwLock<Published>,
+    pub(super) served: Tracked<ServingState>,
+    pub(super) published: Tracked<Published>,
     /// The log's mutable state. Whoever changes the volume's files holds this lock, usually the
     /// writer thread.
     pub(super) log: Mutex<Log>,
     pub(super) queue: Queue,
     pub(super) progress: Progress,
     /// The last epoch in which a message to another member was lost or not acknowledged.
-    pub(super) stuck_in: AtomicU64,
+    pub(super) stuck_in: Tracked<u64>,
     pub(super) obstacle: WriteBlocker,
     pub(super) displacement: Displacement,
     /// Allows one compaction at a time.
@@ -94,7 +115,7 @@ pub struct Volume {
     pub(crate) verified: VerifiedLately,
     pub(super) scrubbed: ScrubBook,
     /// The bytes received so far of a file transfer that will replace this replica.
-    pub(super) arrived_bytes: AtomicU64,
+    pub(super) arrived_bytes: Tracked<u64>,
     /// The epoch in which this run installed the replica from another server's files, if it did.
     pub(crate) installed_in: OnceLock<Epoch>,
     /// The time until which uploads are refused, because another replica has no space for them.
@@ -218,7 +239,7 @@ impl Volume {
 
     /// Records the progress of a transfer that will replace this replica.
     pub fn note_arrived(&self, bytes: u64) {
-        self.arrived_bytes.store(bytes, Ordering::Relaxed);
+        *self.arrived_bytes.write() = bytes;
     }
 
     /// Requests that `suspect` be verified from the disk, and that the corrupt needles be repaired
@@ -236,64 +257,12 @@ impl Volume {
 
     /// The volume's status, for heartbeats and status pages.
     pub fn report(&self) -> VolumeReport {
-        let (revision, end, size_bytes, log_end, counters) = {
-            let Published { dat, revision, end, repair_end, log_end, counters, .. } =
-                &*self.published();
-            // An interrupted repair needs space only for the records that it has not stored yet.
-            let stored_end = *end.max(repair_end);
-            let size_bytes = dat.stub().map_or(stored_end, |stub| stub.stored_offset(stored_end));
-            (*revision, *end, size_bytes, *log_end, *counters)
-        };
-        let config = self.config();
-        let framing = self.superblock.first_needle_offset().as_bytes();
-        VolumeReport {
-            id: self.id(),
-            collection: self.collection().clone(),
-            placement: config.placement,
-            ttl: self.ttl(),
-            disk: self.dir.disk().clone(),
-            device: self.dir.device(),
-            epoch: config.epoch,
-            size_bytes: size_bytes.max(self.arrived_bytes.load(Ordering::Relaxed)),
-            live_needles: counters.live_needles,
-            live_bytes: counters.live_bytes,
-            garbage_needles: counters.garbage_needles,
-            garbage_bytes: end.saturating_sub(framing).saturating_sub(counters.live_bytes),
-            compaction_revision: revision,
-            modified_at_secs: counters.modified_at_secs,
-            log_end,
-            digest: counters.digest,
-            has_bad_needles: self.scrubbed.may_have_bad_needles(),
-            condition: self.condition(),
-            trouble: trouble(self),
-        }
+        report_in(self, Surroundings::of(&self.dir, &self.shared))
     }
 
     /// Whether the volume accepts writes, and if not, why.
     pub fn condition(&self) -> Condition {
-        if is_displaced(self) && !has_ended(self) {
-            // Not `Failed`, whose remedy is a restart: that would close the only current files.
-            Condition::Damaged
-        } else if let Some(condition) = self.obstacle.condition() {
-            condition
-        } else if self.dir.failure().is_some() {
-            Condition::Failed
-        } else if self.version() != CURRENT_VERSION {
-            Condition::OldFormat
-        } else if conversion_of(self) == Conversion::Stranded {
-            // The stub's shards are unknown to the masters. For a member that means that the
-            // masters are outdated. It may have the newest log, so the volume stops instead of
-            // continuing without it.
-            let is_member = self.config().has_member(self.me.server);
-            if is_member { Condition::Sealed } else { Condition::Damaged }
-        } else {
-            let agreed = {
-                let served = self.served.read();
-                let is_stuck = served.config.epoch.0 == self.stuck_in.load(Ordering::Relaxed);
-                served.condition(self.me, is_stuck)
-            };
-            agreed.unwrap_or_else(|| capacity_condition(self))
-        }
+        condition_in(self, Surroundings::of(&self.dir, &self.shared))
     }
 
     pub(crate) fn refusal(&self, condition: Condition) -> Refusal {
@@ -315,7 +284,8 @@ impl Volume {
     /// Marks the current epoch as stuck: nothing more can commit, so the masters must begin a new
     /// one.
     pub fn note_stuck(&self) {
-        self.stuck_in.store(self.config().epoch.0, Ordering::Relaxed);
+        let epoch = self.config().epoch;
+        *self.stuck_in.write() = epoch.0;
     }
 
     /// Whether the writer thread's queue can take another replication message.
@@ -356,6 +326,68 @@ impl Volume {
     }
 }
 
+/// Builds the report from `surroundings` and from fields that make the volume dirty when they
+/// change. A change of anything else would not reach the masters promptly.
+pub(crate) fn report_in(volume: &Volume, surroundings: Surroundings) -> VolumeReport {
+    let (revision, end, size_bytes, log_end, counters) = {
+        let Published { dat, revision, end, repair_end, log_end, counters, .. } =
+            &*volume.published();
+        // An interrupted repair needs space only for the records that it has not stored yet.
+        let stored_end = *end.max(repair_end);
+        let size_bytes = dat.stub().map_or(stored_end, |stub| stub.stored_offset(stored_end));
+        (*revision, *end, size_bytes, *log_end, *counters)
+    };
+    let config = volume.config();
+    let framing = volume.superblock.first_needle_offset().as_bytes();
+    VolumeReport {
+        id: volume.id(),
+        collection: volume.collection().clone(),
+        placement: config.placement,
+        ttl: volume.ttl(),
+        disk: volume.dir.disk().clone(),
+        device: volume.dir.device(),
+        epoch: config.epoch,
+        size_bytes: size_bytes.max(*volume.arrived_bytes.read()),
+        live_needles: counters.live_needles,
+        live_bytes: counters.live_bytes,
+        garbage_needles: counters.garbage_needles,
+        garbage_bytes: end.saturating_sub(framing).saturating_sub(counters.live_bytes),
+        compaction_revision: revision,
+        modified_at_secs: counters.modified_at_secs,
+        log_end,
+        digest: counters.digest,
+        has_bad_needles: volume.scrubbed.may_have_bad_needles(),
+        condition: condition_in(volume, surroundings),
+        trouble: trouble(volume),
+    }
+}
+
+fn condition_in(volume: &Volume, surroundings: Surroundings) -> Condition {
+    if is_displaced(volume) && !has_ended(volume) {
+        // Not `Failed`, whose remedy is a restart: that would close the only current files.
+        Condition::Damaged
+    } else if let Some(condition) = volume.obstacle.condition() {
+        condition
+    } else if surroundings.has_failed {
+        Condition::Failed
+    } else if volume.version() != CURRENT_VERSION {
+        Condition::OldFormat
+    } else if conversion_of(volume) == Conversion::Stranded {
+        // The stub's shards are unknown to the masters. For a member that means that the
+        // masters are outdated. It may have the newest log, so the volume stops instead of
+        // continuing without it.
+        let is_member = volume.config().has_member(volume.me.server);
+        if is_member { Condition::Sealed } else { Condition::Damaged }
+    } else {
+        let agreed = {
+            let served = volume.served.read();
+            let is_stuck = served.config.epoch.0 == *volume.stuck_in.read();
+            served.condition(volume.me, is_stuck)
+        };
+        agreed.unwrap_or_else(|| capacity_condition(volume, surroundings))
+    }
+}
+
 fn trouble(volume: &Volume) -> Option<String> {
     let of_disk = || volume.dir.failure().map(str::to_owned);
     // Report unknown shards only for a member: any other such replica is about to go to the trash.
@@ -371,23 +403,22 @@ fn trouble(volume: &Volume) -> Option<String> {
     of_files.or_else(of_disk).or_else(stranded)
 }
 
-fn capacity_condition(volume: &Volume) -> Condition {
-    if is_full(volume) {
+fn capacity_condition(volume: &Volume, surroundings: Surroundings) -> Condition {
+    if is_full(volume, surroundings.size_limit_bytes) {
         Condition::Full
-    } else if volume.dir.is_exhausted() {
+    } else if surroundings.is_exhausted {
         Condition::NoRoom
     } else if volume.scrubbed.has_bad_needles() {
         Condition::Corrupt
-    } else if volume.dir.is_low() {
+    } else if surroundings.is_low {
         Condition::LowSpace
     } else {
         Condition::Writable
     }
 }
 
-fn is_full(volume: &Volume) -> bool {
+fn is_full(volume: &Volume, limit: u64) -> bool {
     let end = volume.published().end;
-    let limit = volume.shared.volume_size_limit_bytes.load(Ordering::Relaxed);
     let needle = volume.shared.max_needle_bytes;
     let is_large = volume.width == OffsetWidth::Five;
     (limit != 0 && end >= limit) || check_volume_size_limit(end, needle, is_large).is_err()

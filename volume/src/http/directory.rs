@@ -16,6 +16,31 @@ const MIN_INTERVAL: Duration = Duration::from_secs(1);
 /// The refresh interval per volume server in the cluster. It limits the masters to 20 such requests
 /// per second, whatever the cluster's size.
 const INTERVAL_PER_SERVER: Duration = Duration::from_millis(50);
+/// The rounds after a change of the cluster state in which the list is fetched. The master that is
+/// asked may lag, and a listing is merged with the one before.
+const ROUNDS_AFTER_CHANGE: u32 = 3;
+/// The rounds between two fetches while the cluster state stays the same.
+const ROUNDS_PER_IDLE_FETCH: u32 = 30;
+
+/// Decides in which rounds the list of servers is fetched.
+#[derive(Debug, Default)]
+struct FetchSchedule {
+    applied_index: Option<u64>,
+    rounds_since_change: u32,
+}
+
+impl FetchSchedule {
+    /// Counts a round. Without the leader's `applied_index`, a fetch is always due.
+    fn is_due(&mut self, applied_index: Option<u64>) -> bool {
+        let has_changed =
+            std::mem::replace(&mut self.applied_index, applied_index) != applied_index;
+        self.rounds_since_change =
+            if has_changed { 0 } else { self.rounds_since_change.wrapping_add(1) };
+        applied_index.is_none()
+            || self.rounds_since_change < ROUNDS_AFTER_CHANGE
+            || self.rounds_since_change.is_multiple_of(ROUNDS_PER_IDLE_FETCH)
+    }
+}
 
 #[derive(Debug, Default)]
 pub(super) struct ServerDirectory(Mutex<Arc<[ServerPorts]>>);
@@ -39,12 +64,26 @@ impl PublicPort {
     /// Periodically refreshes the list of the cluster's other volume servers from a master.
     pub(crate) async fn follow_directory(self) {
         let mut listed = Vec::new();
+        let mut schedule = FetchSchedule::default();
         loop {
-            if let Some(fetched) = fetch(&self.settings).await {
-                let before = std::mem::replace(&mut listed, fetched);
-                self.directory.replace(&listed, before);
+            let applied_index = *self.settings.masters.applied_index.lock();
+            if schedule.is_due(applied_index) {
+                match fetch(&self.settings).await {
+                    Some(fetched) => {
+                        let before = std::mem::replace(&mut listed, fetched);
+                        self.directory.replace(&listed, before);
+                    }
+                    None => schedule = FetchSchedule::default(),
+                }
             }
-            tokio::time::sleep(MIN_INTERVAL.max(INTERVAL_PER_SERVER * listed.len() as u32)).await;
+            let interval = INTERVAL_PER_SERVER * listed.len() as u32;
+            // The servers of a large cluster must not all ask at the same moment.
+            let pause = if interval > MIN_INTERVAL {
+                interval
+            } else {
+                self.settings.clock.until_tick(MIN_INTERVAL)
+            };
+            tokio::time::sleep(pause).await;
         }
     }
 }
@@ -65,4 +104,18 @@ async fn fetch(settings: &HttpSettings) -> Option<Vec<ServerPorts>> {
         }
     }
     None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_list_is_fetched_after_a_change_and_otherwise_rarely() {
+        let mut schedule = FetchSchedule::default();
+        let mut due_rounds = |index| (0..40).filter(|_| schedule.is_due(index)).collect::<Vec<_>>();
+        assert_eq!(due_rounds(Some(7)), [0, 1, 2, 30]);
+        assert_eq!(due_rounds(Some(8)), [0, 1, 2, 30]);
+        assert_eq!(due_rounds(None).len(), 40);
+    }
 }

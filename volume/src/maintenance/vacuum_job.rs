@@ -22,11 +22,12 @@ use super::{
 use crate::{
     disk::{Stub, VolumeFile},
     engine::{
-        base::{base_of, stub_file, takes_slot},
+        base::{base_of, stub_file},
         compact::{Compacted, CompactionError, compacted_bytes},
         moving::move_target,
         volume::Volume,
     },
+    store::ReportTable,
 };
 
 /// The sleep after each step of a vacuum, as a multiple of the step's duration. It leaves most of a
@@ -104,8 +105,7 @@ impl Worker {
     pub(super) fn headroom(&self) -> Headroom {
         let Some(max_volumes) = self.dir.max_volumes() else { return self.disk_headroom() };
         let limit = self.volume_size_limit_bytes();
-        let in_slots = self.volumes().into_iter().filter(|volume| takes_slot(volume));
-        let used_bytes = in_slots.map(|volume| volume.report().size_bytes.min(limit)).sum();
+        let used_bytes = ReportTable::usage(&self.store, &self.dir).slot_bytes;
         let left_bytes = limit.saturating_mul(max_volumes.into()).saturating_sub(used_bytes);
         self.disk_headroom().min(Headroom::of(left_bytes, limit))
     }

@@ -11,7 +11,10 @@ use dulse_shared::{id::VolumeId, wire::Condition};
 use futures_util::future::join_all;
 
 use super::send::Replicator;
-use crate::{engine::space, store::Store};
+use crate::{
+    engine::space,
+    store::{ReportTable, Store},
+};
 
 pub(super) const ROUTE: &str = "/replica/exhausted";
 
@@ -46,7 +49,8 @@ fn exhausted_by_primary(store: &Store) -> BTreeMap<String, Vec<VolumeId>> {
     if !store.data_dirs().iter().any(|dir| dir.is_exhausted() && dir.failure().is_none()) {
         return by_primary;
     }
-    for volume in store.volumes().iter().filter(|volume| volume.condition() == Condition::NoRoom) {
+    let troubled = ReportTable::troubled_volumes(store);
+    for volume in troubled.iter().filter(|volume| volume.condition() == Condition::NoRoom) {
         if let Some(primary) = store.neighbours().primary(volume) {
             by_primary.entry(primary.cluster_url).or_default().push(volume.id());
         }

@@ -10,7 +10,7 @@ use dulse_shared::{
     wire::{Condition, Epoch},
 };
 
-use super::{Store, disposal::dispose};
+use super::{ReportTable, Store, disposal::dispose};
 use crate::{
     disk::{DataDir, SetAside, Trash},
     engine::{expiry::give_up, volume::Volume},
@@ -25,7 +25,11 @@ impl Store {
     /// Marks the volumes whose TTL has passed as expired, a few per call.
     pub fn expire_volumes(&self) {
         let mut ended = 0;
-        for volume in self.volumes().iter().filter(|volume| !volume.dir().liveness().is_stalled()) {
+        // With an untrusted clock, only unused volumes expire.
+        let now_secs = self.shared().clock_trust.secs_to_delete_by().unwrap_or(0);
+        let due = ReportTable::of(self).expiring_by(now_secs);
+        let due = due.into_iter().filter_map(|id| self.volume(id));
+        for volume in due.filter(|volume| !volume.dir().liveness().is_stalled()) {
             // Failures are logged where they occur, once.
             ended += usize::from(volume.expire_if_due().unwrap_or(false));
             if ended == MAX_AT_ONCE {
@@ -74,6 +78,7 @@ impl Store {
     pub(super) fn remove(&self, volume: &Arc<Volume>) {
         let mut volumes = self.0.volumes.write();
         volumes.remove(&volume.id());
+        volume.dir().dirty().flag_of(volume.id()).set();
         drop(volumes);
         self.0.foreign.remove(volume.id());
         self.0.changed.send_replace(());

@@ -3,34 +3,43 @@
 //! Such a shard counts as missing, so the masters may have it rebuilt. It stays readable, and is
 //! copied back from its open file, because the other shards may have gone the same way.
 
-use std::{io, ops::Bound, sync::Arc};
+use std::{
+    io,
+    sync::{Arc, atomic::Ordering},
+};
 
 use dulse_shared::{capacity::Work, wire::ShardId};
 
 use super::{ShardStore, StagedShard, StoredShard, path_of};
 use crate::disk::{
-    OpenMode,
+    DataDir, OpenMode,
     presence::{RESTORE_DELAY, RESTORE_RETRY, copy_file, is_displaced},
     replace_file, shard_name,
 };
 
-/// The number of shard files that one call of `probe_next` checks. Each takes three `stat` calls,
-/// so the call takes a few milliseconds.
-const SHARDS_PER_TURN: usize = 1_000;
+/// The number of shard files in changed directories that one call of `probe_next` checks. Each takes
+/// three `stat` calls, so the call takes a few milliseconds.
+pub(super) const SHARDS_PER_TURN: usize = 1_000;
 
 impl ShardStore {
     pub(crate) fn is_empty(&self) -> bool {
         self.shards.read().is_empty()
     }
 
-    /// Checks that the next batch of shard files is still in place, cycling through all shards.
+    /// Checks that the next batch of shard files is still in place.
     pub(crate) fn probe_next(&self) {
-        let mut after = self.probed_last.lock();
-        let rest = (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
-        let turn: Vec<ShardId> =
-            self.shards.read().range(rest).take(SHARDS_PER_TURN).map(|(id, _)| *id).collect();
-        turn.iter().for_each(|id| self.probe(*id));
-        *after = turn.get(SHARDS_PER_TURN - 1).copied();
+        let ids_in = |dir: &DataDir| {
+            let shards = self.shards.read();
+            let in_dir = shards.iter().filter(|(_, stored)| stored.dir.path() == dir.path());
+            in_dir.map(|(id, _)| *id).collect()
+        };
+        let turn = self.probes.lock().turn(self.clock.boot(), ids_in);
+        turn.into_iter().for_each(|id| self.probe(id));
+    }
+
+    /// Whether a shard may be displaced. It does not block.
+    pub(crate) fn may_have_displaced(&self) -> bool {
+        self.may_have_displaced.load(Ordering::Acquire)
     }
 
     /// Checks that a shard's path still names its file.
@@ -44,6 +53,7 @@ impl ShardStore {
             tracing::error!("{} was removed, moved or replaced: restoring it", path.display());
             let restore_at = Some(self.clock.boot().plus(RESTORE_DELAY));
             self.shards.write().insert(id, StoredShard { restore_at, ..stored });
+            self.may_have_displaced.store(true, Ordering::Release);
         }
     }
 
@@ -51,6 +61,10 @@ impl ShardStore {
     pub(crate) fn restore_due(self: &Arc<Self>) {
         let now = self.clock.boot();
         self.restore_if(|stored| stored.restore_at.is_some_and(|at| at <= now));
+        // The lock keeps a probe from adding a displaced shard between the test and the store.
+        let shards = self.shards.read();
+        let has_displaced = shards.values().any(|stored| stored.restore_at.is_some());
+        self.may_have_displaced.store(has_displaced, Ordering::Release);
     }
 
     /// Probes all shards and restores them at once, because the process is about to close them.

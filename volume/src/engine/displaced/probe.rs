@@ -15,14 +15,13 @@ use dulse_shared::{
     clock::BootTime,
     wire::{Condition, bounded_sentence},
 };
-use parking_lot::Mutex;
 
 use crate::{
     disk::{
-        VolumeFile,
+        DirtyFlag, VolumeFile,
         presence::{self, RESTORE_DELAY, RESTORE_RETRY},
     },
-    engine::{log::Log, volume::Volume},
+    engine::{log::Log, tracked::Tracked, volume::Volume},
 };
 
 /// How often a volume that is being written checks that its files are still in place.
@@ -30,11 +29,11 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Tracks whether a volume's files were removed, moved or replaced while open, and the attempts to
 /// restore them.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(in crate::engine) struct Displacement {
     /// Whether `found` is set. Every write checks this, so it needs no lock.
     is_found: AtomicBool,
-    found: Mutex<Option<DisplacedFile>>,
+    found: Tracked<Option<DisplacedFile>>,
 }
 
 #[derive(Debug)]
@@ -47,10 +46,14 @@ struct DisplacedFile {
 }
 
 impl Displacement {
+    pub(in crate::engine) fn new(dirty: &DirtyFlag) -> Self {
+        Self { is_found: AtomicBool::new(false), found: Tracked::new(None, dirty) }
+    }
+
     /// A status message for the operator about the missing file and its restore. `None` if all
     /// files are in place.
     pub(in crate::engine) fn message(&self) -> Option<String> {
-        let found = self.found.lock();
+        let found = self.found.read();
         let DisplacedFile { file, error, .. } = found.as_ref()?;
         let state = match error {
             None => "it is being restored from the open volume file".to_owned(),
@@ -62,20 +65,20 @@ impl Displacement {
     }
 
     pub(super) fn is_restore_due(&self, now: BootTime) -> bool {
-        self.found.lock().as_ref().is_some_and(|found| found.restore_at <= now)
+        self.found.read().as_ref().is_some_and(|found| found.restore_at <= now)
     }
 
     /// Records a failed restore, and postpones the next attempt. Returns whether the error differs
     /// from the last one.
     pub(super) fn note_failure(&self, error: String, now: BootTime) -> bool {
-        self.found.lock().as_mut().is_some_and(|found| {
+        self.found.write().as_mut().is_some_and(|found| {
             found.restore_at = now.plus(RESTORE_RETRY);
             found.error.replace(error) != found.error
         })
     }
 
     fn set(&self, found: Option<DisplacedFile>) {
-        let mut known = self.found.lock();
+        let mut known = self.found.write();
         self.is_found.store(found.is_some(), Ordering::Relaxed);
         *known = found;
     }
@@ -90,12 +93,12 @@ pub(crate) fn is_displaced(volume: &Volume) -> bool {
     volume.displacement.is_found.load(Ordering::Relaxed)
 }
 
-/// Checks that the volume's files are still in place, unless its log is locked. A volume that is
-/// being written does this check itself.
-pub(crate) fn probe_unless_busy(volume: &Volume) {
-    if let Some(mut log) = volume.log.try_lock() {
-        log.probe_files(volume);
-    }
+/// Checks that the volume's files are still in place, unless its log is locked. Returns whether it
+/// did.
+pub(crate) fn probe_unless_busy(volume: &Volume) -> bool {
+    let Some(mut log) = volume.log.try_lock() else { return false };
+    log.probe_files(volume);
+    true
 }
 
 /// The volume's local `.dat` file. For a stub, that is the underlying file without the

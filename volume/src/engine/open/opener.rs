@@ -3,7 +3,7 @@
 use std::{
     io,
     path::Path,
-    sync::{Arc, OnceLock, atomic::AtomicU64},
+    sync::{Arc, OnceLock},
 };
 
 use dulse_protocol::{
@@ -14,7 +14,7 @@ use dulse_shared::{
     id::{ClusterId, LogIndex},
     wire::{Condition, Epoch, FeatureLevel, Member, ReadOnlyReason, VolumeConfig, VolumeState},
 };
-use parking_lot::{Mutex, RwLock};
+use parking_lot::Mutex;
 
 use super::{
     files::{Files, OpenError, write_denial},
@@ -35,6 +35,7 @@ use crate::{
         obstacle::WriteBlocker,
         published::Published,
         scrub::ScrubBook,
+        tracked::Tracked,
         verified::{Place, VerifiedLately},
         volume::{ServingState, Shared, Volume},
     },
@@ -214,6 +215,8 @@ impl Opener {
         let dat = files.dat.clone();
         let own_from = facts.own_from;
         let published = Published::opened(dat, revision, end, next_index, own_from, map, counters);
+        let served = ServingState::new(config.clone().into(), &replica, next_index);
+        let dirty = &dir.dirty().flag_of(files.name.id);
         let volume = Volume {
             name: files.name.clone(),
             dir: dir.clone(),
@@ -221,7 +224,7 @@ impl Opener {
             width: files.width,
             shared: self.shared.clone(),
             me,
-            served: RwLock::new(ServingState::new(config.clone().into(), &replica, next_index)),
+            served: Tracked::new(served, dirty),
             log: Mutex::new(Log {
                 replica,
                 config: config.into(),
@@ -247,22 +250,21 @@ impl Opener {
                 next: None,
                 repair_claim: None,
             }),
-            published: RwLock::new(published),
+            published: Tracked::new(published, dirty),
             queue: Queue::default(),
             progress: Progress::default(),
-            stuck_in: AtomicU64::new(u64::MAX),
-            obstacle: WriteBlocker::default(),
-            displacement: Displacement::default(),
+            stuck_in: Tracked::new(u64::MAX, dirty),
+            obstacle: WriteBlocker::new(dirty),
+            displacement: Displacement::new(dirty),
             compaction: Mutex::new(()),
             verified: VerifiedLately::default(),
-            scrubbed: ScrubBook::default(),
-            arrived_bytes: AtomicU64::new(0),
+            scrubbed: ScrubBook::new(dirty),
+            arrived_bytes: Tracked::new(0, dirty),
             installed_in: OnceLock::new(),
             uploads_paused_until: Mutex::default(),
             move_target: Mutex::default(),
         };
-        note_expiry(&volume, has_expired);
-        note_damage(&volume, damage, bad);
+        note_stored_state(&volume, has_expired, damage, bad);
         note_write_denial(&volume, files);
         Arc::new(volume)
     }
@@ -324,13 +326,16 @@ fn note_write_denial(volume: &Volume, files: &Files) {
     }
 }
 
-fn note_expiry(volume: &Volume, has_expired: bool) {
+/// Records what the sidecar and the recovery say against a volume that was just opened.
+fn note_stored_state(
+    volume: &Volume,
+    has_expired: bool,
+    damage: Option<String>,
+    bad: Vec<BadRecord>,
+) {
     if has_expired {
         volume.obstacle.set(Condition::Expired, None);
     }
-}
-
-fn note_damage(volume: &Volume, damage: Option<String>, bad: Vec<BadRecord>) {
     if let Some(damage) = damage {
         tracing::error!(volume = %volume.id(), "{damage}");
         volume.obstacle.set(Condition::Damaged, Some(&damage));

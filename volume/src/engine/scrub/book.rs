@@ -14,7 +14,10 @@ use std::{
 use dulse_shared::{id::NeedleKey, wire::ScrubFinding};
 use parking_lot::Mutex;
 
-use crate::engine::{findings::Findings, verified::Place};
+use crate::{
+    disk::DirtyFlag,
+    engine::{findings::Findings, verified::Place},
+};
 
 /// A scrub's findings, in file order. If it was aborted, a finding says so.
 pub type ScrubFindings = Findings<ScrubFinding>;
@@ -42,6 +45,8 @@ pub struct ScrubBook {
     /// Whether a bad needle was left out because the list was full.
     has_overflowed: AtomicBool,
     state: Mutex<State>,
+    /// The flag of the book's volume, if it has one.
+    dirty: Option<DirtyFlag>,
 }
 
 #[derive(Debug, Default)]
@@ -77,6 +82,10 @@ impl fmt::Display for NeedleDefect {
 }
 
 impl ScrubBook {
+    pub(in crate::engine) fn new(dirty: &DirtyFlag) -> Self {
+        Self { dirty: Some(dirty.clone()), ..Self::default() }
+    }
+
     /// Whether some live needle is known to be corrupt or unreadable.
     pub fn has_bad_needles(&self) -> bool {
         self.bad_count.load(Ordering::Acquire) > 0
@@ -92,6 +101,7 @@ impl ScrubBook {
     /// unreadable.
     pub(in crate::engine) fn note_all_read(&self, bad: u64) {
         self.has_overflowed.store(bad > MAX_BAD as u64, Ordering::Release);
+        self.dirty.iter().for_each(DirtyFlag::set);
     }
 
     /// The reason to refuse a read of the record at `place`, if it is known to be corrupt.
@@ -187,6 +197,7 @@ impl ScrubBook {
 
     fn count(&self, state: &State) {
         self.bad_count.store(state.bad.len(), Ordering::Release);
+        self.dirty.iter().for_each(DirtyFlag::set);
     }
 }
 
