@@ -35,7 +35,7 @@ use super::{
 use crate::{
     assign::{Assigner, forward::ASSIGN},
     catalog_service::CatalogService,
-    cluster::{Cluster, boards::ConvergenceSettings},
+    cluster::{Cluster, boards::ConvergenceSettings, revision::RoundGate},
     coding::{self, Coordinator},
     control::{
         cleanup, growth::Provisioner, liveness::Watches, marks, master_probes, reachability,
@@ -152,11 +152,14 @@ pub fn spawn_loops(http: &HttpState, raft: &Raft, tasks: &Tasks) {
     tasks.spawn_loop("server probes", reachability::run(http.cluster.clone(), http.peers.clone()));
     let assigner = http.assigner.clone();
     let inner = tasks.clone();
-    let clock = http.cluster.clock.clone();
+    let cluster = http.cluster.clone();
     tasks.spawn("unfinished volumes", async move {
-        while inner.pause(clock.until_tick(UNFINISHED_TICK)).await {
+        let mut expiry = RoundGate::default();
+        while inner.pause(cluster.clock.until_tick(UNFINISHED_TICK)).await {
             assigner.provisioner().complete_creations().await;
-            assigner.provisioner().delete_expired().await;
+            if expiry.admits(cluster.revision(), (), cluster.clock.boot()) {
+                assigner.provisioner().delete_expired().await;
+            }
         }
     });
 }

@@ -42,7 +42,8 @@ pub trait ClusterLog: Send + Sync {
     /// Calls `visitor` once with the applied state. It runs under a lock, so it must not block.
     fn visit(&self, visitor: &mut dyn FnMut(&ReplicatedState));
 
-    /// The index of the last applied log entry. It grows with every change of the state.
+    /// The index of the last applied log entry. It grows with every change of the state, except of
+    /// marks and the catalog. Inside [`ClusterLog::visit`], it belongs to the visited state.
     fn applied(&self) -> u64;
 
     /// The index of the last entry in this master's log, which may not be committed yet.

@@ -71,7 +71,8 @@ impl InMemoryLog {
     }
 
     pub fn apply_proposal(&self, proposal: &Proposal) -> Outcome {
-        let outcome = self.state.lock().apply(proposal);
+        let mut state = self.state.lock();
+        let outcome = state.apply(proposal);
         self.applied.fetch_add(1, Ordering::SeqCst);
         outcome
     }

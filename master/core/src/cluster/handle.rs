@@ -9,7 +9,7 @@ use std::{
     collections::BTreeMap,
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -34,10 +34,13 @@ use super::{
     },
     leases::Leases,
     rebuild_budget::RebuildBudget,
+    revision::Revision,
     tenure::Tenure,
 };
 use crate::{
-    topology::{SILENCE_LIMIT, Topology, TopologyChange, contradiction::is_same_kind},
+    topology::{
+        SILENCE_LIMIT, Topology, TopologyChange, VolumeServer, contradiction::is_same_kind,
+    },
     volume_layout::{LayoutKey, Layouts},
 };
 
@@ -86,6 +89,10 @@ pub struct Cluster {
     /// Whether the layouts are out of date, because the topology has changed or a rebuild was
     /// deferred.
     is_stale: AtomicBool,
+    /// Since when free space has drifted from what the layouts say.
+    drifting_since: Mutex<Option<BootTime>>,
+    /// The number of topology changes and rebuilds, for the [`Revision`].
+    changes: AtomicU64,
     budget: Mutex<RebuildBudget>,
     pub started: BootTime,
     /// This master's latest term as leader.
@@ -125,6 +132,8 @@ impl Cluster {
             layouts: watch::Sender::new(Arc::default()),
             layouts_index: watch::Sender::new(0),
             is_stale: AtomicBool::new(false),
+            drifting_since: Mutex::default(),
+            changes: AtomicU64::new(0),
             budget: Mutex::default(),
             tenure: Mutex::default(),
             has_skipped_ids: AtomicBool::new(false),
@@ -137,6 +146,27 @@ impl Cluster {
 
     pub fn layouts(&self) -> Arc<Layouts> {
         self.layouts.borrow().clone()
+    }
+
+    /// Read it before the inputs that it identifies, so that a change in between is not missed.
+    pub(crate) fn revision(&self) -> Revision {
+        Revision {
+            applied: self.log.applied(),
+            confirmed_term: self.log.confirmed_term(),
+            is_starting: self.clock.since(self.started) < JOIN_WINDOW,
+            changes: self.changes.load(Ordering::Acquire),
+            volumes: self.layouts().volumes.len(),
+        }
+    }
+
+    /// The replicas of `server` that a heartbeat response may have to act on. Call it inside
+    /// [`Cluster::read`], where the applied index is that of `state`.
+    pub(crate) fn unsettled<'a>(
+        &self,
+        state: &ClusterState,
+        server: &'a VolumeServer,
+    ) -> Vec<&'a VolumeReport> {
+        server.unsettled(state, self.log.applied())
     }
 
     /// Subscribes to the layouts.
@@ -209,16 +239,22 @@ impl Cluster {
         self.log.read_marks(|state, marks| read(state, &topology, marks))
     }
 
-    /// Changes the topology. A change of sizes only marks the layouts as stale. Any other change
-    /// rebuilds them, if the budget allows.
+    /// Changes the topology. A change of sizes only marks the layouts as stale, and a drift does so
+    /// after a while. Any other change rebuilds them, if the budget allows.
     pub fn update_topology<R>(
         &self,
         update: impl FnOnce(&mut Topology, BootTime) -> (R, TopologyChange),
     ) -> R {
         let mut topology = self.topology.lock();
         let (result, change) = update(&mut topology, self.clock.boot());
+        if change > TopologyChange::Drift {
+            self.changes.fetch_add(1, Ordering::Release);
+        }
         match change {
             TopologyChange::None => {}
+            TopologyChange::Drift => {
+                _ = self.drifting_since.lock().get_or_insert(self.clock.boot())
+            }
             TopologyChange::Sizes => self.is_stale.store(true, Ordering::Relaxed),
             TopologyChange::Layout => self.rebuild_within_budget(&topology),
         }
@@ -236,7 +272,7 @@ impl Cluster {
         // Another thread may be rebuilding under this lock. The flag is reliable only once we hold
         // it.
         let topology = self.topology.lock();
-        if self.is_stale.load(Ordering::Relaxed) {
+        if self.is_stale.load(Ordering::Relaxed) || self.drifting_since.lock().is_some() {
             self.rebuild(&topology);
         }
     }
@@ -249,7 +285,9 @@ impl Cluster {
         let mut topology = self.topology.lock();
         self.follow_desired(&mut topology);
         let dead = topology.expire(self.clock.boot());
-        let is_stale = self.is_stale.load(Ordering::Relaxed);
+        let drifted_for = self.drifting_since.lock().map(|since| self.clock.since(since));
+        let is_stale = self.is_stale.load(Ordering::Relaxed)
+            || drifted_for.is_some_and(|length| length >= self.revision().lifetime());
         if !dead.is_empty() {
             self.rebuild(&topology);
         } else if is_stale || !self.are_layouts_current() {
@@ -377,6 +415,7 @@ impl Cluster {
     fn rebuild(&self, topology: &Topology) {
         let began = self.clock.boot();
         self.is_stale.store(false, Ordering::Relaxed);
+        *self.drifting_since.lock() = None;
         // Read the index before the state: an entry that is applied in between only causes one more
         // rebuild.
         let applied = self.log.applied();
@@ -396,6 +435,7 @@ impl Cluster {
         });
         self.layouts_index
             .send_if_modified(|layouts_index| std::mem::replace(layouts_index, applied) != applied);
+        self.changes.fetch_add(1, Ordering::Release);
         let took = self.clock.since(began);
         self.budget.lock().spend(took);
     }

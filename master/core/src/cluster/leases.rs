@@ -13,7 +13,7 @@ use dulse_master_raft::cluster_state::ClusterState;
 use dulse_shared::{
     clock::BootTime,
     id::ServerId,
-    wire::{LEASE, VolumeConfig},
+    wire::{LEASE, VolumeConfig, VolumeReport},
 };
 use parking_lot::Mutex;
 
@@ -25,9 +25,16 @@ pub struct Leases(Mutex<HashMap<ServerId, BootTime>>);
 
 impl Leases {
     /// Grants a lease if the server has accepted the latest epoch of each of its volumes, except
-    /// those of which it is the sole member. Returns whether it did.
-    pub fn grant(&self, state: &ClusterState, server: &VolumeServer, now: BootTime) -> bool {
-        let is_current = server.volumes.values().all(|report| {
+    /// those of which it is the sole member. Only `unsettled` ones can lack that epoch. Returns
+    /// whether it did.
+    pub fn grant(
+        &self,
+        state: &ClusterState,
+        server: &VolumeServer,
+        unsettled: &[&VolumeReport],
+        now: BootTime,
+    ) -> bool {
+        let is_current = unsettled.iter().all(|report| {
             let config = state.volume(report.id);
             // A sole member cannot miss a write, because no other server can accept one.
             let is_alone = |config: &&VolumeConfig| {

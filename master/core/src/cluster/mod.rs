@@ -1,6 +1,7 @@
 //! This master's knowledge of the cluster, which every loop and route shares as a [`Cluster`].
 //!
 //! - `handle`: the replicated state, the topology and the layouts built from both, within `rebuild_budget`.
+//! - `revision`: lets loops skip their rounds while none of those change.
 //! - `forward`: takes a request to the leader.
 //! - `deaths`: ends the wait for a volume server that was declared dead.
 //! - `leases`: the read leases that the leader grants from memory.
@@ -17,6 +18,7 @@ mod handle;
 mod leases;
 mod names;
 mod rebuild_budget;
+pub(crate) mod revision;
 pub mod rollback;
 mod tenure;
 pub mod upgrade;

@@ -17,7 +17,7 @@ use super::{
     planner::{CodingPlanner, CodingWork},
     poll::Poller,
 };
-use crate::cluster::{Cluster, boards::CodingSurvey};
+use crate::cluster::{Cluster, boards::CodingSurvey, revision::RoundGate};
 
 /// The pause between rounds while volumes are being converted or repaired.
 const BUSY_PAUSE: Duration = Duration::from_millis(100);
@@ -41,14 +41,27 @@ pub(crate) struct Coordinator {
     peers: PeerClient,
     poller: Poller,
     planner: CodingPlanner,
+    /// Skips the planning while the survey is the same, and the last plan had nothing to do.
+    gate: RoundGate<u64>,
+    /// Whether any volume is erasure-coded, as of an applied index.
+    is_coded: Option<(u64, bool)>,
     rounds_since_poll: u32,
     rounds_since_change: u32,
 }
 
 impl Coordinator {
     pub(crate) fn new(cluster: Arc<Cluster>, peers: PeerClient) -> Self {
-        let (poller, planner) = Default::default();
-        Self { cluster, peers, poller, planner, rounds_since_poll: 0, rounds_since_change: 0 }
+        let (poller, planner, gate) = Default::default();
+        Self {
+            cluster,
+            peers,
+            poller,
+            planner,
+            gate,
+            is_coded: None,
+            rounds_since_poll: 0,
+            rounds_since_change: 0,
+        }
     }
 
     pub(crate) async fn run(mut self) {
@@ -57,6 +70,7 @@ impl Coordinator {
             let pause = self.cluster.clock.until_tick(period);
             if tokio::time::timeout(pause, self.cluster.coding.wake.notified()).await.is_ok() {
                 self.rounds_since_change = 0;
+                self.gate.open();
             }
         }
     }
@@ -67,8 +81,7 @@ impl Coordinator {
         let is_enabled = cluster.feature_level() >= FeatureLevel::ERASURE_CODING;
         // A server that has not reported since this master started is not lost.
         let is_early = cluster.read(|state, topology| cluster.awaits_members(state, topology));
-        let is_coded =
-            cluster.log.read(|state| state.configs().any(|config| config.coding.is_some()));
+        let is_coded = self.is_coded();
         let Some(id) = cluster.cluster_id().ok().filter(|_| is_enabled && !is_early) else {
             // Retry soon, because coded volumes are reported as unhealthy until the first poll.
             return if is_coded { BUSY_PAUSE } else { PAUSE };
@@ -76,8 +89,9 @@ impl Coordinator {
         self.rounds_since_poll += 1;
         let has_shards = is_coded || !cluster.coding.survey().volumes.is_empty();
         if has_shards || self.rounds_since_poll >= ROUNDS_PER_IDLE_POLL {
-            let survey = self.poller.poll(&cluster, &self.peers, id, has_shards).await;
-            cluster.coding.publish(Arc::new(survey));
+            if let Some(survey) = self.poller.poll(&cluster, &self.peers, id, has_shards).await {
+                cluster.coding.publish(Arc::new(survey));
+            }
             self.rounds_since_poll = 0;
         }
         if !cluster.log.leads() {
@@ -86,19 +100,38 @@ impl Coordinator {
             cluster.coding.moves.lock().clear();
             return PAUSE;
         }
+        if !self.gate.admits(
+            cluster.revision(),
+            cluster.coding.survey_number(),
+            cluster.clock.boot(),
+        ) {
+            return PAUSE;
+        }
         let survey = cluster.coding.survey();
         let work = self.planner.plan(&cluster, id);
+        let has_chores = !work.wanted_codes.is_empty() || !work.discards.is_empty();
         let has_changed = !work.recodings.is_empty() || !work.orders.is_empty();
         self.rounds_since_change =
             if has_changed { 0 } else { self.rounds_since_change.saturating_add(1) };
         self.perform(work, id).await;
         let is_busy =
             has_changed || (self.rounds_since_change < BUSY_ROUNDS && self.is_busy(&survey));
+        if is_busy || has_chores || !cluster.coding.moves.lock().is_empty() {
+            self.gate.open();
+        }
         match least_left_bytes(&survey) {
             _ if !is_busy => PAUSE,
             Some(LONG_JOB_BYTES..) if !has_changed => LONG_JOB_PAUSE,
             _ => BUSY_PAUSE,
         }
+    }
+
+    fn is_coded(&mut self) -> bool {
+        let log = &self.cluster.log;
+        let applied = log.applied();
+        self.is_coded.take_if(|(index, _)| *index != applied);
+        let look = || log.read(|state| state.configs().any(|config| config.coding.is_some()));
+        self.is_coded.get_or_insert_with(|| (applied, look())).1
     }
 
     fn is_busy(&self, survey: &CodingSurvey) -> bool {

@@ -31,7 +31,7 @@ use crate::{
     cluster::Cluster,
     plan::admission::{Admission, plan_admission},
     topology::{
-        HeartbeatReceipt, ServerDetails, Topology, TopologyChange, Unreachable, VolumeServer,
+        HeartbeatReceipt, ServerDetails, Topology, TopologyChange, Unreachable,
         contradiction::is_removable,
         full_address,
         replicas::{may_be_replica, needs_sidecar},
@@ -79,6 +79,7 @@ pub(crate) async fn receive(
             change = change.max(topology.note_replicas(server, &facts));
             change = change.max(note_facts(topology, server, facts));
         }
+        cluster.log.read(|state| topology.note_unsettled(server, state, cluster.log.applied()));
         if probed.is_some() {
             change = change.max(topology.note_reachability(probed));
         }
@@ -124,12 +125,13 @@ fn add_volume_orders(
     let HeartbeatResponse { answer, orders } = response;
     cluster.read_marks(|state, topology, marks| {
         let Some(server) = topology.server(server) else { return };
-        answer.configs.extend(newer_configs(state, server));
+        let unsettled = cluster.unsettled(state, server);
+        answer.configs.extend(newer_configs(state, server.id, &unsettled));
         answer.configs.truncate(MAX_CONFIGS);
         // Only the leader orders deletions: a follower's state may be stale.
         if answer.is_leader {
-            answer.deleted = deleted_volumes(state, marks, server);
-            answer.surplus = surplus_replicas(state, topology, server);
+            answer.deleted = deleted_volumes(state, marks, &unsettled);
+            answer.surplus = surplus_replicas(state, topology, server, &unsettled);
             let survey = cluster.coding.survey();
             let may_go =
                 |id| state.volume(id).is_some_and(|c| survey.may_drop_replica(c, server.id));
@@ -170,6 +172,8 @@ fn orders_for(cluster: &Cluster, server: ServerId) -> Orders {
             codes_by_default: knows_default.then_some(state.codes_by_default),
             run_token: enrollment::token_of(topology, server),
             unreachable: unreachable.map(|it| it.reason.clone()),
+            applied_index: (state.feature_level >= FeatureLevel::ROSTER)
+                .then(|| cluster.log.applied()),
             ..Orders::default()
         }
     })
@@ -255,7 +259,9 @@ fn grant_lease(cluster: &Cluster, server: ServerId) -> bool {
     let now = cluster.clock.boot();
     cluster.log.may_grant_leases()
         && cluster.read(|state, topology| {
-            topology.server(server).is_some_and(|server| cluster.leases.grant(state, server, now))
+            topology.server(server).is_some_and(|server| {
+                cluster.leases.grant(state, server, &cluster.unsettled(state, server), now)
+            })
         })
 }
 
@@ -265,16 +271,16 @@ async fn renew_epochs(cluster: &Cluster, server: ServerId) {
     let renewal = cluster.read(|state, topology| {
         let known = topology.server(server)?;
         let run = known.incarnation;
-        let is_due = |(id, report): &(&VolumeId, &VolumeReport)| {
-            let Some(config) = state.volume(**id) else { return false };
+        let is_due = |report: &&VolumeReport| {
+            let Some(config) = state.volume(report.id) else { return false };
             // The replica can be ahead of the masters if they were restored from an old directory.
             let is_behind = report.condition == Condition::Starting && report.epoch >= config.epoch;
             let is_due = config.is_to_be_renewed(server, run)
                 || (is_behind && config.is_written_alone(server));
             is_due && !known.is_stale(config)
         };
-        let due = known.volumes.iter().filter(is_due);
-        let volumes: Vec<VolumeId> = due.map(|(id, _)| *id).take(MAX_RENEWED).collect();
+        let due = cluster.unsettled(state, known).into_iter().filter(is_due);
+        let volumes: Vec<VolumeId> = due.map(|report| report.id).take(MAX_RENEWED).collect();
         (!volumes.is_empty()).then_some((run, volumes))
     });
     let Some((run, volumes)) = renewal else { return };
@@ -384,13 +390,17 @@ struct Admitted {
 /// The committed configurations that are newer than what a server reports. Members of replicated
 /// volumes are left out: [`super::replication`] sends theirs, together with the addresses of the
 /// other members.
-pub(crate) fn newer_configs(state: &ClusterState, server: &VolumeServer) -> Vec<VolumeConfig> {
-    let newer = server.volumes.values().filter_map(|report| {
+pub(crate) fn newer_configs(
+    state: &ClusterState,
+    server: ServerId,
+    reports: &[&VolumeReport],
+) -> Vec<VolumeConfig> {
+    let newer = reports.iter().filter_map(|report| {
         let config = state.volume(report.id)?;
-        let is_told = if config.has_member(server.id) {
+        let is_told = if config.has_member(server) {
             !config.is_shared()
         } else {
-            is_removable(state, config, server.id, report)
+            is_removable(state, config, server, report)
         };
         (is_told && config.epoch > report.epoch).then(|| config.clone())
     });
@@ -402,8 +412,8 @@ pub(crate) fn newer_configs(state: &ClusterState, server: &VolumeServer) -> Vec<
 pub(crate) fn deleted_volumes(
     state: &ClusterState,
     marks: &Marks,
-    server: &VolumeServer,
+    reports: &[&VolumeReport],
 ) -> Vec<VolumeId> {
-    let ids = server.volumes.keys().filter(|id| marks.is_deleted(state, **id));
-    ids.take(MAX_DELETED).copied().collect()
+    let ids = reports.iter().map(|report| report.id);
+    ids.filter(|id| marks.is_deleted(state, *id)).take(MAX_DELETED).collect()
 }

@@ -104,8 +104,9 @@ impl Watches {
     fn has_update(&self, server: ServerId) -> bool {
         self.cluster.read_marks(|state, topology, marks| {
             topology.server(server).is_some_and(|server| {
-                !newer_configs(state, server).is_empty()
-                    || !deleted_volumes(state, marks, server).is_empty()
+                let unsettled = self.cluster.unsettled(state, server);
+                !newer_configs(state, server.id, &unsettled).is_empty()
+                    || !deleted_volumes(state, marks, &unsettled).is_empty()
             })
         })
     }

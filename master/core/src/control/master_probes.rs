@@ -14,18 +14,45 @@ use crate::cluster::{Cluster, activity::Activity, boards::ProcessInfo};
 /// `GET` on a master's cluster port. Returns its [`ProcessInfo`].
 pub(crate) const PROCESS_ROUTE: &str = "/process";
 const INTERVAL: Duration = Duration::from_secs(1);
+/// The number of rounds between probes while all masters respond, and nothing suggests a change.
+const ROUNDS_PER_IDLE_PROBE: u64 = 5;
 const LIMIT: Duration = Duration::from_secs(2);
 /// The number of consecutive failed probes after which a master counts as unreachable.
 const MAX_MISSES: u32 = 3;
 
 pub(crate) async fn run(cluster: Arc<Cluster>, peers: PeerClient) {
     let mut prober = Prober { cluster, peers, misses: BTreeMap::new() };
-    loop {
+    let mut last_signs = None;
+    for number in 0_u64.. {
         let is_confirming = prober.misses.values().any(|&misses| misses > 0);
         let pause =
             if is_confirming { INTERVAL } else { prober.cluster.clock.until_tick(INTERVAL) };
         tokio::time::sleep(pause).await;
-        prober.round().await;
+        let signs = Some(Signs::of(&prober.cluster));
+        let has_changed = last_signs != signs;
+        last_signs = signs;
+        if is_confirming || has_changed || number.is_multiple_of(ROUNDS_PER_IDLE_PROBE) {
+            prober.round().await;
+        }
+    }
+}
+
+/// What usually changes when a master starts or stops.
+#[derive(PartialEq)]
+struct Signs {
+    leader: Option<ServerAddress>,
+    /// It changes with the list of masters, and when a volume server beside one restarts.
+    applied: u64,
+    live_servers: usize,
+}
+
+impl Signs {
+    fn of(cluster: &Cluster) -> Self {
+        Self {
+            leader: cluster.log.leadership().leader,
+            applied: cluster.log.applied(),
+            live_servers: cluster.read(|_, topology| topology.alive().count()),
+        }
     }
 }
 

@@ -59,7 +59,10 @@ pub(crate) async fn run(cluster: Arc<Cluster>, peers: PeerClient) {
     let mut misses = HashMap::new();
     let mut pause = INTERVAL;
     for number in 0_u64.. {
-        tokio::time::sleep(pause).await;
+        // A failed probe is confirmed only after a whole pause.
+        let is_confirming = !misses.is_empty();
+        tokio::time::sleep(if is_confirming { pause } else { cluster.clock.until_tick(pause) })
+            .await;
         let reaches_all = misses.is_empty()
             && cluster.read(|_, topology| topology.alive().all(|it| it.unreachable.is_none()));
         if reaches_all && !cluster.log.leads() && !number.is_multiple_of(FOLLOWER_ROUNDS) {

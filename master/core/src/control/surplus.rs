@@ -46,6 +46,7 @@ pub(super) fn surplus_replicas(
     state: &ClusterState,
     topology: &Topology,
     server: &VolumeServer,
+    unsettled: &[&VolumeReport],
 ) -> Vec<(VolumeId, Epoch)> {
     let is_surplus = |report: &&VolumeReport| {
         state.volume(report.id).is_some_and(|config| {
@@ -82,7 +83,7 @@ pub(super) fn surplus_replicas(
             })
     };
     let surplus =
-        server.volumes.values().filter(is_surplus).map(|report| (report.id, report.epoch));
+        unsettled.iter().copied().filter(is_surplus).map(|report| (report.id, report.epoch));
     let lost = server.foreign.iter().filter(is_lost).map(|foreign| (foreign.id, Epoch::default()));
     surplus.chain(lost).take(MAX_SURPLUS).collect()
 }
@@ -130,7 +131,8 @@ mod tests {
                 });
             }
             cluster.read(|state, topology| {
-                surplus_replicas(state, topology, topology.server(server(3)).unwrap())
+                let third = topology.server(server(3)).unwrap();
+                surplus_replicas(state, topology, third, &cluster.unsettled(state, third))
             })
         };
         assert_eq!(surplus(|_| {}), [(volume(1), Epoch(1))]);
@@ -175,7 +177,13 @@ mod tests {
         let response = beat(2, report);
         cluster.rebuild_if_stale();
         let has_lease = cluster.read(|state, topology| {
-            cluster.leases.grant(state, topology.server(server(2)).unwrap(), cluster.clock.boot())
+            let second = topology.server(server(2)).unwrap();
+            cluster.leases.grant(
+                state,
+                second,
+                &cluster.unsettled(state, second),
+                cluster.clock.boot(),
+            )
         });
         Treatment {
             is_sent_epoch: !response.answer.configs.is_empty(),

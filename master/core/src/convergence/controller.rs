@@ -11,9 +11,10 @@ use dulse_shared::net::peer::PeerClient;
 use super::{
     defaults::{is_due, record_default},
     planner::{ConvergencePlanner, Step},
+    served::served_layouts,
     space::Movable,
 };
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, revision::RoundGate};
 
 const PAUSE: Duration = Duration::from_millis(500);
 /// The number of rounds between comparisons of the masters' default replication flags, once a
@@ -22,15 +23,23 @@ const ROUNDS_PER_COMPARISON: u32 = 10;
 
 pub(crate) async fn run(cluster: Arc<Cluster>, peers: PeerClient) {
     let mut planner = ConvergencePlanner::default();
+    let mut gate = RoundGate::default();
     for round in (0..ROUNDS_PER_COMPARISON).cycle() {
         if round == 0 || is_due(&cluster, cluster.convergence.settings().default_replication) {
             record_default(&cluster, &peers).await;
         }
-        if let Some(step) = planner.plan(&cluster)
+        let now = cluster.clock.boot();
+        let served = if cluster.log.leads() { served_layouts(&cluster) } else { Vec::new() };
+        if gate.admits(cluster.revision(), (served, cluster.coding.survey_number()), now)
+            && let Some(step) = planner.plan(&cluster)
             && let Err(error) = commit(&cluster, step).await
         {
             tracing::warn!("cannot begin to copy a volume, will retry: {error}");
             planner = ConvergencePlanner::default();
+            gate.open();
+        }
+        if planner.is_moving(now) {
+            gate.open();
         }
         tokio::time::sleep(cluster.clock.until_tick(PAUSE)).await;
     }

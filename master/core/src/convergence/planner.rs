@@ -70,8 +70,9 @@ impl ConvergencePlanner {
                 return None;
             }
             self.await_last_move(cluster_view, &survey, now);
-            let is_paused = self.last_move.is_some() || now < self.resumes_at;
-            if is_paused || !is_membership_stable(cluster_view, cluster.coding.settings(), now) {
+            if self.is_moving(now)
+                || !is_membership_stable(cluster_view, cluster.coding.settings(), now)
+            {
                 return None;
             }
             let raise = desired.default_replication.and_then(|default| {
@@ -95,6 +96,11 @@ impl ConvergencePlanner {
             self.last_move = Some((item, moved, now));
         }
         step
+    }
+
+    /// Whether the last move, or the pause after it, is not over.
+    pub(crate) fn is_moving(&self, now: BootTime) -> bool {
+        self.last_move.is_some() || now < self.resumes_at
     }
 
     /// Clears `last_move` once it has failed or its source has freed the space. A plan made before

@@ -13,7 +13,7 @@ use crate::{cluster::Cluster, volume_layout::LayoutKey};
 const IN_USE_FOR: Duration = Duration::from_secs(600);
 
 /// A layout in which uploads are expected to work.
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct ServedLayout {
     pub(crate) key: LayoutKey,
     pub(crate) is_in_use: bool,

@@ -17,15 +17,20 @@ use super::{
     role::AssessorRole,
     starting::{CATCHING_UP, ELECTING},
 };
-use crate::{cluster::Cluster, control::growth::Provisioner};
+use crate::{
+    cluster::{Cluster, revision::Revision},
+    control::growth::Provisioner,
+};
 
-/// `POST` with a `null` body to the leader's cluster port. Returns its [`Assessment`].
+/// `POST` with a `null` body to the leader's cluster port. Returns its [`Assessment`]. With the
+/// query [`ROUTINE_QUERY`], that may be an earlier one.
 pub(crate) const ASSESSMENT_ROUTE: &str = "/leader/assessment";
+pub(crate) const ROUTINE_QUERY: &str = "routine";
 /// The timeout for fetching the leader's assessment. Together with a probe of the other masters, it
 /// stays within the three seconds that commands wait.
 const LIMIT: Duration = Duration::from_millis(1_500);
 /// How often a follower fetches the leader's assessment for its metrics and graphs.
-const RELAY_INTERVAL: Duration = Duration::from_secs(1);
+const RELAY_INTERVAL: Duration = Duration::from_secs(2);
 /// The maximum age at which an assessment from the leader is still shown.
 const MAX_AGE: Duration = Duration::from_secs(5);
 /// The number of volumes above which an assessment is cached, for [`REUSE_FACTOR`] times as long as
@@ -40,16 +45,24 @@ pub struct Assessor {
     /// The last assessment that this master computed as the leader, and until when it may be
     /// reused.
     computed: Mutex<Option<(Arc<Assessment>, BootTime)>>,
+    /// The last assessment for the followers' routine requests, with its revision and time.
+    routine: Mutex<Option<(Arc<Assessment>, Revision, BootTime)>>,
     /// The last assessment that this master obtained while it was not the leader, and when.
     relayed: Mutex<Option<(Arc<Assessment>, BootTime)>>,
 }
 
 impl Assessor {
     pub fn new(cluster: Arc<Cluster>, provisioner: Arc<Provisioner>, peers: PeerClient) -> Self {
-        Self { cluster, provisioner, peers, computed: Mutex::default(), relayed: Mutex::default() }
+        let (computed, routine, relayed) = Default::default();
+        Self { cluster, provisioner, peers, computed, routine, relayed }
     }
 
     pub async fn current(&self) -> Arc<Assessment> {
+        self.obtain(ASSESSMENT_ROUTE).await
+    }
+
+    /// Computes the assessment, or fetches it from `path` on the leader.
+    async fn obtain(&self, path: &str) -> Arc<Assessment> {
         if let Ok(assessment) = self.as_leader() {
             return assessment;
         }
@@ -57,7 +70,7 @@ impl Assessor {
         let is_empty = self.cluster.cluster_id().is_err() && !self.cluster.log.is_elected();
         let can_relay = is_empty || self.cluster.log.why_leaderless().is_none();
         let assessment = match self.cluster.log.leadership().leader {
-            Some(leader) if can_relay => self.relay(leader).await,
+            Some(leader) if can_relay => self.relay(leader, path).await,
             _ => self.alone(&self.cluster.log.reachable_masters().await),
         };
         let assessment = Arc::new(assessment.unless_premature(&self.cluster));
@@ -97,19 +110,44 @@ impl Assessor {
         Ok(assessment)
     }
 
+    /// Like [`Assessor::as_leader`], for a follower's routine request. An assessment is reused for
+    /// the lifetime of its revision, so a finding that no server or volume causes can be that late
+    /// in the followers' metrics.
+    pub(crate) fn for_routine(&self) -> Result<Arc<Assessment>, Problem> {
+        self.cluster.log.require_leadership()?;
+        let now = self.cluster.clock.boot();
+        let mut routine = self.routine.lock();
+        if let Some((assessment, last, at)) = &*routine
+            && *last == self.cluster.revision()
+            && now.since(*at) < last.lifetime()
+            && assessment.refused_assigns == self.cluster.convergence.refused_assigns()
+        {
+            return Ok(assessment.clone());
+        }
+        // Rebuild first, or the assessment's own rebuild would end its revision.
+        self.cluster.rebuild_if_stale();
+        let revision = self.cluster.revision();
+        // An assessment that `as_leader` has cached may be of an earlier revision.
+        let is_fresh = self.computed.lock().as_ref().is_none_or(|(_, until)| now >= *until);
+        let assessment = self.as_leader()?;
+        *routine = is_fresh.then(|| (assessment.clone(), revision, now));
+        Ok(assessment)
+    }
+
     /// Keeps [`Assessor::latest`] fresh on a follower.
     pub(crate) async fn keep_relaying(self: Arc<Self>) {
+        let path = format!("{ASSESSMENT_ROUTE}?{ROUTINE_QUERY}");
         loop {
             tokio::time::sleep(self.cluster.clock.until_tick(RELAY_INTERVAL)).await;
             if !self.cluster.log.leads() {
-                self.current().await;
+                self.obtain(&path).await;
             }
         }
     }
 
-    async fn relay(&self, leader: ServerAddress) -> Assessment {
+    async fn relay(&self, leader: ServerAddress, path: &str) -> Assessment {
         let address = leader.cluster();
-        match self.peers.post::<_, Assessment>(&address, ASSESSMENT_ROUTE, &(), LIMIT).await {
+        match self.peers.post::<_, Assessment>(&address, path, &(), LIMIT).await {
             Ok(mut assessment) => {
                 let own = self.cluster.log.masters().into_iter().find(|master| master.is_this_one);
                 for master in &mut assessment.masters {

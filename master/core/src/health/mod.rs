@@ -54,8 +54,8 @@ mod volumes;
 pub(crate) use assessment::Assessment;
 #[cfg(test)]
 pub(crate) use assessment::assess;
-pub(crate) use assessor::ASSESSMENT_ROUTE;
 pub use assessor::Assessor;
+pub(crate) use assessor::{ASSESSMENT_ROUTE, ROUTINE_QUERY};
 use report::Report;
 pub(crate) use report::{Health, finding_code};
 #[cfg(test)]

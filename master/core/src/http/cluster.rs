@@ -8,6 +8,7 @@ use axum::{
         DefaultBodyLimit, Query, Request, State,
         rejection::{JsonRejection, QueryRejection},
     },
+    http::Uri,
     response::Response,
     routing::{any, get, post},
 };
@@ -36,7 +37,7 @@ use crate::{
     cluster::boards::ProcessInfo,
     control::master_probes::PROCESS_ROUTE,
     convergence::DEFAULT_REPLICATION_ROUTE,
-    health::{ASSESSMENT_ROUTE, Assessment},
+    health::{ASSESSMENT_ROUTE, Assessment, ROUTINE_QUERY},
 };
 
 /// The maximum size of a heartbeat's body. A full report of 100,000 volumes, the most that a server
@@ -96,8 +97,9 @@ async fn grow(
 }
 
 /// Serves the leader's health assessment to a follower.
-async fn assessment(State(state): State<HttpState>) -> JsonReply<Arc<Assessment>> {
-    state.assessor.as_leader().map(Json)
+async fn assessment(State(state): State<HttpState>, uri: Uri) -> JsonReply<Arc<Assessment>> {
+    let is_routine = uri.query() == Some(ROUTINE_QUERY);
+    if is_routine { state.assessor.for_routine() } else { state.assessor.as_leader() }.map(Json)
 }
 
 async fn default_replication(State(state): State<HttpState>) -> Json<DefaultReplication> {

@@ -249,8 +249,10 @@ impl World {
         let Some(known) = self.topologies[master].server(id) else {
             return;
         };
-        let newer = newer_configs(&self.machines[0], known);
-        let deleted = deleted_volumes(&self.machines[0], &Default::default(), known);
+        // No list of unsettled replicas is stored here, so the index does not matter.
+        let unsettled = known.unsettled(&self.machines[0], 0);
+        let newer = newer_configs(&self.machines[0], known.id, &unsettled);
+        let deleted = deleted_volumes(&self.machines[0], &Default::default(), &unsettled);
         for config in newer {
             self.servers[index].take_over(&config);
         }

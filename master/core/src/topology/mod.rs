@@ -9,6 +9,7 @@
 //! The code is pure: time is passed in, and nothing here performs I/O.
 
 pub mod addresses;
+mod change;
 pub(crate) mod contradiction;
 mod copies;
 pub mod replicas;
@@ -17,14 +18,16 @@ mod servers;
 mod staged;
 mod stalls;
 mod ticks;
+mod unsettled;
 
+pub use change::TopologyChange;
 pub(crate) use copies::{DirectoryFacts, DivergedCopies, RefusedCopy};
 pub use dulse_shared::net::public_url::host_of;
 pub(crate) use server::{
     DeathCause, SILENCE_LIMIT, ServerDetails, Unreachable, full_address, replica_bytes,
     usable_bytes, with_index,
 };
-pub use server::{TopologyChange, VolumeServer, has_healthy_replica};
+pub use server::{VolumeServer, has_healthy_replica};
 pub use servers::Topology;
 pub(crate) use servers::{HeartbeatReceipt, Rejection};
 pub(crate) use staged::StagedCopies;

@@ -26,6 +26,8 @@ use dulse_shared::{
     },
 };
 
+use super::change::TopologyChange;
+
 /// The heartbeat timeout: four heartbeat intervals.
 pub(crate) const SILENCE_LIMIT: Duration = Duration::from_secs(2);
 
@@ -34,17 +36,6 @@ const DEFAULT_RACK: &str = "DefaultRack";
 
 /// The size of an index entry, in the larger of the two index formats.
 const INDEX_ENTRY_BYTES: u64 = 17;
-
-/// What a heartbeat has changed, which decides how soon the layouts are rebuilt.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum TopologyChange {
-    None,
-    /// Only sizes, needle counts or free space have changed.
-    Sizes,
-    /// Something that affects the layouts has changed: replicas, their epochs and conditions,
-    /// addresses, or whether a server accepts writes.
-    Layout,
-}
 
 /// Why a server was declared dead.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -137,6 +128,14 @@ pub struct VolumeServer {
     unmentioned: BTreeMap<VolumeId, BootTime>,
     /// Volumes that this run once reported, and no longer has.
     withdrawn: BTreeSet<VolumeId>,
+    pub(super) unsettled: Option<UnsettledReplicas>,
+}
+
+/// A server's replicas that were not settled in the state with the index `applied`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct UnsettledReplicas {
+    pub(super) applied: u64,
+    pub(super) ids: Vec<VolumeId>,
 }
 
 impl VolumeServer {
@@ -172,6 +171,7 @@ impl VolumeServer {
             is_avoided: false,
             unmentioned: BTreeMap::new(),
             withdrawn: BTreeSet::new(),
+            unsettled: None,
         }
     }
 
@@ -195,8 +195,7 @@ impl VolumeServer {
         } = heartbeat;
         let about_foreign =
             if self.foreign == foreign { TopologyChange::None } else { TopologyChange::Layout };
-        let about_space =
-            if self.dirs == dirs { TopologyChange::None } else { TopologyChange::Sizes };
+        let about_space = TopologyChange::of_dirs(&self.dirs, &dirs);
         self.dirs = dirs;
         self.foreign = foreign;
         self.unserved = bounded(unserved);
@@ -208,6 +207,7 @@ impl VolumeServer {
         } else {
             self.update_volumes(volumes, &gone).max(self.forget_unmentioned(now))
         };
+        self.unsettled.take_if(|_| about_volumes == TopologyChange::Layout);
         about_server.max(about_foreign).max(about_space).max(about_volumes)
     }
 
@@ -307,6 +307,7 @@ impl VolumeServer {
             return TopologyChange::None;
         }
         self.unmentioned.insert(report.id, now);
+        self.unsettled = None;
         self.put_report(report)
     }
 

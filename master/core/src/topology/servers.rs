@@ -7,7 +7,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use dulse_master_raft::cluster_state::roster::Roster;
+use dulse_master_raft::cluster_state::{ClusterState, roster::Roster};
 use dulse_protocol::heartbeat::{DiskState, ServerFacts};
 use dulse_shared::{
     clock::BootTime,
@@ -16,13 +16,12 @@ use dulse_shared::{
 };
 
 use super::{
+    change::TopologyChange,
     copies::RefusedCopies,
-    server::{
-        DeathCause, SILENCE_LIMIT, ServerDetails, TopologyChange, Unreachable, VolumeServer,
-        replica_bytes,
-    },
+    server::{DeathCause, SILENCE_LIMIT, ServerDetails, Unreachable, VolumeServer, replica_bytes},
     staged::StagedCopies,
     ticks::Ticks,
+    unsettled::store_unsettled,
 };
 
 /// How long a dead server that is not in the roster stays listed, so that an operator still sees it
@@ -244,6 +243,14 @@ impl Topology {
         disks.truncate(server.dirs.len());
         let before = std::mem::replace(&mut server.disks, disks);
         if before == server.disks { TopologyChange::None } else { TopologyChange::Layout }
+    }
+
+    /// Finds a server's unsettled replicas, unless they are known. `applied` must be the index of
+    /// `state`.
+    pub(crate) fn note_unsettled(&mut self, server: ServerId, state: &ClusterState, applied: u64) {
+        if let Some(server) = self.servers.get_mut(&server) {
+            store_unsettled(server, state, applied);
+        }
     }
 
     pub(crate) fn note_details(&mut self, server: ServerId, details: ServerDetails) {

@@ -9,6 +9,7 @@
 use std::{collections::VecDeque, time::Duration};
 
 use dulse_shared::{
+    clock::Clock,
     disk::parent,
     net::{address::ServerAddress, peer::PeerError},
     wire::{FindingCode, bounded_sentence},
@@ -63,7 +64,10 @@ pub(super) async fn run(raft: &Raft) {
             tracing::warn!("{}", finding.sentence);
         }
         logged = findings;
-        sleep(ROUND_PAUSE).await;
+        // Wake with the process's other timers, but leave the followers time between two rounds.
+        let until_tick = Clock::System.until_tick(ROUND_PAUSE);
+        let is_too_soon = until_tick < ROUND_PAUSE * 3 / 4;
+        sleep(if is_too_soon { until_tick + ROUND_PAUSE } else { until_tick }).await;
     }
 }
 

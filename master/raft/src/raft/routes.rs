@@ -196,6 +196,8 @@ fn is_stored(raft: &Raft, request: &AppendEntriesRequest<TypeConfig>) -> bool {
 /// The core's own response would wait until all earlier entries are durable. A blocked disk under most masters
 /// would then cost the leader its quorum, and stop all reads.
 async fn has_heard(raft: &Raft, vote: Vote) {
+    // The core usually responds at once. A timer that is set meanwhile would wake another thread.
+    tokio::task::yield_now().await;
     tokio::time::sleep(HEARTBEAT_WAIT).await;
     // The core takes its messages in order. `with_raft_state` would log an error whenever this is cancelled.
     let (sender, follows) = oneshot::channel();

@@ -135,7 +135,7 @@ impl AppliedState {
         let index = inner.index();
         self.has_cluster_id.store(inner.state.cluster.cluster.is_some(), Ordering::Release);
         self.is_recovering.store(inner.state.desired.is_recovering(), Ordering::Release);
-        drop(inner);
+        // Publish the index under the lock, so that a reader of the state gets that state's index.
         self.index.send_replace(index);
         result
     }

@@ -3,8 +3,12 @@
 //! of the topology and the cluster state.
 
 use std::{
+    borrow::Borrow,
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, OnceLock},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicU64, Ordering},
+    },
     time::Duration,
 };
 
@@ -76,12 +80,12 @@ impl CodingSurvey {
     pub(crate) fn new(
         state: &ClusterState,
         runs: BTreeMap<ServerId, Incarnation>,
-        reports: &[CodingReport],
+        reports: &[impl Borrow<CodingReport>],
     ) -> Self {
         let mut survey = Self { runs, ..Self::default() };
         let coded = state.configs().filter(|config| config.coding.is_some());
         survey.volumes.extend(coded.map(|config| (config.id, VolumeFacts::default())));
-        for report in reports {
+        for report in reports.iter().map(Borrow::<CodingReport>::borrow) {
             survey.responded.insert(report.server);
             for shard in &report.shards {
                 survey
@@ -101,7 +105,7 @@ impl CodingSurvey {
                     .push((report.server, job.clone()));
             }
         }
-        for report in reports {
+        for report in reports.iter().map(Borrow::<CodingReport>::borrow) {
             for replica in &report.replicas {
                 if let Some(facts) = survey.volumes.get_mut(&replica.volume) {
                     facts.replicas.insert(report.server, *replica);
@@ -194,6 +198,7 @@ pub struct FailedAttempt {
 pub struct CodingBoard {
     settings: OnceLock<CodingSettings>,
     survey: Mutex<Arc<CodingSurvey>>,
+    survey_number: AtomicU64,
     pub failures: Mutex<BTreeMap<VolumeId, FailedAttempt>>,
     /// The planned shard moves: the target server of each shard.
     pub moves: Mutex<BTreeMap<ShardId, ServerId>>,
@@ -216,6 +221,12 @@ impl CodingBoard {
 
     pub fn publish(&self, survey: Arc<CodingSurvey>) {
         *self.survey.lock() = survey;
+        self.survey_number.fetch_add(1, Ordering::Release);
+    }
+
+    /// The number of surveys so far. A poll that finds nothing new publishes none.
+    pub(crate) fn survey_number(&self) -> u64 {
+        self.survey_number.load(Ordering::Acquire)
     }
 
     /// Requests that a shard be rebuilt on the server `to`, and wakes the coordinator.
