@@ -17,4 +17,6 @@ pub use dulse_master_raft::{
     config::{MasterConfig, MasterOptions, VolumesBeside},
     raft::{Survivor, SurvivorError},
 };
+#[doc(hidden)]
+pub use server::BoundMaster;
 pub use server::{Master, MasterStartError};

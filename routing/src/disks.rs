@@ -3,6 +3,7 @@
 //! best choice saves a hop.
 
 use std::{
+    collections::BTreeSet,
     sync::{
         Arc, OnceLock,
         atomic::{AtomicUsize, Ordering},
@@ -38,15 +39,22 @@ use dulse_volume::{
 };
 use futures_util::future::BoxFuture;
 use parking_lot::RwLock;
+use tokio::{sync::watch, time::timeout};
 
 /// The pause before a failed catalog read is retried. A failed master has been removed from the
 /// running roles by then.
 const FAILOVER_PAUSE: Duration = Duration::from_millis(100);
+/// How long a request to the master's port waits for a master to open its files. The S3 port waits
+/// as long for its gateway.
+const OPENING_WAIT: Duration = Duration::from_secs(10);
 
 /// The masters and volume servers that are currently running in this process.
 pub struct LiveRoles {
     masters: RwLock<Vec<Option<Arc<Master>>>>,
     volumes: RwLock<Vec<Option<Arc<LiveVolume>>>>,
+    /// The masters that the start of the process still waits for. Empty from the time that one of
+    /// them runs, or that none can.
+    opening: watch::Sender<BTreeSet<usize>>,
     s3_port: OnceLock<u16>,
 }
 
@@ -79,9 +87,10 @@ impl LiveVolume {
 
 impl LiveRoles {
     pub fn new(masters: usize, disks: usize) -> Self {
+        let opening = watch::Sender::new((0..masters).collect());
         let masters = vec![None; masters].into();
         let volumes = vec![None; disks].into();
-        Self { masters, volumes, s3_port: OnceLock::new() }
+        Self { masters, volumes, opening, s3_port: OnceLock::new() }
     }
 
     pub fn set_master(&self, index: usize, master: Option<Arc<Master>>) {
@@ -89,6 +98,30 @@ impl LiveRoles {
         if let Some(port) = self.s3_port.get() {
             self.note_s3(*port);
         }
+        self.opening.send_modify(BTreeSet::clear);
+    }
+
+    /// Records that a master has failed to start, or has no disk to start on.
+    pub fn give_up_opening(&self, index: usize) {
+        self.opening.send_if_modified(|opening| opening.remove(&index));
+    }
+
+    fn is_opening(&self) -> bool {
+        !self.opening.borrow().is_empty()
+    }
+
+    /// Resolves once a master of this process has opened its files, or each has failed to.
+    pub async fn opened(&self) {
+        // The wait cannot fail, because `self` holds the sender.
+        drop(self.opening.subscribe().wait_for(BTreeSet::is_empty).await);
+    }
+
+    /// Returns the best running master for a request, which waits a while for one that is opening.
+    async fn master_for_request(&self) -> Result<Arc<Master>, Problem> {
+        if self.is_opening() && timeout(OPENING_WAIT, self.opened()).await.is_err() {
+            return Err(still_opening());
+        }
+        self.master().ok_or_else(|| none_running("master"))
     }
 
     /// Gives the S3 port to the masters for their status page, now and whenever one starts.
@@ -172,10 +205,17 @@ pub fn gateway_config(masters: Arc<LocalOrRemoteMaster>, disks: Arc<LocalDisks>)
     config
 }
 
-fn none_running(role: &str) -> Response {
-    let message =
-        format!("no {role} is running here, because disks have failed: see the server log");
-    Problem::new(Code::NotReady, message).into_response()
+fn none_running(role: &str) -> Problem {
+    let message = format!(
+        "no {role} is running here, because the server is starting or disks have failed: see the \
+         server log"
+    );
+    Problem::new(Code::NotReady, message)
+}
+
+fn still_opening() -> Problem {
+    let message = "the server is starting: its master is opening its files";
+    Problem::new(Code::NotReady, message)
 }
 
 /// Serves the process's master public port, by passing each request to the best running master.
@@ -183,9 +223,9 @@ struct MasterProxy(Arc<LiveRoles>);
 
 impl Answer for MasterProxy {
     async fn answer(&self, request: Request) -> Response {
-        match self.0.master() {
-            Some(master) => master.public_routes().answer(request).await,
-            None => none_running("master"),
+        match self.0.master_for_request().await {
+            Ok(master) => master.public_routes().answer(request).await,
+            Err(problem) => problem.into_response(),
         }
     }
 }
@@ -196,9 +236,9 @@ fn master_cluster_proxy(live: Arc<LiveRoles>) -> Router {
     let handler = async move |mut request: Request| {
         // The master's own router must not see what this one matched.
         request.extensions_mut().clear();
-        match live.master() {
-            Some(master) => master.cluster_routes().answer(request).await,
-            None => none_running("master"),
+        match live.master_for_request().await {
+            Ok(master) => master.cluster_routes().answer(request).await,
+            Err(problem) => problem.into_response(),
         }
     };
     Router::new().route("/{*path}", any(handler))
@@ -210,11 +250,14 @@ struct VolumeProxy(Arc<LiveRoles>, Caller);
 
 impl VolumeProxy {
     /// Serves `/startupz`, which succeeds once the server of every running disk that is not stalled
-    /// has started.
+    /// has started. It also waits for a master, or a rolling update would stop a second one.
     async fn probe_startup(&self, request: Request) -> Response {
+        if self.0.is_opening() {
+            return still_opening().into_response();
+        }
         let (head, _) = request.into_parts();
         let running: Vec<_> = self.0.volumes.read().iter().flatten().cloned().collect();
-        let mut response = none_running("volume server");
+        let mut response = none_running("volume server").into_response();
         for server in running.iter().filter(|server| !server.is_avoided()) {
             response = server.public.answer(Request::from_parts(head.clone(), Body::empty())).await;
             if !response.status().is_success() {
@@ -234,7 +277,9 @@ impl Answer for VolumeProxy {
         if !request.method().is_safe() {
             servers.truncate(1);
         }
-        let Some(last) = servers.pop() else { return none_running("volume server") };
+        let Some(last) = servers.pop() else {
+            return none_running("volume server").into_response();
+        };
         // Fail over here, because all replicas have this address, so a client cannot try another
         // itself.
         let (head, body) = request.into_parts();

@@ -4,7 +4,10 @@
 //! The first SIGTERM or SIGINT begins an orderly stop, the second ends the process at once. The
 //! failure of an essential task also causes an orderly stop, with exit code 1.
 
-use std::{env, io::IsTerminal, os::unix::process::CommandExt, process::Command, time::Duration};
+use std::{
+    env, future::pending, io::IsTerminal, os::unix::process::CommandExt, process::Command,
+    time::Duration,
+};
 
 use dulse_process::{
     Exit, Signals, background_runtime, connection_threads, listen_for, raise_open_files,
@@ -28,6 +31,12 @@ const CERTIFICATE_POLL: Duration = Duration::from_secs(60);
 
 /// The running roles of a process, with the steps of their orderly stop.
 pub(super) trait RunningRoles {
+    /// Does the rest of the start, during which some roles already serve. A signal or a failure
+    /// cancels it, and the stop is orderly.
+    async fn finish_start(&mut self, _tasks: &Tasks) -> Result<(), Exit> {
+        Ok(())
+    }
+
     /// The tasks of the S3 port's requests, if there is such a port. They are drained first,
     /// because they need the other roles.
     fn s3_requests(&self) -> Option<&Tasks> {
@@ -87,7 +96,7 @@ async fn run_until_stopped<R: RunningRoles>(
     start: impl AsyncFnOnce(&Tasks) -> Result<R, Exit>,
 ) -> Result<(), Exit> {
     let mut signals = Signals::listen()?;
-    let running = tokio::select! {
+    let mut running = tokio::select! {
         started = start(tasks) => match started {
             Ok(running) => running,
             Err(exit) => {
@@ -100,12 +109,20 @@ async fn run_until_stopped<R: RunningRoles>(
         _ = signals.next() => return Ok(()),
         () = tasks.stopped() => return outcome(tasks),
     };
+    let serve = async {
+        running.finish_start(tasks).await?;
+        pending().await
+    };
+    let served = tokio::select! {
+        failed = serve => failed,
+        code = signals.next() => {
+            tracing::info!(signal = code, "stopping; a second signal exits immediately");
+            Ok(())
+        }
+        () = tasks.stopped() => Ok(()),
+    };
     tokio::select! {
-        code = signals.next() => tracing::info!(signal = code, "stopping; a second signal exits immediately"),
-        () = tasks.stopped() => {}
-    }
-    tokio::select! {
-        () = stop(running, tasks) => outcome(tasks),
+        () = stop(running, tasks) => served.and_then(|()| outcome(tasks)),
         code = signals.next() => std::process::exit(128 + code),
     }
 }

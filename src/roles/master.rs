@@ -2,8 +2,8 @@
 
 use std::{num::NonZeroU64, path::PathBuf};
 
-use dulse_master::{Master, MasterConfig, MasterOptions, MasterStartError};
-use dulse_process::{Exit, one_line};
+use dulse_master::{BoundMaster, Master, MasterConfig, MasterOptions, MasterStartError};
+use dulse_process::{Exit, failed, one_line};
 use dulse_shared::{
     clock::Clock,
     id::ReplicaPlacement,
@@ -115,10 +115,13 @@ pub(super) async fn start_master(
     metrics: &Metrics,
     tasks: &Tasks,
 ) -> Result<Master, Exit> {
-    Master::start_with(config, options, Clock::System, metrics.clone(), tasks).await.map_err(
-        |error| match error {
-            MasterStartError::NotAmongPeers { .. } => Exit::Usage(one_line(&error)),
-            _ => Exit::Failed(one_line(&error)),
-        },
-    )
+    let bound = bind_master(config).await?;
+    bound.open(options, Clock::System, metrics.clone(), tasks).await.map_err(failed)
+}
+
+pub(super) async fn bind_master(config: MasterConfig) -> Result<BoundMaster, Exit> {
+    BoundMaster::bind(config).await.map_err(|error| match error {
+        MasterStartError::NotAmongPeers { .. } => Exit::Usage(one_line(&error)),
+        _ => failed(error),
+    })
 }

@@ -108,6 +108,8 @@ mod scrubs;
 mod send_ahead;
 mod settings;
 mod several_disks;
+#[cfg(target_os = "linux")]
+mod slow_master_start;
 mod start_stop;
 mod strace;
 mod strangers;

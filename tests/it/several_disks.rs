@@ -61,6 +61,12 @@ impl Disks {
         format!("127.0.0.1:{}", self.ports[2].1 + position)
     }
 
+    /// `http://host:port` of the process's `master-port`, `volume-port` or `s3-port`.
+    pub fn url(&self, port: &str) -> String {
+        let (_, port) = self.ports.iter().find(|(name, _)| *name == port).unwrap();
+        format!("http://127.0.0.1:{port}")
+    }
+
     /// As in `--peers`.
     pub fn master_address(&self) -> String {
         format!("127.0.0.1:{}.{}", self.ports[0].1, self.ports[1].1)

@@ -2,11 +2,12 @@
 
 use std::{
     fs,
-    path::Path,
+    path::{Path, PathBuf},
     process::{Child, Command},
     time::Duration,
 };
 
+use rustix::process::{Pid, Signal, kill_process};
 use tempfile::NamedTempFile;
 
 use crate::{
@@ -31,6 +32,44 @@ pub fn with_slow_renames(server: ServerBuilder, file: &Path) -> ServerBuilder {
     let strace = ["strace", "-Dfqq", "-o", "/dev/null", "-P", file.to_str().unwrap()];
     let delay = ["-e", "trace=/^rename", "-e", "inject=/^rename:delay_exit=1100ms"];
     server.run_by(&[&strace[..], &delay].concat())
+}
+
+/// Blocks each thread of a server that uses certain paths, until this is dropped. A held thread also
+/// keeps an ended process from being waited for.
+pub struct Hold {
+    strace: Pid,
+}
+
+impl Hold {
+    /// Starts the server without waiting for it.
+    pub fn spawn(server: ServerBuilder, paths: &[PathBuf]) -> (Server, Self) {
+        let mut strace = vec!["strace", "-Dfqq", "-o", "/dev/null"];
+        strace.extend(paths.iter().flat_map(|path| ["-P", path.to_str().unwrap()]));
+        strace.extend(["-e", "trace=%file", "-e", "inject=%file:delay_enter=600s"]);
+        let server = server.run_by(&strace).spawn();
+        let strace = eventually("strace has attached", LIMIT, || {
+            Pid::from_raw(status_field(&server, "TracerPid:").parse().unwrap())
+        });
+        (server, Self { strace })
+    }
+
+    /// Releases the server's threads only once its main thread has exited.
+    pub fn release_after_exit(self, server: &Server) {
+        let has_exited = || status_field(server, "State:").starts_with('Z').then_some(());
+        eventually("the server exits", LIMIT, has_exited);
+    }
+}
+
+impl Drop for Hold {
+    fn drop(&mut self) {
+        // `strace` is gone already if the server has ended with no thread held.
+        let _ = kill_process(self.strace, Signal::KILL);
+    }
+}
+
+fn status_field(server: &Server, name: &str) -> String {
+    let status = fs::read_to_string(format!("/proc/{}/status", server.pid())).unwrap();
+    status.lines().find_map(|line| line.strip_prefix(name)).unwrap().trim().to_owned()
 }
 
 /// Delays every sync of a running server, until this is dropped.

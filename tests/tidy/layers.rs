@@ -144,7 +144,7 @@ const LAYERS: &[(&str, &[&str])] = &[
         ],
     ),
     ("postgres/src/", &["migration", "selection", "database"]),
-    ("routing/src/", &["starting_gateway", "disks", "local", "remote", "primaries"]),
+    ("routing/src/", &["starting_gateway", "disks", "local", "own_master", "remote", "primaries"]),
     ("s3/src/", &["port"]),
     (
         "s3/admin/src/",

@@ -87,6 +87,9 @@ pub struct VolumeOptions {
     /// Whether a master in this process keeps its files in a data directory. If so, no remedy may
     /// advise moving that directory.
     pub is_beside_master: bool,
+    /// Whether `/startupz` fails until [`VolumeServer::note_own_master`] is called.
+    #[doc(hidden)]
+    pub awaits_own_master: bool,
     feed_token: Option<FeedToken>,
 }
 
@@ -231,6 +234,7 @@ impl VolumeServer {
         tasks: &Tasks,
         acknowledge: watch::Sender<bool>,
     ) {
+        self.masters.is_own_opening.store(options.awaits_own_master, Ordering::Relaxed);
         let introduction = Introduction {
             incarnation: self.incarnation,
             public_url: self.public_url(config),
@@ -309,6 +313,12 @@ impl VolumeServer {
     /// Replaces the warnings that heartbeats carry on behalf of the process. Masters show them as findings.
     pub fn report_for_process(&self, warnings: Vec<Warning>) {
         *self.masters.process_warnings.lock() = warnings;
+    }
+
+    /// Records that the master in this process has begun to serve.
+    #[doc(hidden)]
+    pub fn note_own_master(&self) {
+        self.masters.note_own_master();
     }
 
     /// The address of the public port.

@@ -44,6 +44,52 @@ pub struct Master {
     pub(super) http: HttpState,
 }
 
+/// A master whose ports are bound, and whose replicated state is not open yet. Connections wait
+/// until it is.
+#[doc(hidden)]
+pub struct BoundMaster {
+    config: MasterConfig,
+    /// The address that this master advertises.
+    address: ServerAddress,
+    public: Port,
+    cluster: Port,
+}
+
+impl BoundMaster {
+    pub async fn bind(config: MasterConfig) -> Result<Self, MasterStartError> {
+        let at = &config.listening;
+        let public = Port::open_for_clients(at, config.port, "--master-port").await?;
+        let flag = "--master-cluster-port";
+        let cluster = Port::open_for_cluster(at, config.cluster_port, flag).await?;
+        let address = advertised(&at.advertise, public.address, cluster.address)?;
+        check_peers(&config.peers, &address)?;
+        Ok(Self { config, address, public, cluster })
+    }
+
+    pub fn public_address(&self) -> SocketAddr {
+        self.public.address
+    }
+
+    pub fn cluster_address(&self) -> SocketAddr {
+        self.cluster.address
+    }
+
+    /// Opens the replicated state, and starts to serve. That takes minutes if a large catalog has
+    /// to be verified.
+    ///
+    /// The future is boxed, because an `async fn` would be compiled again, with every task that it
+    /// spawns, by the crate that awaits it.
+    pub fn open(
+        self,
+        options: MasterOptions,
+        clock: Clock,
+        metrics: Metrics,
+        tasks: &Tasks,
+    ) -> BoxFuture<'_, Result<Master, MasterStartError>> {
+        Box::pin(Master::assemble(self, options, clock, metrics, tasks))
+    }
+}
+
 impl Master {
     /// Binds the ports, opens the replicated state in the data directory, and starts to serve.
     pub async fn start(
@@ -63,38 +109,19 @@ impl Master {
         metrics: Metrics,
         tasks: &Tasks,
     ) -> Result<Self, MasterStartError> {
-        Self::start_boxed(config, options, clock, metrics, tasks).await
-    }
-
-    /// Starts the master, returning a boxed future. An `async fn` would be compiled again, with
-    /// every task that it spawns, by the crate that awaits it.
-    fn start_boxed(
-        config: MasterConfig,
-        options: MasterOptions,
-        clock: Clock,
-        metrics: Metrics,
-        tasks: &Tasks,
-    ) -> BoxFuture<'_, Result<Self, MasterStartError>> {
-        Box::pin(Self::assemble(config, options, clock, metrics, tasks))
+        BoundMaster::bind(config).await?.open(options, clock, metrics, tasks).await
     }
 
     async fn assemble(
-        config: MasterConfig,
+        BoundMaster { config, address, public, cluster }: BoundMaster,
         options: MasterOptions,
         clock: Clock,
         metrics: Metrics,
         tasks: &Tasks,
     ) -> Result<Self, MasterStartError> {
-        let at = &config.listening;
-        let identity = config.listening.identity.as_ref();
-        let public = Port::open_for_clients(at, config.port, "--master-port").await?;
-        let flag = "--master-cluster-port";
-        let cluster = Port::open_for_cluster(at, config.cluster_port, flag).await?;
         let public_address = public.address;
         let cluster_address = cluster.address;
-        let address = advertised(&at.advertise, public_address, cluster_address)?;
-        check_peers(&config.peers, &address)?;
-        let client = PeerClient::new(identity);
+        let client = PeerClient::new(config.listening.identity.as_ref());
         let raft_config = RaftConfig {
             dir: config.dir.clone(),
             address,

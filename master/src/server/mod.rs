@@ -7,4 +7,4 @@ mod several_disks;
 mod tests;
 
 pub use error::MasterStartError;
-pub use master::Master;
+pub use master::{BoundMaster, Master};

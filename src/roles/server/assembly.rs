@@ -115,27 +115,59 @@ fn serve<S: Storage>(
         // that the directory is in use.
         let listener = S3Listener::open(&s3_at, &s3, &metrics, tasks).await;
         let storage = start_storage(&metrics, tasks).await?;
-        let config = storage.gateway_config()?;
-        let masters = match storage.ports().master {
-            Some(own) => vec![own.cluster.to_string()],
-            None => plan.args.cluster.peers.iter().map(ServerAddress::cluster).collect(),
-        };
         let listener = listener?;
         let s3_requests = listener.requests.clone();
-        let host = GatewayHost { config, masters, is_server: true, minio };
-        let ports = gateway::serve(listener, s3, host, &s3_at, &metrics, tasks).await?;
-        storage.note_s3(ports.s3.port());
-        announce(plan, &storage, ports, &s3_at);
-        Ok(Server { storage, s3_requests })
+        let gateway = Some(PendingGateway { listener, settings: s3, minio, at: s3_at, metrics });
+        Ok(Server { plan, storage, s3_requests, gateway })
     })
 }
 
-struct Server<S> {
+struct Server<'a, S> {
+    plan: &'a ServerPlan<'a>,
     storage: S,
     s3_requests: Tasks,
+    /// The S3 gateway, until its start begins.
+    gateway: Option<PendingGateway>,
 }
 
-impl<S: Storage> RunningRoles for Server<S> {
+/// An S3 gateway whose port is open, and which waits for the storage.
+struct PendingGateway {
+    listener: S3Listener,
+    settings: S3Settings,
+    minio: MinioDirs,
+    at: Listening,
+    metrics: Metrics,
+}
+
+impl PendingGateway {
+    async fn start(
+        self,
+        plan: &ServerPlan<'_>,
+        storage: &impl Storage,
+        tasks: &Tasks,
+    ) -> Result<GatewayPorts, Exit> {
+        let Self { listener, settings, minio, at, metrics } = self;
+        storage.await_volumes().await?;
+        let config = storage.gateway_config()?;
+        let own = storage.ports().master.map(|own| own.cluster.to_string());
+        let others = plan.other_masters();
+        let masters = own.into_iter().chain(others.iter().map(ServerAddress::cluster)).collect();
+        let host = GatewayHost { config, masters, is_server: true, minio };
+        gateway::serve(listener, settings, host, &at, &metrics, tasks).await
+    }
+}
+
+impl<S: Storage> RunningRoles for Server<'_, S> {
+    async fn finish_start(&mut self, tasks: &Tasks) -> Result<(), Exit> {
+        let Some(gateway) = self.gateway.take() else { return Ok(()) };
+        let s3_at = gateway.at.clone();
+        let gateway = Box::pin(gateway.start(self.plan, &self.storage, tasks));
+        let ((), ports) = tokio::try_join!(biased; self.storage.await_master(), gateway)?;
+        self.storage.note_s3(ports.s3.port());
+        announce(self.plan, &self.storage, ports, &s3_at);
+        Ok(())
+    }
+
     fn s3_requests(&self) -> Option<&Tasks> {
         Some(&self.s3_requests)
     }

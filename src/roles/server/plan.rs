@@ -65,6 +65,11 @@ impl<'a> ServerPlan<'a> {
         master_config(dir, address, listening, &self.args.cluster)
     }
 
+    /// The masters in `--peers` that are not in this process.
+    pub(super) fn other_masters(&self) -> Vec<ServerAddress> {
+        self.args.cluster.peers.iter().filter(|peer| **peer != self.master).cloned().collect()
+    }
+
     pub(super) fn master_options(&self) -> Result<MasterOptions, Exit> {
         master_options(&self.args.cluster, self.args.fid_api)
     }

@@ -7,8 +7,20 @@ use dulse_s3::GatewayConfig;
 
 use crate::roles::{lifetime::RunningRoles, ready::ReadyText};
 
-/// The masters and volume servers of a process, once they are ready.
+/// The masters and volume servers of a process. A master may take minutes to open its catalog, so
+/// the others do not wait for it.
 pub(super) trait Storage: RunningRoles {
+    /// Waits until the volume servers take writes, through any master, and any backup in the data
+    /// directories is restored. The S3 gateway can start then.
+    async fn await_volumes(&self) -> Result<(), Exit> {
+        Ok(())
+    }
+
+    /// Waits until the master's port of this process serves.
+    async fn await_master(&self) -> Result<(), Exit> {
+        Ok(())
+    }
+
     /// The configuration with which the S3 gateway calls this process's masters and volume servers.
     fn gateway_config(&self) -> Result<GatewayConfig, Exit>;
 

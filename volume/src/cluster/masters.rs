@@ -39,6 +39,8 @@ pub struct Masters {
     pub(crate) is_unreachable: AtomicBool,
     /// The applied Raft index in the leader's last response, if it had one.
     pub(crate) applied_index: Mutex<Option<u64>>,
+    /// Whether the master in this server's process is still opening its files.
+    pub(crate) is_own_opening: AtomicBool,
     /// Warnings that heartbeats carry on behalf of the process that runs this server.
     pub(crate) process_warnings: Mutex<Vec<Warning>>,
 }
@@ -91,6 +93,7 @@ impl Masters {
             is_refused: false.into(),
             is_unreachable: false.into(),
             applied_index: Mutex::default(),
+            is_own_opening: false.into(),
             process_warnings: Mutex::default(),
         }
     }
@@ -144,6 +147,15 @@ impl Masters {
         }
         self.publish(&list);
         list.must_stop(now)
+    }
+
+    /// Records that the master in this server's process has begun to serve. Its configured address
+    /// is tried again, because behind NAT its advertised one may not be reachable from here.
+    pub(crate) fn note_own_master(&self) {
+        self.is_own_opening.store(false, Ordering::Relaxed);
+        let mut list = self.list.lock();
+        list.outcomes.retain(|_, outcome| *outcome != Outcome::Failed);
+        self.publish(&list);
     }
 
     /// Records why the leader cannot call this server, or that it can.
@@ -316,6 +328,16 @@ mod tests {
             list.outcomes.insert(at(gone), Outcome::Failed);
         }
         assert_eq!(wanted(&list), ["b", "d", "e", "name", "stranger"]);
+    }
+
+    #[test]
+    fn the_local_address_of_a_master_that_opened_late_is_tried_again() {
+        let masters = Masters::new(vec![at("local"), at("b")]);
+        take(&mut masters.list.lock(), "b", &["a", "b"], "b", true);
+        masters.failed(&at("local"), Outcome::Failed, BootTime::default());
+        assert_eq!(wanted(&masters.list.lock()), ["a", "b"]);
+        masters.note_own_master();
+        assert_eq!(wanted(&masters.list.lock()), ["a", "b", "local"]);
     }
 
     #[test]

@@ -3,7 +3,7 @@
 //! The set of awaited volumes only shrinks. So once the probe passes it always does, and no later
 //! failure or repair takes this server out of service.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{collections::BTreeSet, sync::atomic::Ordering, time::Duration};
 
 use dulse_shared::{
     clock::BootTime,
@@ -32,6 +32,11 @@ pub(super) struct Startup {
 
 impl Startup {
     pub(super) async fn check(&self, settings: &HttpSettings) -> Result<(), Problem> {
+        // A rolling update that went on now would stop a second master.
+        if settings.masters.is_own_opening.load(Ordering::Relaxed) {
+            let text = "the server is starting: its master is opening its files";
+            return Err(Problem::new(Code::NotReady, text));
+        }
         let is_over = |(volumes, since): &(BTreeSet<VolumeId>, BootTime)| {
             volumes.is_empty() || settings.clock.since(*since) >= CATCH_UP_LIMIT
         };

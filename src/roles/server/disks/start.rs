@@ -56,8 +56,7 @@ pub(in crate::roles::server) struct SeveralDisks {
 }
 
 impl SeveralDisks {
-    /// Starts the masters and volume servers on `dirs`. Returns once the volume server of every
-    /// working disk is ready.
+    /// Starts the supervisor of the masters and volume servers on `dirs`.
     pub(in crate::roles::server) async fn start(
         plan: &DiskPlan<'_>,
         dirs: Vec<PathBuf>,
@@ -68,7 +67,13 @@ impl SeveralDisks {
         let process_ports = ProcessPorts::open(plan).await?;
         let admin = AdminArgs::of_server(&plan.server.args.listen, &plan.peers);
         let client = admin.connect()?;
-        let http = admin.http()?;
+        // A call to this process's master would wait until that has opened its files.
+        let mut others = plan.server.other_masters();
+        if others.is_empty() {
+            others.clone_from(&plan.peers);
+        }
+        let to_others = AdminArgs::of_server(&plan.server.args.listen, &others);
+        let (remote_catalog, remote) = remote_masters(to_others.connect()?, admin.http()?, &others);
         let machine = Arc::new(Machine {
             state: Mutex::new(discover(&dirs, plan.own_masters.len())?),
             live: Arc::new(LiveRoles::new(plan.own_masters.len(), dirs.len())),
@@ -80,11 +85,9 @@ impl SeveralDisks {
             metrics: metrics.clone(),
         });
         let supervisor = Supervisor::spawn(&machine, tasks);
-        maintenance::spawn(&machine, client.clone(), tasks);
+        maintenance::spawn(&machine, client, tasks);
         let ports = process_ports.addresses(&plan.server);
         process_ports.serve(&machine, tasks);
-        await_roles(&machine).await?;
-        let (remote_catalog, remote) = remote_masters(client, http, &plan.peers);
         let any_master =
             Arc::new(LocalOrRemoteMaster { live: machine.live.clone(), remote_catalog, remote });
         let local_disks = Arc::new(LocalDisks {
@@ -104,6 +107,24 @@ impl SeveralDisks {
 }
 
 impl Storage for SeveralDisks {
+    async fn await_volumes(&self) -> Result<(), Exit> {
+        await_volume_servers(&self.machine).await
+    }
+
+    async fn await_master(&self) -> Result<(), Exit> {
+        let live = &self.machine.live;
+        // A master can join only once there is a leader, which ready volume servers prove.
+        await_volume_servers(&self.machine).await?;
+        live.opened().await;
+        let joined = async {
+            while !live.masters().iter().all(|master| master.is_voter()) {
+                sleep(TICK).await;
+            }
+        };
+        drop(timeout(JOIN_WAIT, joined).await);
+        Ok(())
+    }
+
     fn gateway_config(&self) -> Result<GatewayConfig, Exit> {
         Ok(disks::gateway_config(self.any_master.clone(), self.local_disks.clone()))
     }
@@ -185,7 +206,7 @@ impl ProcessPorts {
 }
 
 /// Waits until a leader has acknowledged every volume server that can run. Fails if none can run.
-async fn await_roles(machine: &Machine) -> Result<(), Exit> {
+async fn await_volume_servers(machine: &Machine) -> Result<(), Exit> {
     loop {
         let (is_examined, expected) = {
             let state = machine.state.lock();
@@ -205,15 +226,8 @@ async fn await_roles(machine: &Machine) -> Result<(), Exit> {
             |disk| machine.live.volume(disk).is_some_and(|live| live.server.is_rejected());
         let is_settled = |disk: &usize| is_ready(*disk) || is_rejected(*disk);
         if is_examined && expected.iter().all(is_settled) && expected.into_iter().any(is_ready) {
-            break;
+            return Ok(());
         }
         sleep(TICK).await;
     }
-    let joined = async {
-        while !machine.live.masters().iter().all(|master| master.is_voter()) {
-            sleep(TICK).await;
-        }
-    };
-    drop(timeout(JOIN_WAIT, joined).await);
-    Ok(())
 }

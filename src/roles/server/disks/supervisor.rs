@@ -173,12 +173,18 @@ async fn supervise_master(machine: Arc<Machine>, index: usize, supervisor: Tasks
     let mut restart_pause = FIRST_RESTART_PAUSE;
     // The spare disk on which this master has begun to join.
     let mut joining_on = None;
-    while let Some(mounted) =
-        wait_for(&machine, &supervisor, |state| state.reserve_for_master(index)).await
-    {
+    let reserve = |state: &mut MachineState| {
+        let mounted = state.reserve_for_master(index);
+        if mounted.is_none() && state.is_examined() {
+            machine.live.give_up_opening(index);
+        }
+        mounted
+    };
+    while let Some(mounted) = wait_for(&machine, &supervisor, reserve).await {
         let run = RoleRun::new(&machine, mounted, &supervisor);
         let reason = run_master(&run, index, &mut joining_on).await;
         let failure = run.finish("master", reason);
+        machine.live.give_up_opening(index);
         {
             let mut state = machine.state.lock();
             let is_refused = failure.is_some() && state.departing == Some(index);
