@@ -142,6 +142,8 @@ fn render_group(parent: &Command, heading: &'static str, names: &[&'static str])
 fn arrange_flag(flag: Arg) -> Arg {
     let name = flag.get_long().unwrap_or_default();
     let heading = HEADINGS.iter().find(|(_, words)| words.iter().any(|word| name.contains(word)));
+    // `--master-dir` belongs beside `--dir`, and not with the masters' addresses.
+    let heading = heading.filter(|_| name != "master-dir");
     let is_first = FIRST_FLAGS.contains(&name);
     flag.help_heading(heading.map(|(heading, _)| *heading)).hide_short_help(!is_first)
 }

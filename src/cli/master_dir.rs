@@ -1,26 +1,24 @@
 //! SeaweedFS's flag for the master's directory, in a command whose directories hold volumes.
 //!
-//! dulse has no such setting. Earlier releases took the flag for a `--dir`, so a directory that has
-//! become a data disk in that way remains one. Any other place than dulse's own is refused, before
-//! volumes are put on it.
+//! It means `--master-dir`. But earlier releases took the flag for a `--dir`, so a directory that has
+//! become a data disk in that way remains one.
 
 use std::{
     ffi::OsString,
-    fs,
     path::{Path, PathBuf},
 };
 
-use dulse_volume::disk::IDENTITY_FILE;
-
 use crate::{
     flags::server_dirs,
-    roles::{is_listed_on, is_unmounted},
+    roles::{has_volume_files, is_listed_on, is_unmounted},
 };
 
 /// What becomes of the flag, unless it is refused.
 pub(super) enum MasterDir {
     /// The flag names the place where dulse keeps the master's state anyway.
     Redundant,
+    /// The flag becomes `--master-dir`.
+    Separate,
     /// The flag stays a `--dir`.
     DataDir { warning: String },
 }
@@ -38,8 +36,8 @@ pub(super) fn decide(name: &str, value: &str, args: &[OsString]) -> Result<Maste
     };
     if server_dirs(&[value.into()])?.iter().any(is_data_dir) {
         let warning = format!(
-            "{name} is not supported, but {value} is already a data directory and remains one: pass \
-             it as --dir"
+            "{name} has no effect, because {value} is already a data directory and remains one: \
+             pass it as --dir"
         );
         return Ok(MasterDir::DataDir { warning });
     }
@@ -48,18 +46,10 @@ pub(super) fn decide(name: &str, value: &str, args: &[OsString]) -> Result<Maste
     {
         return Ok(MasterDir::Redundant);
     }
-    Err(format!(
-        "{name} is not supported: `dulse server` keeps the master's state in DIR/master of a --dir. \
-         Remove the flag; to keep that state on another disk, mount the disk there, or run `dulse \
-         master --dir {value}` beside `dulse volume`"
-    ))
-}
-
-/// Whether a volume server has used `dir`, or it holds volumes for one to adopt.
-fn has_volume_files(dir: &Path) -> bool {
-    let mut paths = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
-    paths
-        .any(|path| path.ends_with(IDENTITY_FILE) || path.extension().is_some_and(|it| it == "dat"))
+    if args.iter().any(|arg| arg == "server") {
+        return Ok(MasterDir::Separate);
+    }
+    Err(format!("{name} is not supported by `dulse volume`, which runs no master: remove the flag"))
 }
 
 fn data_dirs(args: &[OsString]) -> Vec<PathBuf> {

@@ -104,9 +104,15 @@ pub(super) fn rewrite(args: impl IntoIterator<Item = OsString>) -> Result<Rewrit
     let mut warnings = Vec::new();
     // A directory keeps its position, which decides its port and its limits.
     for (position, name, value) in master_dirs.into_iter().rev() {
-        if let MasterDir::DataDir { warning } = master_dir::decide(&name, &value, &rewritten)? {
-            rewritten.insert(position, format!("--dir={value}").into());
-            warnings.push(warning);
+        match master_dir::decide(&name, &value, &rewritten)? {
+            MasterDir::Redundant => {}
+            MasterDir::Separate => {
+                rewritten.insert(position, format!("--master-dir={value}").into())
+            }
+            MasterDir::DataDir { warning } => {
+                rewritten.insert(position, format!("--dir={value}").into());
+                warnings.push(warning);
+            }
         }
     }
     Ok(Rewritten { args: rewritten, warnings })

@@ -31,12 +31,17 @@ pub(crate) const DEFAULTS_VARIABLE: &str = "DULSE_DEFAULTS";
 #[command(before_help = "Examples:\n  \
     dulse server\n  \
     dulse server --dir /srv/dulse --master-port 9333 --volume-port 8080\n  \
-    dulse server --dir /disk1 --dir /disk2 --dir /disk3 --dir /disk4")]
+    dulse server --dir /disk1 --dir /disk2 --dir /disk3 --dir /disk4\n  \
+    dulse server --dir /disk1 --master-dir /ssd/dulse")]
 pub(crate) struct ServerArgs {
     /// Data directory; repeat for each disk, to survive the loss of one [default: dulse in $XDG_DATA_HOME or
     /// ~/.local/share].
     #[arg(long, env = "DULSE_DIR")]
     pub(crate) dir: Vec<PathBuf>,
+    /// Directory for the master's state and the S3 catalog, such as on an SSD. With several --dir and
+    /// no --peers, give three, on separate devices [default: master in a --dir].
+    #[arg(long, value_name = "DIR", env = "DULSE_MASTER_DIR")]
+    pub(crate) master_dir: Vec<PathBuf>,
     /// Client port of the master; 0 picks a free port.
     #[arg(long, value_name = "PORT", env = "DULSE_MASTER_PORT", default_value_t = 9333)]
     pub(crate) master_port: u16,

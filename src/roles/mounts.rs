@@ -49,20 +49,31 @@ pub(super) fn await_disks(dirs: &[PathBuf]) {
         let missing = dirs.iter().find_map(|dir| Some((dir, check(dir, None).err()?)));
         missing.filter(|_| !dirs.iter().any(|dir| is_initialized(dir)))
     };
-    if let Some((dir, why)) = missing() {
-        tracing::error!("waiting for the disk of {}: {why}", dir.display());
-        while missing().is_some() {
-            std::thread::sleep(POLL_INTERVAL);
-        }
+    if let Some((dir, _)) = missing() {
+        await_disk(dir, || missing().map_or(Ok(()), |(_, why)| Err(why)));
     }
     for dir in dirs.iter().filter(|dir| is_initialized(dir) || check(dir, None).is_ok()) {
         record(dir);
     }
 }
 
+/// Blocks while `check` fails, and logs its first reason.
+pub(super) fn await_disk(dir: &Path, check: impl Fn() -> Result<(), String>) {
+    if let Err(why) = check() {
+        tracing::error!("waiting for the disk of {}: {why}", dir.display());
+        while check().is_err() {
+            std::thread::sleep(POLL_INTERVAL);
+        }
+    }
+}
+
 /// Waits for the disk at `dir/master`, if the master of `dulse server` has a separate disk there.
 pub(super) fn await_master_disk(dir: &Path) {
     let master = dir.join("master");
+    // A file says that the master's state is elsewhere.
+    if master.is_file() {
+        return;
+    }
     let is_recorded = record_path(&master).is_some_and(|path| path.exists());
     if is_recorded || mount_point(&master) != mount_point(dir) {
         await_disks(&[master]);
@@ -72,6 +83,13 @@ pub(super) fn await_master_disk(dir: &Path) {
 /// Whether a volume server or a master has used `dir`.
 pub(crate) fn is_initialized(dir: &Path) -> bool {
     [IDENTITY_FILE, MASTER_DATABASE].iter().any(|name| dir.join(name).exists())
+}
+
+/// Whether a volume server has used `dir`, or it holds volumes for one to adopt.
+pub(crate) fn has_volume_files(dir: &Path) -> bool {
+    let mut paths = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
+    paths
+        .any(|path| path.ends_with(IDENTITY_FILE) || path.extension().is_some_and(|it| it == "dat"))
 }
 
 /// Whether `dir` was on a disk that is not mounted now.
@@ -143,7 +161,7 @@ fn is_in_fstab(fstab: &str, point: &Path) -> bool {
 }
 
 /// The canonical form of a path whose last components may not exist.
-fn resolve(path: &Path) -> Option<PathBuf> {
+pub(super) fn resolve(path: &Path) -> Option<PathBuf> {
     let path = std::path::absolute(path).ok()?;
     path.ancestors().find_map(|existing| {
         let mut resolved = existing.canonicalize().ok()?;
@@ -158,6 +176,11 @@ pub(super) fn remedy(dir: &Path) -> String {
         "mount the disk or its replacement, or create the file {} to use the directory as it is",
         dir.join(REPLACEMENT_FILE).display()
     )
+}
+
+/// The device number of the file system that holds `path`, or would hold it.
+pub(super) fn device_of(path: &Path) -> Option<u64> {
+    path.ancestors().find_map(|path| fs::metadata(path).ok()).map(|found| found.dev())
 }
 
 /// The top directory of the file system that holds `path`, or would hold it.
@@ -210,7 +233,7 @@ fn is_worth_recording(record: &MountRecord, path: &Path) -> bool {
     !is_under_mount(path) && !is_under_mount(&std::env::temp_dir())
 }
 
-fn absolute(dir: &Path) -> PathBuf {
+pub(super) fn absolute(dir: &Path) -> PathBuf {
     std::path::absolute(dir).as_deref().unwrap_or(dir).components().collect()
 }
 

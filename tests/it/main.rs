@@ -56,6 +56,7 @@ mod large;
 mod large_ranges;
 mod leaving;
 mod lost_master;
+mod master_dir;
 mod master_names;
 mod masters;
 mod missing_dirs;

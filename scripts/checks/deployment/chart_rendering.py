@@ -29,6 +29,8 @@ MISTAKES = {
     "servers.replicas=2": "replicas",
     "volumeServer.replicas=2": "volumeServer",
     "settings.s3-port=9000": "the chart sets --s3-port",
+    "servers.settings.master-dir=/ssd": "the chart sets --master-dir",
+    "servers.masterStorage.className=ssd": "needs servers.masterStorage.size",
     "tls.existingSecret=mine": "needs tls.enabled",
     "ingress.hosts.website[0]=www.example.com": "need website.enabled",
     "users[0].name=App": "give it an existingSecret",
@@ -162,6 +164,23 @@ def check_websites() -> None:
     passed("websites have a port, a Service and Ingress rules only if they are enabled")
 
 
+def check_master_storage() -> None:
+    def claims(resources: dict[str, Resource], name: str) -> dict[str, Resource]:
+        templates = resources[f"StatefulSet/{name}"]["spec"]["volumeClaimTemplates"]
+        return {claim["metadata"]["name"]: claim["spec"] for claim in templates}
+
+    resources = render({**CLUSTER, "servers": {"replicas": 3, "masterStorage": {"size": "5Gi", "className": "ssd"}}})
+    claim = claims(resources, "dulse")["master"]
+    expect("the claim's class", claim["storageClassName"], "ssd")
+    expect("the claim's size", claim["resources"]["requests"]["storage"], "5Gi")
+    [container] = pods(resources)[0]["containers"]
+    expect("the claim's mount", {"name": "master", "mountPath": "/master"} in container["volumeMounts"], True)
+    expect("the flag", "--master-dir=/master/dulse" in container["args"], True)
+    expect("the claims of a volume server", list(claims(resources, "dulse-volume")), ["data"])
+    expect("the claims by default", list(claims(render(CLUSTER), "dulse")), ["data"])
+    passed("the master has a claim of its own only if that has a size")
+
+
 def check_drain() -> None:
     volumes = [volume for pod in pods(render(CLUSTER)) for volume in pod["volumes"]]
     expect("volumes that stop a drain", [volume for volume in volumes if "emptyDir" in volume], [])
@@ -228,6 +247,7 @@ def main() -> None:
     check_affinity()
     check_addresses()
     check_websites()
+    check_master_storage()
     check_drain()
     check_openshift()
     check_subchart()

@@ -29,6 +29,11 @@ servers:
     size: 20Gi
     # The cluster's default if empty.
     className: ""
+  # A claim of its own for the master's state and the S3 catalog, if `size` is set. Use an SSD class
+  # if `storage` is on hard disks. It cannot be added or removed later.
+  masterStorage:
+    size: ""
+    className: ""
   # dulse sizes its buffers by the memory limit, or else by the memory request.
   resources:
     requests: {cpu: 100m, memory: 256Mi}

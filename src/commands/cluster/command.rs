@@ -184,9 +184,10 @@ pub(crate) enum ClusterCommand {
     /// If one master's directory is left, stop that master and name it with --survivor. It becomes
     /// the only master and keeps its S3 catalog; empty masters then join it through --peers.
     ///
-    /// If none is left, move aside what remains of the masters' directories (DIR/master with
-    /// `dulse server`), start all servers, and use --from. All volumes are registered again, and
-    /// new ids start far above the old ones. Masters that already have volumes refuse the recovery.
+    /// If none is left, move aside what remains of the masters' directories (DIR/master or the
+    /// --master-dir of `dulse server`), start all servers, and use --from. All volumes are registered
+    /// again, and new ids start far above the old ones. Masters that already have volumes refuse the
+    /// recovery.
     /// Repeat the command to add volume servers that were offline.
     #[command(before_help = "Examples:\n  \
         dulse cluster recover --survivor /var/lib/dulse --yes\n  \
@@ -202,7 +203,7 @@ pub(crate) enum ClusterCommand {
             required_unless_present = "survivor"
         )]
         from: Vec<ServerAddress>,
-        /// The --dir of a stopped master that is to continue alone.
+        /// The --dir or --master-dir of a stopped master that is to continue alone.
         #[arg(long, value_name = "DIR", conflicts_with_all = ["from", "json"])]
         survivor: Option<PathBuf>,
         /// Confirm that the unreachable masters are permanently lost.

@@ -1,10 +1,13 @@
 //! `dulse cluster recover --survivor`: lets one stopped master continue without the others.
 
-use std::{path::Path, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use clap::{ArgMatches, parser::ValueSource};
 use dulse_master::Survivor;
-use dulse_process::Exit;
+use dulse_process::{Exit, failed};
 use dulse_shared::{
     net::{
         address::ServerAddress,
@@ -12,6 +15,8 @@ use dulse_shared::{
     },
     wire::{Masters, route},
 };
+
+use crate::roles::MasterDirs;
 
 const PROBE_LIMIT: Duration = Duration::from_secs(3);
 
@@ -51,7 +56,8 @@ pub(crate) async fn continue_alone(
     consent: Consent,
     peers: &PeerClient,
 ) -> Result<(), Exit> {
-    let survivor = Survivor::open(dir).map_err(|error| Exit::Failed(error.to_string()))?;
+    let survivor =
+        Survivor::open(&locate(dir)?).map_err(|error| Exit::Failed(error.to_string()))?;
     let (term, index) = survivor.last_entry();
     let cluster = survivor.cluster();
     eprintln!("this master of cluster {cluster} has the log up to term {term}, entry {index}");
@@ -77,9 +83,26 @@ pub(crate) async fn continue_alone(
     eprintln!("it is now the only master; its previous files are in {}", copy.display());
     eprintln!(
         "start it with all volume servers, and the other masters after moving their master directories \
-         aside; with `dulse server` that is DIR/master, and DIR keeps the volumes"
+         aside; with `dulse server` that is DIR/master or the --master-dir, and DIR keeps the volumes"
     );
     Ok(())
+}
+
+/// Returns the `--master-dir` that the data directory `dir` has recorded, or else `dir` itself.
+fn locate(dir: &Path) -> Result<PathBuf, Exit> {
+    let Some(record) = MasterDirs::recorded_in(dir).map_err(failed)? else {
+        return Ok(dir.to_owned());
+    };
+    let paths: Vec<&Path> = record.paths().collect();
+    if let [only] = paths.as_slice() {
+        return Ok(only.to_path_buf());
+    }
+    let paths: Vec<String> = paths.iter().map(|path| path.display().to_string()).collect();
+    Err(Exit::Usage(format!(
+        "the masters of {} are in {}: name one of those with --survivor",
+        dir.display(),
+        paths.join(", ")
+    )))
 }
 
 /// Whether `master` reports that it has no state. False if it is unreachable. Fails if it has state

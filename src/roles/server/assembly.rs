@@ -1,7 +1,7 @@
 //! Assembles `dulse server`: checks its directories, starts the storage on them and then the S3
 //! gateway, and prints the ready text.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use dulse_process::Exit;
 use dulse_shared::net::{
@@ -11,6 +11,7 @@ use dulse_volume::config::check_volume_size_limit;
 
 use super::{
     disks::{DiskPlan, SeveralDisks, refuse_one_of_several},
+    master_dirs::{self, MasterDirs},
     membership::{omits_this_machine, refuse_master_state},
     no_master::NoMaster,
     one_disk::OneDisk,
@@ -47,11 +48,15 @@ pub(crate) fn run_server(args: ServerArgs) -> Result<(), Exit> {
         mounts::await_disks(&dirs);
     }
     let is_unlisted = omits_this_machine(&args.cluster.peers, &args.listen)?;
+    let given_master_dirs = master_dirs::parse_flag(&args.master_dir, &given_dirs)?;
+    if let ([only], []) = (given_dirs.as_slice(), given_master_dirs.as_slice()) {
+        mounts::await_master_disk(only);
+    }
     if is_unlisted || args.cluster.peers.len() > 1 {
         dirs.iter().try_for_each(|dir| yield_to_peers(dir))?;
     }
     if is_unlisted {
-        refuse_master_state(&dirs)?;
+        refuse_master_state(&dirs, &given_master_dirs)?;
         let configs = dir_configs(&dirs, &args)?;
         let plan = ServerPlan::without_master(&args)?;
         let s3 = args.s3.read(&dirs)?;
@@ -62,7 +67,12 @@ pub(crate) fn run_server(args: ServerArgs) -> Result<(), Exit> {
     } else if let [dir] = dirs.as_slice() {
         refuse_one_of_several(dir)?;
         let configs = dir_configs(&dirs, &args)?;
-        let plan = ServerPlan::new(&args)?;
+        let mut plan = ServerPlan::new(&args)?;
+        plan.master_dirs = master_dirs::validate(&given_master_dirs, &dirs, &[Some(dir.clone())])?;
+        if let Some(master_dirs) = &mut plan.master_dirs {
+            master_dirs.await_disks();
+            refuse_import_into_used(&minio, dir, master_dirs)?;
+        }
         let s3 = args.s3.read(&dirs)?;
         minio.mark()?;
         serve(&plan, s3, minio, async |metrics, tasks| {
@@ -71,7 +81,9 @@ pub(crate) fn run_server(args: ServerArgs) -> Result<(), Exit> {
     } else {
         let dirs = absolute(&dirs)?;
         let s3 = args.s3.read(&dirs)?;
-        let plan = DiskPlan::new(&args, dirs.len())?;
+        let mut plan = DiskPlan::new(&args, dirs.len())?;
+        let homes = plan.master_homes(&dirs);
+        plan.server.master_dirs = master_dirs::validate(&given_master_dirs, &dirs, &homes)?;
         serve(&plan.server, s3, minio, async |metrics, tasks| {
             SeveralDisks::start(&plan, dirs, metrics, tasks).await
         })
@@ -85,10 +97,25 @@ fn await_data_dirs(args: &ServerArgs) -> Result<Vec<PathBuf>, Exit> {
         dirs.push(default_dir()?);
     }
     mounts::await_disks(&dirs);
-    if let [only] = dirs.as_slice() {
-        mounts::await_master_disk(only);
-    }
     Ok(dirs)
+}
+
+/// Refuses to begin an import of MinIO's data beside a master that has been used. Deleting `dir` is
+/// the way to repeat an import, and must not leave the old catalog in use.
+fn refuse_import_into_used(
+    minio: &MinioDirs,
+    dir: &Path,
+    masters: &MasterDirs,
+) -> Result<(), Exit> {
+    let is_new_import = minio.takeover.is_some() && !mounts::is_initialized(dir);
+    match masters.paths().find(|master| is_new_import && mounts::is_initialized(master)) {
+        Some(used) => Err(Exit::Usage(format!(
+            "the import of MinIO's data needs a new master, but --master-dir {} has been used: move \
+             its files aside",
+            used.display()
+        ))),
+        None => Ok(()),
+    }
 }
 
 /// Makes the data directories absolute and normalized, because the disk roster identifies them by
@@ -200,6 +227,7 @@ fn announce(plan: &ServerPlan<'_>, storage: &impl Storage, s3: GatewayPorts, s3_
     }
     ready.s3(s3, |address| listening::url(s3_at, address));
     ready.status_page(&master_url);
+    plan.master_dirs.iter().flat_map(MasterDirs::paths).for_each(|dir| ready.state(dir));
     storage.describe_data(&mut ready);
     ready.suggest(&first_command(plan.args, &master_url));
     ready.print();

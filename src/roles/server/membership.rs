@@ -8,7 +8,10 @@ use std::path::{Path, PathBuf};
 use dulse_process::Exit;
 use dulse_shared::net::address::ServerAddress;
 
-use super::disks::is_one_of_several;
+use super::{
+    disks::is_one_of_several,
+    master_dirs::{MASTER_DIR, MasterDirs},
+};
 use crate::{
     flags::ListenArgs,
     roles::{
@@ -49,23 +52,28 @@ fn is_here(peer: &str, own: Option<&str>) -> bool {
     is_this_machine(peer) && !(resolves_to_loopback(peer) && resolves_to_loopback(own))
 }
 
-/// Refuses to run without a master if one of `dirs` has a master's state.
-pub(super) fn refuse_master_state(dirs: &[PathBuf]) -> Result<(), Exit> {
-    match dirs.iter().find(|dir| has_master_state(dir)) {
-        Some(dir) => Err(Exit::Usage(format!(
-            "this machine is not in --peers, but {} holds a master's state: list this machine's \
-             address in --peers, or, if that master is in no cluster, move its `master` subdirectory \
-             aside to join without one",
-            dir.display()
-        ))),
-        None => Ok(()),
-    }
+/// Refuses to run without a master if one of `dirs` or `master_dirs` has a master's state.
+pub(super) fn refuse_master_state(dirs: &[PathBuf], master_dirs: &[PathBuf]) -> Result<(), Exit> {
+    let in_data_dir = dirs.iter().find(|dir| has_master_state(dir));
+    let separate = master_dirs.iter().find(|dir| dir.join(MASTER_DATABASE).exists());
+    let (dir, state) = match (in_data_dir, separate) {
+        (Some(dir), _) => (dir, "`master`"),
+        (None, Some(dir)) => (dir, "files"),
+        (None, None) => return Ok(()),
+    };
+    Err(Exit::Usage(format!(
+        "this machine is not in --peers, but {} holds a master's state: list this machine's address \
+         in --peers, or, if that master is in no cluster, move its {state} aside to join without one",
+        dir.display()
+    )))
 }
 
 fn has_master_state(dir: &Path) -> bool {
-    // The roster of several disks places a master on one of them, which may be absent.
+    // The roster of several disks, or the record of `--master-dir`, places a master on a disk that
+    // may be absent.
     is_one_of_several(dir)
-        || [dir, &dir.join("master")].iter().any(|dir| dir.join(MASTER_DATABASE).exists())
+        || !matches!(MasterDirs::recorded_in(dir), Ok(None))
+        || [dir, &dir.join(MASTER_DIR)].iter().any(|dir| dir.join(MASTER_DATABASE).exists())
 }
 
 #[cfg(test)]
@@ -99,9 +107,16 @@ mod tests {
             let scratch = tempfile::tempdir().unwrap();
             let dirs = ["empty", "used"].map(|name| scratch.path().join(name));
             std::fs::create_dir_all(dirs[1].join("master")).unwrap();
-            refuse_master_state(&dirs).unwrap();
+            refuse_master_state(&dirs, &[]).unwrap();
             std::fs::write(dirs[1].join(name), "").unwrap();
-            refuse_master_state(&dirs).unwrap_err();
+            refuse_master_state(&dirs, &[]).unwrap_err();
         }
+        let scratch = tempfile::tempdir().unwrap();
+        let dirs = [scratch.path().to_owned()];
+        std::fs::write(dirs[0].join(MASTER_DIR), r#"{"version":1,"masters":[]}"#).unwrap();
+        refuse_master_state(&dirs, &[]).unwrap_err();
+        refuse_master_state(&[], &dirs).unwrap();
+        std::fs::write(dirs[0].join(MASTER_DATABASE), "").unwrap();
+        refuse_master_state(&[], &dirs).unwrap_err();
     }
 }

@@ -10,9 +10,11 @@
 //! | A directory that is a backup | Is restored | Is refused |
 //!
 //! On a machine that `--peers` does not list ([`membership`]), the storage is [`no_master`].
+//! With `--master-dir`, the masters' state is outside the data directories: [`master_dirs`].
 
 mod assembly;
 mod disks;
+mod master_dirs;
 mod membership;
 mod no_master;
 mod one_disk;
@@ -22,3 +24,4 @@ mod unused_store;
 
 pub(crate) use assembly::run_server;
 pub(crate) use disks::is_listed_on;
+pub(crate) use master_dirs::MasterDirs;

@@ -25,6 +25,7 @@ use parking_lot::Mutex;
 use tokio::sync::SetOnce;
 
 use super::{
+    master_dirs::MASTER_DIR,
     plan::{ServerPlan, volumes_beside},
     storage::{BoundPorts, MasterPorts, Storage},
 };
@@ -66,7 +67,7 @@ impl OneDisk {
         let restore = InPlaceRestore::find(&dirs)?;
         let beside =
             cluster_of(&dirs).map(|cluster| volumes_beside([plan.volume.clone()], cluster));
-        let config = plan.master_config(dir.join("master"), &plan.master, listening);
+        let config = plan.master_config(place_master(plan, dir)?, &plan.master, listening);
         let bound = bind_master(MasterConfig { beside, ..config }).await?;
         let ports =
             MasterPorts { public: bound.public_address(), cluster: bound.cluster_address() };
@@ -98,6 +99,20 @@ impl OneDisk {
             restore: Mutex::new(Some(restore)),
         })
     }
+}
+
+/// Returns the master's directory, after recording it in the data directory `dir` if it is elsewhere.
+/// A backup in `dir` must have been handed over, because its marker file has the record's name.
+fn place_master(plan: &ServerPlan<'_>, dir: &Path) -> Result<PathBuf, Exit> {
+    let Some(separate) = &plan.master_dirs else { return Ok(dir.join(MASTER_DIR)) };
+    separate.record_in(dir).map_err(|error| {
+        Exit::Failed(format!(
+            "cannot record --master-dir in {}: {error}; make room in the directory, let this user \
+             write to it, and mount nothing at that path",
+            dir.join(MASTER_DIR).display()
+        ))
+    })?;
+    Ok(separate.masters[0].dir.clone())
 }
 
 /// Opens the master's files, and puts the master into the returned cell. A failure stops `tasks`.

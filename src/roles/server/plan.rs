@@ -11,6 +11,7 @@ use dulse_shared::{
 };
 use dulse_volume::{DirConfig, VolumeServerConfig, server::VolumeOptions};
 
+use super::master_dirs::MasterDirs;
 use crate::{
     flags::{ServerArgs, VolumeDir},
     roles::{
@@ -28,6 +29,8 @@ pub(super) struct ServerPlan<'a> {
     pub(super) master: ServerAddress,
     pub(super) volume: ServerAddress,
     pub(super) volume_options: VolumeOptions,
+    /// The directories of `--master-dir`. `None` if the masters are in the data directories.
+    pub(super) master_dirs: Option<MasterDirs>,
 }
 
 impl<'a> ServerPlan<'a> {
@@ -53,7 +56,7 @@ impl<'a> ServerPlan<'a> {
         let master = address(args.master_port, args.master_cluster_port, "master")?;
         let volume = address(args.volume_port, args.volume_cluster_port, "volume")?;
         let volume_options = volume_options(args.fid_api, &args.store)?;
-        Ok(Self { args, listening, master, volume, volume_options })
+        Ok(Self { args, listening, master, volume, volume_options, master_dirs: None })
     }
 
     pub(super) fn master_config(

@@ -12,9 +12,9 @@ use dulse_shared::disk::{create_dir, fsync_dir, lock_dir};
 use dulse_volume::disk::{IDENTITY_FILE, identity_of};
 use serde::Deserialize;
 
+use super::master_dirs::MASTER_DIR;
 use crate::roles::mounts::REPLACEMENT_FILE;
 
-const MASTER_DIR: &str = "master";
 /// The files that an idle server writes, in the order in which they are moved aside. The master's
 /// directory is last, so that the next start detects and finishes an interrupted move.
 const STATE: [&str; 6] =

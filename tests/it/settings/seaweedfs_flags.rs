@@ -3,7 +3,7 @@
 use std::fs;
 
 use crate::{
-    harness::{Server, dulse, run},
+    harness::{Role, Server, dulse, run},
     needles::Needles,
 };
 
@@ -11,12 +11,17 @@ use crate::{
 fn the_masters_directory_does_not_become_a_data_disk() {
     let scratch = tempfile::tempdir().unwrap();
     let meta = scratch.path().join("meta");
+    let data = scratch.path().join("data");
     for flag in ["-master.dir", "-mdir"] {
-        let output = Server::builder().flag(format!("{flag}={}", meta.display())).run_to_exit();
+        let flag = format!("{flag}={}", meta.display());
+        let mut server = Server::builder().dir(&data).flag(&flag).start();
+        assert!(meta.join("raft.redb").exists() && !meta.join("dulse.json").exists());
+        assert!(server.terminate().success());
+
+        let output = Server::builder().role(Role::Volume).flag(flag).run_to_exit();
         let error = String::from_utf8(output.stderr).unwrap();
-        assert!(error.contains(&format!("{flag} is not supported")), "{error}");
+        assert!(error.contains("is not supported by `dulse volume`"), "{error}");
         assert_eq!(output.status.code(), Some(2));
-        assert!(!meta.exists());
     }
 }
 

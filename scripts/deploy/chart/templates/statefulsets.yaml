@@ -4,6 +4,7 @@
 {{- $isCluster := gt (int $.Values.servers.replicas) 1 }}
 {{- $hasZones := ($.Values.zones).enabled }}
 {{- $hasWebsites := and $isServer ($.Values.website).enabled }}
+{{- $hasMasterClaim := ($group.masterStorage).size }}
 {{- $safeStop := int $.Values.safeStopTimeoutSeconds }}
 {{- $scheme := include "dulse.scheme" $ | upper }}
 {{- $tokens := dict "admin" (ternary $.Values.adminToken.existingSecret "" $isServer) "changes" $.Values.changesToken.existingSecret }}
@@ -65,6 +66,9 @@ spec:
             - {{ $role }}
             {{- if and $isServer $isCluster }}
             - --peers={{ include "dulse.masters" $ }}
+            {{- end }}
+            {{- if $hasMasterClaim }}
+            - --master-dir=/master/dulse
             {{- end }}
             {{- if $.Values.tls.enabled }}
             - --tls-cert-file=/etc/dulse/tls.crt
@@ -173,6 +177,9 @@ spec:
           {{- end }}
           volumeMounts:
             - {name: data, mountPath: /data}
+            {{- if $hasMasterClaim }}
+            - {name: master, mountPath: /master}
+            {{- end }}
             - {name: secrets, mountPath: /etc/dulse, readOnly: true}
             {{- with $.Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
@@ -214,5 +221,19 @@ spec:
         resources:
           requests:
             storage: {{ $group.storage.size }}
+    {{- if $hasMasterClaim }}
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
+        name: master
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with $group.masterStorage.className }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests:
+            storage: {{ $group.masterStorage.size }}
+    {{- end }}
 {{- end }}
 {{- end }}

@@ -6,7 +6,7 @@
 {{- fail (printf "the name %s has more than 45 characters: set fullnameOverride" $name) }}
 {{- end }}
 
-{{- $reserved := `^(dir|ip|advertise|peers|master|cluster-secret-file|tls-.*|catalog-url.*|s3-key-file|s3-website.*|(.*-)?port)$` }}
+{{- $reserved := `^(dir|master-dir|ip|advertise|peers|master|cluster-secret-file|tls-.*|catalog-url.*|s3-key-file|s3-website.*|(.*-)?port)$` }}
 {{- range keys .Values.settings .Values.servers.settings .Values.volumeServers.settings }}
 {{- if regexMatch $reserved . }}
 {{- fail (printf "the chart sets --%s itself: remove it from the settings" .) }}
@@ -19,6 +19,11 @@
 
 {{- if and (or (.Values.website).domains .Values.ingress.hosts.website) (not (.Values.website).enabled) }}
 {{- fail "website.domains and ingress.hosts.website need website.enabled" }}
+{{- end }}
+
+{{- $masterStorage := .Values.servers.masterStorage | default dict }}
+{{- if and $masterStorage.className (not $masterStorage.size) }}
+{{- fail "servers.masterStorage.className needs servers.masterStorage.size" }}
 {{- end }}
 
 {{- if and .Values.changesToken.existingSecret (index .Values.settings "s3-only") }}
@@ -60,6 +65,9 @@
 {{- end }}
 {{- if and (contains "--rack=$(POD_ZONE)" $arguments) (not $hasZones) (not $replication) }}
 {{- fail "without zones, the recorded default replication cannot be met: keep zones.enabled, or set servers.settings.default-replication" }}
+{{- end }}
+{{- if eq (contains "--master-dir=" $arguments) (empty $masterStorage.size) }}
+{{- fail "servers.masterStorage cannot be added or removed, because a StatefulSet's claims cannot change: restore a backup into a new release" }}
 {{- end }}
 {{- if and .spec.replicas (ne (contains "--tls-cert-file=" $arguments) $.Values.tls.enabled) }}
 {{- fail "tls.enabled cannot change while servers run: uninstall the release, which keeps its data, and install it again" }}

@@ -10,7 +10,6 @@ use std::{
     sync::Arc,
 };
 
-use dulse_shared::disk::fsync_dir;
 use dulse_volume::{
     DirConfig,
     disk::{
@@ -20,10 +19,8 @@ use dulse_volume::{
 };
 
 use super::roster::{DiskRoster, ROSTER_FILE};
-use crate::roles::mounts::{self, REPLACEMENT_FILE};
+use crate::roles::mounts::{self, REPLACEMENT_FILE, device_of};
 
-/// The subdirectory of a disk that holds a master's state.
-pub(super) const MASTER_DIR: &str = "master";
 const PROBE_FILE: &str = "disks.probe";
 
 /// What identifies the disk at a data directory: its identity file, its device number and its copy
@@ -103,11 +100,6 @@ pub(super) fn check_own_file_system(dir: &Path, all: &[PathBuf]) -> Result<(), S
     }
 }
 
-/// The device number of the file system that holds `path`, or would hold it.
-pub(super) fn device_of(path: &Path) -> Option<u64> {
-    path.ancestors().find_map(|path| fs::metadata(path).ok()).map(|found| found.dev())
-}
-
 fn list(dir: &Path) -> io::Result<Vec<String>> {
     let entries = match fs::read_dir(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
@@ -144,19 +136,4 @@ pub(super) fn store_roster(dir: &Path, roster: &DiskRoster) -> io::Result<()> {
 /// kernel's cache for a long time.
 pub(super) fn probe(dir: &Path) -> io::Result<()> {
     RealDisk::test_write(&dir.join(PROBE_FILE))
-}
-
-/// Renames a disk's `master` directory, if it has one, to make way for a new master. The old state
-/// is kept.
-pub(super) fn set_master_aside(dir: &Path, now_secs: u64) -> io::Result<()> {
-    let aside = dir.join(format!("{MASTER_DIR}.unused-{now_secs}"));
-    match fs::rename(dir.join(MASTER_DIR), &aside) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        renamed => renamed?,
-    }
-    tracing::warn!(
-        "moved the state of a former master to {}: delete it once the cluster is healthy",
-        aside.display()
-    );
-    fsync_dir(dir)
 }

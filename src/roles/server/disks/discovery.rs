@@ -16,12 +16,12 @@ use dulse_shared::{disk::lock_dir, id::ServerId};
 use dulse_volume::disk::DataDirError;
 
 use super::{
-    directory::{self, DiskIdentity, MASTER_DIR},
+    directory::{self, DiskIdentity},
     ownership::{AmbiguousOwner, OwnerEvidence, own_roster},
     roster::{DiskRoster, ROSTER_FILE},
     state::MachineState,
 };
-use crate::roles::mounts;
+use crate::roles::{mounts, server::master_dirs::MASTER_DIR};
 
 /// The data directories that could be read, each with its identity and roster.
 type ReadableDirs<'a> = Vec<(&'a Path, DiskIdentity)>;
@@ -77,6 +77,25 @@ pub(super) fn discover(dirs: &[PathBuf], masters: usize) -> Result<MachineState,
     Ok(MachineState::new(roster, cluster, dirs.len()))
 }
 
+/// The data directory in which each master runs without `--master-dir`, or would at a first start.
+/// `None` for a master whose disk is absent.
+pub(super) fn master_homes(dirs: &[PathBuf], masters: usize) -> Vec<Option<PathBuf>> {
+    let readable = dirs.iter().filter_map(|dir| Some((dir.as_path(), directory::read(dir).ok()??)));
+    let found: ReadableDirs<'_> = readable.collect();
+    // `discover` reports rosters that contradict each other, or the number of masters.
+    let roster = stored_roster(&found).ok().flatten();
+    let mut homes: Vec<Option<PathBuf>> = if let Some(roster) = roster {
+        let dir_of = |disk: &ServerId| found.iter().find(|(_, it)| it.identity.server == *disk);
+        roster.masters().iter().map(|disk| Some(dir_of(disk)?.0.to_owned())).collect()
+    } else {
+        let mut dirs = dirs.to_vec();
+        dirs.sort_by_key(|dir| !has_master(dir));
+        dirs.into_iter().map(Some).collect()
+    };
+    homes.resize(masters, None);
+    homes
+}
+
 fn stored_roster(found: &ReadableDirs<'_>) -> Result<Option<DiskRoster>, Exit> {
     let claims = found.iter().map(|(dir, DiskIdentity { identity, roster, .. })| OwnerEvidence {
         dir,
@@ -100,7 +119,7 @@ fn stored_roster(found: &ReadableDirs<'_>) -> Result<Option<DiskRoster>, Exit> {
 /// is skipped on a first start, and in a trial with all directories on one file system.
 fn check_added(dir: &Path, all: &[PathBuf], found: &ReadableDirs<'_>) -> Result<(), String> {
     mounts::check(dir, None)?;
-    let device = directory::device_of(dir);
+    let device = mounts::device_of(dir);
     if found.iter().all(|(_, contents)| Some(contents.device) == device) {
         Ok(())
     } else {

@@ -32,7 +32,13 @@ pub(super) fn exchange(machine: &Machine) {
 /// Tells a master which disks hold masters.
 pub(super) fn inform(machine: &Machine, master: &Master) {
     let state = machine.state.lock();
+    let is_last = |disk| state.roster.disks().all(|it| it == disk || state.drained.contains(&it));
     let colocation = |disk| match state.master_needing(disk) {
+        // A master in `--master-dir` needs no disk, but stops with the process.
+        _ if machine.master_dirs.is_some() && is_last(disk) => {
+            Colocation::SameProcess { master: machine.master_address(0).to_string() }
+        }
+        _ if machine.master_dirs.is_some() => Colocation::Separate,
         Some(index) => Colocation::SameDisk {
             master: machine.master_address(index).to_string(),
             has_spare: state.can_leave(index, disk),
@@ -46,6 +52,9 @@ pub(super) fn inform(machine: &Machine, master: &Master) {
 
 /// Moves one master, if one is on a drained disk and the leader permits it.
 pub(super) async fn evacuate(machine: &Machine) {
+    if machine.master_dirs.is_some() {
+        return;
+    }
     let Some(index) = machine.state.lock().master_to_move() else { return };
     if let Err(problem) = ask_permission(machine, index).await {
         return tracing::debug!("{problem}");

@@ -9,6 +9,7 @@ use dulse_volume::{VolumeServerConfig, server::VolumeOptions};
 use parking_lot::Mutex;
 
 use super::state::{DiskCondition, MachineState};
+use crate::roles::server::master_dirs::MasterDirs;
 
 /// The interval at which tasks poll the shared state of the disks.
 pub(super) const TICK: Duration = Duration::from_millis(100);
@@ -21,6 +22,8 @@ pub(super) struct Machine {
     /// The configuration of each master in this process. A master's directory is chosen each time
     /// that it starts.
     pub(super) masters: Vec<MasterConfig>,
+    /// The directories of `--master-dir`. With them, no master runs on a data disk.
+    pub(super) master_dirs: Option<MasterDirs>,
     pub(super) master_options: MasterOptions,
     pub(super) volume_options: VolumeOptions,
     pub(super) metrics: Metrics,
@@ -57,6 +60,15 @@ impl Machine {
             let port = config.port;
             Some(format!("disk {} ({host}:{port}) has failed: {why}", dir.display()))
         };
-        self.dirs.iter().enumerate().filter_map(message).collect()
+        let mut messages: Vec<String> = self.dirs.iter().enumerate().filter_map(message).collect();
+        let failures = self.state.lock().master_dir_failures.clone();
+        for (master, dir) in self.master_dirs.iter().flat_map(MasterDirs::paths).enumerate() {
+            if let Some(why) = failures.get(&master) {
+                let address = self.master_address(master);
+                messages
+                    .push(format!("disk {} (master {address}) has failed: {why}", dir.display()));
+            }
+        }
+        messages
     }
 }

@@ -16,7 +16,7 @@ use super::{
     roster::DiskRoster,
     state::{DiskCondition, Mount},
 };
-use crate::roles::mounts;
+use crate::roles::{mounts, server::master_dirs::set_master_aside};
 
 /// The pause between two checks of a disk, which the kernel serves from its cache.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -77,6 +77,9 @@ fn examine(machine: &Machine, disk: usize, is_probed: bool) -> Result<Mount, Str
     if let Some(mount_point) = mount_point {
         state.roster.note_mount_point(&name_of(dir), name_of(&mount_point));
     }
+    if machine.master_dirs.is_some() {
+        state.roster.reassign_masters();
+    }
     let roster = state.roster.clone();
     let was_working = state.mounted(disk).is_some();
     drop(state);
@@ -94,6 +97,9 @@ fn examine(machine: &Machine, disk: usize, is_probed: bool) -> Result<Mount, Str
         machine.state.lock().disks[disk].stored_masters = roster.masters().to_vec();
     }
     unless_full(written)?;
+    if let Some(master_dirs) = machine.master_dirs.as_ref().filter(|_| !was_working) {
+        unless_full(master_dirs.record_in(dir))?;
+    }
     Ok(Mount { server: contents.identity.server, device: contents.device })
 }
 
@@ -130,8 +136,7 @@ fn take_over_if_foreign(
     // This disk held one of this machine's masters when it left, and has held the other machine's
     // master since.
     if [own, foreign].iter().all(|roster| roster.masters().contains(&contents.identity.server)) {
-        directory::set_master_aside(dir, Clock::System.wall_secs())
-            .map_err(|error| format!("cannot rename `master`: {error}"))?;
+        set_master_aside(dir).map_err(|error| format!("cannot rename `master`: {error}"))?;
     }
     Ok(())
 }

@@ -10,7 +10,7 @@ use dulse_shared::{
 };
 use dulse_volume::VolumeServerConfig;
 
-use super::ports::following;
+use super::{discovery::master_homes, ports::following};
 use crate::{
     flags::ServerArgs,
     roles::server::plan::{ServerPlan, dir_configs},
@@ -63,6 +63,11 @@ impl<'a> DiskPlan<'a> {
             return Err(Exit::Usage(one_line(&error)));
         };
         Ok(Self { server, own_masters, master_listening, peers, volumes })
+    }
+
+    /// The data directory in which each of this process's masters runs without `--master-dir`.
+    pub(in crate::roles::server) fn master_homes(&self, dirs: &[PathBuf]) -> Vec<Option<PathBuf>> {
+        master_homes(dirs, self.own_masters.len())
     }
 
     pub(super) fn master_configs(&self) -> Vec<MasterConfig> {

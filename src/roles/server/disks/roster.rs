@@ -153,6 +153,18 @@ impl DiskRoster {
         self.generation += 1;
     }
 
+    /// Assigns each master whose disk has left the server to a disk that has none. Masters in
+    /// `--master-dir` do not run on their disks, but return to them if the flag is dropped.
+    pub(super) fn reassign_masters(&mut self) {
+        for master in 0..self.masters.len() {
+            let is_listed = self.disks().any(|disk| disk == self.masters[master]);
+            let spare = self.disks().find(|disk| !self.masters.contains(disk));
+            if let Some(spare) = spare.filter(|_| !is_listed) {
+                self.move_master(master, spare);
+            }
+        }
+    }
+
     pub(super) fn finish_replacements(&mut self, done: &BTreeSet<ServerId>) {
         self.replaced.retain(|id| !done.contains(id));
         self.generation += 1;
@@ -178,6 +190,16 @@ mod tests {
         assert!(roster.replaced().is_empty());
         roster.note_disk("/b", 3.into());
         assert_eq!(*roster.replaced(), [1.into()].into());
+    }
+
+    #[test]
+    fn a_master_is_reassigned_only_once_its_disk_has_left() {
+        let mut roster = roster();
+        roster.reassign_masters();
+        assert_eq!(roster.masters(), [1.into()]);
+        roster.note_disk("/a", 3.into());
+        roster.reassign_masters();
+        assert_eq!(roster.masters(), [3.into()]);
     }
 
     #[test]

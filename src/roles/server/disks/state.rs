@@ -5,7 +5,7 @@
 //! that lost its directory. The roster records the move only once the master is a voter, so a disk
 //! that returns before then is still its home.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use dulse_shared::id::{ClusterId, ServerId};
 
@@ -61,12 +61,21 @@ pub(super) struct MachineState {
     pub(super) drained: BTreeSet<ServerId>,
     /// The index of the master that has the leader's permission to leave its drained disk.
     pub(super) departing: Option<usize>,
+    /// Why a master cannot run in its `--master-dir`, by the master's index.
+    pub(super) master_dir_failures: BTreeMap<usize, String>,
 }
 
 impl MachineState {
     pub(super) fn new(roster: DiskRoster, cluster: Option<ClusterId>, disks: usize) -> Self {
         let disks = vec![DiskState::default(); disks];
-        Self { roster, cluster, disks, drained: BTreeSet::new(), departing: None }
+        Self {
+            roster,
+            cluster,
+            disks,
+            drained: BTreeSet::new(),
+            departing: None,
+            master_dir_failures: BTreeMap::new(),
+        }
     }
 
     /// The disk with this index in `--dir`. `None` unless it is working.

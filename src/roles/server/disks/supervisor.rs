@@ -3,7 +3,12 @@
 //! Each role has its own tasks, so its failure stops nothing else. A stopped role holds no file
 //! open, so its disk can be unmounted.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    future::pending,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 
 use dulse_master::{Master, MasterConfig, VolumesBeside};
 use dulse_process::Exit;
@@ -19,14 +24,20 @@ use tokio::{
 };
 
 use super::{
-    directory::{self, MASTER_DIR},
     discovery::name_of,
     evacuation,
     machine::{Machine, TICK},
     monitor::monitor,
     state::{MachineState, MountedDisk},
 };
-use crate::roles::{master::start_master, server::plan, volume::start_volume};
+use crate::roles::{
+    master::start_master,
+    server::{
+        master_dirs::{MASTER_DIR, MasterDir, set_master_aside},
+        plan,
+    },
+    volume::start_volume,
+};
 
 /// The first pause before restarting a role that failed on a working disk. The pause doubles with
 /// each failure.
@@ -62,7 +73,10 @@ enum StopReason {
 /// One run of a master or volume server on one disk, from its start to its stop.
 struct RoleRun<'a> {
     machine: &'a Machine,
-    mounted: MountedDisk,
+    /// The data directory or `--master-dir` in which the role runs.
+    dir: &'a Path,
+    /// The data disk on which the role runs. `None` for a master in `--master-dir`.
+    mounted: Option<MountedDisk>,
     supervisor: &'a Tasks,
     tasks: Tasks,
     metrics: Metrics,
@@ -82,10 +96,16 @@ impl Supervisor {
             );
         }
         for master in 0..machine.masters.len() {
-            masters.spawn(
-                "master supervisor",
-                supervise_master(machine.clone(), master, masters.clone()),
-            );
+            let name = "master supervisor";
+            match machine.master_dirs.as_ref().map(|dirs| dirs.masters[master].clone()) {
+                Some(dir) => masters.spawn(
+                    name,
+                    supervise_separate_master(machine.clone(), master, dir, masters.clone()),
+                ),
+                None => {
+                    masters.spawn(name, supervise_master(machine.clone(), master, masters.clone()))
+                }
+            }
         }
         for supervisor in [volumes.clone(), masters.clone()] {
             let inner = process.clone();
@@ -123,17 +143,16 @@ async fn supervise_volume(machine: Arc<Machine>, disk: usize, supervisor: Tasks)
     while let Some(mounted) =
         wait_for(&machine, &supervisor, |state| state.reserve_for_volume_server(disk)).await
     {
-        let run = RoleRun::new(&machine, mounted, &supervisor);
-        let reason = run_volume(&run).await;
+        let run = RoleRun::on_disk(&machine, mounted, &supervisor);
+        let reason = run_volume(&run, disk).await;
         let failure = run.finish("volume server", reason);
         machine.state.lock().disks[disk].volume_failure.clone_from(&failure);
         run.back_off(failure.is_some(), &mut restart_pause).await;
     }
 }
 
-async fn run_volume(run: &RoleRun<'_>) -> StopReason {
+async fn run_volume(run: &RoleRun<'_>, disk: usize) -> StopReason {
     let machine = run.machine;
-    let disk = run.mounted.disk;
     let config = machine.volumes[disk].clone();
     let server = match run
         .start(start_volume(config, machine.volume_options, &run.metrics, &run.tasks))
@@ -181,8 +200,8 @@ async fn supervise_master(machine: Arc<Machine>, index: usize, supervisor: Tasks
         mounted
     };
     while let Some(mounted) = wait_for(&machine, &supervisor, reserve).await {
-        let run = RoleRun::new(&machine, mounted, &supervisor);
-        let reason = run_master(&run, index, &mut joining_on).await;
+        let run = RoleRun::on_disk(&machine, mounted, &supervisor);
+        let reason = run_master(&run, index, mounted, &mut joining_on).await;
         let failure = run.finish("master", reason);
         machine.live.give_up_opening(index);
         {
@@ -196,37 +215,72 @@ async fn supervise_master(machine: Arc<Machine>, index: usize, supervisor: Tasks
     }
 }
 
+/// Keeps a master running in its `--master-dir` while the disk of that is mounted. It never moves to
+/// a data disk.
+async fn supervise_separate_master(
+    machine: Arc<Machine>,
+    index: usize,
+    place: MasterDir,
+    supervisor: Tasks,
+) {
+    let mut restart_pause = FIRST_RESTART_PAUSE;
+    let note_failure = |why| machine.state.lock().master_dir_failures.insert(index, why);
+    while !supervisor.is_stopping() {
+        let checked = place.clone();
+        let mounted = tokio::select! {
+            mounted = spawn_blocking(move || checked.check_mounted()) => mounted,
+            () = supervisor.stopped() => return,
+        };
+        if let Err(why) = mounted.unwrap_or_else(|error| Err(error.to_string())) {
+            if note_failure(why.clone()).as_ref() != Some(&why) {
+                tracing::error!("waiting for the disk of {}: {why}", place.dir.display());
+            }
+            machine.live.give_up_opening(index);
+            supervisor.pause(FIRST_RESTART_PAUSE).await;
+            continue;
+        }
+        let run = RoleRun::new(&machine, &place.dir, None, &supervisor);
+        let reason = match run.start(open_master(&run, index, place.dir.clone())).await {
+            Ok(master) => {
+                machine.state.lock().master_dir_failures.remove(&index);
+                serve_master(&run, index, &master, pending()).await
+            }
+            Err(reason) => reason,
+        };
+        let failure = run.finish("master", reason);
+        machine.live.give_up_opening(index);
+        let has_failed = failure.is_some();
+        if let Some(why) = failure {
+            note_failure(why);
+        }
+        run.back_off(has_failed, &mut restart_pause).await;
+    }
+}
+
 async fn run_master(
     run: &RoleRun<'_>,
     index: usize,
+    mounted: MountedDisk,
     joining_on: &mut Option<MountedDisk>,
 ) -> StopReason {
     let machine = run.machine;
-    let mounted = run.mounted;
-    let dir = &machine.dirs[mounted.disk];
     let is_home = machine.state.lock().home_of(index) == Some(mounted);
     let start = async {
         if !is_home && *joining_on != Some(mounted) {
-            let dir = dir.clone();
-            let now = Clock::System.wall_secs();
-            let moved = spawn_blocking(move || directory::set_master_aside(&dir, now)).await;
+            let dir = run.dir.to_owned();
+            let moved = spawn_blocking(move || set_master_aside(&dir)).await;
             let moved = moved.unwrap_or_else(|error| Err(error.into()));
             moved.map_err(|error| Exit::Failed(format!("cannot rename `master`: {error}")))?;
         }
         *joining_on = (!is_home).then_some(mounted);
-        let dir = dir.join(MASTER_DIR);
-        let beside = volumes_beside(machine);
-        let config = MasterConfig { dir, beside, ..machine.masters[index].clone() };
-        start_master(config, machine.master_options, &run.metrics, &run.tasks).await
+        open_master(run, index, run.dir.join(MASTER_DIR)).await
     };
     let master = match run.start(start).await {
-        Ok(master) => Arc::new(master),
+        Ok(master) => master,
         Err(reason) => return reason,
     };
-    evacuation::inform(machine, &master);
-    machine.live.set_master(index, Some(master.clone()));
     let stay = async {
-        if !is_home && !adopt_spare_disk(run, index, &master).await {
+        if !is_home && !adopt_spare_disk(run, index, mounted, &master).await {
             return StopReason::Displaced;
         }
         *joining_on = None;
@@ -235,6 +289,26 @@ async fn run_master(
         }
         StopReason::Displaced
     };
+    serve_master(run, index, &master, stay).await
+}
+
+async fn open_master(run: &RoleRun<'_>, index: usize, dir: PathBuf) -> Result<Arc<Master>, Exit> {
+    let machine = run.machine;
+    let beside = volumes_beside(machine);
+    let config = MasterConfig { dir, beside, ..machine.masters[index].clone() };
+    start_master(config, machine.master_options, &run.metrics, &run.tasks).await.map(Arc::new)
+}
+
+/// Routes requests to `master` until it is interrupted or `stay` ends, and then closes it.
+async fn serve_master(
+    run: &RoleRun<'_>,
+    index: usize,
+    master: &Arc<Master>,
+    stay: impl Future<Output = StopReason>,
+) -> StopReason {
+    let machine = run.machine;
+    evacuation::inform(machine, master);
+    machine.live.set_master(index, Some(master.clone()));
     let reason = tokio::select! {
         reason = run.interrupted() => reason,
         reason = stay => reason,
@@ -246,9 +320,14 @@ async fn run_master(
     reason
 }
 
-/// Waits until the master is a voter, then records the spare disk as its home. Returns `false` if
+/// Waits until the master is a voter, then records the `spare` disk as its home. Returns `false` if
 /// it has to return to its former disk instead.
-async fn adopt_spare_disk(run: &RoleRun<'_>, index: usize, master: &Master) -> bool {
+async fn adopt_spare_disk(
+    run: &RoleRun<'_>,
+    index: usize,
+    spare: MountedDisk,
+    master: &Master,
+) -> bool {
     let clock = Clock::System;
     let mut returned = None;
     while !master.is_voter() {
@@ -263,11 +342,11 @@ async fn adopt_spare_disk(run: &RoleRun<'_>, index: usize, master: &Master) -> b
         sleep(TICK).await;
     }
     let mut state = run.machine.state.lock();
-    state.roster.move_master(index, run.mounted.mount.server);
+    state.roster.move_master(index, spare.mount.server);
     state.end_departure(index);
     drop(state);
     let port = master.public_address().port();
-    let dir = run.machine.dirs[run.mounted.disk].display();
+    let dir = run.dir.display();
     tracing::info!("the master on port {port} has moved to {dir}");
     true
 }
@@ -297,9 +376,18 @@ async fn wait_for(
 }
 
 impl<'a> RoleRun<'a> {
-    fn new(machine: &'a Machine, mounted: MountedDisk, supervisor: &'a Tasks) -> Self {
-        let metrics = machine.metrics.labelled("disk", &name_of(&machine.dirs[mounted.disk]));
-        Self { machine, mounted, supervisor, tasks: supervisor.independent(), metrics }
+    fn new(
+        machine: &'a Machine,
+        dir: &'a Path,
+        mounted: Option<MountedDisk>,
+        supervisor: &'a Tasks,
+    ) -> Self {
+        let metrics = machine.metrics.labelled("disk", &name_of(dir));
+        Self { machine, dir, mounted, supervisor, tasks: supervisor.independent(), metrics }
+    }
+
+    fn on_disk(machine: &'a Machine, mounted: MountedDisk, supervisor: &'a Tasks) -> Self {
+        Self::new(machine, &machine.dirs[mounted.disk], Some(mounted), supervisor)
     }
 
     async fn start<R>(
@@ -315,9 +403,13 @@ impl<'a> RoleRun<'a> {
         }
     }
 
-    /// Waits until the role's disk has failed or was exchanged, or the process stops.
+    /// Waits until the role's data disk has failed or was exchanged, or the process stops.
     async fn disk_lost(&self) -> StopReason {
-        while self.machine.state.lock().mounted(self.mounted.disk) == Some(self.mounted) {
+        let Some(mounted) = self.mounted else {
+            self.supervisor.stopped().await;
+            return StopReason::Stopping;
+        };
+        while self.machine.state.lock().mounted(mounted.disk) == Some(mounted) {
             if !self.supervisor.pause(TICK).await {
                 return StopReason::Stopping;
             }
@@ -339,7 +431,7 @@ impl<'a> RoleRun<'a> {
         let limit =
             if matches!(reason, StopReason::Stopping) { STOP_LIMIT } else { FAILED_CLOSE_LIMIT };
         if timeout(limit, close).await.is_err() {
-            let dir = self.machine.dirs[self.mounted.disk].display();
+            let dir = self.dir.display();
             tracing::warn!("disk {dir} does not respond, so its files stay open");
         }
     }
@@ -350,7 +442,7 @@ impl<'a> RoleRun<'a> {
         self.tasks.stop();
         self.metrics.withdraw();
         let StopReason::Failed(why) = reason else { return None };
-        let dir = self.machine.dirs[self.mounted.disk].display();
+        let dir = self.dir.display();
         tracing::error!("the {role} on {dir} has stopped, and restarts if the disk works: {why}");
         Some(format!("its {role} has stopped: {why}"))
     }
