@@ -366,7 +366,11 @@ impl Cluster {
         node.process.kill9();
         node.process.spawn();
         // One scrub, so that the next fault does not meet undetected corruption.
-        sleep(MEANWHILE);
+        eventually(&format!("{name} scrubs or repairs its catalog"), WHOLE_LIMIT, || {
+            sleep(POLL);
+            let metrics = ["dulse_catalog_scrubs_total", "dulse_catalog_repairs_total"];
+            metrics.into_iter().filter_map(|it| self.metric(name, it)).find(|count| *count > 0.0)
+        });
     }
 
     /// Has every sync of a volume server fail.

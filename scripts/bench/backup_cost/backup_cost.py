@@ -48,7 +48,7 @@ from servers import request, say
 
 CASES = ("cost", "generations", "upgrade", "restore")
 ROUNDS_LIMIT_S = 5
-SCRUB_LIMIT_S = 600
+SCRUB_LIMIT_S = 6000
 MB = 1_000_000
 MIB = 1 << 20
 

@@ -197,7 +197,7 @@ fn write_all(writer: &mut Writer, changed: &UnflushedRows) -> io::Result<()> {
     changed.iter().try_for_each(|(key, row)| writer.set(key, row.as_ref()))
 }
 
-fn unless_stopped(stop: &CancellationToken) -> io::Result<()> {
+pub(super) fn unless_stopped(stop: &CancellationToken) -> io::Result<()> {
     if stop.is_cancelled() { Err(io::ErrorKind::Interrupted.into()) } else { Ok(()) }
 }
 

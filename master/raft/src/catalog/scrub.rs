@@ -7,8 +7,11 @@
 use std::{io, time::Duration};
 
 use dulse_shared::clock::{BootTime, Clock};
+use tokio_util::sync::CancellationToken;
 
 use super::{
+    corruption::is_corrupt,
+    persist::unless_stopped,
     rows::Catalog,
     shrink::ROW_OVERHEAD_BYTES,
     state::State,
@@ -103,9 +106,24 @@ impl Range {
     }
 }
 
-#[cfg(test)]
 impl Catalog {
+    /// Verifies every row and the digest, in one view and without pauses, before a decision that
+    /// relies on the catalog's health. Damage is no error: `damage` has it. This call blocks.
+    pub(crate) fn verify(&self, stop: &CancellationToken) -> io::Result<()> {
+        let writing = self.0.writing.lock();
+        let verified = self.read(
+            |_| (),
+            |(), serving| {
+                let shadow = self.shadow_of(serving)?;
+                drop(writing);
+                shadow.for_each(|_, _| unless_stopped(stop))
+            },
+        );
+        verified.or_else(|error| if is_corrupt(&error) { Ok(()) } else { Err(error) })
+    }
+
     /// Scrubs without pauses, and returns the total size of the rows in bytes.
+    #[cfg(test)]
     pub(super) fn scrub(&self) -> io::Result<u64> {
         let mut scrub = Scrub::new(self.clone());
         loop {

@@ -18,14 +18,7 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::{
-    error::ProposeError,
-    monitor,
-    node::Raft,
-    rpc,
-    scrubbing::{self, Pace},
-    type_config::NodeId,
-};
+use super::{error::ProposeError, monitor, node::Raft, rpc, type_config::NodeId};
 use crate::{catalog::mark_outdated, cluster_state::Command};
 
 /// The first pause after a failed attempt to fetch the catalog. It doubles up to
@@ -152,8 +145,9 @@ impl Raft {
                 format!("salvaging the damaged S3 catalog failed: {error}"),
             )
         };
-        // Scrub first, so that a rebuild does not stop at damage which no read has found yet.
-        scrubbing::scrub(self, Pace::Full).await.map_err(failed)?;
+        // Verify first, so that a rebuild does not stop at damage which no read has found yet.
+        let stop = self.stopping.clone();
+        self.catalog.blocking(move |catalog| catalog.verify(&stop)).await.map_err(failed)?;
         let term = self.status.confirmed_term().ok_or(ProposeError::NotLeader { leader: None })?;
         if self.catalog.damage().is_none() {
             return Ok(None);

@@ -14,7 +14,7 @@ use crate::{
 };
 
 const LEADER_POLL: Duration = Duration::from_millis(250);
-/// The pause after each step of a background scrub, as a multiple of the step's time. The scrub so
+/// The pause after each step of a scrub, as a multiple of the step's time. The scrub so
 /// takes a tenth of the disk's time, and yields when the disk or the CPU is busy.
 const PAUSE_PER_STEP: u32 = 9;
 /// The longest pause, because a step may have waited for a flush.
@@ -23,20 +23,17 @@ const MAX_PAUSE: Duration = Duration::from_secs(1);
 const BYTES_PER_INTERVAL: u64 = 512 << 20;
 const MAX_SCALED_INTERVAL: Duration = Duration::from_hours(7 * 24);
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Pace {
-    Background,
-    Full,
-}
-
 /// Scrubs the catalog once the cluster serves, and then after each interval, unless that is zero.
 pub(super) async fn run(raft: &Raft, options: &MasterOptions) {
     while raft.status.leader().is_none() {
         sleep(LEADER_POLL).await;
     }
     loop {
-        if let Err(error) = scrub(raft, Pace::Background).await {
-            report(raft, "scrub", &error);
+        match scrub_and_shrink(raft).await {
+            Ok(()) => _ = raft.counters.scrubs.inc(),
+            // The catalog records its corruption itself.
+            Err(error) if is_corrupt(&error) => {}
+            Err(error) => report(raft, "scrub", &error),
         }
         if options.scrub_interval.is_zero() {
             return;
@@ -54,18 +51,7 @@ fn interval(options: &MasterOptions, catalog_bytes: u64) -> Duration {
     options.scrub_interval.saturating_mul(factor.max(1)).min(MAX_SCALED_INTERVAL)
 }
 
-/// Scrubs the catalog file, and shrinks it if needed. Corruption is not returned as an error,
-/// because the catalog records it itself.
-pub(super) async fn scrub(raft: &Raft, pace: Pace) -> io::Result<()> {
-    match scrub_and_shrink(raft, pace).await {
-        Ok(()) => _ = raft.counters.scrubs.inc(),
-        Err(error) if is_corrupt(&error) => {}
-        Err(error) => return Err(error),
-    }
-    Ok(())
-}
-
-async fn scrub_and_shrink(raft: &Raft, pace: Pace) -> io::Result<()> {
+async fn scrub_and_shrink(raft: &Raft) -> io::Result<()> {
     let mut scrub = Scrub::new(raft.catalog.clone());
     let row_bytes = loop {
         let began = Instant::now();
@@ -73,12 +59,7 @@ async fn scrub_and_shrink(raft: &Raft, pace: Pace) -> io::Result<()> {
             ScrubStep::More(rest) => scrub = rest,
             ScrubStep::Done { row_bytes } => break row_bytes,
         }
-        if raft.stopping.is_cancelled() {
-            return Err(io::ErrorKind::Interrupted.into());
-        }
-        if pace == Pace::Background {
-            sleep((began.elapsed() * PAUSE_PER_STEP).min(MAX_PAUSE)).await;
-        }
+        sleep((began.elapsed() * PAUSE_PER_STEP).min(MAX_PAUSE)).await;
     };
     let stop = raft.stopping.clone();
     raft.catalog.blocking(move |catalog| catalog.shrink(row_bytes, &stop)).await

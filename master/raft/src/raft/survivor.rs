@@ -18,6 +18,7 @@ use dulse_shared::{
     wire::{FeatureLevel, Timeline},
 };
 use openraft::EntryPayload;
+use tokio_util::sync::CancellationToken;
 
 use super::{
     bootstrap::open_catalog,
@@ -123,6 +124,8 @@ impl Survivor {
         let catalog = open_catalog(&dir, &contents)?;
         let storage = Storage::spawn(database).map_err(failed)?;
         let flushed = async {
+            // The other masters' catalogs are given up next, and opening this one reads little.
+            catalog.blocking(|catalog| catalog.verify(&CancellationToken::new())).await?;
             let applied = AppliedState::new(contents.snapshot.clone());
             let machine = StateMachine::new(
                 applied,

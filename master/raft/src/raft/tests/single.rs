@@ -1,10 +1,10 @@
 //! A single master: its first start, restarts, and the directories that it refuses.
 
-use dulse_shared::{clock::Clock, net::tasks::Tasks};
+use dulse_shared::{clock::Clock, net::tasks::Tasks, wire::Commit};
 
 use super::*;
 use crate::raft::{
-    ProposeError,
+    ProposeError, Survivor,
     database::{DATABASE_FILE, Database},
 };
 
@@ -85,6 +85,29 @@ async fn the_log_is_purged_behind_a_snapshot_and_a_restart_reads_both() {
     assert!(raft.applied.index() > applied);
     assert_eq!(granted(&raft.proposals.propose(grant(1)).await.unwrap()), 6_201..6_202);
     raft.stop().await;
+}
+
+#[tokio::test]
+async fn a_master_with_a_damaged_page_that_no_start_reads_is_no_survivor() {
+    let dir = tempfile::tempdir().unwrap();
+    let raft = Raft::start(config(dir.path()), &Tasks::new()).await.unwrap();
+    let rows = (0..100).map(|n| (format!("key-{n:02}"), Some(format!("value-{n:<500}").into())));
+    let commits = vec![Commit { rows: rows.collect(), ..Commit::default() }];
+    raft.proposals.propose(Command::ChangeCatalog { commits }).await.unwrap();
+    raft.catalog.flush().unwrap();
+    raft.catalog.store_checksums().unwrap();
+    raft.stop().await;
+    drop(raft);
+    let path = dir.path().join(crate::catalog::CATALOG_FILE);
+    eventually("the catalog is closed", || std::fs::File::open(&path).unwrap().try_lock().ok())
+        .await;
+    let mut bytes = std::fs::read(&path).unwrap();
+    let at = bytes.windows(8).position(|text| text == b"value-50").unwrap();
+    bytes[at] ^= 1;
+    std::fs::write(&path, bytes).unwrap();
+
+    let refusal = Survivor::open(dir.path()).unwrap().continue_alone().await.unwrap_err();
+    assert!(refusal.to_string().contains("is damaged: choose another survivor"), "{refusal}");
 }
 
 #[tokio::test]
