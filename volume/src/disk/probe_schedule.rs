@@ -46,6 +46,10 @@ struct WatchedDir {
 
 impl WatchedDir {
     fn look(&mut self, now: BootTime) {
+        // A second call that hangs on this disk would stop the upkeep of the others.
+        if self.dir.liveness().progress().is_blocked() {
+            return;
+        }
         let stamp = self.dir.files().stamp(self.dir.path()).ok().flatten();
         if std::mem::replace(&mut self.stamp, stamp) != stamp {
             self.settles_at = Some(now.plus(stamp.map_or(Duration::ZERO, FileStamp::granularity)));

@@ -35,7 +35,8 @@ pub(super) fn probe_files(store: &Store) {
         in_dir.map(|volume| volume.id()).collect()
     };
     for id in schedule.turn(now, ids_in) {
-        if store.open_volume(id).is_some_and(|volume| !probe_unless_busy(&volume)) {
+        let Some(volume) = store.open_volume(id) else { continue };
+        if volume.dir().liveness().progress().is_blocked() || !probe_unless_busy(&volume) {
             schedule.retry(id);
         }
     }

@@ -111,8 +111,8 @@ impl Assessor {
     }
 
     /// Like [`Assessor::as_leader`], for a follower's routine request. An assessment is reused for
-    /// the lifetime of its revision, so a finding that no server or volume causes can be that late
-    /// in the followers' metrics.
+    /// the lifetime of its revision, so a finding whose cause changes no layout, such as a server's
+    /// warning, can be that late in the followers' metrics.
     pub(crate) fn for_routine(&self) -> Result<Arc<Assessment>, Problem> {
         self.cluster.log.require_leadership()?;
         let now = self.cluster.clock.boot();
