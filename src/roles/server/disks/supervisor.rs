@@ -225,6 +225,7 @@ async fn supervise_separate_master(
 ) {
     let mut restart_pause = FIRST_RESTART_PAUSE;
     let note_failure = |why| machine.state.lock().master_dir_failures.insert(index, why);
+    let mut was_unmounted = false;
     while !supervisor.is_stopping() {
         let checked = place.clone();
         let mounted = tokio::select! {
@@ -236,8 +237,12 @@ async fn supervise_separate_master(
                 tracing::error!("waiting for the disk of {}: {why}", place.dir.display());
             }
             machine.live.give_up_opening(index);
+            was_unmounted = true;
             supervisor.pause(FIRST_RESTART_PAUSE).await;
             continue;
+        }
+        if std::mem::take(&mut was_unmounted) {
+            machine.state.lock().master_dir_failures.remove(&index);
         }
         let run = RoleRun::new(&machine, &place.dir, None, &supervisor);
         let reason = match run.start(open_master(&run, index, place.dir.clone())).await {

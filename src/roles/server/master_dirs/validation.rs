@@ -36,6 +36,14 @@ pub(in crate::roles::server) fn parse_flag(
                 data.display()
             )));
         }
+        let nested = dir.join(MASTER_DIR);
+        if !has_state(dir) && has_state(&nested) {
+            return Err(Exit::Usage(format!(
+                "--master-dir {} has a master's state in a subdirectory: move {}",
+                dir.display(),
+                describe_move(&nested, dir)
+            )));
+        }
         if has_volume_files(dir) {
             return Err(Exit::Usage(format!(
                 "--master-dir {} holds volumes: pass it as --dir, or choose another directory",
@@ -138,6 +146,9 @@ fn check_count(given: usize, masters: usize) -> Result<(), String> {
 
 /// Fails while a master's files are still in its data directory.
 fn check_moved_from_data_dirs(given: &[PathBuf], homes: &[Option<PathBuf>]) -> Result<(), String> {
+    for (home, new) in homes.iter().zip(given) {
+        home.iter().try_for_each(|home| check_one_state(&home.join(MASTER_DIR), new))?;
+    }
     let remaining = homes.iter().zip(given).filter_map(|(home, dir)| {
         let old = home.as_ref()?.join(MASTER_DIR);
         let mut entries = fs::read_dir(&old).ok()?.flatten();
@@ -161,6 +172,7 @@ fn check_moved_from_recorded(
     record: &MasterDirs,
 ) -> Result<(), String> {
     for (old, new) in record.paths().zip(given).filter(|(old, new)| !is_same(old, new)) {
+        check_one_state(old, new)?;
         let replacement = new.join(REPLACEMENT_FILE);
         let otherwise = if has_state(old) {
             "If you have copied them, move the old directory aside".to_owned()
@@ -178,6 +190,21 @@ fn check_moved_from_recorded(
         ));
     }
     Ok(())
+}
+
+/// Fails if both directories have a master's state. Moving the old one's files would overwrite what
+/// may be the only catalog, since a start with the wrong flags creates an empty master.
+fn check_one_state(old: &Path, new: &Path) -> Result<(), String> {
+    if !has_state(old) || !has_state(new) {
+        return Ok(());
+    }
+    Err(format!(
+        "{} and the new --master-dir {} each have a master's state, so move no files between them. \
+         If the new one has the cluster's state, move the old directory aside. Otherwise move the new \
+         one's files aside first",
+        old.display(),
+        new.display()
+    ))
 }
 
 /// Fails if the loss of one file system would take two masters, and with them the quorum.
@@ -287,6 +314,25 @@ mod tests {
         machine.start(&["copy"], 1).unwrap();
         fs::remove_dir_all(machine.path("copy")).unwrap();
         machine.start(&["new"], 1).unwrap();
+    }
+
+    #[test]
+    fn no_refusal_advises_overwriting_a_state() {
+        let machine = Machine::new();
+        machine.create("ssd", MASTER_DATABASE);
+        machine.create("data/master", MASTER_DATABASE);
+        machine.assert_refused(&["ssd"], "move no files between them");
+        fs::remove_dir_all(machine.path("data/master")).unwrap();
+        machine.start(&["typo"], 1).unwrap();
+        machine.create("typo", MASTER_DATABASE);
+        machine.assert_refused(&["ssd"], "move no files between them");
+    }
+
+    #[test]
+    fn a_state_that_was_moved_into_an_existing_directory_is_not_left_behind() {
+        let machine = Machine::new();
+        machine.create("ssd/master", MASTER_DATABASE);
+        machine.assert_refused(&["ssd"], "move the files in /ssd/master to /ssd");
     }
 
     #[test]
