@@ -23,7 +23,7 @@ Backend = Literal["embedded", "postgres"]
 
 # A server keeps its address across runs. The ports are free because the run has its own network namespace.
 FIRST_PORTS = {"small": 9100, "large": 9200}
-SETTLE_LIMIT_S, COMMAND_LIMIT_S = 600, 7200
+SETTLE_LIMIT_S, COMMAND_LIMIT_S = 6000, 7200
 MEMORY_POLL_S = 0.02
 
 

@@ -10,7 +10,7 @@
 //! - [`salvage`]: repairs from a replica that is being replaced or is in the trash.
 //! - `displaced`: files that were removed or replaced while they were open.
 //! - `marks`: whether a replica is stale, and what may become of its files.
-//! - `moving`, `staged_files`: the source and the files of a move's staged copy.
+//! - `move_order`, `moving`, `staged_files`: the order, source and files of a move's staged copy.
 //! - `base`: the erasure-coded part of a volume.
 //! - `space`: the claim of a new replica, and uploads that another replica has no space for.
 
@@ -27,6 +27,7 @@ pub mod log;
 pub mod map;
 pub(crate) mod marks;
 pub mod metrics;
+mod move_order;
 pub(crate) mod moving;
 pub(crate) mod needle_data;
 mod obstacle;

@@ -3,7 +3,6 @@
 
 use std::{io, sync::Arc};
 
-use dulse_protocol::staging::ORDER_LIFETIME;
 use dulse_shared::id::ServerId;
 
 use super::{log::Snapshot, staged_files::SourceFiles, volume::Volume};
@@ -12,14 +11,13 @@ use crate::disk::VolumeFile;
 /// Records the target that the leader's latest poll named, if any. Returns the previous one.
 pub(crate) fn note_move_target(volume: &Volume, target: Option<ServerId>) -> Option<ServerId> {
     let previous = move_target(volume);
-    *volume.move_target.lock() = target.map(|target| (target, volume.clock().boot()));
+    volume.move_order.set_target(target, volume.clock());
     previous
 }
 
 /// The server that stages a copy of the volume, while the leader's order holds.
 pub(crate) fn move_target(volume: &Volume) -> Option<ServerId> {
-    let (target, ordered_at) = (*volume.move_target.lock())?;
-    (volume.clock().since(ordered_at) < ORDER_LIFETIME).then_some(target)
+    volume.move_order.target(volume.clock())
 }
 
 /// Whether the target of a move has become a member, and the source is about to leave. The volume

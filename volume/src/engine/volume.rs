@@ -13,7 +13,7 @@ use std::{
 
 use dulse_shared::{
     clock::{BootTime, Clock},
-    id::{Collection, LogIndex, NeedleKey, ServerId, Ttl, VolumeId},
+    id::{Collection, LogIndex, NeedleKey, Ttl, VolumeId},
     wire::{
         Condition, Conversion, Epoch, Incarnation, Member, VolumeConfig, VolumeReport, VolumeState,
     },
@@ -29,6 +29,7 @@ use super::{
     log::{Log, Outbox, Progress, Queue},
     marks::MarkStatus,
     metrics::EngineMetrics,
+    move_order::MoveOrder,
     obstacle::WriteBlocker,
     records::Scanner,
     scrub::ScrubBook,
@@ -120,8 +121,7 @@ pub struct Volume {
     pub(crate) installed_in: OnceLock<Epoch>,
     /// The time until which uploads are refused, because another replica has no space for them.
     pub(super) uploads_paused_until: Mutex<Option<BootTime>>,
-    /// The server that stages a copy of the volume, and when the leader last said so.
-    pub(super) move_target: Mutex<Option<(ServerId, BootTime)>>,
+    pub(super) move_order: MoveOrder,
 }
 
 /// The volume's current configuration and what it allows, readable without the log's lock.

@@ -54,6 +54,21 @@ impl Scrub {
         Box::new(Self { catalog, next_key: String::new(), row_bytes: 0, range: None })
     }
 
+    /// Verifies every row and the digest, in one view and without pauses, before a decision that
+    /// relies on the catalog's health. Damage is no error: the catalog records it. This call blocks.
+    pub(crate) fn verify_all(catalog: &Catalog, stop: &CancellationToken) -> io::Result<()> {
+        let writing = catalog.0.writing.lock();
+        let verified = catalog.read(
+            |_| (),
+            |(), serving| {
+                let shadow = catalog.shadow_of(serving)?;
+                drop(writing);
+                shadow.for_each(|_, _| unless_stopped(stop))
+            },
+        );
+        verified.or_else(|error| if is_corrupt(&error) { Ok(()) } else { Err(error) })
+    }
+
     /// Verifies the next rows. This call blocks.
     pub(crate) fn step(mut self: Box<Self>) -> io::Result<ScrubStep> {
         let usable =
@@ -106,24 +121,9 @@ impl Range {
     }
 }
 
+#[cfg(test)]
 impl Catalog {
-    /// Verifies every row and the digest, in one view and without pauses, before a decision that
-    /// relies on the catalog's health. Damage is no error: `damage` has it. This call blocks.
-    pub(crate) fn verify(&self, stop: &CancellationToken) -> io::Result<()> {
-        let writing = self.0.writing.lock();
-        let verified = self.read(
-            |_| (),
-            |(), serving| {
-                let shadow = self.shadow_of(serving)?;
-                drop(writing);
-                shadow.for_each(|_, _| unless_stopped(stop))
-            },
-        );
-        verified.or_else(|error| if is_corrupt(&error) { Ok(()) } else { Err(error) })
-    }
-
     /// Scrubs without pauses, and returns the total size of the rows in bytes.
-    #[cfg(test)]
     pub(super) fn scrub(&self) -> io::Result<u64> {
         let mut scrub = Scrub::new(self.clone());
         loop {

@@ -19,7 +19,10 @@ use tokio::{
 };
 
 use super::{error::ProposeError, monitor, node::Raft, rpc, type_config::NodeId};
-use crate::{catalog::mark_outdated, cluster_state::Command};
+use crate::{
+    catalog::{Scrub, mark_outdated},
+    cluster_state::Command,
+};
 
 /// The first pause after a failed attempt to fetch the catalog. It doubles up to
 /// `LAST_RETRY_PAUSE`.
@@ -147,7 +150,10 @@ impl Raft {
         };
         // Verify first, so that a rebuild does not stop at damage which no read has found yet.
         let stop = self.stopping.clone();
-        self.catalog.blocking(move |catalog| catalog.verify(&stop)).await.map_err(failed)?;
+        self.catalog
+            .blocking(move |catalog| Scrub::verify_all(catalog, &stop))
+            .await
+            .map_err(failed)?;
         let term = self.status.confirmed_term().ok_or(ProposeError::NotLeader { leader: None })?;
         if self.catalog.damage().is_none() {
             return Ok(None);

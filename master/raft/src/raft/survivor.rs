@@ -32,7 +32,7 @@ use super::{
     type_config::{Entry, LogId, Membership, NodeId, Peer, SnapshotMeta, StoredMembership, Vote},
 };
 use crate::{
-    catalog::CATALOG_FILE,
+    catalog::{CATALOG_FILE, Scrub},
     cluster_state::{
         continuation::{Continuation, changes_volumes},
         desired::ReplicatedState,
@@ -125,7 +125,9 @@ impl Survivor {
         let storage = Storage::spawn(database).map_err(failed)?;
         let flushed = async {
             // The other masters' catalogs are given up next, and opening this one reads little.
-            catalog.blocking(|catalog| catalog.verify(&CancellationToken::new())).await?;
+            catalog
+                .blocking(|catalog| Scrub::verify_all(catalog, &CancellationToken::new()))
+                .await?;
             let applied = AppliedState::new(contents.snapshot.clone());
             let machine = StateMachine::new(
                 applied,

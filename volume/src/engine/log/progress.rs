@@ -14,7 +14,7 @@ use dulse_shared::id::{LogIndex, ServerId};
 
 use super::outbox::Outgoing;
 use crate::{
-    engine::{moving::move_target, volume::Volume},
+    engine::volume::Volume,
     replica::{Message, MessageBody},
 };
 
@@ -87,8 +87,8 @@ impl<'a> StallTimer<'a> {
         let config = self.volume.config();
         // A move commits the pending writes only in its epoch with an extra member, which slow
         // disks reach late.
-        let is_moving =
-            config.members.len() > config.log_copies() || move_target(self.volume).is_some();
+        let is_moving = config.members.len() > config.log_copies()
+            || self.volume.move_order.target(self.volume.clock()).is_some();
         if self.volume.condition().takes_deletes() {
             LIMIT
         } else if config.members.len() < config.log_copies() {

@@ -32,6 +32,7 @@ use crate::{
             sidecar::{Checkpoint, FileFacts, Found, LogStart, Sidecar, read_standing},
         },
         marks::{learn_mark, recover_standing},
+        move_order::MoveOrder,
         obstacle::WriteBlocker,
         published::Published,
         scrub::ScrubBook,
@@ -262,7 +263,7 @@ impl Opener {
             arrived_bytes: Tracked::new(0, dirty),
             installed_in: OnceLock::new(),
             uploads_paused_until: Mutex::default(),
-            move_target: Mutex::default(),
+            move_order: MoveOrder::default(),
         };
         note_stored_state(&volume, has_expired, damage, bad);
         note_write_denial(&volume, files);
