@@ -172,7 +172,13 @@ fn check_moved_from_recorded(
     record: &MasterDirs,
 ) -> Result<(), String> {
     for (old, new) in record.paths().zip(given).filter(|(old, new)| !is_same(old, new)) {
-        check_one_state(old, new)?;
+        check_one_state(old, new).map_err(|why| {
+            let flags = as_flags(record);
+            format!(
+                "{} belongs to a server with {flags}: pass that again. {why}",
+                data_dir.display()
+            )
+        })?;
         let replacement = new.join(REPLACEMENT_FILE);
         let otherwise = if has_state(old) {
             "If you have copied them, move the old directory aside".to_owned()
