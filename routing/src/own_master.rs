@@ -18,7 +18,7 @@ use tokio::sync::SetOnce;
 pub struct OwnMasterOrPeers {
     /// The master in this process, once it has opened its files.
     own: Arc<SetOnce<Master>>,
-    /// That master's routes for gateways, once it has been ready.
+    /// The gateways' routes of the master in this process, once it has been ready.
     own_routes: OnceLock<Router>,
     peers_catalog: Arc<dyn Catalog>,
     peers: Arc<dyn HttpTransport>,

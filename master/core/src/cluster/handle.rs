@@ -148,7 +148,8 @@ impl Cluster {
         self.layouts.borrow().clone()
     }
 
-    /// Read it before the inputs that it identifies, so that a change in between is not missed.
+    /// The current revision. Read it before the inputs that it identifies, so that a change in
+    /// between is not missed.
     pub(crate) fn revision(&self) -> Revision {
         Revision {
             applied: self.log.applied(),

@@ -41,7 +41,8 @@ pub(crate) async fn run(cluster: Arc<Cluster>, peers: PeerClient) {
 #[derive(PartialEq)]
 struct Signs {
     leader: Option<ServerAddress>,
-    /// It changes with the list of masters, and when a volume server beside one restarts.
+    /// The applied Raft index, which changes with the list of masters, and when a volume server
+    /// beside one restarts.
     applied: u64,
     live_servers: usize,
 }
