@@ -5,7 +5,7 @@ import contextlib
 import hashlib
 import socket
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from html import unescape
 from typing import NamedTuple
 from urllib.parse import quote
@@ -33,7 +33,14 @@ def object_path(bucket: str, number: int) -> str:
     return f"{bucket}/{number:08}"
 
 
-def store(s3: S3, bucket: str, count: int, concurrency: int = MAX_CONNECTIONS, first: int = 0) -> None:
+def store(
+    s3: S3,
+    bucket: str,
+    count: int,
+    concurrency: int = MAX_CONNECTIONS,
+    first: int = 0,
+    path_of: Callable[[str, int], str] = object_path,
+) -> None:
     """Creates a bucket, and `count` objects from number `first` on. One thread keeps a PUT on each connection."""
     wait_until(f"bucket {bucket} exists", lambda: s3.call("PUT", bucket)[0] in (200, 409))
     host, port = s3.address.split(":")
@@ -59,7 +66,7 @@ def store(s3: S3, bucket: str, count: int, concurrency: int = MAX_CONNECTIONS, f
                 connection.sendall(request)
             raise ScriptError(f"a PUT failed {MAX_ATTEMPTS} times: {response[:600]!r}")
 
-        paths = (object_path(bucket, number) for number in range(first, first + count))
+        paths = (path_of(bucket, number) for number in range(first, first + count))
         for number, url in enumerate(s3.links("PUT", paths), 1):
             body = url.partition("?")[0]
             request = f"PUT /{url} HTTP/1.1\r\nHost: {s3.address}\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode()

@@ -178,8 +178,12 @@ GROUPS = {
         ),
         "catalog-scale": Check(
             "bench/peers/catalog_scale.py",
-            Small("--small 2100 --large 2100 --deployments small --stages load,migrate"),
-            f"root {WRK} {POSTGRES}",
+            Small(
+                "--stages load,migrate,start-reads,restart,catch-up,rolling,slow-reads --small 2100 --large 2100"
+                " --deployments small --start-rows 50000 --cluster-rows 50000 --slow-rows 50000 --uploads 100"
+                " --missed-puts 100 --seconds 0.2 --rounds 1"
+            ),
+            f"{WRK} {POSTGRES} {SLOW_DISKS}",
         ),
         "first-run": Check("bench/first_run.py", OWN_BUILD, f"{ISOLATED} cargo curl", needs_dulse=False),
         "full-scan": Check("checks/full_scan.py", OWN_BUILD, "root cargo", needs_dulse=False),

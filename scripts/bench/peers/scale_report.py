@@ -7,7 +7,7 @@ from alternation import ratios, spread
 from catalog_stores import CatalogRound
 from results import MIB
 from scale_deployment import Backend, Deployment
-from scale_results import CommandRun, Measurement, SavedResults
+from scale_results import CommandRun, Measurement, SavedResults, target, verdict
 
 MAX_CPU_RATIO, MAX_PAGES_RATIO, MEMORY_LIMIT_MIB = 1.5, 2, 512
 TITLES: dict[Backend, str] = {"embedded": "Embedded catalog", "postgres": "PostgreSQL catalog"}
@@ -43,6 +43,8 @@ def markdown(deployments: Sequence[Deployment], results: SavedResults) -> str:
             _table(("Work", "Before", "Pages", "Ratio", "Target"), (_pages_row(*row) for row in pages.rows)),
             f"A gateway's start after the overwrites, with the sweep that it repeats hourly: {pages.start_pages:,}.",
         ]
+    for table in results.tables():
+        sections += [f"## {table.title}", f"{table.setup}.", _table(table.header, table.rows)]
     return "\n\n".join(filter(None, sections)) or "No results are saved."
 
 
@@ -51,13 +53,13 @@ def _request_rows(small: Measurement, large: Measurement, backend: Backend) -> I
         base, values = ([value(each) for each in side.rounds[operation]] for side in (small, large))
         # The database's CPU comes in ticks, so a very short round can have none.
         factors = ratios(values, base) if all(base) else []
-        target = _scales(statistics.median(factors)) if has_target else ""
+        status = _scales(statistics.median(factors)) if has_target else ""
         return (
             f"{operation}, {label}",
             spread(base, 0),
             spread(values, 0),
             spread(factors, 2) if factors else "",
-            target,
+            status,
         )
 
     for operation in large.rounds:
@@ -98,8 +100,7 @@ def _command_row(run: CommandRun) -> Row:
 
 
 def _pages_row(work: str, before: float, pages: float) -> Row:
-    target = f"at most {MAX_PAGES_RATIO}: {'met' if pages <= before * MAX_PAGES_RATIO else 'missed'}"
-    return work, f"{before:,.0f}", f"{pages:,.0f}", f"{pages / before:.2f}", target
+    return work, f"{before:,.0f}", f"{pages:,.0f}", f"{pages / before:.2f}", target(pages / before, MAX_PAGES_RATIO)
 
 
 def _per_put(side: Measurement, amount: Callable[[CatalogRound], float]) -> float:
@@ -107,11 +108,11 @@ def _per_put(side: Measurement, amount: Callable[[CatalogRound], float]) -> floa
 
 
 def _scales(ratio: float) -> str:
-    return f"at most {MAX_CPU_RATIO}: {'met' if ratio <= MAX_CPU_RATIO else 'missed'}"
+    return target(ratio, MAX_CPU_RATIO)
 
 
 def _fits(size_bytes: int) -> str:
-    return f"under {MEMORY_LIMIT_MIB}: {'met' if size_bytes < MEMORY_LIMIT_MIB * MIB else 'missed'}"
+    return verdict(f"under {MEMORY_LIMIT_MIB}", size_bytes < MEMORY_LIMIT_MIB * MIB)
 
 
 def _mib(size_bytes: int) -> str:

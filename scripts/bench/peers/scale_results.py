@@ -39,6 +39,26 @@ class PageCounts:
     start_pages: int
 
 
+@dataclass(frozen=True)
+class Table:
+    """The result of a stage on a loaded store."""
+
+    title: str
+    header: list[str]
+    rows: list[list[str]]
+    # The requests that failed.
+    failures: list[str] = field(default_factory=list)
+    setup: str = ""
+
+
+def verdict(goal: str, is_met: bool) -> str:
+    return f"{goal}: {'met' if is_met else 'missed'}"
+
+
+def target(value: float, limit: float) -> str:
+    return verdict(f"at most {limit:g}", value <= limit)
+
+
 class SavedResults:
     def __init__(self, parent: Path) -> None:
         self.directory = parent / "results"
@@ -61,6 +81,12 @@ class SavedResults:
     def pages(self) -> PageCounts | None:
         path = self.directory / "pages.json"
         return PageCounts(**json.loads(path.read_text())) if path.exists() else None
+
+    def save_table(self, stage: str, table: Table) -> None:
+        write_json(self.directory / f"table-{stage}.json", asdict(table))
+
+    def tables(self) -> list[Table]:
+        return [Table(**json.loads(path.read_text())) for path in sorted(self.directory.glob("table-*.json"))]
 
     def save_command(self, deployment: str, run: CommandRun) -> None:
         name = "-".join(("command", *run.command.replace("-", " ").split(), run.backend, deployment))
