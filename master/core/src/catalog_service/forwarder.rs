@@ -67,29 +67,32 @@ impl Forwarder {
 
     pub(super) async fn commit(&self, leader: ServerAddress, commit: &Commit) -> CommitApplied {
         checked_weight(commit)?;
-        tokio::select! {
-            biased;
-            held = self.send_commit(&leader, commit) => held,
-            () = successor_leads(&self.cluster, &leader) => Err(unknown_outcome("the leader changed")),
-        }
-    }
-
-    async fn send_commit(&self, leader: &ServerAddress, commit: &Commit) -> CommitApplied {
+        let leader_changes = || async {
+            successor_leads(&self.cluster, &leader).await;
+            "the leader changed"
+        };
         let failed = |error| {
             if protocol::may_be_applied(&error) {
                 unknown_outcome(error)
             } else {
-                forwarding_error(leader, error)
+                forwarding_error(&leader, error)
             }
         };
         let Commit { expect, expect_none, rows } = commit;
         let address = leader.cluster();
         let body = encode(&(expect, expect_none, rows))?;
-        match self.commits.call(&address, body, COMMIT_LIMIT).await.map_err(failed)? {
+        // A leader that was restarted accepts connections before it serves them. A commit that
+        // waits for such a connection was never sent, and can go to the successor.
+        let call = self.commits.call_until(&address, body, COMMIT_LIMIT, leader_changes());
+        match call.await.map_err(failed)? {
             Some(body) => decode(&body).map_err(unknown_outcome),
             None => {
                 let held = self.commits.peers().post(&address, COMMIT, commit, COMMIT_LIMIT);
-                Box::pin(held).await.map_err(failed)
+                tokio::select! {
+                    biased;
+                    held = Box::pin(held) => held.map_err(failed),
+                    reason = leader_changes() => Err(unknown_outcome(reason)),
+                }
             }
         }
     }

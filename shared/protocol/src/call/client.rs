@@ -5,15 +5,7 @@
 //! it. The calls already on that connection still finish. The same happens when the server's name
 //! moves to another address.
 
-use std::{
-    collections::HashMap,
-    io,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::Duration,
-};
+use std::{collections::HashMap, future::pending, io, pin::pin, sync::Arc, time::Duration};
 
 use axum::{
     body::Body,
@@ -59,7 +51,8 @@ pub struct CallClient {
 #[derive(Debug)]
 struct ConnectionHandle {
     calls: mpsc::Sender<Call>,
-    is_open: Arc<AtomicBool>,
+    /// Set before the first call is sent. The lock orders that with the abandonment of a call.
+    is_open: Arc<Mutex<bool>>,
     /// Where the server's name led when the connection was opened. `None` for an IP address.
     resolution: Option<Arc<Resolution>>,
 }
@@ -67,6 +60,12 @@ struct ConnectionHandle {
 impl ConnectionHandle {
     fn takes_calls(&self) -> bool {
         !self.calls.is_closed() && self.resolution.as_ref().is_none_or(|it| !it.is_outdated())
+    }
+
+    /// The outcome of a call that its caller has dropped.
+    fn abandoned(&self, address: &str, reason: &str) -> CallOutcome {
+        let error = if *self.is_open.lock() { CallError::Broken } else { CallError::Connect };
+        CallOutcome::Returned(Err(unreachable(address, error(reason.to_owned()))))
     }
 }
 
@@ -101,10 +100,30 @@ impl CallClient {
         body: Bytes,
         limit: Duration,
     ) -> BoxFuture<'a, CallResult> {
+        self.call_until(address, body, limit, pending())
+    }
+
+    /// Like [`Self::call`], but abandons the call when `interruption` yields a reason. The error is
+    /// a connection error if the connection was still opening, because nothing was sent then.
+    pub fn call_until<'a>(
+        &'a self,
+        address: &'a str,
+        body: Bytes,
+        limit: Duration,
+        interruption: impl Future<Output = &'static str> + Send + 'a,
+    ) -> BoxFuture<'a, CallResult> {
         let attempts = async move {
+            let mut interruption = pin!(interruption);
             // Try twice, because the server may just have closed an idle connection.
             for _ in 0..2 {
-                if let CallOutcome::Returned(result) = self.attempt(address, body.clone()).await {
+                let link = self.link(address);
+                let outcome = tokio::select! {
+                    biased;
+                    outcome = self.attempt(&link, address, body.clone()) => outcome,
+                    // The attempt is dropped by now, so a connection that opens later skips it.
+                    reason = &mut interruption => link.abandoned(address, reason),
+                };
+                if let CallOutcome::Returned(result) = outcome {
                     return result;
                 }
             }
@@ -115,13 +134,17 @@ impl CallClient {
         timeout(limit, attempts).map(move |result| result.unwrap_or_else(slow)).boxed()
     }
 
-    async fn attempt(&self, address: &str, body: Bytes) -> CallOutcome {
+    async fn attempt(
+        &self,
+        link: &Arc<ConnectionHandle>,
+        address: &str,
+        body: Bytes,
+    ) -> CallOutcome {
         let (reply, outcome) = oneshot::channel();
-        let link = self.link(address);
         // Abandoning a call keeps a connection that is still opening: on a slow network, opening
         // may outlast any one call's timeout.
-        let was_open = link.is_open.load(Ordering::Relaxed);
-        let mut guard = AbandonGuard { client: self, link: was_open.then_some(&link) };
+        let was_open = *link.is_open.lock();
+        let mut guard = AbandonGuard { client: self, link: was_open.then_some(link) };
         if link.calls.send(Call { body, reply }).await.is_err() {
             return CallOutcome::NotExecuted;
         }
@@ -186,7 +209,7 @@ impl Drop for AbandonGuard<'_> {
 }
 
 struct Connection {
-    is_open: Arc<AtomicBool>,
+    is_open: Arc<Mutex<bool>>,
     peers: PeerClient,
     address: String,
     path: &'static str,
@@ -198,7 +221,7 @@ impl Connection {
     async fn run(self, mut queue: mpsc::Receiver<Call>) {
         let unsent = match self.open().await {
             Ok(connection) => {
-                self.is_open.store(true, Ordering::Relaxed);
+                *self.is_open.lock() = true;
                 let sent = self.exchange(connection, &mut queue).await;
                 // Close the queue first, so that a caller that retries gets a new connection.
                 queue.close();

@@ -16,7 +16,7 @@ use dulse_shared::{
 };
 use futures_util::{
     FutureExt,
-    future::{join, join_all},
+    future::{BoxFuture, join, join_all},
 };
 use parking_lot::Mutex;
 use proptest::{collection::vec, prelude::*, sample::Index};
@@ -148,6 +148,22 @@ async fn an_abandoned_call_replaces_its_connection_unless_it_had_to_open_it() {
         assert_eq!(pair.call("next").await.unwrap().unwrap(), "next");
         assert_eq!(*pair.echo.connections.lock(), connections);
     }
+}
+
+#[tokio::test]
+async fn an_interrupted_call_is_known_to_have_no_effect_only_while_its_connection_opens() {
+    let pair = Pair::start("/echo").await;
+    let interrupt = async |body: &'static str, interruption: BoxFuture<'_, ()>| {
+        let interruption = interruption.map(|()| "interrupted");
+        match pair.client.call_until(&pair.address, body.into(), LIMIT, interruption).await {
+            Err(PeerError::Unreachable { source, .. }) => source,
+            other => panic!("{other:?}"),
+        }
+    };
+    assert!(interrupt("early", async {}.boxed()).await.is_connect());
+    assert!(!interrupt("wait", pair.echo.waiting.notified().boxed()).await.is_connect());
+    assert_eq!(*pair.echo.connections.lock(), 1);
+    assert_eq!(*pair.echo.executed.lock(), ["wait"]);
 }
 
 fn frames() -> impl Strategy<Value = Vec<Frame>> {
