@@ -232,16 +232,15 @@ impl View<'_> {
         if lagging.is_empty() && self.has_enough_replicas(&members) {
             return self.open(members);
         }
-        let joining: Vec<ServerId> = lagging.iter().chain(&returned).map(|m| m.server).collect();
         let is_first_newest = now.first().is_some_and(is_equal);
-        if is_first_newest && self.is_under_repair(&joining, newest) {
+        if is_first_newest && self.is_under_repair(&lagging, &returned, newest) {
             return None;
         }
-        let target = match (joining.first(), self.room) {
+        let target = match (lagging.first().or(returned.first()), self.room) {
             _ if lagging.is_empty() && self.opens_under_replicated(&members) => {
                 return self.open(members);
             }
-            (Some(joining), _) => *joining,
+            (Some(joining), _) => joining.server,
             (None, ReplicaTarget::On(server)) => server,
             _ => return None,
         };
@@ -262,16 +261,18 @@ impl View<'_> {
         others.map(|(server, replica)| Member { server: *server, run: replica.run })
     }
 
-    /// Whether the committed repair should continue. An existing replica that can catch up takes
-    /// precedence over a new one.
-    fn is_under_repair(&self, joining: &[ServerId], newest: LogTip) -> bool {
+    /// Whether the committed repair should continue. A `returned` replica that can catch up takes
+    /// precedence over a new one. The `lagging` members catch up beside any target, so another epoch
+    /// for them would only lose the target's copy.
+    fn is_under_repair(&self, lagging: &[Member], returned: &[Member], newest: LogTip) -> bool {
         let VolumeState::Repairing { target } = self.config.state else { return false };
         let Some(replica) = self.copies.get(&target).filter(|replica| replica.is_present) else {
             return false;
         };
         let member = Member { server: target, run: replica.run };
-        let is_new = joining.is_empty() && self.tip(member) != Some(newest);
-        joining.contains(&target) || is_new
+        let is_joining = lagging.iter().chain(returned).any(|other| other.server == target);
+        let is_any_behind = self.tip(member) != Some(newest) || !lagging.is_empty();
+        is_joining || (returned.is_empty() && is_any_behind)
     }
 
     /// Whether to open the volume before it has all its replicas, so that the writes that were in
@@ -462,6 +463,24 @@ mod tests {
         cluster.reports(1, 1, 6);
         cluster.reports(2, 1, 6);
         assert_eq!(cluster.next(), Some((NextEpoch::Open, vec![1, 2])));
+    }
+
+    #[test]
+    fn a_member_that_lacks_the_last_write_does_not_displace_the_target_of_a_move() {
+        let mut cluster = Cluster::new();
+        cluster.replica(1).is_leaving = true;
+        cluster.room = ReplicaTarget::On(server(3));
+        cluster.is_copy_ready = Some(true);
+        assert_eq!(cluster.next(), Some((NextEpoch::Repair { target: server(3) }, vec![1, 2])));
+        let new = CopyView { is_leaving: false, ..cluster.copies[&server(1)] };
+        cluster.copies.insert(server(3), new);
+        cluster.reports(1, 1, 6);
+        cluster.reports(2, 1, 5);
+        assert_eq!(cluster.next(), None, "server 3 is installing its copy");
+        cluster.reports(3, 1, 6);
+        assert_eq!(cluster.next(), None, "server 2 is catching up");
+        cluster.reports(2, 1, 6);
+        assert_eq!(cluster.next(), Some((NextEpoch::Open, vec![1, 2, 3])));
     }
 
     #[test]
