@@ -736,6 +736,28 @@ async fn volumes_whose_client_hung_up_are_made_all_the_same() {
 }
 
 #[tokio::test]
+async fn a_growth_is_not_reported_while_the_background_still_creates_one_of_its_volumes() {
+    let rig = Rig::new().await;
+    rig.join(20).await;
+    rig.fake.joining.store(1_000, Ordering::SeqCst);
+    let background = async {
+        while rig.fake.joining.load(Ordering::SeqCst) == 1_000 {
+            tokio::task::yield_now().await;
+        }
+        let mut completion = Box::pin(rig.provisioner.complete_creations());
+        assert!(futures_util::poll!(&mut completion).is_pending());
+        rig.fake.joining.store(0, Ordering::SeqCst);
+        // The creation of volume 2 stands still, and is then given up.
+        tokio::time::sleep(std::time::Duration::from_millis(200)).await;
+    };
+    let growth = async {
+        rig.fetch("/vol/grow?count=2").await.unwrap();
+        assert!(rig.fake.created.lock().iter().any(|report| report.id.as_u32() == 2));
+    };
+    tokio::join!(background, growth);
+}
+
+#[tokio::test]
 async fn parameters_in_a_multipart_form_are_refused_and_not_overlooked() {
     let rig = Rig::new().await;
     rig.join(20).await;

@@ -352,8 +352,9 @@ impl Provisioner {
     /// Creates one replica, and records the server's report of it in the topology.
     async fn create(&self, cluster: ClusterId, creation: &Creation) -> Result<(), PeerError> {
         let what = (creation.config.id, creation.member);
-        if !self.work.lock().creating.insert(what) {
-            return Ok(());
+        // `complete_creations` may have begun this one. It can still fail, and a repetition is harmless.
+        while !self.work.lock().creating.insert(what) {
+            tokio::time::sleep(JOIN_PAUSE).await;
         }
         let _guard = CreationGuard { work: &self.work, what };
         let mut is_interrupted = false;
