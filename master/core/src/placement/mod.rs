@@ -26,9 +26,9 @@ pub(crate) use error::{NO_WRITABLE_VOLUMES, PlacementError};
 pub use location::LocationFilter;
 pub(crate) use new_volumes::can_place;
 pub use new_volumes::{check_copies, place_volumes};
-pub(crate) use pending::is_to_be_created;
 #[cfg(test)]
 pub(crate) use pending::reserves_slot;
+pub(crate) use pending::{is_to_be_created, was_never_created};
 pub(crate) use racks::{RackSizes, Site};
 pub(crate) use rules::{Shortfall, is_exact, may_receive, sites_of};
 pub use rules::{allows, satisfies};

@@ -11,8 +11,16 @@ pub(crate) fn is_to_be_created(
     config: &VolumeConfig,
     server: &VolumeServer,
 ) -> bool {
+    server.takes_writes() && was_never_created(state, config, server)
+}
+
+/// Whether a member lacks this volume because it has not created it yet.
+pub(crate) fn was_never_created(
+    state: &ClusterState,
+    config: &VolumeConfig,
+    server: &VolumeServer,
+) -> bool {
     state.unmade.contains(&config.id)
-        && server.takes_writes()
         && !server.ever_had(config.id)
         && server.unserved_reason(config.id).is_none()
 }

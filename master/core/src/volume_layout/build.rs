@@ -18,7 +18,9 @@ use super::{
     VolumeLayout, VolumeStatus, WritableVolume, writable::WritableBuilder,
 };
 use crate::{
-    placement::{Shortfall, Site, default_disk, is_to_be_created, machine_count},
+    placement::{
+        Shortfall, Site, default_disk, is_to_be_created, machine_count, was_never_created,
+    },
     topology::{
         Topology, VolumeServer,
         contradiction::{find_contradictions, is_same_kind},
@@ -157,10 +159,7 @@ impl<'a> MemberView<'a> {
         let Some(report) = self.report else {
             return if is_to_be_created(state, config, server) {
                 VolumeStatus::Creating
-            } else if server.stopping
-                && state.unmade.contains(&config.id)
-                && !server.ever_had(config.id)
-            {
+            } else if server.stopping && was_never_created(state, config, server) {
                 VolumeStatus::Stopping
             } else {
                 VolumeStatus::NotThere

@@ -15,7 +15,8 @@ use redb::StorageBackend;
 
 use super::checksum_file::{ChecksumFile, CommitId, PageChecksum};
 
-const PAGE_BYTES: usize = 4096;
+/// The size of redb's smallest page.
+pub(super) const PAGE_BYTES: usize = 4096;
 /// The checksum of a page that was unreadable or only partly written, as redb's header is. Such a
 /// page is not verified.
 const UNKNOWN: u32 = 0;

@@ -15,9 +15,8 @@ use std::{
 use dulse_catalog::checksum::Digest;
 use dulse_shared::wire::Row;
 
-use crate::catalog::file::Table;
+use crate::catalog::{file::Table, page_checksums::PAGE_BYTES};
 
-const PAGE_BYTES: usize = 4096;
 /// The first byte of a leaf page in redb's file format.
 const LEAF: u8 = 1;
 
