@@ -186,6 +186,15 @@ impl Cluster {
         })
     }
 
+    /// The default replication that is in force, as far as this master knows.
+    pub(crate) fn default_replication(&self) -> ReplicaPlacement {
+        if self.log.is_elected() {
+            self.convergence.default_replication()
+        } else {
+            self.convergence.recorded_replication()
+        }
+    }
+
     /// The replica placement of a collection's new volumes, unless a request names one.
     pub fn placement_of(&self, collection: &Collection) -> ReplicaPlacement {
         let placement = self.layouts.borrow().placements.get(collection).copied();

@@ -3,7 +3,10 @@
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use dulse_master_raft::{
-    cluster_state::{Command, desired::DefaultReplication},
+    cluster_state::{
+        Command,
+        desired::{DefaultReplication, DesiredChange},
+    },
     finding::{Verdict, named},
 };
 use dulse_protocol::heartbeat::ServerFacts;
@@ -77,6 +80,18 @@ pub(super) fn assessed(cluster: &Cluster) -> Assessment {
 
 fn codes(cluster: &Cluster) -> Vec<String> {
     assessed(cluster).health.findings.into_iter().map(|finding| finding.code.into_owned()).collect()
+}
+
+#[test]
+fn only_the_leader_reports_its_own_higher_default_replication() {
+    for (is_leader, reported) in [(true, "001"), (false, "000")] {
+        let log = Arc::new(InMemoryLog::founded(is_leader));
+        let default = DefaultReplication { placement: "000".parse().unwrap(), is_implicit: false };
+        log.apply_proposal(&DesiredChange::RecordReplication { default }.into());
+        let cluster = cluster_on(log, "001", 2, &[], report(1));
+        cluster.tick();
+        assert_eq!(cluster.default_replication().to_string(), reported);
+    }
 }
 
 fn full() -> VolumeReport {

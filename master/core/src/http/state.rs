@@ -90,7 +90,7 @@ impl HandlerContext {
 
     /// The replication for an assignment that specifies none.
     pub fn default_replication(&self) -> ReplicaPlacement {
-        self.cluster.convergence.default_replication()
+        self.cluster.default_replication()
     }
 
     /// The coded volumes as this master sees them, with the totals of the assessment.

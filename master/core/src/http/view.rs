@@ -179,6 +179,7 @@ pub async fn status_view(state: &HttpState, events: EventScope) -> StatusView {
     let assessment = state.assessor.current().await;
     let layouts = state.cluster.layouts();
     let information = ClusterDetails::of(state, &assessment);
+    let default_replication = state.default_replication().to_string();
     state.cluster.read(|replicated, topology| StatusView {
         version: status::VERSION,
         health: assessment.health.clone(),
@@ -186,7 +187,7 @@ pub async fn status_view(state: &HttpState, events: EventScope) -> StatusView {
         information,
         dir: state.dir.display().to_string(),
         volume_size_limit_bytes: layouts.volume_size_limit_bytes,
-        default_replication: state.default_replication().to_string(),
+        default_replication,
         volumes: Vec::new(),
         refused: refused(replicated, topology),
         contradictions: assessment.describe_contradictions(&layouts),

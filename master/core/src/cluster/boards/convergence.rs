@@ -59,6 +59,12 @@ impl ConvergenceBoard {
         self.recorded.lock().filter(prevails).unwrap_or(own).placement
     }
 
+    /// The default replication as a follower reports it. Its own flag does not count, because the
+    /// leader makes every assignment.
+    pub(crate) fn recorded_replication(&self) -> ReplicaPlacement {
+        self.recorded.lock().unwrap_or(self.settings().default_replication).placement
+    }
+
     /// Records that an assignment was requested in a layout. Call it only for layouts that have
     /// volumes.
     pub(crate) fn note_request(&self, key: &LayoutKey, now: BootTime) {
