@@ -72,9 +72,8 @@ pub(in crate::roles::server) fn validate(
         };
     }
     check_count(given.len(), homes.len()).map_err(Exit::Usage)?;
-    if records.is_empty() {
-        check_moved_from_data_dirs(given, homes).map_err(Exit::Usage)?;
-    }
+    // A record proves nothing about the other disks: its own may have been absent when the flag was dropped.
+    check_moved_from_data_dirs(given, homes).map_err(Exit::Usage)?;
     for (data_dir, record) in &records {
         check_moved_from_recorded(given, data_dir, record).map_err(Exit::Usage)?;
     }
@@ -120,6 +119,17 @@ fn read_records<'a>(
 }
 
 fn omitted_flag(data_dir: &Path, record: &MasterDirs, homes: &[Option<PathBuf>]) -> String {
+    let mut usual_places = homes.iter().flatten().map(|home| home.join(MASTER_DIR));
+    if let Some(used) = usual_places.find(|dir| has_state(dir)) {
+        return format!(
+            "{} belongs to a server with {}, but {} has a master's state, so move no files. If the \
+             server last ran without the flag, only delete the file {}. Otherwise pass the flag again",
+            data_dir.display(),
+            as_flags(record),
+            used.display(),
+            data_dir.join(MASTER_DIR).display()
+        );
+    }
     let moves = record.paths().zip(homes).map(|(dir, home)| match home {
         Some(home) => describe_move(dir, &home.join(MASTER_DIR)),
         None => format!("the files in {} to `{MASTER_DIR}` in an absent --dir", dir.display()),
@@ -159,7 +169,7 @@ fn check_moved_from_data_dirs(given: &[PathBuf], homes: &[Option<PathBuf>]) -> R
         return Ok(());
     }
     Err(format!(
-        "--master-dir is new to this server, whose data directories still have a master's state: \
+        "this server has --master-dir, but its data directories have a master's state: \
          while it is stopped, move {}. If you have copied them, move the old directory aside",
         moves.join(", and ")
     ))
@@ -332,6 +342,21 @@ mod tests {
         machine.start(&["typo"], 1).unwrap();
         machine.create("typo", MASTER_DATABASE);
         machine.assert_refused(&["ssd"], "move no files between them");
+    }
+
+    #[test]
+    fn a_disk_that_was_absent_when_the_flag_was_dropped_displaces_no_state() {
+        let machine = Machine::new();
+        let data = ["live", "absent"].map(|name| machine.path(name));
+        let ssd = [machine.path("ssd")];
+        let homes = [Some(data[0].clone())];
+        validate(&ssd, &data, &homes).unwrap().unwrap().record_in(&data[1]).unwrap();
+        machine.create("live/master", MASTER_DATABASE);
+        let refusal = |given| format!("{:?}", validate(given, &data, &homes).unwrap_err());
+        assert!(refusal(&[]).contains("so move no files"));
+        assert!(refusal(&ssd).contains("its data directories have a master's state"));
+        machine.create("ssd", MASTER_DATABASE);
+        assert!(refusal(&ssd).contains("move no files between them"));
     }
 
     #[test]
