@@ -105,12 +105,14 @@ fn an_emptied_directory_founds_no_cluster_beside_the_volumes() {
 
 #[test]
 fn a_backup_is_restored_in_place_with_its_master_elsewhere() {
-    let original = Disks::choose();
-    let server = original.server(&[1]).start();
-    Stored::on(&server);
     let disks = Disks::choose();
+    let mut server = with_ssds(&disks, &[2], &[1]).start();
+    Stored::on(&server);
     let output = admin(&server, &["cluster", "backup", disks.dir(1).to_str().unwrap()]);
     assert!(output.status.success(), "{output:?}");
+    assert!(server.terminate().success());
+    assert_refused(with_ssds(&disks, &[1], &[1]), "the restore of a backup needs a new master");
+    move_dir(&state(&disks, 1), &state(&disks, 2));
 
     let mut restored = with_ssds(&disks, &[1], &[1]).start();
     assert_eq!(Caller::of(&restored).get("/bucket/3").text(), "3");

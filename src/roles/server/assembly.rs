@@ -3,6 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
+use dulse_client::backup::BackupDir;
 use dulse_process::Exit;
 use dulse_shared::net::{
     address::ServerAddress, listening::Listening, metrics::Metrics, tasks::Tasks,
@@ -71,7 +72,7 @@ pub(crate) fn run_server(args: ServerArgs) -> Result<(), Exit> {
         plan.master_dirs = master_dirs::validate(&given_master_dirs, &dirs, &[Some(dir.clone())])?;
         if let Some(master_dirs) = &mut plan.master_dirs {
             master_dirs.await_disks();
-            refuse_import_into_used(&minio, dir, master_dirs)?;
+            refuse_used_master(&minio, dir, master_dirs)?;
         }
         let s3 = args.s3.read(&dirs)?;
         minio.mark()?;
@@ -100,18 +101,21 @@ fn await_data_dirs(args: &ServerArgs) -> Result<Vec<PathBuf>, Exit> {
     Ok(dirs)
 }
 
-/// Refuses to begin an import of MinIO's data beside a master that has been used. Deleting `dir` is
-/// the way to repeat an import, and must not leave the old catalog in use.
-fn refuse_import_into_used(
-    minio: &MinioDirs,
-    dir: &Path,
-    masters: &MasterDirs,
-) -> Result<(), Exit> {
-    let is_new_import = minio.takeover.is_some() && !mounts::is_initialized(dir);
-    match masters.paths().find(|master| is_new_import && mounts::is_initialized(master)) {
+/// Refuses to begin an import of MinIO's data, or the restore of a backup in `dir`, beside a master
+/// that has been used. Both begin with a new `dir`, and must not leave the old catalog in use.
+fn refuse_used_master(minio: &MinioDirs, dir: &Path, masters: &MasterDirs) -> Result<(), Exit> {
+    // A start that failed early has used the master, and has left only its record here.
+    let has_begun =
+        mounts::is_initialized(dir) || matches!(MasterDirs::recorded_in(dir), Ok(Some(_)));
+    let work = match (&minio.takeover, BackupDir::is_at(dir)) {
+        _ if has_begun => return Ok(()),
+        (Some(_), _) => "the import of MinIO's data",
+        (None, true) => "the restore of a backup",
+        (None, false) => return Ok(()),
+    };
+    match masters.paths().find(|master| mounts::is_initialized(master)) {
         Some(used) => Err(Exit::Usage(format!(
-            "the import of MinIO's data needs a new master, but --master-dir {} has been used: move \
-             its files aside",
+            "{work} needs a new master, but --master-dir {} has been used: move its files aside",
             used.display()
         ))),
         None => Ok(()),
