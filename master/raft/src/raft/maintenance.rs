@@ -7,7 +7,7 @@ use tokio::time::sleep;
 
 use super::{
     node::Raft,
-    retention::{kept_log_bytes, min_kept_entries},
+    retention::{SINGLE_MASTER_LOG_BYTES, kept_log_bytes, min_kept_entries},
     state_machine::flush,
 };
 use crate::{catalog::Catalog, config::MasterOptions};
@@ -43,14 +43,15 @@ pub(super) async fn purge_log(raft: &Raft, options: &MasterOptions) {
         let index = *snapshots.borrow_and_update();
         // The core purges only what it knows to be in a snapshot.
         raft.status.wait_until(|status| status.log_bounds().snapshot >= index).await;
-        let kept_bytes = if raft.status.membership().nodes().count() == 1 {
-            0
+        let first_kept = (index + 1).saturating_sub(min_kept_entries(options));
+        let last = if raft.status.membership().nodes().count() == 1 {
+            let by_size = raft.log.last_to_purge(SINGLE_MASTER_LOG_BYTES, index + 1);
+            by_size.max(raft.log.last_to_purge(0, first_kept))
         } else {
             let catalog_bytes = raft.catalog.blocking(|catalog| Ok(catalog.file_bytes())).await;
-            kept_log_bytes(catalog_bytes.unwrap_or(0))
+            raft.log.last_to_purge(kept_log_bytes(catalog_bytes.unwrap_or(0)), first_kept)
         };
-        let first_kept = (index + 1).saturating_sub(min_kept_entries(options));
-        if let Some(last) = raft.log.last_to_purge(kept_bytes, first_kept)
+        if let Some(last) = last
             && raft.core.trigger().purge_log(last).await.is_err()
         {
             return;

@@ -23,6 +23,9 @@ pub(super) const MAX_HELD_BYTES: usize = 1 << 30;
 /// How long each sign of progress from a catalog transfer postpones snapshots. A running transfer
 /// progresses more often than this.
 const HOLD: Duration = Duration::from_secs(5);
+/// The most log that a single master keeps after a snapshot, however few the entries. No follower
+/// needs it, and every start reads it.
+pub(super) const SINGLE_MASTER_LOG_BYTES: usize = 4 << 20;
 /// The size of the catalog file below which a download is so quick that no log is kept to avoid it.
 const SMALL_CATALOG_BYTES: u64 = 16 << 20;
 /// The size of the catalog file as a multiple of the log that is kept.

@@ -63,6 +63,20 @@ async fn a_master_that_was_killed_grants_no_key_again() {
 }
 
 #[tokio::test]
+async fn a_log_of_a_few_large_entries_is_purged() {
+    let dir = tempfile::tempdir().unwrap();
+    let raft = Raft::start(config(dir.path()), &Tasks::new()).await.unwrap();
+    for _ in 0..45 {
+        let rows = vec![("key".into(), Some("v".repeat(400_000).into()))];
+        let commits = vec![Commit { rows, ..Commit::default() }];
+        raft.proposals.propose(Command::ChangeCatalog { commits }).await.unwrap();
+    }
+    let purged = raft.status.wait_until(|status| status.log_bounds().purged > 0);
+    tokio::time::timeout(std::time::Duration::from_secs(60), purged).await.unwrap();
+    raft.stop().await;
+}
+
+#[tokio::test]
 async fn the_log_is_purged_behind_a_snapshot_and_a_restart_reads_both() {
     let dir = tempfile::tempdir().unwrap();
     let raft = Raft::start(config(dir.path()), &Tasks::new()).await.unwrap();
