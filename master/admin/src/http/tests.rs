@@ -758,6 +758,19 @@ async fn a_growth_is_not_reported_while_the_background_still_creates_one_of_its_
 }
 
 #[tokio::test]
+#[ignore = "scenario"]
+async fn scenario_an_assignment_outlasts_a_slow_growth() {
+    let rig = Rig::new().await;
+    rig.join(20).await;
+    let planning = rig.cluster.planning.lock().await;
+    let delay = async {
+        tokio::time::sleep(std::time::Duration::from_secs(11)).await;
+        drop(planning);
+    };
+    tokio::join!(rig.assign(""), delay).0.unwrap();
+}
+
+#[tokio::test]
 async fn parameters_in_a_multipart_form_are_refused_and_not_overlooked() {
     let rig = Rig::new().await;
     rig.join(20).await;

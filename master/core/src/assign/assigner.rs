@@ -29,7 +29,7 @@ use super::{
     request::AssignRequest,
     stalls::{self, is_any_disk_stalled},
     substitutes::{Spared, Substitutes},
-    waiting::{GROWTH_LIMIT, all_refuse, end_of, growth_timed_out},
+    waiting::{GROWTH_PATIENCE, WAIT_LIMIT, all_refuse, end_of, growth_timed_out},
 };
 use crate::{
     cluster::Cluster,
@@ -46,9 +46,6 @@ use crate::{
     },
 };
 
-/// The longest wait for a writable volume while a disk is stalled. It is below the 30 seconds that
-/// a gateway waits for a response.
-const STALLED_LIMIT: Duration = Duration::from_secs(25);
 /// How long to wait for volumes whose members have restarted, before new ones are created.
 const RETURN_LIMIT: Duration = Duration::from_secs(2);
 /// On average, one assignment in this many checks whether the layout should spread to another
@@ -411,21 +408,28 @@ impl Assigner {
     ) -> Result<(VolumeId, Arc<ServerLocation>), Problem> {
         let waiting = async {
             loop {
-                let grown = timeout(GROWTH_LIMIT, self.grow_until_writable(request, avoid)).await;
-                let problem = match grown.unwrap_or_else(|_| Err(growth_timed_out())) {
-                    Err(problem) if problem.code == Code::NoWritableVolume => problem,
-                    outcome => return outcome,
+                let growth = self.grow_until_writable(request, avoid);
+                let refusal = match timeout(GROWTH_PATIENCE, growth).await {
+                    Ok(Err(problem)) if problem.code == Code::NoWritableVolume => Some(problem),
+                    Ok(outcome) => return outcome,
+                    // The growth goes on, and may only be slowed by busy disks.
+                    Err(_) => None,
                 };
                 if let Some(picked) = self.pick_stalled(request) {
                     return Ok(picked);
                 }
-                if !is_any_disk_stalled(&self.cluster) || self.needed_disk(request).is_none() {
+                if let Some(problem) = refusal
+                    && (!is_any_disk_stalled(&self.cluster) || self.needed_disk(request).is_none())
+                {
                     return Err(problem);
                 }
                 sleep(JOIN_PAUSE).await;
             }
         };
-        timeout(STALLED_LIMIT, waiting).await.unwrap_or_else(|_| Err(waiting_for_disk()))
+        timeout(WAIT_LIMIT, waiting).await.unwrap_or_else(|_| {
+            let is_stalled = is_any_disk_stalled(&self.cluster);
+            Err(if is_stalled { waiting_for_disk() } else { growth_timed_out() })
+        })
     }
 
     async fn grow_until_writable(

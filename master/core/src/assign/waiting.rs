@@ -7,8 +7,11 @@ use tokio::sync::watch;
 
 use crate::control::growth::GrowthProgress;
 
-/// The longest wait for a writable volume.
-pub(super) const GROWTH_LIMIT: Duration = Duration::from_secs(10);
+/// The longest wait for a writable volume. It is below the 30 seconds that a gateway waits for a
+/// response.
+pub(super) const WAIT_LIMIT: Duration = Duration::from_secs(25);
+/// How long an assignment waits for a new volume before it accepts one on a stalled disk.
+pub(super) const GROWTH_PATIENCE: Duration = Duration::from_secs(10);
 
 /// Waits for a layout's growth to end, and returns whether it created volumes. The growth task
 /// vanishes without a result only when the process stops.
@@ -29,7 +32,7 @@ pub(super) async fn end_of(
 
 pub(super) fn growth_timed_out() -> Problem {
     let message = format!(
-        "no writable volumes: volume creation timed out after {GROWTH_LIMIT:?}; try again, and \
+        "no writable volumes: volume creation timed out after {WAIT_LIMIT:?}; try again, and \
          check the volume server logs if this persists"
     );
     Problem::new(Code::NoWritableVolume, message)
