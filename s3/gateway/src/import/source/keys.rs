@@ -1,6 +1,8 @@
 //! Iterates over the keys of a source's bucket, for both kinds of source.
 
-use super::{directory_keys::DirectoryKeys, found::History, online::OnlineKeys, store::Source};
+use super::{
+    directory_keys::DirectoryKeys, found::History, online_keys::OnlineKeys, store::Source,
+};
 use crate::import::{failure::ImportResult, job::Job};
 
 pub(in crate::import) enum SourceKeys<'a> {

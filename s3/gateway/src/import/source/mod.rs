@@ -7,6 +7,7 @@ mod directory_keys;
 mod found;
 mod keys;
 mod online;
+mod online_keys;
 mod store;
 mod version;
 
