@@ -97,7 +97,9 @@ fn scenario_a_version_that_only_the_listing_lacks_is_not_deleted() {
     let mut stores = Stores::start();
     stores.put("key", "text");
     stores.import(&[]);
-    let hide = |response: String| response.replace("Version>", "Ignored>");
+    let hide = |response: String| {
+        response.replace("Version>", "Ignored>").replace("Contents>", "Excluded>")
+    };
     stores.rewrite(move |_, response| hide(response));
     stores.expect(
         &["--delete", "--max-delete=9"],

@@ -1,7 +1,7 @@
-//! The habits of MinIO and AWS, imitated by a proxy.
+//! The habits of MinIO, AWS, SeaweedFS and Garage, imitated by a proxy.
 
-use super::Stores;
-use crate::s3_client::element;
+use super::{CUT_OVER, Stores};
+use crate::{rewriting_proxy::bare, s3_client::element};
 
 fn document(xml: &str) -> String {
     format!("HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{xml}", xml.len())
@@ -61,6 +61,57 @@ fn scenario_a_changed_creation_date_has_to_be_accepted_once() {
         stores.put(year, "text");
         assert_eq!(stores.import(&[])["copied"], 1);
     }
+}
+
+/// Removes the versions under `a-b/` from a listing of versions.
+fn without_sibling(response: &str) -> String {
+    let xml = &response[response.find("<ListVersionsResult").unwrap()..];
+    let entries = xml.split_inclusive("</Version>").map(|entry| {
+        if entry.contains("<Key>a-b") { entry.split("<Version>").next().unwrap() } else { entry }
+    });
+    document(&entries.collect::<String>())
+}
+
+#[test]
+#[ignore = "scenario"]
+fn scenario_keys_that_the_listing_of_versions_skips_are_copied_or_reported() {
+    let mut stores = Stores::start();
+    stores.source.enable_versioning();
+    for key in ["a/1", "a-b/1", "a-b/1", "a-b/10", "z"] {
+        stores.put(key, "text");
+    }
+    stores.rewrite(|request, response| {
+        if request.contains("versions=") { without_sibling(&response) } else { response }
+    });
+    stores.expect(&[], 1, &["failed: bucket/a-b/1:", "lists no version of it", " 2 copied"]);
+
+    stores.rewrite(|request, response| {
+        let is_whole_bucket = request.contains("versions=") && !request.contains("prefix=");
+        if is_whole_bucket { without_sibling(&response) } else { response }
+    });
+    stores.expect(CUT_OVER, 0, &["lacked some keys", " 3 copied"]);
+    stores.assert_equal();
+
+    stores.put("a-b/10", "newer");
+    stores.expect(CUT_OVER, 0, &["6 versions listed", " 1 copied", " 0 deleted"]);
+    stores.assert_equal();
+}
+
+#[test]
+#[ignore = "scenario"]
+fn scenario_a_source_without_listings_of_versions_is_imported_by_its_keys() {
+    let mut stores = Stores::start();
+    for key in ["deleted", "kept", "replaced"] {
+        stores.put(key, "text");
+    }
+    stores.rewrite(|request, response| {
+        if request.contains("versions=") { bare("501 Not Implemented") } else { response }
+    });
+    assert_eq!(stores.import(&[])["copied"], 3);
+    stores.delete("/bucket/deleted");
+    stores.put("replaced", "newer");
+    stores.expect(CUT_OVER, 0, &[" 1 copied", " 1 deleted"]);
+    stores.assert_equal();
 }
 
 #[test]

@@ -26,7 +26,7 @@ use super::{
     failure::{ImportFailure, ImportResult, retry},
     options::ImportOptions,
     report::{Report, Subject},
-    source::{ByteStream, Source},
+    source::{ByteStream, Listings, Source},
 };
 
 /// The maximum number of changed ETags that get their own warning in each bucket. MinIO with
@@ -55,6 +55,7 @@ pub(super) struct Job<'a> {
     /// The number of versions in MinIO's directory whose ETag does not match their bytes, and so
     /// changes on import.
     pub(super) changed_etags: AtomicU64,
+    pub(super) listings: Listings,
 }
 
 impl Job<'_> {

@@ -14,7 +14,7 @@ use super::{
     plan::{Local, Plan},
     removal::{self, PendingDeletes},
     report::Subject,
-    source::{History, SourceVersion},
+    source::{History, SourceVersion, history_of_unlisted},
     verify,
 };
 use crate::api::foreign::check_key;
@@ -40,13 +40,23 @@ impl KeyHistories {
 /// Imports one key's missing versions, and returns the local versions that the source no longer
 /// has. Fails only if the bucket's import cannot continue.
 pub(super) async fn import(job: &Job<'_>, pair: KeyHistories) -> ImportResult<PendingDeletes> {
-    let KeyHistories { key, history, local } = pair;
+    let KeyHistories { key, mut history, local } = pair;
+    if history.listed.is_empty() {
+        let has_imports = local.iter().flatten().any(|version| version.origin.is_some());
+        if job.options.restores() || !has_imports {
+            return Ok(PendingDeletes::default());
+        }
+        history = match Box::pin(history_of_unlisted(job, &key)).await {
+            Ok(Some(history)) => history,
+            Ok(None) => return Ok(PendingDeletes::default()),
+            Err(failure) => {
+                job.tolerate(Subject::Key(&key), failure).await?;
+                return Ok(PendingDeletes::default());
+            }
+        };
+    }
     let listed = &history.listed;
     job.report.counts.lock().listed += listed.len() as u64;
-    let has_imports = local.iter().flatten().any(|version| version.origin.is_some());
-    if listed.is_empty() && (job.options.restores() || !has_imports) {
-        return Ok(PendingDeletes::default());
-    }
     let planned = match (check_key(&key), local) {
         (Err(cause), _) => Err(ImportFailure::Refused(cause)),
         (Ok(()), _) if !dialect::is_reachable(job.dialect, &key) => {

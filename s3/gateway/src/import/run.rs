@@ -29,6 +29,7 @@ use super::{
     minio_settings,
     options::{ImportOptions, ImportSource},
     report::{ImportCounts, ImportFinding, Report, Subject},
+    source::Listings,
 };
 use crate::{api::check_bucket_name, gateway::Gateway};
 
@@ -178,9 +179,9 @@ impl Import {
             }
         }
         may_copy().map_err(ImportFailure::Refused)?;
-        for job in &jobs {
-            if let Err(failure) = copy_objects(job).await {
-                give_up(job, failure).await?;
+        for job in jobs {
+            if let Err(failure) = copy_objects(&job).await {
+                give_up(&job, failure).await?;
             }
         }
         Ok(())
@@ -200,6 +201,7 @@ impl Import {
             source_has_acls: false,
             dialect: Dialect::default(),
             changed_etags: AtomicU64::new(0),
+            listings: Listings::default(),
         }
     }
 

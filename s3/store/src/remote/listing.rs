@@ -56,7 +56,8 @@ pub struct Page {
 
 /// One page of the keys that have a current version.
 pub struct KeyPage {
-    pub keys: Vec<String>,
+    /// This listing has no version ids, so each is the null version.
+    pub objects: Vec<Listed>,
     /// The continuation token for the next page, or `None` on the last page.
     pub next: Option<String>,
 }
@@ -77,7 +78,10 @@ impl Remote {
         }
         let document = self.send(request).await?.document("ListBucketResult").await?;
         let entries = document.children.iter().filter(|it| it.name == "Contents");
-        let keys = entries.map(|entry| decode_key(&document, required(entry, "Key")?));
+        let objects = entries.map(|entry| {
+            let key = decode_key(&document, required(entry, "Key")?)?;
+            Ok(Listed { is_latest: true, ..parse_version(entry, key)? })
+        });
         let next = match required(&document, "IsTruncated")? {
             "false" => None,
             _ => Some(required(&document, "NextContinuationToken")?),
@@ -85,7 +89,10 @@ impl Remote {
         if next.is_some_and(|next| next.is_empty() || Some(next) == token) {
             return Err(RemoteError::invalid_response("a truncated listing does not advance"));
         }
-        Ok(KeyPage { keys: keys.collect::<RemoteResult<_>>()?, next: next.map(str::to_owned) })
+        Ok(KeyPage {
+            objects: objects.collect::<RemoteResult<_>>()?,
+            next: next.map(str::to_owned),
+        })
     }
 
     /// Lists the store's buckets, each with its creation time in milliseconds since 1970.

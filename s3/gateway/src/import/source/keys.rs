@@ -1,7 +1,10 @@
 //! Iterates over the keys of a source's bucket, for both kinds of source.
 
 use super::{
-    directory_keys::DirectoryKeys, found::History, online_keys::OnlineKeys, store::Source,
+    directory_keys::DirectoryKeys,
+    found::History,
+    online_keys::{self, OnlineKeys},
+    store::Source,
 };
 use crate::import::{failure::ImportResult, job::Job};
 
@@ -25,5 +28,17 @@ impl<'a> SourceKeys<'a> {
             Self::Online(keys) => keys.next().await,
             Self::Directory(keys) => keys.next().await,
         }
+    }
+}
+
+/// The source's versions of an imported key that its listing has passed over. `None` if a listing has
+/// named the key since.
+pub(in crate::import) async fn history_of_unlisted(
+    job: &Job<'_>,
+    key: &str,
+) -> ImportResult<Option<History>> {
+    match job.source {
+        Source::Online(remote) => online_keys::history_of_unlisted(job, remote, key).await,
+        Source::Directory(..) => Ok(Some(History::default())),
     }
 }

@@ -1,13 +1,17 @@
 //! The keys of a bucket in a running S3 store.
+//!
+//! No single listing is trusted. SeaweedFS's listing of versions skips `a-b/` when a page ends
+//! inside `a/`, and Garage has none. So the current keys are listed afterwards, and each one that is
+//! new gets a listing of its own.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use dulse_s3_store::{
-    metadata::{buckets, object_lock},
+    metadata::{buckets, object_lock, rows::NULL_VERSION},
     remote::{
         client::Remote,
         error::RemoteError,
-        listing::{Cursor, Listed},
+        listing::{Cursor, Listed, Page},
         request::Request,
     },
 };
@@ -25,13 +29,23 @@ use crate::import::{
 const MAX_VERSIONS_PER_KEY: usize = 250_000;
 const HIDDEN_KEYS: &str = "MinIO does not list a key such as a/b while a key a has any version, so such keys are \
     not copied: search its drives for them, as \"Keys that MinIO hides\" in docs/reference/minio.md shows";
+const MISSED_KEYS: &str = "the source's listing of versions lacked some keys, which are copied too. Unless they were \
+    written meanwhile, it may also lack the old versions of deleted keys";
+const NO_HISTORY: &str =
+    "the source lists and serves the object, but lists no version of it: copy it with an S3 client";
+
+/// The position of the next listing page.
+enum NextPage {
+    Versions(Cursor),
+    CurrentKeys(Option<String>),
+}
 
 pub(in crate::import) struct OnlineKeys<'a> {
     job: &'a Job<'a>,
     remote: &'a Remote,
     has_permissions: bool,
-    /// The position of the next listing page. `None` after the last page.
-    cursor: Option<Cursor>,
+    /// `None` after the last page.
+    next_page: Option<NextPage>,
     fetched: BTreeMap<String, Vec<Listed>>,
     /// The last key of the previous page and its versions so far, if the next page may have more of
     /// them.
@@ -45,7 +59,7 @@ impl<'a> OnlineKeys<'a> {
             job,
             remote,
             has_permissions: false,
-            cursor: Some(Cursor::default()),
+            next_page: Some(NextPage::Versions(Cursor::default())),
             fetched: BTreeMap::new(),
             unfinished: None,
             warned: BTreeSet::new(),
@@ -54,11 +68,15 @@ impl<'a> OnlineKeys<'a> {
 
     pub(super) async fn next(&mut self) -> ImportResult<Option<(String, History)>> {
         while self.fetched.is_empty()
-            && let Some(cursor) = self.cursor.take()
+            && let Some(page) = self.next_page.take()
         {
-            self.fetch(&cursor).await?;
+            match page {
+                NextPage::Versions(cursor) => self.fetch_versions(&cursor).await?,
+                NextPage::CurrentKeys(token) => self.fetch_current_keys(token.as_deref()).await?,
+            }
         }
         let Some((key, versions)) = self.fetched.pop_first() else { return Ok(None) };
+        self.job.listings.note(&key);
         let listed = oldest_first(versions);
         if let Some(version) = listed.iter().find(|it| !self.has_permissions && !it.is_marker) {
             self.job
@@ -69,43 +87,139 @@ impl<'a> OnlineKeys<'a> {
         Ok(Some((key, History { listed, records: Vec::new() })))
     }
 
-    async fn fetch(&mut self, cursor: &Cursor) -> ImportResult<()> {
+    async fn fetch_versions(&mut self, cursor: &Cursor) -> ImportResult<()> {
         let job = self.job;
-        let prefix = job.prefix();
-        let page = job
-            .retry(async |_| {
-                Ok(self.remote.list_versions(job.source_bucket, prefix, cursor).await?)
-            })
-            .await?;
-        if page.versions.iter().any(|version| !version.key.starts_with(prefix)) {
-            return Err(RemoteError::invalid_response("a listed key lacks the prefix").into());
-        }
-        let may_hide_keys = page.may_hide_keys && !page.versions.is_empty();
-        for (applies, warning) in
-            [(may_hide_keys, HIDDEN_KEYS), (page.has_storage_classes, STORAGE_CLASSES)]
-        {
-            if applies && self.warned.insert(warning) {
-                job.warn(Subject::Bucket, warning);
+        let page = match list_versions(job, self.remote, job.prefix(), cursor).await {
+            Err(ImportFailure::Source(error))
+                if error.status() == Some(StatusCode::NOT_IMPLEMENTED)
+                    && *cursor == Cursor::default() =>
+            {
+                job.listings.note_lack_of_versions();
+                self.next_page = Some(NextPage::CurrentKeys(None));
+                return Ok(());
             }
+            page => page?,
+        };
+        if page.may_hide_keys && !page.versions.is_empty() {
+            self.warn_once(HIDDEN_KEYS);
+        }
+        if page.has_storage_classes {
+            self.warn_once(STORAGE_CLASSES);
         }
         self.fetched.extend(self.unfinished.take());
         for version in page.versions {
             self.fetched.entry(version.key.clone()).or_default().push(version);
         }
-        if let Some((key, _)) =
-            self.fetched.iter().find(|(_, all)| all.len() > MAX_VERSIONS_PER_KEY)
-        {
-            return Err(ImportFailure::Refused(format!(
-                "the key {key:?} has more than {MAX_VERSIONS_PER_KEY} versions: delete some in the source"
-            )));
-        }
+        self.fetched.iter().try_for_each(|(key, versions)| check_count(key, versions))?;
         if let Some(next) = &page.next {
             let key = self.fetched.keys().rfind(|key| next.may_continue(key)).cloned();
             self.unfinished = key.and_then(|key| self.fetched.remove_entry(&key));
         }
-        self.cursor = page.next;
+        self.next_page = Some(page.next.map_or(NextPage::CurrentKeys(None), NextPage::Versions));
         Ok(())
     }
+
+    async fn fetch_current_keys(&mut self, token: Option<&str>) -> ImportResult<()> {
+        let Self { job, remote, .. } = *self;
+        let prefix = job.prefix();
+        let list = async |_| Ok(remote.list_keys(job.source_bucket, prefix, token).await?);
+        let page = job.retry(list).await?;
+        check_prefix(&page.objects, prefix)?;
+        for object in page.objects {
+            if job.listings.lacks_versions() {
+                self.fetched.insert(object.key.clone(), vec![object]);
+            } else if job.listings.note(&object.key)
+                && let Err(failure) = self.fetch_missed(&object.key).await
+            {
+                job.tolerate(Subject::Key(&object.key), failure).await?;
+            }
+        }
+        self.next_page = page.next.map(|token| NextPage::CurrentKeys(Some(token)));
+        Ok(())
+    }
+
+    /// Fetches the versions of a current key that the listing of versions lacked.
+    async fn fetch_missed(&mut self, key: &str) -> ImportResult<()> {
+        let Self { job, remote, .. } = *self;
+        let versions = versions_of(job, remote, key).await?;
+        if versions.is_empty() {
+            let read = async |_| {
+                let request = Request::object(Method::GET, job.source_path(key), None);
+                remote.send(request).await.map_err(ImportFailure::of_read)
+            };
+            job.retry(read).await?;
+            return Err(ImportFailure::Refused(NO_HISTORY.to_owned()));
+        }
+        if versions.iter().any(|version| version.version_id != NULL_VERSION) {
+            self.warn_once(MISSED_KEYS);
+        }
+        self.fetched.insert(key.to_owned(), versions);
+        Ok(())
+    }
+
+    fn warn_once(&mut self, warning: &'static str) {
+        if self.warned.insert(warning) {
+            self.job.warn(Subject::Bucket, warning);
+        }
+    }
+}
+
+/// The versions of an imported key that the listing has passed over. `None` if a listing has named
+/// the key since, which brings it up to date.
+pub(super) async fn history_of_unlisted(
+    job: &Job<'_>,
+    remote: &Remote,
+    key: &str,
+) -> ImportResult<Option<History>> {
+    if !job.listings.note(key) {
+        return Ok(None);
+    }
+    if job.listings.lacks_versions() {
+        return Ok(Some(History::default()));
+    }
+    let listed = oldest_first(versions_of(job, remote, key).await?);
+    Ok(Some(History { listed, records: Vec::new() }))
+}
+
+/// Lists one key's versions. They precede those of the longer keys with the same prefix.
+async fn versions_of(job: &Job<'_>, remote: &Remote, key: &str) -> ImportResult<Vec<Listed>> {
+    let mut versions = Vec::new();
+    let mut next = Some(Cursor::default());
+    while let Some(cursor) = next {
+        let page = list_versions(job, remote, key, &cursor).await?;
+        next = page.next.filter(|_| page.versions.last().is_none_or(|last| last.key == key));
+        versions.extend(page.versions.into_iter().filter(|version| version.key == key));
+        check_count(key, &versions)?;
+    }
+    Ok(versions)
+}
+
+async fn list_versions(
+    job: &Job<'_>,
+    remote: &Remote,
+    prefix: &str,
+    cursor: &Cursor,
+) -> ImportResult<Page> {
+    let list = async |_| Ok(remote.list_versions(job.source_bucket, prefix, cursor).await?);
+    let page = job.retry(list).await?;
+    check_prefix(&page.versions, prefix)?;
+    Ok(page)
+}
+
+fn check_prefix(listed: &[Listed], prefix: &str) -> ImportResult<()> {
+    if listed.iter().any(|version| !version.key.starts_with(prefix)) {
+        return Err(RemoteError::invalid_response("a listed key lacks the prefix").into());
+    }
+    Ok(())
+}
+
+fn check_count(key: &str, versions: &[Listed]) -> ImportResult<()> {
+    if versions.len() > MAX_VERSIONS_PER_KEY {
+        return Err(ImportFailure::Refused(format!(
+            "the key {key:?} has more than {MAX_VERSIONS_PER_KEY} versions: delete some in the source"
+        )));
+    }
+    Ok(())
 }
 
 /// Checks that the source's access key may read tags and locks, because a GET silently omits those

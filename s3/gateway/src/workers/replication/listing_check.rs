@@ -41,7 +41,8 @@ impl ListingCheck<'_> {
                 page => page?,
             };
             // After the last page, all remaining local keys were not listed by the destination.
-            for listed in page.keys.iter().map(Some).chain(page.next.is_none().then_some(None)) {
+            let keys = page.objects.iter().map(|object| &object.key);
+            for listed in keys.map(Some).chain(page.next.is_none().then_some(None)) {
                 let mut is_ours = false;
                 while let Some(row) =
                     next.take_if(|row| listed.is_none_or(|it| key_of(row) <= &**it))
@@ -81,7 +82,8 @@ impl ListingCheck<'_> {
         {
             return Ok(false);
         }
-        Ok(!remote.list_keys(&endpoint.bucket, key, None).await?.keys.iter().any(|it| it == key))
+        let page = remote.list_keys(&endpoint.bucket, key, None).await?;
+        Ok(page.objects.iter().all(|object| object.key != key))
     }
 }
 
