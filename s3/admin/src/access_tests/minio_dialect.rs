@@ -159,6 +159,27 @@ async fn a_bucket_policy_applies_only_to_anonymous_requests() {
 }
 
 #[tokio::test]
+async fn the_acl_headers_of_uploads_and_new_buckets_share_nothing() {
+    let cluster = Cluster::as_minio().await;
+    let root = &cluster.root;
+    let everyone = "uri=http://acs.amazonaws.com/groups/global/AllUsers";
+    for acl in [("x-amz-acl", "public-read"), ("x-amz-grant-read", everyone)] {
+        cluster.send(root, "PUT /bucket/put", &[acl], "").await.ok();
+        let copy = [acl, ("x-amz-copy-source", "/bucket/put")];
+        cluster.send(root, "PUT /bucket/copy", &copy, "").await.ok();
+        let upload = cluster.begin_upload(root, "/bucket/parts", &[acl]).await;
+        cluster.as_root(&format!("PUT {upload}&partNumber=1"), "text").await;
+        cluster.as_root(&format!("POST {upload}"), FIRST_PART).await;
+        cluster.send(root, &format!("PUT /{}", acl.0), &[acl], "").await.ok();
+        for path in ["bucket/put", "bucket/copy", "bucket/parts", acl.0] {
+            cluster.plain(&None, &format!("GET /{path}")).await.denied();
+        }
+        cluster.send(root, "PUT /bucket/put?acl", &[acl], "").await.ok();
+        cluster.plain(&None, "GET /bucket/put").await.ok();
+    }
+}
+
+#[tokio::test]
 async fn a_bucket_policy_for_all_objects_does_not_cover_the_bucket() {
     let cluster = Cluster::as_minio().await;
     cluster.set_policy(&["Allow to * s3:* bucket/*"]).await;

@@ -46,7 +46,9 @@ pub(super) async fn create(cx: &Context) -> S3Result<Response> {
     let rules = BucketRules::of_new_bucket(&cx.principal);
     let mut bucket =
         Bucket { created_ms: cx.store().now().await?.latest_ms(), ..rules.bucket.clone() };
-    if may_share(cx, Action::CreateBucket, Resource::bucket(&cx.head.bucket, &rules))? {
+    if may_share(cx, Action::CreateBucket, Resource::bucket(&cx.head.bucket, &rules))?
+        && !grants::stays_private(cx).await?
+    {
         bucket.acl = grants::in_headers(cx, &bucket.owner, &bucket).await?;
     }
     if let Some(name) = cx.declared_header("x-amz-object-ownership") {

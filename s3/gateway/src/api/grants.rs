@@ -5,6 +5,8 @@ use dulse_s3_store::{
     error::{Error, Result},
     metadata::{
         acl::{Acl, AclPermission, Grantee, Ownership},
+        dialect,
+        identity::Dialect,
         level::require_access_control,
         rows::Bucket,
         xml::Element,
@@ -33,6 +35,14 @@ type Grants = Vec<(Grantee, AclPermission)>;
 
 fn has_grant_headers(cx: &Context) -> bool {
     GRANT_HEADERS.iter().any(|(name, _)| cx.declared_header(name).is_some())
+}
+
+/// Whether an upload or a new bucket has ACL headers that must share nothing. MinIO ignores them,
+/// and some applications send `public-read` by default.
+pub(super) async fn stays_private(cx: &Context) -> Result<bool> {
+    let has_grants = cx.declared_header("x-amz-acl").is_some_and(|name| name != "private")
+        || has_grant_headers(cx);
+    Ok(has_grants && Box::pin(dialect::read(cx.store())).await? == Dialect::Minio)
 }
 
 /// Parses the ACL in the request's headers. `owner` owns the object or bucket that the ACL is for.
@@ -203,7 +213,9 @@ pub(super) async fn for_new_object(cx: &Context) -> S3Result<(Acl, Option<(Strin
     let stored_owner = owner.map(|user| (user.name.clone(), user.id));
     let expects_minio =
         cx.principal.is_from_minio() || cx.auth_state.rules.has_minio_policy_for(&cx.principal);
-    if expects_minio && !may_share(cx, Action::PutObject, cx.resource())? {
+    if (expects_minio && !may_share(cx, Action::PutObject, cx.resource())?)
+        || stays_private(cx).await?
+    {
         return Ok((Acl::Private, stored_owner));
     }
     let acl = in_headers(cx, owner.map_or(&bucket.owner, |user| &user.name), bucket).await?;
