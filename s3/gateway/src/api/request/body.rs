@@ -1,12 +1,14 @@
 //! A shared handle to a request's body stream.
 //!
 //! The port keeps a handle while an operation reads the body, to learn why reading failed and to
-//! discard whatever a rejected request still sends.
+//! discard whatever a rejected request still sends. Every body is read through it, so it enforces the
+//! minimum upload rate.
 
-use std::{future::poll_fn, io, sync::Arc, time::Duration};
+use std::{future::poll_fn, io, mem, sync::Arc, time::Duration};
 
 use axum::body::{Body, BodyDataStream, HttpBody};
 use bytes::Bytes;
+use dulse_shared::net::incoming::Pace;
 use futures_util::StreamExt;
 use parking_lot::Mutex;
 use tokio::time::timeout;
@@ -27,23 +29,36 @@ pub struct RequestBody {
 
 struct State {
     stream: BodyDataStream,
+    pace: Pace,
     received_bytes: u64,
     failure: Option<S3Error>,
 }
 
 impl RequestBody {
     pub(crate) fn new(body: Body) -> Self {
+        Self::with_pace(body, Pace::default())
+    }
+
+    pub(super) fn with_pace(body: Body, pace: Pace) -> Self {
         let length = body.size_hint().exact();
-        let state = State { stream: body.into_data_stream(), received_bytes: 0, failure: None };
+        let stream = body.into_data_stream();
+        let state = State { stream, pace, received_bytes: 0, failure: None };
         Self { length, state: Arc::new(Mutex::new(state)) }
     }
 
     pub async fn next(&self) -> S3Result<Option<Bytes>> {
-        let next = poll_fn(|context| self.state.lock().stream.poll_next_unpin(context)).await;
-        let next = next
+        let mut pace = mem::take(&mut self.state.lock().pace);
+        let next = pace
+            .wait(poll_fn(|context| self.state.lock().stream.poll_next_unpin(context)))
+            .await
+            .map_err(|too_slow| s3_error!(RequestTimeout, "{}", too_slow.message))?
             .transpose()
             .map_err(|cause| s3_error!(IncompleteBody, "cannot read the request body: {cause}"))?;
-        self.state.lock().received_bytes += next.as_ref().map_or(0, |bytes| bytes.len() as u64);
+        let bytes = next.as_ref().map_or(0, Bytes::len);
+        pace.earn(bytes);
+        let mut state = self.state.lock();
+        state.pace = pace;
+        state.received_bytes += bytes as u64;
         Ok(next)
     }
 
@@ -76,4 +91,21 @@ impl RequestBody {
 pub async fn in_time<T>(reading: impl Future<Output = S3Result<T>>) -> S3Result<T> {
     let late = |_| s3_error!(RequestTimeout, "the request body did not arrive within 5 minutes");
     timeout(BUFFERING_TIMEOUT, reading).await.map_err(late)?
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::stream;
+
+    use super::*;
+    use crate::api::error_codes::ErrorCode;
+
+    #[tokio::test]
+    async fn a_sender_that_falls_silent_times_out() {
+        let chunks = stream::iter([io::Result::Ok("begun")]).chain(stream::pending());
+        let pace = Pace::with_patience(Duration::from_millis(10));
+        let body = RequestBody::with_pace(Body::from_stream(chunks), pace);
+        assert_eq!(body.next().await.unwrap().unwrap(), "begun");
+        assert_eq!(body.next().await.unwrap_err().code(), ErrorCode::RequestTimeout);
+    }
 }

@@ -7,12 +7,10 @@ use std::{future::poll_fn, pin::pin, task::Poll, time::Duration};
 
 use dulse_s3_store::auth::principals::Principal;
 use dulse_shared::{
-    net::{
-        body_budget::{BodyBudget, Charge},
-        incoming::Pace,
-    },
+    net::body_budget::{BodyBudget, Charge},
     wire::{Code, Problem},
 };
+use futures_util::FutureExt;
 
 use super::body::RequestBody;
 use crate::api::{
@@ -51,7 +49,7 @@ impl Budget {
         reading: impl Future<Output = S3Result<T>>,
     ) -> S3Result<(T, Charge)> {
         let half = if caller.access_key().is_some() { &self.signed } else { &self.anonymous };
-        buffer(half, Pace::default(), body, max_bytes, reading).await
+        buffer(half, body, max_bytes, reading).await
     }
 }
 
@@ -59,7 +57,6 @@ impl Budget {
 /// so the charge lags by at most one chunk.
 async fn buffer<T>(
     budget: &BodyBudget,
-    mut pace: Pace,
     body: &RequestBody,
     max_bytes: u64,
     reading: impl Future<Output = S3Result<T>>,
@@ -73,9 +70,8 @@ async fn buffer<T>(
             Poll::Pending if body.received_bytes() > counted => Poll::Ready(None),
             Poll::Pending => Poll::Pending,
         });
-        let read = account.wait(pace.wait(progress)).await.map_err(refusal)?.transpose()?;
+        let read = account.wait(progress.map(Ok)).await.map_err(refusal)?.transpose()?;
         let received = body.received_bytes();
-        pace.earn(usize::try_from(received - counted).unwrap_or(usize::MAX));
         account.note_received(received);
         counted = received;
         let kept = received.min(max_bytes);
@@ -98,6 +94,7 @@ fn refusal(problem: Problem) -> S3Error {
 #[cfg(test)]
 mod tests {
     use axum::body::Body;
+    use dulse_shared::net::incoming::Pace;
     use futures_util::{StreamExt, future::join_all, stream};
 
     use super::*;
@@ -117,13 +114,12 @@ mod tests {
             tokio::time::sleep(pause).await;
             Ok::<_, std::io::Error>(vec![0; chunk_bytes as usize])
         });
-        let body = RequestBody::new(Body::from_stream(chunks));
+        let body = RequestBody::with_pace(Body::from_stream(chunks), Pace::with_patience(PATIENCE));
         let reading = async {
             while body.next().await?.is_some() {}
             Ok(())
         };
-        let pace = Pace::with_patience(PATIENCE);
-        Ok(buffer(budget, pace, &body, MAX_BYTES, reading).await?.1)
+        Ok(buffer(budget, &body, MAX_BYTES, reading).await?.1)
     }
 
     #[tokio::test]

@@ -4,7 +4,6 @@
 use std::{sync::Arc, time::Duration};
 
 use dulse_s3_store::{auth::principals::Principal, data::spool::Spool, error::Error};
-use dulse_shared::net::incoming::Pace;
 use futures_util::{StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 use tokio::time::timeout;
@@ -78,7 +77,7 @@ pub(crate) async fn receive<F: Future<Output = S3Result<()>>>(
     admit: impl Fn(u64) -> F,
 ) -> S3Result<(Data, u64)> {
     let late = |_| s3_error!(RequestTimeout, "the request body did not arrive within 47 hours");
-    let filling = fill(data, Pace::default(), spool, &mut charge, admit);
+    let filling = fill(data, spool, &mut charge, admit);
     let spool = timeout(TIME_LIMIT, filling).await.map_err(late)??;
     let size = spool.size();
     // The closure owns the charge for as long as the stream lives.
@@ -91,15 +90,13 @@ pub(crate) async fn receive<F: Future<Output = S3Result<()>>>(
 
 async fn fill<F: Future<Output = S3Result<()>>>(
     mut data: Data,
-    mut pace: Pace,
     mut spool: Spool,
     charge: &mut DiskCharge,
     admit: impl Fn(u64) -> F,
 ) -> S3Result<Spool> {
     let mut admitted = 0;
-    while let Some(bytes) = pace.wait(data.next()).await.map_err(Error::from)? {
+    while let Some(bytes) = data.next().await {
         let bytes = bytes.map_err(|cause| Error::IncompleteBody(cause.to_string()))?;
-        pace.earn(bytes.len());
         let size = check_size(spool.size() + bytes.len() as u64)?;
         if size - admitted > ADMISSION_STEP_BYTES {
             admit(size).await?;
@@ -133,15 +130,5 @@ mod tests {
         assert_eq!(upload(200_000).await.unwrap().1, 200_000);
         drop(first);
         assert_eq!(upload(300_000).await.unwrap().1, 300_000);
-    }
-
-    #[tokio::test]
-    async fn a_silent_sender_times_out() {
-        let pace = Pace::with_patience(Duration::from_millis(10));
-        let mut charge = DiskBudget::default().open(&Principal::Anonymous);
-        let filled =
-            fill(stream::pending().boxed(), pace, Spool::new(None), &mut charge, async |_| Ok(()))
-                .await;
-        assert_eq!(filled.err().unwrap().code().as_str(), "RequestTimeout");
     }
 }
