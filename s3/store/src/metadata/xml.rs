@@ -4,7 +4,7 @@
 use quick_xml::{
     Reader,
     escape::{escape, resolve_xml_entity},
-    events::{BytesRef, BytesStart, Event},
+    events::{BytesDecl, BytesRef, BytesStart, Event},
 };
 
 /// The maximum nesting depth of a document. S3's deepest document has six levels.
@@ -42,6 +42,8 @@ impl Element {
     pub fn parse_request(document: &[u8]) -> Result<Self, String> {
         Self::read(document, |event| match event {
             Event::Start(start) => check_attributes(start),
+            // Clients often declare another encoding for ASCII, which reads the same.
+            Event::Decl(declaration) if !document.is_ascii() => check_encoding(declaration),
             // An inline document type definition can give attributes to elements.
             Event::DocType(definition) if definition.contains(&b'[') => {
                 Err("a document type definition is not supported".to_owned())
@@ -50,7 +52,10 @@ impl Element {
         })
     }
 
-    fn read(document: &[u8], check: fn(&Event<'_>) -> Result<(), String>) -> Result<Self, String> {
+    fn read(
+        document: &[u8],
+        check: impl Fn(&Event<'_>) -> Result<(), String>,
+    ) -> Result<Self, String> {
         let mut reader = Reader::from_reader(document);
         reader.config_mut().expand_empty_elements = true;
         let mut ancestors = Vec::new();
@@ -160,14 +165,26 @@ pub fn fits_xml(text: &str) -> bool {
     text.chars().all(|char| matches!(char, '\t' | '\n' | '\r' | ' '..='\u{fffd}' | '\u{10000}'..))
 }
 
+fn check_encoding(declaration: &BytesDecl<'_>) -> Result<(), String> {
+    let is_utf8 =
+        |name: &[u8]| name.eq_ignore_ascii_case(b"UTF-8") || name.eq_ignore_ascii_case(b"UTF8");
+    match declaration.encoding().transpose().map_err(|error| error.to_string())? {
+        Some(name) if !is_utf8(&name) => {
+            Err("the declared encoding is not supported: send UTF-8".to_owned())
+        }
+        _ => Ok(()),
+    }
+}
+
 /// Fails if an element has an attribute that carries meaning. Namespaces and schema locations are
-/// accepted, and so are attributes that only repeat what the content shows: a grantee's type, and
-/// `nil` on an option of DeleteObjects.
+/// accepted, and `xml:space`, because white space is always kept. So are attributes that only repeat
+/// what the content shows: a grantee's type, and `nil` on an option of DeleteObjects.
 fn check_attributes(start: &BytesStart<'_>) -> Result<(), String> {
     // Skip the check for duplicate attributes, which takes quadratic time.
     for attribute in start.attributes().with_checks(false) {
         let key = attribute.map_err(|error| error.to_string())?.key;
         let is_descriptive = key.as_namespace_binding().is_some()
+            || key.0 == b"xml:space"
             || matches!(
                 (start.local_name().as_ref(), key.local_name().as_ref()),
                 (b"Grantee", b"type" | b"xsi")
@@ -204,6 +221,23 @@ mod tests {
         let root = root.unwrap();
         assert_eq!(root.children[0].text, " a&B<c> ");
         assert_eq!(Element::parse(root.to_xml().as_bytes()), Ok(root));
+    }
+
+    #[test]
+    fn a_request_is_never_read_in_another_encoding_than_it_declares() {
+        let parse = |encoding: &str, key: &str| {
+            let document = format!("<?xml version='1.0' encoding='{encoding}'?><Key>{key}</Key>");
+            Element::parse_request(document.as_bytes()).map(|root| root.text)
+        };
+        assert_eq!(parse("utf-8", "é").unwrap(), "é");
+        assert_eq!(parse("ISO-8859-1", "&#233;").unwrap(), "é");
+        assert!(parse("ISO-8859-1", "é").unwrap_err().contains("send UTF-8"));
+    }
+
+    #[test]
+    fn a_request_may_ask_for_its_white_space_to_be_kept() {
+        let root = Element::parse_request(b"<Key xml:space='preserve'> a </Key>");
+        assert_eq!(root.unwrap().text, " a ");
     }
 
     #[test]
