@@ -77,13 +77,14 @@ fn without_sibling(response: &str) -> String {
 fn scenario_keys_that_the_listing_of_versions_skips_are_copied_or_reported() {
     let mut stores = Stores::start();
     stores.source.enable_versioning();
-    for key in ["a/1", "a-b/1", "a-b/1", "a-b/10", "z"] {
+    let oldest = stores.put("a-b/1", "old");
+    for key in ["a/1", "a-b/1", "a-b/10", "z"] {
         stores.put(key, "text");
     }
     stores.rewrite(|request, response| {
         if request.contains("versions=") { without_sibling(&response) } else { response }
     });
-    stores.expect(&[], 1, &["failed: bucket/a-b/1:", "lists no version of it", " 2 copied"]);
+    stores.expect(&[], 1, &["failed: bucket/a-b/1:", "does not list it as a version", " 2 copied"]);
 
     stores.rewrite(|request, response| {
         let is_whole_bucket = request.contains("versions=") && !request.contains("prefix=");
@@ -95,6 +96,13 @@ fn scenario_keys_that_the_listing_of_versions_skips_are_copied_or_reported() {
     stores.put("a-b/10", "newer");
     stores.expect(CUT_OVER, 0, &["6 versions listed", " 1 copied", " 0 deleted"]);
     stores.assert_equal();
+
+    stores.put("a-b/10", "newest");
+    stores.delete(&oldest);
+    stores.rewrite(|request, response| {
+        if request.contains("versions=") { without_sibling(&response) } else { response }
+    });
+    stores.expect(CUT_OVER, 1, &["does not list it as a version", " 0 deleted"]);
 }
 
 #[test]
@@ -112,6 +120,19 @@ fn scenario_a_source_without_listings_of_versions_is_imported_by_its_keys() {
     stores.put("replaced", "newer");
     stores.expect(CUT_OVER, 0, &[" 1 copied", " 1 deleted"]);
     stores.assert_equal();
+}
+
+#[test]
+#[ignore = "scenario"]
+fn scenario_an_import_that_may_not_list_keys_copies_its_versions_and_fails() {
+    let mut stores = Stores::start();
+    stores.put("key", "text");
+    stores.rewrite(
+        |request, response| {
+            if request.contains("list-type=") { bare("403 Forbidden") } else { response }
+        },
+    );
+    stores.expect(&[], 1, &["objects may be missing", " 1 copied"]);
 }
 
 #[test]

@@ -31,8 +31,8 @@ impl<'a> SourceKeys<'a> {
     }
 }
 
-/// The source's versions of an imported key that its listing has passed over. `None` if a listing has
-/// named the key since.
+/// The source's versions of an imported key that its listing has passed over. `None` if the key
+/// must be left alone.
 pub(in crate::import) async fn history_of_unlisted(
     job: &Job<'_>,
     key: &str,

@@ -13,6 +13,8 @@ pub(in crate::import) struct Listings {
     lacks_versions: AtomicBool,
     /// The hashes of the keys that the import has taken up. They differ in each run.
     seen: Mutex<HashSet<u64>>,
+    /// Those of them that the listing of versions had passed over, and that got one of their own.
+    listed_alone: Mutex<HashSet<u64>>,
     hasher: RandomState,
 }
 
@@ -29,5 +31,13 @@ impl Listings {
     /// Records a key, and returns whether it is new.
     pub(super) fn note(&self, key: &str) -> bool {
         self.seen.lock().insert(self.hasher.hash_one(key))
+    }
+
+    pub(super) fn note_listed_alone(&self, key: &str) {
+        self.listed_alone.lock().insert(self.hasher.hash_one(key));
+    }
+
+    pub(super) fn was_listed_alone(&self, key: &str) -> bool {
+        self.listed_alone.lock().contains(&self.hasher.hash_one(key))
     }
 }

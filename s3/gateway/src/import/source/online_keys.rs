@@ -32,7 +32,7 @@ const HIDDEN_KEYS: &str = "MinIO does not list a key such as a/b while a key a h
 const MISSED_KEYS: &str = "the source's listing of versions lacked some keys, which are copied too. Unless they were \
     written meanwhile, it may also lack the old versions of deleted keys";
 const NO_HISTORY: &str =
-    "the source lists and serves the object, but lists no version of it: copy it with an S3 client";
+    "the source serves it but does not list it as a version: copy it with an S3 client";
 
 /// The position of the next listing page.
 enum NextPage {
@@ -76,7 +76,6 @@ impl<'a> OnlineKeys<'a> {
             }
         }
         let Some((key, versions)) = self.fetched.pop_first() else { return Ok(None) };
-        self.job.listings.note(&key);
         let listed = oldest_first(versions);
         if let Some(version) = listed.iter().find(|it| !self.has_permissions && !it.is_marker) {
             self.job
@@ -108,6 +107,7 @@ impl<'a> OnlineKeys<'a> {
         }
         self.fetched.extend(self.unfinished.take());
         for version in page.versions {
+            job.listings.note(&version.key);
             self.fetched.entry(version.key.clone()).or_default().push(version);
         }
         self.fetched.iter().try_for_each(|(key, versions)| check_count(key, versions))?;
@@ -115,6 +115,7 @@ impl<'a> OnlineKeys<'a> {
             let key = self.fetched.keys().rfind(|key| next.may_continue(key)).cloned();
             self.unfinished = key.and_then(|key| self.fetched.remove_entry(&key));
         }
+        self.fetched.retain(|key, _| !job.listings.was_listed_alone(key));
         self.next_page = Some(page.next.map_or(NextPage::CurrentKeys(None), NextPage::Versions));
         Ok(())
     }
@@ -123,14 +124,22 @@ impl<'a> OnlineKeys<'a> {
         let Self { job, remote, .. } = *self;
         let prefix = job.prefix();
         let list = async |_| Ok(remote.list_keys(job.source_bucket, prefix, token).await?);
-        let page = job.retry(list).await?;
+        let page = match job.retry(list).await {
+            // The keys that are already listed are still copied.
+            Err(ImportFailure::Source(error)) if error.status() == Some(StatusCode::FORBIDDEN) => {
+                let text =
+                    "objects may be missing, because the source's access key may not list them";
+                job.fail(Subject::Bucket, format!("{text}: {error}"));
+                return Ok(());
+            }
+            page => page?,
+        };
         check_prefix(&page.objects, prefix)?;
         for object in page.objects {
+            let is_new = job.listings.note(&object.key);
             if job.listings.lacks_versions() {
                 self.fetched.insert(object.key.clone(), vec![object]);
-            } else if job.listings.note(&object.key)
-                && let Err(failure) = self.fetch_missed(&object.key).await
-            {
+            } else if is_new && let Err(failure) = self.fetch_missed(&object.key).await {
                 job.tolerate(Subject::Key(&object.key), failure).await?;
             }
         }
@@ -142,13 +151,9 @@ impl<'a> OnlineKeys<'a> {
     async fn fetch_missed(&mut self, key: &str) -> ImportResult<()> {
         let Self { job, remote, .. } = *self;
         let versions = versions_of(job, remote, key).await?;
+        let versions = versions.ok_or_else(|| ImportFailure::Refused(NO_HISTORY.to_owned()))?;
         if versions.is_empty() {
-            let read = async |_| {
-                let request = Request::object(Method::GET, job.source_path(key), None);
-                remote.send(request).await.map_err(ImportFailure::of_read)
-            };
-            job.retry(read).await?;
-            return Err(ImportFailure::Refused(NO_HISTORY.to_owned()));
+            return Err(ImportFailure::Changed);
         }
         if versions.iter().any(|version| version.version_id != NULL_VERSION) {
             self.warn_once(MISSED_KEYS);
@@ -164,8 +169,8 @@ impl<'a> OnlineKeys<'a> {
     }
 }
 
-/// The versions of an imported key that the listing has passed over. `None` if a listing has named
-/// the key since, which brings it up to date.
+/// The versions of an imported key that the listing has passed over. `None` if the key must be left
+/// alone: a listing has named it since, or its versions are unknown.
 pub(super) async fn history_of_unlisted(
     job: &Job<'_>,
     remote: &Remote,
@@ -177,21 +182,49 @@ pub(super) async fn history_of_unlisted(
     if job.listings.lacks_versions() {
         return Ok(Some(History::default()));
     }
-    let listed = oldest_first(versions_of(job, remote, key).await?);
-    Ok(Some(History { listed, records: Vec::new() }))
+    job.listings.note_listed_alone(key);
+    let versions = versions_of(job, remote, key).await?;
+    if versions.is_none() {
+        job.differ(Subject::Key(key), NO_HISTORY);
+    }
+    Ok(versions.map(|versions| History { listed: oldest_first(versions), records: Vec::new() }))
 }
 
-/// Lists one key's versions. They precede those of the longer keys with the same prefix.
-async fn versions_of(job: &Job<'_>, remote: &Remote, key: &str) -> ImportResult<Vec<Listed>> {
+/// Lists one key's versions, by using it as a prefix. `None` if the source lists none, but serves
+/// the object.
+async fn versions_of(
+    job: &Job<'_>,
+    remote: &Remote,
+    key: &str,
+) -> ImportResult<Option<Vec<Listed>>> {
     let mut versions = Vec::new();
+    let mut is_known_to_exist = false;
     let mut next = Some(Cursor::default());
     while let Some(cursor) = next {
         let page = list_versions(job, remote, key, &cursor).await?;
-        next = page.next.filter(|_| page.versions.last().is_none_or(|last| last.key == key));
+        let ends_with_another = page.versions.last().is_some_and(|last| last.key != key);
         versions.extend(page.versions.into_iter().filter(|version| version.key == key));
         check_count(key, &versions)?;
+        // SeaweedFS can list a key after the longer ones, so further pages are read if it exists.
+        if versions.is_empty() && !is_known_to_exist {
+            if !is_served(job, remote, key).await? {
+                return Ok(Some(versions));
+            }
+            is_known_to_exist = true;
+        }
+        next = page.next.filter(|_| versions.is_empty() || !ends_with_another);
     }
-    Ok(versions)
+    Ok(Some(versions).filter(|versions| !versions.is_empty()))
+}
+
+async fn is_served(job: &Job<'_>, remote: &Remote, key: &str) -> ImportResult<bool> {
+    let request = || Request::object(Method::GET, job.source_path(key), None);
+    job.retry(async |_| match remote.send(request()).await {
+        Ok(_) => Ok(true),
+        Err(error) if error.is_absence() => Ok(false),
+        Err(error) => Err(error.into()),
+    })
+    .await
 }
 
 async fn list_versions(
