@@ -5,7 +5,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
-from idle import CPU_WINDOW_S, IdleDulse, watch
+from idle import IdleDulse, watch
 from loop_disks import plain_disk
 from results import Case
 from schedule import Schedule
@@ -20,7 +20,8 @@ DISK_BYTES = 64 << 30
 COLLECTION, REPLICAS_PER_VOLUME = "idle", 2
 # Few enough that a request ends within its timeout on a busy machine.
 VOLUMES_PER_REQUEST = 200
-SETTLE_S = 10
+# A volume's replication connection stays open for a minute after its last write, and its paths are checked each minute.
+SETTLE_S, CPU_WINDOW_S = 75, 60
 
 
 class TwelveDiskDulse(IdleDulse):
