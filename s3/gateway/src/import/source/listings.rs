@@ -13,7 +13,7 @@ pub(in crate::import) struct Listings {
     lacks_versions: AtomicBool,
     /// The hashes of the keys that the import has taken up. They differ in each run.
     seen: Mutex<HashSet<u64>>,
-    /// Those of them that the listing of versions had passed over, and that got one of their own.
+    /// The hashes of the keys that the listing of versions had passed over, and that were listed singly.
     listed_alone: Mutex<HashSet<u64>>,
     hasher: RandomState,
 }
