@@ -25,7 +25,8 @@ fn allows(site: &Site, bucket: &str, origin: &str) -> bool {
 fn minios_origins_hold_for_every_bucket_without_rules_of_its_own() {
     let site = Site::start(&[]);
     site.root.put("/photos", Vec::new());
-    site.root.send(Method::PUT, "/photos/public", &[("x-amz-acl", "public-read")], b"cat".to_vec());
+    site.root.put("/photos/public", b"cat".to_vec());
+    site.root.send(Method::PUT, "/photos/public?acl=", &[("x-amz-acl", "public-read")], Vec::new());
     site.root.put("/photos/private", Vec::new());
     let read = site.unsigned(Method::GET, "/photos/public", &[("origin", OTHER)]);
     assert_eq!(read.text(), "cat");
