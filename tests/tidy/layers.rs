@@ -210,6 +210,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "platform",
         ],
     ),
+    ("shared/form/src/", &["parser", "parameters", "text"]),
     ("shared/process/src/", &["allocator", "error", "resources", "signals", "exit"]),
     (
         "shared/protocol/src/",

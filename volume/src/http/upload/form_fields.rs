@@ -6,12 +6,10 @@
 use std::borrow::Cow;
 
 use axum::http::{HeaderMap, request::Parts};
+use dulse_form::{Parameters, excerpt};
 use dulse_shared::wire::{Problem, SUBMIT_QUERY};
 
-use super::{
-    disposition::Parameters,
-    headers::{excerpt, has_type, invalid, single},
-};
+use super::headers::{has_type, invalid, single};
 use crate::http::{content_headers::OCTET_STREAM, query::Query};
 
 const UPLOAD_PARAMETERS: [&str; 3] = ["ttl", "ts", "cm"];

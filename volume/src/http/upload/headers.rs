@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 
 use axum::http::{HeaderMap, HeaderValue};
 use bytes::Bytes;
+use dulse_form::{Parameters, base_name, excerpt, latin1};
 use dulse_shared::wire::{Code, Problem};
 use serde_json::Value;
 
-use super::disposition::{Parameters, base_name};
 use crate::{
     format::{MAX_MIME_LEN, MAX_NAME_LEN},
     http::content_headers::{OCTET_STREAM, type_of_extension},
@@ -23,8 +23,6 @@ const PAIR_PREFIX: &str = "seaweed-";
 /// coding.
 const IDENTITY_CODINGS: [&str; 8] =
     ["", "identity", "none", "binary", "7bit", "8bit", "utf-8", "utf8"];
-/// The maximum number of bytes of client input that an error message quotes.
-const EXCERPT_BYTES: usize = 100;
 
 /// The metadata of an uploaded file, taken from its headers.
 #[derive(Debug)]
@@ -44,7 +42,7 @@ impl FileInfo {
     pub(in crate::http) fn of_body(request: &HeaderMap, base: &str) -> Result<Self, Problem> {
         check_whole(request)?;
         let disposition = Parameters::parse(single(request, "Content-Disposition")?);
-        let file_name = disposition.file_name()?;
+        let file_name = file_name(&disposition)?;
         let names = [&file_name, disposition.value("name").unwrap_or_default(), base.as_bytes()];
         let name = names.into_iter().find(|name| !name.is_empty()).unwrap_or_default();
         Self::new(request, name, content_type(request))
@@ -52,7 +50,7 @@ impl FileInfo {
 
     /// Reads the metadata of the file in a form, from the headers of its part and of the request.
     pub(super) fn of_part(part: &HeaderMap, request: &HeaderMap) -> Result<Self, Problem> {
-        let name = Parameters::parse(single(part, "Content-Disposition")?).file_name()?;
+        let name = file_name(&Parameters::parse(single(part, "Content-Disposition")?))?;
         // Ignore `application/octet-stream`: clients declare it for every file, so the extension
         // says more.
         let declared = Some(content_type(part)).filter(|kind| *kind != OCTET_STREAM.as_bytes());
@@ -175,13 +173,8 @@ pub(super) fn invalid(what: &str, why: &str) -> Problem {
     Problem::new(Code::BadRequest, format!("invalid {what}: {why}; nothing was stored"))
 }
 
-/// The first bytes of client input as text, for quoting in an error message.
-pub(in crate::http) fn excerpt(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(&bytes[..bytes.len().min(EXCERPT_BYTES)]).into_owned()
-}
-
-pub(super) fn latin1(bytes: &[u8]) -> String {
-    bytes.iter().copied().map(char::from).collect()
+fn file_name(disposition: &Parameters<'_>) -> Result<Vec<u8>, Problem> {
+    disposition.file_name().map_err(|cause| invalid("Content-Disposition", &cause.to_string()))
 }
 
 /// Encodes a request's `Seaweed-` headers as JSON pairs, or as no bytes if it has none. A value

@@ -5,9 +5,7 @@
 //! to store it.
 
 mod budget;
-mod disposition;
 mod form_fields;
-mod form_parser;
 mod headers;
 mod inspect;
 mod multipart;
@@ -18,6 +16,6 @@ mod replay;
 #[cfg(test)]
 pub(super) use self::headers::FileInfo;
 pub(super) use budget::UploadBudget;
-pub(super) use headers::{excerpt, pairs};
+pub(super) use headers::pairs;
 pub(super) use receive::{Upload, receive};
 pub(super) use replay::replay;

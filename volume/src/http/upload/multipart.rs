@@ -8,6 +8,7 @@ use std::cmp::Ordering;
 
 use axum::http::{HeaderMap, request::Parts};
 use bytes::Bytes;
+use dulse_form::{Event, FormError, FormParser, Parameters, excerpt};
 use dulse_shared::{
     net::incoming::{Incoming, Pace, max_body_bytes, too_large},
     wire::{Code, Problem},
@@ -15,9 +16,7 @@ use dulse_shared::{
 
 use super::{
     budget::{Reservation, UploadBudget},
-    disposition::Parameters,
     form_fields::{FileLikelihood, FormFields, MAX_PARAMETER_BYTES, PartRole},
-    form_parser::{Event, FormError, FormParser},
     headers::{self, FileInfo},
     receive::Upload,
 };
@@ -43,7 +42,7 @@ pub(super) async fn receive<'a>(
         bad_form(format!(
             "invalid Content-Type {:?}: expected multipart/form-data with a boundary (curl -F \
              file=@FILE), or the file's own type for a raw upload",
-            headers::excerpt(headers::content_type(&request.headers))
+            excerpt(headers::content_type(&request.headers))
         ))
     })?;
     headers::check_form(&request.headers)?;
@@ -72,8 +71,7 @@ pub(super) fn boundary(request: &HeaderMap) -> Option<Vec<u8>> {
     if !headers::has_type(request, "multipart/form-data") {
         return None;
     }
-    let parameters = Parameters::parse(headers::content_type(request));
-    parameters.value("boundary").filter(|boundary| !boundary.is_empty()).map(<[u8]>::to_vec)
+    Parameters::parse(headers::content_type(request)).boundary().map(<[u8]>::to_vec)
 }
 
 struct File {

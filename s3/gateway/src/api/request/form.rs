@@ -4,13 +4,13 @@
 //! are authorized. It is then received completely, because a needle's size must be known before it
 //! is written.
 
-use std::{collections::BTreeMap, convert::Infallible};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use dulse_form::{Event, FormError, FormParser, Parameters, base_name};
 use dulse_s3_store::metadata::xml::Element;
-use futures_util::{Stream, StreamExt, TryStreamExt, stream};
-use http::Method;
-use multer::{Constraints, Field, Multipart, SizeLimit};
+use futures_util::{Stream, TryStreamExt, stream};
+use http::{HeaderMap, HeaderValue, Method, header};
 
 use super::{
     body::RequestBody,
@@ -42,7 +42,7 @@ pub(crate) struct Form {
     /// The form's fields by lowercase name, with their values as sent.
     pub(crate) fields: BTreeMap<String, String>,
     file_name: String,
-    boundary: String,
+    boundary: Vec<u8>,
     start: Bytes,
 }
 
@@ -59,7 +59,8 @@ impl Form {
         if body.length.is_some_and(|length| length > MAX_FILE_BYTES + MAX_FIELDS_BYTES as u64) {
             return Err(too_large(MAX_FILE_BYTES));
         }
-        let boundary = multer::parse_boundary(content_type).map_err(malformed)?;
+        let boundary = Parameters::parse(content_type.as_bytes()).boundary().map(<[u8]>::to_vec);
+        let boundary = boundary.ok_or_else(|| malformed("its Content-Type has no boundary"))?;
         let mut start = Vec::new();
         while start.len() <= MAX_FIELDS_BYTES
             && let Some(data) = body.next().await?
@@ -72,48 +73,52 @@ impl Form {
             boundary,
             start: start.into(),
         };
-        form.read_fields().await?;
+        form.read_fields()?;
         Ok(form)
     }
 
-    async fn read_fields(&mut self) -> S3Result<()> {
-        use multer::Error::{IncompleteFieldData, IncompleteHeaders, IncompleteStream};
-        let start = self.start.slice(..self.start.len().min(MAX_FIELDS_BYTES));
-        let is_cut = start.len() < self.start.len();
-        let invalid = |error| match error {
-            IncompleteFieldData { .. } | IncompleteHeaders | IncompleteStream if is_cut => {
-                s3_error!(
-                    MaxPostPreDataLengthExceededError,
-                    "invalid POST upload: the form fields before `file` exceed 64 KiB"
-                )
-            }
-            _ => malformed(error),
-        };
-        let mut parts = Multipart::new(stream::iter([Ok::<_, Infallible>(start)]), &self.boundary);
-        while let Some(field) = parts.next_field().await.map_err(invalid)? {
-            let name = name_of(&field);
-            if name == "file" {
-                // A browser sends this when the user has chosen no file.
-                if field.file_name() == Some("") {
-                    return Err(malformed("the file has an empty name"));
+    fn read_fields(&mut self) -> S3Result<()> {
+        let mut parser = FormParser::new(&self.boundary);
+        parser.push(&self.start[..self.start.len().min(MAX_FIELDS_BYTES)]);
+        let mut name = String::new();
+        let mut value = Vec::new();
+        while let Some(event) = parser.next_event().map_err(malformed)? {
+            match event {
+                Event::Part(headers) => {
+                    let disposition = disposition_of(&headers);
+                    name = name_of(&disposition);
+                    if name == "file" {
+                        self.file_name = file_name_of(&disposition)?;
+                        return Ok(());
+                    }
                 }
-                let path = field.file_name().unwrap_or_default();
-                self.file_name = path.rsplit(['/', '\\']).next().unwrap_or_default().to_owned();
-                return Ok(());
-            }
-            let value = String::from_utf8(field.bytes().await.map_err(invalid)?.into());
-            let value = value.map_err(|_| malformed(format!("the field {name:?} is not UTF-8")))?;
-            match self.fields.get_mut(&name) {
-                Some(earlier) if name.starts_with(METADATA_PREFIX) || !has_effect(&name) => {
-                    *earlier += &format!(",{value}");
-                }
-                Some(earlier) if *earlier != value => {
-                    return Err(malformed(format!("the field {name:?} has two different values")));
-                }
-                _ => drop(self.fields.insert(name, value)),
+                Event::Data(data) => value.extend_from_slice(&data),
+                Event::PartEnd => self.add_field(&name, std::mem::take(&mut value))?,
             }
         }
-        Err(malformed("it has no field named `file`"))
+        match parser.finish() {
+            Err(FormError::Incomplete) if self.start.len() > MAX_FIELDS_BYTES => Err(s3_error!(
+                MaxPostPreDataLengthExceededError,
+                "invalid POST upload: the form fields before `file` exceed 64 KiB"
+            )),
+            Err(cause) => Err(malformed(cause)),
+            Ok(()) => Err(malformed("it has no field named `file`")),
+        }
+    }
+
+    fn add_field(&mut self, name: &str, value: Vec<u8>) -> S3Result<()> {
+        let value = String::from_utf8(value)
+            .map_err(|_| malformed(format!("the field {name:?} is not UTF-8")))?;
+        match self.fields.get_mut(name) {
+            Some(earlier) if name.starts_with(METADATA_PREFIX) || !has_effect(name) => {
+                *earlier += &format!(",{value}");
+            }
+            Some(earlier) if *earlier != value => {
+                return Err(malformed(format!("the field {name:?} has two different values")));
+            }
+            _ => drop(self.fields.insert(name.to_owned(), value)),
+        }
+        Ok(())
     }
 
     /// The value of a form field. An empty field counts as absent.
@@ -221,73 +226,99 @@ impl Form {
         body: &RequestBody,
         max_bytes: u64,
     ) -> impl Stream<Item = S3Result<Bytes>> + Send + use<> {
-        let rest = stream::try_unfold(body.clone(), |body| async move {
-            body.next()
-                .await
-                .map(|data| data.map(|data| (data, body.clone())))
-                .map_err(|error| body.fail(error))
-        });
-        let limit = SizeLimit::new().whole_stream(max_bytes + 2 * MAX_FIELDS_BYTES as u64);
-        let whole = stream::iter([Ok(self.start.clone())]).chain(rest);
-        let parts = Multipart::with_constraints(
-            whole,
-            &self.boundary,
-            Constraints::new().size_limit(limit),
-        );
-        let reader = FileReader { parts, file: None, len: None, body: body.clone(), max_bytes };
+        let mut parser = FormParser::new(&self.boundary);
+        parser.push(&self.start);
+        let body = body.clone();
+        let reader = FileReader { parser, position: Position::BeforeFile, len: 0, body, max_bytes };
         stream::try_unfold(reader, |mut reader| async move {
             Ok(reader.next().await?.map(|chunk| (chunk, reader)))
         })
     }
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Position {
+    BeforeFile,
+    InFile,
+    AfterFile,
+}
+
 struct FileReader {
-    parts: Multipart<'static>,
-    /// The form's `file` field, while it is being read.
-    file: Option<Field<'static>>,
-    /// The number of file bytes read so far. `None` until the file begins.
-    len: Option<u64>,
+    parser: FormParser,
+    position: Position,
+    /// The number of file bytes read so far.
+    len: u64,
     body: RequestBody,
     max_bytes: u64,
 }
 
 impl FileReader {
     async fn next(&mut self) -> S3Result<Option<Bytes>> {
-        let Self { parts, file, len, body, max_bytes } = self;
-        let max_bytes = *max_bytes;
-        // Detect the size limit by the byte count, because the parser wraps its size error in
-        // another error while it reads a field.
-        let invalid = |error| {
-            if body.received_bytes() > max_bytes + 2 * MAX_FIELDS_BYTES as u64 {
-                too_large(max_bytes)
-            } else {
-                malformed(error)
+        while let Some(event) = self.next_event().await? {
+            match (event, self.position) {
+                (Event::Part(headers), _) => {
+                    self.begin_part(&name_of(&disposition_of(&headers)))?
+                }
+                (Event::Data(chunk), Position::InFile) => {
+                    self.len += chunk.len() as u64;
+                    if self.len > self.max_bytes {
+                        return Err(too_large(self.max_bytes));
+                    }
+                    return Ok(Some(chunk));
+                }
+                (Event::PartEnd, Position::InFile) => self.position = Position::AfterFile,
+                (Event::Data(_) | Event::PartEnd, _) => {}
             }
-        };
+        }
+        Ok(None)
+    }
+
+    fn begin_part(&mut self, name: &str) -> S3Result<()> {
+        if self.position == Position::AfterFile && has_effect(name) {
+            return Err(malformed(format!(
+                "the field {name:?} follows `file`, which must be last"
+            )));
+        }
+        if name == "file" {
+            self.position = Position::InFile;
+        }
+        Ok(())
+    }
+
+    /// Returns the parser's next event, reading more of the body as needed. `None` at the end of a
+    /// complete form.
+    async fn next_event(&mut self) -> S3Result<Option<Event>> {
         loop {
-            if let Some(field) = file
-                && let Some(chunk) = field.chunk().await.map_err(invalid)?
-            {
-                let len = len.insert(len.unwrap_or(0) + chunk.len() as u64);
-                return if *len <= max_bytes { Ok(Some(chunk)) } else { Err(too_large(max_bytes)) };
+            if let Some(event) = self.parser.next_event().map_err(malformed)? {
+                return Ok(Some(event));
             }
-            *file = None;
-            let Some(field) = parts.next_field().await.map_err(invalid)? else { return Ok(None) };
-            let name = name_of(&field);
-            if len.is_some() && has_effect(&name) {
-                return Err(malformed(format!(
-                    "the field {name:?} follows `file`, which must be last"
-                )));
+            let Some(piece) = self.body.next().await? else {
+                return self.parser.finish().map(|()| None).map_err(malformed);
+            };
+            if self.body.received_bytes() > self.max_bytes + 2 * MAX_FIELDS_BYTES as u64 {
+                return Err(too_large(self.max_bytes));
             }
-            if name == "file" {
-                (*file, *len) = (Some(field), Some(0));
-            }
+            self.parser.push(&piece);
         }
     }
 }
 
-fn name_of(field: &Field<'_>) -> String {
-    field.name().unwrap_or_default().to_ascii_lowercase()
+fn disposition_of(part: &HeaderMap) -> Parameters<'_> {
+    Parameters::parse(part.get(header::CONTENT_DISPOSITION).map_or(&[], HeaderValue::as_bytes))
+}
+
+fn name_of(disposition: &Parameters<'_>) -> String {
+    String::from_utf8_lossy(disposition.value("name").unwrap_or_default()).to_ascii_lowercase()
+}
+
+/// The file's name without its path. Empty if it has none in UTF-8, which only `${filename}` needs.
+fn file_name_of(disposition: &Parameters<'_>) -> S3Result<String> {
+    // A browser sends this when the user has chosen no file.
+    if disposition.value("filename").is_some() && !disposition.names_a_file() {
+        return Err(malformed("the file has an empty name"));
+    }
+    let path = disposition.file_name().unwrap_or_default();
+    Ok(str::from_utf8(base_name(&path)).unwrap_or_default().to_owned())
 }
 
 fn is_header(name: &str) -> bool {

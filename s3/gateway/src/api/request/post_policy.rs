@@ -174,6 +174,15 @@ mod tests {
     }
 
     #[test]
+    fn a_file_is_read_whole_or_refused() {
+        let with_boundary = body(POLICY.as_bytes(), "a", b"a\r\n--boundary--\r\nb");
+        assert_eq!(accept(with_boundary).err().unwrap().code().as_str(), "MalformedPOSTRequest");
+        let valid = String::from_utf8(body(POLICY.as_bytes(), "a", b"A: b\r\n\r\nc")).unwrap();
+        let with_bare_line_feeds = valid.replace("filename=\"a\"\r\n\r\n", "filename=\"a\"\n\n");
+        assert_eq!(accept(with_bare_line_feeds.into()).unwrap().2, "A: b\r\n\r\nc");
+    }
+
+    #[test]
     fn an_expiration_needs_its_t() {
         let policy = POLICY.replace("01T00", "01 00");
         let error = accept(body(policy.as_bytes(), "a", b"")).err().unwrap();

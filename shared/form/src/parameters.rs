@@ -3,19 +3,27 @@
 //! Values are bytes: a name in an undeclared legacy encoding, such as GBK, is kept as it was sent.
 
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
-use dulse_shared::wire::Problem;
 use percent_encoding::percent_decode;
 
-use super::headers::{excerpt, invalid, latin1};
+use crate::text::{excerpt, latin1};
+
+/// Why the file name in a `Content-Disposition` cannot be decoded.
+#[derive(Debug, thiserror::Error)]
+pub enum InvalidFileName {
+    #[error("the file name has no first section")]
+    NoFirstSection,
+    #[error("expected filename*=UTF-8''NAME, found {0:?}")]
+    NoCharset(String),
+}
 
 /// The `name=value` pairs of a header, unquoted.
 #[derive(Debug)]
-pub(super) struct Parameters<'a>(Vec<(&'a [u8], Vec<u8>)>);
+pub struct Parameters<'a>(Vec<(&'a [u8], Vec<u8>)>);
 
 impl<'a> Parameters<'a> {
     /// Parses a header's parameters. Tolerates a missing type, semicolon or closing quote, and
     /// unescaped quotes and backslashes.
-    pub(super) fn parse(header: &'a [u8]) -> Self {
+    pub fn parse(header: &'a [u8]) -> Self {
         let mut rest = header;
         let mut parameters = Vec::new();
         while let Some(equals) = memchr::memchr(b'=', rest) {
@@ -29,13 +37,18 @@ impl<'a> Parameters<'a> {
         Self(parameters)
     }
 
-    pub(super) fn value(&self, name: &str) -> Option<&[u8]> {
+    pub fn value(&self, name: &str) -> Option<&[u8]> {
         let found = self.0.iter().find(|(known, _)| known.eq_ignore_ascii_case(name.as_bytes()));
         found.map(|(_, value)| value.as_slice())
     }
 
+    /// The boundary in a form's `Content-Type`. `None` if it is missing or empty.
+    pub fn boundary(&self) -> Option<&[u8]> {
+        self.value("boundary").filter(|boundary| !boundary.is_empty())
+    }
+
     /// Whether the header has a non-empty `filename` parameter in any form, even an invalid one.
-    pub(super) fn names_a_file(&self) -> bool {
+    pub fn names_a_file(&self) -> bool {
         self.0.iter().any(|(name, value)| {
             let stem = name.split(|byte| *byte == b'*').next().unwrap_or_default();
             stem.eq_ignore_ascii_case(b"filename") && !value.is_empty()
@@ -43,7 +56,7 @@ impl<'a> Parameters<'a> {
     }
 
     /// The decoded file name, including any path before it. Empty if there is none.
-    pub(super) fn file_name(&self) -> Result<Vec<u8>, Problem> {
+    pub fn file_name(&self) -> Result<Vec<u8>, InvalidFileName> {
         let plain = self.value("filename").filter(|name| !name.is_empty());
         let plain = plain.map(|name| decode_mime_word(name).unwrap_or_else(|| name.to_vec()));
         let Some(extended) = self.value("filename*").filter(|name| !name.is_empty()) else {
@@ -53,13 +66,13 @@ impl<'a> Parameters<'a> {
         match (split_charset(extended), plain) {
             (Ok((charset, name)), _) => Ok(transcode(charset, percent_decode(name).collect())),
             (Err(_), Some(plain)) => Ok(plain),
-            (Err(problem), None) => Err(problem),
+            (Err(error), None) => Err(error),
         }
     }
 
     /// Joins a file name that is split into RFC 2231 sections: `filename*0`, `filename*1*` and so
     /// on.
-    fn continued_name(&self) -> Result<Vec<u8>, Problem> {
+    fn continued_name(&self) -> Result<Vec<u8>, InvalidFileName> {
         let mut name = Vec::new();
         let mut charset = &b""[..];
         for number in 0..MAX_SECTIONS {
@@ -71,7 +84,7 @@ impl<'a> Parameters<'a> {
                 }
                 name.extend(percent_decode(section));
             } else if name.is_empty() && self.names_a_file() {
-                return Err(invalid("Content-Disposition", "the file name has no first section"));
+                return Err(InvalidFileName::NoFirstSection);
             } else {
                 break;
             }
@@ -125,12 +138,9 @@ fn quoted(mut rest: &[u8]) -> (Vec<u8>, &[u8]) {
 }
 
 /// Splits `charset'language'percent-encoded` into its charset and its encoded text.
-fn split_charset(extended: &[u8]) -> Result<(&[u8], &[u8]), Problem> {
+fn split_charset(extended: &[u8]) -> Result<(&[u8], &[u8]), InvalidFileName> {
     let mut fields = extended.splitn(3, |byte| *byte == b'\'');
-    fields.next().zip(fields.nth(1)).ok_or_else(|| {
-        let why = format!("expected filename*=UTF-8''NAME, found {:?}", excerpt(extended));
-        invalid("Content-Disposition", &why)
-    })
+    fields.next().zip(fields.nth(1)).ok_or_else(|| InvalidFileName::NoCharset(excerpt(extended)))
 }
 
 /// Decodes a MIME encoded word, `=?charset?B?base64?=`, which .NET uses for non-ASCII names.
@@ -148,7 +158,7 @@ fn transcode(charset: &[u8], name: Vec<u8>) -> Vec<u8> {
 }
 
 /// The last segment of a path with either kind of slash.
-pub(super) fn base_name(path: &[u8]) -> &[u8] {
+pub fn base_name(path: &[u8]) -> &[u8] {
     let is_utf8 = std::str::from_utf8(path).is_ok();
     let mut start = 0;
     let mut follows_lead_byte = false;
@@ -199,8 +209,7 @@ mod tests {
     #[test]
     fn an_invalid_file_name_is_an_error() {
         for header in ["inline; filename*=a.txt", "inline; filename*1=a.txt"] {
-            let error = Parameters::parse(header.as_bytes()).file_name().unwrap_err();
-            assert!(error.message.contains("Content-Disposition"), "{error}");
+            assert!(Parameters::parse(header.as_bytes()).file_name().is_err(), "{header}");
         }
     }
 }

@@ -3,9 +3,11 @@
 //! The data of a part comes out unchanged, and a form that can be read in two ways is an error.
 //! Hand-written clients end lines in a bare LF: the first boundary line decides for the whole form.
 
-use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use bytes::{Buf, Bytes, BytesMut};
+use http::{HeaderMap, HeaderName, HeaderValue};
 use memchr::memmem::{self, Finder};
+
+use crate::text::excerpt;
 
 /// The maximum total size of a form's preamble, boundaries and part headers, which are all
 /// buffered.
@@ -14,7 +16,7 @@ const MAX_FRAMING_BYTES: usize = 64 << 10;
 const MAX_PART_HEADERS: usize = 32;
 
 #[derive(PartialEq, Eq, Debug, thiserror::Error)]
-pub(super) enum FormError {
+pub enum FormError {
     #[error(
         "its preamble, boundaries and part headers exceed {} KiB; check that the boundary matches \
          the Content-Type", MAX_FRAMING_BYTES >> 10
@@ -33,7 +35,7 @@ pub(super) enum FormError {
 }
 
 #[derive(Debug)]
-pub(super) enum Event {
+pub enum Event {
     /// A part begins, with these headers.
     Part(HeaderMap),
     /// More data of the current part; never empty.
@@ -54,7 +56,7 @@ enum State {
 }
 
 #[derive(Debug)]
-pub(super) struct FormParser {
+pub struct FormParser {
     /// The searcher for the delimiter `\n--BOUNDARY`.
     delimiter: Finder<'static>,
     buffer: BytesMut,
@@ -68,7 +70,7 @@ pub(super) struct FormParser {
 }
 
 impl FormParser {
-    pub(super) fn new(boundary: &[u8]) -> Self {
+    pub fn new(boundary: &[u8]) -> Self {
         Self {
             delimiter: Finder::new(&[b"\n--", boundary].concat()).into_owned(),
             buffer: BytesMut::new(),
@@ -79,12 +81,12 @@ impl FormParser {
         }
     }
 
-    pub(super) fn push(&mut self, piece: &[u8]) {
+    pub fn push(&mut self, piece: &[u8]) {
         self.buffer.extend_from_slice(piece);
     }
 
     /// Returns the next event, or `None` until more input is pushed.
-    pub(super) fn next_event(&mut self) -> Result<Option<Event>, FormError> {
+    pub fn next_event(&mut self) -> Result<Option<Event>, FormError> {
         loop {
             let buffered = self.buffer.len();
             let event = match self.state {
@@ -105,7 +107,7 @@ impl FormParser {
     }
 
     /// Checks that the form ended properly. Call it after all events have been taken.
-    pub(super) fn finish(&self) -> Result<(), FormError> {
+    pub fn finish(&self) -> Result<(), FormError> {
         if self.state != State::Epilogue {
             return Err(FormError::Incomplete);
         }
@@ -241,5 +243,5 @@ fn parse_header(line: &[u8]) -> Result<(HeaderName, HeaderValue), FormError> {
         let name = HeaderName::from_bytes(line[..colon].trim_ascii()).ok()?;
         Some((name, HeaderValue::from_bytes(line[colon + 1..].trim_ascii()).ok()?))
     });
-    parsed.ok_or_else(|| FormError::Header(super::headers::excerpt(line)))
+    parsed.ok_or_else(|| FormError::Header(excerpt(line)))
 }
