@@ -40,7 +40,6 @@ pub async fn review(admin: &AccessAdmin, wanted: Dialect) -> Result<DialectRevie
             ),
             "bucket policies apply only to anonymous requests".to_owned(),
             "uploads and new buckets are private, whatever their ACL headers say".to_owned(),
-            "a lifecycle rule expires a version at the midnight UTC after its days".to_owned(),
             "creating a bucket again fails with BucketAlreadyOwnedByYou".to_owned(),
             "if the servers have MINIO_KMS_SECRET_KEY and no key file, that key encrypts the stored secret keys, and is needed from then on".to_owned(),
         ],
@@ -50,7 +49,6 @@ pub async fn review(admin: &AccessAdmin, wanted: Dialect) -> Result<DialectRevie
             "only lifecycle rules abort unfinished multipart uploads".to_owned(),
             "bucket policies apply to signed requests too".to_owned(),
             "an upload or a new bucket with the ACL public-read is public".to_owned(),
-            "a lifecycle rule expires a version as soon as its days have passed".to_owned(),
             "the owner of a bucket can create it again".to_owned(),
         ],
     };

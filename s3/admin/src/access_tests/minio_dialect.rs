@@ -81,20 +81,23 @@ async fn a_bucket_is_created_only_once() {
 }
 
 #[tokio::test]
-async fn an_object_expires_at_the_midnight_after_its_days() {
-    let cluster = Cluster::as_minio().await;
+async fn in_both_dialects_an_object_expires_at_the_midnight_after_its_days() {
     let rule = "<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter/>\
         <Expiration><Days>1</Days></Expiration></Rule></LifecycleConfiguration>";
-    cluster.as_root("PUT /bucket?lifecycle", rule).await;
-    let day = HOUR * 24;
-    let time_of_day = Duration::from_secs(cluster.clock.wall_ns() / 1_000_000_000 % day.as_secs());
-    cluster.expire_after(day - time_of_day + HOUR).await;
-    cluster.as_root("PUT /bucket/key", "").await;
+    for cluster in [Cluster::new().await, Cluster::as_minio().await] {
+        cluster.as_root("PUT /bucket?lifecycle", rule).await;
+        let day = HOUR * 24;
+        let time_of_day = Duration::from_secs(cluster.clock.wall_secs() % day.as_secs());
+        cluster.expire_after(day - time_of_day + HOUR).await;
+        let stored = cluster.as_root("PUT /bucket/key", "").await;
+        let expiration = stored.headers["x-amz-expiration"].to_str().unwrap();
+        assert!(expiration.contains(" 00:00:00 GMT"), "{expiration}");
 
-    cluster.expire_after(HOUR * 46).await;
-    assert_eq!(cluster.object_keys().await, ["key"]);
-    cluster.expire_after(HOUR * 2).await;
-    assert_eq!(cluster.object_keys().await, [""; 0]);
+        cluster.expire_after(HOUR * 46).await;
+        assert_eq!(cluster.object_keys().await, ["key"]);
+        cluster.expire_after(HOUR * 2).await;
+        assert_eq!(cluster.object_keys().await, [""; 0]);
+    }
 }
 
 #[tokio::test]
@@ -211,7 +214,7 @@ async fn an_abandoned_upload_expires_after_a_day_unless_a_rule_covers_it() {
     assert!(cluster.keeps_upload(&usual, 23).await);
     assert!(!cluster.keeps_upload(&usual, 2).await);
     assert!(cluster.keeps_upload(&slow, 0).await);
-    assert!(!cluster.keeps_upload(&slow, 25).await);
+    assert!(!cluster.keeps_upload(&slow, 49).await);
 }
 
 #[tokio::test]

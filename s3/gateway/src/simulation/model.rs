@@ -205,7 +205,7 @@ impl Model {
     /// versions.
     pub(super) fn due_expirations(&self, now_ms: u64) -> Vec<Request> {
         let Some(rule) = self.rule else { return Vec::new() };
-        let is_old = |version: &Version| version.created_ms + DAY_MS <= now_ms;
+        let is_old = |version: &Version| has_a_day_passed(version.created_ms, now_ms);
         let mut due = Vec::new();
         for (key, versions) in self.contents.versions.iter().enumerate() {
             for (index, version) in versions.iter().enumerate() {
@@ -233,9 +233,14 @@ impl Model {
         let due = self.contents.uploads.iter().filter(|(id, upload)| {
             self.rule
                 .is_some_and(|rule| rule.tag.is_none() && KEYS[upload.key].starts_with(rule.prefix))
-                && initiated_ms[*id] + DAY_MS <= now_ms
+                && has_a_day_passed(initiated_ms[*id], now_ms)
         });
         due.map(|(id, upload)| Request { key: upload.key, operation: Operation::Abort(id.clone()) })
             .collect()
     }
+}
+
+/// Whether a whole calendar day lies between two times, which a lifecycle rule of one day waits for.
+fn has_a_day_passed(since_ms: u64, now_ms: u64) -> bool {
+    now_ms / DAY_MS >= since_ms / DAY_MS + 2
 }

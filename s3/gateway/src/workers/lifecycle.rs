@@ -23,7 +23,6 @@ use dulse_s3_store::{
         codec::{self, Stored},
         dialect,
         history::StoredVersion,
-        identity::Dialect,
         keys::{self, ObjectPath, Table},
         lifecycle::{self, Rule},
         object_lock::{self, Governance},
@@ -93,7 +92,7 @@ pub(super) async fn expire_range(
         let expired = async {
             let bucket = Stored::<Bucket>::decode(&key, &row)?;
             let revision = AtomicU64::new(bucket.revision);
-            let rules = rules_in_dialect(store, &bucket.value).await?;
+            let rules = lifecycle::rules(&bucket.value)?;
             let removals = Semaphore::new(CONCURRENT_VERSIONS);
             let pass = Pass { store, range, slice, bucket, revision, rules, removals };
             match table {
@@ -110,16 +109,6 @@ pub(super) async fn expire_range(
         }
     }
     result
-}
-
-async fn rules_in_dialect(store: &Store, bucket: &Bucket) -> Result<Vec<Rule>> {
-    let mut rules = lifecycle::rules(bucket)?;
-    if !rules.is_empty() && dialect::read(store).await? == Dialect::Minio {
-        for rule in &mut rules {
-            rule.ends_at_midnight = true;
-        }
-    }
-    Ok(rules)
 }
 
 struct Pass<'a> {

@@ -2,9 +2,9 @@
 //! dialect row follows AWS.
 //!
 //! MinIO's dialect drops the leading slash of a key, applies bucket policies only to anonymous
-//! requests, expires abandoned multipart uploads, counts a lifecycle rule's days to midnight, and
-//! refuses to create an existing bucket again. The dialect is a row and not a flag, so that every
-//! gateway and every backup has it.
+//! requests, ignores the ACL headers of uploads, expires abandoned multipart uploads, and refuses
+//! to create an existing bucket again. The dialect is a row and not a flag, so that every gateway
+//! and every backup has it.
 
 use std::{sync::atomic::Ordering, time::Duration};
 

@@ -35,8 +35,6 @@ pub struct Rule {
     /// The number of newest noncurrent versions that are kept whatever their age.
     pub newer_noncurrent_versions: usize,
     abort_upload_days: Option<i32>,
-    /// Whether a version's expiry is rounded up to the next midnight UTC, as in MinIO.
-    pub ends_at_midnight: bool,
 }
 
 pub fn rules(bucket: &Bucket) -> Result<Vec<Rule>> {
@@ -162,21 +160,13 @@ impl Rule {
     pub fn expiration_ms(&self, object: &Object) -> Option<u64> {
         self.expiration_date_ms
             .into_iter()
-            .chain(self.version_end_ms(self.expiration_days, object.stored_ms()))
+            .chain(end_ms(self.expiration_days, object.stored_ms()))
             .min()
     }
 
     pub fn expires_noncurrent(&self, since_ms: u64, newer_noncurrent: usize, now_ms: u64) -> bool {
-        self.version_end_ms(self.noncurrent_days, since_ms).is_some_and(|end_ms| end_ms <= now_ms)
+        end_ms(self.noncurrent_days, since_ms).is_some_and(|end_ms| end_ms <= now_ms)
             && newer_noncurrent >= self.newer_noncurrent_versions
-    }
-
-    fn version_end_ms(&self, days: Option<i32>, since_ms: u64) -> Option<u64> {
-        let end_ms = end_ms(days, since_ms)?;
-        if !self.ends_at_midnight || days == Some(0) {
-            return Some(end_ms);
-        }
-        Some((end_ms - end_ms % DAY_MS).saturating_add(DAY_MS))
     }
 
     /// Returns when the rule aborts a multipart upload, or `None` if it does not apply to the
@@ -196,8 +186,13 @@ fn has_tag(object: &Object, name: &str, value: &str) -> bool {
     found.is_some_and(|found| found == value)
 }
 
+/// When a period of `days` ends. As on AWS and MinIO, that is rounded up to the next midnight UTC.
+/// A period of zero days ends at once.
 fn end_ms(days: Option<i32>, since_ms: u64) -> Option<u64> {
-    Some(since_ms.saturating_add(u64::try_from(days?).ok()? * DAY_MS))
+    match u64::try_from(days?).ok()? {
+        0 => Some(since_ms),
+        days => Some((since_ms / DAY_MS + days + 1).saturating_mul(DAY_MS)),
+    }
 }
 
 #[cfg(test)]
@@ -227,15 +222,24 @@ mod tests {
     }
 
     #[test]
-    fn days_can_end_at_the_next_midnight() {
-        let mut rule = rule(
-            "<NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays>\
+    fn days_end_at_the_next_midnight_unless_they_are_zero() {
+        let one_day = rule(
+            "<Expiration><Days>1</Days></Expiration>\
+             <NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays>\
+             </NoncurrentVersionExpiration><AbortIncompleteMultipartUpload>\
+             <DaysAfterInitiation>1</DaysAfterInitiation></AbortIncompleteMultipartUpload>",
+        );
+        let object = Object { stamp: 1_000_000, ..Object::default() };
+        assert_eq!(one_day.expiration_ms(&object), Some(2 * DAY_MS));
+        assert_eq!(one_day.abort_ms("key", 1), Some(2 * DAY_MS));
+        assert!(!one_day.expires_noncurrent(1, 0, 2 * DAY_MS - 1));
+        assert!(one_day.expires_noncurrent(1, 0, 2 * DAY_MS));
+
+        let by_number = rule(
+            "<NoncurrentVersionExpiration><NewerNoncurrentVersions>1</NewerNoncurrentVersions>\
              </NoncurrentVersionExpiration>",
         );
-        assert!(rule.expires_noncurrent(1, 0, DAY_MS + 1));
-        rule.ends_at_midnight = true;
-        assert!(!rule.expires_noncurrent(1, 0, 2 * DAY_MS - 1));
-        assert!(rule.expires_noncurrent(1, 0, 2 * DAY_MS));
+        assert!(by_number.expires_noncurrent(1, 1, 1));
     }
 
     #[test]
