@@ -1,7 +1,5 @@
 //! Compares a bucket with its declaration, and applies the differences.
 
-mod website;
-
 use dulse_catalog::Problem;
 use dulse_s3_gateway::api::check_bucket_name;
 use dulse_s3_store::{
@@ -21,8 +19,8 @@ use dulse_shared::wire::Code;
 
 use super::{
     declared::{Declaration, DeclaredBucket},
+    documents,
     entity::applicable_labels,
-    rules::{CORS, LIFECYCLE},
 };
 
 /// Whether the bucket is declared without any settings. Every feature level supports such a
@@ -74,13 +72,13 @@ pub(super) async fn plan(
             }
         }
     }
-    if declared.website.is_some() {
+    if documents::of(declared).any(|document| document.json.is_some()) {
         store.refresh_level().await?;
     }
     let mut wanted = stored.clone();
     set_versioning_and_lock(&mut wanted, declared)?;
-    set_rules(store, &mut wanted, declared)?;
-    let changes = [
+    set_documents(store, &mut wanted, declared)?;
+    let mut changes = Vec::from_iter(applicable_labels([
         (is_new, "create"),
         (wanted.versioning != stored.versioning, "set versioning"),
         (
@@ -89,21 +87,22 @@ pub(super) async fn plan(
         ),
         (quota_of(declared, stored.quota) != stored.quota, "set quota"),
         (declared.policy.is_some() && wanted_policy != policy, "set policy"),
-        (CORS.of(&wanted) != CORS.of(&stored), "set CORS rules"),
-        (LIFECYCLE.of(&wanted) != LIFECYCLE.of(&stored), "set lifecycle rules"),
-        (website::of(&wanted) != website::of(&stored), "set website"),
-    ];
-    let changes = changes.into_iter().filter_map(|(is_due, change)| is_due.then_some(change));
-    let undeclared = applicable_labels([
-        (declared.policy.is_none() && policy.is_some(), "policy"),
-        (declared.cors.is_none() && CORS.of(&stored).is_some(), "CORS rules"),
-        (declared.lifecycle.is_none() && LIFECYCLE.of(&stored).is_some(), "lifecycle rules"),
-        (declared.website.is_none() && website::of(&stored).is_some(), "website"),
-    ]);
+    ]));
+    let mut undeclared = Vec::new();
+    if declared.policy.is_none() && policy.is_some() {
+        undeclared.push("policy".to_owned());
+    }
+    for document in documents::of(declared) {
+        if document.stored_in(&wanted) != document.stored_in(&stored) {
+            changes.push(document.declared_as.change);
+        } else if document.json.is_none() && document.stored_in(&stored).is_some() {
+            undeclared.push(document.declared_as.label.to_owned());
+        }
+    }
     let has_other_owner =
         !stored.owner.is_empty() && identities.administrator(store).await? != stored.owner;
-    let owner = has_other_owner.then(|| format!("owner {}", stored.owner));
-    Ok((changes.collect(), undeclared.map(str::to_owned).chain(owner).collect()))
+    undeclared.extend(has_other_owner.then(|| format!("owner {}", stored.owner)));
+    Ok((changes, undeclared))
 }
 
 pub(super) async fn apply(
@@ -127,7 +126,7 @@ pub(super) async fn apply(
     }
     let set = |bucket: &mut Bucket| {
         set_versioning_and_lock(bucket, declared)?;
-        set_rules(store, bucket, declared)
+        set_documents(store, bucket, declared)
     };
     buckets::edit(store, name, set).await?;
     let stored = buckets::find(store, name).await?.quota;
@@ -194,14 +193,12 @@ fn set_versioning_and_lock(bucket: &mut Bucket, declared: &DeclaredBucket) -> Re
 pub(super) fn wanted(store: &Store, stored: &Bucket, declared: &DeclaredBucket) -> Result<Bucket> {
     let mut wanted = Bucket { quota: quota_of(declared, stored.quota), ..stored.clone() };
     set_versioning_and_lock(&mut wanted, declared)?;
-    set_rules(store, &mut wanted, declared)?;
+    set_documents(store, &mut wanted, declared)?;
     Ok(wanted)
 }
 
-fn set_rules(store: &Store, bucket: &mut Bucket, declared: &DeclaredBucket) -> Result<()> {
-    CORS.set(store, bucket, declared.cors.as_deref())?;
-    LIFECYCLE.set(store, bucket, declared.lifecycle.as_deref())?;
-    website::set(store, bucket, declared.website.as_deref())
+fn set_documents(store: &Store, bucket: &mut Bucket, declared: &DeclaredBucket) -> Result<()> {
+    documents::of(declared).try_for_each(|document| document.set(store, bucket))
 }
 
 fn policy_of(declared: &DeclaredBucket) -> Option<&str> {

@@ -7,12 +7,12 @@ mod apply;
 mod bucket;
 mod declared;
 mod diff;
+mod documents;
 mod entity;
 mod identities;
 pub mod minio_webhook;
 mod origins;
 mod provider;
-mod rules;
 mod target;
 mod user;
 
@@ -22,6 +22,6 @@ pub use declared::{
     Declaration, DeclaredBucket, DeclaredGroup, DeclaredPolicy, DeclaredProvider, DeclaredRole,
     DeclaredTarget, DeclaredUser,
 };
-pub use rules::default_cors;
+pub use documents::default_cors;
 pub(crate) use target::{find_target, validate_target};
 pub(crate) use user::MAX_PERMISSIONS;

@@ -3,6 +3,7 @@
 use axum::response::Response;
 use dulse_s3_store::metadata::{
     encryption::{bucket_default, envelope::Sse},
+    store::Store,
     xml::Element,
 };
 
@@ -12,7 +13,7 @@ use super::{
     error_codes::ErrorCode,
     errors::S3Result,
     schema::{Schema, parent, text},
-    settings::Setting,
+    settings::{OnImport, Setting},
     xml_body::{malformed, required_document},
 };
 
@@ -24,12 +25,23 @@ const RULE: Schema = parent(
         text("BucketKeyEnabled"),
     ],
 );
-pub(super) const ENCRYPTION: Setting = Setting {
+pub const ENCRYPTION: Setting = Setting {
+    subresource: "encryption",
     schema: parent(bucket_default::SETTING, &[RULE.required().repeated()]),
     absent: ErrorCode::ServerSideEncryptionConfigurationNotFoundError,
+    validate,
+    on_import: OnImport::Require,
+    declared_as: None,
 };
 
-pub(super) fn default_of(configuration: &Element) -> S3Result<Sse> {
+fn validate(store: &Store, configuration: &mut Element) -> S3Result<()> {
+    let sse = default_of(configuration)?;
+    bucket_default::require_level(store)?;
+    sse.wrapping_key(&store.keyring)?;
+    Ok(())
+}
+
+fn default_of(configuration: &Element) -> S3Result<Sse> {
     let default = match &configuration.children[..] {
         [rule] => rule.child(DEFAULT),
         _ => None,
@@ -48,9 +60,6 @@ pub(super) async fn put(cx: &Context) -> S3Result<Response> {
     if is_empty && bucket_default::of(&cx.auth_state.rules.bucket)?.is_none() {
         return Ok(Response::default());
     }
-    let sse = default_of(&configuration)?;
     cx.store().now().await?;
-    bucket_default::require_level(cx.store())?;
-    sse.wrapping_key(&cx.store().keyring)?;
-    ENCRYPTION.put(cx, configuration).await
+    ENCRYPTION.put_document(cx, configuration).await
 }

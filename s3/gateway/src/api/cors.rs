@@ -12,13 +12,12 @@ use dulse_s3_store::{
 use http::{HeaderMap, HeaderName, HeaderValue, Method, header};
 
 use super::{
-    context::Context,
     error_codes::ErrorCode,
     errors::{S3Result, s3_error},
     request::head::Head,
     schema::{Schema, int32, parent, text},
-    settings::Setting,
-    xml_body::{integer, required_document},
+    settings::{DeclaredAs, OnImport, Setting},
+    xml_body::integer,
 };
 use crate::gateway::Gateway;
 
@@ -36,9 +35,17 @@ const RULE: Schema = parent(
         int32("MaxAgeSeconds"),
     ],
 );
-pub(super) const CORS: Setting = Setting {
+pub const CORS: Setting = Setting {
+    subresource: "cors",
     schema: parent("CORSConfiguration", &[RULE.required().repeated()]),
     absent: ErrorCode::NoSuchCORSConfiguration,
+    validate: |_, configuration| validate(configuration),
+    on_import: OnImport::Overwrite,
+    declared_as: Some(DeclaredAs {
+        label: "CORS rules",
+        change: "set CORS rules",
+        rule: Some("CORSRule"),
+    }),
 };
 
 /// A gateway's default CORS rules, for buckets that have none and for requests without a bucket.
@@ -79,12 +86,6 @@ impl Rule {
             max_age_secs: integer(rule, "MaxAgeSeconds"),
         }
     }
-}
-
-pub(super) async fn put(cx: &Context) -> S3Result<Response> {
-    let configuration = required_document(cx, &CORS.schema)?;
-    validate(&configuration)?;
-    CORS.put(cx, configuration).await
 }
 
 /// Rejects a CORS configuration with too many rules, or with a rule that could never match.

@@ -2,63 +2,41 @@
 //! the S3 requests that would set them.
 
 use dulse_s3_store::metadata::{
-    events::rules::Rule, rows::ObjectMetadata, store::Store, website, xml::Element,
+    events::rules::Rule, rows::ObjectMetadata, store::Store, xml::Element,
 };
 
 use super::{
-    bucket_encryption::{self, ENCRYPTION},
     cors::{self, CORS, DefaultCors},
-    errors::{S3Error, S3Result},
-    headers,
-    lifecycle::{self, LIFECYCLE},
-    notifications,
-    object_lock::{self, OBJECT_LOCK},
+    errors::S3Error,
+    headers, notifications,
     request::head::MAX_KEY_BYTES,
     settings::{Setting, stored_form},
-    tagging::{self, TAGGING},
-    website::configuration::{self, WEBSITE},
-    xml_body::{malformed, normalized},
+    tagging,
+    xml_body::normalized,
 };
 
-/// Validates a bucket setting's XML document, and returns it in its stored form.
-pub fn admit_setting(store: &Store, document: Element) -> Result<String, String> {
-    let admitted = match document.name.as_str() {
-        name if name == CORS.schema.name => admit(&CORS, document, |it| cors::validate(it)),
-        name if name == TAGGING.schema.name => {
-            admit(&TAGGING, document, |it| tagging::check_bucket_tags(it))
-        }
-        name if name == OBJECT_LOCK.schema.name => {
-            admit(&OBJECT_LOCK, document, |it| object_lock::validate(it))
-        }
-        name if name == LIFECYCLE.schema.name => {
-            admit(&LIFECYCLE, document, |it| lifecycle::validate(store, it))
-        }
-        name if name == ENCRYPTION.schema.name => admit(&ENCRYPTION, document, |it| {
-            bucket_encryption::default_of(it)?.wrapping_key(&store.keyring)?;
-            Ok(())
-        }),
-        name if name == WEBSITE.schema.name => admit(&WEBSITE, document, |it| {
-            configuration::validate(it)?;
-            Ok(website::require_level(store)?)
-        }),
-        name => Err(malformed(format!("{name} is no bucket setting"))),
-    };
-    admitted.map_err(message)
+impl Setting {
+    /// Validates the setting's XML document, and returns it in its stored form.
+    pub fn admit(&self, store: &Store, document: Element) -> Result<String, String> {
+        let mut document = self.read(document)?;
+        (self.validate)(store, &mut document).map_err(message)?;
+        Ok(stored_form(document))
+    }
+
+    /// Whether `document` is the setting that is stored as `xml`, even if it is not valid today.
+    pub fn is_stored_as(&self, document: &Element, xml: &str) -> bool {
+        self.read(document.clone()).is_ok_and(|document| stored_form(document) == xml)
+    }
+
+    fn read(&self, document: Element) -> Result<Element, String> {
+        self.schema.read(&normalized(document).map_err(message)?)
+    }
 }
 
 pub fn admit_default_cors(document: Element) -> Result<DefaultCors, String> {
-    let xml = admit(&CORS, document, |it| cors::validate(it)).map_err(message)?;
-    Ok(DefaultCors::of(&Element::parse(xml.as_bytes())?))
-}
-
-fn admit(
-    setting: &Setting,
-    document: Element,
-    validate: impl FnOnce(&mut Element) -> S3Result<()>,
-) -> S3Result<String> {
-    let mut document = setting.schema.read(&normalized(document)?).map_err(malformed)?;
-    validate(&mut document)?;
-    Ok(stored_form(document))
+    let configuration = CORS.read(document)?;
+    cors::validate(&configuration).map_err(message)?;
+    Ok(DefaultCors::of(&configuration))
 }
 
 pub(crate) fn admit_notifications(store: &Store, document: &Element) -> Result<Vec<Rule>, String> {

@@ -25,7 +25,7 @@ use super::{
     request::query::COMPONENT,
     response::{additions::ExtraHeaders, object_headers::insert},
     schema::{Schema, int32, parent, text, time},
-    settings::{Setting, stored_form},
+    settings::{DeclaredAs, OnImport, Setting, stored_form},
     tagging::TAG,
     xml_body::{document, integer},
 };
@@ -62,9 +62,17 @@ const RULE: Schema = parent(
         parent("Transition", &[time("Date"), int32("Days"), text("StorageClass")]).repeated(),
     ],
 );
-pub(super) const LIFECYCLE: Setting = Setting {
+pub const LIFECYCLE: Setting = Setting {
+    subresource: "lifecycle",
     schema: parent(lifecycle::SETTING, &[RULE.required().repeated()]),
     absent: ErrorCode::NoSuchLifecycleConfiguration,
+    validate,
+    on_import: OnImport::CopyOnce,
+    declared_as: Some(DeclaredAs {
+        label: "lifecycle rules",
+        change: "set lifecycle rules",
+        rule: Some("Rule"),
+    }),
 };
 
 pub(super) async fn put(cx: &Context) -> S3Result<Response> {
@@ -84,7 +92,7 @@ pub(super) async fn put(cx: &Context) -> S3Result<Response> {
 }
 
 /// Validates a lifecycle configuration, and gives a random id to each rule that has none.
-pub(super) fn validate(store: &Store, configuration: &mut Element) -> S3Result<()> {
+fn validate(store: &Store, configuration: &mut Element) -> S3Result<()> {
     if configuration.children.len() > MAX_RULES {
         return Err(s3_error!(InvalidRequest, "a bucket can have at most 1000 lifecycle rules"));
     }

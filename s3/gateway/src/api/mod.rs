@@ -46,6 +46,7 @@ pub mod response;
 pub mod routes;
 mod schema;
 mod served_backup;
+pub mod setting_table;
 mod settings;
 pub mod signing;
 mod tagging;

@@ -17,29 +17,31 @@ use super::{
     errors::{S3Result, s3_error},
     response::xml::respond,
     schema::{Schema, int32, parent, text, time},
-    settings::Setting,
+    settings::{OnImport, Setting},
     xml_body::{document, integer},
 };
 
 const DEFAULT_RETENTION: Schema =
     parent("DefaultRetention", &[text("Mode"), int32("Days"), int32("Years")]);
-pub(super) const OBJECT_LOCK: Setting = Setting {
+pub const OBJECT_LOCK: Setting = Setting {
+    subresource: "object-lock",
     schema: parent(
         object_lock::SETTING,
         &[text("ObjectLockEnabled"), parent("Rule", &[DEFAULT_RETENTION])],
     ),
     absent: ErrorCode::ObjectLockConfigurationNotFoundError,
+    validate: |_, configuration| validate(configuration),
+    on_import: OnImport::Require,
+    declared_as: None,
 };
 const RETENTION: Schema = parent("Retention", &[text("Mode"), time("RetainUntilDate")]);
 const LEGAL_HOLD: Schema = parent("LegalHold", &[text("Status")]);
 
 pub(super) async fn put_configuration(cx: &Context) -> S3Result<Response> {
-    let configuration = document(cx, &OBJECT_LOCK.schema)?;
-    validate(&configuration)?;
-    OBJECT_LOCK.put(cx, configuration).await
+    OBJECT_LOCK.put_document(cx, document(cx, &OBJECT_LOCK.schema)?).await
 }
 
-pub(super) fn validate(configuration: &Element) -> S3Result<()> {
+fn validate(configuration: &Element) -> S3Result<()> {
     if configuration.text_of("ObjectLockEnabled") != Some("Enabled") {
         return Err(s3_error!(MalformedXML, "ObjectLockEnabled must be Enabled"));
     }

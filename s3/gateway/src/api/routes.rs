@@ -12,7 +12,7 @@ use super::{
     bucket_access,
     bucket_encryption::{self, ENCRYPTION},
     buckets,
-    cors::{self, CORS},
+    cors::CORS,
     delete::delete_object,
     delete_objects::delete_objects,
     errors::{S3Result, s3_error},
@@ -29,7 +29,7 @@ use super::{
         },
     },
     tagging::{self, TAGGING},
-    website::{self, configuration::WEBSITE},
+    website::configuration::WEBSITE,
 };
 
 const ACL: Names = &[
@@ -105,7 +105,7 @@ pub const ON_BUCKET: &[Route] = &[
     operation("GetBucketCors", "GET", "cors", Bucket(Action::GetBucketCORS))
         .plain(|cx| CORS.get(cx).boxed()),
     operation("PutBucketCors", "PUT", "cors", Bucket(Action::PutBucketCORS))
-        .xml(|cx| cors::put(cx).boxed()),
+        .xml(|cx| CORS.put(cx).boxed()),
     operation("DeleteBucketCors", "DELETE", "cors", Bucket(Action::PutBucketCORS))
         .on_minio(AsksForeign("s3:deletebucketcors"))
         .plain(|cx| CORS.delete(cx).boxed()),
@@ -133,7 +133,7 @@ pub const ON_BUCKET: &[Route] = &[
     operation("GetBucketTagging", "GET", "tagging", Bucket(Action::GetBucketTagging))
         .plain(|cx| TAGGING.get(cx).boxed()),
     operation("PutBucketTagging", "PUT", "tagging", Bucket(Action::PutBucketTagging))
-        .xml(|cx| tagging::put_on_bucket(cx).boxed()),
+        .xml(|cx| TAGGING.put(cx).boxed()),
     operation("DeleteBucketTagging", "DELETE", "tagging", Bucket(Action::PutBucketTagging))
         .plain(|cx| TAGGING.delete(cx).boxed()),
     operation(
@@ -295,7 +295,7 @@ pub const ON_BUCKET: &[Route] = &[
     operation("GetBucketWebsite", "GET", "website", Bucket(Action::GetBucketWebsite))
         .plain(|cx| WEBSITE.get(cx).boxed()),
     operation("PutBucketWebsite", "PUT", "website", Bucket(Action::PutBucketWebsite))
-        .xml(|cx| website::operations::put(cx).boxed()),
+        .xml(|cx| WEBSITE.put(cx).boxed()),
     operation("DeleteBucketWebsite", "DELETE", "website", Bucket(Action::DeleteBucketWebsite))
         .plain(|cx| WEBSITE.delete(cx).boxed()),
     operation("DeleteObjects", "POST", "delete", Delete)

@@ -3,7 +3,7 @@
 use axum::response::{IntoResponse, Response};
 use dulse_s3_store::{
     error::Error,
-    metadata::{buckets, rows::Bucket, xml::Element},
+    metadata::{buckets, rows::Bucket, store::Store, xml::Element},
 };
 use http::StatusCode;
 
@@ -13,16 +13,51 @@ use super::{
     errors::{S3Error, S3Result},
     response::xml::respond,
     schema::Schema,
+    xml_body::required_document,
 };
 
-pub(super) struct Setting {
+/// One kind of bucket setting. `setting_table` lists them all.
+pub struct Setting {
+    /// The query parameter of its S3 operations.
+    pub(crate) subresource: &'static str,
     /// The schema of the setting's XML. The setting is stored under the name of the root element.
     pub(super) schema: Schema,
     /// The error code for a bucket that does not have this setting.
     pub(super) absent: ErrorCode,
+    /// Rejects a document that matches the schema but cannot be honoured, and completes the others.
+    pub(super) validate: fn(&Store, &mut Element) -> S3Result<()>,
+    pub(crate) on_import: OnImport,
+    /// How a declaration gives the setting. `None` if it has no document for it.
+    pub declared_as: Option<DeclaredAs>,
+}
+
+/// How an import treats a setting of the source's bucket.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum OnImport {
+    /// Every run copies it.
+    Overwrite,
+    /// It is copied unless the bucket has its own, which an operator may have adapted.
+    CopyOnce,
+    /// Like `CopyOnce`, and the bucket fails without it, because it protects the objects.
+    Require,
+}
+
+#[derive(Clone, Copy)]
+pub struct DeclaredAs {
+    /// The setting's name in messages.
+    pub label: &'static str,
+    /// How a declaration reports that it changes the setting.
+    pub change: &'static str,
+    /// The element for each item, if the JSON is a list of rules. Otherwise it is a table.
+    pub rule: Option<&'static str>,
 }
 
 impl Setting {
+    /// The name of the root element, under which a bucket stores the setting.
+    pub fn root(&self) -> &'static str {
+        self.schema.name
+    }
+
     pub(super) fn of(&self, name: &str, bucket: &Bucket) -> S3Result<Element> {
         let root = self.schema.name;
         let absent = || S3Error::new(self.absent, format!("bucket {name} has no {root}"));
@@ -36,7 +71,17 @@ impl Setting {
         Ok(respond(self.schema.name, |xml| self.schema.write_children(xml, &document)))
     }
 
-    pub(super) async fn put(&self, cx: &Context, document: Element) -> S3Result<Response> {
+    pub(super) async fn put(&self, cx: &Context) -> S3Result<Response> {
+        self.put_document(cx, required_document(cx, &self.schema)?).await
+    }
+
+    pub(super) async fn put_document(
+        &self,
+        cx: &Context,
+        mut document: Element,
+    ) -> S3Result<Response> {
+        cx.store().refresh_level().await?;
+        (self.validate)(cx.store(), &mut document)?;
         let xml = stored_form(document);
         buckets::configure(cx.store(), &cx.head.bucket, self.schema.name, Some(&xml)).await?;
         Ok(Response::default())

@@ -15,7 +15,7 @@ use super::{
     request::query::Query,
     response::{object_headers::insert_version_id, xml::respond},
     schema::{Schema, parent, text},
-    settings::Setting,
+    settings::{OnImport, Setting},
     xml_body::{malformed, required_document},
 };
 
@@ -25,9 +25,13 @@ const MAX_KEY_CHARS: usize = 128;
 const MAX_VALUE_CHARS: usize = 256;
 
 pub(super) const TAG: Schema = parent("Tag", &[text("Key"), text("Value")]);
-pub(super) const TAGGING: Setting = Setting {
+pub const TAGGING: Setting = Setting {
+    subresource: "tagging",
     schema: parent("Tagging", &[parent("TagSet", &[TAG.repeated()]).required()]),
     absent: ErrorCode::NoSuchTagSet,
+    validate: |_, tagging| check_bucket_tags(tagging),
+    on_import: OnImport::Overwrite,
+    declared_as: None,
 };
 
 pub(super) async fn get(cx: &Context) -> S3Result<Response> {
@@ -61,12 +65,6 @@ async fn replace(cx: &Context, tags: Tags, status: StatusCode) -> S3Result<Respo
     let mut response = status.into_response();
     insert_version_id(response.headers_mut(), &object)?;
     Ok(response)
-}
-
-pub(super) async fn put_on_bucket(cx: &Context) -> S3Result<Response> {
-    let tagging = required_document(cx, &TAGGING.schema)?;
-    check_bucket_tags(&tagging)?;
-    TAGGING.put(cx, tagging).await
 }
 
 /// The tags of an `x-amz-tagging` header.

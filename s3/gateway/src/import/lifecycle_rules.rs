@@ -5,7 +5,7 @@
 use dulse_s3_store::metadata::{lifecycle, store::Store, xml::Element};
 
 use super::job::Job;
-use crate::api::foreign::admit_setting;
+use crate::api::setting_table::LIFECYCLE;
 
 /// The elements of a lifecycle rule that are not actions.
 const SELECTORS: [&str; 4] = ["ID", "Status", "Filter", "Prefix"];
@@ -52,7 +52,7 @@ fn check(store: &Store, selectors: &[Element], action: &Element) -> Result<(), S
         );
     }
     let alone = Element::parent("Rule", selectors.iter().chain([action]).cloned());
-    admit_setting(store, Element::parent(lifecycle::SETTING, [alone])).map(drop)
+    LIFECYCLE.admit(store, Element::parent(lifecycle::SETTING, [alone])).map(drop)
 }
 
 /// Rejects an action that could delete versions that an earlier rule keeps on MinIO. Among rules

@@ -21,7 +21,7 @@ use super::{
     report::Subject,
     settings::adapted,
 };
-use crate::api::foreign::admit_setting;
+use crate::api::setting_table::LIFECYCLE;
 
 /// The condition keys, in lower case, whose values do not depend on who signs a request.
 /// `aws:SourceIp` is excluded, because behind a proxy MinIO sees the client's address and dulse may
@@ -183,7 +183,9 @@ async fn lifecycle_xml(job: &Job<'_>, omit: impl FnMut(String)) -> ImportResult<
     let rules = job.source.setting(job.bucket, "lifecycle", lifecycle::SETTING).await?;
     let rules = rules.map(|rules| lifecycle_rules::supported(job, adapted(rules), omit));
     let rules = rules.filter(|it| !it.children.is_empty());
-    rules.map(|rules| admit_setting(job.store(), rules).map_err(ImportFailure::Refused)).transpose()
+    rules
+        .map(|rules| LIFECYCLE.admit(job.store(), rules).map_err(ImportFailure::Refused))
+        .transpose()
 }
 
 #[cfg(test)]

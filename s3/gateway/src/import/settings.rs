@@ -6,7 +6,6 @@ use dulse_s3_store::metadata::{
     encryption::bucket_default,
     lifecycle, object_lock,
     rows::{Bucket, Versioning},
-    website,
     xml::Element,
 };
 
@@ -17,42 +16,10 @@ use super::{
     report::Subject,
     source::RequiredFeatures,
 };
-use crate::api::foreign::admit_setting;
+use crate::api::setting_table::{NOT_IMPORTED, OnImport, SETTINGS, Setting};
 
-/// The bucket subresources that are copied, each with the name of its root element.
-const COPIED: [(&str, &str); 6] = [
-    ("object-lock", object_lock::SETTING),
-    ("encryption", bucket_default::SETTING),
-    ("lifecycle", lifecycle::SETTING),
-    ("cors", "CORSConfiguration"),
-    ("tagging", "Tagging"),
-    ("website", website::SETTING),
-];
-/// The bucket subresources that are only reported, because they refer to the source's own users,
-/// targets or features.
-const REPORTED: [&str; 14] = [
-    "acl",
-    "policy",
-    "publicAccessBlock",
-    "ownershipControls",
-    "notification",
-    "replication",
-    "logging",
-    "accelerate",
-    "requestPayment",
-    "analytics",
-    "intelligent-tiering",
-    "inventory",
-    "metrics",
-    "uploads",
-];
 /// The elements of an encryption rule that dulse supports. AWS adds others to every new bucket.
 const ENCRYPTION_OPTIONS: [&str; 2] = ["ApplyServerSideEncryptionByDefault", "BucketKeyEnabled"];
-/// The settings without which objects would be less protected than in the source.
-const ESSENTIAL: [&str; 2] = [object_lock::SETTING, bucket_default::SETTING];
-/// The settings that a repeated import does not overwrite, because an operator may have adapted
-/// them.
-const COPIED_ONCE: [&str; 3] = [object_lock::SETTING, bucket_default::SETTING, lifecycle::SETTING];
 
 #[derive(Default)]
 pub(super) struct SourceSettings {
@@ -89,29 +56,10 @@ impl SourceSettings {
         if job.created_ms == 0 && settings.versioning.is_none() {
             settings.provide(job.source.needs(job.source_bucket).await?);
         }
-        for (name, root) in COPIED.into_iter().filter(|(name, _)| !job.copies_later(name)) {
-            let admitted = match job.source.setting(job.source_bucket, name, root).await {
-                Ok(Some(mut document)) => {
-                    if root == bucket_default::SETTING {
-                        settings.drop_encryption_options(&mut document);
-                    }
-                    if root == lifecycle::SETTING {
-                        let omit = |omission| settings.warnings.push(omission);
-                        document = lifecycle_rules::supported(job, adapted(document), omit);
-                    }
-                    if document.children.is_empty() {
-                        continue;
-                    }
-                    admit_setting(job.store(), disabled(adapted(document)))
-                }
-                Ok(None) => continue,
-                Err(error) if error.is_transient() => return Err(error),
-                Err(error) => Err(error.to_string()),
-            };
-            settings.needs_object_lock |= root == object_lock::SETTING && admitted.is_err();
-            settings.documents.insert(root, admitted);
+        for setting in SETTINGS.into_iter().filter(|it| !job.copies_later(it.subresource)) {
+            settings.fetch_document(job, setting).await?;
         }
-        for name in REPORTED.into_iter().filter(|name| !job.copies_later(name)) {
+        for name in NOT_IMPORTED.into_iter().filter(|name| !job.copies_later(name)) {
             match job.source.subresource(job.source_bucket, name).await {
                 Ok(Some(body)) => settings.note(name, &body),
                 Ok(None) => {}
@@ -122,6 +70,32 @@ impl SourceSettings {
             }
         }
         Ok(settings)
+    }
+
+    async fn fetch_document(&mut self, job: &Job<'_>, setting: &Setting) -> ImportResult<()> {
+        let root = setting.root();
+        let admitted = match job.source.setting(job.source_bucket, setting.subresource, root).await
+        {
+            Ok(Some(mut document)) => {
+                if root == bucket_default::SETTING {
+                    self.drop_encryption_options(&mut document);
+                }
+                if root == lifecycle::SETTING {
+                    let omit = |omission| self.warnings.push(omission);
+                    document = lifecycle_rules::supported(job, adapted(document), omit);
+                }
+                if document.children.is_empty() {
+                    return Ok(());
+                }
+                setting.admit(job.store(), disabled(adapted(document)))
+            }
+            Ok(None) => return Ok(()),
+            Err(error) if error.is_transient() => return Err(error),
+            Err(error) => Err(error.to_string()),
+        };
+        self.needs_object_lock |= root == object_lock::SETTING && admitted.is_err();
+        self.documents.insert(root, admitted);
+        Ok(())
     }
 
     /// Enables versioning and object lock if the source's objects cannot be stored without them.
@@ -187,7 +161,8 @@ impl SourceSettings {
         if job.options.precedes_cut_over {
             return Ok(());
         }
-        for root in ESSENTIAL.into_iter().filter(|root| !bucket.settings.contains_key(*root)) {
+        let required = SETTINGS.into_iter().filter(|it| it.on_import == OnImport::Require);
+        for root in required.map(Setting::root).filter(|it| !bucket.settings.contains_key(*it)) {
             if let Some(Err(cause)) = self.documents.get(root) {
                 return Err(ImportFailure::Refused(format!("cannot copy the {root}: {cause}")));
             }
@@ -215,12 +190,13 @@ impl SourceSettings {
     /// Applies the source's settings to the local bucket. It never removes a setting or suspends
     /// versioning, on which local writers and replication may rely.
     pub(super) fn apply(&self, bucket: &mut Bucket) {
-        for (root, document) in &self.documents {
-            if let Ok(xml) = document
-                && (self.replaces_all
-                    || !(COPIED_ONCE.contains(root) && bucket.settings.contains_key(*root)))
+        for setting in SETTINGS {
+            let root = setting.root();
+            let overwrites = self.replaces_all || setting.on_import == OnImport::Overwrite;
+            if let Some(Ok(xml)) = self.documents.get(root)
+                && (overwrites || !bucket.settings.contains_key(root))
             {
-                bucket.settings.insert((*root).to_owned(), xml.clone());
+                bucket.settings.insert(root.to_owned(), xml.clone());
             }
         }
         if self.needs_object_lock && !object_lock::is_enabled(bucket) {
@@ -238,10 +214,10 @@ impl SourceSettings {
     pub(super) fn report_omissions(&self, job: &Job<'_>) {
         self.warnings.iter().for_each(|warning| job.warn(Subject::Bucket, warning));
         self.lost_protection.iter().for_each(|omission| job.lose_protection(omission));
-        for (name, root) in COPIED {
-            let Some(Err(cause)) = self.documents.get(root) else { continue };
-            let omission = format!("the {name} setting is not copied: {cause}");
-            if ESSENTIAL.contains(&root) {
+        for setting in SETTINGS {
+            let Some(Err(cause)) = self.documents.get(setting.root()) else { continue };
+            let omission = format!("the {} setting is not copied: {cause}", setting.subresource);
+            if setting.on_import == OnImport::Require {
                 job.lose_protection(omission);
             } else {
                 job.warn(Subject::Bucket, omission);
@@ -256,7 +232,7 @@ impl SourceSettings {
         if bucket.versioning != self.versioning {
             found.push("the versioning state differs from the source's, and is kept".to_owned());
         }
-        for (name, root) in COPIED {
+        for (name, root) in SETTINGS.map(|it| (it.subresource, it.root())) {
             found.push(match (self.documents.get(root), bucket.settings.get(root)) {
                 (Some(Ok(theirs)), Some(ours)) if theirs == ours => match root {
                     lifecycle::SETTING => {

@@ -4,7 +4,12 @@ use std::{collections::HashMap, sync::Arc};
 
 use dulse_s3_store::{
     error::Error,
-    metadata::{rows::Bucket, website::SETTING, xml::Element},
+    metadata::{
+        rows::Bucket,
+        store::Store,
+        website::{SETTING, require_level},
+        xml::Element,
+    },
 };
 use http::{StatusCode, uri::Authority};
 use parking_lot::Mutex;
@@ -14,7 +19,7 @@ use crate::api::{
     errors::{S3Result, s3_error},
     request::head::MAX_KEY_BYTES,
     schema::{Schema, parent, text},
-    settings::Setting,
+    settings::{DeclaredAs, OnImport, Setting},
 };
 
 /// The maximum number of routing rules, as on AWS.
@@ -44,7 +49,8 @@ const RULE: Schema = parent(
         .required(),
     ],
 );
-pub(in crate::api) const WEBSITE: Setting = Setting {
+pub const WEBSITE: Setting = Setting {
+    subresource: "website",
     schema: parent(
         SETTING,
         &[
@@ -55,6 +61,9 @@ pub(in crate::api) const WEBSITE: Setting = Setting {
         ],
     ),
     absent: ErrorCode::NoSuchWebsiteConfiguration,
+    validate,
+    on_import: OnImport::Overwrite,
+    declared_as: Some(DeclaredAs { label: "website", change: "set website", rule: None }),
 };
 
 /// A parsed website configuration. `RedirectAllRequestsTo` is represented as one rule without a
@@ -85,7 +94,7 @@ pub(super) enum Replacement {
 
 /// Rejects a website configuration that could not be served as written. `document` must already
 /// match the schema.
-pub(in crate::api) fn validate(document: &Element) -> S3Result<()> {
+fn validate(store: &Store, document: &mut Element) -> S3Result<()> {
     Website::parse(document)?;
     if document.to_xml().len() > MAX_XML_BYTES {
         return Err(s3_error!(
@@ -93,7 +102,7 @@ pub(in crate::api) fn validate(document: &Element) -> S3Result<()> {
             "a website configuration can have at most {MAX_XML_BYTES} bytes of XML"
         ));
     }
-    Ok(())
+    Ok(require_level(store)?)
 }
 
 impl Website {

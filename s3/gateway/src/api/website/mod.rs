@@ -3,7 +3,6 @@
 pub(super) mod configuration;
 mod error_page;
 pub(super) mod hosts;
-pub(super) mod operations;
 mod pages;
 mod port;
 pub(super) mod redirects;
