@@ -18,6 +18,7 @@ mod identities;
 mod identity_fixture;
 mod interposed;
 mod issuer;
+mod lifecycle_rules;
 mod listings;
 mod matrix;
 mod minio_admin;

@@ -21,7 +21,7 @@ use percent_encoding::utf8_percent_encode;
 use super::{
     context::Context,
     error_codes::ErrorCode,
-    errors::{S3Result, s3_error},
+    errors::{S3Error, S3Result, s3_error},
     request::query::COMPONENT,
     response::{additions::ExtraHeaders, object_headers::insert},
     schema::{Schema, int32, parent, text, time},
@@ -257,14 +257,14 @@ fn check_filter(rule: &Element) -> S3Result<()> {
             "object sizes in a lifecycle filter must not be negative"
         ));
     }
-    // Earlier releases accepted an upper bound of 0, which matches no object.
-    if let (Some(above), Some(below @ 1..)) = (bounds(ABOVE).next(), bounds(BELOW).next())
-        && above >= below
-    {
-        return Err(s3_error!(
-            InvalidRequest,
-            "ObjectSizeGreaterThan must be less than ObjectSizeLessThan"
-        ));
+    let smallest = bounds(ABOVE).max().map_or(0, |above| above.saturating_add(1));
+    if bounds(BELOW).any(|below| below <= smallest) {
+        return Err(never_matches(rule, "no size is within its limits"));
+    }
+    let prefixes = || [rule].into_iter().chain(levels()).filter_map(|it| it.text_of("Prefix"));
+    let longest = prefixes().max_by_key(|prefix| prefix.len()).unwrap_or_default();
+    if !prefixes().all(|prefix| longest.starts_with(prefix)) {
+        return Err(never_matches(rule, "no key has all its prefixes"));
     }
     let has_size = sizes().any(|size| size > 0);
     if rule.child(ABORT).is_some() && (has_size || !keys.is_empty()) {
@@ -274,4 +274,12 @@ fn check_filter(rule: &Element) -> S3Result<()> {
         ));
     }
     Ok(())
+}
+
+fn never_matches(rule: &Element, cause: &str) -> S3Error {
+    s3_error!(
+        InvalidRequest,
+        "the lifecycle rule with the ID {:?} can match no object: {cause}",
+        rule.text_of("ID").unwrap_or_default()
+    )
 }
