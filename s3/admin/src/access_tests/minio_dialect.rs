@@ -8,12 +8,15 @@ use dulse_s3_store::metadata::{dialect, identity::Dialect};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    cluster::{Cluster, FIRST_PART},
+    cluster::{Cluster, FIRST_PART, policy},
     fixture::cluster_with,
     interposed::at_level,
     minio_admin::document,
 };
-use crate::dialect_admin;
+use crate::{
+    declaration::{Declaration, DeclaredBucket},
+    dialect_admin,
+};
 
 const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/fixtures/s3-dialect-1.json");
 const HOUR: Duration = Duration::from_secs(3_600);
@@ -159,6 +162,38 @@ async fn a_bucket_policy_applies_only_to_anonymous_requests() {
     cluster.send(&None, "PUT /bucket/public?retention", &[], retention).await.denied();
     cluster.send(&None, "PUT /bucket/drop", &[("x-amz-acl", "public-read")], "").await.ok();
     cluster.plain(&None, "GET /bucket/drop").await.denied();
+}
+
+#[tokio::test]
+async fn a_declaration_names_each_statement_of_a_bucket_policy_that_has_no_effect() {
+    let statements = ["Allow to * s3:GetObject bucket/*", "Deny to app s3:* bucket/*"];
+    for (cluster, is_ignored) in [(Cluster::new().await, false), (Cluster::as_minio().await, true)]
+    {
+        cluster.user("app", &[]).await;
+        let bucket = DeclaredBucket {
+            name: "bucket".to_owned(),
+            policy: Some(policy(&statements)),
+            ..DeclaredBucket::default()
+        };
+        let declaration = Declaration { buckets: vec![bucket], ..Declaration::default() };
+        let mut lines = String::new();
+        cluster.admin.apply(&declaration, false, |line| lines += &line).await.unwrap();
+        assert_eq!(lines.contains("warning: statement 2 of the policy"), is_ignored, "{lines}");
+        assert!(!lines.contains("statement 1"), "{lines}");
+    }
+}
+
+#[tokio::test]
+async fn a_principal_in_a_users_policy_is_dropped() {
+    let cluster = Cluster::as_minio().await;
+    let statements = ["Allow to * s3:GetObject bucket/*", "Deny to other s3:* bucket/private/*"];
+    let reader = cluster.minio_user("reader", document(&statements)).await;
+    for key in ["key", "private/key"] {
+        cluster.as_root(&format!("PUT /bucket/{key}"), "").await;
+    }
+    cluster.plain(&reader, "GET /bucket/key").await.ok();
+    cluster.plain(&reader, "GET /bucket/private/key").await.denied();
+    cluster.plain(&None, "GET /bucket/key").await.denied();
 }
 
 #[tokio::test]

@@ -138,10 +138,14 @@ pub(crate) async fn apply(
         if !is_dry_run && !changes.is_empty() {
             entry.apply(store, &identities).await.map_err(about(kind, name))?;
         }
-        if let Entry::Bucket(DeclaredBucket { cors: Some(rules), .. }) = entry {
-            origins::warn_of_unmatchable(&format!("{kind} {name}"), rules);
-        }
         let mut line = summary(kind, name, &changes, &notes);
+        if let Entry::Bucket(declared) = entry {
+            if let Some(rules) = &declared.cors {
+                origins::warn_of_unmatchable(&format!("{kind} {name}"), rules);
+            }
+            let warnings = bucket::warnings(store, declared).await?;
+            line.extend(warnings.iter().map(|warning| format!(" (warning: {warning})")));
+        }
         if let Entry::Role(role) = entry {
             line.extend(
                 role.notices(store).await?.iter().map(|notice| format!(" (notice: {notice})")),

@@ -3,11 +3,15 @@
 use dulse_catalog::Problem;
 use dulse_s3_gateway::api::check_bucket_name;
 use dulse_s3_store::{
-    auth::{admission, identities::Identities, policy::arn::split_principal},
+    auth::{
+        admission,
+        identities::Identities,
+        policy::{arn::split_principal, minio_bucket::ignored_statements},
+    },
     error::{Error, Result},
     metadata::{
-        bucket_policies, buckets,
-        identity::IdentityKind,
+        bucket_policies, buckets, dialect,
+        identity::{Dialect, IdentityKind},
         level::require_access_control,
         object_lock,
         rows::{Bucket, Metering, Quota, Versioning},
@@ -103,6 +107,21 @@ pub(super) async fn plan(
         !stored.owner.is_empty() && identities.administrator(store).await? != stored.owner;
     undeclared.extend(has_other_owner.then(|| format!("owner {}", stored.owner)));
     Ok((changes, undeclared))
+}
+
+/// A warning for each statement of the declared policy that the store's dialect ignores.
+pub(super) async fn warnings(store: &Store, declared: &DeclaredBucket) -> Result<Vec<String>> {
+    let Some(text) = policy_of(declared) else { return Ok(Vec::new()) };
+    if dialect::read(store).await? == Dialect::Aws {
+        return Ok(Vec::new());
+    }
+    let warning = |label| {
+        format!(
+            "statement {label} of the policy has no effect, because in MinIO's dialect a bucket \
+             policy applies only to anonymous requests: put it in the user's policy"
+        )
+    };
+    Ok(ignored_statements(text).map_err(Error::MalformedPolicy)?.into_iter().map(warning).collect())
 }
 
 pub(super) async fn apply(

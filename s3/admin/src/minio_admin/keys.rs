@@ -7,7 +7,7 @@ use dulse_s3_gateway::api::{
 use dulse_s3_store::{
     auth::{
         accounts::no_such_key,
-        policy::action::Action,
+        policy::{action::Action, minio_dialect::remove_principals},
         registry,
         service_accounts::{self, is_empty_policy, parse_expiration},
     },
@@ -55,7 +55,9 @@ struct Update {
 }
 
 fn policy_text(policy: &Value) -> Option<String> {
-    (!is_empty_policy(policy)).then(|| policy.to_string())
+    let mut policy = policy.clone();
+    remove_principals(&mut policy);
+    (!is_empty_policy(&policy)).then(|| policy.to_string())
 }
 
 fn future_expiry(request: &Request<'_>, text: &str) -> Result<Option<u64>> {

@@ -7,7 +7,11 @@ use dulse_s3_gateway::api::{
     request::origin::format_time,
 };
 use dulse_s3_store::{
-    auth::{built_in_policies, entities, managed_policies, policy::action::Action, registry},
+    auth::{
+        built_in_policies, entities, managed_policies,
+        policy::{action::Action, minio_dialect::remove_principals},
+        registry,
+    },
     error::{AccountFault, Error, Result},
     metadata::identity::{
         self, Dialect, Entity,
@@ -36,6 +40,9 @@ pub(super) async fn add(request: &Request<'_>) -> S3Result<Reply> {
     let name = request.one("name")?;
     let text = str::from_utf8(&request.body)
         .map_err(|_| Error::MalformedPolicy("it is not UTF-8".to_owned()))?;
+    let mut document: Value = serde_json::from_str(text).unwrap_or_default();
+    let rewritten = remove_principals(&mut document).then(|| document.to_string());
+    let text = rewritten.as_deref().unwrap_or(text);
     if name.contains(',') {
         return Err(registry::invalid("a policy's name must not contain a comma".to_owned()).into());
     }

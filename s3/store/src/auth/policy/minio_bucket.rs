@@ -4,6 +4,7 @@
 use super::{
     json::{Json, Members},
     minio_dialect,
+    statement::take_label,
 };
 
 /// The policy variables that MinIO treats as literal text, because an anonymous caller has no name.
@@ -22,6 +23,22 @@ pub(super) fn translate(mut members: Members) -> Result<Option<Members>, String>
     members.retain(|_, value| !matches!(value, Json::List(items) if items.is_empty()));
     members.values_mut().for_each(escape_variables);
     minio_dialect::translate(members)
+}
+
+/// The labels of a valid bucket policy's statements that have no effect, because they name only
+/// callers who sign their requests.
+pub fn ignored_statements(text: &str) -> Result<Vec<String>, String> {
+    let json = serde_json::from_str::<Json>(text.trim_start_matches('\u{feff}'));
+    let mut policy = json.map_err(|error| error.to_string())?.into_object("a policy")?;
+    let statements = policy.remove("Statement").ok_or("Statement is required")?;
+    let mut labels = Vec::new();
+    for (statement, position) in statements.into_list("Statement")?.into_iter().zip(1..) {
+        let mut members = statement.into_object("a statement")?;
+        if members.get("Principal").is_some_and(|principal| !names_everyone(principal)) {
+            labels.push(take_label(&mut members, position)?);
+        }
+    }
+    Ok(labels)
 }
 
 fn names_everyone(principal: &Json) -> bool {

@@ -3,6 +3,8 @@
 //!
 //! Where no exact translation exists, the result allows less or denies more.
 
+use serde_json::Value;
+
 use super::{
     action::Action::{self, *},
     json::{Json, Members},
@@ -69,6 +71,19 @@ pub(super) fn translate(mut members: Members) -> Result<Option<Members>, String>
         members.insert("Resource".to_owned(), Json::Text("*".to_owned()));
     }
     Ok(Some(members))
+}
+
+/// Removes the principals from a policy for a user or an access key, as MinIO does: each statement
+/// applies to the policy's holder. Returns whether there were any.
+pub fn remove_principals(policy: &mut Value) -> bool {
+    let statements = match policy.get_mut("Statement") {
+        Some(Value::Array(statements)) => statements.as_mut_slice(),
+        Some(statement) => std::slice::from_mut(statement),
+        None => &mut [],
+    };
+    let statements = statements.iter_mut().filter_map(Value::as_object_mut);
+    let removed = statements.flat_map(|it| [it.remove("Principal"), it.remove("NotPrincipal")]);
+    removed.flatten().count() > 0
 }
 
 fn list(texts: Vec<String>) -> Json {

@@ -81,10 +81,7 @@ impl Statement {
         expansions: &mut Expansions,
         parse_principals: PrincipalParser,
     ) -> Result<Self, String> {
-        let label = match members.remove("Sid").map(|sid| sid.into_text("Sid")).transpose()? {
-            Some(sid) if !sid.is_empty() => format!("{position} ({sid:?})"),
-            _ => position.to_string(),
-        };
+        let label = take_label(&mut members, position)?;
         let effect = match members.remove("Effect") {
             Some(Json::Text(text)) if text == "Allow" => Effect::Allow,
             Some(Json::Text(text)) if text == "Deny" => Effect::Deny,
@@ -255,6 +252,14 @@ fn parse_actions(
         (name, actions)
     };
     Ok(json.into_texts("Action")?.into_iter().map(expand).collect())
+}
+
+/// Removes a statement's `Sid`, and returns how messages identify the statement.
+pub(super) fn take_label(members: &mut Members, position: usize) -> Result<String, String> {
+    Ok(match members.remove("Sid").map(|sid| sid.into_text("Sid")).transpose()? {
+        Some(sid) if !sid.is_empty() => format!("{position} ({sid:?})"),
+        _ => position.to_string(),
+    })
 }
 
 /// Parses the `Principal` of a bucket policy into the sorted names of users and roles.
