@@ -177,12 +177,12 @@ async fn rules_and_objects_redirect() {
         cluster.send(&cluster.root, &request, &[(REDIRECT, location)], "").await.ok();
     }
     let expected = [
-        ("/docs/a", "301 http://bucket.localhost:8334/documents/a"),
-        ("/docs/old%3F?a=b", "301 http://bucket.localhost:8334/documents/old%3F?a=b"),
+        ("/docs/a", "301 /documents/a"),
+        ("/docs/old%3F?a=b", "301 /documents/old%3F?a=b"),
         ("/payment", "307 https://bucket.localhost/payment"),
         ("/gone/a?b", "301 http://a.example:81/why?page=1&b"),
         ("/app/main.js", "200 app/main.js"),
-        ("/app/users/7", "301 http://bucket.localhost:8334/#!/users/7"),
+        ("/app/users/7", "301 /#!/users/7"),
         ("/old", "301 /new"),
         ("/away/", "301 https://a.example/%3Ca%3E%20x"),
     ];
@@ -214,9 +214,9 @@ async fn a_visitor_gets_only_what_an_anonymous_request_may_read() {
     cluster.set_policy(&statements).await;
     let expected = [
         ("/open/a?versionId=null&tagging&response-content-type=text/html", "200 newer"),
-        ("/closed/", "403 AccessDenied"),
-        ("/closed", "403 AccessDenied"),
-        ("/moved", "403 AccessDenied"),
+        ("/closed/", "404 NoSuchKey"),
+        ("/closed", "404 NoSuchKey"),
+        ("/moved", "404 NoSuchKey"),
     ];
     assert_pages(&cluster, &expected).await;
     // Nothing tells a hidden object from none.
@@ -230,7 +230,7 @@ async fn a_visitor_gets_only_what_an_anonymous_request_may_read() {
     let headers = signed.headers().iter().filter(|(name, _)| *name != "host");
     let headers: Vec<_> = headers.map(|(name, it)| (name.as_str(), it.to_str().unwrap())).collect();
     let answer = cluster.visit("bucket", "GET /404.html", &headers).await;
-    assert_eq!(summary(&answer), "403 AccessDenied");
+    assert_eq!(summary(&answer), "404 NoSuchKey");
 
     cluster.set_policy(&["Allow to * s3:* bucket,bucket/*"]).await;
     let before = cluster.catalog.snapshot();
@@ -243,6 +243,51 @@ async fn a_visitor_gets_only_what_an_anonymous_request_may_read() {
 }
 
 #[tokio::test]
+async fn a_site_that_is_public_by_acls_has_missing_pages() {
+    let listed = rules(&[
+        ("HttpErrorCodeReturnedEquals=403 KeyPrefixEquals=app/", "ReplaceKeyWith=denied"),
+        ("HttpErrorCodeReturnedEquals=404 KeyPrefixEquals=app/", "ReplaceKeyWith=missing"),
+        ("HttpErrorCodeReturnedEquals=403 KeyPrefixEquals=old/", "ReplaceKeyWith=denied"),
+    ]);
+    let cluster = site(&[INDEX, ERROR, &listed], &["private"]).await;
+    cluster.as_root("DELETE /bucket?policy", "").await;
+    let public = [("x-amz-acl", "public-read")];
+    cluster.send(&cluster.root, "PUT /bucket/404.html", &public, "404.html").await.ok();
+    let expected = [
+        ("/none", "404 404.html"),
+        ("/private", "404 404.html"),
+        ("/app/none", "301 /missing"),
+        ("/old/none", "301 /denied"),
+    ];
+    assert_pages(&cluster, &expected).await;
+}
+
+#[tokio::test]
+async fn a_page_without_a_type_gets_that_of_its_extension() {
+    let cluster = site(&[INDEX], &["index.html", "README"]).await;
+    for (key, stored) in [("a.css", "binary/octet-stream"), ("a.js", "application/octet-stream")] {
+        let request = format!("PUT /bucket/{key}");
+        cluster.send(&cluster.root, &request, &[("content-type", stored)], "").await.ok();
+    }
+    for (target, expected) in [
+        ("/", "text/html"),
+        ("/a.css", "text/css"),
+        ("/a.js", "application/octet-stream"),
+        ("/README", "binary/octet-stream"),
+    ] {
+        assert_eq!(page(&cluster, target).await.headers["content-type"], expected, "{target}");
+    }
+    let through_s3 = cluster.plain(&None, "GET /bucket/index.html").await;
+    assert_eq!(through_s3.headers["content-type"], "binary/octet-stream");
+}
+
+#[tokio::test]
+async fn the_error_document_may_be_written_as_a_path() {
+    let cluster = site(&[INDEX, &ERROR.replace("404", "/404")], &["404.html"]).await;
+    assert_pages(&cluster, &[("/none", "404 404.html")]).await;
+}
+
+#[tokio::test]
 async fn a_request_or_a_key_injects_nothing() {
     let listed = rules(&[("KeyPrefixEquals=old", "ReplaceKeyPrefixWith=")]);
     let keys = ["/a.example/index.html", "%5Ca.example/index.html", "a%0D%0AX%3A1/index.html"];
@@ -251,7 +296,10 @@ async fn a_request_or_a_key_injects_nothing() {
         ("//a.example", "302 /%2Fa.example/"),
         ("/%5Ca.example", "302 /%5Ca.example/"),
         ("/a%0D%0AX:1", "302 /a%0D%0AX%3A1/"),
-        ("/old@a.example%0D%0A", "301 http://bucket.localhost:8334/%40a.example%0D%0A"),
+        ("/old@a.example%0D%0A", "301 /%40a.example%0D%0A"),
+        ("/old/a.example", "301 /%2Fa.example"),
+        ("/old%5Ca.example", "301 /%5Ca.example"),
+        ("/old%09/a.example", "301 /%09/a.example"),
     ];
     assert_pages(&cluster, &expected).await;
     let error = page(&cluster, "/%3Cscript%3E").await;
@@ -307,8 +355,7 @@ async fn a_declaration_sets_keeps_and_removes_a_website() {
     assert!(declare(&cluster, None).await.unwrap().contains("kept: policy, website"));
     let misspelled = declare(&cluster, Some(&declared.replace("Condition", "If"))).await;
     assert!(misspelled.unwrap_err().contains("RoutingRule/If"));
-    assert_pages(&cluster, &[("/", "200 home.html"), ("/a", "301 http://bucket.localhost:8334/")])
-        .await;
+    assert_pages(&cluster, &[("/", "200 home.html"), ("/a", "301 /")]).await;
     declare(&cluster, Some("")).await.unwrap();
     assert_pages(&cluster, &[("/", "404 NoSuchWebsiteConfiguration")]).await;
 }
@@ -329,8 +376,7 @@ async fn the_stored_websites_keep_their_meaning() {
         serde_json::from_slice(&fs::read(FIXTURE).unwrap()).unwrap();
     let stored = rows["bbucket"].clone();
     let cluster = cluster_with(rows, written_ns).await;
-    let expected =
-        [("/docs/a", "302 https://a.example/b/a"), ("/a", "301 http://bucket.localhost:8334/c")];
+    let expected = [("/docs/a", "302 https://a.example/b/a"), ("/a", "301 /c")];
     assert_pages(&cluster, &expected).await;
     let apex = cluster.visit("example.org", "GET /a", &[]).await;
     assert_eq!(summary(&apex), "301 https://www.example.org/a");

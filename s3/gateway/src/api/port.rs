@@ -130,6 +130,15 @@ impl GatewayPort {
         peer.map(|peer| self.trusted_proxies.client(peer, headers)).transpose()
     }
 
+    /// The host name that the client asked a trusted proxy for.
+    pub(super) fn forwarded_host(
+        &self,
+        connection: &Extensions,
+        headers: &HeaderMap,
+    ) -> Option<String> {
+        self.trusted_proxies.forwarded_host(connection.get::<RequestInfo>()?.peer?.ip(), headers)
+    }
+
     pub(super) fn note_client(
         &self,
         client: Result<Option<Client>, String>,

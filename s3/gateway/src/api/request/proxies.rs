@@ -11,6 +11,8 @@ use ipnet::IpNet;
 const MAX_NETWORKS: usize = 1_000;
 /// The maximum number of consecutive trusted proxies in `X-Forwarded-For`.
 const MAX_HOPS: usize = 32;
+/// The maximum length of a DNS name.
+const MAX_HOST_BYTES: usize = 253;
 
 /// The peers whose `X-Forwarded-For` and `X-Forwarded-Proto` describe the client. By default there are none.
 #[derive(Clone, Debug, Default)]
@@ -64,6 +66,16 @@ impl TrustedProxies {
         let schemes = list(headers, "x-forwarded-proto");
         let is_tls = schemes.map(|it| it.eq_ignore_ascii_case(b"https")).reduce(|a, b| a && b);
         Ok(Client { address, is_tls: is_tls.unwrap_or(peer.is_tls) })
+    }
+
+    /// The host name, without its port, in the last `X-Forwarded-Host` of a trusted `peer`. `None`
+    /// unless that is a DNS name.
+    pub(crate) fn forwarded_host(&self, peer: IpAddr, headers: &HeaderMap) -> Option<String> {
+        let entry = list(headers, "x-forwarded-host").next_back()?;
+        let name = str::from_utf8(entry).ok()?.split(':').next()?;
+        let is_name = (1..=MAX_HOST_BYTES).contains(&name.len())
+            && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-".contains(&byte));
+        (is_name && self.contains(peer.to_canonical())).then(|| name.to_owned())
     }
 }
 
@@ -152,5 +164,18 @@ mod tests {
         for text in ["nginx", "*", "10.0.0.1:80", "10.0.0.0/33", "10.0.0.1/8", "::ffff:10.0.0.1"] {
             assert!(TrustedProxies::parse([text]).unwrap_err().contains(text));
         }
+    }
+
+    #[test]
+    fn only_a_trusted_proxy_names_the_public_host_and_only_a_plain_one() {
+        let proxies = TrustedProxies::parse(["10.0.0.1"]).unwrap();
+        let host = |peer: &str, value: &str| {
+            let name = http::HeaderName::from_static("x-forwarded-host");
+            let headers = HeaderMap::from_iter([(name, value.parse().unwrap())]);
+            proxies.forwarded_host(peer.parse().unwrap(), &headers)
+        };
+        assert_eq!(host("10.0.0.1", "claimed.test, www.test:80").as_deref(), Some("www.test"));
+        assert_eq!(host("10.0.0.2", "www.test"), None);
+        assert_eq!(host("10.0.0.1", "www.test@other.test/"), None);
     }
 }

@@ -15,6 +15,8 @@ use crate::api::{checksums::type_of, request::head::METADATA_PREFIX};
 /// The usual number of headers in an object's response, including those that the port adds. Used as
 /// the initial capacity.
 const USUAL_HEADERS: usize = 12;
+/// The type of an object that was uploaded without one.
+pub(crate) const DEFAULT_CONTENT_TYPE: &str = "binary/octet-stream";
 
 /// Sets a header. Its name and value were validated when they were received.
 pub(crate) fn insert(
@@ -31,7 +33,7 @@ pub(crate) fn insert(
 pub(crate) fn describe(object: &Object) -> Result<HeaderMap> {
     let mut headers = HeaderMap::with_capacity(USUAL_HEADERS);
     headers.insert(header::ACCEPT_RANGES, const { HeaderValue::from_static("bytes") });
-    headers.insert(header::CONTENT_TYPE, const { HeaderValue::from_static("binary/octet-stream") });
+    headers.insert(header::CONTENT_TYPE, const { HeaderValue::from_static(DEFAULT_CONTENT_TYPE) });
     insert_etag(&mut headers, &object.etag)?;
     insert_last_modified(&mut headers, object)?;
     insert_version_id(&mut headers, object)?;

@@ -6,7 +6,11 @@
 use axum::response::Response;
 use dulse_s3_store::{
     auth::{authorize::Resource, policy::action::Action},
-    metadata::{buckets, objects::Found, rows::Bucket},
+    metadata::{
+        buckets,
+        objects::Found,
+        rows::{Bucket, ObjectMetadata},
+    },
 };
 use http::{HeaderName, HeaderValue, StatusCode, header};
 
@@ -22,6 +26,7 @@ use crate::api::{
     errors::{S3Error, S3Result, s3_error},
     read,
     request::slashes::trim_head,
+    response::object_headers::DEFAULT_CONTENT_TYPE,
 };
 
 /// The index document that is tried first for a directory, and read together with the bucket's row.
@@ -91,6 +96,14 @@ async fn find(cx: &mut Context, key: String) -> S3Result<Found> {
     Box::pin(find_readable(cx, cx.path(), None)).await
 }
 
+/// Finds the error document, whose key may have been written as a path, with a leading slash.
+async fn find_error_document(cx: &mut Context, key: &str) -> S3Result<Found> {
+    match (find(cx, key.to_owned()).await, key.strip_prefix('/')) {
+        (Err(error), Some(key)) if is_unreadable(&error) => find(cx, key.to_owned()).await,
+        (found, _) => found,
+    }
+}
+
 async fn has_page(cx: &mut Context, key: String) -> S3Result<bool> {
     match find(cx, key).await {
         Err(error) if error.status().is_server_error() => Err(error),
@@ -98,10 +111,22 @@ async fn has_page(cx: &mut Context, key: String) -> S3Result<bool> {
     }
 }
 
-async fn send(cx: &Context, found: Found) -> S3Result<Response> {
-    match redirects::of_object(&found.version.value) {
-        Some(redirect) => redirect,
-        None => read::send(cx, found, None).await,
+async fn send(cx: &Context, mut found: Found) -> S3Result<Response> {
+    if let Some(redirect) = redirects::of_object(&found.version.value) {
+        return redirect;
+    }
+    guess_type(&cx.head.key, &mut found.version.value.metadata);
+    read::send(cx, found, None).await
+}
+
+/// Gives an object that was uploaded without a type that of its extension. Browsers would download
+/// such a page, and refuse such a script.
+fn guess_type(key: &str, metadata: &mut ObjectMetadata) {
+    let name = "content-type";
+    if metadata.headers.get(name).is_none_or(|stored| stored == DEFAULT_CONTENT_TYPE)
+        && let Some(guessed) = mime_guess::from_path(key).first_raw()
+    {
+        metadata.headers.insert(name.to_owned(), guessed.to_owned());
     }
 }
 
@@ -113,15 +138,19 @@ fn is_unreadable(error: &S3Error) -> bool {
 /// without the permission to list. That depends only on the key, so it does not reveal whether a
 /// private object exists.
 async fn for_visitors(cx: &Context, error: S3Error) -> S3Error {
-    if error.code() != ErrorCode::AccessDenied {
-        return error;
+    if error.code() == ErrorCode::NoSuchKey {
+        return not_found();
     }
     match is_open(cx).await {
-        Ok(true) => s3_error!(NoSuchKey),
+        Ok(true) => not_found(),
         // Omit the cause, which would differ between a private object and a missing one.
         Ok(false) => S3Error::denied_as_aws("Access Denied"),
         Err(error) => error,
     }
+}
+
+fn not_found() -> S3Error {
+    s3_error!(NoSuchKey, "the page does not exist, or is not public")
 }
 
 async fn is_open(cx: &Context) -> S3Result<bool> {
@@ -138,8 +167,15 @@ async fn fail(
     website: &Website,
     error: S3Error,
 ) -> S3Result<Response> {
+    let true_status = error.status();
+    // Where ACLs make pages public, a missing page is denied too, so both must look missing.
+    let error = match error.code() {
+        ErrorCode::AccessDenied if visit.conceals_denials => not_found(),
+        _ => error,
+    };
     let status = error.status();
-    if let Some(rule) = website.rule_for(&visit.key, Some(status)) {
+    let rule_for = |status| website.rule_for(&visit.key, Some(status));
+    if let Some(rule) = rule_for(status).or_else(|| rule_for(true_status)) {
         return visit.redirect_by(rule);
     }
     // Browsers and caches act on 412 and 416 and never display them, so those get no error
@@ -150,7 +186,7 @@ async fn fail(
     for name in SELECTING_HEADERS {
         cx.head.headers.remove(name);
     }
-    let document = match find(cx, key).await {
+    let document = match find_error_document(cx, &key).await {
         Ok(found) => send(cx, found).await,
         Err(error) => Err(error),
     };

@@ -1,7 +1,7 @@
 //! The redirects of a website. Pure.
 //!
 //! A request's key enters a `Location` only percent-encoded, and after the start of its path. So only a website's
-//! configuration or an object's stored redirect can name another host.
+//! configuration, an object's stored redirect or a trusted proxy can name another host.
 
 use axum::response::{IntoResponse, Response};
 use dulse_s3_store::{
@@ -27,7 +27,11 @@ const OUTSIDE_URLS: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>'
 /// A visitor's request to a website.
 pub(super) struct Visit {
     pub(super) host: SiteHost,
+    /// The host name that the visitor asked a trusted proxy for, if the proxy has said.
+    pub(super) forwarded_host: Option<String>,
     pub(super) is_tls: bool,
+    /// Whether a denied page is reported as missing. Only the status for the console tells them apart.
+    pub(super) conceals_denials: bool,
     /// The requested key, before any index document's name is appended.
     pub(super) key: String,
     /// The query string as it was sent. Redirects preserve it, and nothing else reads it.
@@ -58,13 +62,6 @@ pub(super) fn of_object(object: &Object) -> Option<S3Result<Response>> {
 
 impl Visit {
     pub(super) fn redirect_by(&self, rule: &Rule) -> S3Result<Response> {
-        let is_tls = rule.is_tls.unwrap_or(self.is_tls);
-        let host = match &rule.host {
-            Some(host) => host.clone(),
-            None if is_tls == self.is_tls => self.host.authority(),
-            // Drop the port, because it does not speak the other protocol.
-            None => self.host.name.clone(),
-        };
         let path = match &rule.replacement {
             Replacement::None => encoded(&self.key),
             Replacement::Key(key) => url_text(key),
@@ -73,17 +70,22 @@ impl Visit {
                 url_text(prefix) + &encoded(rest)
             }
         };
-        respond(rule.status, self.with_query(format!("{}://{host}/{path}", scheme(is_tls))))
+        let is_tls = rule.is_tls.unwrap_or(self.is_tls);
+        let absolute = |host: &str| format!("{}://{host}/{path}", scheme(is_tls));
+        let location = match &rule.host {
+            Some(host) => absolute(host),
+            // A proxy may have replaced `Host`, so only a relative URL keeps the visitor's.
+            None if is_tls == self.is_tls => on_same_host(&path),
+            // These have no port, because it does not speak the other protocol.
+            None => absolute(self.forwarded_host.as_ref().unwrap_or(&self.host.name)),
+        };
+        respond(rule.status, self.with_query(location))
     }
 
     /// Redirects to the same path with a trailing slash, which the relative links of an index
     /// document need.
     pub(super) fn redirect_to_directory(&self) -> S3Result<Response> {
-        // A browser would interpret `//name` as a host.
-        let path = match self.key.strip_prefix('/') {
-            Some(rest) => format!("/%2F{}/", encoded(rest)),
-            None => format!("/{}/", encoded(&self.key)),
-        };
+        let path = on_same_host(&encoded(&self.key)) + "/";
         respond(StatusCode::FOUND, self.with_query(path))
     }
 
@@ -93,6 +95,14 @@ impl Visit {
         }
         let separator = if url.contains('?') { '&' } else { '?' };
         format!("{url}{separator}{}", url_text(&self.query))
+    }
+}
+
+/// The relative URL of an encoded path. A browser would interpret `//name` as a host.
+fn on_same_host(path: &str) -> String {
+    match path.strip_prefix('/') {
+        Some(rest) => format!("/%2F{rest}"),
+        None => format!("/{path}"),
     }
 }
 
