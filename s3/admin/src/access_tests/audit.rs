@@ -17,14 +17,17 @@ use dulse_catalog::{
     protocol::unknown_outcome,
 };
 use dulse_s3_gateway::api::{AccessLog, GatewayPort, PortConfig};
-use dulse_s3_store::metadata::keys::{self, ObjectPath, Table};
+use dulse_s3_store::{
+    auth::policy::arn::ACCOUNT,
+    metadata::keys::{self, ObjectPath, Table},
+};
 use dulse_shared::wire::Code;
 use futures_util::{FutureExt, future::BoxFuture};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::{
-    cluster::{Cluster, VERSIONING, tagging},
+    cluster::{Cluster, Pairs, VERSIONING, tagging, trusting},
     matrix::{Scene, Subject, Who},
     minio_admin::document,
 };
@@ -251,6 +254,85 @@ async fn a_batch_lists_each_key_and_version_that_it_has_deleted() {
         format!("committed delete object a {newer}"),
     ];
     assert_eq!(changes, expected);
+}
+
+#[tokio::test]
+async fn a_line_names_the_user_behind_a_role() {
+    let mut cluster = Cluster::new().await;
+    let account = trusting(&format!("arn:aws:iam::{ACCOUNT}:root"));
+    let role = cluster.role("cleaner", &account, &["Allow s3:* bucket/*"]).await;
+    let mut sessions = Vec::new();
+    for name in ["alice", "bob"] {
+        let user = cluster.user(name, &["Allow sts:AssumeRole *"]).await;
+        let parameters = [("RoleArn", &*role), ("RoleSessionName", "alice")];
+        sessions.push((name, cluster.session(&user, &parameters).await));
+    }
+    let log = Log::of(&mut cluster);
+    for (name, session) in sessions {
+        cluster.plain(&session, "DELETE /bucket/key").await.ok();
+        let line = log.next();
+        assert_eq!(json!([line["user"], line["assumed_by"]]), json!(["role/cleaner", name]));
+    }
+}
+
+#[tokio::test]
+async fn a_line_names_what_its_request_has_read() {
+    let mut cluster = Cluster::new().await;
+    cluster.enable_versioning().await;
+    let stored = cluster.as_root("PUT /bucket/a%20b", "text").await;
+    let version = stored.headers["x-amz-version-id"].to_str().unwrap();
+    let log = Log::of(&mut cluster);
+    let source = [("x-amz-copy-source", "/bucket/a%20b")];
+    cluster.send(&cluster.root, "PUT /bucket/copy", &source, "").await.ok();
+    let expected = json!({"bucket": "bucket", "key": "a b", "version_id": version});
+    assert_eq!(log.next()["copy_source"], expected);
+    cluster.as_root("GET /bucket/a%20b", "").await;
+    assert_eq!(log.next()["version_id"], version);
+    cluster.as_root("GET /bucket?prefix=a", "").await;
+    assert_eq!(log.next()["prefix"], "a");
+}
+
+#[tokio::test]
+async fn a_line_shows_how_protection_has_changed() {
+    let mut cluster = Cluster::new().await;
+    let root = cluster.root.clone();
+    let with_lock = [("x-amz-bucket-object-lock-enabled", "true")];
+    cluster.send(&root, "PUT /vault", &with_lock, "").await.ok();
+    let log = Log::of(&mut cluster);
+    let change = async |request: &str, headers: Pairs<'_>, body: &str| {
+        cluster.send(&root, request, headers, body).await.ok();
+        let change = &log.next()["changes"][0];
+        (change["previous"].clone(), change["values"].clone())
+    };
+    let public = json!({"acl": "public-read"});
+    let shared = change("PUT /bucket/a", &[("x-amz-acl", "public-read")], "").await;
+    assert_eq!(shared, (Value::Null, public.clone()));
+    assert_eq!(change("PUT /bucket/a", &[], "").await, (public, Value::Null));
+
+    change("PUT /vault/a", &[], "").await;
+    let retain = async |year: u32| {
+        let body = format!(
+            "<Retention><Mode>GOVERNANCE</Mode>\
+             <RetainUntilDate>{year}-01-01T00:00:00Z</RetainUntilDate></Retention>"
+        );
+        let bypass = [("x-amz-bypass-governance-retention", "true")];
+        change("PUT /vault/a?retention", &bypass, &body).await
+    };
+    retain(2099).await;
+    let (previous, values) = retain(2098).await;
+    assert_eq!(values["retention"]["mode"], "GOVERNANCE");
+    for (retention, year) in [(previous, "2099"), (values, "2098")] {
+        assert!(retention["retention"]["until"].as_str().unwrap().starts_with(year), "{retention}");
+    }
+
+    for is_on in [true, false] {
+        let body = format!(
+            "<PublicAccessBlockConfiguration><BlockPublicAcls>{is_on}</BlockPublicAcls>\
+             </PublicAccessBlockConfiguration>"
+        );
+        let (_, values) = change("PUT /bucket?publicAccessBlock", &[], &body).await;
+        assert_eq!(values["public_access_block"]["block_public_acls"], is_on);
+    }
 }
 
 #[derive(Clone, Copy)]

@@ -201,6 +201,7 @@ impl Pipeline {
         if operation.body == BodyKind::Copied {
             Box::pin(put::resolve_plus_in_source(&mut context)).await?;
         }
+        entry.note_reads(&context.head);
         if !operation.is_authorized_with_body() {
             authorize(&mut context).await?;
         }

@@ -27,6 +27,9 @@ pub struct Change {
     /// The new values of the changed settings, except for any that could contain a secret.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub values: BTreeMap<String, Value>,
+    /// The earlier values of the same settings, and the protection that a deleted version had.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub previous: BTreeMap<String, Value>,
     pub outcome: Outcome,
 }
 
@@ -83,6 +86,7 @@ impl Change {
             name: None,
             fields: Vec::new(),
             values: BTreeMap::new(),
+            previous: BTreeMap::new(),
             outcome: Outcome::Unknown,
         }
     }

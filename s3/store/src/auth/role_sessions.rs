@@ -123,6 +123,8 @@ impl RoleClaims {
         let session = RoleSession {
             user_id: format!("{}:{}", role_id(role.id), self.session_name),
             name: self.session_name,
+            assumed_by: parent.map(|parent| parent.user.name.clone()),
+            provider: self.provider.map(|(name, _)| name),
             issued_secs: self.issued_ms / 1_000,
             claims: self.claims,
         };

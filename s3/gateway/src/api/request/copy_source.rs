@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use dulse_s3_store::metadata::keys::ObjectPath;
 use percent_encoding::percent_decode_str;
+use serde::Serialize;
 
 use super::head::{MAX_KEY_BYTES, check_bucket_name};
 use crate::api::errors::{S3Result, s3_error};
@@ -11,10 +12,11 @@ use crate::api::errors::{S3Result, s3_error};
 pub(crate) const SOURCE: &str = "x-amz-copy-source";
 pub(crate) const SOURCE_RANGE: &str = "x-amz-copy-source-range";
 
-#[derive(PartialEq, Debug)]
+#[derive(PartialEq, Debug, Serialize)]
 pub(crate) struct CopySource {
     pub(crate) bucket: String,
     pub(crate) key: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) version_id: Option<String>,
 }
 

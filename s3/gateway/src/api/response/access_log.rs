@@ -19,10 +19,16 @@ use dulse_s3_store::{
     auth::principals::Principal,
 };
 use dulse_shared::clock::Clock;
+use http::HeaderMap;
 use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use serde::Serialize;
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
+
+use crate::api::request::{
+    copy_source::{CopySource, SOURCE},
+    head::Head,
+};
 
 /// The maximum number of queued lines. Further lines are dropped and counted.
 const QUEUE_LINES: usize = 16_384;
@@ -31,8 +37,8 @@ const QUEUE_LINES: usize = 16_384;
 const QUEUE_BYTES: usize = 32 << 20;
 const LINES_PER_WRITE: usize = 256;
 
-/// One line of the access log. No field is copied from a query or a header, because those contain
-/// signatures and keys.
+/// One line of the access log. Only the names of objects are copied from a query or a header, because
+/// those also contain signatures and keys.
 #[derive(Default, Serialize)]
 pub struct Entry {
     pub(crate) time: String,
@@ -47,12 +53,26 @@ pub struct Entry {
     /// The user that the access key belongs to, who stays the same when keys are rotated or
     /// temporary.
     pub user: Option<String>,
+    /// The person behind a role session: the user whose key assumed the role, or the user name or
+    /// email address in the identity token.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) assumed_by: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) provider: Option<String>,
     /// The `sub` claim of the identity token, if the caller is a role session that has one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub subject: Option<String>,
     pub operation: &'static str,
     pub bucket: String,
     pub key: String,
+    /// The version that the response is about.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) version_id: Option<String>,
+    /// The prefix of a listing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) prefix: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) copy_source: Option<CopySource>,
     pub status: u16,
     pub(crate) error: Option<String>,
     pub(crate) bytes_received: u64,
@@ -110,8 +130,34 @@ impl Entry {
     pub fn set_caller(&mut self, principal: &Principal) {
         self.principal = principal.access_key().map(str::to_owned);
         self.user = principal.user_name().map(str::to_owned);
-        self.subject =
-            principal.role_session().and_then(|session| session.claims.get("sub").cloned());
+        let session = principal.role_session();
+        let claim = |name: &str| session?.claims.get(name).cloned();
+        self.subject = claim("sub");
+        self.provider = session.and_then(|session| session.provider.clone());
+        self.assumed_by = session
+            .and_then(|session| session.assumed_by.clone())
+            .or_else(|| claim("preferred_username"))
+            .or_else(|| claim("email"));
+    }
+
+    /// Records what a request reads besides its key, if there is an access log.
+    pub(crate) fn note_reads(&mut self, head: &Head) {
+        if self.line.is_some() {
+            self.prefix = head.query.get("prefix").map(str::to_owned);
+            self.copy_source = head.header(SOURCE).and_then(|it| CopySource::parse(it).ok());
+        }
+    }
+
+    /// Records the versions that a response names, if there is an access log.
+    pub(super) fn note_versions(&mut self, response: &HeaderMap) {
+        if self.line.is_none() {
+            return;
+        }
+        let header = |name| response.get(name)?.to_str().ok().map(str::to_owned);
+        self.version_id = header("x-amz-version-id");
+        if let Some(source) = &mut self.copy_source {
+            source.version_id = header("x-amz-copy-source-version-id").or(source.version_id.take());
+        }
     }
 }
 

@@ -150,6 +150,7 @@ impl Observation {
 
     pub(crate) fn attach(mut self, response: Response) -> Response {
         self.entry.status = response.status().as_u16();
+        self.entry.note_versions(response.headers());
         response.map(|body| {
             self.response = body;
             Body::new(self)

@@ -18,6 +18,10 @@ pub struct RoleSession {
     pub name: String,
     /// The value of `aws:userid`: the role's id, a colon, and the session's name.
     pub user_id: String,
+    /// The user whose access key requested the session, if a key did.
+    pub assumed_by: Option<String>,
+    /// The provider whose identity token requested the session, if a token did.
+    pub provider: Option<String>,
     pub issued_secs: u64,
     pub claims: BTreeMap<String, String>,
 }

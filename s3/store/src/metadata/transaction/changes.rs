@@ -6,11 +6,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 use crate::{
     audit::{Action, Change, Kind},
-    metadata::keys::{self, ObjectPath, Table},
+    metadata::{
+        encryption::bucket_default,
+        keys::{self, ObjectPath, Table},
+        object_lock,
+        rows::Retention,
+    },
+    protocol::timestamp::Timestamp,
 };
 
 /// The tables whose changes are audited, which are those that users see. Bucket policies are
@@ -36,7 +42,9 @@ const NESTED: [&str; 3] = ["about", "role", "settings"];
 /// The stored field names that the log replaces with the names that the commands use.
 const RENAMED: [(&str, &str); 3] =
     [("attached", "managed_policies"), ("is_held", "legal_hold"), ("sealed_secret", "secret_key")];
-const SHOWN: [&str; 13] = [
+const SHOWN: [&str; 18] = [
+    object_lock::SETTING,
+    bucket_default::SETTING,
     "acl",
     "dialect",
     "groups",
@@ -45,12 +53,17 @@ const SHOWN: [&str; 13] = [
     "legal_hold",
     "managed_policies",
     "owner",
+    "ownership",
+    "public_access_block",
     "quota",
+    "retention",
     "rights",
     "root",
     "user",
     "versioning",
 ];
+/// The fields that are listed when a version or an upload is created or deleted.
+const PROTECTION: [&str; 3] = ["acl", "legal_hold", "retention"];
 
 type Fields = Map<String, Value>;
 /// The fields of the versions and delete markers in a commit, by bucket, key, kind and version id.
@@ -118,7 +131,11 @@ fn describe_versions(rows: &[RowChange<'_>]) -> Vec<Change> {
         let (bucket, key, kind, id) = version;
         let change = match (before.get(version), after.get(version)) {
             (Some(old), Some(new)) if old.get("stamp") != new.get("stamp") => {
-                Some(Change::new(Action::Replace, *kind))
+                compare(*kind, None, Some(new)).map(|created| Change {
+                    action: Action::Replace,
+                    previous: protection_of(old),
+                    ..created
+                })
             }
             (old, new) => compare(*kind, old, new),
         };
@@ -149,26 +166,39 @@ fn versions<'a>(rows: impl Iterator<Item = (&'a str, &'a str)>) -> Versions<'a> 
 /// Describes the difference between a row's earlier and later fields, or returns `None` if there is
 /// none.
 fn compare(kind: Kind, before: Option<&Fields>, after: Option<&Fields>) -> Option<Change> {
-    let Some(after) = after else { return before.map(|_| Change::new(Action::Delete, kind)) };
+    let has_data = matches!(kind, Kind::Object | Kind::DeleteMarker | Kind::Upload);
+    let Some(after) = after else {
+        let previous = if has_data { protection_of(before?) } else { BTreeMap::new() };
+        return before.map(|_| Change { previous, ..Change::new(Action::Delete, kind) });
+    };
     let action = if before.is_some() { Action::Update } else { Action::Create };
     let mut change = Change::new(action, kind);
-    if before.is_none() && matches!(kind, Kind::Object | Kind::DeleteMarker | Kind::Upload) {
+    if before.is_none() && has_data {
+        change.values = protection_of(after);
+        change.fields = change.values.keys().cloned().collect();
         return Some(change);
     }
     let names: BTreeSet<&String> =
         before.into_iter().flat_map(Map::keys).chain(after.keys()).collect();
     for name in names {
         let value = after.get(name);
-        if before.and_then(|before| before.get(name)) == value {
+        let earlier = before.and_then(|before| before.get(name));
+        if earlier == value {
             continue;
         }
         change.fields.push(name.clone());
         // A bucket's policy can be shown, because its row has only the digest.
         if SHOWN.contains(&name.as_str()) || (kind == Kind::Bucket && name == "policy") {
             change.values.insert(name.clone(), value.cloned().unwrap_or_default());
+            change.previous.extend(earlier.map(|earlier| (name.clone(), earlier.clone())));
         }
     }
     Some(change).filter(|change| before.is_none() || !change.fields.is_empty())
+}
+
+fn protection_of(fields: &Fields) -> BTreeMap<String, Value> {
+    let value_of = |name: &str| Some((name.to_owned(), fields.get(name)?.clone()));
+    PROTECTION.into_iter().filter_map(value_of).collect()
 }
 
 /// Returns the fields that are set in a row, under the names that the log uses. An invalid row has
@@ -192,6 +222,12 @@ fn fields_of(kind: Kind, text: &str) -> Fields {
             || value.as_object().is_some_and(Map::is_empty);
         !is_unset && !bookkeeping(kind).contains(&name.as_str())
     });
+    if let Some(value) = stored.get_mut("retention")
+        && let Ok(retention) = serde_json::from_value::<Retention>(value.clone())
+    {
+        let until = Timestamp::from_ms(retention.until_ms).to_string();
+        *value = json!({"mode": retention.mode(), "until": until});
+    }
     for (old, new) in RENAMED {
         if let Some(value) = stored.remove(old) {
             stored.insert(new.to_owned(), value);
