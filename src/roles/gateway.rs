@@ -45,7 +45,7 @@ pub(crate) fn run_gateway(args: GatewayArgs) -> Result<(), Exit> {
     if let Err(problem) = check_spool_directory() {
         tracing::warn!("{}", problem.message);
     }
-    run(at.tls.clone(), async |tasks| {
+    run(at.tls.clone(), settings.config.access_log.clone(), async |tasks| {
         let authorities = at.tls.as_ref().map(|tls| &tls.authorities);
         let client = Client::with_trust(&args.master, at.identity.as_ref(), authorities);
         let client = client.map_err(|error| Exit::Usage(one_line(&error)))?;

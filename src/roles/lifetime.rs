@@ -13,6 +13,7 @@ use dulse_process::{
     Exit, Signals, background_runtime, connection_threads, listen_for, raise_open_files,
     restrict_file_permissions,
 };
+use dulse_s3::AccessLog;
 use dulse_shared::{
     clock::Clock,
     net::{public_tls::PublicTls, tasks::Tasks},
@@ -53,6 +54,7 @@ pub(super) trait RunningRoles {
 /// Runs the roles that `start` returns until the process is told to stop.
 pub(super) fn run<R: RunningRoles>(
     tls: Option<PublicTls>,
+    access_log: Option<AccessLog>,
     start: impl AsyncFnOnce(&Tasks) -> Result<R, Exit>,
 ) -> Result<(), Exit> {
     restrict_file_permissions();
@@ -65,14 +67,18 @@ pub(super) fn run<R: RunningRoles>(
             tasks.spawn("certificate files", follow_certificate_files(tls, tasks.clone()));
         }
         // Without a terminal, SIGHUP is a service manager's reload, and must not end the process.
-        if tls.is_some() || !std::io::stderr().is_terminal() {
+        let log_file = access_log.clone().filter(AccessLog::is_file);
+        if tls.is_some() || log_file.is_some() || !std::io::stderr().is_terminal() {
             let hangups = listen_for(SignalKind::hangup())?;
-            tasks.spawn("certificate", reload_certificate(tls, hangups, tasks.clone()));
+            tasks.spawn("reload", reload_on_hangup(tls, log_file, hangups, tasks.clone()));
         }
         run_until_stopped(&tasks, start).await
     });
     connections.end();
     runtime.shutdown_timeout(BLOCKED_THREAD_LIMIT);
+    if let Some(log) = access_log {
+        log.flush();
+    }
     match tasks.failure() {
         Some(reason) if tasks.needs_restart() => Err(start_again(reason)),
         _ => outcome,
@@ -127,12 +133,21 @@ async fn run_until_stopped<R: RunningRoles>(
     }
 }
 
-/// Reloads the TLS certificate of the client ports at each SIGHUP.
-async fn reload_certificate(tls: Option<PublicTls>, mut hangups: Signal, tasks: Tasks) {
+/// Reloads the TLS certificate of the client ports, and reopens the access log, at each SIGHUP.
+async fn reload_on_hangup(
+    tls: Option<PublicTls>,
+    log_file: Option<AccessLog>,
+    mut hangups: Signal,
+    tasks: Tasks,
+) {
     let reload = async {
         while hangups.recv().await.is_some() {
+            if let Some(log) = &log_file {
+                log.reopen();
+            }
             match tls.as_ref().map(PublicTls::read_again) {
-                None => tracing::info!("ignoring SIGHUP: there is no TLS certificate to reload"),
+                None if log_file.is_some() => {}
+                None => tracing::info!("ignoring SIGHUP: there is no certificate or log to reload"),
                 Some(Ok(())) => tracing::info!("TLS certificate reloaded"),
                 Some(Err(error)) => tracing::error!(
                     "cannot reload the TLS certificate, keeping the current one: {error}"

@@ -35,7 +35,7 @@ pub(crate) fn run_master(args: MasterArgs) -> Result<(), Exit> {
         ServerAddress { host: listening.advertise.clone(), port: args.port, cluster_port };
     let config = master_config(dir, &address, &listening, &args.cluster);
     let options = master_options(&args.cluster, args.fid_api)?;
-    lifetime::run(listening.tls.clone(), async |tasks| {
+    lifetime::run(listening.tls.clone(), None, async |tasks| {
         start(config, options, &listening, tasks).await
     })
 }

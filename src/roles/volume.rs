@@ -45,7 +45,7 @@ pub(crate) fn run_volume(args: VolumeServerArgs) -> Result<(), Exit> {
     let address =
         ServerAddress { host: listening.advertise.clone(), port: args.port, cluster_port };
     let config = volume_config(dirs, &address, masters, &listening, args.store);
-    lifetime::run(listening.tls.clone(), async |tasks| {
+    lifetime::run(listening.tls.clone(), None, async |tasks| {
         start(config, options, (&args.listen, &args.catalog), &listening, tasks).await
     })
 }

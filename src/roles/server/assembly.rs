@@ -140,7 +140,7 @@ fn serve<S: Storage>(
     if s3_at.tls.is_none() {
         s3_at.tls = minio_tls()?;
     }
-    lifetime::run(s3_at.tls.clone(), async |tasks| {
+    lifetime::run(s3_at.tls.clone(), s3.config.access_log.clone(), async |tasks| {
         let metrics = Metrics::default();
         // Report a port error only later: a second server on the same directory should first hear
         // that the directory is in use.

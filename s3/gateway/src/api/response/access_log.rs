@@ -1,17 +1,10 @@
-//! The access log: one JSON line for each request, and for each commit outside a request. A
-//! dedicated thread writes it, so that a slow disk delays no request.
+//! The access log: one JSON line for each request, and for each commit outside a request.
 
 use std::{
-    fs::OpenOptions,
     io::{self, Write},
     mem,
-    os::unix::fs::OpenOptionsExt,
     path::Path,
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering},
-        mpsc::{Receiver, SyncSender, sync_channel},
-    },
+    sync::Arc,
 };
 
 use dulse_s3_store::{
@@ -25,17 +18,11 @@ use prometheus_client::metrics::counter::Counter;
 use serde::Serialize;
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
+use super::log_writer::{LogWriter, Output};
 use crate::api::request::{
     copy_source::{CopySource, SOURCE},
     head::Head,
 };
-
-/// The maximum number of queued lines. Further lines are dropped and counted.
-const QUEUE_LINES: usize = 16_384;
-/// The maximum total size of the queued lines. The line of one DeleteObjects request can have a
-/// megabyte of keys.
-const QUEUE_BYTES: usize = 32 << 20;
-const LINES_PER_WRITE: usize = 256;
 
 /// One line of the access log. Only the names of objects are copied from a query or a header, because
 /// those also contain signatures and keys.
@@ -201,8 +188,7 @@ impl Drop for PendingLine {
 /// The destination of a port's access log. Clones write to the same destination.
 #[derive(Clone)]
 pub struct AccessLog {
-    lines: SyncSender<String>,
-    queued_bytes: Arc<AtomicUsize>,
+    writer: LogWriter,
     #[doc(hidden)]
     pub dropped: Counter,
 }
@@ -213,18 +199,35 @@ impl AccessLog {
         if path.to_str() == Some("-") {
             return Self::writing_to(io::stdout());
         }
-        Self::writing_to(OpenOptions::new().create(true).append(true).mode(0o640).open(path)?)
+        Self::start(Output::open(path)?)
     }
 
     #[doc(hidden)]
     pub fn writing_to(output: impl Write + Send + 'static) -> io::Result<Self> {
-        let (lines, queue) = sync_channel(QUEUE_LINES);
-        let log = Self { lines, queued_bytes: Arc::default(), dropped: Counter::default() };
-        let queued_bytes = log.queued_bytes.clone();
-        let dropped = log.dropped.clone();
-        let thread = std::thread::Builder::new().name("access-log".to_owned());
-        thread.spawn(move || write_lines(&queue, &queued_bytes, output, &dropped))?;
-        Ok(log)
+        Self::start(Output::Stream(Box::new(output)))
+    }
+
+    fn start(output: Output) -> io::Result<Self> {
+        let dropped = Counter::default();
+        Ok(Self { writer: LogWriter::start(output, dropped.clone())?, dropped })
+    }
+
+    /// Whether the log is a file, which [`Self::reopen`] opens again.
+    #[doc(hidden)]
+    pub fn is_file(&self) -> bool {
+        self.writer.is_file
+    }
+
+    /// Continues in the file that now has the log's path, as after a rotation.
+    #[doc(hidden)]
+    pub fn reopen(&self) {
+        self.writer.reopen();
+    }
+
+    /// Waits, for a limited time, until the queued lines are written. Blocks the thread.
+    #[doc(hidden)]
+    pub fn flush(&self) {
+        self.writer.flush();
     }
 
     #[doc(hidden)]
@@ -237,15 +240,7 @@ impl AccessLog {
 
     /// Queues a line, which must have no line break. Returns false if the queue is full.
     pub(crate) fn enqueue(&self, line: String) -> bool {
-        let line = line + "\n";
-        let bytes = line.len();
-        let has_space =
-            self.queued_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes <= QUEUE_BYTES;
-        let is_queued = has_space && self.lines.try_send(line).is_ok();
-        if !is_queued {
-            self.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
-        }
-        is_queued
+        self.writer.enqueue(line)
     }
 
     /// A recorder for the gateway's background work, which logs a line for each commit.
@@ -266,57 +261,5 @@ impl Recorder for OwnWork {
             Source::Request | Source::Command | Source::Gateway => "Maintain",
         };
         self.0.write(&Entry::of_changes(source, operation, changes));
-    }
-}
-
-fn write_lines(
-    queue: &Receiver<String>,
-    queued_bytes: &AtomicUsize,
-    mut output: impl Write,
-    dropped: &Counter,
-) {
-    let mut is_failing = false;
-    for first in queue {
-        let lines: Vec<String> =
-            [first].into_iter().chain(queue.try_iter()).take(LINES_PER_WRITE).collect();
-        let text = lines.concat();
-        let written = output.write_all(text.as_bytes());
-        queued_bytes.fetch_sub(text.len(), Ordering::Relaxed);
-        if let Err(error) = &written {
-            dropped.inc_by(lines.len() as u64);
-            if !is_failing {
-                tracing::error!("cannot write the S3 access log: {error}");
-            }
-        }
-        is_failing = written.is_err();
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// An output whose writes last until the channel is closed.
-    struct Stalled(Receiver<()>);
-
-    impl Write for Stalled {
-        fn write(&mut self, _: &[u8]) -> io::Result<usize> {
-            self.0.recv().map(|()| 0).map_err(io::Error::other)
-        }
-
-        fn flush(&mut self) -> io::Result<()> {
-            Ok(())
-        }
-    }
-
-    #[test]
-    fn a_stalled_output_holds_a_bounded_number_of_bytes_and_the_rest_is_counted() {
-        let (_release, stall) = sync_channel(0);
-        let log = AccessLog::writing_to(Stalled(stall)).unwrap();
-        let line = "a".repeat(QUEUE_BYTES / 4 - 1);
-        let queued = (0..6).filter(|_| log.enqueue(line.clone())).count();
-        assert_eq!(queued, 4);
-        log.write(&Entry::default());
-        assert_eq!(log.dropped.get(), 1);
     }
 }

@@ -5,6 +5,7 @@ pub(super) mod additions;
 pub mod error_document;
 pub(super) mod error_messages;
 pub(super) mod keep_alive;
+mod log_writer;
 pub(super) mod object_headers;
 pub(super) mod observation;
 pub mod xml;

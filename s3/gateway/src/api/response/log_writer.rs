@@ -1,0 +1,220 @@
+//! Writes the access log on a thread of its own, so that a slow disk delays no request.
+//!
+//! A file gets only whole lines: what a failed write leaves of one is removed.
+
+use std::{
+    fs::{File, OpenOptions},
+    io::{self, Write},
+    os::unix::fs::{FileExt, OpenOptionsExt},
+    path::{Path, PathBuf},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicUsize, Ordering},
+        mpsc::{Receiver, SyncSender, sync_channel},
+    },
+    time::Duration,
+};
+
+use parking_lot::{Condvar, Mutex};
+use prometheus_client::metrics::counter::Counter;
+
+/// The maximum number of queued lines. Further lines are dropped and counted.
+const QUEUE_LINES: usize = 16_384;
+/// The maximum total size of the queued lines. The line of one DeleteObjects request can have a
+/// megabyte of keys.
+const QUEUE_BYTES: usize = 32 << 20;
+const LINES_PER_WRITE: usize = 256;
+/// How long a stopping server waits for a stalled output.
+const FLUSH_LIMIT: Duration = Duration::from_secs(2);
+
+pub(super) enum Output {
+    Stream(Box<dyn Write + Send>),
+    File(PathBuf, File),
+}
+
+impl Output {
+    pub(super) fn open(path: &Path) -> io::Result<Self> {
+        let mut file = OpenOptions::new().create(true).append(true).mode(0o640).open(path)?;
+        // A power cut may have torn the last line, which must not swallow the next. A full disk
+        // must not prevent the start.
+        if ends_within_line(path)
+            && let Err(error) = file.write_all(b"\n")
+        {
+            tracing::error!("cannot write the S3 access log: {error}");
+        }
+        Ok(Self::File(path.to_owned(), file))
+    }
+
+    fn reopen(&mut self) {
+        let Self::File(path, _) = self else { return };
+        match Self::open(path) {
+            Ok(reopened) => {
+                tracing::info!("S3 access log reopened");
+                *self = reopened;
+            }
+            Err(error) => tracing::error!(
+                "cannot reopen the S3 access log {}, keeping the current file: {error}",
+                path.display()
+            ),
+        }
+    }
+
+    /// Appends lines. An error comes with the number of lines that are lost.
+    fn append(&mut self, text: &[u8]) -> Result<(), (io::Error, usize)> {
+        let mut rest = text;
+        let output: &mut dyn Write = match self {
+            Self::Stream(stream) => stream,
+            Self::File(_, file) => file,
+        };
+        let Err(error) = write_all(output, &mut rest) else { return Ok(()) };
+        let written = &text[..text.len() - rest.len()];
+        let torn_bytes = written.iter().rev().take_while(|byte| **byte != b'\n').count();
+        if let Self::File(_, file) = self
+            && torn_bytes > 0
+            && let Err(error) = shorten(file, torn_bytes as u64)
+        {
+            tracing::error!("cannot remove an incomplete line from the S3 access log: {error}");
+        }
+        Err((error, rest.split_inclusive(|byte| *byte == b'\n').count()))
+    }
+}
+
+/// Writes `rest`, and leaves in it what could not be written.
+fn write_all(output: &mut dyn Write, rest: &mut &[u8]) -> io::Result<()> {
+    while !rest.is_empty() {
+        match output.write(rest) {
+            Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
+            Ok(len) => *rest = &rest[len..],
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
+        }
+    }
+    output.flush()
+}
+
+fn shorten(file: &File, bytes: u64) -> io::Result<()> {
+    file.set_len(file.metadata()?.len().saturating_sub(bytes))
+}
+
+/// Whether a regular file ends without a line break. False if it cannot be read.
+fn ends_within_line(path: &Path) -> bool {
+    let len = path.metadata().ok().filter(std::fs::Metadata::is_file).map(|it| it.len());
+    let Some(last) = len.and_then(|len| len.checked_sub(1)) else { return false };
+    let mut byte = [0];
+    File::open(path).and_then(|file| file.read_exact_at(&mut byte, last)).is_ok() && byte != *b"\n"
+}
+
+/// A handle to the thread, which ends with the last handle.
+#[derive(Clone)]
+pub(super) struct LogWriter {
+    lines: SyncSender<String>,
+    shared: Arc<Shared>,
+    pub(super) is_file: bool,
+}
+
+#[derive(Default)]
+struct Shared {
+    queued_bytes: AtomicUsize,
+    must_reopen: AtomicBool,
+    /// Notified, under `progress`, after each write.
+    has_written: Condvar,
+    progress: Mutex<()>,
+}
+
+impl LogWriter {
+    pub(super) fn start(output: Output, dropped: Counter) -> io::Result<Self> {
+        let (lines, queue) = sync_channel(QUEUE_LINES);
+        let is_file = matches!(output, Output::File(..));
+        let writer = Self { lines, shared: Arc::default(), is_file };
+        let shared = writer.shared.clone();
+        let thread = std::thread::Builder::new().name("access-log".to_owned());
+        thread.spawn(move || write_lines(&queue, &shared, output, &dropped))?;
+        Ok(writer)
+    }
+
+    /// Queues a line, which must have no line break. Returns false if the queue is full.
+    pub(super) fn enqueue(&self, line: String) -> bool {
+        let line = line + "\n";
+        let bytes = line.len();
+        let queued_bytes = &self.shared.queued_bytes;
+        let has_space = queued_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes <= QUEUE_BYTES;
+        let is_queued = has_space && self.lines.try_send(line).is_ok();
+        if !is_queued {
+            queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
+        }
+        is_queued
+    }
+
+    pub(super) fn reopen(&self) {
+        self.shared.must_reopen.store(true, Ordering::Relaxed);
+        // The empty text only wakes the thread, which a full queue does as well.
+        _ = self.lines.try_send(String::new());
+    }
+
+    pub(super) fn flush(&self) {
+        let Shared { queued_bytes, has_written, progress, .. } = &*self.shared;
+        let has_lines = |(): &mut ()| queued_bytes.load(Ordering::Relaxed) > 0;
+        if has_written.wait_while_for(&mut progress.lock(), has_lines, FLUSH_LIMIT).timed_out() {
+            tracing::warn!("the S3 access log may lack its last lines: its output is too slow");
+        }
+    }
+}
+
+fn write_lines(queue: &Receiver<String>, shared: &Shared, mut output: Output, dropped: &Counter) {
+    let mut is_failing = false;
+    for first in queue {
+        let text: String =
+            [first].into_iter().chain(queue.try_iter()).take(LINES_PER_WRITE).collect();
+        if shared.must_reopen.swap(false, Ordering::Relaxed) {
+            output.reopen();
+        }
+        let written = output.append(text.as_bytes());
+        if let Err((error, lost_lines)) = &written {
+            dropped.inc_by(*lost_lines as u64);
+            if !is_failing {
+                tracing::error!("cannot write the S3 access log: {error}");
+            }
+        }
+        is_failing = written.is_err();
+        let _progress = shared.progress.lock();
+        shared.queued_bytes.fetch_sub(text.len(), Ordering::Relaxed);
+        shared.has_written.notify_all();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// An output whose writes last until the channel is closed.
+    struct Stalled(Receiver<()>);
+
+    impl Write for Stalled {
+        fn write(&mut self, _: &[u8]) -> io::Result<usize> {
+            self.0.recv().map(|()| 0).map_err(io::Error::other)
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn a_stalled_output_holds_a_bounded_number_of_bytes() {
+        let (_release, stall) = sync_channel(0);
+        let output = Output::Stream(Box::new(Stalled(stall)));
+        let writer = LogWriter::start(output, Counter::default()).unwrap();
+        let line = "a".repeat(QUEUE_BYTES / 4 - 1);
+        assert_eq!((0..6).filter(|_| writer.enqueue(line.clone())).count(), 4);
+    }
+
+    #[test]
+    fn a_line_that_a_power_cut_has_torn_does_not_swallow_the_next() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), "torn").unwrap();
+        for _ in 0..2 {
+            Output::open(file.path()).unwrap().append(b"whole\n").unwrap();
+        }
+        assert_eq!(std::fs::read_to_string(file.path()).unwrap(), "torn\nwhole\nwhole\n");
+    }
+}
