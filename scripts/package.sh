@@ -61,6 +61,7 @@ mkdir -p "$tree"/share/{man/man1,bash-completion/completions,zsh/site-functions,
 "$program" completions fish >"$tree/share/fish/vendor_completions.d/dulse.fish"
 if [ "$system" = linux ]; then
   install -D -m 644 scripts/deploy/dulse.service "$tree/lib/systemd/system/dulse.service"
+  install -m 644 scripts/deploy/dulse.logrotate "$tree/share/doc/dulse"
 fi
 install -m 644 README.md LICENSE "$tree/share/doc/dulse"
 python3 scripts/lib/licences.py "$target" >"$tree/share/doc/dulse/LICENSES-OF-OTHERS"

@@ -37,7 +37,7 @@ fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
-fn document(path: &str) -> String {
+pub(crate) fn document(path: &str) -> String {
     fs::read_to_string(root().join(path)).unwrap()
 }
 
@@ -54,7 +54,7 @@ fn first_screen() -> String {
 }
 
 /// The contents of the fenced blocks marked `sh`.
-fn all_shell_blocks(text: &str) -> Vec<String> {
+pub(crate) fn all_shell_blocks(text: &str) -> Vec<String> {
     let parts = text.split("\n```sh\n").skip(1);
     let blocks = parts.map(|part| part.split("\n```\n").next().unwrap().to_owned());
     let blocks: Vec<String> = blocks.collect();

@@ -126,6 +126,13 @@ website:
   # Of its Service, which has the type of the S3 Service.
   annotations: {}
 
+# The S3 access log, in /data/logs of each server. A file is rotated at `fileMiB`, and compressed after the next.
+accessLog:
+  enabled: true
+  fileMiB: 100
+  # The number of rotated files that are kept.
+  files: 20
+
 service:
   # Of the S3 Service. The unauthenticated ports have a ClusterIP Service of their own.
   type: ClusterIP

@@ -59,6 +59,16 @@ const MAKE_MISTAKES: &str = r#"aws s3 cp README.md s3://photos/hello.txt
     aws s3 rb s3://documents
     dulse delete "$fid"
     if dulse get "$fid"; then exit 1; fi"#;
+/// The service logs S3 requests, and goes on in a new file after a rotation.
+const ROTATE_LOG: &str = "log=/var/log/dulse/s3-access.log
+    eval \"$(dulse s3 env --endpoint https://10.0.0.1:8333)\"
+    aws s3 ls
+    until grep -q ListBuckets $log; do sleep 0.1; done
+    logrotate --force --state rotation.state /etc/logrotate.d/dulse
+    until [ -e $log ]; do sleep 0.1; done
+    aws s3 ls
+    until grep -q ListBuckets $log; do sleep 0.1; done
+    grep -q ListBuckets $log.1";
 /// Runs the command that the page has given to cron.
 const NIGHTLY_RUN: &str = "sed -n 's/^0 2 .* root //p' /etc/cron.d/dulse-backup > nightly.sh
     env -u DULSE_CONFIG sh -e nightly.sh > nightly.log
@@ -155,6 +165,7 @@ impl Steps {
             .script("cmp rehearsal/2026/secret.md README.md")
             .script(READ_BACK)
             .page("monitoring")
+            .script(&format!("({ROTATE_LOG})"))
     }
 
     /// A fourth server joins and leaves, and a machine is lost and replaced.
@@ -177,7 +188,9 @@ impl Steps {
 
     fn run(self) {
         if !has_prerequisites() {
-            return skip("root, overlayfs, loop devices, iproute2, aws, jq, nginx and openssl");
+            return skip(
+                "root, overlayfs, loop devices, iproute2, aws, jq, logrotate, nginx and openssl",
+            );
         }
         let output = Command::new("timeout")
             .args(["--signal=KILL", TIME_LIMIT, "unshare"])
@@ -197,7 +210,8 @@ fn split_at_heading<'a>(text: &'a str, heading: &str) -> (&'a str, &'a str) {
 }
 
 fn has_prerequisites() -> bool {
-    let probe = "PATH=$PATH:/usr/sbin; hash ip jq mkfs.ext4 nginx openssl setpriv; losetup --find
+    let probe =
+        "PATH=$PATH:/usr/sbin; hash ip jq logrotate mkfs.ext4 nginx openssl setpriv; losetup --find
         mount -t overlay overlay -o lowerdir=/etc:/usr /mnt";
     let output = Command::new("unshare").args(NAMESPACES).args(["bash", "-ec", probe]).output();
     output.is_ok_and(|output| output.status.success()) && has_aws()

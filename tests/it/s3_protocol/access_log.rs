@@ -1,6 +1,8 @@
 //! What operators see of requests: the access log, the server's log and metrics.
 
 mod changes;
+mod files;
+mod queries;
 
 use std::time::Duration;
 

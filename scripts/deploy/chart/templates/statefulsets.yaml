@@ -4,6 +4,7 @@
 {{- $isCluster := gt (int $.Values.servers.replicas) 1 }}
 {{- $hasZones := ($.Values.zones).enabled }}
 {{- $hasWebsites := and $isServer ($.Values.website).enabled }}
+{{- $hasAccessLog := and $isServer ($.Values.accessLog).enabled }}
 {{- $hasMasterClaim := ($group.masterStorage).size }}
 {{- $safeStop := int $.Values.safeStopTimeoutSeconds }}
 {{- $scheme := include "dulse.scheme" $ | upper }}
@@ -60,6 +61,16 @@ spec:
               case "$POD_IPS,$DULSE_BIND" in
                 *:*, | *:*,0.0.0.0) export DULSE_BIND=:: ;;
               esac
+              {{- if $hasAccessLog }}
+              {{- /* The shell's process id has braces, because Kubernetes would unescape two dollar signs. */}}
+              if [ -n "$DULSE_S3_ACCESS_LOG" ]; then
+                mkdir -p "$(dirname "$DULSE_S3_ACCESS_LOG")"
+                (
+                  set -- "$DULSE_S3_ACCESS_LOG" {{ mul $.Values.accessLog.fileMiB 1048576 }} {{ int $.Values.accessLog.files }} "${$}" 60
+                  {{- $.Files.Get "rotate-log.sh" | trim | nindent 18 }}
+                ) &
+              fi
+              {{- end }}
               exec dulse "$@"
             - dulse
           args:
@@ -120,6 +131,10 @@ spec:
             - name: DULSE_MEMORY_LIMIT
               valueFrom:
                 resourceFieldRef: {resource: requests.memory}
+            {{- end }}
+            {{- if $hasAccessLog }}
+            - name: DULSE_S3_ACCESS_LOG
+              value: /data/logs/s3-access.log
             {{- end }}
             {{- if $isServer }}
             {{- include "dulse.s3Env" $ | nindent 12 }}

@@ -14,7 +14,7 @@ shift 2
 create_machine() {
   local dir=/run/machines/$1
   mkdir -p "$dir/home/target/release"
-  (cd "$clone" && cp --parents README.md docs/pictures/cluster.png scripts/deploy/dulse.service "$dir/home")
+  (cd "$clone" && cp --parents README.md docs/pictures/cluster.png scripts/deploy/dulse.{service,logrotate} "$dir/home")
   # Installing this is cheaper than copying the program.
   printf '#!/bin/sh\nexec /run/program/dulse "$@"\n' >"$dir/home/target/release/dulse"
   touch "$dir/variables"

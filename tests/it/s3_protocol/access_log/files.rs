@@ -1,0 +1,107 @@
+//! The access log's file, through rotations and on a full disk.
+
+use std::{fs, path::Path, process::Command, time::Duration};
+
+use rustix::process::Signal;
+use serde_json::Value;
+
+use crate::{
+    harness::{Server, eventually, run},
+    http::get,
+    prerequisites::skip,
+    s3_protocol::store::Store,
+};
+
+const LIMIT: Duration = Duration::from_secs(60);
+const ROTATION: &str = include_str!("../../../../scripts/deploy/chart/rotate-log.sh");
+/// Runs a command with a file system of one page at the directory `$0`.
+const ON_TINY_DISK: &str = r#"mount -t tmpfs -o size=4k dulse-test "$0"; exec "$@""#;
+
+/// The keys in the lines of HeadObject. Every line must be whole.
+fn requested_keys(log: &str) -> Vec<String> {
+    assert!(log.is_empty() || log.ends_with('\n'), "{log}");
+    let lines = log.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
+    let lines = lines.filter(|line| line["operation"] == "HeadObject");
+    lines.map(|line| line["key"].as_str().unwrap().to_owned()).collect()
+}
+
+fn request(store: &Store, number: usize) {
+    assert_eq!(store.signed(&format!("HEAD /bucket/{number}"), &[], "").status, 404);
+}
+
+fn flag(log: &Path) -> String {
+    format!("--s3-access-log={}", log.display())
+}
+
+#[test]
+fn a_rotation_and_a_stop_lose_no_line() {
+    let dir = tempfile::tempdir().unwrap();
+    let [log, rotated] = ["log", "log.1"].map(|name| dir.path().join(name));
+    let mut store = Store::with(Server::builder().flag(flag(&log)));
+    request(&store, 1);
+    fs::rename(&log, &rotated).unwrap();
+    request(&store, 2);
+    store.server.signal(Signal::HUP);
+    eventually("the new file", LIMIT, || log.exists().then_some(()));
+    request(&store, 3);
+    assert!(store.server.terminate().success());
+
+    let [old, new] = [rotated, log].map(|path| requested_keys(&fs::read_to_string(path).unwrap()));
+    assert!(new.contains(&"3".to_owned()), "{new:?}");
+    let mut all = [old, new].concat();
+    all.sort();
+    assert_eq!(all, ["1", "2", "3"]);
+}
+
+#[test]
+#[ignore = "scenario"]
+fn scenario_the_charts_rotation_keeps_the_newest_files() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = dir.path().join("log");
+    let mut store = Store::with(Server::builder().flag(flag(&log)));
+    let mut rotation = Command::new("sh");
+    rotation.args(["-c", ROTATION, "sh"]).arg(&log);
+    let mut rotation =
+        rotation.args(["1", "2", &store.server.pid().to_string(), "1"]).spawn().unwrap();
+    let lines_in = |files: &str| {
+        let command = format!("zcat -f {files}");
+        let output = run(Command::new("sh").args(["-c", &command]).current_dir(dir.path()));
+        String::from_utf8(output.stdout).unwrap()
+    };
+    for number in 1..=4 {
+        request(&store, number);
+        eventually("a rotation", LIMIT, || {
+            let is_rotated = lines_in("log.*").contains(&format!(r#""key":"{number}""#));
+            (is_rotated && log.exists()).then_some(())
+        });
+    }
+    assert!(store.server.terminate().success());
+    assert!(rotation.wait().unwrap().success());
+    assert_eq!(requested_keys(&lines_in("log*")), ["3", "4"]);
+    assert_eq!(requested_keys(&lines_in("log.*.gz")), ["3"]);
+}
+
+#[test]
+fn a_full_disk_leaves_only_whole_lines() {
+    let dir = tempfile::tempdir().unwrap();
+    let prefix = ["unshare", "--mount", "sh", "-ec", ON_TINY_DISK, dir.path().to_str().unwrap()];
+    let probe = Command::new(prefix[0]).args(&prefix[1..]).arg("true").output();
+    if !probe.is_ok_and(|output| output.status.success()) {
+        return skip("root and unshare");
+    }
+    let log = dir.path().join("log");
+    let store = Store::with(Server::builder().run_by(&prefix).flag(flag(&log)));
+    let requests = 40;
+    (0..requests).for_each(|number| request(&store, number));
+    let log = format!("/proc/{}/root{}", store.server.pid(), log.display());
+    let written = eventually("every line to be written or dropped", LIMIT, || {
+        let metrics = get(&format!("{}/metrics", store.server.master_url())).text();
+        let dropped = metrics.lines().find_map(|line| {
+            line.strip_prefix("dulse_s3_access_log_dropped_lines_total ")?.parse::<usize>().ok()
+        })?;
+        let text = fs::read_to_string(&log).ok().filter(|text| text.ends_with('\n'))?;
+        let written = requested_keys(&text).len();
+        (written + dropped == requests).then_some(written)
+    });
+    assert!((1..requests).contains(&written), "{written}");
+}
