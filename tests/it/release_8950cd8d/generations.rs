@@ -71,7 +71,10 @@ impl Visit {
         let page = format!("{website_url}{}", self.path);
         let answer = send(Method::GET, &page, &[("host", &self.host)], Vec::new());
         assert_eq!(answer.status, self.status, "{what}: {}", answer.text());
-        assert_eq!(answer.header("location"), self.location, "{what}");
+        // The release named the host in a redirect that is now relative.
+        let origin = format!("http://{}", self.host);
+        let location = self.location.as_deref().map(|it| it.strip_prefix(&origin).unwrap_or(it));
+        assert_eq!(answer.header("location").as_deref(), location, "{what}");
         if let Some(body) = &self.body {
             assert_eq!(answer.text(), *body, "{what}");
         }

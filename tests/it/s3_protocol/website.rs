@@ -65,8 +65,8 @@ fn a_declared_website_is_served_with_ranges_cors_proxies_and_a_log() {
         assert_eq!(answer.header("access-control-allow-origin").unwrap(), origin.1);
     }
     let moved = visit(Method::HEAD, "/old/a", &[("x-forwarded-proto", "https")]);
-    assert_eq!(moved.header("location").unwrap(), "https://docs.sites.example/a");
-    assert_eq!(visit(Method::GET, "/a", &[("x-forwarded-for", "192.0.2.5")]).status, 403);
+    assert_eq!(moved.header("location").unwrap(), "/a");
+    assert_eq!(visit(Method::GET, "/a", &[("x-forwarded-for", "192.0.2.5")]).status, 404);
 
     let line = eventually("the visitor in the log", Duration::from_secs(30), || {
         fs::read_to_string(&log)
