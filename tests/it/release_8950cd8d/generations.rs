@@ -70,7 +70,10 @@ impl Visit {
         let what = format!("{}{}", self.host, self.path);
         let page = format!("{website_url}{}", self.path);
         let answer = send(Method::GET, &page, &[("host", &self.host)], Vec::new());
-        assert_eq!(answer.status, self.status, "{what}: {}", answer.text());
+        // The release told a private page from a missing one.
+        let is_private = self.status == 403;
+        let status = if is_private { 404 } else { self.status };
+        assert_eq!(answer.status, status, "{what}: {}", answer.text());
         // The release named the host in a redirect that is now relative.
         let origin = format!("http://{}", self.host);
         let location = self.location.as_deref().map(|it| it.strip_prefix(&origin).unwrap_or(it));

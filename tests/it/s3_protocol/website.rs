@@ -77,7 +77,7 @@ fn a_declared_website_is_served_with_ranges_cors_proxies_and_a_log() {
     });
     let line: serde_json::Value = serde_json::from_str(&line).unwrap();
     let fields = ["operation", "bucket", "key", "error"].map(|name| line[name].as_str().unwrap());
-    assert_eq!(fields, ["GetWebsitePage", "docs", "a", "AccessDenied"]);
+    assert_eq!(fields, ["GetWebsitePage", "docs", "a", "NoSuchKey"]);
 }
 
 #[test]
