@@ -3,7 +3,8 @@
     scripts/check applications [NAME...] [--client NAME]... [--transport NAME]... [--prefix PREFIX]... [--minio]
 
 The names are mountpoint, mc, opentofu, delta-lake, pgbackrest, registry, s3fs, smart-open, pyarrow, cloudpathlib,
-obstore and django, whose settings are in docs/reference/s3-applications.md, and those below.
+obstore and django, whose settings are in docs/reference/s3-applications.md; rclone-mount, which needs FUSE and follows
+docs/reference/migrate-from-seaweedfs.md; and those below.
 Without a name, all of them run.
 
     website   the AWS CLI publishes a site from MkDocs and a single-page application, and Chromium visits them
@@ -34,6 +35,7 @@ from pathlib import Path
 
 import use_listings
 import use_minio_go
+import use_rclone_mount
 import use_sdks
 import use_tools
 import use_website
@@ -73,6 +75,7 @@ APPLICATIONS = {
     "cloudpathlib": Application("use_cloudpathlib"),
     "obstore": Application("use_obstore"),
     "django": Application("use_django"),
+    "rclone-mount": Application("use_rclone_mount", prepare=use_rclone_mount.prepare),
     "website": Application("use_website", prepare=use_website.prepare),
     "tools": Application("use_tools", prepare=use_tools.prepare),
     "sdks": Application("use_sdks", prepare=use_sdks.prepare),
