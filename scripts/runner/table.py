@@ -100,7 +100,7 @@ GROUPS = {
         "applications": Check(
             "checks/applications/applications.py",
             DOWNLOAD,
-            f"root {WITH_MINIO} {POSTGRES} openssl apt-get npm go javac mvn nginx curl chromedriver",
+            f"root {WITH_MINIO} {POSTGRES} openssl apt-get npm go javac mvn nginx curl chromedriver fusermount3",
         ),
         "event-clients": Check("checks/event_clients/event_clients.py", DOWNLOAD, WITH_MINIO),
         "iam-opentofu": Check("checks/iam_opentofu/iam_opentofu.py", DOWNLOAD, WITH_MINIO, requirements=AWS_CLIENTS),

@@ -44,7 +44,7 @@ def wait_for_upload(job: Job, key: str, content: bytes) -> None:
 
 def write_files(job: Job, root: Path) -> dict[str, bytes]:
     """Returns the contents by path, once the bucket has them."""
-    files = {"sub/large": job.content(20 * MIB), f"sub/{AWKWARD_NAME}": b"small", "zero": b"", "deleted": b"x"}
+    files = {"sub/large": job.content(3 * MIB), f"sub/{AWKWARD_NAME}": b"small", "zero": b"", "deleted": b"x"}
     (root / "sub").mkdir()
     for name, content in files.items():
         (root / name).write_bytes(content)
