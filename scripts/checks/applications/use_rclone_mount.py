@@ -39,7 +39,7 @@ def mounted(job: Job, name: str, endpoint: str) -> Iterator[Path]:
 
 
 def wait_for_upload(job: Job, key: str, content: bytes) -> None:
-    wait_until(f"{key} is uploaded", lambda: key in job.keys() and job.read(key) == content)
+    wait_until(f"{key} is uploaded", lambda: key in job.keys(key) and job.read(key) == content)
 
 
 def write_files(job: Job, root: Path) -> dict[str, bytes]:
