@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fs, sync::Arc, time::Duration};
 
 use dulse_catalog::FeatureLevel;
 use dulse_s3_gateway::workers::lifecycle;
-use dulse_s3_store::metadata::{dialect, identity::Dialect};
+use dulse_s3_store::metadata::{access_keys::Keys, dialect, identity::Dialect};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -175,7 +175,9 @@ async fn a_declaration_names_each_statement_of_a_bucket_policy_that_has_no_effec
             policy: Some(policy(&statements)),
             ..DeclaredBucket::default()
         };
-        let declaration = Declaration { buckets: vec![bucket], ..Declaration::default() };
+        let root_key =
+            Some(Keys { access_key: "root".to_owned(), secret_key: "secret".to_owned() });
+        let declaration = Declaration { buckets: vec![bucket], root_key, ..Declaration::default() };
         let mut lines = String::new();
         cluster.admin.apply(&declaration, false, |line| lines += &line).await.unwrap();
         assert_eq!(lines.contains("warning: statement 2 of the policy"), is_ignored, "{lines}");
