@@ -66,7 +66,7 @@ fn a_declared_website_is_served_with_ranges_cors_proxies_and_a_log() {
     }
     let moved = visit(Method::HEAD, "/old/a", &[("x-forwarded-proto", "https")]);
     assert_eq!(moved.header("location").unwrap(), "/a");
-    assert_eq!(visit(Method::GET, "/a", &[("x-forwarded-for", "192.0.2.5")]).status, 404);
+    assert_eq!(visit(Method::GET, "/a", &[("x-forwarded-for", "192.0.2.5")]).status, 403);
 
     let line = eventually("the visitor in the log", Duration::from_secs(30), || {
         fs::read_to_string(&log)
@@ -77,7 +77,7 @@ fn a_declared_website_is_served_with_ranges_cors_proxies_and_a_log() {
     });
     let line: serde_json::Value = serde_json::from_str(&line).unwrap();
     let fields = ["operation", "bucket", "key", "error"].map(|name| line[name].as_str().unwrap());
-    assert_eq!(fields, ["GetWebsitePage", "docs", "a", "NoSuchKey"]);
+    assert_eq!(fields, ["GetWebsitePage", "docs", "a", "AccessDenied"]);
 }
 
 #[test]

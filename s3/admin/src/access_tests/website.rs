@@ -214,9 +214,9 @@ async fn a_visitor_gets_only_what_an_anonymous_request_may_read() {
     cluster.set_policy(&statements).await;
     let expected = [
         ("/open/a?versionId=null&tagging&response-content-type=text/html", "200 newer"),
-        ("/closed/", "404 NoSuchKey"),
-        ("/closed", "404 NoSuchKey"),
-        ("/moved", "404 NoSuchKey"),
+        ("/closed/", "403 AccessDenied"),
+        ("/closed", "403 AccessDenied"),
+        ("/moved", "403 AccessDenied"),
     ];
     assert_pages(&cluster, &expected).await;
     // Nothing tells a hidden object from none.
@@ -230,7 +230,7 @@ async fn a_visitor_gets_only_what_an_anonymous_request_may_read() {
     let headers = signed.headers().iter().filter(|(name, _)| *name != "host");
     let headers: Vec<_> = headers.map(|(name, it)| (name.as_str(), it.to_str().unwrap())).collect();
     let answer = cluster.visit("bucket", "GET /404.html", &headers).await;
-    assert_eq!(summary(&answer), "404 NoSuchKey");
+    assert_eq!(summary(&answer), "403 AccessDenied");
 
     cluster.set_policy(&["Allow to * s3:* bucket,bucket/*"]).await;
     let before = cluster.catalog.snapshot();
@@ -253,6 +253,8 @@ async fn a_site_that_is_public_by_acls_has_missing_pages() {
     cluster.as_root("DELETE /bucket?policy", "").await;
     let public = [("x-amz-acl", "public-read")];
     cluster.send(&cluster.root, "PUT /bucket/404.html", &public, "404.html").await.ok();
+    assert_pages(&cluster, &[("/none", "403 404.html")]).await;
+    cluster.send(&cluster.root, "PUT /bucket/index.html", &public, "").await.ok();
     let expected = [
         ("/none", "404 404.html"),
         ("/private", "404 404.html"),

@@ -167,17 +167,17 @@ async fn fail(
     website: &Website,
     error: S3Error,
 ) -> S3Result<Response> {
-    let true_status = error.status();
-    // Where ACLs make pages public, a missing page is denied too, so both must look missing.
-    let error = match error.code() {
-        ErrorCode::AccessDenied if visit.conceals_denials => not_found(),
-        _ => error,
-    };
-    let status = error.status();
     let rule_for = |status| website.rule_for(&visit.key, Some(status));
-    if let Some(rule) = rule_for(status).or_else(|| rule_for(true_status)) {
+    let is_denied = error.code() == ErrorCode::AccessDenied;
+    let rule = rule_for(StatusCode::NOT_FOUND).filter(|_| is_denied).or(rule_for(error.status()));
+    if let Some(rule) = rule {
         return visit.redirect_by(rule);
     }
+    // Where ACLs make the pages public, a missing page is denied too, so both must look missing. A
+    // site whose home page is private stays forbidden, which tells its owner what is wrong.
+    let is_concealed = is_denied && has_page(cx, website.index_suffix.clone()).await?;
+    let error = if is_concealed { not_found() } else { error };
+    let status = error.status();
     // Browsers and caches act on 412 and 416 and never display them, so those get no error
     // document.
     let is_shown = status.is_client_error()

@@ -32,8 +32,7 @@ use crate::api::{
 };
 
 /// A header that GetBucketWebsite adds for the console: the website's URL, if this gateway has a
-/// website port. `HOME_STATUS` holds the status that a visitor gets for the home page, or 403 if
-/// that is 404 only because the page is not public.
+/// website port. `HOME_STATUS` holds the status that a visitor gets for the home page.
 const URL: HeaderName = HeaderName::from_static("x-dulse-website-url");
 const HOME_STATUS: HeaderName = HeaderName::from_static("x-dulse-website-status");
 
@@ -141,7 +140,7 @@ impl GatewayPort {
         let query = uri.query().unwrap_or_default().to_owned();
         let forwarded_host = self.forwarded_host(&extensions, &headers);
         let is_tls = entry.is_tls;
-        let visit = Visit { host, forwarded_host, is_tls, conceals_denials: true, key, query };
+        let visit = Visit { host, forwarded_host, is_tls, key, query };
         Ok((head_of(&visit, method, uri, headers), visit))
     }
 
@@ -177,14 +176,8 @@ impl GatewayPort {
             None => SiteHost { bucket: request.bucket.clone(), name: String::new(), port: None },
         };
         let is_tls = self.website_hosts.as_ref().map_or(request.is_tls, |hosts| hosts.is_tls);
-        let visit = Visit {
-            host,
-            forwarded_host: None,
-            is_tls,
-            conceals_denials: false,
-            key: String::new(),
-            query: String::new(),
-        };
+        let visit =
+            Visit { host, forwarded_host: None, is_tls, key: String::new(), query: String::new() };
         let head = head_of(&visit, Method::HEAD, Uri::default(), HeaderMap::new());
         let mut entry = Entry { remote: request.remote, is_tls, ..Entry::default() };
         let status = match self.serve_visit(head, &visit, &mut entry).await {

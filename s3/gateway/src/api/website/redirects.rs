@@ -30,8 +30,6 @@ pub(super) struct Visit {
     /// The host name that the visitor asked a trusted proxy for, if the proxy has said.
     pub(super) forwarded_host: Option<String>,
     pub(super) is_tls: bool,
-    /// Whether a denied page is reported as missing. Only the status for the console tells them apart.
-    pub(super) conceals_denials: bool,
     /// The requested key, before any index document's name is appended.
     pub(super) key: String,
     /// The query string as it was sent. Redirects preserve it, and nothing else reads it.
