@@ -19,7 +19,10 @@ use dulse_catalog::{
 use dulse_s3_gateway::api::{AccessLog, GatewayPort, PortConfig};
 use dulse_s3_store::{
     auth::policy::arn::ACCOUNT,
-    metadata::keys::{self, ObjectPath, Table},
+    metadata::{
+        keys::{self, ObjectPath, Table},
+        object_lock,
+    },
 };
 use dulse_shared::wire::Code;
 use futures_util::{FutureExt, future::BoxFuture};
@@ -290,6 +293,8 @@ async fn a_line_names_what_its_request_has_read() {
     assert_eq!(log.next()["version_id"], version);
     cluster.as_root("GET /bucket?prefix=a", "").await;
     assert_eq!(log.next()["prefix"], "a");
+    cluster.plain(&None, &format!("GET /bucket?prefix={}", "a".repeat(20_000))).await.denied();
+    assert_eq!(log.next()["prefix"], "a".repeat(1_024));
 }
 
 #[tokio::test]
@@ -324,6 +329,12 @@ async fn a_line_shows_how_protection_has_changed() {
     for (retention, year) in [(previous, "2099"), (values, "2098")] {
         assert!(retention["retention"]["until"].as_str().unwrap().starts_with(year), "{retention}");
     }
+
+    let lock = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule>\
+        <DefaultRetention><Days>1</Days><Mode>GOVERNANCE</Mode></DefaultRetention></Rule>\
+        </ObjectLockConfiguration>";
+    let (_, values) = change("PUT /vault?object-lock", &[], lock).await;
+    assert!(values[object_lock::SETTING].as_str().unwrap().contains("<Days>1<"), "{values}");
 
     for is_on in [true, false] {
         let body = format!(

@@ -122,6 +122,7 @@ impl Pipeline {
         slashes::trim_head(self.gateway.store(), &mut put).await?;
         entry.key.clone_from(&put.key);
         let caller = authenticate_form(&self.gateway, &form).await?;
+        entry.set_caller(&caller.principal);
         let sizes = post_policy::check(&form, &put.bucket, self.gateway.store().clock.wall_secs())?;
         let success = SuccessAction::of(&form, &put, entry.is_tls)?;
         let Route { operation, handler } = routes::find(&put)?;

@@ -5,6 +5,9 @@
 {{- $hasZones := ($.Values.zones).enabled }}
 {{- $hasWebsites := and $isServer ($.Values.website).enabled }}
 {{- $hasAccessLog := and $isServer ($.Values.accessLog).enabled }}
+{{- range $.Values.extraEnv }}
+{{- $hasAccessLog = and $hasAccessLog (ne .name "DULSE_S3_ACCESS_LOG") }}
+{{- end }}
 {{- $hasMasterClaim := ($group.masterStorage).size }}
 {{- $safeStop := int $.Values.safeStopTimeoutSeconds }}
 {{- $scheme := include "dulse.scheme" $ | upper }}
@@ -63,12 +66,14 @@ spec:
               esac
               {{- if $hasAccessLog }}
               {{- /* The shell's process id has braces, because Kubernetes would unescape two dollar signs. */}}
-              if [ -n "$DULSE_S3_ACCESS_LOG" ]; then
-                mkdir -p "$(dirname "$DULSE_S3_ACCESS_LOG")"
+              if [ -n "$DULSE_S3_ACCESS_LOG" ] && mkdir -p /data/logs && touch "$DULSE_S3_ACCESS_LOG"; then
                 (
                   set -- "$DULSE_S3_ACCESS_LOG" {{ mul $.Values.accessLog.fileMiB 1048576 }} {{ int $.Values.accessLog.files }} "${$}" 60
                   {{- $.Files.Get "rotate-log.sh" | trim | nindent 18 }}
                 ) &
+              else
+                echo "starting without the S3 access log: make space on the claim, and restart the pod" >&2
+                unset DULSE_S3_ACCESS_LOG
               fi
               {{- end }}
               exec dulse "$@"

@@ -14,8 +14,8 @@ use crate::{
 
 const LIMIT: Duration = Duration::from_secs(60);
 const ROTATION: &str = include_str!("../../../../scripts/deploy/chart/rotate-log.sh");
-/// Runs a command with a file system of one page at the directory `$0`.
-const ON_TINY_DISK: &str = r#"mount -t tmpfs -o size=4k dulse-test "$0"; exec "$@""#;
+/// Runs a command with a file system of two pages at the directory `$0`.
+const ON_TINY_DISK: &str = r#"mount -t tmpfs -o size=8k dulse-test "$0"; exec "$@""#;
 
 /// The keys in the lines of HeadObject. Every line must be whole.
 fn requested_keys(log: &str) -> Vec<String> {
@@ -40,9 +40,13 @@ fn a_rotation_and_a_stop_lose_no_line() {
     let mut store = Store::with(Server::builder().flag(flag(&log)));
     request(&store, 1);
     fs::rename(&log, &rotated).unwrap();
-    request(&store, 2);
+    fs::create_dir(&log).unwrap();
     store.server.signal(Signal::HUP);
-    eventually("the new file", LIMIT, || log.exists().then_some(()));
+    eventually("the error", LIMIT, || {
+        store.server.stderr().contains("cannot reopen").then_some(())
+    });
+    request(&store, 2);
+    fs::remove_dir(&log).unwrap();
     request(&store, 3);
     assert!(store.server.terminate().success());
 
@@ -91,17 +95,23 @@ fn a_full_disk_leaves_only_whole_lines() {
     }
     let log = dir.path().join("log");
     let store = Store::with(Server::builder().run_by(&prefix).flag(flag(&log)));
+    // JSON spells each of these characters with six bytes, so this line does not fit.
+    let long = format!("/bucket/{}", "%01".repeat(1_000));
+    store.signed(&format!("PUT {long}"), &[("x-amz-copy-source", &long)], "");
+    let dropped = || {
+        let metrics = get(&format!("{}/metrics", store.server.master_url())).text();
+        metrics.lines().find_map(|line| {
+            line.strip_prefix("dulse_s3_access_log_dropped_lines_total ")?.parse::<usize>().ok()
+        })
+    };
+    eventually("the long line to be dropped", LIMIT, || dropped().filter(|count| *count == 1));
     let requests = 40;
     (0..requests).for_each(|number| request(&store, number));
     let log = format!("/proc/{}/root{}", store.server.pid(), log.display());
     let written = eventually("every line to be written or dropped", LIMIT, || {
-        let metrics = get(&format!("{}/metrics", store.server.master_url())).text();
-        let dropped = metrics.lines().find_map(|line| {
-            line.strip_prefix("dulse_s3_access_log_dropped_lines_total ")?.parse::<usize>().ok()
-        })?;
         let text = fs::read_to_string(&log).ok().filter(|text| text.ends_with('\n'))?;
         let written = requested_keys(&text).len();
-        (written + dropped == requests).then_some(written)
+        (written + dropped()? == requests + 1).then_some(written)
     });
     assert!((1..requests).contains(&written), "{written}");
 }

@@ -21,7 +21,7 @@ use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 use super::log_writer::{LogWriter, Output};
 use crate::api::request::{
     copy_source::{CopySource, SOURCE},
-    head::Head,
+    head::{Head, MAX_KEY_BYTES},
 };
 
 /// One line of the access log. Only the names of objects are copied from a query or a header, because
@@ -46,6 +46,9 @@ pub struct Entry {
     pub(crate) assumed_by: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) provider: Option<String>,
+    /// The name that the caller gave its role session.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) session_name: Option<String>,
     /// The `sub` claim of the identity token, if the caller is a role session that has one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub subject: Option<String>,
@@ -120,6 +123,7 @@ impl Entry {
         let session = principal.role_session();
         let claim = |name: &str| session?.claims.get(name).cloned();
         self.subject = claim("sub");
+        self.session_name = session.map(|session| session.name.clone());
         self.provider = session.and_then(|session| session.provider.clone());
         self.assumed_by = session
             .and_then(|session| session.assumed_by.clone())
@@ -130,8 +134,12 @@ impl Entry {
     /// Records what a request reads besides its key, if there is an access log.
     pub(crate) fn note_reads(&mut self, head: &Head) {
         if self.line.is_some() {
-            self.prefix = head.query.get("prefix").map(str::to_owned);
-            self.copy_source = head.header(SOURCE).and_then(|it| CopySource::parse(it).ok());
+            self.prefix = head.query.get("prefix").map(limited);
+            let source = head.header(SOURCE).and_then(|it| CopySource::parse(it).ok());
+            self.copy_source = source.map(|source| {
+                let version_id = source.version_id.as_deref().map(limited);
+                CopySource { version_id, ..source }
+            });
         }
     }
 
@@ -146,6 +154,11 @@ impl Entry {
             source.version_id = header("x-amz-copy-source-version-id").or(source.version_id.take());
         }
     }
+}
+
+/// Cuts a request's text to the length of a key, because even a denied request is logged.
+fn limited(text: &str) -> String {
+    text.get(..text.floor_char_boundary(MAX_KEY_BYTES)).unwrap_or_default().to_owned()
 }
 
 pub(super) fn timestamp(clock: &Clock) -> String {

@@ -1,6 +1,7 @@
 //! Writes the access log on a thread of its own, so that a slow disk delays no request.
 //!
-//! A file gets only whole lines: what a failed write leaves of one is removed.
+//! A file gets only whole lines: what a failed write leaves of one is removed. It never takes the
+//! last space of its file system, which a master there needs.
 
 use std::{
     fs::{File, OpenOptions},
@@ -15,6 +16,7 @@ use std::{
     time::Duration,
 };
 
+use dulse_shared::platform::space_of;
 use parking_lot::{Condvar, Mutex};
 use prometheus_client::metrics::counter::Counter;
 
@@ -24,6 +26,9 @@ const QUEUE_LINES: usize = 16_384;
 /// megabyte of keys.
 const QUEUE_BYTES: usize = 32 << 20;
 const LINES_PER_WRITE: usize = 256;
+/// The free space that the log leaves on its file system, or 1 % of a small one. It is below the
+/// reserve of a data directory, so that the deletions which relieve a full disk are still logged.
+const MIN_FREE_BYTES: u64 = 1 << 30;
 /// How long a stopping server waits for a stalled output.
 const FLUSH_LIMIT: Duration = Duration::from_secs(2);
 
@@ -45,22 +50,29 @@ impl Output {
         Ok(Self::File(path.to_owned(), file))
     }
 
-    fn reopen(&mut self) {
-        let Self::File(path, _) = self else { return };
-        match Self::open(path) {
-            Ok(reopened) => {
-                tracing::info!("S3 access log reopened");
-                *self = reopened;
+    fn reopen(&mut self) -> io::Result<()> {
+        if let Self::File(path, _) = self {
+            *self = Self::open(path)?;
+            tracing::info!("S3 access log reopened");
+        }
+        Ok(())
+    }
+
+    fn check_space(&self) -> io::Result<()> {
+        let Self::File(_, file) = self else { return Ok(()) };
+        let is_regular = || file.metadata().is_ok_and(|it| it.is_file());
+        match space_of(file) {
+            Ok(it) if it.free_bytes < MIN_FREE_BYTES.min(it.total_bytes / 100) && is_regular() => {
+                Err(io::Error::other("its file system is nearly full"))
             }
-            Err(error) => tracing::error!(
-                "cannot reopen the S3 access log {}, keeping the current file: {error}",
-                path.display()
-            ),
+            _ => Ok(()),
         }
     }
 
     /// Appends lines. An error comes with the number of lines that are lost.
     fn append(&mut self, text: &[u8]) -> Result<(), (io::Error, usize)> {
+        let count_lines = |text: &[u8]| text.split_inclusive(|byte| *byte == b'\n').count();
+        self.check_space().map_err(|error| (error, count_lines(text)))?;
         let mut rest = text;
         let output: &mut dyn Write = match self {
             Self::Stream(stream) => stream,
@@ -75,7 +87,7 @@ impl Output {
         {
             tracing::error!("cannot remove an incomplete line from the S3 access log: {error}");
         }
-        Err((error, rest.split_inclusive(|byte| *byte == b'\n').count()))
+        Err((error, count_lines(rest)))
     }
 }
 
@@ -162,11 +174,18 @@ impl LogWriter {
 
 fn write_lines(queue: &Receiver<String>, shared: &Shared, mut output: Output, dropped: &Counter) {
     let mut is_failing = false;
+    let mut is_rotated = false;
     for first in queue {
         let text: String =
             [first].into_iter().chain(queue.try_iter()).take(LINES_PER_WRITE).collect();
-        if shared.must_reopen.swap(false, Ordering::Relaxed) {
-            output.reopen();
+        // A failed reopening is retried, because no further rotation would find the file.
+        let is_requested = shared.must_reopen.swap(false, Ordering::Relaxed);
+        if is_requested || is_rotated {
+            let reopened = output.reopen();
+            is_rotated = reopened.is_err();
+            if is_requested && let Err(error) = reopened {
+                tracing::error!("cannot reopen the S3 access log, keeping its old file: {error}");
+            }
         }
         let written = output.append(text.as_bytes());
         if let Err((error, lost_lines)) = &written {

@@ -10,12 +10,7 @@ use serde_json::{Map, Value, json};
 
 use crate::{
     audit::{Action, Change, Kind},
-    metadata::{
-        encryption::bucket_default,
-        keys::{self, ObjectPath, Table},
-        object_lock,
-        rows::Retention,
-    },
+    metadata::keys::{self, ObjectPath, Table},
     protocol::timestamp::Timestamp,
 };
 
@@ -43,8 +38,8 @@ const NESTED: [&str; 3] = ["about", "role", "settings"];
 const RENAMED: [(&str, &str); 3] =
     [("attached", "managed_policies"), ("is_held", "legal_hold"), ("sealed_secret", "secret_key")];
 const SHOWN: [&str; 18] = [
-    object_lock::SETTING,
-    bucket_default::SETTING,
+    "ObjectLockConfiguration",
+    "ServerSideEncryptionConfiguration",
     "acl",
     "dialect",
     "groups",
@@ -222,11 +217,11 @@ fn fields_of(kind: Kind, text: &str) -> Fields {
             || value.as_object().is_some_and(Map::is_empty);
         !is_unset && !bookkeeping(kind).contains(&name.as_str())
     });
-    if let Some(value) = stored.get_mut("retention")
-        && let Ok(retention) = serde_json::from_value::<Retention>(value.clone())
+    if let Some(retention) = stored.get_mut("retention")
+        && let Some(until_ms) = retention["until_ms"].as_u64()
     {
-        let until = Timestamp::from_ms(retention.until_ms).to_string();
-        *value = json!({"mode": retention.mode(), "until": until});
+        let mode = if retention["is_strict"] == true { "COMPLIANCE" } else { "GOVERNANCE" };
+        *retention = json!({"mode": mode, "until": Timestamp::from_ms(until_ms).to_string()});
     }
     for (old, new) in RENAMED {
         if let Some(value) = stored.remove(old) {
