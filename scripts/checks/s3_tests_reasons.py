@@ -14,11 +14,12 @@ def check_reasons(passed: set[str], failed: set[str], is_complete: bool) -> int:
         if count := len(failed.intersection(group["tests"])):
             print(f"{count:4}  {group['reason']}")
     listed = Counter(test for group in groups for test in group["tests"])
+    expected = {test for group in groups if not group.get("only_with_website") for test in group["tests"]}
     mismatches = {
         "fails without a reason": failed - listed.keys(),
         "passes, but has a reason": passed & listed.keys(),
         "has several reasons": {test for test, count in listed.items() if count > 1},
-        "has a reason, but did not run": listed.keys() - passed - failed if is_complete else set(),
+        "has a reason, but did not run": expected - passed - failed if is_complete else set(),
     }
     for problem, tests in mismatches.items():
         for test in sorted(tests):
