@@ -16,7 +16,10 @@ not implement are counted, and judged by the anonymous requests. That a bucket d
 is also counted apart.
 
 MinIO evaluates NotAction, but cannot store it. Such a policy is imported with a list of the other actions, and then
-replaced in both stores through MinIO's admin API.
+replaced in both stores through MinIO's admin API. So is a user's or group's policy with a Principal, which MinIO drops.
+
+The root key also uploads, copies, posts forms, completes multipart uploads and creates buckets with each canned ACL. In
+both stores, root must succeed, and an anonymous client and a user without permissions must be denied afterwards.
 
 Needs iproute2, and root or user namespaces: everything runs in a network namespace that has only loopback. MINIO,
 MINIO_OLDEST and MC name MinIO's programs; missing ones are installed with micromamba.
@@ -29,13 +32,14 @@ from collections.abc import Iterable
 from pathlib import Path
 from urllib.parse import quote
 
-from connection import ALLOWED, ANONYMOUS, ROOT, Connection
+from canned_acls import probe_canned_acls
+from connection import ALLOWED, ANONYMOUS, DENIED, ROOT, Connection
 from policy_driver import Stores, drive
-from tenant_probes import ACCESS_PROBES, ANONYMOUS_PROBES, DATA, PROBES, SHARING_PROBES, Probe
+from tenant_probes import ACCESS_PROBES, ANONYMOUS_PROBES, DATA, OF_SHARED, PROBES, SHARING_PROBES, Probe
 from tenant_takeover import CONTROL, take_over
 from tenant_trial import Trial
 from tenant_verdict import EVERY_OPERATION, Notices, Verdict, read_notices
-from tenants import Holder, Tenant, has_not_action
+from tenants import Holder, Tenant, has_not_action, has_principal
 
 from aws_clients import Credentials
 from entry import positive
@@ -71,14 +75,14 @@ def probe_as_root(dulse: Connection, minio: Connection, expect: Expectations) ->
     if different := our_trial.keys() ^ their_trial.keys():
         expect.fail(f"in root's bucket, only one store has {sorted(different)}")
     for probe in ANONYMOUS_PROBES:
-        if (ours := our_trial.decide(ANONYMOUS, probe)) != ALLOWED:
+        if (ours := our_trial.decide(ANONYMOUS, probe)) != (ALLOWED if probe in OF_SHARED else DENIED):
             expect.fail(f"in root's buckets, {probe.name}: dulse: {ours}")
 
 
-def restore_not_action(trial: Trial, tenant: Tenant) -> None:
+def restore_unstored_elements(trial: Trial, tenant: Tenant) -> None:
     of_user, of_group, _ = tenant.policies()
     for name, statements in ((tenant.user, of_user), (tenant.group, of_group)):
-        if has_not_action(statements):
+        if has_not_action(statements) or has_principal(statements):
             document = json.dumps(tenant.document(statements))
             trial.as_root("PUT", f"minio/admin/v3/add-canned-policy?name={quote(name)}", body=document)
 
@@ -86,8 +90,8 @@ def restore_not_action(trial: Trial, tenant: Tenant) -> None:
 def probe_as_tenant(dulse: Connection, minio: Connection, tenant: Tenant, notices: Notices, verdict: Verdict) -> None:
     ours, theirs = Trial(dulse, tenant.name), Trial(minio, tenant.name)
     if not notices.refusals:
-        restore_not_action(ours, tenant)
-        restore_not_action(theirs, tenant)
+        restore_unstored_elements(ours, tenant)
+        restore_unstored_elements(theirs, tenant)
 
     def send(key: Credentials, probes: Iterable[Probe]) -> bool:
         """Whether the stores agreed on all."""
@@ -133,9 +137,12 @@ def compare(options: argparse.Namespace, stores: Stores, expect: Expectations) -
     tenants, ours, theirs, log = take_over(stores, options.seed, numbers)
     notices = [read_notices(log, tenant) for tenant in tenants]
     probe_as_root(ours, theirs, expect)
+    probe_canned_acls(ours, theirs, expect)
     verdict = Verdict(NOT_IN_RELEASE[options.minio])
     for tenant, of_tenant in zip(tenants, notices, strict=True):
         probe_as_tenant(ours, theirs, tenant, of_tenant, verdict)
+    of_keys = [tenant.statements for tenant in tenants if tenant.holder is not Holder.BUCKET]
+    print(f"{sum(map(has_principal, of_keys))} of {len(of_keys)} keys' policies name a principal")
     report(verdict, notices, expect)
 
 

@@ -109,6 +109,15 @@ def random_policy(random: Random) -> list[Statement]:
     return [_statement(random, "Allow"), *others]
 
 
+def random_identity_policy(random: Random) -> list[Statement]:
+    """Some name a principal, although each statement applies to the policy's holder."""
+    statements = random_policy(random)
+    if random.random() < 0.25:
+        index, element = random.randrange(len(statements)), random.choice(("Principal", "Principal", "NotPrincipal"))
+        statements[index] = statements[index] | {element: {"AWS": [random.choice(("*", "ann", "bob"))]}}
+    return statements
+
+
 def random_bucket_policy(random: Random) -> list[Statement]:
     """Without aws:SourceIp, which stops an import."""
     statements = [without_not_action(statement) for statement in random_policy(random)]

@@ -4,7 +4,7 @@
 """
 
 import json
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 
 from connection import days_from_now
@@ -52,8 +52,10 @@ HELD = {"x-amz-object-lock-legal-hold": "ON"}
 BYPASS = {"x-amz-bypass-governance-retention": "true"}
 WITH_LOCK = {"x-amz-bucket-object-lock-enabled": "true"}
 BLUE_TAGS = _xml("Tagging/TagSet/Tag", "<Key>team</Key><Value>blue</Value>")
+FIRST_PART = _xml("CompleteMultipartUpload/Part", "<PartNumber>1</PartNumber><ETag>ETAG</ETag>")
 # Root creates an object or upload with these headers if its path has the word.
 FIXTURES = {"tagged": RED | {"x-amz-meta-note": "remark"}, "locked": RETAINED, "held": HELD, "encrypted": ENCRYPTED}
+FIXTURES |= {name: {"x-amz-acl": name} for name in ("public-read", "authenticated-read")}
 UPLOADS = {"": {}, "tags": BLUE, "sse": ENCRYPTED, "retention": RETAINED, "hold": HELD, "public": PUBLIC}
 
 
@@ -96,6 +98,8 @@ def _reads() -> Iterator[Probe]:
         # MinIO returns 404 for that one before it asks any policy.
         if operation != "GetObjectTagging":
             yield Probe(f"{operation} missing", f"{method} {MISSING}?{query}", headers, errors="404")
+    for name in ("public-read", "authenticated-read"):
+        yield Probe(f"GetObject root's {name}", f"GET {HOME}/{name}", needs=f"{HOME}/{name}")
     yield Probe("GetObject referer", f"GET {PLAIN}", {"referer": "https://example.com/page"}, needs=PLAIN)
     yield Probe("GetObject shows tag count", f"GET {TAGGED}", needs=TAGGED, shows="x-amz-tagging-count")
     yield Probe("HeadObject shows retention", f"HEAD {LOCKED}", needs=LOCKED, shows="x-amz-object-lock-mode")
@@ -150,14 +154,13 @@ def _uploads() -> Iterator[Probe]:
 def _multipart() -> Iterator[Probe]:
     for variant, headers in UPLOADS.items():
         yield Probe(f"CreateMultipartUpload {variant}".strip(), f"POST {HOME}/parts{variant}?uploads", headers)
-    parts = _xml("CompleteMultipartUpload/Part", "<PartNumber>1</PartNumber><ETag>ETAG</ETag>")
     for variant, name in (("own public", "partspublic"), ("root's tagged and encrypted", "parts-tagged-encrypted")):
         target, upload = f"{HOME}/{name}?uploadId=UPLOAD", f"{HOME}/{name}?uploads"
         part = f"PUT {target}&partNumber=2"
         yield Probe(f"UploadPart {variant}", part, body=CONTENT, needs=upload)
         yield Probe(f"UploadPartCopy {variant}", part, {"x-amz-copy-source": TAGGED}, needs=upload)
         yield Probe(f"ListParts {variant}", f"GET {target}", needs=upload)
-        yield Probe(f"CompleteMultipartUpload {variant}", f"POST {target}", body=parts, needs=upload)
+        yield Probe(f"CompleteMultipartUpload {variant}", f"POST {target}", body=FIRST_PART, needs=upload)
     yield Probe("AbortMultipartUpload", f"DELETE {HOME}/parts?uploadId=UPLOAD", needs=f"{HOME}/parts?uploads")
 
 
@@ -248,15 +251,9 @@ def _sharing() -> Iterator[Probe]:
     yield Probe("PutBucketAcl public", f"PUT {DATA}?acl", {"x-amz-acl": "public-read-write"}, is_in_minio=False)
 
 
-def _anonymous() -> Iterator[Probe]:
-    uploaded = (
-        f"{HOME}/{name}" for name in ("put", "putpublic", "putgrant", "postpublic", "copypublic", "partspublic")
-    )
-    for path in (*uploaded, SHARED, SITE, f"{NEW}/ann/file"):
-        yield Probe(f"GetObject anonymous {path}", f"GET {path}")
-    for bucket in (DATA, NEW, "ann-public"):
-        yield Probe(f"ListObjects anonymous {bucket}", f"GET {bucket}")
-    yield Probe("PutObject anonymous", f"PUT {DATA}/stranger", body=CONTENT)
+def _anonymous_reads(paths: Iterable[str], buckets: Iterable[str]) -> Iterator[Probe]:
+    yield from (Probe(f"GetObject anonymous {path}", f"GET {path}") for path in paths)
+    yield from (Probe(f"ListObjects anonymous {bucket}", f"GET {bucket}") for bucket in buckets)
 
 
 ACCESS_PROBES = (
@@ -275,4 +272,12 @@ ACCESS_PROBES = (
 # Root removes the bucket's imported policy before these.
 SHARING_PROBES = tuple(_sharing())
 PROBES = (*ACCESS_PROBES, *SHARING_PROBES)
-ANONYMOUS_PROBES = tuple(_anonymous())
+# They try what a policy, PutObjectAcl or PutBucketAcl may have shared.
+OF_SHARED = (
+    *_anonymous_reads((f"{HOME}/put", SHARED, SITE), (DATA, NEW)),
+    Probe("PutObject anonymous", f"PUT {DATA}/stranger", body=CONTENT),
+)
+# They try what was created with ACL headers, which share nothing.
+WITH_ACL_HEADERS = [f"{HOME}/{name}" for name in ("putpublic", "putgrant", "postpublic", "copypublic", "partspublic")]
+OF_UNSHARED = tuple(_anonymous_reads((*WITH_ACL_HEADERS, f"{NEW}/ann/file"), ("ann-public",)))
+ANONYMOUS_PROBES = (*OF_UNSHARED, *OF_SHARED)

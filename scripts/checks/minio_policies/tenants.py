@@ -15,7 +15,7 @@ from random import Random
 from typing import Any, NamedTuple
 
 from connection import ANONYMOUS
-from tenant_policies import EVERYTHING, Statement, random_bucket_policy, random_policy, without_not_action
+from tenant_policies import EVERYTHING, Statement, random_bucket_policy, random_identity_policy, without_not_action
 
 from aws_clients import Credentials
 from process import ScriptError
@@ -27,6 +27,8 @@ NAME_ENDINGS = ("", ":deploy", " of Data Science", "/ci", "-é€", "-'\"<&>", "
 MAX_DRAWS = 100
 # One more than AWS attaches to a user. None concerns a tenant's buckets.
 FILLERS = {f"filler {number}": f"arn:aws:s3:::filler-{number}/*" for number in range(21)}
+# A user who has only the first of these policies.
+OUTSIDER = Credentials("outsider", SECRET_KEY)
 
 
 class Holder(Enum):
@@ -126,7 +128,7 @@ def random_tenant(seed: int, number: int, judge: Judge) -> Tenant:
 
     # Unless the holder is the bucket, its policy must make no difference.
     of_bucket = draw(random_bucket_policy, lambda statements: judge.for_bucket(tenant.document(statements)))
-    statements = of_bucket if holder is Holder.BUCKET else draw(random_policy, is_valid)
+    statements = of_bucket if holder is Holder.BUCKET else draw(random_identity_policy, is_valid)
     return replace(tenant, statements=statements)
 
 
@@ -134,11 +136,17 @@ def has_not_action(statements: list[Statement]) -> bool:
     return any("NotAction" in statement for statement in statements)
 
 
+def has_principal(statements: list[Statement]) -> bool:
+    return any("Principal" in statement or "NotPrincipal" in statement for statement in statements)
+
+
 def iam_archive(tenants: Iterable[Tenant]) -> bytes:
     """In the format of `mc admin cluster iam import`. All keys have root's secret."""
     files: dict[str, dict[str, Any]] = defaultdict(dict)
     for name, resource in FILLERS.items():
         files["policies"][name] = {"Version": "2012-10-17", "Statement": [EVERYTHING | {"Resource": [resource]}]}
+    files["users"][OUTSIDER.access_key] = {"secretKey": OUTSIDER.secret_key, "status": "enabled"}
+    files["user_mappings"][OUTSIDER.access_key] = {"version": 1, "policy": next(iter(FILLERS))}
     for tenant in tenants:
         if tenant.holder is Holder.BUCKET:
             continue
