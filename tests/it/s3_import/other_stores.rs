@@ -105,6 +105,78 @@ fn scenario_keys_that_the_listing_of_versions_skips_are_copied_or_reported() {
     stores.expect(CUT_OVER, 1, &["does not list it as a version", " 0 deleted"]);
 }
 
+fn from_seaweedfs(response: &str) -> String {
+    response.replacen("\r\n", "\r\nserver: SeaweedFS 30GB 4.48\r\n", 1)
+}
+
+#[test]
+#[ignore = "scenario"]
+fn scenario_histories_that_seaweedfs_cuts_or_skips_at_the_end_of_a_page_arrive_whole() {
+    let mut stores = Stores::start();
+    stores.source.enable_versioning();
+    for key in ["a/1", "a/2", "a-b/cut", "a-b/cut", "a.b/deleted"] {
+        stores.put(key, "text");
+    }
+    stores.delete("/bucket/a.b/deleted");
+    // The first page has one version of `a-b/cut`, and ends with `a/1`.
+    let listing = stores.source.text("/bucket?versions");
+    let entry = |key: &str| {
+        let mut entries = listing.split("<Version>").skip(1);
+        let entry = entries.find(|entry| element(entry, "Key") == key).unwrap();
+        format!("<Version>{}</Version>", entry.split("</Version>").next().unwrap())
+    };
+    let first_page = document(&format!(
+        "<ListVersionsResult><IsTruncated>true</IsTruncated><NextKeyMarker>a/1</NextKeyMarker>\
+         {}{}</ListVersionsResult>",
+        entry("a-b/cut"),
+        entry("a/1")
+    ));
+    stores.rewrite(move |request, response| {
+        let is_first = request.contains("versions=")
+            && !request.contains("prefix=")
+            && !request.contains("key-marker=");
+        from_seaweedfs(if is_first { &first_page } else { &response })
+    });
+    for copied in [" 6 copied", " 0 copied"] {
+        stores.expect(CUT_OVER, 0, &["6 versions listed", copied, " 0 warnings"]);
+        stores.assert_equal();
+    }
+}
+
+#[test]
+#[ignore = "scenario"]
+fn scenario_the_default_settings_of_garage_and_seaweedfs_cause_no_warning() {
+    let mut stores = Stores::start();
+    stores.put("key", "text");
+    let garage_with = |keys: &[&str]| {
+        let grants =
+            keys.iter().map(|id| format!("<Grant><Grantee><ID>{id}</ID></Grantee></Grant>"));
+        let acl = document(&format!(
+            "<AccessControlPolicy><AccessControlList>{}</AccessControlList></AccessControlPolicy>",
+            grants.collect::<Vec<_>>().concat()
+        ));
+        move |request: &str, response: String| match request {
+            _ if request.contains("website=") => bare("204 No Content"),
+            _ if request.contains("acl=") => acl.clone(),
+            _ => response,
+        }
+    };
+    stores.rewrite(garage_with(&["GK1"]));
+    stores.expect(&["--verify"], 0, &[" 0 warnings"]);
+    stores.rewrite(garage_with(&["GK1", "GK2"]));
+    stores.expect(&[], 0, &["the acl setting is not copied"]);
+
+    let enforced = |request: &str, response: String| {
+        let setting = "<OwnershipControls><Rule><ObjectOwnership>BucketOwnerEnforced</ObjectOwnership>\
+                       </Rule></OwnershipControls>";
+        if request.contains("ownershipControls=") { document(setting) } else { response }
+    };
+    stores.rewrite(move |request, response| from_seaweedfs(&enforced(request, response)));
+    stores.expect(&[], 0, &[" 0 warnings"]);
+    stores.rewrite(enforced);
+    stores.expect(&[], 0, &["the ownershipControls setting is not copied"]);
+}
+
 #[test]
 #[ignore = "scenario"]
 fn scenario_a_source_without_listings_of_versions_is_imported_by_its_keys() {

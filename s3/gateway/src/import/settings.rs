@@ -14,7 +14,7 @@ use super::{
     job::Job,
     lifecycle_rules,
     report::Subject,
-    source::RequiredFeatures,
+    source::{RequiredFeatures, Source},
 };
 use crate::api::setting_table::{NOT_IMPORTED, OnImport, SETTINGS, Setting};
 
@@ -61,7 +61,7 @@ impl SourceSettings {
         }
         for name in NOT_IMPORTED.into_iter().filter(|name| !job.copies_later(name)) {
             match job.source.subresource(job.source_bucket, name).await {
-                Ok(Some(body)) => settings.note(name, &body),
+                Ok(Some(body)) => settings.note(job.source, name, &body),
                 Ok(None) => {}
                 Err(error) if error.is_transient() => return Err(error),
                 Err(error) => settings
@@ -137,13 +137,13 @@ impl SourceSettings {
         document.children.retain(|rule| rule.child(ENCRYPTION_OPTIONS[0]).is_some());
     }
 
-    fn note(&mut self, name: &str, body: &[u8]) {
+    fn note(&mut self, source: &Source, name: &str, body: &[u8]) {
         let is_set = match Element::parse(body) {
             Ok(acl) if name == "acl" => {
                 self.has_acls = !owner_of(&acl).is_empty();
                 grants_to_others(&acl)
             }
-            Ok(document) => is_set(name, &document),
+            Ok(document) => is_set(name, &document) && !is_seaweedfs_default(source, &document),
             Err(_) => !body.is_empty(),
         };
         if is_set && name == "uploads" {
@@ -263,6 +263,13 @@ fn is_set(name: &str, document: &Element) -> bool {
     }
 }
 
+/// Whether a document is the ownership setting that SeaweedFS shows for a bucket without one.
+fn is_seaweedfs_default(source: &Source, document: &Element) -> bool {
+    let ownership = document.child("Rule").and_then(|rule| rule.text_of("ObjectOwnership"));
+    ownership == Some("BucketOwnerEnforced")
+        && matches!(source, Source::Online(remote) if remote.is_seaweedfs())
+}
+
 /// Disables every lifecycle rule in a setting, because the rules would delete versions that the
 /// next run copies again.
 fn disabled(mut document: Element) -> Element {
@@ -298,14 +305,19 @@ pub(super) fn master_key_name(key_id: &str) -> &str {
     key_id.strip_prefix("arn:").and_then(|arn| arn.rsplit([':', '/']).next()).unwrap_or(key_id)
 }
 
-/// Whether an `AccessControlPolicy` names anyone but its owner.
+/// Whether an `AccessControlPolicy` names anyone but its owner. Garage names no owner, so its first
+/// grantee counts as one.
 pub(super) fn grants_to_others(acl: &Element) -> bool {
     let grants = acl.child("AccessControlList").into_iter().flat_map(|list| &list.children);
-    grants.filter_map(|grant| grant.child("Grantee")).any(|grantee| {
-        grantee.child("URI").is_some() || grantee.text_of("ID").unwrap_or_default() != owner_of(acl)
-    })
+    let grantees: Vec<&Element> = grants.filter_map(|grant| grant.child("Grantee")).collect();
+    let owner = acl.child("Owner").or(grantees.first().copied()).map_or("", id_of);
+    grantees.iter().any(|grantee| grantee.child("URI").is_some() || id_of(grantee) != owner)
 }
 
 fn owner_of(acl: &Element) -> &str {
-    acl.child("Owner").and_then(|owner| owner.text_of("ID")).unwrap_or_default()
+    acl.child("Owner").map_or("", id_of)
+}
+
+fn id_of(account: &Element) -> &str {
+    account.text_of("ID").unwrap_or_default()
 }

@@ -10,6 +10,7 @@ use std::{
 
 use axum::body::Body;
 use dulse_shared::clock::Clock;
+use http::{HeaderMap, header::SERVER};
 use http_body_util::BodyExt;
 use time::OffsetDateTime;
 use tokio::time::timeout;
@@ -33,6 +34,7 @@ pub struct Remote {
     client: HttpClient<Body>,
     signer: Signer,
     clock: Clock,
+    is_seaweedfs: AtomicBool,
 }
 
 impl Remote {
@@ -62,6 +64,7 @@ impl Remote {
             client,
             signer: Signer { scheme, authority, region, keys },
             clock: Clock::default(),
+            is_seaweedfs: AtomicBool::new(false),
         })
     }
 
@@ -71,6 +74,17 @@ impl Remote {
 
     pub fn is_tls(&self) -> bool {
         self.signer.scheme == "https"
+    }
+
+    /// Whether a response so far has named SeaweedFS as its server.
+    pub fn is_seaweedfs(&self) -> bool {
+        self.is_seaweedfs.load(Ordering::Relaxed)
+    }
+
+    fn note_server(&self, headers: &HeaderMap) {
+        if headers.get_all(SERVER).iter().any(|name| name.as_bytes().starts_with(b"SeaweedFS")) {
+            self.is_seaweedfs.store(true, Ordering::Relaxed);
+        }
     }
 
     /// Signs and sends a request. A status other than 2xx is an error.
@@ -88,7 +102,10 @@ impl Remote {
         let mut response = pin!(self.client.request(request));
         loop {
             match timeout(STALL_LIMIT, &mut response).await {
-                Ok(Ok(response)) => return Response::accept(response).await,
+                Ok(Ok(response)) => {
+                    self.note_server(response.headers());
+                    return Response::accept(response).await;
+                }
                 Ok(Err(error)) => return Err(RemoteError::Connection(describe(&error))),
                 Err(_) if has_progressed.swap(false, Ordering::Relaxed) => {}
                 Err(_) => return Err(stalled()),

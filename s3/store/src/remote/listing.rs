@@ -37,6 +37,19 @@ pub struct Cursor {
 }
 
 impl Cursor {
+    pub fn after(version: &Listed) -> Self {
+        Self { key: version.key.clone(), version_id: version.version_id.clone() }
+    }
+
+    /// The position after all versions of a key.
+    pub fn after_key(key: &str) -> Self {
+        Self { key: key.to_owned(), version_id: String::new() }
+    }
+
+    pub fn key_marker(&self) -> &str {
+        &self.key
+    }
+
     /// Whether the next page can have more versions of this key. MinIO appends its own state to the marker.
     pub fn may_continue(&self, key: &str) -> bool {
         self.key.starts_with(key)
@@ -52,6 +65,12 @@ pub struct Page {
     /// Whether the listing may omit keys, as MinIO's does: it does not list a key such as `a/b`
     /// while `a` has any version.
     pub may_hide_keys: bool,
+}
+
+impl Page {
+    pub fn into_versions_of(self, key: &str) -> Vec<Listed> {
+        self.versions.into_iter().filter(|version| version.key == key).collect()
+    }
 }
 
 /// One page of the keys that have a current version.

@@ -7,4 +7,5 @@ pub mod listing;
 pub(crate) mod read;
 pub mod request;
 pub mod response;
+pub mod seaweedfs;
 pub mod write;

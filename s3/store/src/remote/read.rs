@@ -49,6 +49,8 @@ impl Remote {
             {
                 Ok(None)
             }
+            // Garage responds like this for a bucket without a website.
+            Ok(response) if response.status == StatusCode::NO_CONTENT => Ok(None),
             response => response.map(Some),
         }
     }

@@ -1,8 +1,9 @@
 //! The keys of a bucket in a running S3 store.
 //!
 //! No single listing is trusted. SeaweedFS's listing of versions skips `a-b/` when a page ends
-//! inside `a/`, and Garage has none. So the current keys are listed afterwards, and each one that is
-//! new gets a listing of its own.
+//! inside `a/`, so each page is followed by listings of what it may have skipped. Garage has no
+//! listing of versions. The current keys of every source are listed last, and each one that is new
+//! gets a listing of its own.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,6 +14,7 @@ use dulse_s3_store::{
         error::RemoteError,
         listing::{Cursor, Listed, Page},
         request::Request,
+        seaweedfs::{Gaps, follows_versions, versions_prefix},
     },
 };
 use http::{Method, StatusCode};
@@ -30,22 +32,31 @@ const MAX_VERSIONS_PER_KEY: usize = 250_000;
 const HIDDEN_KEYS: &str = "MinIO does not list a key such as a/b while a key a has any version, so such keys are \
     not copied: search its drives for them, as \"Keys that MinIO hides\" in docs/reference/minio.md shows";
 const MISSED_KEYS: &str = "the source's listing of versions lacked some keys, which are copied too. Unless they were \
-    written meanwhile, it may also lack the old versions of deleted keys";
+    written meanwhile, it may also lack old versions: if the source is SeaweedFS behind a proxy, \
+    repeat the import without the proxy";
+const UNLISTABLE: &str = "SeaweedFS cannot list its oldest versions, because it has more than a page of them, \
+    and as many keys begin with it: delete some of its versions in the source";
 const NO_HISTORY: &str =
     "the source serves it but does not list it as a version: copy it with an S3 client";
 
-/// The position of the next listing page.
+/// The position of a listing page.
 enum NextPage {
-    Versions(Cursor),
+    Versions { prefix: String, cursor: Cursor },
     CurrentKeys(Option<String>),
+}
+
+impl NextPage {
+    fn first_under(prefix: String) -> Self {
+        Self::Versions { prefix, cursor: Cursor::default() }
+    }
 }
 
 pub(in crate::import) struct OnlineKeys<'a> {
     job: &'a Job<'a>,
     remote: &'a Remote,
     has_permissions: bool,
-    /// `None` after the last page.
-    next_page: Option<NextPage>,
+    /// The next page of each unfinished listing. The last one is fetched first.
+    next_pages: Vec<NextPage>,
     fetched: BTreeMap<String, Vec<Listed>>,
     /// The last key of the previous page and its versions so far, if the next page may have more of
     /// them.
@@ -59,7 +70,10 @@ impl<'a> OnlineKeys<'a> {
             job,
             remote,
             has_permissions: false,
-            next_page: Some(NextPage::Versions(Cursor::default())),
+            next_pages: vec![
+                NextPage::CurrentKeys(None),
+                NextPage::first_under(job.prefix().to_owned()),
+            ],
             fetched: BTreeMap::new(),
             unfinished: None,
             warned: BTreeSet::new(),
@@ -68,10 +82,12 @@ impl<'a> OnlineKeys<'a> {
 
     pub(super) async fn next(&mut self) -> ImportResult<Option<(String, History)>> {
         while self.fetched.is_empty()
-            && let Some(page) = self.next_page.take()
+            && let Some(page) = self.next_pages.pop()
         {
             match page {
-                NextPage::Versions(cursor) => self.fetch_versions(&cursor).await?,
+                NextPage::Versions { prefix, cursor } => {
+                    self.fetch_versions(prefix, &cursor).await?
+                }
                 NextPage::CurrentKeys(token) => self.fetch_current_keys(token.as_deref()).await?,
             }
         }
@@ -86,15 +102,15 @@ impl<'a> OnlineKeys<'a> {
         Ok(Some((key, History { listed, records: Vec::new() })))
     }
 
-    async fn fetch_versions(&mut self, cursor: &Cursor) -> ImportResult<()> {
+    async fn fetch_versions(&mut self, prefix: String, cursor: &Cursor) -> ImportResult<()> {
         let job = self.job;
-        let page = match list_versions(job, self.remote, job.prefix(), cursor).await {
+        let page = match list_versions(job, self.remote, &prefix, cursor).await {
             Err(ImportFailure::Source(error))
                 if error.status() == Some(StatusCode::NOT_IMPLEMENTED)
+                    && prefix == job.prefix()
                     && *cursor == Cursor::default() =>
             {
                 job.listings.note_lack_of_versions();
-                self.next_page = Some(NextPage::CurrentKeys(None));
                 return Ok(());
             }
             page => page?,
@@ -104,6 +120,9 @@ impl<'a> OnlineKeys<'a> {
         }
         if page.has_storage_classes {
             self.warn_once(STORAGE_CLASSES);
+        }
+        if self.remote.is_seaweedfs() {
+            return Box::pin(self.accept_with_gaps(&prefix, cursor, page)).await;
         }
         self.fetched.extend(self.unfinished.take());
         for version in page.versions {
@@ -116,7 +135,53 @@ impl<'a> OnlineKeys<'a> {
             self.unfinished = key.and_then(|key| self.fetched.remove_entry(&key));
         }
         self.fetched.retain(|key, _| !job.listings.was_listed_alone(key));
-        self.next_page = Some(page.next.map_or(NextPage::CurrentKeys(None), NextPage::Versions));
+        self.next_pages.extend(page.next.map(|cursor| NextPage::Versions { prefix, cursor }));
+        Ok(())
+    }
+
+    /// Accepts a page of SeaweedFS. The keys that its end may have cut or skipped are listed again,
+    /// so a key can appear on several pages, and is whole on the first one that keeps it.
+    async fn accept_with_gaps(
+        &mut self,
+        prefix: &str,
+        cursor: &Cursor,
+        page: Page,
+    ) -> ImportResult<()> {
+        let job = self.job;
+        // The first page under `a.` can end in the key `a`, after which SeaweedFS would list nothing.
+        let next = page.next.map(|next| {
+            let is_outside = *cursor == Cursor::default() && !next.key_marker().starts_with(prefix);
+            if is_outside { Cursor::after_key(prefix) } else { next }
+        });
+        let gaps = Gaps::at(next.as_ref().map_or("", Cursor::key_marker), prefix);
+        for version in page.versions {
+            let is_in_gap = gaps.prefixes.iter().any(|gap| version.key.starts_with(gap));
+            if version.key.starts_with(prefix) && !is_in_gap {
+                self.fetched.entry(version.key.clone()).or_default().push(version);
+            }
+        }
+        let earlier = Gaps::at(cursor.key_marker(), prefix);
+        for key in gaps.keys.into_iter().filter(|key| !earlier.keys.contains(key)) {
+            if let Err(failure) = self.complete(&key).await {
+                job.tolerate(Subject::Key(&key), failure).await?;
+            }
+        }
+        self.fetched.retain(|key, versions| !versions.is_empty() && job.listings.note(key));
+        let rest = next.map(|cursor| NextPage::Versions { prefix: prefix.to_owned(), cursor });
+        self.next_pages.extend(rest);
+        let new_gaps = gaps.prefixes.into_iter().filter(|gap| !earlier.prefixes.contains(gap));
+        self.next_pages.extend(new_gaps.rev().map(NextPage::first_under));
+        Ok(())
+    }
+
+    /// Fetches all versions of a key that a page of SeaweedFS may have cut or skipped.
+    async fn complete(&mut self, key: &str) -> ImportResult<()> {
+        let Self { job, remote, .. } = *self;
+        let page = list_versions(job, remote, &versions_prefix(key), &Cursor::default()).await?;
+        // That listing is cheap, and a key that has only its null version is never cut.
+        if !page.into_versions_of(key).is_empty() {
+            self.fetched.insert(key.to_owned(), versions_in_seaweedfs(job, remote, key).await?);
+        }
         Ok(())
     }
 
@@ -143,7 +208,7 @@ impl<'a> OnlineKeys<'a> {
                 job.tolerate(Subject::Key(&object.key), failure).await?;
             }
         }
-        self.next_page = page.next.map(|token| NextPage::CurrentKeys(Some(token)));
+        self.next_pages.extend(page.next.map(|token| NextPage::CurrentKeys(Some(token))));
         Ok(())
     }
 
@@ -197,6 +262,11 @@ async fn versions_of(
     remote: &Remote,
     key: &str,
 ) -> ImportResult<Option<Vec<Listed>>> {
+    if remote.is_seaweedfs() {
+        let versions = versions_in_seaweedfs(job, remote, key).await?;
+        let is_hidden = versions.is_empty() && is_served(job, remote, key).await?;
+        return Ok((!is_hidden).then_some(versions));
+    }
     let mut versions = Vec::new();
     let mut is_known_to_exist = false;
     let mut next = Some(Cursor::default());
@@ -205,7 +275,8 @@ async fn versions_of(
         let ends_with_another = page.versions.last().is_some_and(|last| last.key != key);
         versions.extend(page.versions.into_iter().filter(|version| version.key == key));
         check_count(key, &versions)?;
-        // SeaweedFS can list a key after the longer ones, so further pages are read if it exists.
+        // SeaweedFS behind a proxy is not recognized, and can list a key after the longer ones. So
+        // further pages are read if the key exists.
         if versions.is_empty() && !is_known_to_exist {
             if !is_served(job, remote, key).await? {
                 return Ok(Some(versions));
@@ -215,6 +286,42 @@ async fn versions_of(
         next = page.next.filter(|_| versions.is_empty() || !ends_with_another);
     }
     Ok(Some(versions).filter(|versions| !versions.is_empty()))
+}
+
+/// Lists one key's versions in SeaweedFS, where any number of longer keys can lie between its null
+/// version and the others. A version can appear twice.
+async fn versions_in_seaweedfs(
+    job: &Job<'_>,
+    remote: &Remote,
+    key: &str,
+) -> ImportResult<Vec<Listed>> {
+    let with_null = list_versions(job, remote, key, &Cursor::default()).await?;
+    let Some(after_null) = &with_null.next else { return Ok(with_null.into_versions_of(key)) };
+    let others = list_versions(job, remote, &versions_prefix(key), &Cursor::default()).await?;
+    let is_cut = others.next.iter().chain([after_null]).any(|next| next.key_marker() == key);
+    let mut versions = others.into_versions_of(key);
+    if !is_cut {
+        versions.extend(with_null.into_versions_of(key));
+        return Ok(versions);
+    }
+    // SeaweedFS can continue a key only under the key itself as the prefix.
+    while let Some(last) = versions.last() {
+        let page = list_versions(job, remote, key, &Cursor::after(last)).await?;
+        let is_last =
+            page.next.is_none() || page.versions.iter().any(|it| follows_versions(key, &it.key));
+        let mut more = page.into_versions_of(key);
+        if is_last {
+            versions.append(&mut more);
+            return Ok(versions);
+        }
+        more.retain(|version| version.version_id != NULL_VERSION);
+        if more.is_empty() {
+            break;
+        }
+        versions.append(&mut more);
+        check_count(key, &versions)?;
+    }
+    Err(ImportFailure::Refused(UNLISTABLE.to_owned()))
 }
 
 async fn is_served(job: &Job<'_>, remote: &Remote, key: &str) -> ImportResult<bool> {
@@ -235,7 +342,10 @@ async fn list_versions(
 ) -> ImportResult<Page> {
     let list = async |_| Ok(remote.list_versions(job.source_bucket, prefix, cursor).await?);
     let page = job.retry(list).await?;
-    check_prefix(&page.versions, prefix)?;
+    // SeaweedFS lists `a` under `a.`, because its versions are in `a.versions`.
+    if !remote.is_seaweedfs() {
+        check_prefix(&page.versions, prefix)?;
+    }
     Ok(page)
 }
 
