@@ -1,16 +1,23 @@
-"""Imports a MinIO that takes writes, compares the result through boto3, and races `mc mirror`.
+"""Imports from a MinIO that takes writes, and from a SeaweedFS and a Garage whose keys are hard to list.
 
-    scripts/check s3-import [--objects 100000] [--large-mib 5120] PART...
+    scripts/check s3-import [--objects 100000] [--large-mib 5120] [--seeds 0..100] PART...
 
-    benchmark   an import of all versions is timed beside `mc mirror` of the current ones, each into an
+    benchmark   an import of all of MinIO's versions is timed beside `mc mirror` of the current ones, each into an
                 empty dulse
-    cut-over    the import is killed twice under writes, resumed, and repeated with `--delete --verify`
+    cut-over    the import from MinIO is killed twice under writes, resumed, repeated with `--delete --verify`, and
+                compared through boto3
+    seaweedfs   each seed writes siblings such as a/, a-b/ and a.b/ around the end of a page, with or without
+                versions. It imports them with `--delete`, changes them, and imports again
+    garage      the same, without versions
 
-No import may take 512 MiB of memory. The objects have up to 4 KiB; half are in versioned buckets, and a tenth each
-have tags or are in a bucket with object lock.
+No import from MinIO may take 512 MiB of memory. Its objects have up to 4 KiB; half are in versioned buckets, and a
+tenth each have tags or are in a bucket with object lock. They need 15 GB of disk space.
 
-Needs 15 GB of disk space, GNU time, iproute2, micromamba, and root or user namespaces: everything runs in a network
-namespace that has only loopback. MC and MINIO name binaries to use instead of pinned ones.
+After an import of a seed that exits with 0, dulse must have exactly the versions that were written, in their order. The
+check's own record decides that, and never the source's listing. Nine in ten seeds must exit with 0.
+
+Needs GNU time, iproute2, micromamba, and root or user namespaces: everything runs in a network namespace that has only
+loopback. MC, MINIO, WEED and GARAGE name binaries to use instead of pinned ones.
 """
 
 import argparse
@@ -23,18 +30,23 @@ from botocore.exceptions import ClientError
 from import_comparison import differences
 from import_destination import empty_dulse
 from import_source import SMALL_BUCKETS, fill, key_of, writing
+from peer_seeds import import_seeds
+from peer_stores import PEERS
 
 from costs import record_cost
 from entry import run_check
 from expectations import Expectations
 from isolation import isolate
+from launcher import run
 from minio_client import Alias, Mc
 from programs import find_program
 from s3_client import S3
 from s3_endpoints import Minio
 from s3_server import ACCESS_KEY, SECRET_KEY
+from seeds import parse_seeds
 
-PARTS = ["benchmark", "cut-over"]
+MINIO_PARTS = ["benchmark", "cut-over"]
+PARTS = [*MINIO_PARTS, *PEERS]
 MAX_MEMORY_MIB = 512
 MAX_SHOWN_DIFFERENCES = 20
 BUCKET_FLAGS = {"locked": ["--with-lock"], "versioned": ["--with-versioning"]}
@@ -56,7 +68,7 @@ def benchmark(scratch: Path, source: S3, mc_program: str, expect: Expectations) 
                 dulse.measure(*mc.invocation(["mirror", "--quiet", f"minio/{it}", f"dulse/{it}"])) for it in buckets
             ]
             mirrored = [source.at(dulse.address).keys(bucket).keys() for bucket in buckets]
-        seconds, peak_mib = sum(run.seconds for run in runs), max(run.peak_mib for run in runs)
+        seconds, peak_mib = sum(each.seconds for each in runs), max(each.peak_mib for each in runs)
         print(
             f"{workload}: import {imported.seconds:.1f} s, {imported.peak_mib:.0f} MiB;"
             f" mc mirror {seconds:.1f} s, {peak_mib:.0f} MiB",
@@ -90,10 +102,23 @@ def cut_over(scratch: Path, source: S3, objects: int, expect: Expectations) -> N
         expect.equal("differences", list(found), [])
 
 
+def from_minio(scratch: Path, programs: dict[str, str], args: argparse.Namespace, expect: Expectations) -> None:
+    started = time.monotonic()
+    with Minio(scratch / "minio", programs["minio"]) as server:
+        source = server.s3
+        fill(source, server.boto, args.objects, args.large_mib << 20)
+        print(f"filled MinIO in {time.monotonic() - started:.0f} s", flush=True)
+        if "benchmark" in args.names:
+            benchmark(scratch, source, programs["mc"], expect)
+        if "cut-over" in args.names:
+            cut_over(scratch, source, args.objects, expect)
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(prog="scripts/check s3-import")
     parser.add_argument("--objects", type=int, default=100_000)
     parser.add_argument("--large-mib", type=int, default=5120)
+    parser.add_argument("--seeds", type=parse_seeds, default="0..100")
     parser.add_argument("names", nargs="+", metavar="PART")
     args = parser.parse_args()
     names = args.names
@@ -101,17 +126,19 @@ def main() -> int:
         parser.error(f"unknown part {unknown[0]!r}: choose from {', '.join(PARTS)}")
     if args.objects < 3000 or args.large_mib < 200:
         parser.error("with fewer than 3000 objects or 200 MiB, the import ends before it can be killed")
-    scratch, mc, minio = Path(os.environ["SCRATCH"]), find_program("mc"), find_program("minio")
+    peers = [name for name in PEERS if name in names]
+    needs_minio = any(name in MINIO_PARTS for name in names)
+    programs = {name: find_program(name) for name in (*peers, *(("mc", "minio") if needs_minio else ()))}
+    scratch = Path(os.environ["SCRATCH"])
     isolate(scratch)
     expect, started = Expectations(), time.monotonic()
-    with Minio(scratch / "minio", minio) as server:
-        source = server.s3
-        fill(source, server.boto, args.objects, args.large_mib << 20)
-        print(f"filled MinIO in {time.monotonic() - started:.0f} s", flush=True)
-        if "benchmark" in names:
-            benchmark(scratch, source, mc, expect)
-        if "cut-over" in names:
-            cut_over(scratch, source, args.objects, expect)
+    if needs_minio:
+        from_minio(scratch, programs, args, expect)
+    if peers:
+        # On a disk, syncs would take most of the time.
+        run("mount", "-t", "tmpfs", "tmpfs", scratch)
+    for name in peers:
+        import_seeds(scratch, name, programs[name], args.seeds, expect)
     print(f"{expect.met} expectations met, {expect.violated} violated, in {time.monotonic() - started:.0f} s")
     return 1 if expect.violated else 0
 
