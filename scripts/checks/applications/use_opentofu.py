@@ -96,7 +96,7 @@ def verify_buckets(job: Job) -> None:
     website = f"{urlsplit(job.endpoints[2]).hostname}:{WEBSITE_PORT}"
     for bucket, path, expected in (
         (SITE, "/public/", (200, None)),
-        (SITE, "/old/a", (301, f"http://{SITE}/public/a")),
+        (SITE, "/old/a", (301, "/public/a")),
         (SITE, "/private", (302, "https://login.example/denied.html")),
         (ARCHIVE, "/a", (301, "http://www.example/a")),
     ):
