@@ -229,18 +229,19 @@ impl Form {
         let mut parser = FormParser::new(&self.boundary);
         parser.push(&self.start);
         let body = body.clone();
-        let reader = FileReader { parser, position: Position::BeforeFile, len: 0, body, max_bytes };
+        let reader = FileReader { parser, position: Position::Before, len: 0, body, max_bytes };
         stream::try_unfold(reader, |mut reader| async move {
             Ok(reader.next().await?.map(|chunk| (chunk, reader)))
         })
     }
 }
 
+/// Where the reader is, relative to the file's part.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Position {
-    BeforeFile,
-    InFile,
-    AfterFile,
+    Before,
+    Inside,
+    After,
 }
 
 struct FileReader {
@@ -259,14 +260,14 @@ impl FileReader {
                 (Event::Part(headers), _) => {
                     self.begin_part(&name_of(&disposition_of(&headers)))?
                 }
-                (Event::Data(chunk), Position::InFile) => {
+                (Event::Data(chunk), Position::Inside) => {
                     self.len += chunk.len() as u64;
                     if self.len > self.max_bytes {
                         return Err(too_large(self.max_bytes));
                     }
                     return Ok(Some(chunk));
                 }
-                (Event::PartEnd, Position::InFile) => self.position = Position::AfterFile,
+                (Event::PartEnd, Position::Inside) => self.position = Position::After,
                 (Event::Data(_) | Event::PartEnd, _) => {}
             }
         }
@@ -274,13 +275,13 @@ impl FileReader {
     }
 
     fn begin_part(&mut self, name: &str) -> S3Result<()> {
-        if self.position == Position::AfterFile && has_effect(name) {
+        if self.position == Position::After && has_effect(name) {
             return Err(malformed(format!(
                 "the field {name:?} follows `file`, which must be last"
             )));
         }
         if name == "file" {
-            self.position = Position::InFile;
+            self.position = Position::Inside;
         }
         Ok(())
     }
