@@ -7,6 +7,7 @@ use std::{
     fs::{File, OpenOptions},
     io::{self, Write},
     os::unix::fs::{FileExt, OpenOptionsExt},
+    panic::RefUnwindSafe,
     path::{Path, PathBuf},
     sync::{
         Arc,
@@ -132,6 +133,9 @@ struct Shared {
     has_written: Condvar,
     progress: Mutex<()>,
 }
+
+// The released `AccessLog` is unwind safe, and the mutex guards no data.
+impl RefUnwindSafe for Shared {}
 
 impl LogWriter {
     pub(super) fn start(output: Output, dropped: Counter) -> io::Result<Self> {
