@@ -34,11 +34,11 @@ pub struct Setting {
 /// How an import treats a setting of the source's bucket.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum OnImport {
-    /// Every run copies it.
+    /// Every run copies the setting.
     Overwrite,
-    /// It is copied unless the bucket has its own, which an operator may have adapted.
+    /// The setting is copied unless the bucket has its own, which an operator may have adapted.
     CopyOnce,
-    /// Like `CopyOnce`, and the bucket fails without it, because it protects the objects.
+    /// Like `CopyOnce`, but the import of the bucket fails without the setting, which protects objects.
     Require,
 }
 
