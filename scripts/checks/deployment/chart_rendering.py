@@ -221,6 +221,22 @@ def check_subchart() -> None:
     passed("as a subchart, an ordinary job creates the buckets, and is replaced when it changes")
 
 
+def check_backup() -> None:
+    expect("a backup without a claim", "CronJob/dulse-backup" in render(CLUSTER), False)
+    backup = {"existingClaim": "mine", "flags": ["--keep-daily=14"]}
+    resources = render({**CLUSTER, "catalog": MINE, "backup": backup})
+    pod = resources["CronJob/dulse-backup"]["spec"]["jobTemplate"]["spec"]["template"]["spec"]
+    [container] = pod["containers"]
+    command = "dulse cluster backup /backup/dulse --name=nightly --max-age=2d --keep-daily=14"
+    expect("the backup's command", container["command"], command.split())
+    expect("the backup's claim", pod["volumes"][0]["persistentVolumeClaim"], {"claimName": "mine"})
+    variables = {variable["name"] for variable in container["env"]}
+    needed = {"DULSE_MASTER", "DULSE_CLUSTER_SECRET_FILE", "DULSE_CATALOG_URL_FILE"}
+    expect("variables that the backup lacks", needed - variables, set())
+    expect("the backup's user", pod["securityContext"], pods(resources)[0]["securityContext"])
+    passed("a claim adds a nightly backup, which reaches the masters and the catalog")
+
+
 def check_upgrade() -> None:
     # With --reuse-values, the new templates get the release's defaults too.
     reused = Path(shutil.copytree(CHART, SCRATCH / "reused"))
@@ -248,6 +264,7 @@ def main() -> None:
     check_addresses()
     check_websites()
     check_master_storage()
+    check_backup()
     check_drain()
     check_openshift()
     check_subchart()

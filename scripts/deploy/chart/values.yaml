@@ -181,3 +181,15 @@ securityContext:
   readOnlyRootFilesystem: true
   capabilities:
     drop: [ALL]
+
+# A CronJob that runs `dulse cluster backup --name nightly` into the directory `dulse` of a claim.
+backup:
+  # Create the claim yourself, on other disks than the servers'. If empty, there is no backup.
+  existingClaim: ""
+  schedule: "0 2 * * *"
+  # The age at which the status reports the backup as late.
+  maxAge: 2d
+  # Further flags, such as --keep-daily=14.
+  flags: []
+  resources:
+    requests: {cpu: 100m, memory: 256Mi}

@@ -1,4 +1,4 @@
-{{/* What the servers and the job of apply.yaml have in common. */}}
+{{/* What the servers and the jobs of apply.yaml and backup.yaml have in common. */}}
 
 {{- define "dulse.podSettings" -}}
 automountServiceAccountToken: false
