@@ -35,6 +35,7 @@ use dulse_s3_store::{
         walk::Walk,
     },
 };
+use dulse_shared::wire::Code;
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use tokio::sync::Semaphore;
 
@@ -69,8 +70,18 @@ pub async fn expire(store: &Store) -> Result<()> {
     result
 }
 
+/// Whether an error says that the catalog is unavailable for now, so that the same rows can be
+/// handled later.
+pub(super) fn is_outage(error: &Error) -> bool {
+    match error {
+        Error::OutcomeUnknown(_) => true,
+        Error::Cluster(problem) => matches!(problem.code, Code::NotReady | Code::NoLeader),
+        _ => false,
+    }
+}
+
 /// Applies lifecycle rules to a key range of one table. A bucket or row that fails does not block
-/// the others.
+/// the others, unless the catalog is unavailable.
 pub(super) async fn expire_range(
     store: &Store,
     range: &Range<String>,
@@ -101,8 +112,10 @@ pub(super) async fn expire_range(
                 _ => pass.abort_uploads(upload_expiry.as_ref()).await,
             }
         };
-        if let Err(error) = expired.await {
-            result = Err(Error::internal(format!("bucket {name}: {error}")));
+        match expired.await {
+            Ok(()) => {}
+            Err(error) if is_outage(&error) => return Err(error),
+            Err(error) => result = Err(Error::internal(format!("bucket {name}: {error}"))),
         }
         if slice.stops_at(store, keys::with_prefix(table.in_bucket(name)).end) {
             break;

@@ -278,8 +278,10 @@ impl Scheduler {
                 && self.has_work(work, is_pass_due).await
                 && self.may_delete().await
             {
-                self.report(name, self.run_shared(work, is_pass_due).await.err(), &mut last_error);
-                if is_pass_due {
+                let mut is_still_due = is_pass_due;
+                let result = self.run_shared(work, &mut is_still_due).await;
+                self.report(name, result.err(), &mut last_error);
+                if is_pass_due && !is_still_due {
                     next_pass_at = Instant::now() + self.duration_of(ticks);
                 }
             }
@@ -303,7 +305,10 @@ impl Scheduler {
             == Ok(true)
     }
 
-    async fn run_shared(&self, work: Work, is_pass_due: bool) -> Result<()> {
+    /// Begins a pass if one is due, and works on the free ranges. Clears `is_pass_due`, unless an
+    /// outage has interrupted the beginning of the pass.
+    async fn run_shared(&self, work: Work, is_pass_due: &mut bool) -> Result<()> {
+        let begins_pass = std::mem::take(is_pass_due);
         let store = &self.storage.store;
         let state = *self.state.lock();
         let (counter, what) = match work {
@@ -318,7 +323,8 @@ impl Scheduler {
         };
         let shared = SharedWork { work, storage: &self.storage, collector: &self.collector };
         let pass = Box::pin(async {
-            let begun = if is_pass_due { shared.begin_pass().await } else { Ok(()) };
+            let begun = if begins_pass { shared.begin_pass().await } else { Ok(()) };
+            *is_pass_due = shared.is_interruption(&begun);
             begun.and(shared.drain().await)
         });
         log_progress(pass, counter, what).await

@@ -38,6 +38,7 @@ pub(crate) struct SharedWork<'a> {
 
 impl SharedWork<'_> {
     /// Begins a pass over all rows, except for the ranges that earlier passes have left unfinished.
+    /// After an error that [`Self::is_interruption`] accepts, the caller must begin it again.
     pub(crate) async fn begin_pass(&self) -> Result<()> {
         let store = &self.storage.store;
         let is_shared = store.has_level(FeatureLevel::SHARED_WORK);
@@ -54,6 +55,9 @@ impl SharedWork<'_> {
         for table in tables {
             for gap in range_leases::gaps(table, &unfinished) {
                 let (remainder, outcome) = self.run_slice(&RangeLease::large(gap)).await;
+                if self.is_interruption(&outcome) {
+                    return outcome;
+                }
                 range_leases::add(store, self.work, &remainder).await?;
                 result = result.and(outcome);
             }
@@ -62,6 +66,7 @@ impl SharedWork<'_> {
     }
 
     /// Leases and processes ranges until none is free. Rows that fail are left to the next pass.
+    /// A range that an outage interrupts stays stored, and is taken again when its lease ends.
     pub(crate) async fn drain(&self) -> Result<()> {
         let store = &self.storage.store;
         let mut result = Ok(());
@@ -71,10 +76,19 @@ impl SharedWork<'_> {
         let mut next = range_leases::take_next(store, self.work, None, &[]).await?;
         while let Some(held) = next {
             let (remainder, outcome) = self.run_slice(&held.value).await;
+            if self.is_interruption(&outcome) {
+                return outcome;
+            }
             result = result.and(outcome);
             next = range_leases::take_next(store, self.work, Some(&held), &remainder).await?;
         }
         result
+    }
+
+    /// Whether an outage of the catalog has kept lifecycle rules from rows that would otherwise wait
+    /// for the next pass. Garbage collection needs no such care, because it has a pass at every tick.
+    pub(crate) fn is_interruption(&self, outcome: &Result<()>) -> bool {
+        self.work == Work::Lifecycle && outcome.as_ref().is_err_and(lifecycle::is_outage)
     }
 
     /// Works on a range for one time slice. Returns the remainder of the range together with the

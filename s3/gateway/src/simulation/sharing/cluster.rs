@@ -1,4 +1,4 @@
-//! A catalog without faults, whose gateways take turns at each scan.
+//! A catalog whose only fault is an outage, and whose gateways take turns at each scan.
 
 use std::{ops::Range, sync::Arc, time::Duration};
 
@@ -17,7 +17,7 @@ use dulse_s3_store::{
     error::Result,
     metadata::{keys::Table, store::Store},
 };
-use dulse_shared::{clock::Clock, id::Fid};
+use dulse_shared::{clock::Clock, id::Fid, wire::Code};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use rand::{SeedableRng, rngs::StdRng};
@@ -31,6 +31,8 @@ pub(super) struct Cluster {
     pub(super) clock: Clock,
     pub(super) level: Mutex<FeatureLevel>,
     pub(super) scan_time: Mutex<Duration>,
+    /// The number of the next commits of objects that find the catalog unavailable.
+    pub(super) refused_commits: Mutex<usize>,
     rows: MemoryCatalog,
     commits: Mutex<Vec<Commit>>,
 }
@@ -41,6 +43,7 @@ impl Cluster {
             clock: Clock::manual(1_800_000_000_000_000_000),
             level: Mutex::new(FeatureLevel::SHARED_WORK),
             scan_time: Mutex::default(),
+            refused_commits: Mutex::default(),
             rows: MemoryCatalog::default(),
             commits: Mutex::default(),
         })
@@ -92,6 +95,11 @@ impl Catalog for Cluster {
     }
 
     fn commit<'a>(&'a self, commit: &'a Commit) -> BoxFuture<'a, Result<CommitOutcome, Problem>> {
+        let mut refused = self.refused_commits.lock();
+        if *refused > 0 && commit.rows.iter().any(|(key, _)| Table::Objects.contains(key)) {
+            *refused -= 1;
+            return Box::pin(async { Err(Problem::new(Code::NotReady, "the database restarts")) });
+        }
         self.commits.lock().push(commit.clone());
         self.rows.commit(commit)
     }

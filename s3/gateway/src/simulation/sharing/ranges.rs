@@ -126,6 +126,24 @@ fn a_dead_gateway_delays_only_its_range_and_only_until_the_lease_ends() {
 }
 
 #[test]
+fn a_lifecycle_pass_continues_after_an_outage_of_the_catalog() {
+    let cluster = Cluster::new();
+    let gateway = Gateway::start(&cluster, 0);
+    gateway.create_bucket("bucket", None, EXPIRY);
+    gateway.add_objects("bucket", 0..2_000, OLD);
+    let shared = gateway.shared(Work::Lifecycle);
+    *cluster.refused_commits.lock() = 100;
+    assert!(shared.is_interruption(&finish(shared.begin_pass())));
+    gateway.begin_pass(Work::Lifecycle);
+
+    *cluster.refused_commits.lock() = 100;
+    assert!(shared.is_interruption(&finish(shared.drain())));
+    cluster.clock.advance(LEASE);
+    finish(gateway.drain(Work::Lifecycle));
+    assert_eq!((cluster.rows_in(Table::Objects), cluster.rows_in(Table::Lease)), (0, 0));
+}
+
+#[test]
 fn a_pass_ends_although_no_gateway_lives_as_long_as_it_takes() {
     let cluster = Cluster::new();
     let first = Gateway::start(&cluster, 0);
