@@ -23,7 +23,7 @@ const COMMAND_GROUPS: [CommandGroups; 5] = [
             "server", "status", "s3", "put", "get", "delete", "lookup", "cluster", "volume",
             "minio",
         ],
-        recovery: &["check", "export"],
+        recovery: &["restore", "check", "export"],
     },
     CommandGroups {
         parent: "cluster",

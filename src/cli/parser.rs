@@ -23,8 +23,8 @@ use super::{
 use crate::{
     commands::{
         ChangesArgs, CheckArgs, ClusterCommand, CollectionCommand, DeleteArgs, ExportArgs, GetArgs,
-        ImportEcArgs, LookupArgs, MinioArgs, PutArgs, S3GatewayArgs, StatusArgs, VolumeArgs,
-        benchmark::BenchmarkArgs, refuse_master_flag,
+        ImportEcArgs, LookupArgs, MinioArgs, PutArgs, RestoreDataArgs, S3GatewayArgs, StatusArgs,
+        VolumeArgs, benchmark::BenchmarkArgs, refuse_master_flag,
     },
     flags::{DEFAULTS_VARIABLE, MasterArgs, ServerArgs, expand_in},
 };
@@ -80,6 +80,7 @@ pub(crate) enum Command {
     Lookup(LookupArgs),
     Changes(ChangesArgs),
     Status(StatusArgs),
+    Restore(Box<RestoreDataArgs>),
     #[command(subcommand)]
     Cluster(ClusterCommand),
     #[command(subcommand)]

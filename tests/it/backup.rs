@@ -16,6 +16,7 @@ mod lost_masters;
 mod lost_volume;
 mod mirror;
 mod model;
+mod partial;
 mod promotion;
 mod repeated_rebuilds;
 mod restore;

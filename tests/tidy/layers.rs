@@ -89,7 +89,19 @@ const LAYERS: &[(&str, &[&str])] = &[
             "generation_args",
         ],
     ),
-    ("backup/server/src/", &["credential", "port", "fid_restore", "upload", "volumes", "catalog"]),
+    (
+        "backup/server/src/",
+        &[
+            "credential",
+            "port",
+            "objects",
+            "fid_restore",
+            "cluster_access",
+            "upload",
+            "volumes",
+            "catalog",
+        ],
+    ),
     (
         "client/benchmark/src/",
         &[
@@ -215,6 +227,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "shared/protocol/src/",
         &[
+            "needle_restore",
             "body_custody",
             "coding_poll",
             "call",

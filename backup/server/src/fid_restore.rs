@@ -3,42 +3,36 @@
 //! Every needle is verified and compared with the cluster's before any is written. A manifest is written last, so that its file
 //! is never visible without its chunks.
 
-use std::{collections::HashSet, fmt::Display, future::ready, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeSet, HashSet},
+    fmt::Display,
+    future::ready,
+    sync::Arc,
+};
 
 use axum::{
-    http::{HeaderValue, Method, Request, header},
+    http::{HeaderValue, Method, header},
     response::Response,
 };
 use dulse_backup_directory::Generation;
-use dulse_client::{Client, ClientError};
-use dulse_process::one_line;
+use dulse_client::Client;
+use dulse_protocol::needle_restore::RestoreMode;
+use dulse_s3::HttpTransport;
 use dulse_shared::{
-    clock::Clock,
-    id::{Fid, Ttl},
-    net::{
-        gateway::Caller,
-        peer::PeerError,
-        public_url::direct_address,
-        token::{Claim, TokenKeys},
-    },
+    id::{Fid, Ttl, VolumeId},
+    net::token::TokenKeys,
+    size::ByteSize,
     wire::Code,
 };
-use dulse_volume::{
-    http::archive::{ArchivePort, DAMAGE_ADVICE},
-    reader::Found,
-};
+use dulse_volume::{http::archive::DAMAGE_ADVICE, reader::Found};
 use futures_util::TryStreamExt;
 
 use super::{
+    cluster_access::{ClusterAccess, Refusal},
     upload::{NeedleRequest, upload_of},
-    volumes::Volumes,
+    volumes::BackupFiles,
 };
 
-/// The timeout of a request, before time is added for its body. A server may queue an upload for a
-/// minute before it reports that it is overloaded.
-const BASE_TIMEOUT: Duration = Duration::from_secs(90);
-/// The lowest upload rate that a request's timeout allows for.
-const MIN_BYTES_PER_SEC: u64 = 128 << 10;
 const UNDER_A_NEW_FID: &str = "download the file from `dulse cluster serve-backup`, and store it \
                                under a new fid with `dulse put`";
 
@@ -47,15 +41,30 @@ pub enum Restored {
     /// Nothing was written, because the cluster already has the backup's content.
     Unchanged,
     /// The file was written. Its TTL, if it has one, starts again now.
-    Written { ttl: Ttl },
+    Written { ttl: Ttl, has_replaced: bool },
+}
+
+/// Why a file was not restored.
+#[derive(Debug)]
+pub enum NotRestored {
+    /// The cluster has other content under this fid, of the file or of a chunk, or corrupt content.
+    Differs(Fid),
+    /// The message says what has failed, and what to do instead.
+    Failed(String),
 }
 
 pub struct FidRestore {
-    backup: ArchivePort,
-    client: Client,
-    tokens: TokenKeys,
+    generation: Arc<Generation>,
+    pub files: BackupFiles,
+    cluster: ClusterAccess,
+    /// The volumes that are known to be erasure-coded.
+    coded: BTreeSet<VolumeId>,
     /// Whether to overwrite a needle whose content differs from the backup's.
     may_overwrite: bool,
+    /// Whether to write a file even if it has the backup's content, which restores its metadata.
+    rewrites: bool,
+    /// Whether to decide as usual, but write nothing.
+    pub is_dry_run: bool,
 }
 
 /// What the cluster has under a fid, compared with the backup.
@@ -74,56 +83,91 @@ struct ComparedNeedle {
 
 /// Why a needle was not restored.
 struct Failure {
-    message: String,
-    /// Whether repeating the command may succeed. If so, the failed write may have taken effect.
-    is_transient: bool,
+    cause: NotRestored,
+    /// Whether the file may exist after all, or come to exist when the command is repeated. Its
+    /// restored chunks are then kept.
+    keeps_chunks: bool,
 }
 
 impl FidRestore {
+    /// Restores through the public fid API, at any feature level.
     pub fn new(
         generation: Arc<Generation>,
         client: Client,
         tokens: TokenKeys,
         may_overwrite: bool,
     ) -> Self {
-        let archive = Arc::new(Volumes::of(generation));
-        let backup = ArchivePort { archive, caller: Caller::Public };
-        Self { backup, client, tokens, may_overwrite }
+        let cluster = ClusterAccess::Public { client: Box::new(client), tokens: Box::new(tokens) };
+        Self { rewrites: may_overwrite, ..Self::with(generation, cluster, may_overwrite) }
     }
 
-    /// Restores the file with this fid, and its chunks. An error says why that failed, and what to
-    /// do instead.
-    pub async fn restore(&self, fid: Fid) -> Result<Restored, String> {
-        let chunks = self.backup.chunks(fid).await.map_err(|problem| problem.message)?;
-        let file = self.compare(fid).await.map_err(|failure| failure.message)?;
+    /// Restores through the cluster ports of `volumes`, also into full volumes, and never over a
+    /// concurrent upload. The cluster must have feature level 7.
+    pub fn on_cluster_ports(
+        generation: Arc<Generation>,
+        volumes: Arc<dyn HttpTransport>,
+        coded: BTreeSet<VolumeId>,
+        may_overwrite: bool,
+    ) -> Self {
+        Self { coded, ..Self::with(generation, ClusterAccess::ClusterPort(volumes), may_overwrite) }
+    }
+
+    fn with(generation: Arc<Generation>, cluster: ClusterAccess, may_overwrite: bool) -> Self {
+        Self {
+            files: BackupFiles::of(generation.clone()),
+            generation,
+            cluster,
+            coded: BTreeSet::new(),
+            may_overwrite,
+            rewrites: false,
+            is_dry_run: false,
+        }
+    }
+
+    /// Restores the file with this fid, and its chunks.
+    pub async fn restore(&self, fid: Fid) -> Result<Restored, NotRestored> {
+        let chunks = self.files.0.chunks(fid).await;
+        let chunks = chunks.map_err(|problem| NotRestored::Failed(problem.message))?;
+        let file = self.compare(fid).await.map_err(|failure| failure.cause)?;
         let ttl = file.ttl;
         let mut listed = HashSet::from([fid]);
         let mut needles = Vec::new();
         for chunk in chunks.into_iter().filter(|chunk| listed.insert(*chunk)) {
-            needles.push(self.compare(chunk).await.map_err(|failure| failure.message)?);
+            needles.push(self.compare(chunk).await.map_err(|failure| failure.cause)?);
         }
         needles.push(file);
-        if !self.may_overwrite {
-            if let Some(changed) = needles.iter().find(|it| it.current == ClusterContent::Different)
-            {
-                return Err(format!(
-                    "needle {} has other content now, or is corrupt: replace it with --may-lose, or \
-                     {UNDER_A_NEW_FID}",
-                    changed.fid
-                ));
-            }
-            if needles.iter().all(|needle| needle.current == ClusterContent::Same) {
-                return Ok(Restored::Unchanged);
-            }
+        let changed = needles.iter().find(|it| it.current == ClusterContent::Different);
+        let has_replaced = changed.is_some();
+        if let Some(changed) = changed.filter(|_| !self.may_overwrite) {
+            return Err(NotRestored::Differs(changed.fid));
+        }
+        if !self.rewrites && needles.iter().all(|needle| needle.current == ClusterContent::Same) {
+            return Ok(Restored::Unchanged);
         }
         // Also rewrite unchanged chunks that have a TTL, which would otherwise expire before their
-        // manifest, and the file itself, whose metadata may have changed.
+        // manifest.
         needles.retain(|needle| {
             needle.current != ClusterContent::Same
                 || !needle.ttl.is_none()
-                || (needle.fid == fid && self.may_overwrite)
+                || (needle.fid == fid && self.rewrites)
         });
-        self.write_all(&needles).await.map(|()| Restored::Written { ttl })
+        needles.iter().try_for_each(|needle| self.refuse_coded(needle.fid.volume))?;
+        if !self.is_dry_run {
+            self.write_all(&needles).await?;
+        }
+        Ok(Restored::Written { ttl, has_replaced })
+    }
+
+    fn refuse_coded(&self, id: VolumeId) -> Result<(), NotRestored> {
+        if !self.coded.contains(&id) {
+            return Ok(());
+        }
+        let bytes = self.generation.manifest.volume(id).map_or(0, |entry| entry.files[0].bytes);
+        Err(NotRestored::Failed(format!(
+            "volume {id} is erasure-coded: run `dulse volume decode {id}`, which needs about {} for \
+             each replica, then repeat this command, and run `dulse volume encode {id}`",
+            ByteSize(bytes)
+        )))
     }
 
     async fn compare(&self, fid: Fid) -> Result<ComparedNeedle, Failure> {
@@ -134,104 +178,105 @@ impl FidRestore {
         }
         let mut request = NeedleRequest::for_itself();
         request.headers.insert(header::ACCEPT_ENCODING, HeaderValue::from_static("gzip"));
-        let current = match self.send(Method::GET, fid, request).await {
+        let current = match self.cluster.send(Method::GET, fid, request).await {
             Ok(response) if has_content_of(&response, &needle) => ClusterContent::Same,
-            Ok(_) => ClusterContent::Different,
-            Err(error) if error.code() == Some(Code::Corrupt) => ClusterContent::Different,
-            Err(ClientError::Peer(PeerError::Refused { status: 404, code: None, .. })) => {
-                ClusterContent::Absent
-            }
-            Err(error) => return Err(Failure::of_cluster(fid, &error)),
+            Ok(_) | Err(Refusal { code: Some(Code::Corrupt), .. }) => ClusterContent::Different,
+            Err(Refusal { code: Some(Code::NotFound), .. }) => ClusterContent::Absent,
+            Err(refusal) => return Err(Failure::of_cluster(fid, &refusal)),
         };
         Ok(ComparedNeedle { fid, current, ttl: needle.meta().ttl })
     }
 
     /// Writes the needles in order. After a permanent failure, deletes the chunks that it has
     /// created, because no manifest will ever list them.
-    async fn write_all(&self, needles: &[ComparedNeedle]) -> Result<(), String> {
+    async fn write_all(&self, needles: &[ComparedNeedle]) -> Result<(), NotRestored> {
         for (position, needle) in needles.iter().enumerate() {
-            let Err(Failure { mut message, is_transient }) = self.write(needle.fid).await else {
+            let Err(Failure { mut cause, keeps_chunks }) = self.write(needle).await else {
                 continue;
             };
-            if is_transient {
-                return Err(message);
-            }
-            for chunk in
-                needles[..position].iter().filter(|it| it.current == ClusterContent::Absent)
+            if !keeps_chunks
+                && let Err(refusal) = self.delete_created(&needles[..position]).await
+                && let NotRestored::Failed(message) = &mut cause
             {
-                let deleted = self.send(Method::DELETE, chunk.fid, NeedleRequest::for_itself());
-                if let Err(error) = deleted.await {
-                    message += &format!("; restored chunks remain: {}", one_line(&error));
-                    break;
-                }
+                *message += &format!("; restored chunks remain: {}", refusal.message);
             }
-            return Err(message);
+            return Err(cause);
         }
         Ok(())
     }
 
-    async fn write(&self, fid: Fid) -> Result<(), Failure> {
+    async fn delete_created(&self, written: &[ComparedNeedle]) -> Result<(), Refusal> {
+        for chunk in written.iter().filter(|it| it.current == ClusterContent::Absent) {
+            self.cluster.send(Method::DELETE, chunk.fid, NeedleRequest::for_itself()).await?;
+        }
+        Ok(())
+    }
+
+    async fn write(&self, compared: &ComparedNeedle) -> Result<(), Failure> {
+        let fid = compared.fid;
         let needle = self.find(fid).await?;
         let upload = upload_of(&needle).await.map_err(Failure::of_backup)?;
-        let response = self.send(Method::PUT, fid, upload).await;
-        if has_content_of(&response.map_err(|error| Failure::of_cluster(fid, &error))?, &needle) {
+        let mode = match compared.current {
+            ClusterContent::Absent => RestoreMode::Missing,
+            ClusterContent::Same | ClusterContent::Different => RestoreMode::Replace,
+        };
+        let response = self.cluster.put(fid, upload, mode).await;
+        if has_content_of(&response.map_err(|refusal| Failure::of_cluster(fid, &refusal))?, &needle)
+        {
             return Ok(());
         }
-        let message = format!(
-            "checksum mismatch in the upload of needle {fid}: repeat the command with --may-lose"
-        );
-        Err(Failure { message, is_transient: true })
+        Err(Failure::transient(format!(
+            "checksum mismatch in the upload of needle {fid}: repeat the command, and let it \
+             replace the file"
+        )))
     }
 
     async fn find(&self, fid: Fid) -> Result<Found, Failure> {
-        self.backup.find(fid).await.map_err(|problem| Failure::lasting(problem.message))
+        self.files.0.find(fid).await.map_err(|problem| Failure::lasting(problem.message))
     }
+}
 
-    /// Sends a request once, to any replica. A server forwards what it cannot serve itself.
-    async fn send(
-        &self,
-        method: Method,
-        fid: Fid,
-        request: NeedleRequest,
-    ) -> Result<Response, ClientError> {
-        let NeedleRequest { query, mut headers, body, body_bytes } = request;
-        let locations = self.client.lookup(fid.volume).await?;
-        let server = locations.first().ok_or(ClientError::NotFound(fid))?;
-        // Sign the token here, because no master issues one that lets an existing fid become a
-        // chunk manifest.
-        let key = if method.is_safe() { &self.tokens.read } else { &self.tokens.write };
-        let claim = Claim { may_list: true, ..fid.into() };
-        headers.extend(key.as_ref().and_then(|key| key.header(claim, Clock::System.wall_secs())));
-        let request = Request::builder().method(method).uri(format!("/{fid}?{query}")).body(body);
-        let request = request.map(|mut request| {
-            *request.headers_mut() = headers;
-            request
-        });
-        let timeout = BASE_TIMEOUT + Duration::from_secs(body_bytes / MIN_BYTES_PER_SEC);
-        let address = direct_address(&server.url, &server.public_url);
-        Ok(self.client.http().send(address, request, timeout).await?)
+impl Display for NotRestored {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Differs(fid) => write!(
+                f,
+                "needle {fid} has other content now, or is corrupt: replace it with --may-lose, or \
+                 {UNDER_A_NEW_FID}"
+            ),
+            Self::Failed(message) => f.write_str(message),
+        }
     }
 }
 
 impl Failure {
     fn lasting(message: String) -> Self {
-        Self { message, is_transient: false }
+        Self { cause: NotRestored::Failed(message), keeps_chunks: false }
+    }
+
+    fn transient(message: String) -> Self {
+        Self { cause: NotRestored::Failed(message), keeps_chunks: true }
     }
 
     fn of_backup(cause: impl Display) -> Self {
         Self::lasting(format!("{cause}; {DAMAGE_ADVICE}"))
     }
 
-    fn of_cluster(fid: Fid, error: &ClientError) -> Self {
+    fn of_cluster(fid: Fid, refusal: &Refusal) -> Self {
         let volume = fid.volume;
-        Self::lasting(match error.code() {
+        let message = &refusal.message;
+        Self::lasting(match refusal.code {
+            Some(Code::Conflict) => {
+                return Self { cause: NotRestored::Differs(fid), keeps_chunks: true };
+            }
             Some(Code::VolumeNotFound) => format!(
                 "the cluster has no volume {volume}: bring all of it back with `dulse volume \
                  restore {volume}`, or {UNDER_A_NEW_FID}"
             ),
             Some(Code::VolumeFull) => format!(
                 "volume {volume} takes no writes, because it or its disk is full, or it is \
-                 erasure-coded: {UNDER_A_NEW_FID}"
+                 erasure-coded. `dulse restore` needs only free disk space; otherwise \
+                 {UNDER_A_NEW_FID}"
             ),
             Some(Code::VolumeReadOnly) => format!(
                 "volume {volume} is read-only: see `dulse volume show {volume}` and repeat the \
@@ -243,11 +288,10 @@ impl Failure {
             Some(Code::Unauthorized) => "the cluster requires tokens: give its keys with \
                                          --jwt-signing-key-file and --jwt-read-signing-key-file"
                 .to_owned(),
-            _ if error.is_passing() => {
-                let message = format!("{}; repeat the command to resume", one_line(error));
-                return Self { message, is_transient: true };
+            _ if refusal.is_transient => {
+                return Self::transient(format!("{message}; repeat the command to resume"));
             }
-            _ => format!("{}; {UNDER_A_NEW_FID}", one_line(error)),
+            _ => format!("{message}; {UNDER_A_NEW_FID}"),
         })
     }
 }

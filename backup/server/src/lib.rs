@@ -5,12 +5,16 @@
 //! Internal: it has no stable API.
 
 mod catalog;
+mod cluster_access;
 mod credential;
 mod fid_restore;
+mod objects;
 mod port;
 mod upload;
 mod volumes;
 
 pub use credential::{is_key_of_served_backup, new_key};
-pub use fid_restore::{FidRestore, Restored};
+pub use fid_restore::{FidRestore, NotRestored, Restored};
+pub use objects::open_objects;
 pub use port::BackupPort;
+pub use volumes::BackupFiles;

@@ -5,10 +5,11 @@ use std::{collections::HashMap, sync::Arc};
 use dulse_backup_directory::{Generation, VolumeEntry};
 use dulse_backup_rounds::{facts_of, open_volume};
 use dulse_shared::{
-    id::VolumeId,
+    id::{Fid, VolumeId},
+    net::gateway::Caller,
     wire::{Code, Problem},
 };
-use dulse_volume::http::archive::{Archive, ArchivedVolume, DAMAGE_ADVICE};
+use dulse_volume::http::archive::{Archive, ArchivePort, ArchivedVolume, DAMAGE_ADVICE};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
@@ -74,6 +75,26 @@ impl Volumes {
             let text = format!("this generation of the backup has no volume {id}");
             Problem::new(Code::VolumeNotFound, text)
         })
+    }
+}
+
+/// The files that a generation has by fid.
+pub struct BackupFiles(pub(crate) ArchivePort);
+
+impl BackupFiles {
+    pub fn of(generation: Arc<Generation>) -> Self {
+        Self(ArchivePort { archive: Arc::new(Volumes::of(generation)), caller: Caller::Public })
+    }
+
+    /// Whether the generation has a file with this fid. An error means that it cannot be read.
+    pub async fn has(&self, fid: Fid) -> Result<bool, Problem> {
+        match self.0.find(fid).await {
+            Ok(_) => Ok(true),
+            Err(problem) if matches!(problem.code, Code::NotFound | Code::VolumeNotFound) => {
+                Ok(false)
+            }
+            Err(problem) => Err(problem),
+        }
     }
 }
 

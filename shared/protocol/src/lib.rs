@@ -13,6 +13,7 @@ pub mod heartbeat;
 pub mod json_request;
 pub mod legacy_heartbeat;
 pub mod marks;
+pub mod needle_restore;
 pub mod replicas;
 pub mod staging;
 pub mod status;

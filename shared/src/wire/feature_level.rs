@@ -59,6 +59,8 @@ impl FeatureLevel {
     pub const LEAST_SEPARATION: Self = Self(7);
     /// The level from which masters store the checksums of their catalog's pages.
     pub const STORED_PAGE_CHECKSUMS: Self = Self(7);
+    /// The level from which a needle can be restored from a backup into a full volume.
+    pub const NEEDLE_RESTORES: Self = Self(7);
     /// The highest level that this build supports.
     pub const HIGHEST: Self = Self::STAGED_MOVES;
 

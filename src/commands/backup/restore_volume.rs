@@ -138,8 +138,8 @@ impl RestoreVolumeArgs {
         for fid in fids {
             match files.restore(*fid).await {
                 Ok(Restored::Unchanged) => println!("{fid} already has the backup's content"),
-                Ok(Restored::Written { ttl }) if ttl.is_none() => println!("{fid} is restored"),
-                Ok(Restored::Written { ttl }) => {
+                Ok(Restored::Written { ttl, .. }) if ttl.is_none() => println!("{fid} is restored"),
+                Ok(Restored::Written { ttl, .. }) => {
                     println!("{fid} is restored, and its TTL of {ttl} starts again");
                 }
                 Err(cause) => {

@@ -2,6 +2,7 @@
 //! file is left that no generation names.
 
 mod directory;
+mod partial;
 mod store;
 
 use std::{

@@ -73,17 +73,17 @@ const ROTATE_LOG: &str = "log=/var/log/dulse/s3-access.log
 const NIGHTLY_RUN: &str = "sed -n 's/^0 2 .* root //p' /etc/cron.d/dulse-backup > nightly.sh
     env -u DULSE_CONFIG sh -e nightly.sh > nightly.log
     grep generation nightly.log";
-/// Reads what [`STORE_MORE`] has stored, and the download of the fid.
+/// Reads what [`STORE_MORE`] has stored.
 const READ_MORE_BACK: &str = r#"aws s3 cp s3://photos/2026/plain.txt - | cmp - hello.txt
     aws s3api get-object --bucket photos --key 2026/secret.md secret.md | jq -en 'input.ServerSideEncryption == "AES256"'
     cmp secret.md README.md
-    set -- $(aws s3api list-object-versions --bucket documents-restored --query 'Versions[].VersionId' --output text)
+    set -- $(aws s3api list-object-versions --bucket documents --query 'Versions[].VersionId' --output text)
     test $# = 2
-    aws s3api get-object --bucket documents-restored --key report --version-id="$1" newer
-    aws s3api get-object --bucket documents-restored --key report --version-id="$2" older
+    aws s3api get-object --bucket documents --key report --version-id="$1" newer
+    aws s3api get-object --bucket documents --key report --version-id="$2" older
     cmp newer README.md
     cmp older hello.txt
-    cmp recovered.txt hello.txt"#;
+    aws s3 cp s3://documents-old/report - | cmp - README.md"#;
 
 /// The blocks that a reader runs, in order.
 #[derive(Default)]

@@ -91,6 +91,7 @@ const COMMANDS: &[&str] = &[
     "volume scrub",
     "delete {fid}",
     "volume vacuum --volume={volume} --garbage-threshold=0",
+    "restore {fid} --from={scratch}/backup --dry-run",
     "s3 add-key --bucket=photos",
     "s3 keys",
     "benchmark --count=1",

@@ -11,6 +11,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use bytes::Bytes;
+use dulse_protocol::needle_restore::{self, RestoreMode};
 use dulse_shared::{
     id::{Fid, Ttl},
     net::{body_budget::Charge, gateway::Caller, incoming::Incoming},
@@ -32,7 +33,7 @@ use super::{
 use crate::{
     engine::{log::WriteError, needle_data::NeedleData, space::is_within_margin, volume::Volume},
     format::{DataLen, NeedleMeta, NewNeedle},
-    io::writer::{self, PutOutcome},
+    io::writer::{self, PutMode, PutOutcome},
     replication::SendAhead,
 };
 
@@ -62,6 +63,7 @@ async fn store(
     let path = needle_path::decode(request.uri.path()).map_err(Problem::from)?;
     let (path, volume, options) = target(state, request, &path)?;
     guard_s3(state, &volume, path.fid, request).await?;
+    let mode = options.put_mode(&volume, path.fid).await?;
     let mut ahead = SendAhead::new(&state.settings.links, &volume, body.announced_len());
     let (mut upload, reservation) =
         upload::receive(&state.uploads, request, body, path.base, volume.dir(), &mut ahead).await?;
@@ -91,18 +93,29 @@ async fn store(
         checksum: upload.checksums.whole(),
         meta,
     };
-    let is_time_given = options.ts.is_some();
     let outcome = if needle.data.data_len() <= ATTACHED_BYTES {
         let data = needle.data.clone();
-        writer::put(&volume, needle, is_time_given).await.map_err(|error| (error, Some(data)))
+        mode.put(&volume, needle).await.map_err(|error| (error, Some(data)))
     } else {
-        put_detached(state, volume.clone(), needle, is_time_given, reservation.into_charge(), ahead)
-            .await
+        put_detached(state, volume.clone(), needle, mode, reservation.into_charge(), ahead).await
     };
-    match outcome.map_err(|(error, data)| failed(write_problem(path.fid, &error), data))? {
+    match outcome.map_err(|(error, data)| failed(put_problem(path.fid, &error), data))? {
         PutOutcome::Stored => Ok(stored(upload, file_len)?),
         PutOutcome::Unchanged => Ok(unchanged(&upload)),
     }
+}
+
+fn put_problem(fid: Fid, error: &WriteError) -> Problem {
+    match error {
+        // Only a restore is conditional on a version of the needle.
+        WriteError::NotFound => restore_conflict(fid),
+        _ => write_problem(fid, error),
+    }
+}
+
+fn restore_conflict(fid: Fid) -> Problem {
+    let text = format!("needle {fid} is not restored: it exists, or has changed meanwhile");
+    Problem::new(Code::Conflict, text)
 }
 
 async fn guard_s3(
@@ -124,7 +137,7 @@ async fn put_detached(
     state: &PublicPort,
     volume: Arc<Volume>,
     needle: NewNeedle<NeedleData>,
-    is_time_given: bool,
+    mode: PutMode,
     charge: Charge,
     ahead: SendAhead,
 ) -> Result<PutOutcome, (WriteError, Option<NeedleData>)> {
@@ -139,7 +152,7 @@ async fn put_detached(
             tasks.stopped().await;
         };
         let outcome = tokio::select! {
-            outcome = writer::put(&volume, needle, is_time_given) => outcome,
+            outcome = mode.put(&volume, needle) => outcome,
             () = abandoned_at_stop => Err(WriteError::Unknown(id)),
         };
         // The client may be gone.
@@ -167,16 +180,22 @@ fn target<'a>(
     let id = path.fid.volume;
     let store = &state.settings.store;
     let volume = store.volume(id).ok_or_else(|| volume_not_here(store, id))?;
-    let options = Options::parse(query)?;
+    let options = Options::parse(state, query)?;
     options.refuse_to_outlive(&volume)?;
     // Only public callers may write past a volume's size limit, with fids that were assigned before
     // it filled. A gateway takes fids by the thousand and would use up that margin, so it retries
     // in another volume instead.
     let is_promised = || state.caller == Caller::Public && is_within_margin(&volume);
+    let is_restorable = || {
+        options.restore.is_some()
+            && volume.condition() == Condition::Full
+            && volume.config().coding.is_none()
+    };
     // A volume that refuses uploads still returns 204 for an identical needle.
     if let Err(refusal) = volume.check_takes_uploads()
         && volume.locate(path.fid.key).is_none()
         && !is_promised()
+        && !is_restorable()
         // The epoch has only just ended. The write is repeated once its body has arrived.
         && !(refusal.condition == Condition::Sealed && reopens_soon(state, &volume, &volume.config()))
     {
@@ -201,17 +220,40 @@ struct Options {
     ts: Option<u64>,
     ttl: Option<Ttl>,
     is_chunk_manifest: bool,
+    /// Set if the needle comes from a backup, which is possible only on the cluster port.
+    restore: Option<RestoreMode>,
 }
 
 impl Options {
-    fn parse(query: Query<'_>) -> Result<Self, Problem> {
+    fn parse(state: &PublicPort, query: Query<'_>) -> Result<Self, Problem> {
         // Validated but ignored: every write is synced.
         query.flag("fsync")?;
+        let restore = match state.caller {
+            Caller::Gateway => query.parsed(needle_restore::PARAMETER)?,
+            Caller::Public => None,
+        };
+        if restore.is_some()
+            && state.settings.store.level().active() < FeatureLevel::NEEDLE_RESTORES
+        {
+            let text =
+                "restoring a needle needs feature level 7: run `dulse cluster finalize-upgrade`";
+            return Err(Problem::new(Code::NotReady, text));
+        }
         Ok(Self {
+            restore,
             ts: query.parsed("ts")?.filter(|ts| *ts > 0),
             ttl: query.parsed("ttl")?,
             is_chunk_manifest: query.flag("cm")? == Some(true),
         })
+    }
+
+    async fn put_mode(&self, volume: &Arc<Volume>, fid: Fid) -> Result<PutMode, Problem> {
+        let Some(restore) = self.restore else {
+            return Ok(PutMode::Upload { is_time_given: self.ts.is_some() });
+        };
+        let may_replace = restore == RestoreMode::Replace;
+        let condition = Box::pin(writer::prepare_restore(volume, fid.key, fid.cookie, may_replace));
+        condition.await.map(PutMode::Restore).ok_or_else(|| restore_conflict(fid))
     }
 
     /// Fails if the upload's TTL is longer than the volume's, because a volume with a TTL is

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use dulse_shared::id::{Cookie, NeedleKey};
 
-use super::reader;
+use super::reader::{self, ReadError};
 use crate::{
     engine::{
-        log::{Write, WriteError, Written, enqueue},
+        log::{RestoreCondition, Write, WriteError, Written, enqueue, enqueue_restore},
         needle_data::NeedleData,
         volume::Volume,
     },
@@ -41,6 +41,48 @@ pub async fn put(
     }
     enqueue(volume, Write::Put(needle)).await?;
     Ok(PutOutcome::Stored)
+}
+
+/// How an upload is stored.
+#[derive(Clone, Copy)]
+pub(crate) enum PutMode {
+    /// As a client's upload, by [`put`].
+    Upload { is_time_given: bool },
+    /// As a needle from a backup, which a full volume accepts too.
+    Restore(RestoreCondition),
+}
+
+impl PutMode {
+    pub(crate) async fn put(
+        self,
+        volume: &Arc<Volume>,
+        needle: NewNeedle<NeedleData>,
+    ) -> Result<PutOutcome, WriteError> {
+        match self {
+            Self::Upload { is_time_given } => put(volume, needle, is_time_given).await,
+            Self::Restore(condition) => {
+                needle.body_size()?;
+                Box::pin(enqueue_restore(volume, Write::Put(needle), condition)).await?;
+                Ok(PutOutcome::Stored)
+            }
+        }
+    }
+}
+
+/// Looks at a needle that is about to be restored, and returns the condition that it stays as it
+/// is. Returns `None` if it may be readable, unless the restore `may_replace` it.
+pub(crate) async fn prepare_restore(
+    volume: &Arc<Volume>,
+    key: NeedleKey,
+    cookie: Cookie,
+    may_replace: bool,
+) -> Option<RestoreCondition> {
+    let seen = volume.locate(key).map(|located| located.place());
+    // An expired needle keeps its record until a vacuum.
+    let is_free = may_replace
+        || seen.is_none()
+        || matches!(reader::read_needle(volume, key, cookie).await, Err(ReadError::NotFound));
+    is_free.then_some(RestoreCondition { seen })
 }
 
 /// Deletes a needle. Returns the size of its body, which is never 0.

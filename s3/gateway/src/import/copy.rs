@@ -19,8 +19,10 @@ use dulse_s3_store::{
             outbox::{self, Change},
         },
         history::Preconditions,
+        keys::ObjectPath,
         objects::read_history,
         rows::{Object, ObjectMetadata, Origin},
+        store::Store,
     },
     remote::description::part_count,
 };
@@ -62,7 +64,7 @@ pub(super) async fn copy(
         newest,
     };
     let copy = Local::from(if version.is_marker {
-        add_marker(job, &version.key, &imported()).await?
+        add_marker(job.store(), job.path(&version.key), Arrival::Import(&imported())).await?
     } else {
         match Box::pin(copy_object(job, source, Some(imported()))).await {
             Err(ImportFailure::Local(cause @ Error::BadDigest { .. })) if job.reads_directory() => {
@@ -158,12 +160,14 @@ fn keeps_encryption(job: &Job<'_>, sse: &Sse) -> bool {
         || (job.options.restores() && sse.wrapping_key(&job.store().keyring).is_ok())
 }
 
-async fn add_marker(job: &Job<'_>, key: &str, imported: &Imported) -> Result<Object> {
-    let store = job.store();
-    let arrival = Arrival::Import(imported);
+pub(super) async fn add_marker(
+    store: &Store,
+    path: ObjectPath<'_>,
+    arrival: Arrival<'_>,
+) -> Result<Object> {
     let mut txn = store.begin();
     loop {
-        let history = read_history(&mut txn, job.path(key), arrival.purpose()).await?;
+        let history = read_history(&mut txn, path, arrival.purpose()).await?;
         let now = store.now().await?;
         let marker = Object { is_marker: true, ..arrival.admit(store, &history, now)? };
         let marker = arrival.stage(&mut txn, &history, marker, now)?;

@@ -5,11 +5,13 @@
 //!
 //! A *restore* is an import with a prefix, a destination or overwriting. Its source is usually a backup, and older than
 //! the bucket here. So it deletes nothing, changes no existing setting, and replaces a version only by overwriting.
+//! [`from_backup`] reads a backup's own rows instead, and so also knows what S3 does not show.
 
 mod bucket;
 mod copy;
 mod destination;
 mod failure;
+pub mod from_backup;
 mod histories;
 mod job;
 mod key;
@@ -25,6 +27,7 @@ mod report;
 mod run;
 mod settings;
 mod source;
+mod upkeep;
 mod verify;
 
 pub use options::{ImportOptions, ImportSource};

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use dulse_s3_store::{
     data::{
-        arrival::Imported,
+        arrival::{Arrival, Imported},
         checksums::verify_one,
         completion::{self, Completion, ExpectedObject, ListedPart},
         write::put_part,
@@ -98,7 +98,7 @@ pub(super) async fn copy(
             },
             customer_key: None,
         };
-        Ok(completion::complete_as(&job.storage, &request, imported).await?)
+        Ok(completion::complete_as(&job.storage, &request, imported.map(Arrival::Import)).await?)
     };
     let completed = completed.await;
     if completed.is_err() {

@@ -1,11 +1,10 @@
-//! One run of an import, together with the upkeep that a gateway's workers would otherwise do.
+//! One run of an import.
 //!
 //! The settings of all buckets are copied first, so that every omission is reported before the long
 //! copy of the objects.
 
 use std::{
     collections::BTreeSet,
-    convert::Infallible,
     sync::{Arc, atomic::AtomicU64},
     time::Duration,
 };
@@ -16,7 +15,7 @@ use dulse_s3_store::{
     error::{Error, Result},
     metadata::{
         buckets, dialect,
-        encryption::{activation, key_file::DEFAULT_MASTER_KEY},
+        encryption::key_file::DEFAULT_MASTER_KEY,
         identity::{Dialect, IdentityKind},
         outdated, restore,
     },
@@ -30,10 +29,10 @@ use super::{
     options::{ImportOptions, ImportSource},
     report::{ImportCounts, ImportFinding, Report, Subject},
     source::Listings,
+    upkeep,
 };
 use crate::{api::check_bucket_name, gateway::Gateway};
 
-const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
 const ACTIVATION_POLL: Duration = Duration::from_millis(100);
 /// How long an import waits for the master key to become active. Longer than a gateway waits for
 /// other gateways after an upgrade.
@@ -87,13 +86,7 @@ impl Import {
     ) -> Result<(), String> {
         self.options.validate(&self.source, buckets)?;
         self.check_cluster().await.map_err(|error| error.to_string())?;
-        let outcome = tokio::select! {
-            outcome = self.import(buckets, may_copy) => outcome,
-            never = self.keep_up() => match never {},
-        };
-        if let Err(error) = self.gateway.storage.fids.close(self.gateway.store()).await {
-            tracing::warn!("cannot return the unused fids, which expire in two days: {error}");
-        }
+        let outcome = upkeep::during(&self.gateway.storage, self.import(buckets, may_copy)).await;
         outcome.map_err(|failure| failure.to_string())
     }
 
@@ -126,7 +119,7 @@ impl Import {
         {
             return Err(missing(IdentityKind::User, owner));
         }
-        self.follow_master_keys().await?;
+        upkeep::follow_master_keys(store).await?;
         if self.options.precedes_cut_over {
             self.await_master_key().await;
         }
@@ -230,26 +223,6 @@ impl Import {
             minio_settings::check_rules(job).await?;
         }
         Ok(Preparation::Ready)
-    }
-
-    async fn keep_up(&self) -> Infallible {
-        let storage = &self.gateway.storage;
-        loop {
-            tokio::time::sleep(UPKEEP_INTERVAL).await;
-            let maintained = storage.fids.maintain(&storage.store).await;
-            if let Err(error) = maintained.and(self.follow_master_keys().await) {
-                tracing::warn!("cannot reach the catalog, will retry: {error}");
-            }
-        }
-    }
-
-    /// Loads the active master key versions. The import does not register as a gateway, because one
-    /// without a key file would block a key rotation.
-    async fn follow_master_keys(&self) -> Result<()> {
-        let store = self.gateway.store();
-        let (activations, _) = activation::read(store.catalog()).await?;
-        store.keyring.set_active(activations.active);
-        Ok(())
     }
 }
 

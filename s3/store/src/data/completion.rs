@@ -11,7 +11,7 @@ use md5::{Digest, Md5};
 use serde::Serialize;
 
 use super::{
-    arrival::{Arrival, Imported},
+    arrival::Arrival,
     checksums,
     encryption::{completion as encrypted, part_table::PartTable},
     fids::NewNeedle,
@@ -125,12 +125,12 @@ pub async fn complete(storage: &Storage, request: &Completion<'_>) -> Result<Obj
     complete_as(storage, request, None).await
 }
 
-/// Like `complete`, but can complete the upload as an imported version. With `imported`, the
-/// upload's metadata and the request's preconditions are ignored.
+/// Like `complete`, but can complete the upload as an imported or restored version. With
+/// `arrival`, the upload's metadata and the request's preconditions are ignored.
 pub async fn complete_as(
     storage: &Storage,
     request: &Completion<'_>,
-    imported: Option<&Imported>,
+    arrival: Option<Arrival<'_>>,
 ) -> Result<Object> {
     let store = &storage.store;
     let closed = match uploads::close(store, request.path, request.upload_id).await {
@@ -140,7 +140,7 @@ pub async fn complete_as(
     let mut manifests = Vec::new();
     let upload =
         Arrival::Upload { metadata: &closed.value.metadata, preconditions: &request.preconditions };
-    let arrival = imported.map_or(upload, Arrival::Import);
+    let arrival = arrival.unwrap_or(upload);
     let completed = assemble(storage, request, &closed, arrival, &mut manifests).await;
     if completed.is_err()
         && let Err(error) = uploads::reopen(store, closed).await

@@ -3,6 +3,7 @@
 use dulse_catalog::FeatureLevel;
 
 use super::{
+    bucket_policies::PolicyRow,
     codec,
     keys::{self, Table},
     object_lock, restore,
@@ -24,6 +25,16 @@ pub async fn find(store: &Store, name: &str) -> Result<Bucket> {
 /// Creates a bucket, and returns true. Returns false if the same owner already has the bucket with
 /// the requested settings.
 pub async fn create(store: &Store, name: &str, bucket: &Bucket) -> Result<bool> {
+    create_with_policy(store, name, bucket, None).await
+}
+
+/// Like [`create`], and stores the policy whose digest `bucket` has in the same commit.
+pub async fn create_with_policy(
+    store: &Store,
+    name: &str,
+    bucket: &Bucket,
+    policy: Option<&PolicyRow>,
+) -> Result<bool> {
     let mut txn = store.begin();
     let existing = loop {
         if let Some(existing) = txn.get::<Bucket>(keys::bucket(name)).await? {
@@ -43,6 +54,9 @@ pub async fn create(store: &Store, name: &str, bucket: &Bucket) -> Result<bool> 
         let is_metered = store.has_level(FeatureLevel::ACCESS_CONTROL);
         let metering = if is_metered { Metering::Exact } else { Metering::Off };
         txn.writes.put(keys::bucket(name), &Bucket { metering, ..bucket.clone() })?;
+        if let Some(policy) = policy {
+            txn.writes.put(Table::BucketPolicies.key(name), policy)?;
+        }
         if is_metered {
             txn.writes.delete(Table::Usage.key(name));
         }

@@ -59,6 +59,7 @@ const CHANGING: &[(&str, &str, &str)] = &[
         "{s3} source --to=declared --source-access-key={key} --source-secret-key-file=root",
         "create object declared",
     ),
+    ("restore", "s3://source --to=restored --from=backup", "create bucket restored"),
     ("s3 dialect", "minio --yes", "create dialect"),
     ("s3 purge", "--yes", "update catalog"),
     ("s3 confirm-clock", "--yes", "update catalog"),
@@ -165,6 +166,7 @@ fn scenario_every_change_by_a_command_has_a_line_and_every_destructive_one_an_ev
     root.put("/source", Vec::new());
     root.put("/source/a", b"text".to_vec());
     fs::write(site.dir.path().join("root"), &root.secret_key).unwrap();
+    site.run("cluster backup backup").unwrap();
     site.run("put secret --collection=logs").unwrap();
     let fid = site.run("put secret --collection=other").unwrap();
     let fill = |text: &str| {

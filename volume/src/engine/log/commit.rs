@@ -75,7 +75,9 @@ impl Volume {
             writes.iter().map(|_| Client::new(None)).unzip();
         let at = self.clock().boot();
         let queued = writes.into_iter().zip(clients);
-        let queued = queued.map(|(write, client)| QueuedWrite { write, client, at }).collect();
+        let queued = queued
+            .map(|(write, client)| QueuedWrite { write, restore: None, client, at })
+            .collect();
         let responses = self.log().commit_batch(self, queued);
         send_all(responses);
         receivers
@@ -96,8 +98,8 @@ impl Log {
         volume: &Volume,
         writes: Vec<QueuedWrite>,
     ) -> Vec<(Client, Outcome)> {
-        let (writes, clients): (Vec<Write>, Vec<Client>) =
-            writes.into_iter().map(|queued| (queued.write, queued.client)).unzip();
+        let (writes, clients): (Vec<_>, Vec<Client>) =
+            writes.into_iter().map(|it| ((it.write, it.restore), it.client)).unzip();
         self.probe_files_if_due(volume);
         let (batch, mut outcomes) = Batch::validate(volume, self, writes);
         if volume.reads(false) == Reads::Refused {

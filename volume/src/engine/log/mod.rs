@@ -55,7 +55,10 @@ pub(in crate::engine) use self::{
     existing::ExistingVersion, fill::FillAhead, pending::Pending, progress::Progress,
     thread::enqueue_all, volume_log::Log,
 };
-pub(crate) use self::{increment::Committed, progress::report_receiving};
+pub(crate) use self::{
+    increment::Committed, progress::report_receiving, thread::enqueue_restore,
+    write::RestoreCondition,
+};
 
 // Former names, kept because they were released.
 pub use self::{

@@ -30,7 +30,7 @@ use super::{
     progress::{CHECK_INTERVAL, StallTimer, note_message},
     queue::{Client, Incoming, NextWork, NotQueued, Outcome, QueuedWrite},
     volume_log::Log,
-    write::{Write, WriteError, Written},
+    write::{RestoreCondition, Write, WriteError, Written},
 };
 use crate::engine::volume::Volume;
 
@@ -78,8 +78,27 @@ pub async fn enqueue(volume: &Arc<Volume>, write: Write) -> Result<Written, Writ
     let receiver = if may_commit_inline && volume.queue.is_idle() {
         block_alone(|| commit_inline(volume, write))
     } else {
-        push(volume, write, Some(Handle::current()))
+        push(volume, write, None, Some(Handle::current()))
     }?;
+    await_outcome(volume, receiver, is_only_replica).await
+}
+
+/// Like [`enqueue`], for a put that restores a needle from a backup.
+pub(crate) async fn enqueue_restore(
+    volume: &Arc<Volume>,
+    put: Write,
+    condition: RestoreCondition,
+) -> Result<Written, WriteError> {
+    let is_only_replica = volume.config().members.len() == 1;
+    let receiver = push(volume, put, Some(condition), Some(Handle::current()))?;
+    await_outcome(volume, receiver, is_only_replica).await
+}
+
+async fn await_outcome(
+    volume: &Volume,
+    receiver: oneshot::Receiver<Outcome>,
+    is_only_replica: bool,
+) -> Result<Written, WriteError> {
     // Only a replicated write needs a timeout: it may wait for a member that has failed.
     let outcome = if is_only_replica {
         receiver.await.ok()
@@ -111,12 +130,13 @@ fn commit_inline(
 ) -> Result<oneshot::Receiver<Outcome>, WriteError> {
     let is_free = |log: &MutexGuard<'_, Log>| !log.is_checkpoint_due(volume);
     let Some(mut log) = volume.log.try_lock().filter(is_free) else {
-        return push(volume, write, Some(Handle::current()));
+        return push(volume, write, None, Some(Handle::current()));
     };
     let _panic_guard = PanicGuard(volume);
     let (client, receiver) = Client::new(None);
     let at = volume.clock().boot();
-    let responses = log.commit_batch(volume, vec![QueuedWrite { write, client, at }]);
+    let responses =
+        log.commit_batch(volume, vec![QueuedWrite { write, restore: None, client, at }]);
     drop(log);
     send_all(responses);
     Ok(receiver)
@@ -128,7 +148,7 @@ pub(in crate::engine) fn enqueue_all(
     volume: &Arc<Volume>,
     writes: Vec<Write>,
 ) -> Vec<Result<Written, WriteError>> {
-    let pushed: Vec<_> = writes.into_iter().map(|write| push(volume, write, None)).collect();
+    let pushed: Vec<_> = writes.into_iter().map(|write| push(volume, write, None, None)).collect();
     let mut timer = StallTimer::start(volume);
     let mut wait = |mut receiver: oneshot::Receiver<Outcome>| loop {
         match receiver.try_recv() {
@@ -144,10 +164,11 @@ pub(in crate::engine) fn enqueue_all(
 fn push(
     volume: &Arc<Volume>,
     write: Write,
+    restore: Option<RestoreCondition>,
     runtime: Option<Handle>,
 ) -> Result<oneshot::Receiver<Outcome>, WriteError> {
     let (client, receiver) = Client::new(runtime);
-    let queued = QueuedWrite { write, client, at: volume.clock().boot() };
+    let queued = QueuedWrite { write, restore, client, at: volume.clock().boot() };
     let pushed = volume.queue.push(queued, || spawn_thread(volume.clone()));
     if pushed.is_err() {
         volume.check_takes_deletes()?;

@@ -15,7 +15,7 @@ use super::{
     existing::ExistingVersion,
     pending::NewRecord,
     volume_log::Log,
-    write::{Write, WriteError, Written},
+    write::{RestoreCondition, Write, WriteError, Written},
 };
 use crate::{
     engine::{moving::is_handing_over, space::are_uploads_paused, volume::Volume},
@@ -49,7 +49,7 @@ impl Batch {
     pub(super) fn validate(
         volume: &Volume,
         log: &mut Log,
-        writes: Vec<Write>,
+        writes: Vec<(Write, Option<RestoreCondition>)>,
     ) -> (Self, Vec<Result<Written, WriteError>>) {
         let mut batch = Self {
             end: log.end,
@@ -59,7 +59,8 @@ impl Batch {
         };
         let least = if is_handing_over(volume) { Condition::Sealed } else { Condition::Writable };
         let condition = volume.condition().max(least);
-        let validate = |(index, write)| batch.add(volume, log, condition, index, write);
+        let validate =
+            |(index, (write, restore))| batch.add(volume, log, condition, index, write, restore);
         let outcomes = writes.into_iter().enumerate().map(validate).collect();
         (batch, outcomes)
     }
@@ -76,6 +77,7 @@ impl Batch {
         condition: Condition,
         index: usize,
         write: Write,
+        restore: Option<RestoreCondition>,
     ) -> Result<Written, WriteError> {
         // A coded volume refuses even uploads that began earlier: the shards would lack them.
         if log.config.coding.is_some() && matches!(write, Write::Put(_)) {
@@ -94,8 +96,10 @@ impl Batch {
                 if existing.is_some_and(|existing| existing.cookie != needle.cookie) {
                     return Err(WriteError::CookieMismatch);
                 }
-                // Otherwise overwrites could grow a full volume without limit.
-                if existing.is_some() && !condition.takes_uploads() {
+                if let Some(restore) = restore {
+                    check_restore(volume, key, existing, restore)?;
+                } else if existing.is_some() && !condition.takes_uploads() {
+                    // Otherwise clients' overwrites could grow a full volume without limit.
                     return Err(volume.refusal(condition).into());
                 }
                 let record = needle.encode(ts)?;
@@ -129,6 +133,18 @@ impl Batch {
         self.end = end;
         Ok(offset)
     }
+}
+
+/// Fails if the needle was written since the restore looked at it, so that a concurrent upload wins.
+fn check_restore(
+    volume: &Volume,
+    key: NeedleKey,
+    existing: Option<ExistingVersion>,
+    restore: RestoreCondition,
+) -> Result<(), WriteError> {
+    let is_unchanged = existing.is_none_or(|existing| existing.is_committed)
+        && volume.locate(key).map(|located| located.place()) == restore.seen;
+    if is_unchanged { Ok(()) } else { Err(WriteError::NotFound) }
 }
 
 /// The time with which to stamp a write. A needle's TTL runs from it.

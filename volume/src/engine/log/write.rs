@@ -5,7 +5,7 @@ use std::io;
 use dulse_shared::id::{Cookie, NeedleKey, Ts, VolumeId};
 
 use crate::{
-    engine::{needle_data::NeedleData, volume::Refusal},
+    engine::{needle_data::NeedleData, verified::Place, volume::Refusal},
     format::{DataLen, EncodeError, NewNeedle, TOMBSTONE_LEN},
 };
 
@@ -65,6 +65,14 @@ impl Write {
             Self::Delete { key, .. } | Self::Expire { key, .. } => *key,
         }
     }
+}
+
+/// Marks a put as a restore from a backup, which a full volume accepts. It fails with
+/// [`WriteError::NotFound`] unless the needle is still as the restore saw it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RestoreCondition {
+    /// The place of the needle's live record, or `None` if it had none.
+    pub(crate) seen: Option<Place>,
 }
 
 /// The result of a successful write.

@@ -253,7 +253,7 @@ impl Policy {
     }
 
     /// Returns the users, roles and providers that the policy names as principals.
-    pub(crate) fn principals(&self) -> Vec<&str> {
+    pub fn principals(&self) -> Vec<&str> {
         let names = self.statements.iter().flat_map(Statement::principal_names);
         let names: BTreeSet<_> = names.filter(|name| *name != "*").collect();
         names.into_iter().collect()

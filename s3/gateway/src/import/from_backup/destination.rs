@@ -1,0 +1,241 @@
+//! Creates the receiving bucket, or decides that an existing one may receive the objects.
+//!
+//! A bucket that a restore creates is *unfinished* until all of the backup's bucket is in it. Only
+//! then does it count as an existing bucket, so an interrupted restore continues with the versions
+//! and ACLs. Its row says so by naming its own creation time as that of its accepted source, which
+//! no import does.
+
+use dulse_s3_store::{
+    auth::{identities::find_user, registry::missing},
+    error::Error,
+    metadata::{
+        acl::Acl,
+        bucket_policies::{self, PolicyRow},
+        buckets,
+        encryption::bucket_default,
+        identity::IdentityKind,
+        level::has_bound_principals,
+        lifecycle,
+        rows::Bucket,
+        store::Store,
+    },
+};
+
+use super::{
+    attempts::in_backup,
+    principals::Principals,
+    request::{RestoreReport, RestoreRequest},
+};
+use crate::{
+    api::setting_table::WEBSITE,
+    gateway::Gateway,
+    import::failure::{ImportFailure, ImportResult},
+};
+
+/// The bucket that receives the objects.
+pub(super) struct Destination {
+    /// The bucket's row. `None` if a dry run would have created it.
+    pub(super) bucket: Option<Bucket>,
+    /// Whether it gets all versions at their old positions, instead of only the current ones.
+    pub(super) takes_history: bool,
+    /// Whether those versions keep their ACLs and owners.
+    pub(super) takes_acls: bool,
+}
+
+/// The preparation of a [`Destination`].
+pub(super) struct Preparation<'a> {
+    pub(super) request: &'a RestoreRequest,
+    pub(super) report: &'a dyn RestoreReport,
+    pub(super) backup: &'a Store,
+    pub(super) cluster: &'a Gateway,
+    pub(super) principals: &'a Principals<'a>,
+    /// The bucket's row in the backup.
+    pub(super) original: &'a Bucket,
+}
+
+pub(super) fn is_unfinished(bucket: &Bucket) -> bool {
+    bucket.accepted_source_ms == Some(bucket.created_ms)
+}
+
+impl Preparation<'_> {
+    fn store(&self) -> &Store {
+        self.cluster.store()
+    }
+
+    pub(super) async fn run(&self) -> ImportResult<Destination> {
+        match buckets::find(self.store(), self.request.bucket()).await {
+            Err(Error::NoSuchBucket) => self.create().await,
+            found => self.accept(found?).await,
+        }
+    }
+
+    /// Ends the bucket's unfinished state, and gives it its quota. An earlier quota would refuse a
+    /// bucket that had outgrown it.
+    pub(super) async fn finish(&self, confined: &Store) -> ImportResult<()> {
+        let quota = self.original.quota.filter(|_| !self.request.is_private());
+        let change = |bucket: &mut Bucket| {
+            if is_unfinished(bucket) {
+                bucket.accepted_source_ms = None;
+                bucket.quota = bucket.quota.or(quota);
+            }
+            Ok(())
+        };
+        Ok(buckets::edit(confined, self.request.bucket(), change).await?)
+    }
+
+    async fn accept(&self, bucket: Bucket) -> ImportResult<Destination> {
+        let Self { request, original, .. } = *self;
+        let name = request.bucket();
+        if !self.is_meant_owner(&bucket).await? {
+            return Err(ImportFailure::Refused(format!(
+                "bucket {name} belongs to {:?} now: name that user with --owner to restore into it, \
+                 or another bucket with --to",
+                bucket.owner
+            )));
+        }
+        if request.is_private() && bucket.policy_digest.is_some() {
+            self.report
+                .note(format!("the policy of bucket {name} applies to the restored objects"));
+        }
+        let takes_history = is_unfinished(&bucket)
+            && bucket.created_ms != original.created_ms
+            && (bucket.versioning.is_some() || original.versioning.is_none())
+            && !lifecycle::has_enabled_rules(&bucket);
+        // An ACL may grant more under other restrictions than it did in the backup.
+        let takes_acls = !request.is_private()
+            && bucket.policy_digest == original.policy_digest
+            && bucket.ownership == original.ownership
+            && bucket.public_access_block == original.public_access_block;
+        Ok(Destination { bucket: Some(bucket), takes_history, takes_acls })
+    }
+
+    async fn is_meant_owner(&self, bucket: &Bucket) -> ImportResult<bool> {
+        let Self { request, original, .. } = *self;
+        if let Some(owner) = &request.owner {
+            return Ok(*owner == bucket.owner);
+        }
+        let has_same_owner = !request.is_foreign
+            && bucket.owner == original.owner
+            && bucket.owner_generation == original.owner_generation;
+        let is_same_bucket = bucket.created_ms == original.created_ms;
+        if has_same_owner && (is_same_bucket || self.principals.is_unchanged(&bucket.owner).await?)
+        {
+            return Ok(true);
+        }
+        if self.new_owner().await?.is_some() {
+            return Ok(false);
+        }
+        Ok(match find_user(self.store(), &bucket.owner).await? {
+            Some(user) => user.is_administrator(),
+            // The root key in a gateway's configuration has no user row.
+            None => bucket.owner_generation == 0,
+        })
+    }
+
+    /// The name and principal generation of a new bucket's owner. `None` for an administrator.
+    async fn new_owner(&self) -> ImportResult<Option<(String, u64)>> {
+        let Self { request, original, .. } = *self;
+        if let Some(name) = &request.owner {
+            let user = find_user(self.store(), name).await?;
+            let user = user.ok_or_else(|| missing(IdentityKind::User, name))?;
+            return Ok(Some((name.clone(), user.generation)));
+        }
+        let is_kept =
+            !request.is_private() && self.principals.is_unchanged(&original.owner).await?;
+        Ok(is_kept.then(|| (original.owner.clone(), original.owner_generation)))
+    }
+
+    async fn create(&self) -> ImportResult<Destination> {
+        let store = self.store();
+        let name = self.request.bucket();
+        if !has_bound_principals(store.catalog()).await? {
+            return Err(ImportFailure::Refused(format!(
+                "creating bucket {name} needs feature level 5: run `dulse cluster finalize-upgrade`, \
+                 or create the bucket first"
+            )));
+        }
+        let owner = self.new_owner().await?;
+        let (mut bucket, policy) = self.settings().await?;
+        if let Some(default) = bucket_default::of(&bucket)? {
+            default.wrapping_key(&store.keyring)?;
+        }
+        let mut created = None;
+        if !self.request.is_dry_run {
+            (bucket.owner, bucket.owner_generation) = match &owner {
+                Some(owner) => owner.clone(),
+                None => self.administrator().await?,
+            };
+            bucket.created_ms = store.now().await?.latest_ms();
+            bucket.accepted_source_ms = Some(bucket.created_ms);
+            match buckets::create_with_policy(store, name, &bucket, policy.as_ref()).await {
+                Ok(true) => created = Some(bucket),
+                // Another client was faster. The retry treats its bucket as an existing one.
+                Ok(false) | Err(Error::BucketAlreadyExists | Error::BucketAlreadyOwned) => {
+                    return Err(Error::Contention.into());
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+        self.report.new_bucket(name, owner.as_ref().map(|(name, _)| name.as_str()));
+        self.report_omissions(owner.is_none());
+        let takes_acls = !self.request.is_private();
+        Ok(Destination { bucket: created, takes_history: true, takes_acls })
+    }
+
+    async fn administrator(&self) -> ImportResult<(String, u64)> {
+        let name = self.cluster.identities.administrator(self.store()).await?;
+        let generation = find_user(self.store(), &name).await?.map_or(0, |user| user.generation);
+        Ok((name, generation))
+    }
+
+    /// A new bucket's row without its owner and time, and its policy.
+    async fn settings(&self) -> ImportResult<(Bucket, Option<PolicyRow>)> {
+        let Self { request, original, .. } = *self;
+        let mut bucket = Bucket {
+            acl: Acl::Private,
+            versioning: original.versioning,
+            settings: original.settings.clone(),
+            ownership: original.ownership,
+            public_access_block: original.public_access_block,
+            ..Bucket::default()
+        };
+        lifecycle::disable_rules(&mut bucket);
+        if request.is_private() {
+            bucket.settings.remove(WEBSITE.root());
+            return Ok((bucket, None));
+        }
+        let name = &request.target.bucket;
+        let (_, policy) = bucket_policies::find(self.backup, name).await.map_err(in_backup)?;
+        if let Some(policy) = &policy {
+            self.principals.check_policy(name, policy).await?;
+        }
+        bucket.acl = self.principals.surviving_acl(&original.acl).await?;
+        bucket.policy_digest.clone_from(&original.policy_digest);
+        Ok((bucket, policy))
+    }
+
+    /// Reports how a new bucket differs from the backup's.
+    fn report_omissions(&self, has_lost_owner: bool) {
+        let Self { request, report, original, .. } = *self;
+        if request.is_private() {
+            report
+                .note("the bucket is private: it has no ACLs, policy, website or quota".to_owned());
+        } else if has_lost_owner {
+            report.note(format!("the bucket's owner {:?} was deleted since", original.owner));
+        }
+        if lifecycle::has_enabled_rules(original) {
+            let text =
+                "the lifecycle rules are disabled: review them, and enable those that are right";
+            report.note(text.to_owned());
+        }
+        let unrestored = |what: &str, rule: serde_json::Value| {
+            report.note(format!("this {what} is not restored: {rule}"));
+        };
+        for rule in &original.notifications {
+            unrestored("event rule", serde_json::json!(rule));
+        }
+        if let Some(replication) = &original.replication {
+            unrestored("replication configuration", serde_json::json!(replication));
+        }
+    }
+}

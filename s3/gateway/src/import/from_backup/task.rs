@@ -1,0 +1,45 @@
+//! The state that the keys of one restore share.
+
+use std::sync::Arc;
+
+use dulse_s3_store::{
+    data::storage::Storage,
+    metadata::{keys::ObjectPath, lifecycle::Rule, store::Store},
+};
+
+use super::{
+    principals::Principals,
+    request::{Outcome, RestoreReport, RestoreRequest},
+};
+
+pub(super) struct Task<'a> {
+    pub(super) request: &'a RestoreRequest,
+    pub(super) report: &'a dyn RestoreReport,
+    pub(super) backup: &'a Storage,
+    /// The cluster, confined to the receiving bucket if that exists.
+    pub(super) cluster: Arc<Storage>,
+    /// Whether the receiving bucket exists. It does except in a dry run.
+    pub(super) has_bucket: bool,
+    /// The identities that ACLs may name. `None` if versions return without ACLs.
+    pub(super) principals: Option<&'a Principals<'a>>,
+    /// The lifecycle rules whose expired objects are skipped.
+    pub(super) rules: Vec<Rule>,
+}
+
+impl Task<'_> {
+    pub(super) fn store(&self) -> &Store {
+        &self.cluster.store
+    }
+
+    pub(super) fn path<'a>(&'a self, key: &'a str) -> ObjectPath<'a> {
+        ObjectPath { bucket: self.request.bucket(), key }
+    }
+
+    pub(super) fn backup_path<'a>(&'a self, key: &'a str) -> ObjectPath<'a> {
+        ObjectPath { bucket: &self.request.target.bucket, key }
+    }
+
+    pub(super) fn record(&self, key: &str, version_id: Option<&str>, outcome: Outcome) {
+        self.report.object(self.request.bucket(), key, version_id, outcome);
+    }
+}

@@ -1,0 +1,132 @@
+//! Prints what a restore does, as text or as JSON lines, and counts it.
+//!
+//! A dry run prints the same lines as a run, except that its summary says what it is.
+
+use std::{cell::Cell, fmt, io::Write};
+
+use dulse_backup_directory::{GenerationInfo, time_text};
+use dulse_s3_gateway::import::from_backup::{Outcome, RestoreReport};
+use dulse_shared::id::Fid;
+use serde::Serialize;
+use serde_json::{Value, json};
+
+pub(super) struct Report {
+    is_json: bool,
+    is_dry_run: bool,
+    counts: Cell<Counts>,
+    has_new_bucket: Cell<bool>,
+}
+
+/// The number of object versions or files with each outcome.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Serialize)]
+pub(super) struct Counts {
+    restored: u64,
+    replaced: u64,
+    unchanged: u64,
+    pub(super) differs: u64,
+    pub(super) expired: u64,
+    pub(super) failed: u64,
+}
+
+impl Counts {
+    pub(super) fn is_empty(self) -> bool {
+        self == Self::default()
+    }
+}
+
+impl fmt::Display for Counts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { restored, replaced, unchanged, differs, expired, failed } = self;
+        write!(
+            f,
+            "{restored} restored, {replaced} replaced, {unchanged} unchanged, {differs} different, \
+             {expired} skipped as expired, {failed} failed"
+        )
+    }
+}
+
+impl Report {
+    pub(super) fn new(is_json: bool, is_dry_run: bool) -> Self {
+        Self { is_json, is_dry_run, counts: Cell::default(), has_new_bucket: Cell::default() }
+    }
+
+    pub(super) fn counts(&self) -> Counts {
+        self.counts.get()
+    }
+
+    /// Whether the cluster lacked anything that the backup has, or may have.
+    pub(super) fn has_found_missing(&self) -> bool {
+        let Counts { restored, replaced, expired, failed, .. } = self.counts();
+        self.has_new_bucket.get() || restored + replaced + expired + failed > 0
+    }
+
+    pub(super) fn file(&self, fid: Fid, outcome: Outcome) {
+        let fid = fid.to_string();
+        self.record(&fid, json!({"fid": fid}), outcome);
+    }
+
+    pub(super) fn print_summary(&self, generation: GenerationInfo) {
+        let counts = self.counts();
+        let summary = json!({
+            "generation": generation.number,
+            "started": time_text(generation.started_ms),
+            "dry_run": self.is_dry_run,
+            "counts": counts,
+        });
+        let mode = if self.is_dry_run { "dry run, nothing was changed: " } else { "" };
+        self.print(&format!("{mode}{counts}"), &summary);
+    }
+
+    /// Counts an outcome, and prints it unless there was nothing to do. `subject` has the JSON fields
+    /// that identify what `name` names.
+    fn record(&self, name: &str, mut subject: Value, outcome: Outcome) {
+        let mut counts = self.counts();
+        let (count, word) = match &outcome {
+            Outcome::Restored => (&mut counts.restored, Some("restored")),
+            Outcome::Replaced => (&mut counts.replaced, Some("replaced")),
+            Outcome::Differs => (&mut counts.differs, Some("differs")),
+            Outcome::Failed(_) => (&mut counts.failed, Some("failed")),
+            Outcome::Unchanged => (&mut counts.unchanged, None),
+            Outcome::Expired => (&mut counts.expired, None),
+        };
+        *count += 1;
+        self.counts.set(counts);
+        let Some(word) = word else { return };
+        subject["outcome"] = json!(word);
+        let mut line = format!("{word} {name}");
+        if let Outcome::Failed(cause) = outcome {
+            line = format!("{line}: {}", cause.replace(char::is_control, " "));
+            subject["message"] = json!(cause);
+        }
+        self.print(&line, &subject);
+    }
+
+    fn print(&self, text: &str, json: &Value) {
+        let line: &dyn fmt::Display = if self.is_json { json } else { &text };
+        // A closed pipe must not stop a restore halfway.
+        let _ = writeln!(std::io::stdout(), "{line}");
+    }
+}
+
+impl RestoreReport for Report {
+    fn object(&self, bucket: &str, key: &str, version_id: Option<&str>, outcome: Outcome) {
+        let version = version_id.map(|id| format!(" (version {id})")).unwrap_or_default();
+        let name = format!("s3://{bucket}/{}{version}", key.escape_debug());
+        self.record(
+            &name,
+            json!({"bucket": bucket, "key": key, "version_id": version_id}),
+            outcome,
+        );
+    }
+
+    fn new_bucket(&self, bucket: &str, owner: Option<&str>) {
+        self.has_new_bucket.set(true);
+        let user = owner.map_or_else(|| "an administrator".to_owned(), |name| format!("{name:?}"));
+        let line = json!({"outcome": "created", "bucket": bucket, "owner": owner});
+        self.print(&format!("created bucket {bucket}, owned by {user}"), &line);
+    }
+
+    fn note(&self, text: String) {
+        self.print(&format!("note: {text}"), &json!({"note": text}));
+    }
+}

@@ -1,0 +1,262 @@
+//! Seeded histories of partial restores, some beside concurrent writes.
+//!
+//! Without `--overwrite`, no restore changes content that exists. None makes an object public that
+//! was public neither in the backup nor before. A dry run changes nothing, and prints what the run does.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    thread,
+};
+
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use reqwest::Method;
+use tempfile::TempDir;
+
+use crate::{
+    backup::{
+        commands::{command, succeeds},
+        partial::destroy,
+        serving,
+    },
+    harness::run,
+    http::{Answer, get, send},
+    s3_protocol::store::Store,
+};
+
+/// The second bucket has versioning.
+const BUCKETS: [&str; 2] = ["plain", "versioned"];
+const KEYS: [&str; 5] = ["a", "a/1", "a/10", "a/2", "b"];
+const TARGETS: [&str; 5] = ["", "", "a/", "a/1", "a"];
+const FILES: usize = 3;
+const ROUNDS: usize = 10;
+/// A restore gives up on a key that is written without end.
+const MAX_CONCURRENT_WRITES: usize = 40;
+const VERSIONING: &str =
+    "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
+
+/// What clients see of an object or a file.
+#[derive(Clone, PartialEq, Eq, Debug)]
+struct Seen {
+    content: String,
+    is_public: bool,
+}
+
+/// The objects by `BUCKET/KEY`, and the files by fid. A bucket is the empty object `BUCKET/`.
+type State = BTreeMap<String, Seen>;
+
+struct History {
+    random: StdRng,
+    store: Store,
+    fids: Vec<String>,
+    dir: TempDir,
+    /// The state of each generation, from the first.
+    generations: Vec<State>,
+}
+
+/// One restore.
+#[derive(Debug)]
+struct Step {
+    words: String,
+    generation: usize,
+    overwrites: bool,
+    /// The objects or files that the target covers.
+    scope: Vec<String>,
+    /// Whether the generation has the target.
+    is_found: bool,
+}
+
+impl History {
+    /// Returns the outcomes that occurred.
+    fn play(seed: u64) -> BTreeSet<String> {
+        let store = Store::start();
+        let fids = (0..FILES).map(|_| serving::store(&store.server, "", &[], b"first")).collect();
+        let dir = tempfile::tempdir().unwrap();
+        let random = StdRng::seed_from_u64(seed);
+        let mut history = Self { random, store, fids, dir, generations: Vec::new() };
+        let mut outcomes = BTreeSet::new();
+        for _ in 0..ROUNDS {
+            history.change(12, 0.1);
+            succeeds(&history.store.server, "cluster backup --keep-last=20", history.dir.path());
+            history.generations.push(history.state());
+            history.change(8, 0.5);
+            for _ in 0..2 {
+                let step = history.choose();
+                println!("seed {seed}: {step:?}");
+                let lines = history.restore(&step);
+                outcomes
+                    .extend(lines.iter().filter_map(|it| it.split(' ').next()).map(str::to_owned));
+            }
+        }
+        outcomes
+    }
+
+    fn has_bucket(&self, bucket: &str) -> bool {
+        self.store.signed(&format!("HEAD /{bucket}"), &[], "").status == 200
+    }
+
+    fn change(&mut self, count: usize, deletions: f64) {
+        for bucket in BUCKETS.into_iter().filter(|bucket| !self.has_bucket(bucket)) {
+            self.store.ok(&format!("PUT /{bucket}"), &[], "");
+            if bucket == "versioned" {
+                self.store.ok("PUT /versioned?versioning", &[], VERSIONING);
+            }
+        }
+        let names = self.names();
+        for _ in 0..count {
+            let name = names.choose(&mut self.random).unwrap();
+            let content = self.random.random::<u64>().to_string();
+            let is_delete = self.random.random_bool(deletions);
+            let is_public = self.random.random();
+            self.write(name, (!is_delete).then_some(content.as_str()), is_public);
+        }
+        if self.random.random_bool(deletions) {
+            let bucket = BUCKETS.choose(&mut self.random).unwrap();
+            destroy(&self.store, bucket);
+        }
+    }
+
+    fn names(&self) -> Vec<String> {
+        let objects = BUCKETS.iter().flat_map(|bucket| KEYS.map(|key| format!("{bucket}/{key}")));
+        objects.chain(self.fids.iter().cloned()).collect()
+    }
+
+    /// Uploads or deletes an object or a file. Returns false if there is no such bucket or file.
+    fn write(&self, name: &str, content: Option<&str>, is_public: bool) -> bool {
+        let method = if content.is_some() { Method::PUT } else { Method::DELETE };
+        let body = content.unwrap_or_default().into();
+        let answer = if name.contains(',') {
+            send(method, &format!("{}/{name}", self.store.server.volume_url()), &[], body)
+        } else {
+            let acl = [("x-amz-acl", "public-read")];
+            let headers = if is_public && content.is_some() { &acl[..] } else { &[] };
+            self.store.caller.send(method, &format!("/{name}"), headers, body)
+        };
+        assert!(answer.status < 300 || answer.status == 404, "{name}: {}", answer.text());
+        answer.status < 300
+    }
+
+    fn read(&self, name: &str) -> Answer {
+        if name.contains(',') {
+            get(&format!("{}/{name}", self.store.server.volume_url()))
+        } else {
+            self.store.caller.get(&format!("/{name}"))
+        }
+    }
+
+    fn state(&self) -> State {
+        let mut state = State::new();
+        for bucket in BUCKETS.into_iter().filter(|bucket| self.has_bucket(bucket)) {
+            state.insert(format!("{bucket}/"), Seen { content: String::new(), is_public: false });
+        }
+        for name in self.names() {
+            let answer = self.read(&name);
+            let is_public = !name.contains(',')
+                && self.store.unsigned(&format!("GET /{name}"), &[], "").status == 200;
+            assert!([200, 404].contains(&answer.status), "{name}: {}", answer.text());
+            if answer.status == 200 {
+                state.insert(name, Seen { content: answer.text(), is_public });
+            }
+        }
+        state
+    }
+
+    fn choose(&mut self) -> Step {
+        let generation = self.random.random_range(0..self.generations.len());
+        let overwrites = self.random.random_bool(0.3);
+        let saved = &self.generations[generation];
+        let (target, scope, is_found) = if self.random.random_bool(0.25) {
+            let is_found = self.fids.iter().all(|fid| saved.contains_key(fid));
+            (self.fids.join(" "), self.fids.clone(), is_found)
+        } else {
+            let bucket = BUCKETS.choose(&mut self.random).unwrap();
+            let path = format!("{bucket}/{}", TARGETS.choose(&mut self.random).unwrap());
+            let is_covered =
+                |name: &String| *name == path || (path.ends_with('/') && name.starts_with(&path));
+            let scope = self.names().into_iter().filter(is_covered).collect();
+            (format!("s3://{path}"), scope, saved.keys().any(is_covered))
+        };
+        let overwrite = if overwrites { " --overwrite" } else { "" };
+        let words = format!("restore {target} --at={}{overwrite}", generation + 1);
+        Step { words, generation, overwrites, scope, is_found }
+    }
+
+    /// Runs a restore, and returns its lines without the summary's prefix, sorted.
+    fn run(&self, step: &Step, flags: &str) -> Vec<String> {
+        let mut command = command(&self.store.server, &format!("{}{flags} --from", step.words));
+        let output = run(command.arg(self.dir.path()));
+        assert_eq!(output.status.code(), Some(i32::from(!step.is_found)), "{output:?}");
+        let text = String::from_utf8(output.stdout).unwrap();
+        let text = text.replace("dry run, nothing was changed: ", "");
+        let mut lines: Vec<String> = text.lines().map(str::to_owned).collect();
+        lines.sort();
+        lines
+    }
+
+    fn restore(&mut self, step: &Step) -> Vec<String> {
+        let before = self.state();
+        let predicted = self.run(step, " --dry-run");
+        assert_eq!(self.state(), before, "a dry run has changed something");
+        let has_writer = !step.overwrites && self.random.random();
+        let (lines, written) = if has_writer {
+            self.run_beside_writes(step)
+        } else {
+            (self.run(step, ""), BTreeMap::new())
+        };
+        assert!(has_writer || lines == predicted, "{lines:?} after the dry run {predicted:?}");
+        let after = self.state();
+        let saved = &self.generations[step.generation];
+        let content = |state: &State, name: &str| state.get(name).map(|seen| seen.content.clone());
+        let is_public = |state: &State, name: &str| state.get(name).is_some_and(|it| it.is_public);
+        for name in self.names() {
+            let restored = content(saved, &name).filter(|_| step.scope.contains(&name));
+            let existing = content(&before, &name);
+            let expected =
+                if step.overwrites { restored.or(existing) } else { existing.or(restored) };
+            assert_eq!(content(&after, &name), written.get(&name).cloned().or(expected), "{name}");
+            let was_public = is_public(saved, &name) || is_public(&before, &name);
+            assert!(was_public || !is_public(&after, &name), "{name} has become public");
+        }
+        lines
+    }
+
+    /// Runs a restore while a client keeps deleting and uploading the missing names of its scope.
+    /// Returns the restore's lines, and what the client wrote last.
+    fn run_beside_writes(&self, step: &Step) -> (Vec<String>, BTreeMap<String, String>) {
+        let before = self.state();
+        let missing: Vec<_> = step.scope.iter().filter(|it| !before.contains_key(*it)).collect();
+        thread::scope(|scope| {
+            let restore = scope.spawn(|| self.run(step, ""));
+            let mut written = BTreeMap::<String, String>::new();
+            let mut round = 0;
+            while round < MAX_CONCURRENT_WRITES && !restore.is_finished() {
+                let Some(name) = missing.get(round % missing.len().max(1)) else { break };
+                if let Some(earlier) = written.get(*name) {
+                    assert_eq!(self.read(name).text(), *earlier, "{name} was replaced");
+                }
+                let content = format!("concurrent {round}");
+                // The delete lets the restore find the name missing, just before the upload.
+                self.write(name, None, false);
+                if self.write(name, Some(&content), false) {
+                    written.insert((*name).clone(), content);
+                }
+                round += 1;
+            }
+            (restore.join().unwrap(), written)
+        })
+    }
+}
+
+#[test]
+#[ignore = "scenario"]
+fn scenario_partial_restores_add_only_what_is_missing_and_as_their_dry_runs_say() {
+    History::play(std::env::var("DULSE_BACKUP_SEED").map_or(1, |seed| seed.parse().unwrap()));
+}
+
+#[test]
+#[ignore = "exhaustive"]
+fn exhaustive_partial_restores_of_many_histories_add_only_what_is_missing() {
+    let outcomes: BTreeSet<String> = (2..12).flat_map(History::play).collect();
+    for outcome in ["created", "restored", "replaced", "differs", "failed"] {
+        assert!(outcomes.contains(outcome), "no history had the outcome {outcome}");
+    }
+}

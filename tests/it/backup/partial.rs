@@ -1,0 +1,35 @@
+//! `dulse restore`: objects, buckets and files come back from a backup into a running cluster.
+
+mod buckets;
+mod fids;
+mod objects;
+
+use std::path::Path;
+
+use super::commands::command;
+use crate::{
+    harness::{Server, run},
+    s3_client::elements,
+    s3_protocol::store::Store,
+};
+
+/// Runs `dulse restore WORDS --from DIR`, and asserts its exit code and phrases of its output.
+#[track_caller]
+fn restore(server: &Server, dir: &Path, words: &str, code: i32, phrases: &[&str]) -> String {
+    let output = run(command(server, &format!("restore {words} --from")).arg(dir));
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    assert_eq!(output.status.code(), Some(code), "{text}");
+    for phrase in phrases {
+        assert!(text.contains(phrase), "no {phrase:?} in: {text}");
+    }
+    text
+}
+
+/// Deletes a bucket with all its versions.
+pub(super) fn destroy(store: &Store, bucket: &str) {
+    let listing = store.text(&format!("/{bucket}?versions"));
+    for (key, id) in elements(&listing, "Key").iter().zip(elements(&listing, "VersionId")) {
+        store.ok(&format!("DELETE /{bucket}/{key}?versionId={id}"), &[], "");
+    }
+    store.ok(&format!("DELETE /{bucket}"), &[], "");
+}

@@ -1,0 +1,174 @@
+//! A deleted bucket returns as it was, and gives nobody new access.
+
+use std::fs;
+
+use reqwest::Method;
+use serde_json::json;
+
+use super::{destroy, restore};
+use crate::{
+    backup::commands::{administer, back_up, find, flip},
+    needles::body,
+    s3_client::{Caller, PART_BYTES, element, elements},
+    s3_protocol::store::Store,
+};
+
+const VERSIONING: &str =
+    "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
+const LIFECYCLE: &str = "<LifecycleConfiguration><Rule><ID>a</ID><Filter><Prefix>tmp</Prefix></Filter>\
+    <Status>Enabled</Status><Expiration><Days>1</Days></Expiration></Rule></LifecycleConfiguration>";
+const PUBLIC: [(&str, &str); 1] = [("x-amz-acl", "public-read")];
+
+/// Adds an access key that may create buckets, for this user if there is one.
+fn add_key(store: &Store, flags: &str) -> Caller {
+    let added = administer(&store.server, &format!("s3 key add{flags}"));
+    let mut words = added.split_whitespace();
+    let key = json!({"access_key": words.next(), "secret_key": words.next()});
+    Caller::new(&store.server, &key)
+}
+
+fn allow_reads(store: &Store, bucket: &str, principal: &str, keys: &str) {
+    let policy = json!({"Version": "2012-10-17", "Statement": [{
+        "Effect": "Allow",
+        "Principal": {"AWS": principal},
+        "Action": "s3:GetObject",
+        "Resource": format!("arn:aws:s3:::{bucket}/{keys}"),
+    }]});
+    store.ok(&format!("PUT /{bucket}?policy"), &[], &policy.to_string());
+}
+
+fn anonymous_status(store: &Store, path: &str) -> u16 {
+    store.unsigned(&format!("GET {path}"), &[], "").status
+}
+
+#[test]
+#[ignore = "scenario"]
+fn scenario_a_deleted_bucket_works_for_its_application_again() {
+    let store = Store::start();
+    let app = add_key(&store, "");
+    app.put("/app", Vec::new());
+    app.put("/app/report", "null".into());
+    app.put("/app?versioning", VERSIONING.into());
+    for key in ["report", "report", "deleted", "shared/a"] {
+        app.put(&format!("/app/{key}"), key.into());
+    }
+    app.send(Method::DELETE, "/app/deleted", &[], Vec::new());
+    app.send(Method::PUT, "/app/logo", &PUBLIC, "logo".into());
+    app.put_parts("/app/parts", &[body(1, PART_BYTES), body(2, 10)]);
+    allow_reads(&store, "app", "*", "shared/*");
+    store.ok("PUT /app?lifecycle", &[], LIFECYCLE);
+    administer(&store.server, "s3 set-quota app --versions=9");
+    let describe = || ["versions", "policy", "acl"].map(|it| app.get(&format!("/app?{it}")).text());
+    let before = describe();
+    let dir = back_up(&store.server);
+    destroy(&store, "app");
+    let expect = |words, phrases: &[&str]| restore(&store.server, dir.path(), words, 0, phrases);
+
+    expect("s3://app --dry-run", &["created bucket app", "8 restored"]);
+    assert_eq!(store.signed("GET /app", &[], "").status, 404);
+    expect("s3://app", &["created bucket app", "lifecycle rules are disabled", "8 restored"]);
+    assert_eq!(describe(), before);
+    assert_eq!(app.get("/app/report?versionId=null").text(), "null");
+    assert_eq!(element(&app.get("/app?lifecycle").text(), "Status"), "Disabled");
+    let statuses = |bucket: &str| {
+        ["shared/a", "logo", "report"]
+            .map(|key| anonymous_status(&store, &format!("/{bucket}/{key}")))
+    };
+    assert_eq!(statuses("app"), [200, 200, 403]);
+    app.put("/app/ninth", Vec::new());
+    app.put("/app/report", Vec::new());
+    assert_ne!(app.send(Method::PUT, "/app/over-quota", &[], Vec::new()).status, 200);
+
+    expect("s3://app --to=copy", &["private", "8 restored"]);
+    assert_eq!(statuses("copy"), [403, 403, 403]);
+    assert_eq!(app.get("/copy/report").status, 403);
+    assert_eq!(store.text("/copy/report"), "report");
+    expect("s3://app --to=copy", &["0 restored", "nothing was missing"]);
+    let check = administer(&store.server, "s3 check --quarantine");
+    assert_eq!(store.text("/copy/report?versionId=null"), "null", "{check}");
+}
+
+#[test]
+#[ignore = "scenario"]
+fn scenario_an_unfinished_bucket_gets_its_versions_and_acls_beneath_newer_uploads() {
+    let store = Store::start();
+    store.enable_versioning();
+    for (key, content) in [("a", "older"), ("a", "the newest of a"), ("b", "first")] {
+        store.ok(&format!("PUT /bucket/{key}"), &PUBLIC, content);
+    }
+    let ids = || elements(&store.text("/bucket?versions"), "VersionId");
+    let before = ids();
+    let dir = back_up(&store.server);
+    destroy(&store, "bucket");
+    let expect =
+        |words, code, phrases: &[&str]| restore(&store.server, dir.path(), words, code, phrases);
+
+    let newest = find(dir.path(), b"the newest of a");
+    let intact = fs::read(&newest.0).unwrap();
+    flip(&newest);
+    expect("s3://bucket/a", 1, &["older versions are left out"]);
+    assert_eq!(store.signed("GET /bucket/a", &[], "").status, 404);
+    store.ok("PUT /bucket/b", &[], "written meanwhile");
+    expect("s3://bucket", 1, &["1 restored", " 1 different", " 1 failed"]);
+    fs::write(&newest.0, intact).unwrap();
+    expect("s3://bucket", 0, &["2 restored"]);
+
+    assert!(before.iter().all(|id| ids().contains(id)));
+    assert_eq!(store.unsigned("GET /bucket/a", &[], "").text(), "the newest of a");
+    assert_eq!(store.text("/bucket/b"), "written meanwhile");
+
+    // The bucket is finished, so a deleted version no longer returns.
+    store.ok(&format!("DELETE /bucket/a?versionId={}", before[1]), &[], "");
+    expect("s3://bucket", 0, &["0 restored"]);
+}
+
+#[test]
+#[ignore = "scenario"]
+fn scenario_a_deleted_identity_and_its_namesake_gain_nothing() {
+    let store = Store::start();
+    let server = &store.server;
+    let owner = add_key(&store, "");
+    owner.put("/app", Vec::new());
+    administer(server, "s3 user add reader");
+    let reader = add_key(&store, " --user=reader");
+    owner.put("/app/by-policy", "text".into());
+    allow_reads(&store, "app", "reader", "by-policy");
+    owner.send(Method::PUT, "/app/by-acl", &[("x-amz-grant-read", "id=reader")], "text".into());
+    let statuses =
+        |caller: &Caller| ["/app/by-policy", "/app/by-acl"].map(|it| caller.get(it).status);
+    assert_eq!(statuses(&reader), [200, 200]);
+    let dir = back_up(server);
+    destroy(&store, "app");
+    administer(server, &format!("s3 key delete {}", owner.access_key));
+    administer(server, "s3 user delete reader");
+    administer(server, "s3 user add reader");
+    let namesake = add_key(&store, " --user=reader");
+
+    restore(server, dir.path(), "s3://app", 0, &["owned by an administrator", "was deleted since"]);
+    assert_eq!(statuses(&namesake), [403, 403]);
+    assert_eq!(statuses(&store.caller), [200, 200]);
+    assert!(!store.text("/app/by-acl?acl").contains("reader"));
+    restore(server, dir.path(), "s3://app", 0, &[" 2 unchanged"]);
+}
+
+#[test]
+fn a_bucket_of_another_owner_is_refused_unless_that_owner_is_named() {
+    let store = Store::start();
+    store.ok("PUT /bucket/secret", &[], "text");
+    let dir = back_up(&store.server);
+    destroy(&store, "bucket");
+    let tenant = add_key(&store, "");
+    tenant.put("/bucket", Vec::new());
+    for words in [
+        "s3://bucket",
+        "s3://bucket/secret",
+        "s3://bucket --to=bucket",
+        "s3://bucket --owner=other",
+    ] {
+        restore(&store.server, dir.path(), words, 1, &["belongs to", "--owner"]);
+    }
+    assert_eq!(tenant.get("/bucket/secret").status, 404);
+    let words = format!("s3://bucket --owner={}", tenant.access_key);
+    restore(&store.server, dir.path(), &words, 0, &["1 restored"]);
+    assert_eq!(tenant.get("/bucket/secret").text(), "text");
+}
