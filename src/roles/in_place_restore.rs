@@ -13,7 +13,7 @@ use dulse_backup_directory::{GENERATIONS, Generation};
 use dulse_backup_rounds::{Contents, Restore, await_served};
 use dulse_client::backup::{BackupDir, inventory};
 use dulse_process::{Exit, failed};
-use dulse_shared::net::address::ServerAddress;
+use dulse_shared::{net::address::ServerAddress, plural::counted};
 use dulse_volume::DirConfig;
 use tokio::time::sleep;
 
@@ -51,7 +51,8 @@ impl InPlaceRestore {
                 if has_catalog {
                     contents.check_files(&generation).map_err(damaged)?;
                 }
-                log_consequences(path, &contents, generation.others)?;
+                refuse_losing_generations(path, generation.others)?;
+                log_consequences(path, &contents)?;
             }
             dir.hand_over().map_err(failed)?;
             found.extend(has_catalog.then(|| (path.clone(), contents)));
@@ -114,23 +115,30 @@ impl StartedRestore {
     }
 }
 
-fn log_consequences(
-    path: &Path,
-    contents: &Contents,
-    older_generations: usize,
-) -> Result<(), Exit> {
+/// Refuses a backup that has older generations, because they share the files that the server would
+/// change. The operator gives them up by deleting their directory.
+fn refuse_losing_generations(path: &Path, older_generations: usize) -> Result<(), Exit> {
+    let generations = path.join(GENERATIONS);
+    if older_generations == 0 || !generations.exists() {
+        return Ok(());
+    }
+    Err(Exit::Failed(format!(
+        "cannot start on the backup in {}: the server would make its {} unreadable. If you may need \
+         that history and have no other copy, copy the whole directory now. Then delete {}, and start \
+         again",
+        path.display(),
+        counted(older_generations, "older generation"),
+        generations.display()
+    )))
+}
+
+fn log_consequences(path: &Path, contents: &Contents) -> Result<(), Exit> {
     contents.gaps().iter().for_each(|gap| tracing::warn!("{gap}"));
     if let Some(note) = contents.deleted_note() {
         tracing::warn!("{note}: their files are moved to backup.deleted in {}", path.display());
     }
     for rules in contents.lifecycle_rules()? {
         tracing::warn!("{rules} are enabled again, as they were at the time of the backup");
-    }
-    if older_generations > 0 {
-        tracing::warn!(
-            "the older generations of this backup cannot be restored any more: delete {} to free their space",
-            path.join(GENERATIONS).display()
-        );
     }
     Ok(())
 }

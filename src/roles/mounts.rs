@@ -13,7 +13,7 @@ use std::{
     fs, io,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
-    time::Duration,
+    time::{Duration, UNIX_EPOCH},
 };
 
 use dulse_shared::{
@@ -30,6 +30,8 @@ pub(super) const REPLACEMENT_FILE: &str = "replacement";
 /// The master's database file, which exists in every directory that a master has used.
 pub(crate) const MASTER_DATABASE: &str = "raft.redb";
 const FSTAB: &str = "/etc/fstab";
+/// The directory in which udev links each file system's UUID to its device.
+const DISKS_BY_UUID: &str = "/dev/disk/by-uuid";
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The stored mount point of one directory. Each directory has its own file, so that processes need
@@ -238,13 +240,32 @@ pub(super) fn absolute(dir: &Path) -> PathBuf {
 }
 
 fn record_path(dir: &Path) -> Option<PathBuf> {
+    state_path("mounts", absolute(dir).as_os_str().as_encoded_bytes())
+}
+
+/// The path of the record of the runs into a backup directory. Disks that take turns at one mount
+/// point have separate records, if their UUIDs or the creation times of their top directories are
+/// known.
+pub(crate) fn backup_record_path(dir: &Path) -> Option<PathBuf> {
+    let top = fs::metadata(mount_point(dir)?).ok()?;
+    let mut links = fs::read_dir(DISKS_BY_UUID).into_iter().flatten().flatten();
+    let link = links.find(|link| fs::metadata(link.path()).is_ok_and(|it| it.rdev() == top.dev()));
+    let created = top.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+    let mut key = resolve(dir)?.into_os_string();
+    key.push(format!("\0{}\0", created.unwrap_or_default().as_nanos()));
+    key.push(link.map(|link| link.file_name()).unwrap_or_default());
+    state_path("backups", key.as_encoded_bytes())
+}
+
+/// The path of the record with this key, in a folder of the user's state directory.
+fn state_path(folder: &str, key: &[u8]) -> Option<PathBuf> {
     // The XDG specification requires relative paths to be ignored.
     let named = std::env::var_os("XDG_STATE_HOME").map(PathBuf::from).filter(|at| at.is_absolute());
     // A timer or service may lack HOME. `home_dir` then finds the same directory in the user database.
     let home = || Some(std::env::home_dir().filter(|at| at.is_absolute())?.join(".local/state"));
-    let hash = digest(&SHA256, absolute(dir).as_os_str().as_encoded_bytes());
+    let hash = digest(&SHA256, key);
     let name: String = hash.as_ref()[..16].iter().map(|byte| format!("{byte:02x}")).collect();
-    Some(named.or_else(home)?.join(format!("dulse/mounts/{name}.json")))
+    Some(named.or_else(home)?.join(format!("dulse/{folder}/{name}.json")))
 }
 
 /// Reads a mount point's record. `None` if it is missing or corrupt, in which case the next record

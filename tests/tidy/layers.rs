@@ -72,6 +72,7 @@ const LAYERS: &[(&str, &[&str])] = &[
         &[
             "round",
             "verification",
+            "salvage",
             "restore",
             "catalog_import",
             "contents",

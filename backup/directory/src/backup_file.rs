@@ -111,6 +111,19 @@ impl BackupFile {
         Ok(Self { file, entry })
     }
 
+    /// Wraps up to `entry.bytes` bytes of a file that may be damaged. It has no checksum, so
+    /// [`Self::verify`] only computes one.
+    pub(crate) fn remainder(file: Arc<OpenFile>, entry: FileEntry) -> Self {
+        let entry = FileEntry { bytes: file.len.min(entry.bytes), crc32c: None };
+        Self { file, entry }
+    }
+
+    /// Returns a file without any bytes, to stand in for a damaged one.
+    #[must_use]
+    pub fn emptied(&self) -> Self {
+        Self::remainder(self.file.clone(), FileEntry::default())
+    }
+
     /// The file's length and checksum, as the manifest records them.
     pub fn entry(&self) -> FileEntry {
         self.entry

@@ -101,7 +101,6 @@ impl<'a> Copier<'a> {
         for (tail, spec) in tails {
             if let Ok(TailOutcome::Current { entry, volume_bytes, .. }) = &tail
                 && entry.files[0].bytes > volume_bytes.saturating_mul(MAX_BLOAT)
-                && !self.set.has_retired_copy.contains(&spec.id)
             {
                 bloated.push((spec.clone(), *volume_bytes));
             }

@@ -1,5 +1,5 @@
 //! The damage note, `backup.damage.json`, in which verification tells the next run what to copy
-//! again.
+//! again. Any other command that finds the catalog damaged adds that to it.
 //!
 //! The note also lists the damaged generations. Each verification replaces it, so a false alarm
 //! does not persist.
@@ -8,6 +8,7 @@ use std::{
     collections::BTreeSet,
     fs::{self, Permissions},
     io,
+    ops::RangeInclusive,
     os::unix::fs::PermissionsExt,
     path::Path,
 };
@@ -75,6 +76,19 @@ impl Damage {
         // Some file systems have no permissions.
         drop(fs::set_permissions(&path, Permissions::from_mode(READABLE_BY_ALL)));
         Ok(())
+    }
+
+    /// Adds to the directory's note that a catalog file of the generations `users` is damaged.
+    pub(crate) fn note_catalog(
+        dir: &Path,
+        published: &PublishedState,
+        users: &RangeInclusive<u64>,
+    ) -> io::Result<()> {
+        let mut damage = Self::load(dir)?.applied_to(published);
+        let listed = published.history.generations.iter().map(|generation| generation.number);
+        damage.generations.extend(listed.filter(|number| users.contains(number)));
+        damage.catalog |= users.contains(&damage.latest);
+        damage.save(dir)
     }
 
     pub(crate) fn describe(&self) -> Option<String> {

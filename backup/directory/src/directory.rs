@@ -14,7 +14,7 @@
 //! volumes.
 
 use std::{
-    fs::{self, File},
+    fs::{self, File, TryLockError},
     io,
     path::{Path, PathBuf},
 };
@@ -26,7 +26,7 @@ use super::{
     files::{UNSHARED, at, is_shared, remove, unshare},
     manifest::ManifestExtras,
     names::{
-        CATALOG, MANIFEST, MANIFEST_COPY, PRUNING, REMOVAL, SERVER_IDENTITY, SIDECAR,
+        CATALOG, MANIFEST, MANIFEST_COPY, PRUNING, REMOVAL, SERVER_IDENTITY, SHARE_LOCK, SIDECAR,
         STAGED_MANIFEST_WITH_HISTORY, STAGING, VERSION_GUARD,
     },
     older_files::retire,
@@ -44,6 +44,7 @@ const RESTORED_MANIFEST: &str = "backup.restored.json";
 pub struct BackupDir {
     path: PathBuf,
     _lock: File,
+    _share_lock: Option<File>,
 }
 
 impl BackupDir {
@@ -67,7 +68,11 @@ impl BackupDir {
             ),
             _ => error,
         });
-        let dir = Self { path: path.to_owned(), _lock: lock.map_err(at(path))? };
+        let dir = Self {
+            path: path.to_owned(),
+            _lock: lock.map_err(at(path))?,
+            _share_lock: lock_share(path).map_err(at(path))?,
+        };
         for staging in [path.join(PRUNING), dir.staging()] {
             dir.promote(&staging).map_err(at(&staging))?;
         }
@@ -189,7 +194,8 @@ impl BackupDir {
     }
 
     /// Unlocks the directory for a server that restores from it in place. First sets deleted
-    /// volumes aside, breaks hard links, and removes the version guard and the staging directory.
+    /// volumes aside, breaks hard links, and removes the version guard, the lock file and the
+    /// staging directory.
     pub fn hand_over(self) -> io::Result<()> {
         let (Manifest { mut volumes, .. }, extras) = match self.manifest_with_extras() {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Default::default(),
@@ -210,6 +216,7 @@ impl BackupDir {
         if guard.is_file() {
             remove(&guard)?;
         }
+        remove(&self.path.join(SHARE_LOCK))?;
         remove(&self.staging())
     }
 
@@ -232,4 +239,38 @@ impl BackupDir {
         fs::rename(path.join(MANIFEST), path.join(RESTORED_MANIFEST)).map_err(at(path))?;
         disk::fsync_dir(path)
     }
+}
+
+/// Locks a backup against other machines. NFS and SMB send the lock of a file to their server, but
+/// keep that of a directory local.
+///
+/// Takes no lock in a directory that holds something else, which must stay unchanged. Nor does it
+/// fail where no lock can be had, because a full or read-only disk must still open.
+fn lock_share(dir: &Path) -> io::Result<Option<File>> {
+    if !BackupDir::is_at(dir) && has_other_files(dir)? {
+        return Ok(None);
+    }
+    let path = dir.join(SHARE_LOCK);
+    let opened = File::options().write(true).create(true).truncate(false).open(&path);
+    match opened.map_err(TryLockError::Error).and_then(|file| file.try_lock().map(|()| file)) {
+        Ok(file) => Ok(Some(file)),
+        Err(TryLockError::WouldBlock) => Err(io::Error::new(
+            io::ErrorKind::WouldBlock,
+            "cannot lock the backup directory: it is in use by a backup command on another machine",
+        )),
+        Err(TryLockError::Error(error)) => {
+            eprintln!(
+                "warning: cannot lock {}: {error}; let no other machine write to this backup",
+                path.display()
+            );
+            Ok(None)
+        }
+    }
+}
+
+/// Whether a directory has anything besides what a new file system or an unfinished first run leaves.
+pub(crate) fn has_other_files(dir: &Path) -> io::Result<bool> {
+    let files = fs::read_dir(dir)?.collect::<io::Result<Vec<_>>>()?;
+    let expected = ["lost+found", STAGING, SHARE_LOCK];
+    Ok(files.iter().any(|file| expected.iter().all(|name| file.file_name() != *name)))
 }

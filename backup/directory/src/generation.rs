@@ -3,6 +3,8 @@
 //! Opening takes no lock and changes nothing. It opens all of the generation's files at once, so that a run may
 //! replace or expire them meanwhile.
 
+mod catalog;
+
 use std::{
     collections::BTreeMap,
     io,
@@ -16,9 +18,8 @@ use super::{
     entry::{FileEntry, VolumeEntry},
     files::at,
     history::RetiredFile,
-    layers::CatalogFiles,
     manifest::{Decisions, Manifest, ManifestExtras},
-    names::{LayerKind, SERVER_IDENTITY, SIDECAR, older_manifest},
+    names::{SERVER_IDENTITY, SIDECAR, older_manifest},
     older_files::is_pending,
     published::{PublishedState, read_manifest_file},
     retention::{GenerationInfo, GenerationState},
@@ -41,6 +42,7 @@ pub struct Generation {
     pub decisions: Decisions,
     /// How many other generations the directory has.
     pub others: usize,
+    ended_ms: Option<u64>,
     extras: ManifestExtras,
     dir: PathBuf,
     is_latest: bool,
@@ -88,6 +90,7 @@ impl Generation {
             manifest,
             decisions: extras.decisions.clone().unwrap_or_default(),
             others: published.history.older().len(),
+            ended_ms: info.ended_ms,
             extras,
             dir: dir.to_owned(),
             is_latest,
@@ -99,11 +102,12 @@ impl Generation {
         self.files.insert(name, file);
     }
 
-    /// The generation's number, start time and state.
+    /// The generation's number, times and state.
     pub fn info(&self) -> GenerationInfo {
         GenerationInfo {
             number: self.number,
             started_ms: self.manifest.started_ms,
+            ended_ms: self.ended_ms,
             state: self.state,
         }
     }
@@ -151,25 +155,13 @@ impl Generation {
         }
     }
 
-    /// Returns the catalog's files, after verifying their checksums. `None` if the backup has no
-    /// catalog.
-    pub fn catalog(&self) -> io::Result<Option<CatalogFiles>> {
-        let files = self.unverified_catalog()?;
-        files.as_ref().map(CatalogFiles::verify).transpose()?;
-        Ok(files)
-    }
-
-    /// Returns the catalog's files, after checking only their lengths. `None` if the backup has no
-    /// catalog.
-    pub fn unverified_catalog(&self) -> io::Result<Option<CatalogFiles>> {
-        if self.manifest.catalog.is_none() {
-            return Ok(None);
-        }
-        let layers = self.manifest.catalog_layers(&self.extras).into_iter().enumerate();
-        let files = layers.map(|(number, entry)| {
-            BackupFile::whole(self.file(&LayerKind::Catalog.file_name(number))?, entry)
-        });
-        Ok(Some(CatalogFiles::new(files.collect::<io::Result<_>>()?)))
+    /// Returns what is left of a volume's three files, whatever their checksums. Each ends at its
+    /// recorded length, or earlier if it was truncated.
+    pub fn remaining_files(&self, volume: &VolumeEntry) -> [io::Result<BackupFile>; 3] {
+        let names = volume.file_names();
+        [0, 1, 2].map(|number| {
+            self.file(&names[number]).map(|file| BackupFile::remainder(file, volume.files[number]))
+        })
     }
 
     pub(crate) fn file(&self, name: &str) -> io::Result<Arc<OpenFile>> {

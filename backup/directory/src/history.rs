@@ -5,6 +5,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    ops::RangeInclusive,
     path::{Path, PathBuf},
 };
 
@@ -12,12 +13,15 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     names::retired_dir,
-    retention::{GenerationInfo, GenerationState, Retention},
+    retention::{Deferral, GenerationInfo, GenerationState, Retention},
 };
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct History {
     pub(crate) retention: Retention,
+    /// Earlier rules that still apply besides `retention`. Releases before 0.3.0 ignore them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) deferral: Option<Deferral>,
     /// The directory's generations, oldest first. The files of the last one are at the top level.
     pub(crate) generations: Vec<GenerationInfo>,
     /// The generation that created each of the latest generation's files.
@@ -73,11 +77,32 @@ impl History {
         self.retired.iter().filter(|file| file.last + 1 == self.latest())
     }
 
+    /// The generations that use the same file as `generation` does under this name.
+    pub(crate) fn users_of(&self, name: &str, generation: u64) -> RangeInclusive<u64> {
+        match self.retired.iter().find(|file| file.name == name && file.is_used_by(generation)) {
+            Some(file) => file.first..=file.last,
+            None => self.created.get(name).copied().unwrap_or(generation)..=self.latest(),
+        }
+    }
+
+    /// Replaces the rules. Unless `is_immediate`, the previous ones keep their generations for some
+    /// more days.
+    pub(crate) fn set_retention(&mut self, retention: Retention, is_immediate: bool, now_ms: u64) {
+        let deferral = Deferral::after_change(self.deferral, self.retention, retention, now_ms);
+        self.deferral = deferral.filter(|_| !is_immediate);
+        self.retention = retention;
+    }
+
+    /// The generations that stay only because of the deferral.
+    pub(crate) fn deferred(&self, damaged: &BTreeSet<u64>) -> Vec<u64> {
+        self.retention.expired(&self.with_damaged(damaged))
+    }
+
     /// Adds a generation, and returns the numbers of the generations that expire as a result.
     /// `files` yields the name of each of its files, and whether this run created that file.
     pub(crate) fn add(
         &mut self,
-        started_ms: u64,
+        run_ms: RangeInclusive<u64>,
         state: GenerationState,
         files: impl Iterator<Item = (String, bool)>,
         damaged: &BTreeSet<u64>,
@@ -91,8 +116,11 @@ impl History {
         }
         let replaced = previous.into_iter().map(|(name, first)| RetiredFile { name, first, last });
         self.retired.extend(replaced);
-        self.generations.push(GenerationInfo { number, started_ms, state });
-        let expired = self.retention.expired(&self.with_damaged(damaged));
+        let (started_ms, ended_ms) = run_ms.into_inner();
+        let ended_ms = Some(ended_ms);
+        self.generations.push(GenerationInfo { number, started_ms, ended_ms, state });
+        let rules = self.deferral.map_or(self.retention, |it| it.retention.union(self.retention));
+        let expired = rules.expired(&self.with_damaged(damaged));
         self.remove(&expired);
         expired
     }
@@ -131,7 +159,7 @@ mod tests {
 
     fn publish(history: &mut History, files: &[(&str, bool)]) -> Vec<(String, u64, u64)> {
         let files = files.iter().map(|(name, is_new)| (name.to_string(), *is_new));
-        history.add(0, GenerationState::Complete, files, &BTreeSet::new());
+        history.add(0..=0, GenerationState::Complete, files, &BTreeSet::new());
         history.retired.iter().map(|file| (file.name.clone(), file.first, file.last)).collect()
     }
 
@@ -146,5 +174,62 @@ mod tests {
         assert_eq!(publish(history, &[("a", true), ("b", true)]), [("a".into(), 3, 3)]);
         assert_eq!(publish(history, &[("a", false), ("b", false)]), []);
         assert_eq!(history.created, BTreeMap::from([("a".into(), 4), ("b".into(), 4)]));
+    }
+
+    const DAY_MS: u64 = 86_400_000;
+    const WEEK: Retention = Retention { keep_last: 3, keep_daily: 7, keep_monthly: 0 };
+    const YEAR: Retention = Retention { keep_last: 0, keep_daily: 0, keep_monthly: 12 };
+
+    /// Publishes a run on a day since 1970, and returns the generations that are left.
+    fn run_on(history: &mut History, day: u64, rules: Retention, is_immediate: bool) -> Vec<u64> {
+        let now_ms = day * DAY_MS;
+        history.set_retention(rules, is_immediate, now_ms);
+        history.add(now_ms..=now_ms, GenerationState::Complete, [].into_iter(), &BTreeSet::new());
+        history.generations.iter().map(|generation| generation.number).collect()
+    }
+
+    fn six_days() -> History {
+        let mut history = History::default();
+        for day in 1..=6 {
+            run_on(&mut history, day, WEEK, false);
+        }
+        history
+    }
+
+    #[test]
+    fn replaced_rules_keep_their_generations_for_seven_days() {
+        let history = &mut six_days();
+        assert_eq!(run_on(history, 7, YEAR, false), [1, 2, 3, 4, 5, 6, 7]);
+        assert_eq!(history.deferred(&BTreeSet::new()), [2, 3, 4, 5, 6]);
+        assert_eq!(run_on(history, 13, YEAR, false), [1, 2, 3, 4, 5, 6, 7, 8]);
+        assert_eq!(run_on(history, 14, YEAR, false), [1, 9]);
+        assert_eq!(history.deferral, None);
+    }
+
+    #[test]
+    fn an_immediate_change_or_a_return_to_the_replaced_rules_ends_the_deferral() {
+        let history = &mut six_days();
+        run_on(history, 7, YEAR, false);
+        assert_eq!(run_on(&mut history.clone(), 8, YEAR, true), [1, 8]);
+        assert_eq!(run_on(history, 8, WEEK.union(YEAR), false).len(), 8);
+        assert_eq!(history.deferral, None);
+    }
+
+    #[test]
+    fn a_second_change_does_not_end_the_deferral_of_the_first() {
+        let history = &mut six_days();
+        run_on(history, 7, YEAR, false);
+        let latest_only = Retention { keep_last: 1, ..Retention::default() };
+        assert_eq!(run_on(history, 8, latest_only, false).len(), 8);
+    }
+
+    #[test]
+    fn a_stored_history_is_read_and_written_unchanged() {
+        let released = r#"{"retention":{"keep_last":1,"keep_daily":0,"keep_monthly":0},"generations":[{"number":1,"started_ms":5,"state":"complete"}],"created":{},"retired":[]}"#;
+        let deferring = r#"{"retention":{"keep_last":1,"keep_daily":0,"keep_monthly":0},"deferral":{"retention":{"keep_last":3,"keep_daily":7,"keep_monthly":0},"until_ms":9},"generations":[{"number":1,"started_ms":5,"ended_ms":7,"state":"complete"}],"created":{},"retired":[]}"#;
+        for text in [released, deferring] {
+            let history: History = serde_json::from_str(text).unwrap();
+            assert_eq!(serde_json::to_string(&history).unwrap(), text);
+        }
     }
 }

@@ -54,7 +54,7 @@ pub use manifest::{CatalogEntry, Decisions, Manifest, NeedleSet, Series};
 pub use names::GENERATIONS;
 pub use publication::RetentionOutcome;
 pub use reference_spool::ReferenceSpool;
-pub use retention::{GenerationInfo, GenerationState, Retention, time_text};
+pub use retention::{Deferral, GenerationInfo, GenerationState, Retention, time_text};
 pub use selection::At;
 pub use upload::{upload_files, upload_volume};
 pub use writer::{BackupWriter, CopySummary, Verify};

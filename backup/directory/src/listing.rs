@@ -7,7 +7,7 @@ use serde::Serialize;
 use super::{
     BackupDir,
     damage::Damage,
-    older_files::{delete_unused, mark_forgotten},
+    older_files::{delete_unused, mark_forgotten, vanished},
     preparation::refuse_replaced_manifest,
     published::PublishedState,
     retention::{GenerationInfo, Retention},
@@ -41,7 +41,10 @@ impl Listing {
 
     fn of(dir: &Path, published: &PublishedState) -> io::Result<Self> {
         let history = &published.history;
-        let damage = Damage::load(dir)?.applied_to(published);
+        let mut damage = Damage::load(dir)?.applied_to(published);
+        if published.staging.is_none() {
+            damage.generations.extend(vanished(dir, history));
+        }
         let mut exclusive = BTreeMap::<u64, u64>::new();
         let mut older_bytes = 0;
         for file in &history.retired {

@@ -142,6 +142,10 @@ pub(crate) struct ManifestExtras {
     pub(crate) decisions: Option<Decisions>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) increments: Option<Increments>,
+    /// When the run had copied everything, in milliseconds since 1970. Releases before 0.3.0 do not
+    /// record it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) ended_ms: Option<u64>,
     /// The directory's generations and their files. `None` if it keeps only one generation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) history: Option<History>,
@@ -250,7 +254,12 @@ impl Manifest {
         } else {
             GenerationState::Incomplete
         };
-        let generation = GenerationInfo { number: 1, started_ms: self.started_ms, state };
+        let generation = GenerationInfo {
+            number: 1,
+            started_ms: self.started_ms,
+            ended_ms: extras.ended_ms,
+            state,
+        };
         History::of_single(generation, self.stored_files(extras).into_iter().map(|(name, _)| name))
     }
 }

@@ -10,6 +10,8 @@ pub(crate) const STAGED_MANIFEST_WITH_HISTORY: &str = "backup.6.json";
 /// generation could be found.
 pub(crate) const MANIFEST_COPY: &str = "backup.copy.json";
 pub(crate) const CATALOG: &str = "catalog.jsonl";
+/// The name of an empty file whose lock excludes the commands of other machines.
+pub(crate) const SHARE_LOCK: &str = "backup.lock";
 pub(crate) const STAGING: &str = "backup.next";
 pub(crate) const PRUNING: &str = "backup.pruned";
 /// The directory with the manifests and the retired files of older generations.

@@ -16,6 +16,9 @@ use super::{
     published::PublishedState,
 };
 
+/// The maximum number of files that an error about failed deletions names.
+const MAX_NAMED: usize = 20;
+
 /// Does the steps that need disk space before a run publishes `next`: saves the previous
 /// generation's manifest, and creates the directories for its retired files.
 pub(crate) fn prepare(dir: &Path, previous: &PublishedState, next: &History) -> io::Result<()> {
@@ -74,8 +77,23 @@ pub(crate) fn mark_forgotten(dir: &Path, generation: u64) -> io::Result<()> {
     disk::fsync_dir(disk::parent(&marker))
 }
 
+/// The older generations whose manifest, or one of whose retired files, no longer exists. Every
+/// published run must already have been promoted.
+pub(crate) fn vanished(dir: &Path, history: &History) -> BTreeSet<u64> {
+    let is_gone = |path: PathBuf| matches!(path.try_exists(), Ok(false));
+    let gone = history.retired.iter().filter(|file| is_gone(file.path(dir)));
+    let ranges: BTreeSet<(u64, u64)> = gone.map(|file| (file.first, file.last)).collect();
+    let has_vanished = |number: &u64| {
+        ranges.iter().any(|(first, last)| (first..=last).contains(&number))
+            || is_gone(older_manifest(dir, *number))
+    };
+    history.older().iter().map(|generation| generation.number).filter(has_vanished).collect()
+}
+
 /// Deletes the older manifests and retired directories that no listed generation uses. Every
 /// published run must already have been promoted.
+///
+/// A file that cannot be deleted does not keep the others, and the error names it.
 pub(crate) fn delete_unused(dir: &Path, history: &History, forgotten: &[u64]) -> io::Result<()> {
     let generations = dir.join(GENERATIONS);
     let entries = match fs::read_dir(&generations) {
@@ -85,13 +103,33 @@ pub(crate) fn delete_unused(dir: &Path, history: &History, forgotten: &[u64]) ->
     let mut used: BTreeSet<PathBuf> = history.retired.iter().map(|file| file.dir(dir)).collect();
     used.extend(history.older().iter().map(|generation| older_manifest(dir, generation.number)));
     used.extend(forgotten.iter().map(|generation| forgotten_marker(dir, *generation)));
+    let mut failures = Vec::new();
     for entry in entries.map_err(at(&generations))? {
         let is_ours = entry.file_name().to_str().is_some_and(is_generation_entry);
         if is_ours && !used.contains(&entry.path()) {
-            remove(&entry.path())?;
+            failures.extend(remove_with_files(&entry.path()));
         }
     }
-    Ok(())
+    if failures.is_empty() {
+        return Ok(());
+    }
+    let named: Vec<String> = failures.iter().take(MAX_NAMED).map(io::Error::to_string).collect();
+    let more = if failures.len() > MAX_NAMED { "; ..." } else { "" };
+    Err(io::Error::other(format!(
+        "cannot delete files that no generation uses: {}{more}. On a share, end any command that \
+         still reads them, such as `dulse cluster serve-backup`. The next run tries again",
+        named.join("; ")
+    )))
+}
+
+/// Removes a file, or a directory with its files. Returns an error for each file that stays.
+fn remove_with_files(path: &Path) -> Vec<io::Error> {
+    let files = fs::read_dir(path).into_iter().flatten().flatten();
+    let mut failures: Vec<_> = files.filter_map(|file| remove(&file.path()).err()).collect();
+    if failures.is_empty() {
+        failures.extend(remove(path).err());
+    }
+    failures
 }
 
 /// Whether a directory has files of generations that only a manifest with a history can list. An interrupted first

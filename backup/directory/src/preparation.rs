@@ -6,8 +6,9 @@ use dulse_shared::disk;
 
 use super::{
     BackupDir,
+    directory::has_other_files,
     files::remove,
-    names::{CATALOG, GENERATIONS, MANIFEST, MANIFEST_COPY, STAGING, VERSION_GUARD, is_layer},
+    names::{CATALOG, GENERATIONS, MANIFEST, MANIFEST_COPY, VERSION_GUARD, is_layer},
     older_files::{delete_unused, has_older_generations},
     published::PublishedState,
     volume_set::PART,
@@ -39,7 +40,8 @@ pub(crate) fn prepare(
         Err(_) => None,
     };
     if let Some(previous) = &previous {
-        delete_unused(path, &previous.history, &previous.forgotten)?;
+        // This only frees space early. Publishing tries again, and reports the files that stay.
+        drop(delete_unused(path, &previous.history, &previous.forgotten));
     }
     disk::create_dir(&dir.staging())?;
     let layers = layers_in(&dir.staging())?.into_iter().map(|name| dir.staging().join(name));
@@ -71,9 +73,4 @@ pub(crate) fn layers_in(dir: &Path) -> io::Result<Vec<String>> {
         .filter_map(|file| file.file_name().into_string().ok())
         .filter(|name| is_layer(name))
         .collect())
-}
-
-fn has_other_files(dir: &Path) -> io::Result<bool> {
-    let files = fs::read_dir(dir)?.collect::<io::Result<Vec<_>>>()?;
-    Ok(files.iter().any(|file| file.file_name() != "lost+found" && file.file_name() != STAGING))
 }

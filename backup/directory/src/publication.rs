@@ -13,7 +13,7 @@ use super::{
     older_files,
     preparation::layers_in,
     published::PublishedState,
-    retention::{GenerationState, Retention},
+    retention::{Deferral, GenerationState, Retention},
 };
 
 const GUARD_TEXT: &[u8] = b"This backup needs a version of dulse that restores its S3 catalog.\n";
@@ -27,6 +27,10 @@ pub struct RetentionOutcome {
     /// The generations that the directory has now.
     pub kept: Vec<u64>,
     pub expired: Vec<u64>,
+    /// Earlier rules that still apply, and the generations that stay only because of them.
+    pub deferred: Option<(Deferral, Vec<u64>)>,
+    /// The kept generations of which a file no longer exists.
+    pub vanished: BTreeSet<u64>,
 }
 
 pub(crate) struct Publication<'a> {
@@ -59,7 +63,9 @@ impl Publication<'_> {
             let is_new = self.needed.contains(&staging.join(&name));
             (name, is_new)
         });
-        let expired = history.add(self.manifest.started_ms, state, files, damaged);
+        let started_ms = self.manifest.started_ms;
+        let run_ms = started_ms..=self.extras.ended_ms.unwrap_or(started_ms);
+        let expired = history.add(run_ms, state, files, damaged);
         if let Some(previous) = self.previous {
             self.remove_tails_of_retiring(previous, &history)?;
             older_files::prepare(path, previous, &history)?;
@@ -67,14 +73,17 @@ impl Publication<'_> {
         self.extras.history = Some(history.clone());
         self.dir.publish(self.manifest, &self.extras)?;
         if let Err(error) = older_files::delete_unused(path, &history, &[]) {
-            eprintln!("note: the files of expired generations stay until the next run: {error}");
+            eprintln!("warning: {error}");
         }
+        let deferred = history.deferral.map(|deferral| (deferral, history.deferred(damaged)));
         let History { retention, generations, .. } = &history;
         Ok(RetentionOutcome {
             number: history.latest(),
             retention: *retention,
             kept: generations.iter().map(|generation| generation.number).collect(),
             expired,
+            deferred: deferred.filter(|(_, generations)| !generations.is_empty()),
+            vanished: older_files::vanished(path, &history),
         })
     }
 

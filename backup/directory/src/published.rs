@@ -4,7 +4,6 @@
 //! from then on, although some of its files may not have moved to the top level yet.
 
 use std::{
-    collections::BTreeSet,
     fs::File,
     io::{self, Read},
     path::{Path, PathBuf},
@@ -74,13 +73,6 @@ impl PublishedState {
     pub(crate) fn generation_of_copy(&self, id: VolumeId) -> Option<u64> {
         let [dat, ..] = self.manifest.volume(id)?.file_names();
         self.history.created.get(&dat).copied()
-    }
-
-    /// The volumes of the latest generation for which an older generation keeps an earlier copy.
-    pub(crate) fn volumes_with_retired_copy(&self) -> Vec<VolumeId> {
-        let retired: BTreeSet<&str> = self.history.retired.iter().map(|file| &*file.name).collect();
-        let volumes = self.manifest.volumes.iter();
-        volumes.filter(|it| retired.contains(&*it.file_names()[0])).map(|it| it.id).collect()
     }
 
     /// Runs `read` on one published state. If a run publishes or moves files meanwhile, `read` starts over, so a

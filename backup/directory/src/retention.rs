@@ -8,6 +8,9 @@ use serde::{Deserialize, Serialize};
 /// The number of most recent generations that an incomplete run keeps. Older incomplete ones may
 /// expire, so that a failing mirror cannot add generations without limit.
 const MAX_INCOMPLETE: u32 = 100;
+/// How long replaced rules still keep their generations. A week of warnings reaches an operator who
+/// reads the log only now and then.
+const DEFERRAL_MS: u64 = 7 * 86_400_000;
 
 /// The rules for which generations a directory keeps. A generation stays if any rule selects it,
 /// and the latest always stays.
@@ -19,6 +22,33 @@ pub struct Retention {
     pub keep_monthly: u32,
 }
 
+/// Rules that a run has replaced, perhaps by mistake, and that still keep their generations.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Deferral {
+    pub retention: Retention,
+    /// When these rules end, in milliseconds since 1970.
+    pub until_ms: u64,
+}
+
+impl Deferral {
+    /// Returns the deferral after a run at `now_ms` has replaced the rules `old` by `new`.
+    /// `pending` is the deferral from before that run.
+    pub(crate) fn after_change(
+        pending: Option<Self>,
+        old: Retention,
+        new: Retention,
+        now_ms: u64,
+    ) -> Option<Self> {
+        let keeps_more = |rules: Retention| rules.union(new) != new;
+        let pending = pending.filter(|it| now_ms < it.until_ms && keeps_more(it.retention));
+        if !keeps_more(old) {
+            return pending;
+        }
+        let retention = pending.map_or(old, |pending| pending.retention.union(old));
+        Some(Self { retention, until_ms: now_ms.saturating_add(DEFERRAL_MS) })
+    }
+}
+
 /// A generation as `backup.json` lists it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct GenerationInfo {
@@ -26,6 +56,10 @@ pub struct GenerationInfo {
     pub number: u64,
     /// When the generation's run started, in milliseconds since 1970.
     pub started_ms: u64,
+    /// When the run had copied everything, in milliseconds since 1970. Releases before 0.3.0 do not
+    /// record it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ended_ms: Option<u64>,
     pub state: GenerationState,
 }
 
@@ -59,9 +93,14 @@ pub fn time_text(wall_ms: u64) -> String {
 }
 
 impl GenerationInfo {
-    /// When the generation's run started.
-    pub(crate) fn started(&self) -> DateTime<Utc> {
-        time_of(self.started_ms)
+    /// The time by which the generation is selected and kept, in milliseconds since 1970. It is the
+    /// end of the run, because a run also copies changes that are made while it works.
+    pub fn date_ms(&self) -> u64 {
+        self.ended_ms.unwrap_or(self.started_ms)
+    }
+
+    pub(crate) fn date(&self) -> DateTime<Utc> {
+        time_of(self.date_ms())
     }
 
     fn is_complete(&self) -> bool {
@@ -70,6 +109,15 @@ impl GenerationInfo {
 }
 
 impl Retention {
+    /// The rules that keep every generation that `self` or `other` keeps.
+    pub(crate) fn union(self, other: Self) -> Self {
+        Self {
+            keep_last: self.keep_last.max(other.keep_last),
+            keep_daily: self.keep_daily.max(other.keep_daily),
+            keep_monthly: self.keep_monthly.max(other.keep_monthly),
+        }
+    }
+
     /// The generations that expire when the last of `generations` is published.
     ///
     /// Complete generations compete only with each other. An incomplete one expires when it would have expired had
@@ -96,8 +144,9 @@ impl Retention {
         let mut days = BTreeSet::new();
         let mut months = BTreeSet::new();
         let mut selected = Vec::new();
+        let mut oldest = None;
         for (newer, generation) in oldest_first.rev().enumerate() {
-            let day: NaiveDate = generation.started().date_naive();
+            let day: NaiveDate = generation.date().date_naive();
             let is_last = newer < self.keep_last as usize;
             let is_daily = days.len() < self.keep_daily as usize && days.insert(day);
             let is_monthly = months.len() < self.keep_monthly as usize
@@ -105,6 +154,12 @@ impl Retention {
             if is_last || is_daily || is_monthly {
                 selected.push(generation.number);
             }
+            oldest = Some(generation.number);
+        }
+        // Otherwise the runs of a backup's first day would expire its only state from before a
+        // mistake on that day.
+        if days.len() < self.keep_daily as usize || months.len() < self.keep_monthly as usize {
+            selected.extend(oldest);
         }
         selected
     }
@@ -135,7 +190,8 @@ mod tests {
     ) -> Vec<u64> {
         let mut generations = Vec::new();
         for (number, (hour, state)) in (1..).zip(runs) {
-            generations.push(GenerationInfo { number, started_ms: hour * HOUR_MS, state });
+            let started_ms = hour * HOUR_MS;
+            generations.push(GenerationInfo { number, started_ms, ended_ms: None, state });
             let expired = retention.expired(&generations);
             generations.retain(|it| !expired.contains(&it.number));
         }
@@ -163,6 +219,14 @@ mod tests {
     fn many_runs_on_one_day_and_a_long_pause_push_out_no_earlier_day() {
         let runs = complete([2, 26].into_iter().chain(24_000..24_020));
         assert_eq!(hours_left(keep(2, 3, 0), runs), [2, 26, 24_018, 24_019]);
+    }
+
+    #[test]
+    fn the_oldest_generation_stays_while_a_rule_has_unused_places() {
+        assert_eq!(hours_left(keep(3, 7, 0), complete(1..=6)), [1, 4, 5, 6]);
+        assert_eq!(hours_left(keep(0, 0, 2), complete([1, 2, 30])), [1, 30]);
+        assert_eq!(hours_left(keep(0, 3, 0), complete([1, 2, 25])), [1, 2, 25]);
+        assert_eq!(hours_left(keep(0, 3, 0), complete([1, 2, 25, 49])), [2, 25, 49]);
     }
 
     #[test]

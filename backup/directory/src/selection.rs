@@ -10,7 +10,7 @@ use super::retention::GenerationInfo;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum At {
     Number(u64),
-    /// The last generation that started no later than this time, in seconds since 1970.
+    /// The last generation whose date is no later than this time, in seconds since 1970.
     Time(i64),
 }
 
@@ -41,7 +41,7 @@ impl At {
     ) -> io::Result<GenerationInfo> {
         let found = generations.iter().rfind(|generation| match self {
             Self::Number(number) => generation.number == number,
-            Self::Time(secs) => generation.started().timestamp() <= secs,
+            Self::Time(secs) => generation.date().timestamp() <= secs,
         });
         found.copied().ok_or_else(|| {
             let wanted = match self {
@@ -69,6 +69,7 @@ mod tests {
             .map(|(number, time)| GenerationInfo {
                 number,
                 started_ms: DateTime::parse_from_rfc3339(time).unwrap().timestamp_millis() as u64,
+                ended_ms: None,
                 state: GenerationState::Complete,
             })
             .collect();
@@ -90,5 +91,19 @@ mod tests {
         for text in ["", "yesterday", "-1", "2026-12-31T18:00:00", "31.12.2026"] {
             assert!(text.parse::<At>().is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn a_time_during_a_run_selects_the_generation_before_it() {
+        let generation = |number, started_secs: u64, ended_secs: u64| GenerationInfo {
+            number,
+            started_ms: started_secs * 1_000,
+            ended_ms: Some(ended_secs * 1_000),
+            state: GenerationState::Complete,
+        };
+        let generations = [generation(1, 10, 20), generation(2, 30, 40)];
+        let select =
+            |secs| At::Time(secs).select(Path::new("dir"), &generations).ok().map(|it| it.number);
+        assert_eq!([19, 20, 39, 40].map(select), [None, Some(1), Some(1), Some(2)]);
     }
 }

@@ -57,8 +57,6 @@ pub(crate) struct VolumeSet {
     pub(crate) damaged: BTreeSet<VolumeId>,
     /// The published volumes whose files are missing or truncated.
     pub(crate) unusable: BTreeSet<VolumeId>,
-    /// The volumes for which older generations keep an earlier copy.
-    pub(crate) has_retired_copy: BTreeSet<VolumeId>,
     /// The free space that the backup must leave for other users of the disk.
     pub(crate) left_free_bytes: u64,
     /// The free space that downloads must leave, so that the run can still be published.
@@ -84,7 +82,6 @@ impl VolumeSet {
             pruned: BTreeSet::new(),
             damaged,
             unusable: BTreeSet::new(),
-            has_retired_copy: BTreeSet::new(),
             left_free_bytes: 0,
             reserve_bytes: catalog_bytes.saturating_mul(2).max(MIN_RESERVE_BYTES),
         };

@@ -43,6 +43,8 @@ pub struct BackupWriter {
     previous: Option<PublishedState>,
     /// The directory's retention rules. `None` if it keeps only one generation.
     retention: Option<Retention>,
+    /// Whether `retention` applies at once, even if it keeps less than the directory's rules did.
+    is_retention_immediate: bool,
     /// The damage note as it was read from disk. `damage` is the same note, applied to the previous
     /// backup.
     damage_note: Damage,
@@ -93,9 +95,7 @@ impl BackupWriter {
             previous.as_ref().map(|previous| previous.extras.clone()).unwrap_or_default();
         let manifest = previous.as_ref().map(|previous| &previous.manifest);
         let set = VolumeSet::open(dir.clone(), &cluster, manifest, cursors, damage.volumes.clone());
-        let mut set = set.await.map_err(sink(path))?;
-        set.has_retired_copy
-            .extend(previous.iter().flat_map(PublishedState::volumes_with_retired_copy));
+        let set = set.await.map_err(sink(path))?;
         let started_ms = Clock::System.wall_ns() / 1_000_000;
         let next = Manifest { cluster, started_ms, ..Manifest::default() };
         Ok(Self {
@@ -103,6 +103,7 @@ impl BackupWriter {
             dir,
             previous,
             retention: history.map(|history| history.retention),
+            is_retention_immediate: false,
             damage_note,
             damage,
             next,
@@ -137,6 +138,13 @@ impl BackupWriter {
     #[doc(hidden)]
     pub fn set_retention(&mut self, retention: Retention) {
         self.retention = Some(retention);
+    }
+
+    /// Applies the retention in this run. Otherwise the rules that it replaces keep their
+    /// generations for seven more days.
+    #[doc(hidden)]
+    pub fn apply_retention_at_once(&mut self) {
+        self.is_retention_immediate = true;
     }
 
     /// Makes downloads leave this much free space, besides what the run needs for publishing.

@@ -23,7 +23,14 @@ impl Contents {
     /// Collects what a restore needs from a generation. Fails if a catalog file is missing or
     /// truncated.
     pub fn of(generation: &Generation) -> io::Result<Self> {
+        Ok(Self::with_catalog(generation, generation.unverified_catalog()?))
+    }
+
+    /// Collects what a restore needs from a generation, with the catalog's files that the caller has
+    /// opened. Without them, only the volumes are restored.
+    pub fn with_catalog(generation: &Generation, catalog: Option<CatalogFiles>) -> Self {
         let mut manifest = generation.manifest.clone();
+        manifest.catalog.take_if(|_| catalog.is_none());
         let intent = &generation.decisions.intent;
         let deleted = manifest.volumes.extract_if(.., |volume| intent.deleted.contains(&volume.id));
         let deleted = deleted.map(|volume| volume.id).collect();
@@ -39,7 +46,7 @@ impl Contents {
             )
             .chain(manifest.volumes.iter().filter_map(of_volume))
             .collect();
-        Ok(Self { manifest, settings, catalog: generation.unverified_catalog()?, deleted })
+        Self { manifest, settings, catalog, deleted }
     }
 
     pub fn forget_replication(&mut self) {
@@ -49,7 +56,12 @@ impl Contents {
     /// Verifies the catalog's checksums and the lengths of the volume files, without reading the
     /// volumes.
     pub fn check_files(&self, generation: &Generation) -> io::Result<()> {
-        self.catalog.iter().try_for_each(CatalogFiles::verify)?;
+        generation.catalog()?;
+        self.check_lengths(generation)
+    }
+
+    /// Checks that the volumes' files exist and have their lengths.
+    pub fn check_lengths(&self, generation: &Generation) -> io::Result<()> {
         self.manifest
             .volumes
             .iter()

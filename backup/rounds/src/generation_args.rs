@@ -30,7 +30,7 @@ impl GenerationArgs {
             eprintln!(
                 "using generation {} from {} ({})",
                 info.number,
-                time_text(info.started_ms),
+                time_text(info.date_ms()),
                 info.state
             );
         }

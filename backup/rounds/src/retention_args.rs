@@ -16,6 +16,7 @@ pub(crate) const NAMED_DEFAULT: Retention =
 #[derive(Debug, Args)]
 pub struct RetentionArgs {
     /// Keep the last N complete generations. The directory remembers the --keep flags; new ones replace all three.
+    /// Unless all three are given, the previous ones keep their generations for seven more days.
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(..=MAX_KEPT))]
     keep_last: Option<u32>,
     /// Keep the last complete generation of each of the last N days (UTC) that have one.
@@ -29,6 +30,11 @@ pub struct RetentionArgs {
 impl RetentionArgs {
     pub fn is_given(&self) -> bool {
         self.keep_last.or(self.keep_daily).or(self.keep_monthly).is_some()
+    }
+
+    /// Whether all three flags are given, so that none can have been forgotten.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.keep_last.and(self.keep_daily).and(self.keep_monthly).is_some()
     }
 
     pub fn validate(&self) -> Result<(), Exit> {

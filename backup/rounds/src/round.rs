@@ -9,7 +9,7 @@ use std::{str::FromStr, sync::Arc, time::Duration};
 use clap::Args;
 use dulse_backup_directory::{
     BackupWriter, CatalogEntry, CopyOptions, CopySummary, Manifest, Retention, RetentionOutcome,
-    Series,
+    Series, time_text,
 };
 use dulse_catalog::Catalog;
 use dulse_catalog_changes::{Reader, trim};
@@ -106,6 +106,8 @@ pub struct Rounds {
     series_id: u64,
     /// The retention from the `--keep` flags, which replaces the one stored in the directory.
     retention: Option<Retention>,
+    /// Whether `retention` applies at once, without a deferral.
+    is_retention_immediate: bool,
     /// The retention to use if neither the flags nor the directory specify one.
     default_retention: Option<Retention>,
     /// How long the last round paused garbage collection.
@@ -133,6 +135,7 @@ impl Rounds {
             new_series: Series { id: rand::random(), run: 0 },
             series_id: 0,
             retention: None,
+            is_retention_immediate: false,
             default_retention: None,
             held: Duration::ZERO,
         }
@@ -142,13 +145,17 @@ impl Rounds {
     /// backup gets a default retention.
     pub fn keeping(self, flags: &RetentionArgs, is_named_backup: bool) -> Self {
         let default_retention = is_named_backup.then_some(NAMED_DEFAULT);
-        Self { retention: flags.retention(), default_retention, ..self }
+        let is_retention_immediate = flags.is_complete();
+        Self { retention: flags.retention(), is_retention_immediate, default_retention, ..self }
     }
 
     pub async fn begin(&mut self, writer: &mut BackupWriter) -> Result<(), Exit> {
         writer.set_options(self.options.clone());
         if let Some(retention) = self.retention.or(writer.retention()).or(self.default_retention) {
             writer.set_retention(retention);
+        }
+        if self.is_retention_immediate {
+            writer.apply_retention_at_once();
         }
         refuse_unfinished_restore(&*self.catalog).await?;
         release_abandoned(&*self.catalog, &writer.staging()).await?;
@@ -261,15 +268,48 @@ impl Published {
 
     /// A message that says which generations the directory has now. `None` if it keeps only one.
     pub fn retention_note(&self) -> Option<String> {
-        let RetentionOutcome { number, retention, kept, expired } = self.retained.as_ref()?;
+        let RetentionOutcome { number, retention, kept, expired, .. } = self.retained.as_ref()?;
         let kept = counted(kept.len(), "generation");
         let mut note =
             format!("this is generation {number}; the directory has {kept} ({retention})");
         if !expired.is_empty() {
-            let expired: Vec<String> = expired.iter().map(u64::to_string).collect();
-            note += &format!("; expired: {}", expired.join(", "));
+            note += &format!("; expired: {}", joined(expired, ", "));
         }
         Some(note)
+    }
+
+    pub fn keeps_generations(&self) -> bool {
+        self.retained.is_some()
+    }
+
+    /// A message about the generations that changed `--keep` flags will expire. `None` if there are
+    /// none.
+    pub fn deferral_warning(&self) -> Option<String> {
+        let RetentionOutcome { retention, deferred, .. } = self.retained.as_ref()?;
+        let (deferral, generations) = deferred.as_ref()?;
+        let Retention { keep_last, keep_daily, keep_monthly } = retention;
+        Some(format!(
+            "`{retention}` has replaced `{}`, and from {} it expires {} ({}). Each --keep flag that \
+             is omitted counts as 0: to keep them, pass the previous flags too; to expire them now, \
+             pass `--keep-last {keep_last} --keep-daily {keep_daily} --keep-monthly {keep_monthly}`",
+            deferral.retention,
+            time_text(deferral.until_ms),
+            counted(generations.len(), "generation"),
+            joined(generations, ", ")
+        ))
+    }
+
+    /// A message about the kept generations whose files no longer exist. `None` if there are none.
+    pub fn vanished_generations(&self) -> Option<String> {
+        let vanished = &self.retained.as_ref()?.vanished;
+        (!vanished.is_empty()).then(|| {
+            format!(
+                "files of {} have vanished: put them back, or give that history up with `dulse \
+                 cluster generations DIR --forget {}`",
+                counted(vanished.len(), "older generation"),
+                joined(vanished, ",")
+            )
+        })
     }
 
     /// A message that says what the backup lacks of the writes acknowledged before the round.
@@ -286,6 +326,10 @@ impl Published {
             self.is_outdated.then(|| OUTDATED.to_owned())
         }
     }
+}
+
+fn joined<'a>(numbers: impl IntoIterator<Item = &'a u64>, separator: &str) -> String {
+    numbers.into_iter().map(u64::to_string).collect::<Vec<_>>().join(separator)
 }
 
 pub fn remind_of_master_key(version: &KeyVersion) {

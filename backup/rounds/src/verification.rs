@@ -69,12 +69,12 @@ impl Verification {
     /// A file that cannot be opened, or that fails its checksum, is left for the later check of all
     /// files to report.
     fn scan_latest(&mut self, latest: &Generation, bar: &Bar) -> io::Result<Vec<VolumeId>> {
-        let mut check = match latest.catalog() {
-            Ok(Some(catalog)) => {
+        let mut check = match latest.unverified_catalog() {
+            Ok(Some(catalog)) if catalog.verify().is_ok() => {
                 let accepted = latest.decisions.accepted_missing.clone();
                 Some(ReferenceCheck::new(catalog.rows_from("")?, &env::temp_dir(), accepted)?)
             }
-            Ok(None) | Err(_) => None,
+            Ok(_) | Err(_) => None,
         };
         let mut corrupt = Vec::new();
         for volume in &latest.manifest.volumes {

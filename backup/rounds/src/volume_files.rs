@@ -39,11 +39,24 @@ fn name_of(volume: &VolumeEntry) -> VolumeName {
 /// Opens a volume read-only, in the state that it has in `generation`.
 pub fn open_volume(generation: &Generation, volume: &VolumeEntry) -> io::Result<Files> {
     let [dat, idx, vif] = generation.volume_files(volume)?;
+    open_with(volume, dat, idx, offset_width(&vif)?)
+}
+
+pub(crate) fn offset_width(vif: &BackupFile) -> io::Result<OffsetWidth> {
     let mut text = [0; MAX_VIF_BYTES];
     let len = vif.read_at(&mut text, 0)?;
-    let width = vif::offset_width(&text[..len]).ok_or_else(|| {
+    vif::offset_width(&text[..len]).ok_or_else(|| {
         io::Error::other(format!("{}: the file names no offset width", vif.path().display()))
-    })?;
+    })
+}
+
+/// Opens a volume read-only, from the given files.
+pub(crate) fn open_with(
+    volume: &VolumeEntry,
+    dat: BackupFile,
+    idx: BackupFile,
+    width: OffsetWidth,
+) -> io::Result<Files> {
     let dat_path = dat.path().to_owned();
     let files = [dat, idx].map(|file| Arc::new(GenerationFile(file)) as Arc<dyn VolumeFile>);
     Files::read_only(&dat_path, &name_of(volume), files, width).map_err(io::Error::other)

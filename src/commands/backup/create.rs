@@ -24,7 +24,8 @@ use dulse_shared::{
 
 use super::{
     destination,
-    reporter::{Reporter, StatusRecord, feature_level, require_generations},
+    reporter::{Reporter, feature_level, require_generations},
+    run_record::StatusRecord,
 };
 use crate::flags::{S3AdminArgs, parse_interval};
 
@@ -97,7 +98,13 @@ impl BackupArgs {
         let mut rounds =
             Rounds::new(catalog, &self.losses, true).keeping(&self.retention, self.name.is_some());
         rounds.begin(&mut writer).await?;
+        // Below this level, a volume that changes meanwhile would be copied in full again.
+        if writer.previous().is_none() && listed.settings.feature_level >= FeatureLevel::CONVERGENCE
+        {
+            rounds.prefetch(&mut writer).await?;
+        }
         let published = rounds.finish(writer).await?;
+        reporter.published(&self.dir, &published);
         self.print(&published, listed.settings.feature_level)?;
         if let Some(shortfall) = published.shortfall() {
             reporter.failed(&shortfall).await;

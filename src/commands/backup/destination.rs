@@ -20,9 +20,9 @@ pub(super) fn refuse_remote(dir: &Path) -> Result<(), Exit> {
     if !is_remote(dir) {
         return Ok(());
     }
-    let message = "DIR must be a local directory, not SCHEME://… or HOST:/…. For a copy off site, mount \
-                   the remote storage, run this command at the other site, or copy a local backup with \
-                   rsync, rclone or restic. For a local directory of that name, begin with ./";
+    let message = "DIR must be a local directory, not SCHEME://… or HOST:/…. For a copy off site, back \
+                   up into a local directory and then run `flock DIR restic backup DIR`, or run this \
+                   command at the other site. For a local directory of that name, begin with ./";
     Err(Exit::Failed(message.to_owned()))
 }
 

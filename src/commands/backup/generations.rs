@@ -58,10 +58,10 @@ impl GenerationsArgs {
         };
         let row = |ListedGeneration { info, exclusive_bytes }: &ListedGeneration| {
             let exclusive = ByteSize(*exclusive_bytes).to_string();
-            [info.number.to_string(), time_text(info.started_ms), info.state.to_string(), exclusive]
+            [info.number.to_string(), time_text(info.date_ms()), info.state.to_string(), exclusive]
         };
         let rows = listing.generations.iter().map(row).collect();
-        add_table(&mut text, ["GENERATION", "STARTED", "STATE", "ONLY IN IT"], rows);
+        add_table(&mut text, ["GENERATION", "DATE", "STATE", "ONLY IN IT"], rows);
         text
     }
 }

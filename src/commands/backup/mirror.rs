@@ -33,7 +33,8 @@ use tokio::time::sleep;
 
 use super::{
     destination,
-    reporter::{Reporter, StatusRecord, feature_level, require_generations},
+    reporter::{Reporter, feature_level, require_generations},
+    run_record::StatusRecord,
 };
 use crate::flags::{AdminArgs, KeyFileArgs, S3AdminArgs, parse_interval};
 
@@ -194,6 +195,7 @@ impl Mirror<'_> {
         let published = self.rounds.finish(writer).await?;
         let took = Clock::System.since(begun);
         self.has_published = true;
+        self.reporter.published(&self.args.dir, &published);
         print_round(&published, took);
         let has_keys = self.check_master_keys(published.master_keys());
         published

@@ -7,6 +7,7 @@ mod mirror;
 mod reporter;
 mod restore;
 mod restore_volume;
+mod run_record;
 mod serve;
 mod upload;
 mod verify;

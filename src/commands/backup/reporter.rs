@@ -5,6 +5,7 @@
 
 use std::{path::Path, time::Duration};
 
+use dulse_backup_rounds::Published;
 use dulse_client::{
     Client, ClientError,
     backup::{BackupWriter, inventory},
@@ -24,22 +25,13 @@ use dulse_shared::{
 };
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::destination;
+use super::{
+    destination,
+    run_record::{RunRecord, StatusRecord},
+};
 
 /// The time limit for one call to the leader, which commits at most one command for it.
 const CALL_LIMIT: Duration = Duration::from_secs(60);
-
-/// Which record in the cluster's status shows a backup's or mirror's runs.
-pub(super) enum StatusRecord {
-    /// The runs have their own record with this name, which the first run creates.
-    Named(String),
-    /// The runs use the record that all unnamed runs share. It shows corruption, but no other
-    /// failure.
-    Shared,
-    /// The run updates the shared record, and the record with this name if one exists. This is for
-    /// `--once` beside a mirror that runs as a service.
-    SharedAndExisting(String),
-}
 
 pub(super) struct Reporter {
     client: Client,
@@ -48,11 +40,25 @@ pub(super) struct Reporter {
     /// The file system of the backup directory, known once the directory is open.
     file_system: Option<FileSystem>,
     has_warned_of_sharing: bool,
+    has_warned_of_run_record: bool,
+    /// Whether the directory had no backup when it was opened.
+    is_first_run: bool,
+    /// The message about history that has vanished from the directory, as of the last run.
+    vanished: Option<String>,
 }
 
 impl Reporter {
     pub(super) fn new(client: Client, kind: DestinationKind, record: StatusRecord) -> Self {
-        Self { client, kind, record, file_system: None, has_warned_of_sharing: false }
+        Self {
+            client,
+            kind,
+            record,
+            file_system: None,
+            has_warned_of_sharing: false,
+            has_warned_of_run_record: false,
+            is_first_run: false,
+            vanished: None,
+        }
     }
 
     pub(super) async fn started(&self, max_age: Duration) {
@@ -71,8 +77,8 @@ impl Reporter {
         writer: &mut BackupWriter,
     ) -> Result<(), Exit> {
         destination::remember_mount(dir);
-        self.file_system = destination::file_system_of(dir)
-            .map_err(|error| Exit::Failed(format!("cannot examine {}: {error}", dir.display())))?;
+        self.examine(dir)?;
+        self.is_first_run = writer.previous().is_none();
         if let Some(damage) = writer.known_damage() {
             self.damaged(damage).await?;
         }
@@ -92,8 +98,66 @@ impl Reporter {
         Ok(())
     }
 
+    fn examine(&mut self, dir: &Path) -> Result<(), Exit> {
+        self.file_system = destination::file_system_of(dir)
+            .map_err(|error| Exit::Failed(format!("cannot examine {}: {error}", dir.display())))?;
+        Ok(())
+    }
+
+    /// Records a published run, and warns of history that has vanished or is about to expire.
+    pub(super) fn published(&mut self, dir: &Path, published: &Published) {
+        let record = RunRecord {
+            cluster: published.manifest.cluster.clone(),
+            kind: self.kind,
+            status: self.record.clone(),
+            keeps_generations: published.keeps_generations(),
+            has_vanished: false,
+        };
+        let saved = record.save(dir, self.is_first_run);
+        if let Err(error) = &saved
+            && published.keeps_generations()
+            && !std::mem::replace(&mut self.has_warned_of_run_record, true)
+        {
+            eprintln!(
+                "note: cannot record this run: {error}; a later run notices that {} was deleted only \
+                 if XDG_STATE_HOME is a writable directory",
+                dir.display()
+            );
+        }
+        let emptied = saved.ok().flatten().map(|record| {
+            format!(
+                "all earlier generations have vanished, because a run found the directory empty: \
+                 look for them, then delete {} to clear this notice",
+                record.display()
+            )
+        });
+        self.vanished = emptied.or_else(|| published.vanished_generations());
+        for warning in self.vanished.iter().chain(&published.deferral_warning()) {
+            eprintln!("warning: {warning}");
+        }
+    }
+
+    /// Reports a failed verification. With `is_latest_damaged`, the backup stops counting as
+    /// protection until a run has repaired it.
+    pub(super) async fn verification_failed(
+        &mut self,
+        dir: &Path,
+        error: String,
+        is_latest_damaged: bool,
+    ) -> Result<(), Exit> {
+        if dir.exists() {
+            self.examine(dir)?;
+        }
+        self.update_destination(MirrorEvent::Failed { error }, is_latest_damaged).await;
+        self.mark_shared_record_damaged().await
+    }
+
     async fn damaged(&self, error: String) -> Result<(), Exit> {
         self.update_destination(MirrorEvent::Failed { error }, true).await;
+        self.mark_shared_record_damaged().await
+    }
+
+    async fn mark_shared_record_damaged(&self) -> Result<(), Exit> {
         // An older leader would mistake this report for that of a complete backup.
         if feature_level(&self.client).await? >= FeatureLevel::GENERATIONS {
             self.update_shared_record(BackupReport { is_damaged: true, ..Default::default() })
@@ -102,10 +166,17 @@ impl Reporter {
         Ok(())
     }
 
+    /// Reports a complete run. Vanished history then stays in the status as a failure, while the
+    /// backup's age is that of this run.
     pub(super) async fn completed(&self, took: Duration) {
         let round_ms = took.as_millis() as u64;
         self.update_destination(MirrorEvent::Completed { round_ms }, false).await;
-        self.update_shared_record(BackupReport { round_ms, ..Default::default() }).await;
+        // Only a cluster at feature level 6 has generations, so its leader knows `is_damaged`.
+        let is_damaged = self.vanished.is_some();
+        self.update_shared_record(BackupReport { round_ms, is_damaged, file_system: None }).await;
+        if let Some(vanished) = &self.vanished {
+            self.failed(&format!("it was published, but {vanished}")).await;
+        }
     }
 
     /// Reports a failed run. The status shows `error` without authentication, so it must contain no

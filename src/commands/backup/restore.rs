@@ -2,18 +2,20 @@
 //!
 //! Every step can be repeated, so an interrupted restore resumes when it is run again.
 
-use std::path::PathBuf;
+use std::{io, path::PathBuf, sync::Arc};
 
 use clap::Args;
-use dulse_backup_directory::Generation;
+use dulse_backup_directory::{Generation, VolumeEntry};
 use dulse_backup_rounds::{
-    Contents, EnabledRules, GenerationArgs, ImportState, Restore, await_served,
+    Contents, EnabledRules, GenerationArgs, ImportState, Restore, Salvaged, UploadFiles,
+    await_served, open_volume,
 };
-use dulse_client::command::Outcome;
-use dulse_process::{Exit, damaged, failed};
+use dulse_client::{Client, command::Outcome};
+use dulse_process::{Exit, failed};
 use dulse_shared::{id::ReplicaPlacement, wire::RestoreVolume};
+use tokio::task::spawn_blocking;
 
-use super::upload::{request_for, send_volume};
+use super::upload::{request_with, send_files, verified_files};
 use crate::{
     admin::quarantine_orphans,
     command_log::announced,
@@ -39,6 +41,9 @@ pub(crate) struct RestoreArgs {
     /// Replication of all restored volumes, such as 000 on one server [default: as in the backup].
     #[arg(long, value_name = "XYZ", value_parser = parse_replication)]
     replication: Option<ReplicaPlacement>,
+    /// Restore everything that is intact in a damaged backup, and name what is lost.
+    #[arg(long)]
+    may_lose: bool,
     #[command(flatten)]
     data: S3DataArgs,
 }
@@ -46,15 +51,10 @@ pub(crate) struct RestoreArgs {
 impl RestoreArgs {
     pub(crate) async fn run(&self) -> Result<Outcome, Exit> {
         let generation = self.generation.open(&self.dir)?;
-        let mut contents = Contents::of(&generation).map_err(damaged)?;
-        contents.check_files(&generation).map_err(damaged)?;
-        contents.check_known_damage(&generation).map_err(damaged)?;
-        let gaps = contents.gaps();
+        let contents = self.contents(&generation)?;
+        let mut gaps = contents.gaps();
         let deleted = contents.deleted_note();
         let rules = contents.lifecycle_rules()?;
-        if self.replication.is_some() {
-            contents.forget_replication();
-        }
         let admin = &self.data.admin;
         let mut restore = Restore::new(admin.cluster.connect()?, admin.catalog()?, contents);
         restore.disables_lifecycle = self.generation.is_given();
@@ -64,7 +64,8 @@ impl RestoreArgs {
                            restore`; if the restore was interrupted, run `dulse s3 check --quarantine`";
             return Err(Exit::Failed(message.to_owned()));
         }
-        let requests = self.requests(&restore, &generation).await?;
+        let uploads = self.uploads(&restore, &generation, &mut gaps).await?;
+        let ids: Vec<_> = uploads.iter().map(|upload| upload.volume.id).collect();
         restore.begin().await?;
         if !restore.disables_lifecycle {
             for rules in &rules {
@@ -74,11 +75,11 @@ impl RestoreArgs {
                 );
             }
         }
-        for (volume, request) in restore.manifest.volumes.iter().zip(&requests) {
-            send_volume(&restore.client, &generation, volume, request).await?;
+        for upload in uploads {
+            upload.send(&restore.client, &generation).await?;
         }
-        for request in &requests {
-            await_served(&restore.client, request.volume.id).await?;
+        for id in &ids {
+            await_served(&restore.client, *id).await?;
         }
         let own_keys = announced("restore a backup", restore.import().complete()).await?;
         if own_keys > 0 {
@@ -92,11 +93,7 @@ impl RestoreArgs {
                 println!("{orphans} needles that the catalog does not reference were quarantined");
             }
         }
-        println!(
-            "{} is restored, with {} volumes",
-            self.dir.display(),
-            restore.manifest.volumes.len()
-        );
+        println!("{} is restored, with {} volumes", self.dir.display(), ids.len());
         if let Some(note) = deleted {
             println!("{note}: `dulse volume restore ID --from DIR` brings one back");
         }
@@ -107,18 +104,47 @@ impl RestoreArgs {
         Ok(if gaps.is_empty() { Outcome::Done } else { Outcome::Partial })
     }
 
-    /// Builds a restore request for each volume. Fails if the cluster has too few servers for a
-    /// volume's replicas.
-    async fn requests(
+    /// Opens what the generation has to restore. Without `--may-lose`, refuses any damage that is
+    /// known or quick to find.
+    fn contents(&self, generation: &Generation) -> Result<Contents, Exit> {
+        let catalog = match generation.catalog() {
+            Ok(catalog) => catalog,
+            Err(error) if self.may_lose && is_damage(&error) => {
+                eprintln!("the S3 catalog is left out: {error}");
+                None
+            }
+            Err(error) => return Err(Exit::Failed(format!("the backup is damaged: {error}"))),
+        };
+        let mut contents = Contents::with_catalog(generation, catalog);
+        if !self.may_lose {
+            contents.check_lengths(generation).map_err(refusal)?;
+            contents.check_known_damage(generation).map_err(refusal)?;
+        }
+        if self.replication.is_some() {
+            contents.forget_replication();
+        }
+        Ok(contents)
+    }
+
+    /// Prepares the upload of each volume, and adds to `gaps` what damage costs. Fails if the
+    /// cluster has too few servers for a volume's replicas.
+    async fn uploads(
         &self,
         restore: &Restore,
-        generation: &Generation,
-    ) -> Result<Vec<RestoreVolume>, Exit> {
+        generation: &Arc<Generation>,
+        gaps: &mut Vec<String>,
+    ) -> Result<Vec<Upload>, Exit> {
         let servers = restore.client.health().await.map_err(failed)?.alive();
-        let requests = restore.manifest.volumes.iter().map(|volume| {
-            let mut request = request_for(generation, volume)?;
-            let placement = self.replication.unwrap_or(request.volume.placement);
-            request.volume.placement = placement;
+        let mut uploads = Vec::new();
+        for volume in &restore.manifest.volumes {
+            let prepared = if self.may_lose {
+                Upload::of_intact_parts(generation, volume, gaps).await?
+            } else {
+                Some(Upload::of_whole(generation, volume)?)
+            };
+            let Some(mut upload) = prepared else { continue };
+            let placement = self.replication.unwrap_or(upload.request.volume.placement);
+            upload.request.volume.placement = placement;
             if placement.copies() > servers {
                 return Err(Exit::Failed(format!(
                     "volume {} needs {} volume servers for replication {placement}, and {servers} are \
@@ -127,10 +153,69 @@ impl RestoreArgs {
                     placement.copies()
                 )));
             }
-            Ok(request)
-        });
-        requests.collect()
+            uploads.push(upload);
+        }
+        Ok(uploads)
     }
+}
+
+/// One volume that a restore sends to the cluster.
+struct Upload {
+    volume: VolumeEntry,
+    request: RestoreVolume,
+    /// The files to send. `None` if they are verified only just before they are sent.
+    files: Option<UploadFiles>,
+}
+
+impl Upload {
+    fn of_whole(generation: &Generation, volume: &VolumeEntry) -> Result<Self, Exit> {
+        let superblock = open_volume(generation, volume).map_err(refusal)?.superblock;
+        Ok(Self { volume: volume.clone(), request: request_with(volume, &superblock), files: None })
+    }
+
+    /// Reads a volume that may be damaged, and adds its losses to `gaps`. `None` if nothing of it
+    /// can be restored.
+    async fn of_intact_parts(
+        generation: &Arc<Generation>,
+        volume: &VolumeEntry,
+        gaps: &mut Vec<String>,
+    ) -> Result<Option<Self>, Exit> {
+        let id = volume.id;
+        let generation = generation.clone();
+        let entry = volume.clone();
+        match spawn_blocking(move || Salvaged::read(&generation, &entry)).await.map_err(failed)? {
+            Ok(Salvaged { upload, superblock, losses }) => {
+                gaps.extend(losses.iter().map(|loss| format!("volume {id}: {loss}")));
+                let request = request_with(volume, &superblock);
+                Ok(Some(Self { volume: volume.clone(), request, files: Some(upload) }))
+            }
+            Err(error) if is_damage(&error) => {
+                gaps.push(format!("volume {id} is not restored: {error}"));
+                Ok(None)
+            }
+            Err(error) => Err(failed(error)),
+        }
+    }
+
+    async fn send(self, client: &Client, generation: &Generation) -> Result<(), Exit> {
+        let files = match self.files {
+            Some(files) => files,
+            None => verified_files(generation, &self.volume).await.map_err(refusal)?,
+        };
+        send_files(client, files, &self.request).await.map(drop)
+    }
+}
+
+/// Whether an error shows damage. A file that this user may not read can be intact.
+fn is_damage(error: &io::Error) -> bool {
+    error.kind() != io::ErrorKind::PermissionDenied
+}
+
+fn refusal(error: io::Error) -> Exit {
+    Exit::Failed(format!(
+        "the backup is damaged: {error}. Replace that file from another copy and repeat the command, \
+         or add --may-lose to restore everything that is intact"
+    ))
 }
 
 /// Prints whether each bucket's lifecycle rules are now disabled. It checks the catalog, because an

@@ -1,24 +1,30 @@
 //! Uploads one volume of a backup generation to a running cluster.
 
+use std::io;
+
 use dulse_backup_directory::{Generation, upload_files};
-use dulse_backup_rounds::open_volume;
+use dulse_backup_rounds::{UploadFiles, open_volume};
 use dulse_client::{
     Client,
     backup::{VolumeEntry, assign_volume},
 };
 use dulse_process::{Exit, damaged, failed};
 use dulse_shared::wire::{RestoreTarget, RestoreVolume, VolumeSpec, VolumeUpload};
+use dulse_volume::format::Superblock;
 use tokio::task::spawn_blocking;
 
 pub(super) fn request_for(
     generation: &Generation,
     entry: &VolumeEntry,
 ) -> Result<RestoreVolume, Exit> {
-    let superblock = open_volume(generation, entry).map_err(damaged)?.superblock;
+    Ok(request_with(entry, &open_volume(generation, entry).map_err(damaged)?.superblock))
+}
+
+pub(super) fn request_with(entry: &VolumeEntry, superblock: &Superblock) -> RestoreVolume {
     let VolumeEntry { id, collection, placement, disk, files, .. } = entry.clone();
     let placement = placement.unwrap_or(superblock.placement);
     let volume = VolumeSpec { id, collection, placement, ttl: superblock.ttl, disk };
-    Ok(RestoreVolume { volume, bytes: files.iter().map(|file| file.bytes).sum(), may_lose: false })
+    RestoreVolume { volume, bytes: files.iter().map(|file| file.bytes).sum(), may_lose: false }
 }
 
 /// Uploads a volume unless a server already has it. Corrupt files are refused before the cluster
@@ -29,17 +35,31 @@ pub(super) async fn send_volume(
     volume: &VolumeEntry,
     request: &RestoreVolume,
 ) -> Result<RestoreTarget, Exit> {
-    let files = generation.volume_files(volume).map_err(damaged)?;
-    let [dat, idx, vif] = files.clone();
-    let verify = move || std::io::Result::Ok([dat.verify()?, idx.verify()?, vif.verify()?]);
-    let digests = spawn_blocking(verify).await.map_err(failed)?.map_err(damaged)?;
+    let files = verified_files(generation, volume).await.map_err(damaged)?;
+    send_files(client, files, request).await
+}
+
+pub(super) async fn verified_files(
+    generation: &Generation,
+    volume: &VolumeEntry,
+) -> io::Result<UploadFiles> {
+    let files = generation.volume_files(volume)?;
+    spawn_blocking(move || UploadFiles::verified(files)).await?
+}
+
+/// Uploads a volume's files unless a server already has the volume.
+pub(super) async fn send_files(
+    client: &Client,
+    UploadFiles { files, digests }: UploadFiles,
+    request: &RestoreVolume,
+) -> Result<RestoreTarget, Exit> {
     let target = assign_volume(client, request).await.map_err(failed)?;
     if let RestoreTarget::Assigned { url, cluster_url, cluster, config } = target.clone() {
         let upload = VolumeUpload { cluster, config, files: digests };
         upload_files(client, &cluster_url, &upload, files).await.map_err(|error| {
             Exit::Failed(format!(
                 "cannot upload volume {} to {url}: {error}; repeat the command to resume",
-                volume.id
+                request.volume.id
             ))
         })?;
     }

@@ -1,20 +1,28 @@
 //! `dulse cluster verify-backup`, which reads and verifies a whole backup without a cluster.
 
-use std::path::{Path, PathBuf};
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use clap::Args;
-use dulse_backup_rounds::{Verification, prepare_to_read};
+use dulse_backup_rounds::{Verification, prepare_to_read, require_inventory};
 use dulse_client::command::Outcome;
 use dulse_process::{Exit, failed};
-use tokio::task::spawn_blocking;
+use tokio::{task::spawn_blocking, time::timeout};
 
-use crate::flags::OutputArgs;
+use super::{reporter::Reporter, run_record::RunRecord};
+use crate::flags::{AdminArgs, OutputArgs};
+
+/// How long to try to reach the cluster. It may be gone, as before a restore.
+const REPORT_LIMIT: Duration = Duration::from_secs(15);
 
 /// Verify a backup, without a cluster.
 ///
 /// This checks the files of all generations, every needle, and every reference of the S3 catalog.
 /// Exit code 1 if a generation is damaged, or the latest is incomplete. The next backup run copies
-/// damaged files again.
+/// damaged files again. If this user's runs write the directory and their cluster is reachable,
+/// damage also appears in its status.
 #[derive(Debug, Args)]
 #[command(before_help = "Example:\n  dulse cluster verify-backup /mnt/backup")]
 pub(crate) struct VerifyArgs {
@@ -23,6 +31,8 @@ pub(crate) struct VerifyArgs {
     dir: PathBuf,
     #[command(flatten)]
     output: OutputArgs,
+    #[command(flatten)]
+    admin: AdminArgs,
 }
 
 impl VerifyArgs {
@@ -30,7 +40,13 @@ impl VerifyArgs {
         prepare_to_read(&self.dir)?;
         let dir = self.dir.clone();
         let verified = spawn_blocking(move || Verification::run(&dir)).await.map_err(failed)?;
-        let (report, damage) = verified.map_err(failed)?;
+        let (report, damage) = match verified {
+            Ok(verified) => verified,
+            Err(error) => {
+                self.report(format!("verification cannot read it: {error}"), false).await;
+                return Err(failed(error));
+            }
+        };
         let noted = damage.save(&self.dir);
         if self.output.json {
             println!("{}", serde_json::to_string(&report).map_err(failed)?);
@@ -57,7 +73,36 @@ impl VerifyArgs {
                 older.join(",")
             );
         }
+        if damage.needs_repair() || !older.is_empty() {
+            let part = if damage.needs_repair() { "the latest" } else { "an older" };
+            let error = format!(
+                "verification has found damage in {part} generation: see the output of `dulse cluster \
+                 verify-backup`"
+            );
+            self.report(error, damage.needs_repair()).await;
+        }
         Ok(if report.findings.is_empty() { Outcome::Done } else { Outcome::Partial })
+    }
+
+    /// Shows a failure in the status of the cluster that this user backs up into the directory.
+    async fn report(&self, error: String, is_latest_damaged: bool) {
+        let Some(RunRecord { cluster, kind, status, .. }) = RunRecord::of(&self.dir) else {
+            return;
+        };
+        let reported = async {
+            let client = self.admin.connect()?;
+            if require_inventory(&client).await?.cluster.to_string() != cluster {
+                return Err(Exit::Failed("--master names another cluster".to_owned()));
+            }
+            let mut reporter = Reporter::new(client, kind, status);
+            reporter.verification_failed(&self.dir, error, is_latest_damaged).await
+        };
+        let cause = match timeout(REPORT_LIMIT, reported).await {
+            Ok(Ok(())) => return,
+            Ok(Err(Exit::Failed(cause) | Exit::Usage(cause))) => cause,
+            Ok(Err(_)) | Err(_) => "the cluster does not respond".to_owned(),
+        };
+        eprintln!("note: `dulse status` does not show this failure: {cause}");
     }
 }
 

@@ -136,6 +136,11 @@ pub fn copy_of(dir: &Path) -> TempDir {
     copy
 }
 
+/// Deletes the older generations, so that a server may start on the directory.
+pub fn give_up_history(dir: &Path) {
+    fs::remove_dir_all(dir.join("backup.generations")).unwrap();
+}
+
 #[track_caller]
 pub fn back_up(server: &Server) -> TempDir {
     let dir = tempfile::tempdir().unwrap();

@@ -35,7 +35,7 @@ pub fn other_file_system() -> Option<TempDir> {
     dir
 }
 
-fn await_state(server: &Server, name: &str, state: &str) -> Value {
+pub(super) fn await_state(server: &Server, name: &str, state: &str) -> Value {
     eventually(&format!("{name} is {state}"), LIMIT, || {
         let health = ask(server, "/cluster/health");
         let mut listed = health["mirrors"].as_array()?.iter();
@@ -50,7 +50,7 @@ fn a_url_or_a_path_on_a_host_is_refused_and_creates_nothing() {
     for verb in ["backup", "mirror"] {
         for dir in ["s3://offsite/dulse", "nas:/backup"] {
             let done = run(dulse().args(["cluster", verb, dir, &master]).current_dir(&scratch));
-            assert_failure(done, "For a copy off site");
+            assert_failure(done, "`flock DIR restic backup DIR`");
         }
     }
     assert_eq!(fs::read_dir(&scratch).unwrap().count(), 0);

@@ -13,7 +13,7 @@ use tempfile::TempDir;
 use crate::{
     backup::commands::{
         administer, assert_failure, assert_intact, at, back_up, call_master, copy_of, fails,
-        store_cat, succeeds, verify,
+        give_up_history, store_cat, succeeds, verify,
     },
     backup::generations::states,
     harness::Server,
@@ -54,6 +54,7 @@ fn a_backup_of_format_1_restores_and_is_continued() {
     succeeds(&in_place, "cluster backup --keep-last=2", dir.path());
     assert_intact(dir.path());
     assert_eq!(states(dir.path()), "1 incomplete, 2 complete");
+    give_up_history(dir.path());
     let restored = Server::builder().dir(dir.path()).start();
     assert_eq!(at(&restored, &Caller::of(&in_place)).get("/photos/cat").text(), "meow");
 }
@@ -117,6 +118,9 @@ fn a_backup_of_format_2_gets_cursors_without_being_copied_again() {
 fn restores_once(format: u32) {
     assert_intact(fixture(format).path());
     let dir = fixture(format);
+    if format >= 6 {
+        give_up_history(dir.path());
+    }
     let mut server = Server::builder().dir(dir.path()).start();
     let root = Caller::of(&server);
     assert!(

@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 
 use crate::{
     backup::commands::{
-        administer, assert_intact, at, back_up, command, copy_of, fails, run_by, store_cat,
-        succeeds, volume_with,
+        administer, assert_failure, assert_intact, at, back_up, command, copy_of, fails,
+        give_up_history, run_by, store_cat, succeeds, volume_with,
     },
     backup::volume_of,
     capacity::mount_point,
@@ -73,10 +73,13 @@ fn the_state_before_a_mistake_is_restored_after_the_next_run_with_its_lifecycle_
     let uploaded = Server::builder().start();
     let printed = succeeds(&uploaded, "cluster restore", dir.path());
     assert!(printed.contains(&format!("{rules} will be enabled again")), "{printed}");
+    let refused = Server::builder().dir(dir.path()).run_to_exit();
+    assert_failure(refused, "would make its 1 older generation unreadable");
+    assert_intact(dir.path());
+    give_up_history(dir.path());
     let promoted = Server::builder().dir(dir.path()).start();
     let log = promoted.stderr();
     assert!(log.contains("lifecycle rules of bucket photos"), "{log}");
-    assert!(log.contains("backup.generations to free their space"), "{log}");
     for latest in [at(&uploaded, &root), at(&promoted, &root)] {
         assert_eq!(latest.get("/photos/cat").status, 404);
         assert_eq!(elements(&latest.get("/photos?lifecycle").text(), "Status"), ["Enabled"]);
@@ -159,31 +162,6 @@ fn scenario_a_pruned_volume_stays_for_older_generations_and_is_restored_from_the
     assert!(!dir.path().join("backup.generations/1-1").exists());
     succeeds(&server, &format!("{restore} --at=1 --from"), copy.path());
     files.assert_kept(&server);
-}
-
-#[test]
-#[ignore = "scenario"]
-fn scenario_garbage_is_shed_only_while_no_generation_keeps_an_earlier_copy() {
-    let server = Server::builder().start();
-    let mut files = Needles::default();
-    let stored = [1_000, 10_000, 100_000].map(|len| files.put(&server, &vec![7; len]));
-    let dir = tempfile::tempdir().unwrap();
-    let size_after_run = || {
-        succeeds(&server, "cluster backup --keep-last=4", dir.path());
-        dir.path().join("1.dat").metadata().unwrap().len()
-    };
-    size_after_run();
-    let mut sizes = Vec::new();
-    for file in stored[1..].iter().rev() {
-        assert_eq!(send(Method::DELETE, &file.url, &[], Vec::new()).status, 202);
-        size_after_run();
-        administer(&server, "volume vacuum --garbage-threshold=0");
-        sizes.push(size_after_run() / 10_000);
-    }
-    // Generation 2 is the last with the first copy, and the first of these runs expires it.
-    sizes.extend([size_after_run() / 10_000, size_after_run() / 10_000]);
-    assert_eq!(sizes, [1, 1, 1, 0]);
-    assert_intact(dir.path());
 }
 
 #[test]

@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 use crate::{
     backup::{
         commands::{
-            Background, ROUND, administer, assert_failure, assert_intact, at, call_master, fails,
-            store_cat, succeeds,
+            Background, ROUND, administer, assert_failure, assert_intact, at, back_up, call_master,
+            fails, store_cat, succeeds,
         },
         volume_of,
     },
@@ -129,7 +129,7 @@ fn neither_a_promotion_nor_a_failback_reissues_a_fid() {
 #[ignore = "scenario"]
 fn scenario_a_round_ends_the_hold_of_one_that_was_killed() {
     let server = Server::builder().flag("--repair-rate=1MB").start();
-    let dir = tempfile::tempdir().unwrap();
+    let dir = back_up(&server);
     let holds = || {
         let scan = json!({"from": "h", "to": "i", "limit": 9});
         call_master(&server, "/leader/catalog/scan", &scan)["items"].as_array().unwrap().len()

@@ -120,7 +120,7 @@ impl History {
     fn retention_flags(&mut self) -> String {
         if self.directory.is_empty() || self.random.random_bool(0.3) {
             self.directory.keep_last = self.random.random_range(2..=4);
-            format!(" --keep-last={}", self.directory.keep_last)
+            format!(" --keep-last={} --keep-daily=0 --keep-monthly=0", self.directory.keep_last)
         } else {
             String::new()
         }

@@ -66,6 +66,8 @@ fn replicas_with_part(servers: &[Server], volume: &str) -> usize {
 #[ignore = "exhaustive"]
 fn exhaustive_a_backup_during_overwrites_that_outlasts_the_grace_period_restores_one_instant() {
     let source = Server::builder().flag(GRACE_FLAG).flag("--repair-rate=2MB").start();
+    // A first run would copy the volumes before it exports the catalog.
+    let dir = back_up(&source);
     // This volume is copied first, for several grace periods.
     let mut files = Needles::default();
     files.put(&source, &vec![7; 9 << 20]);
@@ -73,7 +75,6 @@ fn exhaustive_a_backup_during_overwrites_that_outlasts_the_grace_period_restores
     root.put("/busy", Vec::new());
     (0..BUSY_KEYS).for_each(|number| overwrite(&root, number));
     let expected = observe(&source, &root);
-    let dir = tempfile::tempdir().unwrap();
     let started = Clock::System.boot();
     let mut next = BUSY_KEYS;
     let mut backup = Background::start(&source, "cluster backup", dir.path());

@@ -3,7 +3,7 @@
 use std::fs;
 
 use crate::{
-    backup::commands::{Background, assert_intact, store_cat},
+    backup::commands::{Background, assert_intact, store_cat, succeeds},
     copies::LIMIT,
     disk_identity::mount::{Frozen, Mount},
     harness::{Server, eventually},
@@ -19,8 +19,10 @@ fn scenario_garbage_that_a_hung_backup_holds_is_reported_and_the_run_survives_a_
     let point = scratch.path().join("disk");
     let Some(_mount) = Mount::ext4(&point) else { return };
     let server = Server::builder().flag("--repair-rate=1MB").flag("--s3-gc-grace=1s").start();
-    Needles::default().put(&server, &vec![7; 6 << 20]);
     let dir = point.join("dulse");
+    // A first run would copy the volume before it pauses garbage collection.
+    succeeds(&server, "cluster backup", &dir);
+    Needles::default().put(&server, &vec![7; 6 << 20]);
     let backup = Background::copying(&server, &dir);
     eventually("the large volume is being written", LIMIT, || {
         let mut files = fs::read_dir(dir.join("backup.next/.dulse-part-volume")).ok()?.flatten();

@@ -9,6 +9,7 @@ use super::{
     identities::Identities,
     upgrade::{WRITES, verify_upgrade},
 };
+use crate::backup::commands::give_up_history;
 
 /// The upgrade includes a round of the mirror, which is promoted afterwards.
 pub fn verify_upgrade_with_mirror(unpacked: &Unpacked, release_level: u64) {
@@ -20,6 +21,7 @@ pub fn verify_upgrade_with_mirror(unpacked: &Unpacked, release_level: u64) {
     let after = mirror_manifest(unpacked)["backup"].take();
     assert_ne!(after["increments"]["catalog"], before["increments"]["catalog"]);
     assert_eq!(after["catalog"]["file"], before["catalog"]["file"], "the catalog was copied anew");
+    give_up_history(&unpacked.path().join("mirror"));
     let promoted = unpacked.new_server().dir(unpacked.path().join("mirror")).start();
     mirrored.verify_data(&promoted);
     mirrored.verify_writes(&promoted, &WRITES);

@@ -3,15 +3,16 @@
 use std::{collections::BTreeSet, path::PathBuf};
 
 use dulse_client_core::error::ClientError;
+use dulse_shared::clock::Clock;
 
 use super::{BackupWriter, sink};
 use crate::{
     CatalogEntry, Manifest,
     catalog_state::CatalogState,
     damage::Damage,
-    history::History,
     manifest::ManifestExtras,
     names::CATALOG,
+    older_files,
     publication::{Publication, RetentionOutcome},
     retention::GenerationState,
 };
@@ -35,11 +36,13 @@ impl BackupWriter {
         self.next.catalog = catalog;
         self.next.volumes = self.volumes().map(|(entry, _)| entry.clone()).collect();
         self.set.cursors.retain(|id, _| self.set.copies.contains_key(id));
+        let ended_ms = Clock::System.wall_ns() / 1_000_000;
         let extras = ManifestExtras {
             master_keys: self.master_keys.clone(),
             cursors: self.set.cursors.clone(),
             decisions: self.decisions.take(),
             increments: self.catalog_state.as_ref().map(CatalogState::increments),
+            ended_ms: Some(ended_ms),
             history: None,
         };
         let state = if is_catalog_complete && self.next.is_complete(&extras) {
@@ -57,18 +60,20 @@ impl BackupWriter {
         };
         let published = match self.retention {
             Some(retention) => {
-                let history =
+                let mut history =
                     self.previous.as_ref().map(|it| it.history.clone()).unwrap_or_default();
-                publication.add_to(History { retention, ..history }, state, &damaged).map(Some)
+                history.set_retention(retention, self.is_retention_immediate, ended_ms);
+                publication.add_to(history, state, &damaged).map(Some)
             }
             None => publication.replace().map(|()| None),
         };
         let retained = published.map_err(sink(self.dir.path()))?;
         let mut remaining = Damage { latest: 1, ..Damage::default() };
-        if let Some(RetentionOutcome { number, kept, .. }) = &retained {
+        if let Some(RetentionOutcome { number, kept, vanished, .. }) = &retained {
             remaining.latest = *number;
             remaining.generations =
                 kept.iter().copied().filter(|it| damaged.contains(it)).collect();
+            remaining.generations.extend(vanished);
         }
         self.set.damaged.iter().for_each(|id| remaining.add_volume(*id));
         self.damage_note.replace_after_run(self.dir.path(), &remaining);
@@ -85,11 +90,12 @@ impl BackupWriter {
         needed
     }
 
-    /// The earlier generations that failed verification, or that use a volume's copy which this run
-    /// found unusable.
+    /// The earlier generations that failed verification, that have lost a file, or that use a
+    /// volume's copy which this run found unusable.
     fn damaged_generations(&self) -> BTreeSet<u64> {
         let mut damaged = self.damage.generations.clone();
         if let Some(previous) = &self.previous {
+            damaged.extend(older_files::vanished(self.dir.path(), &previous.history));
             let unusable =
                 self.set.unusable.iter().filter_map(|id| previous.generation_of_copy(*id));
             let first = unusable.min().unwrap_or(u64::MAX);

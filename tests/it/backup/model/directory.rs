@@ -138,7 +138,9 @@ impl Directory {
         }
         let manifests = self.older().into_iter().map(|it| format!("backup.generations/{it}.json"));
         let mut others: BTreeSet<PathBuf> = manifests.map(|name| dir.join(name)).collect();
-        others.extend(["backup.json", "backup.copy.json", "master"].map(|name| dir.join(name)));
+        others.extend(
+            ["backup.json", "backup.copy.json", "backup.lock", "master"].map(|name| dir.join(name)),
+        );
         for path in files_below(&dir) {
             let is_index = path.parent() == Some(&dir)
                 && path.file_name().unwrap().to_str().unwrap().starts_with("references.");
