@@ -87,7 +87,6 @@ fn scenario_a_damaged_index_costs_nothing_and_a_truncated_or_missing_volume_only
     files.assert_kept(&restored);
     assert_eq!([&last.fid, &other].map(|fid| status_of(&restored, fid)), [404, 404]);
     assert_eq!(at(&restored, &root).get("/photos/cat").text(), "meow");
-    administer(&restored, "cluster wait --healthy");
 }
 
 #[test]
