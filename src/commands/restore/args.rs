@@ -130,15 +130,59 @@ fn parse_bucket(name: &str) -> Result<String, String> {
 }
 
 fn read_fids(path: &Path) -> Result<Vec<Fid>, String> {
-    let mut text = String::new();
+    let mut bytes = Vec::new();
     let read =
-        File::open(path).and_then(|file| file.take(MAX_LIST_BYTES + 1).read_to_string(&mut text));
+        File::open(path).and_then(|file| file.take(MAX_LIST_BYTES + 1).read_to_end(&mut bytes));
     if read.map_err(|error| error.to_string())? as u64 > MAX_LIST_BYTES {
         return Err("it exceeds 64 MiB: split it".to_owned());
     }
+    parse_fids(&bytes)
+}
+
+fn parse_fids(bytes: &[u8]) -> Result<Vec<Fid>, String> {
+    let text = str::from_utf8(bytes).map_err(|_| "it is not UTF-8 text: save it as that")?;
+    let text = text.trim_start_matches('\u{feff}');
     let mut fids = Vec::new();
     for (index, line) in text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty()) {
-        fids.push(parse_fid(line).map_err(|cause| format!("line {}: {cause}", index + 1))?);
+        // A spreadsheet quotes a fid for its comma.
+        let field = line.trim().trim_matches('"');
+        // `parse_fid` accepts a URL, and so would take only the last of several.
+        let fid = if field.contains(char::is_whitespace) || field.matches(',').count() > 1 {
+            Err("write one fid to a line".to_owned())
+        } else {
+            parse_fid(field)
+        };
+        fids.push(fid.map_err(|cause| format!("line {}: {cause}", index + 1))?);
     }
     if fids.is_empty() { Err("it lists no fid".to_owned()) } else { Ok(fids) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_list_of_fids_is_read_as_editors_and_spreadsheets_save_it() {
+        let fids = ["3,01637037d6", "4,02637037d6"].map(|fid| fid.parse().unwrap());
+        for text in [
+            "3,01637037d6\n4,02637037d6",
+            "\u{feff}3,01637037d6\r\n\r\n 4,02637037d6 \r\n",
+            "\"3,01637037d6\"\r\n\"http://host:8080/4,02637037d6.jpg\"\r\n",
+        ] {
+            assert_eq!(parse_fids(text.as_bytes()).unwrap(), fids, "{text:?}");
+        }
+    }
+
+    #[test]
+    fn a_list_of_fids_is_never_read_in_part() {
+        for text in [
+            &b"host/3,01637037d6 host/4,02637037d6"[..],
+            b"3,01637037d6.jpg;4,02637037d6.jpg",
+            b"3,01637037d6.jpg\r4,02637037d6.jpg\r",
+            b"\xff\xfe3\0,\0",
+            b"\n",
+        ] {
+            assert!(parse_fids(text).is_err(), "{text:?}");
+        }
+    }
 }

@@ -69,7 +69,7 @@ impl Report {
         let counts = self.counts();
         let summary = json!({
             "generation": generation.number,
-            "started": time_text(generation.started_ms),
+            "date": time_text(generation.date_ms()),
             "dry_run": self.is_dry_run,
             "counts": counts,
         });

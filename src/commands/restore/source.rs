@@ -76,5 +76,5 @@ pub(super) fn warn_unsearched(info: GenerationInfo, cause: impl std::fmt::Displa
 }
 
 fn describe(info: GenerationInfo) -> String {
-    format!("generation {} from {} ({})", info.number, time_text(info.started_ms), info.state)
+    format!("generation {} from {} ({})", info.number, time_text(info.date_ms()), info.state)
 }
