@@ -19,7 +19,7 @@ use super::{
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct History {
     pub(crate) retention: Retention,
-    /// Earlier rules that still apply besides `retention`. Releases before 0.3.0 ignore them.
+    /// Earlier rules that still apply besides `retention`. Stored from feature level 7.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) deferral: Option<Deferral>,
     /// The directory's generations, oldest first. The files of the last one are at the top level.
@@ -102,7 +102,8 @@ impl History {
     /// `files` yields the name of each of its files, and whether this run created that file.
     pub(crate) fn add(
         &mut self,
-        run_ms: RangeInclusive<u64>,
+        started_ms: u64,
+        ended_ms: Option<u64>,
         state: GenerationState,
         files: impl Iterator<Item = (String, bool)>,
         damaged: &BTreeSet<u64>,
@@ -116,8 +117,6 @@ impl History {
         }
         let replaced = previous.into_iter().map(|(name, first)| RetiredFile { name, first, last });
         self.retired.extend(replaced);
-        let (started_ms, ended_ms) = run_ms.into_inner();
-        let ended_ms = Some(ended_ms);
         self.generations.push(GenerationInfo { number, started_ms, ended_ms, state });
         let rules = self.deferral.map_or(self.retention, |it| it.retention.union(self.retention));
         let expired = rules.expired(&self.with_damaged(damaged));
@@ -159,7 +158,7 @@ mod tests {
 
     fn publish(history: &mut History, files: &[(&str, bool)]) -> Vec<(String, u64, u64)> {
         let files = files.iter().map(|(name, is_new)| (name.to_string(), *is_new));
-        history.add(0..=0, GenerationState::Complete, files, &BTreeSet::new());
+        history.add(0, None, GenerationState::Complete, files, &BTreeSet::new());
         history.retired.iter().map(|file| (file.name.clone(), file.first, file.last)).collect()
     }
 
@@ -184,7 +183,7 @@ mod tests {
     fn run_on(history: &mut History, day: u64, rules: Retention, is_immediate: bool) -> Vec<u64> {
         let now_ms = day * DAY_MS;
         history.set_retention(rules, is_immediate, now_ms);
-        history.add(now_ms..=now_ms, GenerationState::Complete, [].into_iter(), &BTreeSet::new());
+        history.add(now_ms, None, GenerationState::Complete, [].into_iter(), &BTreeSet::new());
         history.generations.iter().map(|generation| generation.number).collect()
     }
 
@@ -226,7 +225,7 @@ mod tests {
     #[test]
     fn a_stored_history_is_read_and_written_unchanged() {
         let released = r#"{"retention":{"keep_last":1,"keep_daily":0,"keep_monthly":0},"generations":[{"number":1,"started_ms":5,"state":"complete"}],"created":{},"retired":[]}"#;
-        let deferring = r#"{"retention":{"keep_last":1,"keep_daily":0,"keep_monthly":0},"deferral":{"retention":{"keep_last":3,"keep_daily":7,"keep_monthly":0},"until_ms":9},"generations":[{"number":1,"started_ms":5,"ended_ms":7,"state":"complete"}],"created":{},"retired":[]}"#;
+        let deferring = include_str!("../../../tests/fixtures/backup-history-2.json").trim_end();
         for text in [released, deferring] {
             let history: History = serde_json::from_str(text).unwrap();
             assert_eq!(serde_json::to_string(&history).unwrap(), text);

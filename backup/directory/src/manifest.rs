@@ -142,8 +142,8 @@ pub(crate) struct ManifestExtras {
     pub(crate) decisions: Option<Decisions>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) increments: Option<Increments>,
-    /// When the run had copied everything, in milliseconds since 1970. Releases before 0.3.0 do not
-    /// record it.
+    /// When the run had copied everything, in milliseconds since 1970. Stored from feature level
+    /// 7.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) ended_ms: Option<u64>,
     /// The directory's generations and their files. `None` if it keeps only one generation.

@@ -63,9 +63,8 @@ impl Publication<'_> {
             let is_new = self.needed.contains(&staging.join(&name));
             (name, is_new)
         });
-        let started_ms = self.manifest.started_ms;
-        let run_ms = started_ms..=self.extras.ended_ms.unwrap_or(started_ms);
-        let expired = history.add(run_ms, state, files, damaged);
+        let expired =
+            history.add(self.manifest.started_ms, self.extras.ended_ms, state, files, damaged);
         if let Some(previous) = self.previous {
             self.remove_tails_of_retiring(previous, &history)?;
             older_files::prepare(path, previous, &history)?;

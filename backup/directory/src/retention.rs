@@ -56,8 +56,8 @@ pub struct GenerationInfo {
     pub number: u64,
     /// When the generation's run started, in milliseconds since 1970.
     pub started_ms: u64,
-    /// When the run had copied everything, in milliseconds since 1970. Releases before 0.3.0 do not
-    /// record it.
+    /// When the run had copied everything, in milliseconds since 1970. Stored from feature level
+    /// 7.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended_ms: Option<u64>,
     pub state: GenerationState,

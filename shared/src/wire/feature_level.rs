@@ -61,6 +61,8 @@ impl FeatureLevel {
     pub const STORED_PAGE_CHECKSUMS: Self = Self(7);
     /// The level from which a needle can be restored from a backup into a full volume.
     pub const NEEDLE_RESTORES: Self = Self(7);
+    /// The level from which a backup records when each run ended, and defers a change of retention.
+    pub const DATED_GENERATIONS: Self = Self(7);
     /// The highest level that this build supports.
     pub const HIGHEST: Self = Self::STAGED_MOVES;
 
