@@ -76,6 +76,9 @@ fn scenario_everything_returns_from_restic_after_the_cluster_and_its_backup_are_
     assert!(run_block(back, machine.path()));
     let first = Served::start(&dir, Some(1));
     assert_eq!(first.get_fid(&deleted.fid).unwrap(), b"only in the first generation");
+    let interim = Server::builder().start();
+    succeeds(&interim, "restore s3://photos/cat --from", &dir);
+    assert_eq!(Caller::of(&interim).get("/photos/cat").text(), "meow");
     let restored = Server::builder().start();
     succeeds(&restored, "cluster restore", &dir);
     files.assert_kept(&restored);

@@ -9,7 +9,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use tokio::{net::TcpListener, task::JoinHandle};
 
-use super::{Expected, LIMIT, Unpacked, WATCH, ask, crash, feature_level};
+use super::{Expected, LIMIT, Unpacked, WATCH, ask, crash, feature_level, send_to_fid};
 use crate::{
     harness::{Server, eventually},
     http::{runtime, send},
@@ -89,6 +89,7 @@ pub fn verify_upgrade(
     features.await_replication(&remote);
     succeeds(&["s3", "replication", "check", "replicated"]);
     features.read_beside_a_corrupt_block(unpacked, &servers[0], &expected);
+    features.restore_in_part(unpacked, &servers[0], &expected);
     expected
 }
 
@@ -161,6 +162,20 @@ impl Features {
         let text = all.files[&self.large_fid].as_ref().unwrap();
         assert_eq!(range("bytes=65530-65549").text(), text[65_530..65_550]);
         range("bytes=500000-500001").error(500, "corrupt");
+    }
+
+    /// The generation that the release has written returns an overwritten object, and repairs the
+    /// file that [`Self::read_beside_a_corrupt_block`] has corrupted.
+    fn restore_in_part(&self, unpacked: &Unpacked, server: &Server, all: &Expected) {
+        for target in ["s3://imported/history", &self.large_fid] {
+            let words = ["restore", target, "--from=mirror", "--at=1", "--overwrite"];
+            let output = unpacked.succeed(&server.master_address(), &words);
+            assert!(output.contains(" 1 replaced"), "{output}");
+        }
+        let root = Caller::new(server, &all.keys["root"]);
+        assert_eq!(root.get("/imported/history").text(), "second");
+        let file = send_to_fid(server, &Method::GET, &self.large_fid).text();
+        assert!(Some(file) == all.files[&self.large_fid]);
     }
 }
 

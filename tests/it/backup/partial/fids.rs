@@ -7,6 +7,7 @@ use std::{
 };
 
 use reqwest::Method;
+use serde_json::{Value, json};
 
 use super::restore;
 use crate::{
@@ -67,6 +68,22 @@ fn a_deleted_file_returns_and_an_overwritten_one_only_with_overwrite() {
     fs::write(&list, format!("{deleted}\nnonsense\n")).unwrap();
     expect(&words, 2, &["line 2"]);
     restore(&Server::builder().start(), dir.path(), &same, 1, &["another cluster"]);
+}
+
+#[test]
+fn a_file_returns_from_a_backup_of_format_1() {
+    let server = Server::builder().start();
+    let fid = store(&server, "", &[], b"old");
+    let dir = back_up(&server);
+    // The fixture of that format has only S3's volume, and its cluster is gone.
+    let path = dir.path().join("backup.json");
+    let current: Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
+    let legacy = json!({"cluster": current["backup"]["cluster"], "volumes": {}});
+    fs::write(path, legacy.to_string()).unwrap();
+    delete(&server, &fid);
+
+    restore(&server, dir.path(), &fid, 0, &["1 restored"]);
+    assert_eq!(read(&server, &fid).unwrap(), b"old");
 }
 
 #[test]
