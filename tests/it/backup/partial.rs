@@ -6,10 +6,12 @@ mod objects;
 
 use std::path::Path;
 
-use super::commands::command;
+use serde_json::json;
+
+use super::commands::{administer, command};
 use crate::{
     harness::{Server, run},
-    s3_client::elements,
+    s3_client::{Caller, elements},
     s3_protocol::store::Store,
 };
 
@@ -23,6 +25,14 @@ fn restore(server: &Server, dir: &Path, words: &str, code: i32, phrases: &[&str]
         assert!(text.contains(phrase), "no {phrase:?} in: {text}");
     }
     text
+}
+
+/// Adds an access key that may create buckets, for this user if there is one.
+pub(super) fn add_key(store: &Store, flags: &str) -> Caller {
+    let added = administer(&store.server, &format!("s3 key add{flags}"));
+    let mut words = added.split_whitespace();
+    let key = json!({"access_key": words.next(), "secret_key": words.next()});
+    Caller::new(&store.server, &key)
 }
 
 /// Deletes a bucket with all its versions.

@@ -1,7 +1,7 @@
 //! Seeded histories of partial restores, some beside concurrent writes.
 //!
-//! Without `--overwrite`, no restore changes content that exists. None makes an object public that
-//! was public neither in the backup nor before. A dry run changes nothing, and prints what the run does.
+//! Without `--overwrite`, no restore changes content that exists. None lets anyone read an object
+//! who could neither in the backup nor before. A dry run changes nothing, and prints what the run does.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,16 +10,18 @@ use std::{
 
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use reqwest::Method;
+use serde_json::json;
 use tempfile::TempDir;
 
 use crate::{
     backup::{
-        commands::{command, succeeds},
-        partial::destroy,
+        commands::{administer, command, succeeds},
+        partial::{add_key, destroy},
         serving,
     },
     harness::run,
     http::{Answer, get, send},
+    s3_client::Caller,
     s3_protocol::store::Store,
 };
 
@@ -28,6 +30,9 @@ const BUCKETS: [&str; 2] = ["plain", "versioned"];
 const KEYS: [&str; 5] = ["a", "a/1", "a/10", "a/2", "b"];
 const TARGETS: [&str; 5] = ["", "", "a/", "a/1", "a"];
 const FILES: usize = 3;
+/// The ACLs of uploads: none, public, and a grant to the user `reader`.
+const ACLS: [&[(&str, &str)]; 3] =
+    [&[], &[("x-amz-acl", "public-read")], &[("x-amz-grant-read", "id=reader")]];
 const ROUNDS: usize = 10;
 /// A restore gives up on a key that is written without end.
 const MAX_CONCURRENT_WRITES: usize = 40;
@@ -38,15 +43,19 @@ const VERSIONING: &str =
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Seen {
     content: String,
-    is_public: bool,
+    /// Who can read an object, by access key. The empty one is an anonymous client.
+    readers: BTreeSet<String>,
 }
 
-/// The objects by `BUCKET/KEY`, and the files by fid. A bucket is the empty object `BUCKET/`.
+/// The objects by `BUCKET/KEY`, and the files by fid. A bucket is the empty object `BUCKET/`, whose
+/// readers are those that its policy allows.
 type State = BTreeMap<String, Seen>;
 
 struct History {
     random: StdRng,
     store: Store,
+    /// The present holder of the user name `reader`. Earlier holders were deleted.
+    reader: Caller,
     fids: Vec<String>,
     dir: TempDir,
     /// The state of each generation, from the first.
@@ -72,7 +81,8 @@ impl History {
         let fids = (0..FILES).map(|_| serving::store(&store.server, "", &[], b"first")).collect();
         let dir = tempfile::tempdir().unwrap();
         let random = StdRng::seed_from_u64(seed);
-        let mut history = Self { random, store, fids, dir, generations: Vec::new() };
+        let reader = add_reader(&store);
+        let mut history = Self { random, store, reader, fids, dir, generations: Vec::new() };
         let mut outcomes = BTreeSet::new();
         for _ in 0..ROUNDS {
             history.change(12, 0.1);
@@ -106,12 +116,35 @@ impl History {
             let name = names.choose(&mut self.random).unwrap();
             let content = self.random.random::<u64>().to_string();
             let is_delete = self.random.random_bool(deletions);
-            let is_public = self.random.random();
-            self.write(name, (!is_delete).then_some(content.as_str()), is_public);
+            let acl = ACLS.choose(&mut self.random).unwrap();
+            self.write(name, (!is_delete).then_some(content.as_str()), acl);
         }
+        self.change_access();
         if self.random.random_bool(deletions) {
             let bucket = BUCKETS.choose(&mut self.random).unwrap();
             destroy(&self.store, bucket);
+        }
+    }
+
+    /// May set or delete a bucket's policy, or replace the reader by a namesake.
+    fn change_access(&mut self) {
+        let bucket = BUCKETS.choose(&mut self.random).unwrap();
+        let policy = json!({"Version": "2012-10-17", "Statement": [{
+            "Effect": "Allow",
+            "Principal": {"AWS": "reader"},
+            "Action": "s3:GetObject",
+            "Resource": format!("arn:aws:s3:::{bucket}/*"),
+        }]});
+        match self.random.random_range(0..5) {
+            0 | 1 => {
+                drop(self.store.ok(&format!("PUT /{bucket}?policy"), &[], &policy.to_string()))
+            }
+            2 => drop(self.store.ok(&format!("DELETE /{bucket}?policy"), &[], "")),
+            3 => {
+                administer(&self.store.server, "s3 user delete reader");
+                self.reader = add_reader(&self.store);
+            }
+            _ => {}
         }
     }
 
@@ -121,14 +154,13 @@ impl History {
     }
 
     /// Uploads or deletes an object or a file. Returns false if there is no such bucket or file.
-    fn write(&self, name: &str, content: Option<&str>, is_public: bool) -> bool {
+    fn write(&self, name: &str, content: Option<&str>, acl: &[(&str, &str)]) -> bool {
         let method = if content.is_some() { Method::PUT } else { Method::DELETE };
         let body = content.unwrap_or_default().into();
         let answer = if name.contains(',') {
             send(method, &format!("{}/{name}", self.store.server.volume_url()), &[], body)
         } else {
-            let acl = [("x-amz-acl", "public-read")];
-            let headers = if is_public && content.is_some() { &acl[..] } else { &[] };
+            let headers = if content.is_some() { acl } else { &[] };
             self.store.caller.send(method, &format!("/{name}"), headers, body)
         };
         assert!(answer.status < 300 || answer.status == 404, "{name}: {}", answer.text());
@@ -143,18 +175,41 @@ impl History {
         }
     }
 
+    fn readers(&self, name: &str) -> BTreeSet<String> {
+        let anonymous = self.store.unsigned(&format!("GET /{name}"), &[], "");
+        let signed = self.reader.get(&format!("/{name}"));
+        let mut readers = BTreeSet::new();
+        if anonymous.status == 200 {
+            readers.insert(String::new());
+        } else if signed.status == 200 {
+            readers.insert(self.reader.access_key.clone());
+        }
+        readers
+    }
+
+    /// The readers of a private object that is stored in the bucket for the moment.
+    fn readers_by_policy(&self, bucket: &str) -> BTreeSet<String> {
+        let probe = format!("{bucket}/probe");
+        let version = self.store.ok(&format!("PUT /{probe}"), &[], "").header("x-amz-version-id");
+        let readers = self.readers(&probe);
+        let version = version.unwrap_or_else(|| "null".to_owned());
+        self.store.ok(&format!("DELETE /{probe}?versionId={version}"), &[], "");
+        readers
+    }
+
     fn state(&self) -> State {
         let mut state = State::new();
         for bucket in BUCKETS.into_iter().filter(|bucket| self.has_bucket(bucket)) {
-            state.insert(format!("{bucket}/"), Seen { content: String::new(), is_public: false });
+            let readers = self.readers_by_policy(bucket);
+            state.insert(format!("{bucket}/"), Seen { content: String::new(), readers });
         }
         for name in self.names() {
             let answer = self.read(&name);
-            let is_public = !name.contains(',')
-                && self.store.unsigned(&format!("GET /{name}"), &[], "").status == 200;
             assert!([200, 404].contains(&answer.status), "{name}: {}", answer.text());
             if answer.status == 200 {
-                state.insert(name, Seen { content: answer.text(), is_public });
+                let readers =
+                    if name.contains(',') { BTreeSet::new() } else { self.readers(&name) };
+                state.insert(name, Seen { content: answer.text(), readers });
             }
         }
         state
@@ -206,15 +261,18 @@ impl History {
         let after = self.state();
         let saved = &self.generations[step.generation];
         let content = |state: &State, name: &str| state.get(name).map(|seen| seen.content.clone());
-        let is_public = |state: &State, name: &str| state.get(name).is_some_and(|it| it.is_public);
         for name in self.names() {
             let restored = content(saved, &name).filter(|_| step.scope.contains(&name));
             let existing = content(&before, &name);
             let expected =
                 if step.overwrites { restored.or(existing) } else { existing.or(restored) };
             assert_eq!(content(&after, &name), written.get(&name).cloned().or(expected), "{name}");
-            let was_public = is_public(saved, &name) || is_public(&before, &name);
-            assert!(was_public || !is_public(&after, &name), "{name} has become public");
+        }
+        for (name, seen) in &after {
+            for reader in &seen.readers {
+                let could = could_read(saved, name, reader) || could_read(&before, name, reader);
+                assert!(could, "{reader:?} has gained access to {name}");
+            }
         }
         lines
     }
@@ -235,8 +293,8 @@ impl History {
                 }
                 let content = format!("concurrent {round}");
                 // The delete lets the restore find the name missing, just before the upload.
-                self.write(name, None, false);
-                if self.write(name, Some(&content), false) {
+                self.write(name, None, &[]);
+                if self.write(name, Some(&content), &[]) {
                     written.insert((*name).clone(), content);
                 }
                 round += 1;
@@ -244,6 +302,18 @@ impl History {
             (restore.join().unwrap(), written)
         })
     }
+}
+
+fn add_reader(store: &Store) -> Caller {
+    administer(&store.server, "s3 user add reader");
+    add_key(store, " --user=reader")
+}
+
+/// Whether `reader` could read an object in that state, or could have if it had existed.
+fn could_read(state: &State, name: &str, reader: &str) -> bool {
+    let bucket = name.split_inclusive('/').next().unwrap();
+    let mut granted = [name, bucket].into_iter().filter_map(|name| state.get(name));
+    granted.any(|seen| seen.readers.contains(reader) || seen.readers.contains(""))
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::fs;
 use reqwest::Method;
 use serde_json::json;
 
-use super::{destroy, restore};
+use super::{add_key, destroy, restore};
 use crate::{
     backup::commands::{administer, back_up, find, flip},
     needles::body,
@@ -18,14 +18,6 @@ const VERSIONING: &str =
 const LIFECYCLE: &str = "<LifecycleConfiguration><Rule><ID>a</ID><Filter><Prefix>tmp</Prefix></Filter>\
     <Status>Enabled</Status><Expiration><Days>1</Days></Expiration></Rule></LifecycleConfiguration>";
 const PUBLIC: [(&str, &str); 1] = [("x-amz-acl", "public-read")];
-
-/// Adds an access key that may create buckets, for this user if there is one.
-fn add_key(store: &Store, flags: &str) -> Caller {
-    let added = administer(&store.server, &format!("s3 key add{flags}"));
-    let mut words = added.split_whitespace();
-    let key = json!({"access_key": words.next(), "secret_key": words.next()});
-    Caller::new(&store.server, &key)
-}
 
 fn allow_reads(store: &Store, bucket: &str, principal: &str, keys: &str) {
     let policy = json!({"Version": "2012-10-17", "Statement": [{
