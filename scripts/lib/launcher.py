@@ -151,5 +151,22 @@ class Process(ServerProcess):
         found = re.search(rf"{field}:\s*(\d+)", Path(f"/proc/{self.pid}/status").read_text())
         return int(found[1]) << 10 if found else 0
 
+    def run_measured(self, limit_s: float) -> tuple[float, int]:
+        """Runs the program to its end, and returns its seconds and its peak memory in bytes.
+
+        The memory is polled, because ru_maxrss would include that of this process.
+        """
+        began, peak_bytes = time.monotonic(), 0
+        self.launch()
+        try:
+            while self.exit_code is None and time.monotonic() < began + limit_s:
+                peak_bytes = max(peak_bytes, self.memory_bytes())
+                time.sleep(FIRST_PAUSE_S)
+        finally:
+            code, seconds = self.kill9(), time.monotonic() - began
+        if code:
+            raise ScriptError(f"{self.name} exited with {code} after {seconds:.0f} s:\n{self.log_tail(20)}")
+        return seconds, peak_bytes
+
     def reset_peak_memory(self) -> None:
         Path(f"/proc/{self.pid}/clear_refs").write_text("5")

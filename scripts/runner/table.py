@@ -174,7 +174,7 @@ GROUPS = {
         "backup-cost": Check(
             "bench/backup_cost/backup_cost.py",
             Small("--objects 2000 --builds current --filled-by current --backends embedded --rounds 1"),
-            f"{POSTGRES} strace",
+            f"{POSTGRES} strace restic",
         ),
         "catalog-scale": Check(
             "bench/peers/catalog_scale.py",

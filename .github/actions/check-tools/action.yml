@@ -10,6 +10,6 @@ runs:
         rustup toolchain install
         sudo apt-get update
         sudo apt-get install --yes --no-install-recommends \
-          postgresql pgbouncer nats-server prometheus nginx wrk strace time python3-venv pgbackrest docker-registry \
+          postgresql pgbouncer nats-server prometheus nginx restic wrk strace time python3-venv pgbackrest docker-registry \
           podman runc catatonit busybox-static musl haproxy dnsmasq-base \
           gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user-static

@@ -5,10 +5,10 @@
     --cases NAME...     of the cases below (default all)
     --objects N...      the sizes of the store (default 100000 1000000)
     --backends NAME...  of embedded and postgres (default both)
-    --commands NAME...  of backup, mirror and named (default all). The last keeps generations, which the release lacks
+    --commands NAME...  of backup, mirror and named (default all). The last keeps generations
     --builds NAME...    of released and current (default both). The first is RELEASED_DULSE, or is built once
     --rounds N          rounds per figure; no further one begins after 5 seconds (default 5)
-    --growth PERCENT    of the first size, added before each further generation (default 1)
+    --growth PERCENT    of the first size, added before each further generation or night (default 1)
     --volume-size SIZE  the index of each changed volume is read whole (default 1GB)
     --filled-by NAME    the build that fills the stores (default released)
     --keep DIR          keep the filled stores in DIR, or use those that it has. `catalog-migration` can share it
@@ -16,6 +16,8 @@
     cost         after a full backup, each round times one run, and counts the bytes of another with strace
     generations  the space of seven generations of a store that only grows, beside that of a new backup; and the
                  start, peak memory and writes of `serve-backup`, while a client lists the oldest or the latest
+    object       the time and peak memory of `dulse restore` for one deleted object, with the files cached
+    off-site     the bytes that restic uploads to a second store in each of three nights, beside its first copy
     upgrade      a series that the release began goes on; left out with --filled-by current
     restore      a backup with increments restores into either back end
 
@@ -25,7 +27,7 @@ exchanges with the masters and the database, and reads or writes in any file but
 manifest and temporary files. What the server and the database read shows only in their CPU time.
 
 Exit 1 if a command fails, a backup of the current build does not verify or lacks a change, or a generation is served
-with other objects than it had. Needs strace and PostgreSQL's server programs.
+with other objects than it had. Needs strace, restic and PostgreSQL's server programs.
 """
 
 import argparse
@@ -36,8 +38,10 @@ import time
 from collections import Counter
 from typing import NamedTuple
 
-from backup_series import CHANGES, COMMANDS, RELEASED_COMMANDS, Series
+from backup_series import CHANGES, COMMANDS, Series
 from generation_cost import GENERATIONS, measure_generations
+from object_restore_cost import measure_object_restore
+from off_site_cost import measure_off_site
 from series_cases import check_restore, check_upgrade
 from traced_bytes import CATALOG, Traffic, trace
 
@@ -46,7 +50,7 @@ from filled_stores import BACKENDS, FilledStores, Store
 from launcher import run, wait_until
 from servers import request, say
 
-CASES = ("cost", "generations", "upgrade", "restore")
+CASES = ("cost", "generations", "object", "off-site", "upgrade", "restore")
 ROUNDS_LIMIT_S = 5
 SCRUB_LIMIT_S = 6000
 MB = 1_000_000
@@ -112,7 +116,7 @@ def measure(stores: FilledStores, options: argparse.Namespace) -> dict[Subject, 
             series.run("backup")
             say(f"{backend}, {build} build, {objects} objects: a full backup in {time.monotonic() - began:.1f} s")
             settle(store)
-            for command in COMMANDS if build == "current" else RELEASED_COMMANDS:
+            for command in COMMANDS:
                 if command not in options.commands:
                     continue
                 costs[Subject(backend, command, build, objects)] = measure_command(series, command, options.rounds)
@@ -122,9 +126,7 @@ def measure(stores: FilledStores, options: argparse.Namespace) -> dict[Subject, 
 
 
 def ratio_to_release(costs: dict[Subject, Cost], subject: Subject) -> str:
-    """A named run is compared with the release's plain backup."""
-    command = subject.command if subject.command in RELEASED_COMMANDS else "backup"
-    released = costs.get(subject._replace(build="released", command=command))
+    released = costs.get(subject._replace(build="released"))
     return f"{costs[subject].seconds / released.seconds:.2f}" if released else ""
 
 
@@ -167,6 +169,21 @@ def report_generations(stores: FilledStores, options: argparse.Namespace) -> Non
     print(f"| {' | '.join(titles)} |\n{'|---' * len(titles)}|", *rows, "", sep="\n")
 
 
+def report_object_restore(stores: FilledStores, backend: str, objects: int) -> None:
+    with stores.running(objects, backend, "current") as store:
+        seconds, peak_bytes = measure_object_restore(store, objects)
+    print(f"{backend}: one of {objects:,} objects is restored in {seconds:.2f} s and {peak_bytes / MIB:.0f} MiB")
+
+
+def report_off_site(stores: FilledStores, backend: str, objects: int, growth_percent: float) -> None:
+    with stores.running(objects, backend, "current") as store, stores.temporary("current") as second:
+        second.start_on("embedded")
+        first, *nights = measure_off_site(store, second, objects, growth_percent)
+    shares = ", ".join(f"{night / first:.1%}" for night in nights)
+    print(f"{backend}: restic uploads {first / MB:.1f} MB for {objects:,} objects,", end=" ")
+    print(f"and {shares} of that in nights with {growth_percent:g}% more")
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(prog="scripts/check backup-cost")
     parser.add_argument("--cases", choices=CASES, nargs="+", default=CASES)
@@ -179,8 +196,6 @@ def main() -> None:
     options = parser.parse_args()
     if min(options.objects) < CHANGES:
         parser.error(f"--objects must be at least {CHANGES}")
-    if "current" not in options.builds and not set(options.commands) & set(RELEASED_COMMANDS):
-        parser.error("the release has none of these --commands")
     stores = FilledStores.from_options(parser, options)
     if "cost" in options.cases:
         report(measure(stores, options), stores.volume_size)
@@ -190,6 +205,11 @@ def main() -> None:
         return
     if "generations" in options.cases:
         report_generations(stores, options)
+    for backend, objects in itertools.product(options.backends, sorted(options.objects)):
+        if "object" in options.cases:
+            report_object_restore(stores, backend, objects)
+        if "off-site" in options.cases:
+            report_off_site(stores, backend, objects, options.growth)
     for backend in options.backends:
         if "upgrade" in options.cases and stores.filled_by == "released":
             check_upgrade(stores, backend)

@@ -19,7 +19,7 @@ COMMANDS = {
     "mirror": ("cluster", "mirror", "--once", "--name=standby"),
     "named": ("cluster", "backup", "--name=nightly"),
 }
-RELEASED_COMMANDS = ("backup", "mirror")
+SINGLE_GENERATION_COMMANDS = ("backup", "mirror")
 CHANGES = 100
 FORMAT_WITH_INCREMENTS = 5
 

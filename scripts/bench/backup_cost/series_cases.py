@@ -1,6 +1,6 @@
 """What a series of backups must do at any size: go on after an upgrade, and restore into either back end."""
 
-from backup_series import RELEASED_COMMANDS, Series
+from backup_series import SINGLE_GENERATION_COMMANDS, Series
 from generation_cost import complete_generations
 
 from filled_stores import BACKENDS, FilledStores
@@ -35,7 +35,7 @@ def check_restore(stores: FilledStores, backend: str) -> None:
     with stores.running(OBJECTS, backend, "current") as store:
         series = Series(store, OBJECTS)
         series.run("backup")
-        for command in RELEASED_COMMANDS:
+        for command in SINGLE_GENERATION_COMMANDS:
             series.change()
             series.run(command)
         series.require_increments("after three runs")

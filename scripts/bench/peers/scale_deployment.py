@@ -24,7 +24,6 @@ Backend = Literal["embedded", "postgres"]
 # A server keeps its address across runs. The ports are free because the run has its own network namespace.
 FIRST_PORTS = {"small": 9100, "large": 9200}
 SETTLE_LIMIT_S, COMMAND_LIMIT_S = 6000, 7200
-MEMORY_POLL_S = 0.02
 
 
 def write_json(path: Path, value: Any) -> None:
@@ -125,19 +124,10 @@ class Deployment(CatalogDulse):
         return sizes | {"Catalog file, allocated": allocated, "Catalog file, length": length}
 
     def time_command(self, *arguments: str) -> CommandCost:
-        """Runs `dulse s3 ARGUMENTS`. Its memory is polled, because ru_maxrss would include that of this process."""
+        """Runs `dulse s3 ARGUMENTS`."""
         command = [self.program, "s3", *arguments, f"--master={self.master}"]
         child = Process(self.directory / "command.log", command, self.environment())
         self.reset_peak_memory()
-        began, peak_bytes = time.monotonic(), 0
-        child.launch()
-        try:
-            while child.exit_code is None and time.monotonic() < began + COMMAND_LIMIT_S:
-                peak_bytes = max(peak_bytes, child.memory_bytes())
-                time.sleep(MEMORY_POLL_S)
-        finally:
-            code, seconds = child.kill9(), time.monotonic() - began
-        if code:
-            raise ScriptError(f"dulse s3 {arguments[0]} exited with {code} after {seconds:.0f} s")
+        seconds, peak_bytes = child.run_measured(COMMAND_LIMIT_S)
         say(child.output()[-1500:].strip())
         return CommandCost(seconds, peak_bytes, self.peak_bytes())
