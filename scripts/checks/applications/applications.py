@@ -3,7 +3,7 @@
     scripts/check applications [NAME...] [--client NAME]... [--transport NAME]... [--prefix PREFIX]... [--minio]
 
 The names are mountpoint, mc, opentofu, delta-lake, pgbackrest, registry, s3fs, smart-open, pyarrow, cloudpathlib,
-obstore and django, whose settings are in docs/reference/s3-applications.md; rclone-mount, which needs FUSE and follows
+obstore and django, whose settings are in docs/reference/s3.md; rclone-mount, which needs FUSE and follows
 docs/reference/migrate-from-seaweedfs.md; and those below.
 Without a name, all of them run.
 
