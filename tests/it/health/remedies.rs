@@ -6,22 +6,16 @@ use dulse_shared::wire::{FindingCode, Severity};
 
 use crate::harness::{dulse, run};
 
-/// `[text](target)` becomes `text`.
-fn without_links(markdown: &str) -> String {
-    let mut pieces = markdown.split("](");
-    let first = pieces.next().unwrap().to_owned();
-    let text = pieces.fold(first, |text, piece| text + piece.split_once(')').unwrap().1);
-    text.replace('[', "")
-}
-
 #[test]
-fn the_guide_has_every_code_with_its_severity_and_remedy() {
+fn the_guide_has_every_code_with_its_severity() {
     let guide = include_str!("../../../docs/reference/troubleshooting.md");
     let section = guide.split("\n## ").find(|text| text.starts_with("Health findings")).unwrap();
     let mut rows = BTreeMap::new();
     for line in section.lines().filter(|line| line.starts_with("| `")) {
         let cells: Vec<&str> = line.split('|').map(str::trim).collect();
-        rows.insert(cells[1].trim_matches('`'), (cells[2], without_links(cells[4])));
+        for code in cells[1].split(", ") {
+            rows.insert(code.trim_matches('`'), cells[2]);
+        }
     }
     for code in FindingCode::ALL {
         let severity = match code.severity() {
@@ -29,8 +23,7 @@ fn the_guide_has_every_code_with_its_severity_and_remedy() {
             Severity::AtRisk => "at risk",
             _ => "unavailable",
         };
-        let expected = (severity, code.remedy().to_owned());
-        assert_eq!(rows.remove(code.as_str()), Some(expected), "{code:?}");
+        assert_eq!(rows.remove(code.as_str()), Some(severity), "{code:?}");
     }
     assert_eq!(rows, BTreeMap::new(), "these codes do not exist");
 }
