@@ -1,10 +1,11 @@
-//! Bodies that tell which write they are: any read names its write, or is wrong.
+//! Self-describing needle bodies, so that every read identifies its write or is detected as
+//! corrupt.
 
 use dulse_shared::id::Fid;
 
 use crate::history::{Content, Version};
 
-/// The bytes of a version of a needle: one line that names both and the length of what follows.
+/// The body of one version of a needle: a line with the fid, version and length, then filler.
 pub fn body(fid: Fid, version: Version, len: usize) -> Vec<u8> {
     let mut bytes = format!("{fid} {} {len}\n", version.0).into_bytes();
     let total = bytes.len() + len;
@@ -13,14 +14,14 @@ pub fn body(fid: Fid, version: Version, len: usize) -> Vec<u8> {
     bytes
 }
 
-/// Which version of `fid` these bytes are, to the last one.
+/// Identifies the version of `fid` that `bytes` holds, comparing every byte.
 pub fn content_of(fid: Fid, bytes: &[u8]) -> Content {
     let line = bytes.split(|byte| *byte == b'\n').next().unwrap_or_default();
     let line = String::from_utf8_lossy(line);
     let words: Vec<&str> = line.split(' ').collect();
     if let [_, version, len] = words[..]
         && let (Ok(version), Ok(len)) = (version.parse().map(Version), len.parse::<usize>())
-        // No length is believed that the bytes do not have.
+        // Check the length first, so that a corrupt one cannot cause a large allocation.
         && len <= bytes.len()
         && body(fid, version, len) == bytes
     {
@@ -33,7 +34,7 @@ pub fn content_of(fid: Fid, bytes: &[u8]) -> Content {
     ))
 }
 
-/// No two needles or versions share it, and it does not repeat.
+/// Pseudorandom bytes that differ for each needle and version.
 fn filler(fid: Fid, version: Version) -> impl Iterator<Item = [u8; 8]> {
     let mut state =
         fid.key.as_u64() ^ (u64::from(version.0) << 32) ^ u64::from(fid.volume.as_u32()) << 48;

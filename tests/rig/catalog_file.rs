@@ -13,11 +13,10 @@ use std::{
 
 use crate::process::eventually;
 
-/// The canary's key.
 pub const CANARY_KEY: &str = "canary-object";
-/// Its content type, which is part of the row's value.
+/// The canary's content type, which is part of the row's value.
 pub const CANARY_TYPE: &str = "text/canary-value";
-/// Snapshots come every few seconds.
+/// Snapshots are taken every few seconds.
 const LIMIT: Duration = Duration::from_secs(30);
 
 /// The catalog file under a server's directory, once a snapshot has written the canary to it.

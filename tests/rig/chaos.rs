@@ -1,7 +1,8 @@
-//! Clusters under faults: clients ask all the time, the leader is killed, stopped, cut off, and in
-//! the end nothing is lost, nothing was handed out twice, and nobody was without service for long.
+//! Chaos tests of the fid API. Clients send requests continuously while servers are killed, paused
+//! and partitioned. No acknowledged write may be lost, no fid assigned twice, and no outage last
+//! long.
 //!
-//! A run is told by its seed and its schedule; one that fails prints the command that repeats both.
+//! A seed and a schedule define a run. Each run prints the command that repeats it.
 
 use std::{
     path::Path,
@@ -27,23 +28,24 @@ use crate::{
 /// The longest time without a fid under random faults. Half a second is usual, and two faults at once
 /// may take the majority for another second. The limit is twice their sum, for an idle machine.
 const GAP: Duration = Duration::from_secs(3);
-/// A leader that hears nothing of the others hands out nothing after this long.
+/// A leader that is cut off from the other masters must stop assigning fids within this time.
 const DEPOSED: Duration = Duration::from_millis(500);
-/// This soon after the last fault, fids are assigned and every acknowledged needle can be read.
+/// Within this time of the last fault, fids must be assigned and all acknowledged needles readable.
 const RECOVERY_LIMIT: Duration = Duration::from_secs(20);
-/// Clients see a cluster without faults this long, before and after.
+/// How long clients run without faults, before and after the schedule.
 const QUIET: Duration = Duration::from_millis(500);
 const USERS: u64 = 3;
-/// What each volume has in the end.
+/// The number of replicas that each volume must have at the end.
 const COPIES: usize = 2;
-/// Writes that are acknowledged in the shortest run, and far fewer than in any.
+/// The minimum number of acknowledged writes for the checks to be meaningful. Even the shortest run
+/// has far more.
 const LOOKED_AT: usize = 50;
 
-/// Clusters take turns: their time limits are for a machine that runs one.
+/// Runs one cluster at a time, because the time limits assume an otherwise idle machine.
 pub static TURN: Mutex<()> = Mutex::new(());
 
-/// Runs clients and a schedule against a cluster, then every check. `test` is the name by which it
-/// is run again. `gap` limits the time without a fid.
+/// Runs clients and a schedule against a cluster, then all checks. `test` is the name for the
+/// command that repeats the run. `gap` limits the time without an assigned fid.
 fn run(
     test: &str,
     layout: Layout,
@@ -94,14 +96,14 @@ fn is_stored(event: &Event) -> bool {
     matches!(event, Event::Put(_, _, Outcome::Ok(())))
 }
 
-/// What the environment says.
+/// Parses the environment variable `name`, if it is set.
 pub fn setting<T: std::str::FromStr<Err: std::fmt::Debug>>(name: &str) -> Option<T> {
     let text = std::env::var(name).ok()?;
     Some(text.parse().unwrap_or_else(|error| panic!("{name}={text}: {error:?}")))
 }
 
-/// Reads every copy of every needle that anybody tried to write. One whose server is not heard again yet
-/// is asked for until it is.
+/// Reads every replica of every needle that may have been written. Retries while a server has not
+/// reconnected yet.
 fn read_back(cluster: &Cluster, stopwatch: &Stopwatch, history: &mut History) {
     let mut reader = Client::new("reader".to_owned(), cluster, stopwatch);
     let masters = cluster.masters();

@@ -1,5 +1,5 @@
-//! What a history must not show. Each check is a function from a history to sentences, pure, and
-//! proves itself on bad histories that were made up.
+//! Checks a history for violations. Each check is a pure function from a history to messages, and
+//! is tested on synthetic histories.
 
 mod assigns;
 mod needles;
@@ -11,19 +11,19 @@ use std::time::Duration;
 
 use crate::history::{History, Moment};
 
-/// What is too long.
+/// The time limits that a history must meet.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Time without a fid for anybody.
+    /// The longest time in which no client gets a fid.
     pub gap: Duration,
-    /// How long a master that was deposed or cut off may still hand out fids.
+    /// How long a deposed or partitioned master may still assign fids.
     pub deposed: Duration,
 }
 
-/// One fault has many witnesses, and there may be others besides.
+/// One bug causes many findings, which must not hide those of other kinds.
 const MAX_SHOWN: usize = 5;
 
-/// What is wrong with a history, some sentences of each kind. `end` is when clients were stopped.
+/// The violations in a history, a few of each kind. `end` is when the clients were stopped.
 pub fn findings(history: &History, end: Moment, limits: Limits) -> Vec<String> {
     let all = [
         assigns::keys_twice(history),
@@ -42,7 +42,7 @@ pub fn needle_findings(history: &History) -> Vec<String> {
     all.into_iter().flat_map(first_ones).collect()
 }
 
-/// The first few findings of one kind.
+/// Truncates the findings of one kind, and adds how many were omitted.
 pub fn first_ones(mut found: Vec<String>) -> Vec<String> {
     let left_out = found.len().saturating_sub(MAX_SHOWN);
     found.truncate(MAX_SHOWN);

@@ -1,9 +1,8 @@
-//! Clients that ask all the time and write down what they were answered.
+//! Clients that send requests continuously and record the responses.
 //!
-//! One kind asks one master for fids and no other, so that what it gets tells whether that master
-//! serves. The other does what a client does: it asks any master, then writes, reads, overwrites
-//! and deletes its needles on the volume servers. An answer that leaves open whether something
-//! happened is noted as unknown, never as failed.
+//! An asker requests fids from a single master, which shows whether that master is available. A
+//! user requests them from any master, then writes, reads, overwrites and deletes its needles on
+//! the volume servers. An ambiguous response is recorded as unknown, never as failed.
 
 use std::{
     sync::{
@@ -25,19 +24,19 @@ use crate::{
     http::{Answer, Http, Reply},
 };
 
-/// Long enough that the servers have processors left, short beside an election.
+/// Long enough to leave CPU time to the servers, and short compared with an election.
 const PAUSE: Duration = Duration::from_millis(5);
 /// Small bodies are batched by a volume server; the large ones are written alone and streamed.
 const LARGE: usize = (3 << 20) / 2;
 const FULL_LOAD: Load =
     Load { pause: PAUSE, small_bytes: 64 << 10, large_one_in: 40, max_needles: usize::MAX };
 
-/// How much a user writes.
+/// The write load of one user.
 #[derive(Clone, Copy)]
 pub struct Load {
-    /// Between two turns.
+    /// The pause between two rounds of requests.
     pub pause: Duration,
-    /// Most bodies are shorter.
+    /// The size limit of a small body.
     pub small_bytes: usize,
     /// The average number of bodies per large one.
     pub large_one_in: u32,
@@ -45,13 +44,13 @@ pub struct Load {
     pub max_needles: usize,
 }
 
-/// Clients at work.
+/// The running client threads.
 pub struct Clients {
     stopping: Arc<AtomicBool>,
     threads: Vec<JoinHandle<Vec<Operation>>>,
 }
 
-/// One client.
+/// A client that records its operations.
 pub struct Client {
     name: String,
     http: Http,
@@ -61,7 +60,7 @@ pub struct Client {
 }
 
 impl Clients {
-    /// One client for each master that asks for fids, and `users` that use them.
+    /// Starts one asker for each master, and `users` users.
     pub fn start(cluster: &Cluster, stopwatch: &Stopwatch, seed: u64, users: u64) -> Self {
         let mut clients = Self::users(cluster, stopwatch, seed, users, FULL_LOAD);
         for master in cluster.masters() {
@@ -74,7 +73,7 @@ impl Clients {
         clients
     }
 
-    /// Only the users.
+    /// Starts users without askers.
     pub fn users(
         cluster: &Cluster,
         stopwatch: &Stopwatch,
@@ -91,7 +90,7 @@ impl Clients {
         clients
     }
 
-    /// Stops all clients once their last requests have ended; what they were answered.
+    /// Stops all clients after their current requests, and returns their operations.
     pub fn stop(self) -> Vec<Operation> {
         self.stopping.store(true, Ordering::Relaxed);
         let ended = self.threads.into_iter().map(|thread| thread.join().expect("a client's work"));
@@ -115,11 +114,11 @@ impl Clients {
     }
 }
 
-/// What a client that uses needles goes by.
+/// The state of a client that writes and reads needles.
 struct User {
     rng: StdRng,
     load: Load,
-    /// What it wrote and did not delete. Nobody else writes these.
+    /// The needles that this user has written and not deleted. No other client writes them.
     needles: Vec<Needle>,
 }
 
@@ -130,7 +129,7 @@ struct Needle {
 }
 
 impl User {
-    /// A new needle written and read, and something done to one of the others.
+    /// Writes and reads a new needle, then operates on a random existing one.
     fn use_one(&mut self, client: &mut Client) {
         let master = client.masters.choose(&mut self.rng).unwrap().clone();
         if self.needles.len() < self.load.max_needles
@@ -145,7 +144,7 @@ impl User {
             return;
         }
         let n = self.rng.random_range(0..self.needles.len());
-        // Any copy takes any request.
+        // Every replica accepts every kind of request.
         if self.rng.random()
             && let Some(url) = client.locate(&master, self.needles[n].fid)
         {
@@ -174,19 +173,17 @@ impl User {
 }
 
 impl Client {
-    /// One that has asked for nothing yet.
     pub fn new(name: String, cluster: &Cluster, stopwatch: &Stopwatch) -> Self {
         let http = cluster.http().clone();
         let masters = cluster.masters();
         Self { name, http, stopwatch: stopwatch.clone(), masters, done: Vec::new() }
     }
 
-    /// What it was answered.
     pub fn into_operations(self) -> Vec<Operation> {
         self.done
     }
 
-    /// Uploads a needle, unless the fid that it gets is of another volume or the upload fails.
+    /// Uploads a needle. `None` if the assigned fid is in another volume or the upload fails.
     pub fn upload_to(&mut self, volume: VolumeId, len: usize) -> Option<Fid> {
         let master = self.masters[0].clone();
         let (fid, url) = self.assign(&master).filter(|(fid, _)| fid.volume == volume)?;
@@ -206,7 +203,7 @@ impl Client {
         }
     }
 
-    /// Asks this master for a fid; where to write it, if there is one.
+    /// Requests a fid from one master, and returns it with its upload URL.
     fn assign(&mut self, (name, url): &(String, String)) -> Option<(Fid, String)> {
         let mut place = None;
         let mut ask = |http: &Http| {
@@ -241,7 +238,7 @@ impl Client {
         self.note(&needle.url, |http| Event::Get(needle.fid, read(http, needle.fid, &needle.url)));
     }
 
-    /// Where one of the copies of a needle is, by what this master says.
+    /// The URL of one of a needle's replicas, according to the given master.
     fn locate(&self, (_, url): &(String, String), fid: Fid) -> Option<String> {
         match self.http.get(&format!("{url}/{fid}")) {
             Reply::Answer(answer) => answer.location,
@@ -249,8 +246,8 @@ impl Client {
         }
     }
 
-    /// Reads every copy of a needle that this master knows of; whether there are `copies`, and each gave
-    /// an answer.
+    /// Reads a needle from every replica that the master lists. Returns whether there are `copies`
+    /// replicas and each gave a definite response.
     pub fn get_each_copy(&mut self, (_, url): &(String, String), fid: Fid, copies: usize) -> bool {
         let lookup = format!("{url}/dir/lookup?volumeId={}", fid.volume);
         let locations = self.http.json(&lookup).unwrap_or_default()["locations"].take();
@@ -281,12 +278,12 @@ impl Client {
     }
 }
 
-/// What an answer says about whether it was done.
+/// Classifies a reply as succeeded, failed or unknown.
 fn outcome(reply: Reply) -> Outcome<Answer> {
     match reply {
         Reply::Answer(answer) if (200..300).contains(&answer.status) => Outcome::Ok(answer),
         Reply::Answer(answer) => {
-            // A server that does not say more than that something went wrong may have done it.
+            // After an unspecific server error, the request may still have taken effect.
             let is_open =
                 answer.code() == "write_unknown" || matches!(answer.status, 500 | 502 | 504);
             let sentence = answer.sentence();
@@ -306,7 +303,7 @@ fn read(http: &Http, fid: Fid, url: &str) -> Outcome<Content> {
     }
 }
 
-/// The fid, and where to write it.
+/// Parses the fid and its upload URL from an assign response.
 fn read_assigned(answer: &Answer) -> Option<(Fid, String)> {
     let body = answer.json();
     let fid = body["fid"].as_str()?;

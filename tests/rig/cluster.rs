@@ -1,9 +1,9 @@
-//! Masters and volume servers as processes, each in a namespace of its own.
+//! Runs a cluster's servers as processes, each in its own network namespace.
 //!
 //! Masters are named `m1`, `m2`, …, volume servers `v1`, …, processes that are both `s1`, …, and
-//! standalone S3 gateways `g1`, ….
-//! Each has default ports at its own address, and they know each other by a cluster secret. A
-//! process dies with the thread that starts it, so one thread starts all of a cluster.
+//! standalone S3 gateways `g1`, …. Each uses the default ports at its own address, and all share a
+//! cluster secret. A process dies with the thread that started it, so one thread must start the
+//! whole cluster.
 
 mod machines;
 
@@ -24,11 +24,12 @@ use crate::{
 };
 
 const CLIENT: &str = "client";
-/// More volumes than any run makes, and scrubs that take no time.
+/// Capacity for more volumes than any run creates, and fast scrubs.
 const VOLUMES: [&str; 2] = ["--max-volumes=100", "--scrub-rate=1GB"];
-/// Two copies, and another one soon after one is lost.
+/// Two replicas, and a prompt repair when one is lost.
 const COPIES: [&str; 2] = ["--default-replication=001", "--repair-delay=2s"];
-/// With these, a few seconds of S3 requests cross snapshots, log trimming, scrubs and collection.
+/// Thresholds at which a few seconds of S3 requests trigger snapshots, log trimming, scrubs and
+/// garbage collection.
 const SHORT_THRESHOLDS: [(&str, &str); 3] = [
     ("DULSE_RAFT_SNAPSHOT_ENTRIES", "50"),
     ("DULSE_CATALOG_SCRUB_INTERVAL", "1s"),
@@ -38,28 +39,29 @@ const MASTER_PORT: u16 = 9333;
 const S3_PORT: u16 = 8333;
 /// Polling any faster takes processor time from the servers.
 pub const POLL: Duration = Duration::from_millis(50);
-/// Clients write so long what an older directory does not know.
+/// How long clients keep writing before a rewind or a crash.
 const MEANWHILE: Duration = Duration::from_secs(1);
 /// Elections take under a second and a half, a start less; the rest is for a busy machine.
 const WHOLE_LIMIT: Duration = Duration::from_secs(30);
-/// A master that the leader heard this lately is there: it hears each several times in that.
+/// A master counts as reachable if the leader has heard from it within this time, which spans
+/// several heartbeats.
 const HEARD_MS: u64 = 300;
-/// A leader that thinks all are there for so long has heard each of them meanwhile: at first it
-/// may go by what it heard of a process that is gone.
+/// How long the cluster must look healthy without interruption. At first, the leader may still
+/// report a heartbeat from a process that has died.
 const SETTLED: Duration = Duration::from_millis(2 * HEARD_MS);
 
-/// How many processes of each kind.
+/// The number of processes of each kind, and their settings.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Layout {
     /// `dulse master`.
     pub masters: usize,
     /// `dulse volume`.
     pub volume_servers: usize,
-    /// `dulse server`: both.
+    /// `dulse server`: a master and a volume server in one process.
     pub both: usize,
     /// `dulse s3`.
     pub gateways: usize,
-    /// Whether snapshots, catalog scrubs and garbage collection come within seconds.
+    /// Whether snapshots, catalog scrubs and garbage collection run within seconds.
     pub has_short_thresholds: bool,
     /// Further environment variables of all servers.
     pub settings: &'static [(&'static str, &'static str)],
@@ -81,17 +83,17 @@ struct Node {
     address: String,
     dir: std::path::PathBuf,
     process: Process,
-    /// After the process, which has files open there.
+    /// Declared after the process, which must close its files before the disk is unmounted.
     disk: Option<SmallDisk>,
 }
 
 /// All servers of a cluster; killed when dropped.
 pub struct Cluster {
-    // In this order: a namespace is left before it is removed.
+    // Drop order matters: a namespace must be unused before it is removed.
     nodes: Vec<Node>,
     http: Http,
     network: Network,
-    /// Every way that is cut, as often as it was.
+    /// The links that are cut, with one entry per cut.
     cuts: Vec<Way>,
     /// The flag that names the cluster secret.
     secret: String,
@@ -124,7 +126,8 @@ impl Role {
 }
 
 impl Layout {
-    /// Variables, not flags: a role or an earlier release that lacks the setting ignores them.
+    /// The settings as environment variables, which a role or an earlier release that lacks them
+    /// ignores. Flags would be rejected.
     fn envs(self) -> Vec<(String, String)> {
         let short = SHORT_THRESHOLDS.iter().filter(|_| self.has_short_thresholds);
         short
@@ -148,7 +151,7 @@ impl Layout {
 }
 
 impl Cluster {
-    /// Starts all servers and waits until they are whole and hand out fids.
+    /// Starts all servers and waits until the cluster is healthy and assigns fids.
     pub fn start(layout: Layout) -> Self {
         let scratch = tempfile::tempdir().unwrap();
         let secret = scratch.path().join("secret");
@@ -204,7 +207,7 @@ impl Cluster {
         cluster
     }
 
-    /// What clients send with.
+    /// The HTTP client in the clients' namespace.
     pub fn http(&self) -> &Http {
         &self.http
     }
@@ -237,7 +240,7 @@ impl Cluster {
             .find_map(|line| line.strip_prefix(metric)?.strip_prefix(' ')?.parse().ok())
     }
 
-    /// Runs an administrative command: whether it succeeded, and what it printed.
+    /// Runs an administrative command. Returns whether it succeeded, and its output.
     pub fn command(&self, words: &[&str]) -> (bool, String) {
         let mut command = self.start_command(words);
         (command.wait_for_exit().success(), command.stdout() + &command.stderr())
@@ -255,18 +258,18 @@ impl Cluster {
         command
     }
 
-    /// The names of those that hold volumes.
+    /// The names of the servers that store volumes.
     pub fn volume_servers(&self) -> Vec<String> {
         let holders = self.nodes.iter().filter(|node| node.role.has_volumes());
         holders.map(|node| node.name.clone()).collect()
     }
 
-    /// Whether a server of this name is a master that has others to agree with.
+    /// Whether the server is one of several masters, and so needs a quorum.
     pub fn needs_agreement(&self, name: &str) -> bool {
         self.node(name).is_master() && self.masters().len() > 1
     }
 
-    /// The name of the server that is meant now.
+    /// The name of the server that `target` currently refers to.
     pub fn resolve(&self, target: &Target) -> String {
         match target {
             Target::Named(name) => self.node(name).name.clone(),
@@ -279,12 +282,12 @@ impl Cluster {
         }
     }
 
-    /// Ends a process at once.
+    /// Kills a server with `SIGKILL`.
     pub fn kill(&mut self, name: &str) {
         self.node_mut(name).process.kill9();
     }
 
-    /// Starts a process if it was killed, and waits for nothing.
+    /// Starts a server if it was killed, without waiting for it.
     pub fn spawn(&mut self, name: &str) {
         let process = &mut self.node_mut(name).process;
         if !process.is_started() {
@@ -292,12 +295,11 @@ impl Cluster {
         }
     }
 
-    /// Sends a signal.
     pub fn signal(&self, name: &str, signal: Signal) {
         self.node(name).process.signal(signal);
     }
 
-    /// Stops a process in an orderly way and starts it again.
+    /// Stops a server gracefully and starts it again.
     pub fn restart(&mut self, name: &str) {
         let process = &mut self.node_mut(name).process;
         let status = process.terminate();
@@ -316,7 +318,8 @@ impl Cluster {
         node.process.spawn();
     }
 
-    /// Kills a volume server, and later once more, to go on with its directory as it was the first time.
+    /// Rolls a volume server's disk back: kills it, saves its directory, lets it take more writes,
+    /// then kills it again and restarts it from the saved directory.
     pub fn rewind(&mut self, name: &str) {
         let aside = self.node(name).dir.with_extension("older");
         self.node_mut(name).process.kill9();
@@ -329,16 +332,15 @@ impl Cluster {
         self.spawn(name);
     }
 
-    /// The disk of a volume server.
     pub fn disk(&self, name: &str) -> &SmallDisk {
         self.node(name).disk.as_ref().expect("a volume server has a disk of its own")
     }
 
-    /// Spoils bits on the disk of a volume server, and has scrubs find them until all are mended.
+    /// Corrupts a volume server's files, and scrubs until all corruption is repaired.
     pub fn spoil(&self, name: &str) {
         self.disk(name).spoil();
         eventually("what was spoiled is mended", WHOLE_LIMIT, || {
-            // Servers that were wiped count as missing, so that it never succeeds.
+            // Ignore the exit status: wiped servers count as missing, so the command always fails.
             self.command(&["volume", "scrub"]).1.contains("no errors").then_some(())
         });
     }
@@ -357,8 +359,8 @@ impl Cluster {
         });
     }
 
-    /// Corrupts the catalog of a running master, then crashes it. It may have rewritten the page
-    /// from its cache by then, so no repair is demanded.
+    /// Corrupts the catalog of a running master, then crashes it. The master may have rewritten the
+    /// page from its cache by then, so no repair is required.
     pub fn rot(&mut self, name: &str) {
         let node = self.node_mut(name);
         catalog_file::flip_canary_bit(&catalog_file::await_canary(&node.dir));
@@ -373,13 +375,14 @@ impl Cluster {
         });
     }
 
-    /// Has every sync of a volume server fail.
+    /// Makes every sync of a volume server fail.
     pub fn fail_disk(&mut self, name: &str) {
         let node = self.node_mut(name);
         node.disk.as_mut().expect("it has a disk of its own").fail(node.process.pid());
     }
 
-    /// Syncs work again; what failed once is taken up by the next start.
+    /// Lets syncs succeed again, and restarts the server, which recovers from a failed sync only at
+    /// startup.
     pub fn mend_disk(&mut self, name: &str) {
         let node = self.node_mut(name);
         node.disk.as_mut().expect("it has a disk of its own").mend();
@@ -387,14 +390,14 @@ impl Cluster {
         node.process.spawn();
     }
 
-    /// Cuts a server off from all others.
+    /// Partitions a server from all other servers.
     pub fn cut(&mut self, name: &str, ways: Ways) {
         let ways = self.ways(name, ways);
         self.network.cut(&ways);
         self.cuts.extend(ways);
     }
 
-    /// Undoes one [`Cluster::cut`]; ways that another one cut too stay cut.
+    /// Undoes one [`Cluster::cut`]. Links that another partition also covers stay cut.
     pub fn reconnect(&mut self, name: &str, ways: Ways) {
         let mut healed = Vec::new();
         for way in self.ways(name, ways) {
@@ -422,8 +425,8 @@ impl Cluster {
             .collect()
     }
 
-    /// Waits until every master follows the leader, the leader hears all masters and volume
-    /// servers, and hands out fids.
+    /// Waits until all masters follow the leader, and the leader reaches all servers, reports no
+    /// missing replica and assigns fids.
     pub fn wait_until_whole(&self) {
         let stopwatch = Stopwatch::start();
         let mut since = None;

@@ -1,8 +1,8 @@
-//! The disk of a volume server: a small file system of its own, which can be full, fail, give wrong bytes,
-//! lose power and have an older state put back.
+//! A small file system for one server, which can fill up, fail, corrupt data, lose power and be
+//! rolled back.
 //!
-//! A power cut is that of `scripts/lib/cut_disk.py`: ext4 is shut down without flushing its journal, so that
-//! only what has reached the device remains.
+//! A power cut works as in `scripts/lib/cut_disk.py`: ext4 is shut down without flushing its
+//! journal, so only what has reached the device remains.
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -19,32 +19,33 @@ use rustix::fs::{FallocateFlags, fallocate};
 
 use crate::process::eventually;
 
-/// More than any run writes, and little memory.
+/// More than any run writes. A tmpfs uses memory only for what is written.
 const SIZE: &str = "size=1g";
-/// What takes all room that is left.
+/// The file that fills the free space.
 const BALLAST: &str = "ballast";
-/// Bits that are spoiled at once.
+/// The number of bits that one fault flips.
 const SPOILED: usize = 20;
-/// So long does strace need until it has all threads.
+/// The time that `strace` needs to attach to all threads.
 const ATTACHING: Duration = Duration::from_millis(300);
 const UNMOUNT_LIMIT: Duration = Duration::from_secs(30);
-/// Of a sparse ext4 image.
+/// The size of the sparse ext4 image.
 const IMAGE_BYTES: u64 = 512 << 20;
-/// `FS_IOC_SHUTDOWN` with `FS_SHUTDOWN_FLAGS_NOLOGFLUSH` on each argument. In Rust it would be unsafe code.
+/// A Python script that calls `FS_IOC_SHUTDOWN` with `FS_SHUTDOWN_FLAGS_NOLOGFLUSH` on each
+/// argument. In Rust the ioctl would need unsafe code.
 const SHUT_DOWN: &str = "import fcntl, os, struct, sys
 for path in sys.argv[1:]: fcntl.ioctl(os.open(path, os.O_RDONLY), 0x8004587D, struct.pack('I', 2))";
 
-/// A mounted file system; gone when dropped.
+/// A file system that is unmounted on drop.
 pub struct SmallDisk {
     dir: PathBuf,
-    /// What makes every sync fail.
+    /// The `strace` process that makes every sync fail.
     failing: Option<Child>,
-    /// Of an ext4: the file system in memory that holds its image.
+    /// The tmpfs that holds the image, if this disk is an ext4.
     device: Option<Box<SmallDisk>>,
 }
 
 impl SmallDisk {
-    /// Mounts one at `dir`, which is made.
+    /// Creates `dir` and mounts a tmpfs there.
     pub fn mount(dir: &Path) -> Self {
         fs::create_dir_all(dir).unwrap();
         must(Command::new("mount").args(["-t", "tmpfs", "-o", SIZE, "dulse-rig"]).arg(dir));
@@ -70,16 +71,16 @@ impl SmallDisk {
         self.dir.join("image")
     }
 
-    /// The loop device is released with the mount.
+    /// The command that mounts the image. Unmounting releases its loop device.
     fn mount_image(&self, dir: &Path) -> Command {
         let mut mount = Command::new("mount");
         mount.args(["-t", "ext4", "-o", "loop"]).arg(self.image()).arg(dir);
         mount
     }
 
-    /// Mounts what a power cut has left, which replays the journal. No file may be open.
+    /// Remounts the disk after a power cut, which replays the journal. No file may be open.
     pub fn restore_power(&self) {
-        // A process that another thread starts holds this one's files for a moment.
+        // A child that another thread forks briefly inherits this thread's open files.
         eventually("the disk is unmounted", UNMOUNT_LIMIT, || {
             succeeds(Command::new("umount").arg(&self.dir)).then_some(())
         });
@@ -91,12 +92,12 @@ impl SmallDisk {
         must(&mut device.mount_image(&self.dir));
     }
 
-    /// Where it is mounted.
+    /// The mount point.
     pub fn path(&self) -> &Path {
         &self.dir
     }
 
-    /// Removes everything.
+    /// Removes all files.
     pub fn clear(&self) {
         for entry in fs::read_dir(&self.dir).unwrap() {
             let path = entry.unwrap().path();
@@ -104,11 +105,11 @@ impl SmallDisk {
         }
     }
 
-    /// Takes all room that is left.
+    /// Fills all free space with a ballast file.
     pub fn fill(&self) {
         let mut ballast = File::create(self.dir.join(BALLAST)).unwrap();
         if self.device.is_some() {
-            // Takes what there is, and then fails.
+            // `fallocate` takes all free blocks before it fails.
             assert!(fallocate(&ballast, FallocateFlags::empty(), 0, IMAGE_BYTES).is_err());
             ballast.seek(SeekFrom::End(0)).unwrap();
         }
@@ -125,12 +126,12 @@ impl SmallDisk {
         }
     }
 
-    /// Gives it back.
+    /// Removes the ballast file.
     pub fn free(&self) {
         fs::remove_file(self.dir.join(BALLAST)).unwrap();
     }
 
-    /// Flips bits somewhere in the records of volume files.
+    /// Flips random bits in the records of the `.dat` files.
     pub fn spoil(&self) {
         let mut rng = rand::rng();
         let files = fs::read_dir(&self.dir).unwrap().map(|entry| entry.unwrap().path());
@@ -150,19 +151,19 @@ impl SmallDisk {
         }
     }
 
-    /// Copies everything to `aside`, of a server that does not run.
+    /// Copies all files to `aside`. The server must be stopped.
     pub fn save(&self, aside: &Path) {
         copy(&self.dir, aside);
     }
 
-    /// Puts back what was copied.
+    /// Replaces all files with those saved in `aside`.
     pub fn restore(&self, aside: &Path) {
         self.clear();
         copy(aside, &self.dir);
         fs::remove_dir_all(aside).unwrap();
     }
 
-    /// Has every sync of a process fail.
+    /// Makes every `fdatasync` of the process fail with `EIO`.
     pub fn fail(&mut self, pid: u32) {
         let mut strace = Command::new("strace");
         strace.args(["-f", "-qq", "-e", "trace=fdatasync", "-e", "inject=fdatasync:error=EIO"]);
@@ -171,7 +172,7 @@ impl SmallDisk {
         sleep(ATTACHING);
     }
 
-    /// Syncs work again.
+    /// Stops injecting sync failures.
     pub fn mend(&mut self) {
         if let Some(mut strace) = self.failing.take() {
             strace.kill().unwrap();
@@ -184,18 +185,18 @@ impl Drop for SmallDisk {
     fn drop(&mut self) {
         self.mend();
         let unmounted = Command::new("umount").arg("--lazy").arg(&self.dir).status();
-        // One that stays is no reason to leave the others.
+        // Ignore a failure, so that the other disks are still unmounted.
         drop(unmounted);
     }
 }
 
-/// Whether syncs can be made to fail here.
+/// Whether sync failures can be injected on this machine.
 pub fn can_fail() -> bool {
     Command::new("strace").arg("--version").stdout(Stdio::null()).status().is_ok()
 }
 
-/// From now on nothing reaches these disks. Their servers must be stopped: ext4 may report success for a sync
-/// that the cut aborts. Returns whether it worked.
+/// Discards all further writes to the disks, and returns whether that worked. Their servers must be
+/// paused, because ext4 may report success for a sync that the cut aborts.
 #[must_use]
 pub fn cut_power<'a>(disks: impl IntoIterator<Item = &'a SmallDisk>) -> bool {
     // On any other directory, the ioctl would shut down a file system of this machine.

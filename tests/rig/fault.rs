@@ -1,9 +1,9 @@
-//! Faults as words: what is done to which server, for how long, and what undoes it.
+//! Fault schedules: which fault hits which server, for how long, and how it is undone.
 //!
-//! A schedule is one line that is read and printed alike, as in
-//! `kill leader 2s, cut leader inbound 3s, restart m2`. A fault with a time is undone after it,
-//! and the next comes once the cluster is whole again; one without a time lasts until `heal`, so
-//! that several can be there at once. Pure: [`crate::nemesis`] does it.
+//! A schedule is parsed and printed as one line, such as
+//! `kill leader 2s, cut leader inbound 3s, restart m2`. A fault with a duration is undone after it,
+//! and the next follows once the cluster is healthy. A fault without one lasts until `heal`, so
+//! several can overlap. This module does no I/O: [`crate::nemesis`] executes the schedule.
 
 use std::{fmt, str::FromStr, time::Duration};
 
@@ -13,92 +13,91 @@ use rand::{
     seq::{IndexedRandom, SliceRandom},
 };
 
-/// Longer faults than this are a mistake in a schedule.
+/// A longer duration is rejected as a mistake in the schedule.
 const LONGEST: Duration = Duration::from_secs(600);
 
-/// Who is meant.
+/// The server that a fault hits.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Target {
-    /// The master that leads when the fault comes.
+    /// The master that leads when the fault is injected.
     Leader,
-    /// A master that does not.
+    /// A master other than the leader.
     Follower,
-    /// The server of this name.
+    /// The server with this name.
     Named(String),
 }
 
-/// Which ways a cut server loses to and from all other servers. Clients reach it all the time.
+/// The directions in which a server is partitioned from all other servers. Clients can always reach
+/// it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Ways {
-    /// Both.
     Both,
-    /// Nothing that it sends arrives.
+    /// The server's outgoing packets are dropped.
     Outbound,
-    /// Nothing arrives that is sent to it.
+    /// The server's incoming packets are dropped.
     Inbound,
 }
 
-/// What is done.
+/// An action in a schedule.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Fault {
     /// `kill -9`.
     Kill(Target),
-    /// `SIGSTOP`: it does nothing, but its connections stay.
+    /// `SIGSTOP`: pauses the process, whose connections stay open.
     Stop(Target),
-    /// Cut off from all other servers.
+    /// Partitions the server from all other servers.
     Cut(Target, Ways),
-    /// Stopped in an orderly way and started again.
+    /// Stops the server gracefully and starts it again.
     Restart(Target),
-    /// Killed, its directory removed, started again. Loses what only it had.
+    /// Kills the server, removes its directory and restarts it. Unreplicated data is lost.
     Wipe(Target),
-    /// Killed, and some time later killed once more and started with the directory as it was then.
+    /// Restarts the server from an older copy of its directory.
     Rewind(Target),
-    /// Bits of its volume files flip while it runs.
+    /// Flips bits in the volume files of the running server.
     Spoil(Target),
-    /// A master is stopped, a bit of a catalog row flips, and it is started again.
+    /// Stops a master, flips a bit of a catalog row, and restarts it.
     Flip(Target),
-    /// A bit of a catalog row flips under a running master, which is then killed and started again.
+    /// Flips a bit of a catalog row under a running master, then kills and restarts it.
     Rot(Target),
-    /// Its disk has no byte left.
+    /// Fills the server's disk.
     Fill(Target),
-    /// Every sync of its disk fails.
+    /// Makes every sync of the server's disk fail.
     Fail(Target),
-    /// Nothing is done for this long.
+    /// Pauses the schedule.
     Wait(Duration),
-    /// Everything that lasts is undone.
+    /// Undoes all active faults.
     Heal,
 }
 
-/// What undoes a fault.
+/// The action that undoes a fault.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Undo {
-    /// The process is started again.
+    /// Restarts the process.
     Start,
     /// `SIGCONT`.
     Continue,
-    /// Packets go these ways again.
+    /// Ends the partition in these directions.
     Reconnect(Ways),
-    /// The disk has room again.
+    /// Frees the disk's space.
     Free,
-    /// The disk works, and the process is killed and started again.
+    /// Lets syncs succeed again, then kills and restarts the process.
     Mend,
 }
 
-/// A fault, and after which time it is undone.
+/// A fault and its duration.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Step {
-    /// What is done.
     pub fault: Fault,
-    /// How long it lasts; until `heal` if nobody says, for a fault that lasts.
+    /// The fault's duration. With `None`, a fault that can be undone lasts until `heal`.
     pub lasts: Option<Duration>,
 }
 
-/// Faults in their order.
+/// A sequence of faults.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Schedule(pub Vec<Step>);
 
 impl Fault {
-    /// What undoes it; none for what is over when it is done.
+    /// The action that undoes the fault, or `None` if the fault leaves nothing to undo.
     pub fn undo(&self) -> Option<Undo> {
         match self {
             Self::Kill(_) => Some(Undo::Start),
@@ -117,7 +116,6 @@ impl Fault {
         }
     }
 
-    /// Whom it is done to.
     pub fn target(&self) -> Option<&Target> {
         match self {
             Self::Kill(target)
@@ -137,8 +135,9 @@ impl Fault {
 }
 
 impl Schedule {
-    /// One of each kind of fault in random order, for random times: each is survived without a
-    /// loss, for every needle has another copy. `can_fail` says whether disks can be made to.
+    /// One fault of each kind, in random order and with random durations. None may lose data,
+    /// because every needle has a second replica. `can_fail` says whether sync failures can be
+    /// injected.
     pub fn random(seed: u64, volume_servers: &[String], can_fail: bool) -> Self {
         let mut rng = StdRng::seed_from_u64(seed);
         let one_way = *[Ways::Outbound, Ways::Inbound].choose(&mut rng).unwrap();
@@ -167,7 +166,7 @@ impl Schedule {
         faults.append(&mut of_volumes);
         faults.shuffle(&mut rng);
         let mut step = |fault: Fault| {
-            // A second is under, three are far over the time after which a leader is deposed.
+            // From 1 s, which is below the time after which a leader is deposed, to 3 s, far above.
             let lasts = Duration::from_millis(100 * rng.random_range(10..=30));
             Step { lasts: fault.undo().map(|_| lasts), fault }
         };
@@ -329,7 +328,7 @@ fn read_target(word: &str) -> Target {
     }
 }
 
-/// `2s`, `1.5s` or `300ms`.
+/// Parses a duration such as `2s`, `1.5s` or `300ms`.
 fn read_time(word: &str) -> Result<Duration, String> {
     let wrong = || format!("{word:?} is no time such as 2s or 300ms");
     let (number, unit_secs) = match word.strip_suffix("ms") {
@@ -338,7 +337,7 @@ fn read_time(word: &str) -> Result<Duration, String> {
     };
     let secs = unit_secs * number.parse::<f64>().map_err(|_| wrong())?;
     let time = Duration::try_from_secs_f64(secs).map_err(|_| wrong())?;
-    // Floats are not exact, and what is printed is what was read.
+    // Round to milliseconds, so that a parsed schedule prints unchanged.
     let time = Duration::from_millis(
         u64::try_from((time.as_secs_f64() * 1000.0).round() as u128).map_err(|_| wrong())?,
     );

@@ -1,7 +1,7 @@
-//! What clients asked and were answered, and what was done to the cluster meanwhile, on one clock.
+//! The history of a run: client requests, their outcomes and the partitions, all on one clock.
 //!
-//! A history is data: clients write it, checks read it, and a test of a check makes one up. Every
-//! answer is one of three: it was done, it was refused and has no effect, or nobody knows.
+//! Clients record a history, checks read it, and the checks' tests construct one. Every request has
+//! one of three outcomes: it succeeded, it failed without effect, or its effect is unknown.
 
 use std::{fmt, time::Duration};
 
@@ -24,104 +24,93 @@ pub struct Stopwatch {
 /// How a request ended.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Outcome<T> {
-    /// It was done, with this answer.
+    /// The request succeeded with this result.
     Ok(T),
-    /// It was refused, or never reached a server: it has no effect and will have none.
+    /// The request was refused or never reached a server, so it never takes effect.
     Failed(String),
-    /// It may or may not take effect, at any time from its start on.
+    /// The request may take effect at any time after its start, or never.
     Unknown(String),
 }
 
-/// What a client may have written into a needle: every write has its own.
+/// Identifies one write to a needle.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Version(pub u32);
 
-/// What a needle held when it was read.
+/// The result of reading a needle.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Content {
-    /// All bytes of this version.
+    /// The complete body of this version.
     Version(Version),
-    /// No such needle.
+    /// The needle does not exist.
     Absent,
-    /// Bytes that nobody wrote.
+    /// Bytes that no client wrote.
     Wrong(String),
 }
 
-/// What was asked, and how it ended.
+/// A request and its outcome.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Event {
-    /// A fid.
     Assign(Outcome<Fid>),
-    /// To write a version.
     Put(Fid, Version, Outcome<()>),
-    /// To delete.
     Delete(Fid, Outcome<()>),
-    /// To read.
     Get(Fid, Outcome<Content>),
 }
 
 /// One request of one client.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Operation {
-    /// Who asked.
     pub client: String,
-    /// Which server was asked.
     pub server: String,
-    /// Before the request was sent.
+    /// A time just before the request was sent.
     pub start: Moment,
-    /// After the answer had come, or was no longer waited for.
+    /// A time just after the response arrived or the request timed out.
     pub end: Moment,
-    /// What, and how it ended.
     pub event: Event,
 }
 
-/// A server that the other servers did not hear, or that did not hear them.
+/// An interval in which a server was partitioned in at least one direction.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Isolation {
-    /// Which.
     pub server: String,
-    /// From when on no packet went that way.
+    /// The time by which the partition was in effect.
     pub from: Moment,
-    /// When packets may have gone again.
+    /// The earliest time at which the partition may have ended.
     pub until: Moment,
 }
 
-/// A whole run.
+/// The history of a whole run.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct History {
-    /// In no particular order.
+    /// The requests, in no particular order.
     pub operations: Vec<Operation>,
-    /// The masters that were cut off.
+    /// The partitions of masters.
     pub isolations: Vec<Isolation>,
 }
 
 impl Stopwatch {
-    /// One that begins now.
     pub fn start() -> Self {
         let clock = Clock::System;
         Self { begin: clock.boot(), clock }
     }
 
-    /// Now.
     pub fn now(&self) -> Moment {
         Moment(self.clock.since(self.begin))
     }
 }
 
 impl Moment {
-    /// This, `by` later.
     pub fn plus(self, by: Duration) -> Self {
         Self(self.0 + by)
     }
 
-    /// Time from `earlier` to this; zero if that lies ahead.
+    /// The time since `earlier`, or zero if `earlier` is later.
     pub fn since(self, earlier: Self) -> Duration {
         self.0.saturating_sub(earlier.0)
     }
 }
 
 impl History {
-    /// All fids that were handed out, with the request.
+    /// All assigned fids, each with its request.
     pub fn assigned(&self) -> impl Iterator<Item = (&Operation, Fid)> {
         self.operations.iter().filter_map(|operation| match operation.event {
             Event::Assign(Outcome::Ok(fid)) => Some((operation, fid)),
@@ -141,7 +130,7 @@ impl History {
         fids
     }
 
-    /// One line for each request, in order of their starts, and for each isolation.
+    /// Formats one line per partition, then one per request in order of start time.
     pub fn lines(&self) -> String {
         let mut sorted: Vec<&Operation> = self.operations.iter().collect();
         sorted.sort_by_key(|operation| operation.start);
@@ -152,7 +141,7 @@ impl History {
         isolations.chain(sorted.iter().map(|operation| format!("{operation}\n"))).collect()
     }
 
-    /// How many requests ended in which way, for people.
+    /// A readable count of the requests by kind and outcome.
     pub fn summary(&self) -> String {
         let count = |name: &str| {
             let of_it = self.operations.iter().filter(|o| o.event.name() == name);
@@ -165,7 +154,7 @@ impl History {
 }
 
 impl Event {
-    /// The needle that is concerned, unless a fid is asked for.
+    /// The needle that the request addresses. `None` for an assign.
     pub fn fid(&self) -> Option<Fid> {
         match self {
             Self::Assign(_) => None,
@@ -192,7 +181,7 @@ impl Event {
 }
 
 impl<T> Outcome<T> {
-    /// The same, about another value.
+    /// Maps the value of a successful outcome.
     pub fn map<U>(self, change: impl FnOnce(T) -> U) -> Outcome<U> {
         match self {
             Self::Ok(value) => Outcome::Ok(change(value)),
@@ -201,7 +190,7 @@ impl<T> Outcome<T> {
         }
     }
 
-    /// An answer that cannot be read says nothing about what was done.
+    /// Parses a successful response with `read`. If that fails, the outcome is unknown.
     pub fn and_then_known<U>(self, read: impl FnOnce(T) -> Option<U>) -> Outcome<U> {
         match self {
             Self::Ok(value) => read(value)

@@ -1,7 +1,7 @@
-//! Requests from within a member's namespace, each of which ends in one of three ways.
+//! Sends HTTP requests from inside a network namespace. A request is answered, not sent, or lost.
 //!
-//! The sockets are opened by the one thread of a runtime of its own, which has entered the
-//! namespace; whoever asks stays where it is, and waits.
+//! A dedicated runtime with one thread enters the namespace and opens the sockets. The calling
+//! thread stays in its own namespace and blocks.
 
 use std::{
     path::PathBuf,
@@ -15,31 +15,27 @@ use tokio::runtime::{Builder, Runtime};
 
 use crate::network::enter;
 
-/// A client that is not answered by then gives up. Longer than an election, so that a request to a
-/// stopped leader may still be under way when another one leads.
+/// The request timeout. It is longer than an election, so a request to a paused leader can still be
+/// in flight when its successor leads.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What came of a request.
+/// The result of sending a request.
 #[derive(Debug)]
 pub enum Reply {
-    /// A server answered.
     Answer(Answer),
-    /// No connection could be made, so no server has seen it.
+    /// The connection failed, so no server has seen the request.
     NotSent(String),
-    /// It was sent, or may have been, and no whole answer came.
+    /// The request may have been sent, but no complete response arrived.
     Lost(String),
 }
 
-/// What a server answered.
+/// An HTTP response.
 #[derive(Debug)]
 pub struct Answer {
-    /// The status.
     pub status: u16,
-    /// The header `Location`.
+    /// The `Location` header.
     pub location: Option<String>,
-    /// All headers.
     pub headers: HeaderMap,
-    /// The body.
     pub body: Vec<u8>,
 }
 
@@ -51,14 +47,14 @@ pub struct Http {
 }
 
 impl Http {
-    /// Sends from the namespace of this file.
+    /// Creates a client in the namespace of `namespace_file`.
     pub fn inside(namespace_file: PathBuf) -> Self {
         let entered = Arc::new(OnceLock::new());
         let result = Arc::clone(&entered);
         let runtime = Builder::new_multi_thread()
             .worker_threads(1)
             .on_thread_start(move || {
-                // A thread that did not get in must not pass for one that did.
+                // Record the failure, so that no request is sent from the wrong namespace.
                 if let Err(error) = enter(&namespace_file) {
                     let _ = result.set(error.to_string());
                 }
@@ -72,17 +68,16 @@ impl Http {
         Self { runtime: Arc::new(runtime), client: builder.build().unwrap() }
     }
 
-    /// A request without a body.
     pub fn get(&self, url: &str) -> Reply {
         self.send(Method::GET, url, Vec::new())
     }
 
-    /// A request, waited for.
+    /// Sends a request and blocks until it ends.
     pub fn send(&self, method: Method, url: &str, body: Vec<u8>) -> Reply {
         self.send_with(method, url, Vec::new(), body)
     }
 
-    /// The same with headers.
+    /// Sends a request with headers and blocks until it ends.
     pub fn send_with(
         &self,
         method: Method,
@@ -114,7 +109,7 @@ impl Http {
         self.runtime.block_on(exchange).unwrap()
     }
 
-    /// The JSON of an answer with status 200, if that is what comes.
+    /// Sends a GET, and returns the JSON body if the status is 200.
     pub fn json(&self, url: &str) -> Option<Value> {
         match self.get(url) {
             Reply::Answer(answer) if answer.status == 200 => Some(answer.json()),
@@ -124,34 +119,33 @@ impl Http {
 }
 
 impl Answer {
-    /// A header, if it is there.
     pub fn header(&self, name: &str) -> Option<String> {
         Some(self.headers.get(name)?.to_str().ok()?.to_owned())
     }
 
-    /// The body as text.
     pub fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).into_owned()
     }
 
-    /// The body as JSON; null if it is none.
+    /// The body as JSON, or null if it is not valid JSON.
     pub fn json(&self) -> Value {
         serde_json::from_slice(&self.body).unwrap_or_default()
     }
 
-    /// The stable word of an error.
+    /// The stable code of an error response.
     pub fn code(&self) -> String {
         self.json()["code"].as_str().unwrap_or_default().to_owned()
     }
 
-    /// Status and sentence, for people.
+    /// The status and error message, for display.
     pub fn sentence(&self) -> String {
         let text = self.json()["error"].as_str().unwrap_or_default().to_owned();
         format!("{} {text}", self.status)
     }
 }
 
-/// An error with its sources: the first sentence alone says only that a request failed.
+/// Formats an error with its sources, because the top-level message says only that a request
+/// failed.
 fn chain(error: &reqwest::Error) -> String {
     let mut text = error.to_string();
     let mut source = std::error::Error::source(error);

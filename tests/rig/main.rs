@@ -1,9 +1,8 @@
-//! The rig for chaos: real servers in network namespaces, faults by name, clients that write down
-//! what they were answered, and checks of that. [`chaos`] has the runs, the other files are the rig.
+//! The chaos rig: real servers in network namespaces, named faults, clients that record a history,
+//! and checks of that history. [`chaos`] has the runs, and the other modules support them.
 //!
-//! Long runs of one kind of fault, with figures, are `scripts/check failover`;
-//! this is the part of every change's tests, and the library that further chaos grows on. One fixed
-//! schedule runs by default; the random ones are exhaustive tests.
+//! One fixed schedule runs by default, and the random ones are exhaustive tests. For long, measured
+//! runs of one kind of fault, see `scripts/check failover`.
 
 #![cfg(target_os = "linux")]
 #![allow(

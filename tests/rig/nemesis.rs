@@ -1,4 +1,4 @@
-//! Does to a cluster what a schedule says, undoes it, and keeps the times for the checks.
+//! Injects and undoes the faults of a schedule, and records the partitions for the checks.
 
 use std::thread::sleep;
 
@@ -10,7 +10,7 @@ use crate::{
     history::{Isolation, Moment, Stopwatch},
 };
 
-/// Someone who harms a cluster.
+/// The fault injector of one cluster.
 pub struct Nemesis<'a> {
     cluster: &'a mut Cluster,
     stopwatch: Stopwatch,
@@ -18,7 +18,7 @@ pub struct Nemesis<'a> {
     isolations: Vec<Isolation>,
 }
 
-/// A fault that was done and not undone yet.
+/// An active fault.
 struct Lasting {
     server: String,
     undo: Undo,
@@ -26,12 +26,11 @@ struct Lasting {
 }
 
 impl<'a> Nemesis<'a> {
-    /// One that has done nothing yet.
     pub fn new(cluster: &'a mut Cluster, stopwatch: Stopwatch) -> Self {
         Self { cluster, stopwatch, lasting: Vec::new(), isolations: Vec::new() }
     }
 
-    /// Does all of the schedule, leaves the cluster whole, and tells which masters were cut off.
+    /// Executes the schedule and heals the cluster. Returns the partitions of masters.
     pub fn run(mut self, schedule: &Schedule) -> Vec<Isolation> {
         for step in &schedule.0 {
             self.step(step);
@@ -53,7 +52,7 @@ impl<'a> Nemesis<'a> {
             let lasting = self.lasting.pop().expect("what has a time lasts");
             self.undo(lasting);
         }
-        // While something lasts the cluster may not be whole, and need not be.
+        // The cluster need not be healthy while a fault is active.
         if self.lasting.is_empty() {
             self.cluster.wait_until_whole();
         }
@@ -77,7 +76,7 @@ impl<'a> Nemesis<'a> {
         }
     }
 
-    /// Undoes whatever lasts, the last first.
+    /// Undoes all active faults in reverse order, and waits until the cluster is healthy.
     fn heal(&mut self) {
         while let Some(lasting) = self.lasting.pop() {
             self.undo(lasting);

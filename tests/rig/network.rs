@@ -1,11 +1,10 @@
-//! A network of its own for each server: namespaces on one bridge, whose ways to each other can be
-//! cut.
+//! Gives each server a network namespace on a shared bridge, and cuts links between them.
 //!
-//! Subnet and cut are those of `scripts/lib/namespaces.py`: a cut is silent and goes one way, since
-//! a permanent neighbour entry sends packets to a hardware address that nobody has, so that nothing
-//! is refused and nothing arrives. Bridge and veth pairs lie inside the namespaces, so that the
-//! machine's own network is not touched and networks never collide. All names begin with this
-//! process' id: what a run leaves that was killed, the next run removes.
+//! The subnet and the cuts work as in `scripts/lib/namespaces.py`. A cut is silent and one-way: a
+//! permanent neighbour entry sends packets to an unused hardware address, so they are dropped
+//! rather than refused. The bridge and veth pairs are inside the namespaces, so the host's network
+//! is untouched and test networks never collide. All names contain the process id, which lets the
+//! next run remove what a killed run left behind.
 
 use std::{
     fs::File,
@@ -24,18 +23,16 @@ use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 const SUBNET: &str = "10.77.0";
 const NOBODY: &str = "02:00:00:00:ff:ff";
 const PREFIX: &str = "dulse-rig-";
-/// Its name in its own namespace.
+/// The name of the bridge device, inside its own namespace.
 const BRIDGE: &str = "bridge";
 const NAMESPACES: &str = "/run/netns";
-/// A process run by this dies with the thread that started it.
+/// A wrapper that kills the process when the thread that started it exits.
 const DIES_WITH_US: [&str; 3] = ["setpriv", "--pdeathsig", "KILL"];
 
-/// From whom to whom packets go.
+/// A one-way link between two members.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Way {
-    /// Who sends.
     pub sender: String,
-    /// Who no longer hears it when the way is cut.
     pub receiver: String,
 }
 
@@ -54,15 +51,15 @@ struct Member {
 }
 
 impl Network {
-    /// A bridge with nobody on it.
+    /// Creates a bridge without members.
     pub fn new() -> Self {
         static SWEEP: Once = Once::new();
         static NUMBER: AtomicU32 = AtomicU32::new(0);
-        // This process has made none yet, so that its own names are of another that had its id.
+        // This process has no namespaces yet, so any with its id belong to an earlier process.
         SWEEP.call_once(|| remove_leftovers(|pid| pid == std::process::id() || !is_alive(pid)));
         let number = NUMBER.fetch_add(1, Ordering::Relaxed);
         let prefix = format!("{PREFIX}{}-{number}", std::process::id());
-        // First the value, so that what follows is removed even if only half of it is done.
+        // Construct the value first, so that its drop cleans up after a partial setup.
         let network = Self { bridge: format!("{prefix}-{BRIDGE}"), prefix, members: Vec::new() };
         must(ip(&["netns", "add", &network.bridge]));
         must(ip(&["-n", &network.bridge, "link", "add", BRIDGE, "type", "bridge"]));
@@ -70,7 +67,7 @@ impl Network {
         network
     }
 
-    /// Another member; gives its address.
+    /// Adds a member and returns its address.
     pub fn add(&mut self, name: &str) -> String {
         let number = self.members.len() + 1;
         let member = Member {
@@ -94,7 +91,8 @@ impl Network {
         address.clone()
     }
 
-    /// What runs a program in a member's namespace, and has it die with the thread that starts it.
+    /// The wrapper command that runs a program in a member's namespace, and kills it when the
+    /// starting thread exits.
     pub fn runner(&self, name: &str) -> Vec<String> {
         // `ip netns exec` would also copy the mounts, and keep every disk that is unmounted later.
         let enter = ["nsenter", &format!("--net={}", self.namespace_file(name).display())];
@@ -106,17 +104,17 @@ impl Network {
         Path::new(NAMESPACES).join(&self.member(name).namespace)
     }
 
-    /// Nothing that is sent on these ways arrives any more.
+    /// Drops all packets on these links.
     pub fn cut(&self, ways: &[Way]) {
         self.set_neighbours(ways, |_| NOBODY);
     }
 
-    /// What is sent on these ways arrives again.
+    /// Restores these links.
     pub fn heal(&self, ways: &[Way]) {
         self.set_neighbours(ways, |receiver| &receiver.hardware);
     }
 
-    /// One call of `ip` for each sender, so that its ways change together.
+    /// Calls `ip` once per sender, so that a sender's links change together.
     fn set_neighbours<'a>(&'a self, ways: &[Way], hardware: impl Fn(&'a Member) -> &'a str) {
         for sender in &self.members {
             let from_it = ways.iter().filter(|way| way.sender == sender.name);
@@ -143,19 +141,19 @@ impl Network {
 impl Drop for Network {
     fn drop(&mut self) {
         for namespace in self.members.iter().map(|member| &member.namespace).chain([&self.bridge]) {
-            // One that was never made is no reason to leave the others.
+            // Ignore a namespace that was never created, and remove the others.
             let _ = ip(&["netns", "del", namespace]);
         }
     }
 }
 
-/// Puts the calling thread into a namespace, and with it all sockets it opens from now on.
+/// Moves the calling thread into a namespace, which applies to all sockets that it opens later.
 pub fn enter(namespace_file: &Path) -> std::io::Result<()> {
     let namespace = File::open(namespace_file)?;
     Ok(move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))?)
 }
 
-/// Why no network can be made here, if so: all that [`Network`] needs is tried once.
+/// Tries each feature that [`Network`] needs, and returns the error if one is missing.
 pub fn unavailable() -> Option<String> {
     let name = format!("{PREFIX}{}-trial", std::process::id());
     let made = ip(&["netns", "add", &name]).and_then(|()| {
@@ -169,24 +167,24 @@ pub fn unavailable() -> Option<String> {
     made.err()
 }
 
-/// Removes the namespaces of runs that did not come to it themselves.
+/// Removes the namespaces of runs that ended without cleaning up.
 fn remove_leftovers(is_gone: impl Fn(u32) -> bool) {
     let Ok(entries) = std::fs::read_dir(NAMESPACES) else { return };
     let names = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
     for name in names.filter(|name| owner(name).is_some_and(&is_gone)) {
-        // Another run may do the same at this moment.
+        // A concurrent run may be removing the same namespace.
         let _ = ip(&["netns", "del", &name]);
     }
 }
 
-/// Whether it runs. One that ended and that nobody waited for is still in the table.
+/// Whether the process is running. A zombie is still in `/proc`, but counts as dead.
 fn is_alive(pid: u32) -> bool {
     let Ok(stat) = std::fs::read_to_string(format!("/proc/{pid}/stat")) else { return false };
     let state = stat.rsplit_once(") ").and_then(|(_, rest)| rest.chars().next());
     state.is_some_and(|state| !"ZX".contains(state))
 }
 
-/// The process whose name a namespace bears.
+/// The process id in a namespace's name.
 fn owner(name: &str) -> Option<u32> {
     let (pid, _) = name.strip_prefix(PREFIX)?.split_once('-')?;
     pid.parse().ok()
@@ -264,7 +262,7 @@ mod tests {
         assert!(is_alive(std::process::id()));
     }
 
-    /// A socket of a member, opened in its namespace.
+    /// Opens a socket in a member's namespace.
     fn socket(network: &Network, name: &str, address: &str) -> UdpSocket {
         let file = network.namespace_file(name);
         let open = || {

@@ -1,12 +1,12 @@
-//! Whether the tests that need namespaces run: where none can be made they say so and pass, unless
-//! `DULSE_RIG=require` makes that an error.
+//! Skips the tests that need network namespaces if none can be created. `DULSE_RIG=require` makes
+//! that an error.
 
 use std::sync::OnceLock;
 
 use crate::{network::unavailable, prerequisites::skip};
 
-/// Whether namespaces can be made here. If not, says so past the test runner, which hides what a
-/// test that passes prints.
+/// Whether namespaces can be created on this machine. If not, reports a skip, and the test must
+/// return.
 #[must_use]
 pub fn namespaces() -> bool {
     static REASON: OnceLock<Option<String>> = OnceLock::new();

@@ -1,4 +1,4 @@
-//! Fids: none twice, none from a master that must not hand out any more, none missing for long.
+//! Checks fid assignment: no duplicates, none by a deposed leader, and no long outage.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -6,9 +6,9 @@ use dulse_shared::id::{Fid, NeedleKey};
 
 use crate::history::{History, Isolation, Moment, Operation};
 
-/// Keys that were handed out more than once, in whatever volumes: a key is one needle's in the
-/// whole cluster. A fid that a client never used counts, as does one whose put may have failed. A
-/// request that was not answered took no fid that could be found again.
+/// Finds keys that were assigned more than once. A key is unique across all volumes. Unused fids
+/// count too, as do those whose upload may have failed. A request without a response has no known
+/// fid, so it is ignored.
 pub fn keys_twice(history: &History) -> Vec<String> {
     let mut first: HashMap<NeedleKey, (&Operation, Fid)> = HashMap::new();
     let mut found = Vec::new();
@@ -22,9 +22,9 @@ pub fn keys_twice(history: &History) -> Vec<String> {
     found
 }
 
-/// Fids of leaders that others had followed. Keys are granted to leaders in turn, each hands out
-/// its own in order: so a fid below one that was there `limit` before it was asked for is from a
-/// leader that should have noticed.
+/// Finds fids assigned by a deposed leader. Successive leaders get increasing key ranges, and each
+/// assigns its keys in order. So a key below one that was returned `limit` before the request comes
+/// from a leader that should have stepped down.
 pub fn keys_of_deposed(history: &History, limit: Duration) -> Vec<String> {
     let mut answered: Vec<(&Operation, Fid)> = history.assigned().collect();
     answered.sort_by_key(|(operation, _)| operation.end);
@@ -48,8 +48,8 @@ pub fn keys_of_deposed(history: &History, limit: Duration) -> Vec<String> {
     found
 }
 
-/// Fids that a master handed out while it could not agree with the others, asked for more than
-/// `limit` after it was cut off.
+/// Finds fids that a partitioned master assigned for requests sent more than `limit` after the
+/// partition began.
 pub fn fids_of_isolated(history: &History, limit: Duration) -> Vec<String> {
     let mut found = Vec::new();
     for Isolation { server, from, until } in &history.isolations {
@@ -65,7 +65,7 @@ pub fn fids_of_isolated(history: &History, limit: Duration) -> Vec<String> {
     found
 }
 
-/// The longest time in which nobody got a fid, and when it began.
+/// The longest interval in which no client got a fid, and its start.
 pub fn longest_gap(history: &History, end: Moment) -> (Duration, Moment) {
     let mut moments: Vec<Moment> = history.assigned().map(|(operation, _)| operation.end).collect();
     moments.extend([Moment::default(), end]);
@@ -74,7 +74,7 @@ pub fn longest_gap(history: &History, end: Moment) -> (Duration, Moment) {
     gaps.max().unwrap_or_default()
 }
 
-/// Whether that is over `limit`.
+/// Reports the longest gap between assignments if it exceeds `limit`.
 pub fn gaps(history: &History, end: Moment, limit: Duration) -> Vec<String> {
     let (gap, from) = longest_gap(history, end);
     if gap <= limit {

@@ -1,4 +1,4 @@
-//! Histories that were made up, in milliseconds, to show that a check finds what it is for.
+//! Synthetic histories for testing the checks. Times are in milliseconds.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use dulse_shared::id::Fid;
 
 use crate::history::{Content, Event, History, Moment, Operation, Outcome, Version};
 
-/// How a made-up request ends.
+/// The outcome of a synthetic request.
 #[derive(Clone, Copy)]
 pub enum Ending {
     Ok,
@@ -50,7 +50,7 @@ pub fn unknown(server: &str, start: u64, end: u64) -> Operation {
     operation(server, start, end, Event::Assign(Outcome::Unknown("no answer".to_owned())))
 }
 
-/// The needle that puts, deletes and gets are about.
+/// The needle that all puts, deletes and gets use.
 fn needle() -> Fid {
     "3,01637037d6".parse().unwrap()
 }

@@ -1,8 +1,10 @@
-//! Needles: what was acknowledged is read, what was deleted stays away, nothing else is read.
+//! Checks reads: acknowledged writes are visible, deleted needles stay deleted, and no other data
+//! is returned.
 //!
-//! A read may give what a write left that no other write replaced for certain before the read
-//! began. A write takes effect between its start and its end; one that was not answered may do so
-//! at any time later, until somebody reads it. That is less than linearizability, and never wrong.
+//! A read may return any write that was not definitely replaced before the read began. A write
+//! takes effect between its start and its end. A write without a response may take effect at any
+//! later time, until a read observes it. This is weaker than linearizability, and has no false
+//! positives.
 
 use std::collections::BTreeMap;
 
@@ -10,27 +12,27 @@ use dulse_shared::id::Fid;
 
 use crate::history::{Content, Event, History, Moment, Operation, Outcome};
 
-/// Everything about one needle.
+/// The history of one needle.
 #[derive(Default)]
 struct Needle<'a> {
     writes: Vec<Write>,
     reads: Vec<(&'a Operation, &'a Content)>,
     refused: Vec<Content>,
-    /// When the last put or delete was over.
+    /// When the last put or delete ended.
     last_change: Moment,
     fid: String,
 }
 
-/// A put or delete that may have taken effect, or that nothing was there at first.
+/// A put or delete that may have taken effect, or the initial absence of the needle.
 struct Write {
     content: Content,
     start: Moment,
-    /// By when it had taken effect; never, as far as anybody knows.
+    /// The latest time at which the write took effect, if that is known.
     end: Option<Moment>,
     is_acknowledged: bool,
 }
 
-/// Reads that gave what they must not.
+/// Finds reads whose result no write explains.
 pub fn wrong_reads(history: &History) -> Vec<String> {
     let mut found = Vec::new();
     for mut needle in needles(history).into_values() {
@@ -44,8 +46,8 @@ pub fn wrong_reads(history: &History) -> Vec<String> {
     found
 }
 
-/// Needles with an acknowledged put that nobody read after the last request that could change them:
-/// of these the history does not tell whether they were kept.
+/// Finds needles with an acknowledged put that were not read after their last change. The history
+/// cannot show whether they survived.
 pub fn not_read_back(history: &History) -> Vec<String> {
     let mut found = Vec::new();
     for needle in needles(history).into_values() {
@@ -100,7 +102,8 @@ impl<'a> Needle<'a> {
         self.writes.push(Write { content, start: operation.start, end, is_acknowledged });
     }
 
-    /// Writes that nobody answered had taken effect by the end of a read that only they explain.
+    /// Gives each write with an unknown outcome an end: that of the first read that only this write
+    /// explains.
     fn settle(&mut self) {
         for n in 0..self.writes.len() {
             if self.writes[n].end.is_none() {
@@ -113,7 +116,7 @@ impl<'a> Needle<'a> {
         }
     }
 
-    /// The writes that a read can have seen.
+    /// The writes that a read may have observed.
     fn sources(&self, read: &Operation, content: &Content) -> Vec<usize> {
         let can_be = |write: &Write| {
             write.content == *content
@@ -123,7 +126,7 @@ impl<'a> Needle<'a> {
         (0..self.writes.len()).filter(|n| can_be(&self.writes[*n])).collect()
     }
 
-    /// A write that certainly came after `write` and before `read` began.
+    /// A write that definitely took effect after `write` and before `read` began.
     fn replaced(&self, write: &Write, read: &Operation) -> Option<&Write> {
         let end = write.end?;
         self.writes
@@ -131,7 +134,7 @@ impl<'a> Needle<'a> {
             .find(|later| end < later.start && later.end.is_some_and(|done| done < read.start))
     }
 
-    /// What is wrong with a read, in words.
+    /// Describes the violation, if the read is one.
     fn fault(&self, read: &Operation, content: &Content) -> Option<String> {
         if let Content::Wrong(what) = content {
             return Some(format!("wrong bytes of {}: {what}", self.fid));

@@ -1,4 +1,4 @@
-//! The servers as machines: their addresses, their logs and their power.
+//! Machine-level operations on a cluster's servers: addresses, logs and power cuts.
 
 use rustix::process::Signal;
 
@@ -6,7 +6,6 @@ use super::Cluster;
 use crate::disk;
 
 impl Cluster {
-    /// The names of all servers.
     pub fn names(&self) -> Vec<String> {
         self.nodes.iter().map(|node| node.name.clone()).collect()
     }
@@ -24,7 +23,7 @@ impl Cluster {
         }
     }
 
-    /// Ends these servers at one instant, and drops what their disks have not synced.
+    /// Simulates a simultaneous power loss: kills the servers and discards their unsynced writes.
     pub fn cut_power(&mut self, names: &[String]) {
         names.iter().for_each(|name| self.signal(name, Signal::STOP));
         assert!(disk::cut_power(names.iter().map(|name| self.disk(name))), "cannot cut the power");

@@ -1,5 +1,5 @@
-//! The runs: users upload, overwrite, delete and read while volumes are converted and repaired under faults. In
-//! the end, every needle is read from every member.
+//! Chaos tests of erasure coding. Users upload, overwrite, delete and read while volumes are
+//! converted and repaired under faults. At the end, every needle is read from every member.
 
 use std::{fs, path::Path, sync::PoisonError, time::Duration};
 
@@ -22,7 +22,7 @@ use crate::{
     require,
 };
 
-/// One in each stage.
+/// One fault in each stage.
 const DEFAULT_FAULTS: usize = 5;
 const USERS: u64 = 2;
 const LOAD: Load = Load {
@@ -46,7 +46,8 @@ fn start(has_ext4: bool) -> Cluster {
     Cluster::start(Layout { settings: &SETTINGS, has_ext4, ..layout })
 }
 
-/// The kinds that this machine can inject. Power cuts of single servers come twice as often as the others.
+/// The fault kinds that this machine can inject. Power cuts of single servers are twice as frequent
+/// as the others.
 fn kinds(has_ext4: bool) -> Vec<Kind> {
     let mut kinds = vec![Kind::Kill, Kind::Stop, Kind::Cut, Kind::Wipe, Kind::Spoil, Kind::Fill];
     kinds.extend(can_fail().then_some(Kind::Fail));

@@ -1,7 +1,8 @@
-//! Injects a fault while a volume is in the stage that it is aimed at.
+//! Injects a fault while a volume is in the targeted stage.
 //!
-//! The victim is paused first. Only if the volume is then still in the stage does the fault follow, and count.
-//! A fault is undone, and the cluster converges, before the next: so none exceeds the tolerance of two replicas.
+//! The victim is paused first. The fault is injected and counted only if the volume is then still
+//! in the stage. Each fault is undone, and the cluster converges, before the next one, so no fault
+//! exceeds what two replicas tolerate.
 
 use std::{collections::BTreeMap, thread::sleep, time::Duration};
 
@@ -21,18 +22,19 @@ use crate::{
     process::eventually,
 };
 
-/// A shard, and a stub or replica, that is being written.
+/// The suffixes of a shard, and of a stub or replica, that is still being written.
 const UNFINISHED: [&str; 2] = [STAGED_SHARD, ".cpd"];
 /// The number of misses after which a stage counts as unreachable.
 const ATTEMPTS: usize = 30;
-/// A stage that has not begun by then was missed, or its command refused.
+/// If a stage has not begun within this time, it was missed or its command was refused.
 const BEGIN_LIMIT: Duration = Duration::from_secs(5);
 const WATCH_PAUSE: Duration = Duration::from_millis(2);
 /// The leader learns of corruption with its next poll.
 const RESCRUB_PAUSE: Duration = Duration::from_secs(1);
-/// The first guess of how long a stage lasts.
+/// The initial estimate of a stage's duration.
 const FIRST_WINDOW: Duration = Duration::from_millis(250);
-/// The longest faults outlast the failure detector and both repair delays.
+/// The range of fault durations. The longest exceed the failure detector's timeout and both repair
+/// delays.
 const LASTS_MS: std::ops::Range<u64> = 200..3_000;
 
 pub struct Nemesis<'a> {
@@ -54,7 +56,7 @@ impl<'a> Nemesis<'a> {
         Self { cluster, operator, stopwatch, rng, windows: BTreeMap::new() }
     }
 
-    /// Tries until the fault has hit. Returns the findings of reading the volume back afterwards.
+    /// Retries until the fault hits its stage. Returns the findings of reading the volume back.
     pub fn strike(&mut self, aim: Aim) -> Vec<String> {
         for _ in 0..ATTEMPTS {
             let volume = self.operator.prepare(self.cluster, aim.stage);
@@ -80,7 +82,7 @@ impl<'a> Nemesis<'a> {
         panic!("{aim:?} has missed {ATTEMPTS} times");
     }
 
-    /// Whether the fault has hit.
+    /// Makes one attempt, and returns whether the fault hit its stage.
     fn attempt(&mut self, aim: Aim, volume: VolumeId, delay: Duration) -> bool {
         self.cluster.assert_no_panic();
         let leader = self.cluster.resolve(&Target::Leader);
@@ -153,7 +155,7 @@ impl<'a> Nemesis<'a> {
         None
     }
 
-    /// Whether any server has a file of the volume with one of these endings.
+    /// Whether any server has a file of the volume with one of the suffixes.
     fn has_file(&self, volume: VolumeId, suffixes: &[&str]) -> bool {
         self.cluster.volume_servers().iter().any(|name| {
             let files = observe::files(self.cluster, name, volume, "");
@@ -187,7 +189,7 @@ impl<'a> Nemesis<'a> {
         Some(vec![candidates.choose(&mut self.rng)?.clone()])
     }
 
-    /// The victims are paused. Returns whether there was anything to harm.
+    /// Injects the fault into the paused victims. Returns false if there was nothing to damage.
     fn inject(&mut self, kind: Kind, victims: &[String], volume: VolumeId, ways: Ways) -> bool {
         let victim = &victims[0];
         match kind {
@@ -227,7 +229,8 @@ impl<'a> Nemesis<'a> {
         }
     }
 
-    /// A restart forgets corruption that was found. Left in place, it would add to the next fault.
+    /// Scrubs until the volume is clean. A restart forgets detected corruption, which would
+    /// otherwise add to the next fault.
     fn scrub(&self, volume: VolumeId) {
         let words = ["volume", "scrub", "--volume", &volume.to_string()];
         eventually("a scrub finds no errors", LIMIT, || {

@@ -1,6 +1,6 @@
-//! What a volume is doing, read from the servers' disks, and whether the cluster has converged.
+//! Observes a volume's stage on the servers' disks, and checks whether the cluster has converged.
 //!
-//! The disks tell the stage within a millisecond, and while their servers are stopped.
+//! Reading the disks takes under a millisecond, and works while their servers are paused.
 
 use std::{
     collections::BTreeSet,
@@ -23,17 +23,17 @@ use crate::{
     history::Stopwatch,
 };
 
-/// A few seconds are usual; the rest is for a busy machine.
+/// Convergence usually takes a few seconds. The rest is for a busy machine.
 pub const LIMIT: Duration = Duration::from_secs(120);
 pub const SHARD: &str = ".shard";
-/// A shard that is being written.
+/// The suffix of a shard that is being written.
 pub const STAGED_SHARD: &str = ".shard.new";
 
-/// One volume at one moment.
+/// The observed state of one volume.
 pub struct Sight {
-    /// The newest that a member has accepted.
+    /// The newest configuration that any member has accepted.
     pub config: VolumeConfig,
-    /// A server that is writing a shard of it.
+    /// A server that is writing one of the volume's shards.
     pub shard_writer: Option<String>,
 }
 
@@ -49,7 +49,7 @@ impl Sight {
         Self { config, shard_writer: servers.into_iter().find(writes) }
     }
 
-    /// `None` while the volume is at rest.
+    /// The current stage, or `None` if the volume is idle.
     pub fn stage(&self) -> Option<Stage> {
         let coding = self.config.coding.as_deref()?;
         match coding.stage {
@@ -75,7 +75,7 @@ pub fn name_of(cluster: &Cluster, server: ServerId) -> Option<String> {
     })
 }
 
-/// The files of a volume on a server that end so.
+/// The files of a volume on one server whose names end in `suffix`.
 pub fn files(cluster: &Cluster, name: &str, volume: VolumeId, suffix: &str) -> Vec<PathBuf> {
     let dir = cluster.disk(name).path();
     let prefix = format!("{volume}.");
@@ -83,7 +83,7 @@ pub fn files(cluster: &Cluster, name: &str, volume: VolumeId, suffix: &str) -> V
     names.map(|file| dir.join(file)).collect()
 }
 
-/// The leader's status.
+/// The erasure coding status that the leader reports.
 pub fn status(cluster: &Cluster) -> Option<CodingStatus> {
     let leader = cluster.resolve(&Target::Leader);
     let (_, url) = cluster.masters().into_iter().find(|(name, _)| *name == leader)?;
@@ -100,7 +100,7 @@ pub fn await_convergence(cluster: &Cluster) {
     }
 }
 
-/// What keeps the cluster from having converged.
+/// Returns the reason as an error if the cluster has not converged.
 pub fn check_convergence(cluster: &Cluster) -> Result<(), String> {
     let status = status(cluster).ok_or("the leader does not respond")?;
     let mut expected = BTreeSet::new();
@@ -136,7 +136,7 @@ fn file_names(dir: &Path) -> impl Iterator<Item = String> + use<> {
     fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap())
 }
 
-/// The JSON that a file begins with.
+/// Parses the first JSON value of a file.
 fn first_line(path: &Path) -> Option<Value> {
     serde_json::Deserializer::from_slice(&fs::read(path).ok()?).into_iter().next()?.ok()
 }

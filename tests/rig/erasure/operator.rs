@@ -24,10 +24,10 @@ use crate::{
     process::{Process, eventually},
 };
 
-/// With five servers, the first leaves a spare one for repairs and the second does not.
+/// With five servers, the first code leaves a spare server for repairs and the second does not.
 const CODES: [&str; 2] = ["2+2", "3+2"];
 const VOLUMES: u32 = 3;
-/// Together more than one stripe of either code.
+/// Needle sizes that together exceed one stripe of either code.
 const LARGE_NEEDLES: [usize; 2] = [1_200_000, 1_500_000];
 const SMALL_NEEDLES: usize = 30;
 const SMALL_BYTES: usize = 40_000;
@@ -35,7 +35,7 @@ const SMALL_BYTES: usize = 40_000;
 const KEPT: usize = 12;
 const PAGE_BYTES: u64 = 4096;
 const FLIPS_PER_SHARD: usize = 4;
-/// No volume has fewer members.
+/// The minimum number of members of a volume.
 const REPLICAS: usize = 2;
 const READERS: usize = 4;
 
@@ -65,7 +65,7 @@ impl Operator {
         Self { client, readers, rng, needles }
     }
 
-    /// A volume that can enter the stage. One is encoded or decoded first if none can.
+    /// Returns a volume that can enter the stage. If none can, encodes or decodes one first.
     pub fn prepare(&mut self, cluster: &Cluster, stage: Stage) -> VolumeId {
         let volumes: Vec<VolumeId> = self.needles.keys().copied().collect();
         eventually(&format!("a volume can enter {stage:?}"), LIMIT, || {
@@ -81,7 +81,7 @@ impl Operator {
                     Stage::Encoding => self.begin(cluster, volume, Stage::Decoding),
                     _ => self.encode(cluster, volume),
                 };
-                // One that is refused is repeated.
+                // If the command is refused, the next poll repeats it.
                 command.wait_for_exit();
             }
             ready.choose(&mut self.rng).map(|volume| **volume)
@@ -114,7 +114,7 @@ impl Operator {
         }
     }
 
-    /// With another code than the volume has.
+    /// Starts encoding the volume with a code other than its current one.
     fn encode(&mut self, cluster: &Cluster, volume: VolumeId) -> Process {
         let present = Sight::of(cluster, volume).generation().map(|old| old.code.to_string());
         let others: Vec<&str> =
@@ -130,7 +130,7 @@ impl Operator {
         let shards: Vec<_> = shards.collect();
         let shard = shards.choose(&mut self.rng).expect("a coded volume has shards");
         if self.rng.random() {
-            // It may have been discarded just now.
+            // The server may have just discarded the shard.
             drop(fs::remove_file(shard));
         } else {
             corrupt_pages(shard, &mut self.rng);
@@ -148,12 +148,13 @@ impl Operator {
         has_spare
     }
 
-    /// The needles that it has uploaded, deleted ones included.
+    /// The needles that the operator has uploaded, including deleted ones.
     pub fn needles(&self) -> Vec<Fid> {
         self.needles.values().flat_map(|(fids, _)| fids).copied().collect()
     }
 
-    /// Reads the needles from every member. Returns a finding for each that one does not serve within `limit`.
+    /// Reads the needles from every member. Returns a finding for each needle that a member does
+    /// not serve within `limit`.
     pub fn read_back(&mut self, cluster: &Cluster, fids: &[Fid], limit: Duration) -> Vec<String> {
         let master = cluster.masters().choose(&mut self.rng).unwrap().clone();
         let shares = fids.chunks(fids.len().div_ceil(READERS));
@@ -168,7 +169,6 @@ impl Operator {
         unread.iter().map(|fid| format!("{fid} is unreadable on a member")).collect()
     }
 
-    /// What its requests were answered.
     pub fn into_operations(self) -> Vec<Operation> {
         self.readers.into_iter().chain([self.client]).flat_map(Client::into_operations).collect()
     }
@@ -198,7 +198,7 @@ fn is_vacuum_allowed(cluster: &Cluster, volume: VolumeId) -> bool {
     status.is_some_and(|status| status.failures.iter().all(|failure| failure.volume != volume))
 }
 
-/// Inverts bytes in a few pages of a shard. Returns whether it has any.
+/// Inverts bytes in a few pages of a shard. Returns false if the shard has no pages.
 pub fn corrupt_pages(shard: &Path, rng: &mut StdRng) -> bool {
     let Ok(file) = OpenOptions::new().read(true).write(true).open(shard) else { return false };
     let paged_bytes = file.metadata().unwrap().len() / PAGE_BYTES * PAGE_BYTES;

@@ -1,16 +1,16 @@
-//! Which fault is to hit which server in which stage. Pure.
+//! Plans which fault hits which server in which stage. Does no I/O.
 
 use rand::{
     rngs::StdRng,
     seq::{IndexedRandom, SliceRandom},
 };
 
-/// What is being done to a volume.
+/// The operation in progress on a volume.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Stage {
     /// The first generation is being written or verified.
     Encoding,
-    /// Another generation is, after a vacuum or a change of the code.
+    /// A later generation is being written or verified, for a vacuum or a change of code.
     Vacuum,
     /// A shard of a coded volume is being rebuilt.
     Repair,
@@ -25,7 +25,7 @@ pub enum Kind {
     Stop,
     Cut,
     Wipe,
-    /// Bytes of its shards flip.
+    /// Corrupts the victim's shards.
     Spoil,
     Fill,
     Fail,
@@ -34,12 +34,12 @@ pub enum Kind {
     Blackout,
 }
 
-/// What the victim is to the volume.
+/// The victim's role for the volume.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Victim {
     /// The encoder, the server that rebuilds a shard, or the primary while the members convert.
     Worker,
-    /// A holder of a shard, preferably one that is no member.
+    /// A holder of a shard, preferably one that is not a member.
     Holder,
     /// A member other than the worker.
     Member,
@@ -58,12 +58,13 @@ const STAGES: [Stage; 5] =
     [Stage::Encoding, Stage::Vacuum, Stage::Repair, Stage::Decoding, Stage::Switching];
 
 impl Kind {
-    /// Whether the victim runs on under it.
+    /// Whether the victim keeps running during the fault.
     pub fn lets_run(self) -> bool {
         matches!(self, Self::Cut | Self::Spoil | Self::Fill | Self::Fail)
     }
 
-    /// A full or failing disk goes to a server that writes in this stage.
+    /// The roles that this fault can target. A full or failing disk needs a server that writes in
+    /// this stage.
     fn victims(self, stage: Stage) -> &'static [Victim] {
         use Victim::{All, Holder, Leader, Member, Worker};
         match (self, stage) {
@@ -81,7 +82,8 @@ impl Kind {
     }
 }
 
-/// Rounds of one fault in each stage. After as many rounds as there are `kinds`, each has met each stage.
+/// Plans rounds of one fault per stage. After as many rounds as there are `kinds`, every kind has
+/// hit every stage.
 pub fn aims(rng: &mut StdRng, mut kinds: Vec<Kind>, count: usize) -> Vec<Aim> {
     kinds.shuffle(rng);
     let aim = |n: usize| {

@@ -38,13 +38,13 @@ const LAYOUT: Layout = Layout {
     has_ext4: false,
 };
 const DEFAULT_FAULTS: usize = 6;
-/// The S3 operations that the workload records.
+/// The number of S3 operation kinds that the workload records.
 const OPERATION_KINDS: usize = 8;
 /// Each wait takes a few seconds. The rest is for a busy machine.
 const LIMIT: Duration = Duration::from_secs(90);
-/// Failed reads that the read-back repeats, in all, before it reports an object as unreadable.
+/// The total number of retries before the read-back reports an object as unreadable.
 const READ_BACK_RETRIES: usize = 100;
-/// The grace period, and the time until the backlog metric follows.
+/// The garbage grace period plus the lag of the backlog metric.
 const GARBAGE_COUNTED: Duration = Duration::from_secs(4);
 const MAX_SHOWN: usize = 3;
 
@@ -111,7 +111,7 @@ fn poll<T>(what: &str, mut probe: impl FnMut() -> Option<T>) -> T {
     })
 }
 
-/// A client of each gateway, once that accepts the cluster's first key.
+/// Returns a client for each gateway, once the gateway accepts the cluster's first key.
 fn connect(cluster: &Cluster, stopwatch: &Stopwatch) -> Vec<Client> {
     let key: Value = poll("the first key", || {
         serde_json::from_str(cluster.command(&["s3", "keys", "--json"]).1.lines().next()?).ok()
@@ -145,8 +145,8 @@ fn create_buckets(mut client: Client) -> Vec<Operation> {
     client.history
 }
 
-/// Waits until every master has trimmed its log beyond `entry`, which takes a snapshot. Returns how
-/// far the furthest has.
+/// Waits until every master has trimmed its log beyond `entry`, which requires a snapshot. Returns
+/// the highest trimmed index.
 fn await_trimming(cluster: &Cluster, entry: f64) -> f64 {
     let trimmed = |(name, _): (String, String)| {
         poll(&format!("{name} trims its log beyond entry {entry}"), || {

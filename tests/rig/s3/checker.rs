@@ -1,8 +1,8 @@
 //! Checks that each key's history is linearizable against the model.
 //!
-//! It walks the starts and ends of requests in time order and keeps every state that some order of
-//! them could have reached. A response that leaves no state is a violation: a lost write, a
-//! resurrected or stale object, a write applied twice, or two winners of one precondition.
+//! The checker walks the starts and ends of requests in time order, and keeps every state that some
+//! order of them could have reached. A response that leaves no state is a violation: a lost write,
+//! a resurrected or stale object, a write applied twice, or two winners of one precondition.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -95,8 +95,8 @@ mod tests {
         s3::model::{Condition, Event, PLAIN, VERSIONED},
     };
 
-    /// Requests follow each other. `&` overlaps one with its predecessor, and `?` loses its response.
-    /// `a@1` is version 1 with ETag a, and `-` is no object.
+    /// Parses a history of sequential requests. `&` overlaps one with its predecessor, and `?`
+    /// loses its response. `a@1` is version 1 with ETag a, and `-` is no object.
     fn history(bucket: &str, text: &str) -> Vec<Operation> {
         let mut time = 0;
         let operation = |text: &str| {

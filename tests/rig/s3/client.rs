@@ -18,7 +18,7 @@ pub const PART_BYTES: usize = 5 << 20;
 /// Why a request has no definite response.
 #[derive(Debug)]
 pub enum Failure {
-    /// No gateway saw it.
+    /// The request reached no gateway.
     NotSent,
     /// A timeout, a broken connection or a server error.
     Unknown(String),
@@ -173,7 +173,7 @@ impl Client {
         Ok(())
     }
 
-    /// Lists the versions of a key and downloads each. Only for when nothing is written.
+    /// Lists the versions of a key and downloads each. Valid only while no client writes.
     pub fn read_all_versions(&mut self, path: &str) -> Result<(), Failure> {
         let (bucket, key) = path.split_once('/').unwrap();
         let request = self.begin("ListObjectVersions", path);
@@ -261,7 +261,7 @@ impl Client {
             }
             Ok(answer) => match &*error_code(answer) {
                 "PreconditionFailed" | "NoSuchKey" => Event::Rejected(condition),
-                // It lost a race and has no effect.
+                // The request lost a race and has no effect.
                 "ConditionalRequestConflict" | "OperationAborted" => return Ok(()),
                 _ => Event::Invalid(describe(answer)),
             },
@@ -309,7 +309,7 @@ fn elements<'a>(xml: &'a str, name: &str) -> Vec<&'a str> {
     xml.split(&open).skip(1).filter_map(|rest| Some(rest.split_once(&close)?.0)).collect()
 }
 
-/// The text of the first, without quotes.
+/// The text of the first element with this name, without quotes.
 fn element(xml: &str, name: &str) -> Option<String> {
     Some(elements(xml, name).first()?.replace("&quot;", "").replace('"', ""))
 }

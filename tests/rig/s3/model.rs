@@ -14,9 +14,9 @@ pub const VERSIONED: &str = "versioned";
 /// An object version or a delete marker.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Version {
-    /// None for a delete marker.
+    /// The ETag, or `None` for a delete marker.
     pub etag: Option<String>,
-    /// None without versioning, or if the response that named it was lost.
+    /// The version id. `None` without versioning, or if the response that named it was lost.
     pub id: Option<String>,
 }
 
@@ -56,7 +56,8 @@ pub struct Operation {
     pub name: &'static str,
     pub gateway: String,
     pub start: Moment,
-    /// None if the outcome is unknown: it takes effect at most once, at any time after its start.
+    /// `None` if the outcome is unknown: the request then takes effect at most once, at any time
+    /// after its start.
     pub end: Option<Moment>,
     pub event: Event,
 }
@@ -72,7 +73,8 @@ impl Condition {
 }
 
 impl Operation {
-    /// The key's versions afterwards, oldest first. None if this cannot happen in that state.
+    /// Returns the key's versions after the operation, oldest first. `None` if the operation is
+    /// impossible in the state `before`.
     pub fn apply(&self, before: &[Version]) -> Option<Vec<Version>> {
         let current = before.last().and_then(|version| version.etag.as_ref());
         let mut after = before.to_vec();

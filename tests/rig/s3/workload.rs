@@ -1,7 +1,7 @@
-//! What S3 clients do during a run: random requests on a few shared keys.
+//! The S3 workload: random requests on a few shared keys.
 //!
-//! The keys change in generations. That bounds the checker's search, and leaves many objects that no
-//! later write covers up: they have to survive all remaining faults.
+//! The keys change in generations. That bounds the checker's search, and leaves many objects that
+//! are never overwritten and must survive all remaining faults.
 
 use std::{
     collections::BTreeMap,
