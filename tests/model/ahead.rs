@@ -1,7 +1,7 @@
-//! What becomes of data that is sent ahead of its record, for the real engines.
+//! Simulates faults in data that is sent ahead of its record, for the real engines.
 //!
-//! It assumes nothing about the transport: a message may name any buffer, in any state. A member that appended a
-//! wrong one would fail its next read of that needle.
+//! The simulation assumes nothing about the transport: a message may name any buffer, in any state.
+//! A member that appended the wrong buffer would fail its next read of that needle.
 
 use std::collections::BTreeSet;
 
@@ -16,9 +16,9 @@ use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 pub(crate) enum Fate {
     Intact,
     Lost,
-    /// It has the data of an earlier upload of the same length.
+    /// The buffer holds the data of an earlier upload of the same length.
     Stale,
-    /// Its upload broke off.
+    /// The buffer's upload was interrupted.
     Abandoned,
     Corrupt,
 }
@@ -45,13 +45,14 @@ impl SentAhead {
         }
     }
 
-    /// Returns the fates so far.
+    /// Stops injecting faults, and returns the fates that have occurred.
     pub(crate) fn end_faults(&mut self) -> BTreeSet<Fate> {
         self.has_faults = false;
         self.fates.clone()
     }
 
-    /// What a member makes of a message's `records`. `None` breaks the connection.
+    /// Converts a message's `records` to the form in which a member receives them. `None` breaks
+    /// the connection.
     pub(crate) fn receive(&mut self, records: Bytes) -> Option<RecordBytes> {
         let head = Head::parse(records.first_chunk()?, CURRENT_VERSION).ok();
         let only_put =

@@ -10,11 +10,11 @@ use crate::{
     world::Search,
 };
 
-/// Most states of a search that is part of every run, and of one that takes minutes and gigabytes.
+/// The state limits of a default search, and of a search that takes minutes and gigabytes.
 pub(crate) const SMALL: usize = 5_000_000;
 const DEEP: usize = 100_000_000;
 
-/// Searches all of a scenario; fails with the shortest trace.
+/// Explores every state of a scenario. Panics with the shortest trace to a violation.
 pub(crate) fn holds(name: &str, scenario: Scenario, limit: usize) {
     match explore(&mut Search::new(scenario), limit) {
         Found::Nothing { states, depth } => eprintln!("{name}: {states} states, depth {depth}"),

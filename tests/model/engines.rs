@@ -55,29 +55,29 @@ const COOKIE: Cookie = Cookie(7);
 const CLUSTER: u128 = 9;
 const DIR: &str = "/data";
 
-/// A machine: its disk outlives its server.
+/// A simulated machine, whose disk outlives its server.
 struct Machine {
     id: ServerId,
     disk: SimulatedDisk,
     run: u64,
     server: Option<Server>,
-    /// Clients reach it, other servers do not.
+    /// Whether the machine is partitioned from other servers. Clients still reach it.
     is_cut_off: bool,
 }
 
 struct Server {
     store: Store,
     jobs: UnboundedReceiver<Job>,
-    /// What is on its way to others.
+    /// The outgoing messages, by receiver.
     lines: BTreeMap<ServerId, (VecDeque<Outgoing>, Vec<UnboundedReceiver<Outgoing>>)>,
 }
 
-/// One write of a key, or the nothing that was there at first.
+/// One write of a key, or the key's initial absence.
 struct Written {
-    /// Its content; none for a delete.
+    /// The written value, or `None` for a delete.
     value: Option<u64>,
     begin: usize,
-    /// When it was acknowledged.
+    /// The step at which the write was acknowledged.
     end: Option<usize>,
     response: Option<oneshot::Receiver<Outcome>>,
 }
@@ -128,14 +128,14 @@ impl Machine {
         self.server.as_ref()?.store.volume(volume_id())
     }
 
-    /// The same, for other servers.
+    /// The server, if it is running and other servers can reach it.
     fn reached(&self) -> Option<&Server> {
         self.server.as_ref().filter(|_| !self.is_cut_off)
     }
 }
 
 impl Server {
-    /// Collects its volume's outgoing messages. Returns the server from which it requests a file
+    /// Collects the volume's outgoing messages. Returns the server from which it requests a file
     /// transfer, if any.
     fn collect(&mut self) -> Option<ServerId> {
         let mut copy = None;
@@ -260,7 +260,7 @@ impl World {
                         self.acknowledged += 1;
                         true
                     }
-                    // Nobody knows whether it counts.
+                    // The write may or may not have taken effect.
                     None | Some(Err(dulse_volume::engine::log::WriteError::Unknown(_))) => true,
                     Some(Err(_)) => false,
                 }
@@ -297,7 +297,7 @@ impl World {
         }
     }
 
-    /// A read may return the value of any write that has not certainly been replaced.
+    /// Asserts that a read returned the value of a write that was not definitely replaced.
     fn check(&self, key: u64, found: Option<u64>, n: usize) {
         let writes = self.keys.get(&key).map_or(&[][..], Vec::as_slice);
         let is_replaced = |end: usize| {
@@ -342,7 +342,7 @@ impl World {
             let data = read_range(&*records.dat, records.range)?;
             self.ahead.receive(data)
         });
-        // They may have been truncated by now, or their buffer is lost.
+        // The records may have been truncated by now, or their buffer lost.
         if matches!(records, Some(None)) {
             return self.lose_messages(n);
         }
@@ -401,7 +401,7 @@ impl World {
 
     fn compact(&self, n: usize) {
         if let Some(volume) = self.machines[n].volume() {
-            // It may be refused.
+            // The compaction may be refused.
             drop(volume.compact(&mut |_| true));
         }
     }

@@ -1,29 +1,31 @@
-//! Breadth-first search through every order of events, and the shortest way to a violation.
+//! Breadth-first search through every order of events, which finds the shortest trace to a
+//! violation.
 //!
-//! Of a visited state only a fingerprint of 64 bits is kept, with that of its parent; a trace is
-//! found by walking that chain again from the start. Of five million states two have the same
-//! fingerprint with a probability below one in a million.
+//! The search keeps only a 64-bit fingerprint of each visited state and of its parent, and rebuilds
+//! a trace by replaying that chain from the start. Among five million states, the probability of a
+//! collision is below one in a million.
 
 use std::fmt::{Debug, Display};
 
 use crate::intern::FastMap;
 
-/// What is searched.
+/// A state machine that the search can explore.
 pub(crate) trait Model {
     type State: Copy + Debug;
     type Step: Copy + Display;
 
     fn start(&mut self) -> Self::State;
     fn fingerprint(&self, state: &Self::State) -> u64;
-    /// Every next state; a step that breaks a promise comes with what it breaks.
+    /// Appends every successor of `state` to `found`, each with the guarantee that its step
+    /// violates, if any.
     fn steps(&mut self, state: &Self::State, found: &mut Vec<Next<Self::State, Self::Step>>);
-    /// A step in words, for a trace.
+    /// Describes a step for a trace.
     fn describe(&self, step: &Self::Step) -> String {
         step.to_string()
     }
 }
 
-/// One step and where it leads.
+/// A step and the resulting state.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Next<S, L> {
     pub(crate) step: L,
@@ -31,23 +33,24 @@ pub(crate) struct Next<S, L> {
     pub(crate) breaks: Option<&'static str>,
 }
 
-/// What a search gave.
+/// The result of a search.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Found {
-    /// All states were seen; how many, and the longest of the shortest ways.
+    /// No state has a violation. `depth` is the greatest distance of a state from the start.
     Nothing { states: usize, depth: usize },
-    /// More than the limit.
+    /// The search exceeded its state limit.
     TooMany { states: usize, depth: usize },
-    /// The shortest way to a broken promise.
+    /// The shortest trace to a violated guarantee.
     Violation { promise: &'static str, trace: Vec<String> },
 }
 
-/// Searches at most `limit` states for any broken promise.
+/// Searches at most `limit` states for any violation.
 pub(crate) fn explore<M: Model>(model: &mut M, limit: usize) -> Found {
     explore_for(model, limit, None)
 }
 
-/// The same for one promise, if one is given: other broken ones do not count.
+/// Searches at most `limit` states for a violation. If `sought` is given, ignores violations of
+/// other guarantees.
 pub(crate) fn explore_for<M: Model>(
     model: &mut M,
     limit: usize,

@@ -1,12 +1,13 @@
-//! Values as small numbers: a world of the model then is a few words, quickly copied and hashed.
+//! Interns values as small numbers, so that a model state is a few words and cheap to copy and
+//! hash.
 
 use std::{collections::HashMap, hash::BuildHasherDefault, hash::Hash, hash::Hasher};
 
-/// Multiplies and folds: fast, and good enough for tables of hundreds of thousands.
+/// A multiply-and-fold hasher: fast, and good enough for hundreds of thousands of entries.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Fold(u64);
 
-/// Mixes a word into a state; the halves of the product are folded, so that high bits count too.
+/// Mixes a word into a hash state. XORing the halves of the product lets the high bits count too.
 pub(crate) fn fold(state: u64, word: u64) -> u64 {
     let product =
         u128::from(state ^ word ^ 0x9e37_79b9_7f4a_7c15) * u128::from(0xa076_1d64_78bd_642f_u64);
@@ -41,10 +42,10 @@ impl Hasher for Fold {
     }
 }
 
-/// A map with that hash.
+/// A `HashMap` that uses [`Fold`].
 pub(crate) type FastMap<K, V> = HashMap<K, V, BuildHasherDefault<Fold>>;
 
-/// Every different value once, numbered in the order of their coming.
+/// Stores each distinct value once, numbered in order of insertion.
 pub(crate) struct Interner<T> {
     values: Vec<T>,
     numbers: FastMap<T, u32>,

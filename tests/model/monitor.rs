@@ -1,18 +1,18 @@
 //! An exact linearizability checker for one register.
 //!
-//! It holds every linearization of the history so far, each as the last write that took effect and
-//! the set of those that did. Before each response any pending write may take effect, and the
-//! response then eliminates the linearizations that contradict it. If none is left, the history is
-//! not linearizable. A write with an unknown outcome stays pending forever, so it may take effect
-//! once, at any later time.
+//! The monitor holds every linearization of the history so far, each as the last write that took
+//! effect and the set of those that did. Before each response any pending write may take effect,
+//! and the response then eliminates the linearizations that contradict it. If none is left, the
+//! history is not linearizable. A write with an unknown outcome stays pending forever, so it may
+//! take effect once, at any later time.
 
-/// Writes that a history can have.
+/// The maximum number of writes in a history.
 pub(crate) const MAX_WRITES: usize = 4;
-/// Values of the register: the first one, and one for each write.
+/// The number of register values: the initial one, and one for each write.
 const LASTS: usize = MAX_WRITES + 1;
 
-/// Bit `last × 16 + taken` says that the history can be explained with write `last` as the last
-/// one that took effect (0: none did) and the set `taken` of writes that did.
+/// The possible linearizations. Bit `last × 16 + taken` of `ways` is set if one of them has applied
+/// the set of writes `taken`, ending with write `last` (0 for none).
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Monitor {
     ways: u128,
@@ -33,13 +33,13 @@ const fn way(last: usize, taken: usize) -> u128 {
 }
 
 impl Monitor {
-    /// A register that holds nothing or a first value. Which of the writes are deletes is said
-    /// beforehand, as a set.
+    /// Creates a register that is empty or holds an initial value. `deletes` is the bit set of the
+    /// writes that are deletes.
     pub(crate) const fn new(first_is_none: bool, deletes: u8) -> Self {
         Self { ways: way(0, 0), under_way: 0, deletes, first_is_none }
     }
 
-    /// A client sends write `write`, counted from 0.
+    /// Records that a client has sent write number `write`, counted from 0.
     pub(crate) fn invoke(&mut self, write: usize) {
         self.under_way |= 1 << write;
     }
@@ -54,8 +54,8 @@ impl Monitor {
         self.ways != 0
     }
 
-    /// A client reads what write `write` wrote (the first value: `Some(None)`), or that there is
-    /// nothing (`None`); whether that can be.
+    /// Records a read that found the value of a write, the initial value (`Some(None)`) or nothing
+    /// (`None`). Returns whether the history is still linearizable.
     pub(crate) fn read(&mut self, found: Option<Option<usize>>) -> bool {
         self.close();
         let deletes = self.deletes;
@@ -69,7 +69,7 @@ impl Monitor {
         self.ways != 0
     }
 
-    /// Lets writes under way take effect, in every order.
+    /// Lets the pending writes take effect, in every order.
     fn close(&mut self) {
         loop {
             let before = self.ways;

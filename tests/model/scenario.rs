@@ -1,9 +1,9 @@
-//! What can happen in one search: how many servers, which writes, how many faults of each kind.
+//! The bounds of one search: its servers, its writes, and the number of faults of each kind.
 
-/// What a client writes, once.
+/// A write that a client sends once.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Write {
-    /// To the needle with this number.
+    /// A put of the needle with this number.
     Put(usize),
     Delete(usize),
 }
@@ -16,7 +16,7 @@ impl Write {
     }
 }
 
-/// Needles in a world.
+/// The number of needles in the model.
 pub(crate) const NEEDLES: usize = 2;
 
 /// The bounds of a search. Everything that is not bounded here may happen at any time.
@@ -29,10 +29,10 @@ pub(crate) struct Scenario {
     pub(crate) moves: bool,
     /// Whether the move's target first fetches a staged copy, as from feature level 7.
     pub(crate) stages: bool,
-    /// What clients write, each once; equal ones in this order.
+    /// The writes, each of which is sent once. Equal writes are sent in this order.
     pub(crate) writes: Vec<Write>,
     pub(crate) faults: Faults,
-    /// The server of which an older directory is put back.
+    /// The server whose directory can be rolled back.
     pub(crate) put_back: usize,
     pub(crate) weakened: Option<Weakening>,
 }
@@ -40,33 +40,33 @@ pub(crate) struct Scenario {
 /// Where a missing replica can be replaced.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Elsewhere {
-    /// Nowhere yet: the leader waits for who is missing.
+    /// Nowhere yet: the leader waits for the missing server.
     Later,
-    /// Nowhere.
+    /// Nowhere: no other server has capacity.
     Nowhere,
     /// On another server, at once.
     Spare,
 }
 
-/// How often faults can happen.
+/// The maximum number of faults of each kind.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Faults {
-    /// A server ends and starts again; what was not synced may be lost.
+    /// A server crashes and restarts, and may lose unsynced records.
     pub(crate) crashes: u8,
-    /// The same, with an older copy of its directory.
+    /// A server restarts from an older copy of its directory.
     pub(crate) put_backs: u8,
     /// The leader considers a server failed, rightly or not, or ends a stuck epoch.
     pub(crate) seals: u8,
     pub(crate) compactions: u8,
     /// Changes of the masters' leader.
     pub(crate) leaders: u8,
-    /// A connection breaks, with one message on its way; the masters are asked for a new epoch.
+    /// A connection breaks and loses a message. The masters are asked for a new epoch.
     pub(crate) losses: u8,
     /// The operator cancels the move.
     pub(crate) cancellations: u8,
 }
 
-/// A rule that is broken.
+/// A rule of the protocol that a scenario breaks on purpose.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Weakening {
     EpochIsIgnored,
@@ -87,9 +87,9 @@ pub(crate) enum Weakening {
     AcknowledgedWhenSealed,
     /// A member forwards a write again when it does not know whether it arrived.
     WriteIsPassedOnAgain,
-    /// A new leader takes it that nobody has a lease which it did not grant.
+    /// A new leader assumes that only the leases it has granted exist.
     OldLeasesAreForgotten,
-    /// The target of a move takes its staged copy for the whole log.
+    /// The target of a move treats its staged copy as the complete log.
     StagedCopyIsComplete,
     /// The source of a move takes writes in the epoch that it shares with its target.
     WritesDuringHandover,

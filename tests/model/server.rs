@@ -10,17 +10,17 @@ use dulse_volume::replica::{
 
 use crate::scenario::{NEEDLES, Weakening, Write};
 
-/// What survives a crash.
+/// The state of a server that survives a crash.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Disk {
     config: VolumeConfig,
-    /// History and beginning of the log; its end is that of the records.
+    /// The log's history and start. Its end follows from `records`.
     log: LogExtent,
-    /// What a compaction left of the records before: the last put of each needle.
+    /// The last put of each needle among the compacted records.
     values: [Option<u8>; NEEDLES],
     /// The writes, by number.
     pub(crate) records: Vec<u8>,
-    /// As many of them survive for certain.
+    /// The number of records that are certain to survive a crash.
     synced: usize,
     /// `None` below feature level 5.
     pub(crate) standing: Option<StoredStanding>,
@@ -38,7 +38,7 @@ impl Disk {
         }
     }
 
-    /// The set of writes that it holds before `end`, compacted or not.
+    /// The bit set of the writes before `end`, compacted or not.
     pub(crate) fn writes_before(&self, end: LogIndex) -> u8 {
         let records = (self.log.begin.0..end.0).zip(&self.records).map(|(_, write)| write);
         records.chain(self.values.iter().flatten()).fold(0, |set, write| set | 1 << write)
@@ -59,16 +59,16 @@ pub(crate) struct Server {
     pub(crate) disk: Disk,
     /// The set of writes whose clients wait here for a response.
     pub(crate) clients: u8,
-    /// The directory as it was once.
+    /// An earlier copy of the directory, for a rollback.
     pub(crate) older: Option<Box<Disk>>,
-    /// The staged copy of a move, which no restart keeps.
+    /// The staged copy of a move, which a restart discards.
     pub(crate) staged: Option<Box<Disk>>,
 }
 
-/// What leaves a server.
+/// An output of a server.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Output {
-    /// With the records that the message speaks of.
+    /// A message, with the records that it refers to.
     Send(ServerId, Message, Vec<u8>),
     Response(u8),
     Copy(ServerId),
@@ -197,7 +197,7 @@ impl Server {
         is_due.then(|| self.step(Event::Synced, &[], None))
     }
 
-    /// Live needles of the committed part stay, tombstones go.
+    /// Compacts the committed part of the log: keeps live needles and drops tombstones.
     pub(crate) fn compact(&mut self, writes: &[Write]) -> bool {
         let committed = self.core.committed();
         let count = self.place(committed);
@@ -264,20 +264,20 @@ impl Server {
         is_first
     }
 
-    /// Starts again with that copy.
+    /// Restarts from the copy that `keep_older` has saved.
     pub(crate) fn put_back(&self) -> Option<Self> {
         let older = self.older.as_deref()?;
         let restarted = self.restarted(older, older.records.len());
         (*older != self.disk).then_some(Self { older: None, ..restarted })
     }
 
-    /// Forgets what no crash will ask for any more.
+    /// Normalizes the state that only a crash would read, once no crash can happen.
     pub(crate) fn forget_disk(&mut self) {
         self.fence();
         self.older = None;
     }
 
-    /// Whether its epoch has no part for it.
+    /// Whether the server has no role in its accepted epoch.
     pub(crate) fn is_outside(&self) -> bool {
         let target = VolumeState::Repairing { target: self.me.server };
         self.core.reads(true) == Reads::Refused

@@ -1,8 +1,8 @@
 //! Moves with a staged copy: the steps that they add, and the scenarios in which a vacuum, a
-//! cancellation, a new leader or a death falls between any two of them.
+//! cancellation, a new leader or a crash falls between any two of them.
 //!
-//! The model is more lenient than the product. A copy may be of any age when the leader takes it for
-//! ready, a vacuum is never postponed, and a cancelled copy stays until a repair installs it.
+//! The model is more lenient than the product. A copy may be of any age when the leader considers
+//! it ready, a vacuum is never postponed, and a cancelled copy stays until a repair installs it.
 
 use crate::{
     cases::{SMALL, holds},
@@ -48,8 +48,8 @@ impl Search {
         }
     }
 
-    /// Whether a primary holds writes back, because the move's target has become a member. The
-    /// leader's order makes it do so, and each poll brings that with the newest configuration.
+    /// Whether a primary holds writes back because the move's target has become a member. The
+    /// leader orders this in each poll, together with the newest configuration.
     pub(crate) fn is_handing_over(&self, world: &World, at: usize) -> bool {
         let accepted = &self.tables.servers.value(world.servers[at]).accepted;
         let is_ordered = world.is_leaving || accepted.epoch.0 < self.tables.epoch(world.config);
@@ -59,7 +59,7 @@ impl Search {
             && !self.scenario().is(Weakening::WritesDuringHandover)
     }
 
-    /// The promise about moves that is broken if nothing happens after `world`, if any.
+    /// The guarantee about moves that is violated if `world` is a final state, if any.
     pub(crate) fn unfinished_move(&self, world: &World) -> Option<&'static str> {
         let scenario = self.scenario();
         if !scenario.stages {
@@ -76,7 +76,7 @@ impl Search {
     }
 }
 
-/// The primary's replica moves to a spare server.
+/// A scenario in which the primary's replica moves to a spare server.
 fn staged_move(members: usize, writes: &[Write], faults: Faults) -> Scenario {
     Scenario {
         elsewhere: Elsewhere::Spare,
@@ -98,7 +98,7 @@ const NO_DEATH: Faults = Faults {
 };
 const RESTART: Faults = Faults { crashes: 1, ..NO_DEATH };
 const LOSS: Faults = Faults { seals: 1, ..NO_DEATH };
-/// The maximum number of states in a search with a death.
+/// The state limit of a search in which a server dies.
 const LARGE: usize = 10_000_000;
 
 #[test]

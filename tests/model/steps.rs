@@ -1,5 +1,5 @@
-//! Every step that can come next: what clients, the network, servers and the leader may do, and what
-//! may happen to them.
+//! Generates the successors of a state: the actions and faults of clients, the network, servers and
+//! the leader.
 
 use dulse_shared::wire::{LogReport, LogTip, VolumeState};
 use dulse_volume::replica::MessageBody;
@@ -10,7 +10,7 @@ use crate::{
     world::{Label, Search, Steps, World, bit},
 };
 
-/// More than any search needs, unless the plans go round in circles.
+/// More epochs than any search needs, unless the planner loops.
 const MAX_EPOCHS: u64 = 24;
 
 impl Search {
@@ -23,8 +23,8 @@ impl Search {
         }
     }
 
-    /// Every write is sent once, equal ones in their order. That another server passes it on is as if
-    /// it took longer to arrive.
+    /// Sends each write once, and equal writes in order. Forwarding by another server is equivalent
+    /// to a later arrival, so it is not modelled.
     fn write(&mut self, world: &World, at: usize, found: &mut Steps) {
         let is_repeated = self.scenario().is(Weakening::WriteIsPassedOnAgain);
         for write in 0..self.scenario().writes.len() {
@@ -58,7 +58,7 @@ impl Search {
         }
     }
 
-    /// A message of an epoch that the receiver has not accepted yet waits.
+    /// Delivers or loses messages. A message waits until its receiver has accepted its epoch.
     pub(crate) fn network(&mut self, world: &World, found: &mut Steps) {
         for number in world.first_messages(&self.tables) {
             let InFlight { from, to, message, .. } = self.tables.message(number);
@@ -76,7 +76,7 @@ impl Search {
                 continue;
             }
             if is_parted && self.scenario().is(Weakening::ReturnedKeepsItsEnd) {
-                // It has all that the first member has, and more.
+                // The receiver claims the first member's log tip, and keeps its extra records.
                 let tip = self.tables.reported(world.reports[from]).and_then(|first| first.tip);
                 self.pretend(&without, at, without.servers[at], tip, found);
             } else {
@@ -137,8 +137,8 @@ impl Search {
         self.pretend(world, at, server, Some(tip), found);
     }
 
-    /// The server says that it accepted the configuration and has a log like this, and goes on in its
-    /// old epoch.
+    /// Makes a server falsely report that it has accepted the configuration and that its log ends
+    /// at `tip`, while it continues in its old epoch.
     fn pretend(
         &mut self,
         world: &World,
@@ -179,8 +179,8 @@ impl Search {
         }
     }
 
-    /// The leader plans, whoever of the others is there. That it takes a member for lost, rightly or
-    /// not, happens as often as the scenario says.
+    /// Lets the leader plan, with and without the non-members reachable. The scenario limits how
+    /// often it considers a member failed, correctly or not.
     pub(crate) fn leader(&mut self, world: &World, found: &mut Steps) {
         let config = self.tables.configs.value(world.config);
         let (named, others): (Vec<usize>, Vec<usize>) =
@@ -238,7 +238,8 @@ impl Search {
         self.push(found, Label::Plan(config, lost), next, breaks);
     }
 
-    /// Who accepted the newest epoch has a lease whenever it asks. Only the end of others' matters.
+    /// Expires leases and changes the leader. A server in the newest epoch can always get a lease,
+    /// so only the expiry of the other servers' leases is a step.
     pub(crate) fn leases(&mut self, world: &World, found: &mut Steps) {
         let config = self.tables.configs.value(world.config);
         let newest = config.epoch.0;
@@ -254,8 +255,9 @@ impl Search {
                 self.push(found, Label::Server(what, at), next, None);
             }
         }
-        // In between nobody may lead. Servers then read without a lease if they accepted the newest
-        // epoch that the masters know, which is as if the old leader went on granting them.
+        // There may be no leader in between. Servers then read without a lease if they have
+        // accepted the newest epoch that the masters know, which is equivalent to the old leader
+        // still granting leases.
         if let Some(leaders) = world.left.leaders.checked_sub(1) {
             let mut next =
                 World { old_epoch: u8::try_from(newest).unwrap(), is_ready: false, ..*world };

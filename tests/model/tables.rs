@@ -1,4 +1,4 @@
-//! The values that worlds point to, and the product's code applied to them, each application once.
+//! Interns the values that states refer to, and memoizes the product's code on them.
 
 use std::{collections::BTreeMap, rc::Rc};
 
@@ -20,10 +20,10 @@ use crate::{
     server::{Output, Server},
 };
 
-/// Most servers in a world.
+/// The maximum number of servers.
 pub(crate) const SERVERS: usize = 4;
 
-/// A message on its way, with the records that it speaks of.
+/// A message in flight, with the records that it refers to.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct InFlight {
     pub(crate) from: u8,
@@ -32,7 +32,7 @@ pub(crate) struct InFlight {
     pub(crate) records: Vec<u8>,
 }
 
-/// What happens to a server.
+/// An input to a server.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Stimulus {
     Write(u8),
@@ -41,17 +41,17 @@ pub(crate) enum Stimulus {
     Deliver(u16),
     Sync,
     Configure(u32),
-    /// The file of the server with this number.
+    /// Copies the file of the server with this number.
     Copy(u32),
-    /// The same, though the server has not accepted the epoch in which it is to be copied.
+    /// Copies that file before the receiver has accepted the epoch that orders the copy.
     CopyEarly(u32),
-    /// The committed log of the server with this number, as a staged copy.
+    /// Stages the committed log of the server with this number.
     Stage(u32),
     Compact,
     KeepOlder,
 }
 
-/// What leaves a server, by numbers.
+/// An output of a server, in interned form.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Out {
     Send(u16),
@@ -72,19 +72,20 @@ impl Out {
     }
 }
 
-/// What a stimulus did.
+/// The result of a stimulus: the new server state and its outputs.
 #[derive(Clone, Debug)]
 pub(crate) struct Done {
     pub(crate) server: u32,
     pub(crate) outs: Rc<[Out]>,
 }
 
-/// A plan's part of a world.
+/// The part of a state on which a plan depends.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct PlanKey {
     pub(crate) config: u32,
     pub(crate) reports: [u16; SERVERS],
-    /// Whom the leader takes for lost, and who may have a lease.
+    /// Bit sets of the servers that the leader considers failed, and of those that may hold a
+    /// lease.
     pub(crate) lost: u8,
     pub(crate) leased: u8,
     pub(crate) is_stuck: bool,
@@ -98,7 +99,7 @@ pub(crate) struct Facts {
     pub(crate) epoch: u64,
     pub(crate) run: u64,
     pub(crate) is_primary: bool,
-    /// Whether it neither stores nor serves anything in its epoch.
+    /// Whether the server neither stores nor serves anything in its epoch.
     pub(crate) is_outside: bool,
     pub(crate) report: u16,
 }
@@ -168,7 +169,7 @@ impl Tables {
         }
     }
 
-    /// Lets something happen to a server; none if it cannot.
+    /// Applies a stimulus to a server. `None` if it is not possible.
     pub(crate) fn act(&mut self, server: u32, stimulus: Stimulus) -> Option<Done> {
         if let Some(done) = self.done.get(&(server, stimulus)) {
             return done.clone();
@@ -255,12 +256,12 @@ impl Tables {
         server.step(Event::Configured(Box::new(config)), &[], self.scenario.weakened)
     }
 
-    /// A message by number, from 1.
+    /// Looks up a message. Numbers start at 1.
     pub(crate) fn message(&self, number: u16) -> &InFlight {
         self.messages.value(u32::from(number) - 1)
     }
 
-    /// What is asked most often of a server.
+    /// Computes and caches the properties of a server that the search reads most often.
     pub(crate) fn facts(&mut self, server: u32) -> Facts {
         while self.facts.len() < self.servers.len() {
             let server = self.servers.value(u32::try_from(self.facts.len()).unwrap());
@@ -276,12 +277,12 @@ impl Tables {
         self.facts[server as usize]
     }
 
-    /// The same for a server that was asked for before.
+    /// The cached properties of a server. [`Tables::facts`] must have been called for it.
     pub(crate) fn facts_of(&self, server: u32) -> Facts {
         self.facts[server as usize]
     }
 
-    /// The number of a report, from 1.
+    /// Interns a report. Numbers start at 1.
     pub(crate) fn report(&mut self, report: LogReport) -> u16 {
         u16::try_from(self.reports.number(report) + 1).unwrap()
     }
@@ -291,7 +292,7 @@ impl Tables {
         Some(*self.reports.value(number))
     }
 
-    /// The run of the server that a report is of; 0 if there is none.
+    /// The run of the server that sent a report, or 0 if there is no report.
     pub(crate) fn run_of(&self, report: u16) -> u64 {
         self.reported(report).map_or(0, |report| report.run.0)
     }
@@ -300,7 +301,7 @@ impl Tables {
         self.configs.value(config).epoch.0
     }
 
-    /// The servers that a crash can leave.
+    /// The possible states of a server after a crash.
     pub(crate) fn crash(&mut self, server: u32) -> Rc<[u32]> {
         if let Some(left) = self.crashes.get(&server) {
             return left.clone();
@@ -311,7 +312,7 @@ impl Tables {
         left
     }
 
-    /// A server that nothing will read the disk of any more.
+    /// The server with its crash state normalized, for when no crash can happen any more.
     pub(crate) fn without_disk(&mut self, server: u32) -> u32 {
         if let Some(without) = self.diskless.get(&server) {
             return *without;
@@ -324,7 +325,7 @@ impl Tables {
         without
     }
 
-    /// What readers at a server find of each needle.
+    /// The result of reading each needle at a server.
     pub(crate) fn reads(&mut self, server: u32, has_lease: bool) -> [Option<Option<u8>>; NEEDLES] {
         let servers = &self.servers;
         let Scenario { writes, weakened, .. } = &self.scenario;
@@ -379,7 +380,7 @@ impl Tables {
         heard
     }
 
-    /// The configuration that the leader agrees on next.
+    /// The next configuration that the leader commits, if it differs.
     pub(crate) fn plan(&mut self, key: PlanKey) -> Option<u32> {
         if let Some(planned) = self.plans.get(&key) {
             return *planned;

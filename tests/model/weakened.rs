@@ -1,5 +1,5 @@
-//! Each rule is needed: without it clients see what no order of the writes explains, in the smallest
-//! scenario that shows it.
+//! Each rule is needed: without it, the history is not linearizable. Each test uses the smallest
+//! scenario that shows this.
 
 use crate::{
     explore::{Found, explore, explore_for},
@@ -7,16 +7,16 @@ use crate::{
     world::Search,
 };
 
-/// Most states of such a scenario.
+/// The state limit of these searches.
 const LIMIT: usize = 1_000_000;
 
-/// A read cannot be explained when the rule is broken, and nothing is wrong within the same bounds when
-/// it is kept.
+/// Asserts that a read is not linearizable without the rule, and that the same scenario holds with
+/// it.
 pub(crate) fn is_needed(weakening: Weakening, scenario: Scenario) {
     is_needed_for("a read cannot be explained", weakening, scenario);
 }
 
-/// `promise` is broken when the rule is, and nothing is wrong within the same bounds when it is kept.
+/// Asserts that `promise` is violated without the rule, and that the same scenario holds with it.
 pub(crate) fn is_needed_for(promise: &'static str, weakening: Weakening, scenario: Scenario) {
     let mut weakened = Search::new(scenario.clone().with(|s| s.weakened = Some(weakening)));
     match explore_for(&mut weakened, LIMIT, Some(promise)) {
@@ -29,13 +29,13 @@ pub(crate) fn is_needed_for(promise: &'static str, weakening: Weakening, scenari
     assert!(matches!(kept, Found::Nothing { .. }), "{weakening:?}: with all rules {kept:?}");
 }
 
-/// So many members, puts, crashes and losses of a server.
+/// A scenario with these numbers of members, puts, crashes and seals.
 fn scenario(members: usize, puts: usize, crashes: u8, seals: u8) -> Scenario {
     let faults = Faults { crashes, seals, ..Faults::default() };
     Scenario::new(members, &vec![Put(0); puts], faults)
 }
 
-/// The same, with no capacity for a new replica elsewhere.
+/// Like `scenario`, but no other server has capacity for a new replica.
 fn without_capacity(members: usize, puts: usize, crashes: u8, seals: u8) -> Scenario {
     scenario(members, puts, crashes, seals).with(|s| s.elsewhere = Elsewhere::Nowhere)
 }

@@ -1,5 +1,5 @@
-//! The world of the model: servers, messages on their way, what the leader knows and clients saw; and
-//! what follows at once when something happens in it.
+//! One state of the model: servers, messages in flight, the leader's knowledge and the clients'
+//! history. Also applies the immediate consequences of each step.
 
 use std::fmt;
 
@@ -15,29 +15,30 @@ use crate::{
     tables::{InFlight, Out, SERVERS, Stimulus, Tables, first_config, index_of, server_id},
 };
 
-/// Most messages on their way.
+/// The maximum number of messages in flight.
 const NET: usize = 16;
-/// What a broken promise is called when a client was told that its write is done.
+/// The violation that is reported if an acknowledgement is not linearizable.
 const RESPONSE: &str = "an acknowledged write cannot be explained";
 
-/// All there is, by the numbers of [`Tables`].
+/// One state of the model, as indexes into [`Tables`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct World {
     pub(crate) servers: [u32; SERVERS],
     pub(crate) config: u32,
-    /// What the leader heard last of each server; 0 for nothing.
+    /// The leader's latest report from each server, or 0 for none.
     pub(crate) reports: [u16; SERVERS],
     pub(crate) monitor: u32,
-    /// By sender and receiver, in the order of sending; 0 where there is none.
+    /// The messages in flight, ordered by sender and receiver and then by time. Free slots are 0.
     pub(crate) net: [u16; NET],
     /// Writes that were sent, and those that were forwarded twice.
     pub(crate) started: u8,
     pub(crate) repeated: u8,
     /// Servers that hold a lease.
     pub(crate) leases: u8,
-    /// Not 0 while an older leader, or no leader at all, may let servers read that accepted this epoch.
+    /// Nonzero while servers that accepted this epoch may still serve reads, under an earlier
+    /// leader or without one.
     pub(crate) old_epoch: u8,
-    /// Servers whose directory was put back and that were not made whole since.
+    /// Servers whose directory was rolled back, and that have not been repaired since.
     pub(crate) put_back: u8,
     /// Whether a connection broke in this epoch.
     pub(crate) is_stuck: bool,
@@ -45,11 +46,11 @@ pub(crate) struct World {
     pub(crate) is_leaving: bool,
     /// Whether this leader has heard that the staged copy is ready.
     pub(crate) is_ready: bool,
-    /// Faults that can still happen.
+    /// The remaining fault budget.
     pub(crate) left: Faults,
 }
 
-/// What happens next.
+/// A step between two states.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Label {
     Write(u8, usize),
@@ -84,13 +85,14 @@ impl fmt::Display for Label {
     }
 }
 
-/// A set of one server or write.
+/// The bit set of one server or write.
 pub(crate) const fn bit(number: usize) -> u8 {
     1 << number
 }
 
 impl World {
-    /// The first message between any two servers: they arrive in their order.
+    /// The first message of each connection. Only these can be delivered, because connections keep
+    /// order.
     pub(crate) fn first_messages(&self, tables: &Tables) -> impl Iterator<Item = u16> + use<> {
         let mut first = [0; NET];
         let mut last = (u8::MAX, u8::MAX);
@@ -105,7 +107,7 @@ impl World {
         first.into_iter().filter(|number| *number != 0)
     }
 
-    /// The world without this message: it arrived, or never will. There may be another like it.
+    /// Removes a message that was delivered or lost. An equal message may remain.
     pub(crate) fn taking(mut self, tables: &Tables, number: u16) -> Self {
         let at = self.net.iter().position(|other| *other == number);
         self.net[at.unwrap()] = 0;
@@ -113,7 +115,7 @@ impl World {
         self
     }
 
-    /// The world without some of the messages.
+    /// Removes the messages for which `is_gone` is true.
     pub(crate) fn without(mut self, tables: &Tables, is_gone: impl Fn(&InFlight) -> bool) -> Self {
         let mut is_changed = false;
         for slot in self.net.iter_mut().filter(|slot| **slot != 0) {
@@ -152,8 +154,8 @@ impl Search {
         &self.tables.scenario
     }
 
-    /// Lets something happen to a server, with all that follows at once; whether clients can have seen
-    /// that.
+    /// Applies a stimulus and its immediate consequences. Returns the new state, and whether the
+    /// history is still linearizable.
     fn act(&mut self, world: &World, at: usize, stimulus: Stimulus) -> Option<(World, bool)> {
         let done = self.tables.act(world.servers[at], stimulus)?;
         let mut next = *world;
@@ -173,8 +175,8 @@ impl Search {
             }
         }
         let facts = self.tables.facts(next.servers[at]);
-        // The leader hears of a restarted server when that asks for the configuration, and grants a
-        // lease to who accepted the newest one.
+        // The leader learns of a restart when the server requests the configuration, and grants a
+        // lease to a server that has accepted the newest one.
         let is_known = self.tables.run_of(next.reports[at]) == facts.run;
         if is_known || matches!(stimulus, Stimulus::Configure(_)) {
             next.reports[at] = facts.report;
@@ -185,7 +187,7 @@ impl Search {
         Some((next, can_be))
     }
 
-    /// One thing that can happen to a server, if it can.
+    /// Adds the step that applies a stimulus to a server, if it is possible.
     pub(crate) fn step(
         &mut self,
         found: &mut Steps,
@@ -199,7 +201,7 @@ impl Search {
         }
     }
 
-    /// One thing that can happen, and where it leads.
+    /// Adds a step, after dropping messages of past epochs and taking all harmless steps.
     pub(crate) fn push(
         &mut self,
         found: &mut Steps,
@@ -225,15 +227,15 @@ impl Search {
         found.push(Next { step, state, breaks });
     }
 
-    /// What may as well happen at once, which keeps the search small: nobody can tell whether it did, or
-    /// it only lets more be read.
+    /// Finds a step that can be taken at once, which keeps the search small. Such a step is
+    /// unobservable, or only allows more reads.
     fn harmless(&mut self, world: &mut World) -> Option<(usize, Stimulus)> {
         let config = world.config;
         let servers = 0..self.scenario().servers();
         if world.left.crashes == 0 && world.left.put_backs == 0 {
             for at in servers.clone() {
                 world.servers[at] = self.tables.without_disk(world.servers[at]);
-                // That a sync takes time is as if a message did.
+                // A slow sync is equivalent to a delayed message.
                 if self.tables.act(world.servers[at], Stimulus::Sync).is_some() {
                     return Some((at, Stimulus::Sync));
                 }
@@ -264,8 +266,7 @@ impl Search {
         })
     }
 
-    /// Whether the volume takes writes and every one is committed, as it has to be when nothing more
-    /// happens.
+    /// Whether the volume is writable and every write is committed, as required in a final state.
     fn is_well(&self, world: &World) -> bool {
         let config = self.tables.configs.value(world.config);
         let mut last = config.last_writable.iter().flat_map(|last| &last.members);

@@ -1,12 +1,11 @@
-//! The names that only one directory may use.
+//! Restricts certain APIs and crates to one directory.
 
 use crate::{
     paths::{lines_naming, named_paths},
     source::RustFile,
 };
 
-/// Paths that only some directory may name: where the rule holds, the forbidden prefixes, the
-/// directory that may, and why.
+/// A restriction: under `within`, only files under `allowed` may name the paths in `prefixes`.
 struct Door {
     within: &'static str,
     prefixes: &'static [&'static str],
@@ -35,7 +34,7 @@ const RAFT_HOME: &str = "master/raft/src/raft/";
 
 pub(crate) const RULES: [fn(&RustFile) -> Vec<String>; 2] = [doors, raft_stays_home];
 
-/// Production code goes through the doors.
+/// Reports production code that names a restricted path outside its allowed directory.
 fn doors(file: &RustFile) -> Vec<String> {
     let mut found = Vec::new();
     if file.is_test {
@@ -54,7 +53,7 @@ fn doors(file: &RustFile) -> Vec<String> {
     found
 }
 
-/// openraft's name appears in one directory, macros and tests included.
+/// Reports uses of openraft outside its directory, including those in macros and tests.
 fn raft_stays_home(file: &RustFile) -> Vec<String> {
     if file.path.starts_with(RAFT_HOME) || file.path.starts_with("tests/tidy/") {
         return Vec::new();

@@ -1,4 +1,4 @@
-//! What the manifests promise about builds: the tests reuse the libraries of `cargo build`, `--release` optimizes
+//! Checks the build settings: the tests reuse the libraries of `cargo build`, `--release` optimizes
 //! everything, and no example in a doc comment goes untested.
 
 use std::{collections::BTreeSet, process::Command};

@@ -6,8 +6,8 @@ use toml::Table;
 
 use crate::source::root;
 
-/// The directory of each library, and those directly beneath it. It may also depend on what is beneath those.
-/// The binary is above them all.
+/// Each library's directory and those directly beneath it. A library may also depend on what is
+/// beneath those. The binary is above them all.
 pub(crate) const CRATES: &[(&str, &[&str])] = &[
     ("routing", &["master", "volume", "s3", "client", "shared/process"]),
     ("backup/server", &["backup/rounds"]),
@@ -37,7 +37,7 @@ pub(crate) const CRATES: &[(&str, &[&str])] = &[
     ("codec", &[]),
 ];
 
-/// Their public names are stable. All other crates are internal.
+/// The crates whose public names are stable. All others are internal.
 const RELEASED: [&str; 8] =
     ["catalog", "client", "codec", "master", "postgres", "s3", "shared", "volume"];
 

@@ -1,4 +1,4 @@
-//! What the documents promise: links that lead somewhere, names that exist.
+//! Checks that the links and code names in the documents resolve.
 //!
 //! ARCHITECTURE.md names code as `` `volume/src/writer.rs` `` or, for something in it,
 //! `` `volume/src/writer.rs::put` `` (a function, method, type or constant). Both forms are checked
@@ -10,19 +10,19 @@ use syn::visit::{self, Visit};
 
 use crate::source::{RustFile, TextFile};
 
-/// The documents that trace what the program does through its code, and the words of the headings.
+/// The documents that trace an operation through the code, each with the words of its heading.
 const TRACES: [(&str, &str); 4] = [
     ("ARCHITECTURE.md", "one write"),
     ("ARCHITECTURE.md", "one read"),
     ("master/README.md", "assign"),
     ("volume/README.md", "opening a volume"),
 ];
-/// A trace with fewer stations skips some.
+/// A trace that names fewer functions has gaps.
 const MIN_TRACE_NAMES: usize = 5;
-/// One with more steps is not followed to its end.
+/// A trace with more steps is too long to follow.
 const MAX_TRACE_STEPS: usize = 12;
 
-/// Links between the files of the repository lead to files that exist.
+/// Reports relative links to files that do not exist.
 fn links(file: &TextFile, exists: &dyn Fn(&str) -> bool) -> Vec<String> {
     let mut found = Vec::new();
     for (index, line) in file.text.lines().enumerate() {
@@ -43,7 +43,7 @@ fn links(file: &TextFile, exists: &dyn Fn(&str) -> bool) -> Vec<String> {
     found
 }
 
-/// Links with a fragment lead to a heading of the page that they name.
+/// Reports links whose fragment matches no heading of the target page.
 fn anchors(file: &TextFile, pages: &[TextFile]) -> Vec<String> {
     let is_dead = |target: &&str| {
         let Some((path, fragment)) = target.split_once('#') else { return false };
@@ -66,7 +66,7 @@ fn link_targets(line: &str) -> Vec<&str> {
     after.filter_map(|rest| rest.split([')', ' ']).next()).collect()
 }
 
-/// `target`, written in the file `from`, as a path from the repository's root.
+/// Resolves the link `target` in the file `from` to a path from the repository's root.
 fn resolve(from: &str, target: &str) -> String {
     let dir = from.rsplit_once('/').map_or("", |(dir, _)| dir);
     let mut parts: Vec<&str> = Vec::new();
@@ -110,7 +110,7 @@ fn code_names(text: &str) -> Vec<CodeName> {
     found
 }
 
-/// Every name that a document gives to code exists.
+/// Reports code names in a document that do not exist.
 fn names_exist(file: &TextFile, code: &[RustFile]) -> Vec<String> {
     let mut found = Vec::new();
     for CodeName { line, path, name } in code_names(&file.text) {
@@ -152,7 +152,8 @@ fn defined_names(file: &RustFile) -> BTreeSet<String> {
     names.0
 }
 
-/// A trace: a heading with `word` in it, under which enough functions are named in few steps.
+/// Checks that the section whose heading contains `word` names enough functions in few enough
+/// steps.
 fn trace(text: &str, word: &str) -> Vec<String> {
     let is_start = |line: &&str| line.starts_with('#') && line.to_lowercase().contains(word);
     let Some(start) = text.lines().position(|line| is_start(&line)) else {

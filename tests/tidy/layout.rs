@@ -1,4 +1,4 @@
-//! What a source file looks like: its header, its length, its names.
+//! Checks each source file's header, length and names.
 
 use proc_macro2::Span;
 use syn::{
@@ -9,13 +9,13 @@ use syn::{
 
 use crate::source::RustFile;
 
-/// Longer files are two files: nobody holds more in mind. Test code is not counted.
+/// A longer file is hard to keep in mind, and must be split. Test code is not counted.
 const MAX_FILE_LINES: usize = 500;
 /// One screen: a longer function does several things.
 const MAX_FUNCTION_LINES: usize = 70;
-/// The fewest words that can say what a file owns.
+/// The minimum length of a header that states a file's responsibility.
 const MIN_HEADER_WORDS: usize = 4;
-/// Names that say nothing, so that everything ends up there.
+/// Vague module names, which attract unrelated code.
 const EMPTY_NAMES: [&str; 7] = ["utils", "util", "common", "helpers", "helper", "types", "misc"];
 
 pub(crate) const RULES: [fn(&RustFile) -> Vec<String>; 7] = [
@@ -68,8 +68,8 @@ fn function_length(file: &RustFile) -> Vec<String> {
     found
 }
 
-/// A getter is named after what it returns. The names of another's trait are not ours to choose,
-/// and in tests GET is a verb of HTTP.
+/// A getter is named after what it returns. Trait implementations are exempt because the trait
+/// chooses the name, and tests because GET is an HTTP method there.
 fn getters(file: &RustFile) -> Vec<String> {
     let mut found = Vec::new();
     if file.is_test {
@@ -85,7 +85,7 @@ fn getters(file: &RustFile) -> Vec<String> {
     found
 }
 
-/// No module or directory has a name that says nothing.
+/// No module or directory has one of the [`EMPTY_NAMES`].
 fn module_names(file: &RustFile) -> Vec<String> {
     let mut names: Vec<String> =
         file.path.trim_end_matches(".rs").split('/').map(str::to_owned).collect();
@@ -100,7 +100,7 @@ fn module_names(file: &RustFile) -> Vec<String> {
     names.iter().map(violation).collect()
 }
 
-/// `mod.rs` and `lib.rs` declare and re-export: whoever looks for logic looks at names.
+/// `mod.rs` and `lib.rs` only declare and re-export, so that logic can be found by file name.
 fn declarations_only(file: &RustFile) -> Vec<String> {
     let name = file.path.rsplit('/').next().unwrap_or_default();
     if file.is_test || !matches!(name, "mod.rs" | "lib.rs") {
@@ -155,7 +155,7 @@ fn plain_statements(file: &RustFile) -> Vec<String> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum NameOwner {
     Us,
-    /// It implements a trait's function; the trait, if it is ours, is looked at by itself.
+    /// The function implements a trait. A trait of this repository is checked at its definition.
     Trait,
 }
 

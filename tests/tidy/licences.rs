@@ -1,7 +1,7 @@
 //! Every dependency comes from cargo's registry under a licence that `deny.toml` allows.
 //!
-//! The same that `cargo deny check licenses sources` says, held here as well, so that it is
-//! checked where that program is not installed.
+//! This repeats `cargo deny check licenses sources`, so that the check also runs where that program
+//! is not installed.
 
 use std::process::Command;
 
@@ -14,11 +14,11 @@ struct Package {
     name: String,
     /// An SPDX expression; empty when the manifest names none.
     licence: String,
-    /// Where it comes from; `None` for a package of the workspace.
+    /// The package's source, or `None` for a member of the workspace.
     source: Option<String>,
 }
 
-/// Packages whose licence is not on the list, or that come from elsewhere.
+/// Reports packages whose licence is not allowed, or that are not from cargo's registry.
 fn refused(packages: &[Package], allow: &[String]) -> Vec<String> {
     let mut found = Vec::new();
     for Package { name, licence, source } in packages {
@@ -35,8 +35,8 @@ fn refused(packages: &[Package], allow: &[String]) -> Vec<String> {
     found
 }
 
-/// Whether the licences on the list satisfy an SPDX expression: `OR` leaves the choice, `AND`
-/// binds tighter and asks for both, `/` is an old way to write `OR`.
+/// Whether the allowed licences satisfy an SPDX expression. `OR` needs either, `AND` binds tighter
+/// and needs both, and `/` is an old spelling of `OR`.
 fn is_allowed(expression: &str, allow: &[String]) -> bool {
     let spaced = expression.replace('/', " OR ").replace('(', " ( ").replace(')', " ) ");
     let words: Vec<&str> = spaced.split_whitespace().collect();
@@ -82,7 +82,7 @@ fn one(words: &mut &[&str], allow: &[String]) -> bool {
     }
 }
 
-/// deny.toml's list.
+/// The licences that `deny.toml` allows.
 fn allow_list() -> Vec<String> {
     let text = std::fs::read_to_string(root().join("deny.toml")).unwrap();
     let table: toml::Table = text.parse().unwrap();

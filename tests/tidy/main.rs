@@ -1,9 +1,9 @@
-//! The repository's own rules, held by a test: what every source file looks like, which part may
-//! know which, and that the documents say what is there.
+//! Enforces the repository's structural rules: the layout of source files, the allowed
+//! dependencies, and valid references in the documents.
 //!
 //! Each rule is a function from files to violations. It runs over the repository, and has a test on
-//! a made-up bad input, which shows that it can fail. A violation is one line that names the file,
-//! the line and the remedy.
+//! a synthetic bad input to show that it can fail. A violation is one line that names the file, the
+//! line and the remedy.
 
 #![allow(
     clippy::unwrap_used,
@@ -27,7 +27,7 @@ mod platforms;
 mod source;
 mod tiers;
 
-/// Fails with every violation, one a line.
+/// Fails if there are violations, and prints one per line.
 #[track_caller]
 fn assert_tidy(violations: Vec<String>) {
     assert!(

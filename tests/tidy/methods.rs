@@ -1,5 +1,5 @@
-//! How much one type does: every method of a type sees every field of it, however many files the
-//! methods are spread over.
+//! Limits the number of methods of a type, because each method sees every field, however many files
+//! the methods are spread over.
 
 use std::collections::BTreeMap;
 
@@ -7,10 +7,10 @@ use syn::{ImplItem, Item, Type};
 
 use crate::source::RustFile;
 
-/// More than somebody can hold in mind: such a type is several.
+/// A type with more methods has several responsibilities, and must be split.
 const MAX_METHODS: usize = 40;
-/// The file and name of the one type that may have more. It is the public API, whose released
-/// methods can neither move nor go.
+/// The file and name of the only exempt type. It is the public API, whose released methods cannot
+/// be moved or removed.
 const EXEMPT: (&str, &str) = ("client/core/src/files/client.rs", "Client");
 
 /// No type has more than [`MAX_METHODS`] methods over all its `impl` blocks; those of traits are not
@@ -59,8 +59,8 @@ fn inherent_methods(item: &Item) -> Option<(String, usize)> {
     Some((name, block.items.iter().filter(is_method).count()))
 }
 
-/// The file that defines the type which an `impl` block at `path` is of: of several types with one
-/// name the nearest.
+/// The file that defines the type of an `impl` block at `path`. If several types have that name,
+/// the nearest one wins.
 fn home_of<'a>(path: &'a str, name: &str, definitions: &[(&'a str, String)]) -> &'a str {
     let shared = |other: &str| {
         let here = path.trim_end_matches(".rs");

@@ -11,13 +11,13 @@ use crate::{
     source::RustFile,
 };
 
-/// Longer chains of `use` are a name that imports itself, as in `use async_trait::async_trait`.
+/// A longer chain of `use` means that a name imports itself, as in `use async_trait::async_trait`.
 const MAX_HOPS: usize = 8;
 
 /// A file, or a module inside one.
 pub(crate) struct Module<'a> {
     pub(crate) file: &'a RustFile,
-    /// From the crate root, whose own path is empty.
+    /// The path from the crate root, whose own path is empty.
     path: Vec<String>,
     items: &'a [Item],
     imports: Vec<Import>,
@@ -45,7 +45,7 @@ pub(crate) struct Reference<'a> {
 }
 
 impl Module<'_> {
-    /// The top-level module that it is or lies in. `None` for the crate root.
+    /// The top-level module that is or contains this one. `None` for the crate root.
     pub(crate) fn top_level(&self) -> Option<&str> {
         self.path.first().map(String::as_str)
     }
@@ -90,7 +90,7 @@ impl<'a> Modules<'a> {
         self.0.values().filter(|module| !module.file.is_test)
     }
 
-    /// What `module` refers to in this crate. The modules inside it have their own references.
+    /// The references from `module` to its own crate, without those of its submodules.
     pub(crate) fn references(&'a self, module: &'a Module<'a>) -> Vec<Reference<'a>> {
         let items = module.items.iter().filter(|item| !matches!(item, Item::Mod(_)));
         let reference = |(path, line): (String, usize)| {
@@ -101,7 +101,7 @@ impl<'a> Modules<'a> {
         named_paths(items).into_iter().filter_map(reference).collect()
     }
 
-    /// `None` if the path leads out of the crate.
+    /// Resolves a path in `module`. `None` if it leads out of the crate.
     fn resolve(
         &'a self,
         mut module: &'a Module<'a>,
@@ -126,7 +126,7 @@ impl<'a> Modules<'a> {
         Some(Target::Module(module))
     }
 
-    /// What `name` means in `module`.
+    /// Resolves a single name in `module`.
     fn look_up(
         &'a self,
         module: &'a Module<'a>,

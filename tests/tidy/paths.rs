@@ -12,9 +12,9 @@ use crate::source::RustFile;
 
 /// One leaf of a `use` tree.
 pub(crate) struct Import {
-    /// A glob's ends in `*`.
+    /// The imported path, which ends in `*` for a glob.
     pub(crate) path: String,
-    /// The name that it binds, or `*`.
+    /// The name that the import binds, or `*`.
     pub(crate) name: String,
     line: usize,
 }

@@ -1,4 +1,5 @@
-//! Only a crate's `platform` module knows the operating system, so that a port has one place to look.
+//! Only a crate's `platform` module may depend on the operating system, so that a port has one
+//! place to look.
 
 use crate::{
     paths::named_paths,

@@ -1,9 +1,9 @@
-//! The repository as the rules see it: every text file, and the Rust ones parsed.
+//! Loads the repository's text files for the rules, and parses the Rust ones.
 //!
-//! Test code is told apart once, here: a file is a test file when it lies under a `tests`
-//! directory or is declared by a module behind `#[cfg(test)]`; in other files the items behind
-//! `#[cfg(test)]` are moved from [`RustFile::production`] to [`RustFile::test_items`]. Which rule
-//! applies to test code is for the rules to say.
+//! Test code is identified once, here. A file is a test file if it is under a `tests` directory or
+//! is declared by a module behind `#[cfg(test)]`. In other files, the items behind `#[cfg(test)]`
+//! are moved from [`RustFile::production`] to [`RustFile::test_items`]. Each rule decides whether
+//! it applies to test code.
 //!
 //! These tests are not optimized, so avoid what is slow: parsing twice, cloning a tree, and
 //! `Spanned::span`, which converts a whole node back into tokens.
@@ -96,7 +96,7 @@ pub(crate) fn check_each_directory(rules: fn(&[RustFile]) -> Vec<String>) -> Vec
     })
 }
 
-/// Parses one file; a file that does not parse fails the test that asked for it.
+/// Parses one file, and panics on a syntax error.
 pub(crate) fn parse(path: &str, text: &str) -> RustFile {
     let file = syn::parse_file(text)
         .unwrap_or_else(|error| panic!("{path}:{}: {error}", error.span().start().line));
@@ -145,7 +145,7 @@ fn is_test_only(attributes: &[Attribute]) -> bool {
     })
 }
 
-/// Where the modules that the file at `path` declares lie.
+/// The directory of the submodules that the file at `path` declares.
 fn child_dir(path: &str) -> String {
     let (dir, name) = path.rsplit_once('/').unwrap_or(("", path));
     match name {
@@ -201,7 +201,7 @@ fn walk(dir: &Path, relative: &str, extension: &str, found: &mut Vec<TextFile>) 
     }
 }
 
-/// Directories that hold nothing anybody wrote.
+/// Whether a directory holds only generated files.
 fn is_left_out(name: &str) -> bool {
     name == ".git" || name == "target" || name == "proptest-regressions"
 }

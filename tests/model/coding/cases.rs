@@ -1,4 +1,4 @@
-//! With every condition in place, no order of events breaks a promise.
+//! With every safety condition in place, no order of events violates a guarantee.
 
 use super::{
     scenario::{
@@ -10,13 +10,14 @@ use super::{
 };
 use crate::explore::{Found, explore};
 
-/// Most states of a search that runs by default.
+/// The state limit of a search that runs by default.
 pub(super) const LIMIT: usize = 1_000_000;
 
-/// The same for the larger ones.
+/// The state limit of the larger searches.
 pub(super) const DEEP_LIMIT: usize = 6_000_000;
 
-/// Searches all states, of which one must have completed the scenario.
+/// Explores all states, and asserts that none violates a guarantee and at least one completes the
+/// scenario.
 pub(super) fn holds_within(limit: usize, scenario: Scenario) {
     let mut search = Search::new(scenario);
     match explore(&mut search, limit) {

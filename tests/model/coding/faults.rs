@@ -1,4 +1,5 @@
-//! What happens to servers, shards and masters, and how many losses the volume has to survive.
+//! The faults of servers, shards and masters, and the number of losses that the volume must
+//! survive.
 
 use super::{
     search::{Search, Steps, offer},
@@ -69,7 +70,8 @@ impl Search {
         world
     }
 
-    /// The replication setting's until the log has grown, then those of the narrowest code in use.
+    /// The number of losses that the volume must survive: as many as its replication allows until
+    /// the log has gained replicas, then the lowest parity count of the codes in use.
     fn tolerated_losses(&self, world: &World) -> usize {
         let config = self.tables.config(world.config);
         let opened =
@@ -97,7 +99,7 @@ fn master_steps(world: &World, steps: &mut Steps) {
     if let Some(next) =
         world.spend(|faults| &mut faults.restores).filter(|_| config != world.config)
     {
-        // No request outlasts the restoration of the masters that sent it.
+        // A restore of the masters drops all requests that they had sent.
         let (old_config, old_poll, delayed) = Default::default();
         let next = World { config, is_restored: true, old_config, old_poll, delayed, ..next };
         offer(steps, Step::RestoreMasters, Some(next));

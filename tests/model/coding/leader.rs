@@ -33,13 +33,13 @@ use crate::{
     tables::{index_of, server_id},
 };
 
-/// What a server tells of itself.
+/// A server's response to a poll.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 struct Report {
     run: u8,
-    /// Its accepted epoch and its base.
+    /// The replica's accepted epoch and its base.
     replica: Option<(u8, Option<u8>)>,
-    /// The epoch of assignment, and whether the shard is corrupt.
+    /// For each shard, the epoch of its assignment and whether it is corrupt.
     shards: [[Option<(u8, bool)>; SHARDS]; GENERATIONS],
     encodings: [Option<Job>; GENERATIONS],
     verifications: [Option<Job>; GENERATIONS],
@@ -52,7 +52,7 @@ struct Plan {
     is_settled: bool,
 }
 
-/// The plans for every configuration and poll so far.
+/// A cache of the plan for each configuration and poll.
 #[derive(Default)]
 pub(super) struct Planner {
     polls: RefCell<Interner<Poll>>,
@@ -187,7 +187,8 @@ impl Search {
         }
     }
 
-    /// The conditions that apply to every volume, coded or not.
+    /// Whether the server's replica is surplus, by the conditions that apply to coded and
+    /// replicated volumes alike.
     fn is_surplus(&self, world: &World, server: u8) -> bool {
         let config = self.tables.config(world.config);
         let epoch = |server| world.replica(server).map(|replica| self.tables.epoch(replica.config));
@@ -311,7 +312,7 @@ impl Search {
         plan_discards(&view).into_iter().map(discard).collect()
     }
 
-    /// The facts, in which every holder has an intact shard if the rule is removed.
+    /// The view's facts. If `rule` is removed, every holder appears to have an intact shard.
     fn completed_unless(&self, rule: Rule, view: &CodingView<'_>) -> VolumeFacts {
         let mut facts = view.facts.clone();
         if !self.keeps(rule) {
@@ -324,7 +325,8 @@ impl Search {
     }
 }
 
-/// A missing or corrupt shard, or else the last one, goes to any server that holds no other.
+/// The possible rebuilds: a missing or corrupt shard, or else the last one, on any server that
+/// holds no other shard.
 fn rebuild_targets(config: &VolumeConfig, poll: &Poll) -> Vec<ShardAt> {
     let Some(generation) = active(config) else { return Vec::new() };
     let is_damaged = |at: &ShardAt| {

@@ -1,4 +1,4 @@
-//! What must hold in every state and for every step.
+//! The guarantees that must hold in every state and for every step.
 
 use dulse_shared::wire::{CodingStage, Conversion, VolumeConfig};
 
@@ -24,7 +24,7 @@ const MEMBER_STRANDED: &str = "a member is stranded although the masters are up 
 
 const ALL_SERVERS: u8 = (1 << SERVERS) - 1;
 
-/// How many arbitrary losses are survived, up to the one that two replicas survive.
+/// How many arbitrary losses the volume survives, capped at one, as with two replicas.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Tolerance {
     Lost,
@@ -105,7 +105,7 @@ impl Search {
         self.scenario.version_after(world.writes)
     }
 
-    /// Whether a content has every live needle.
+    /// Whether `content` includes every live needle.
     fn is_current(&self, world: &World, content: Version) -> bool {
         self.acknowledged(world).is_none_or(|version| content == Some(version))
     }
@@ -119,7 +119,8 @@ impl Search {
         })
     }
 
-    /// Members of the last writable epoch count, because the next seal takes them back.
+    /// Whether some replica can serve the volume. Members of the last writable epoch count, because
+    /// the next seal takes them back.
     fn is_readable(&self, world: &World) -> bool {
         let config = self.tables.config(world.config);
         let mut replicas =
@@ -144,7 +145,8 @@ impl Search {
             })
     }
 
-    /// Whether the shard's holder has it intact. Another file of it adds tolerance only by accident.
+    /// Whether the shard's assigned holder has it intact. A copy on another server adds tolerance
+    /// only by accident.
     fn holder_has(&self, world: &World, shard: ShardAt, decided_in: ConfigId) -> bool {
         let current = self.tables.config(world.config);
         let is_listed = listed(&current, shard.generation).is_some();
@@ -154,7 +156,8 @@ impl Search {
         at.and_then(|at| world.shard(at)).is_some_and(|file| file.health == Health::Intact)
     }
 
-    /// Tolerance is measured twice: for what the cluster can serve, and for what its disks hold at all.
+    /// Whether a step lowers the fault tolerance, either of the data that can be served or of the
+    /// data on disk.
     fn lowers_tolerance(&self, before: &World, after: &World) -> bool {
         let served = |world: &World| {
             let config = self.tables.config(world.config);

@@ -1,4 +1,4 @@
-//! The replication protocol in the abstract: writes, epochs, and how a server becomes a member.
+//! An abstract model of replication: writes, epochs, and how a server becomes a member.
 
 use dulse_master::cluster_state::NextEpoch;
 use dulse_shared::wire::{Conversion, Member};
@@ -43,7 +43,7 @@ impl Search {
         }
     }
 
-    /// The world in which a replica reports the masters' epoch, unless it is ahead of them.
+    /// Lets a replica accept the masters' epoch. `None` if the replica is ahead of them.
     fn accept(&self, world: &World, server: u8) -> Option<World> {
         let replica = world.replica(server)?;
         let accepted = self.tables.epoch(replica.config);
@@ -134,7 +134,8 @@ impl Search {
         next
     }
 
-    /// What follows once all members have reported their logs in a read-only epoch.
+    /// Adds the repair steps that are possible once all members have reported their logs in a
+    /// read-only epoch.
     fn repair_steps(&self, world: &World, steps: &mut Steps) {
         let config = self.tables.config(world.config);
         let report = |world: World, server| {
@@ -179,7 +180,7 @@ impl Search {
         }
     }
 
-    /// A former member takes the records that it lacks. A stub neither gives nor takes uploads.
+    /// Copies the missing records to a former member. A stub can neither send nor receive uploads.
     fn catch_up(&self, world: &World, from: u8, to: u8) -> Option<World> {
         let mut next = self.accept(world, to).filter(|next| self.has_tip(next, to))?;
         let source = next.replica(from)?;

@@ -2,7 +2,7 @@
 
 use dulse_shared::wire::ErasureCode;
 
-/// Every code of the model has this many data shards.
+/// The number of data shards in every code of the model.
 pub(super) const DATA_SHARDS: usize = 2;
 
 /// The holders of a generation, by shard number. Servers 0 and 1 are the first members.
@@ -20,7 +20,7 @@ pub(super) fn code_of(holders: Holders) -> ErasureCode {
     ErasureCode::new(DATA_SHARDS as u8, parity as u8).unwrap()
 }
 
-/// What the policy or an operator asks for.
+/// An operation that the policy or an operator requests.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Operation {
     Encode(Holders),
@@ -38,9 +38,9 @@ pub(super) enum Write {
 /// How often each event may happen.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Faults {
-    /// A server and its disk are lost for good.
+    /// A server and its disk are lost permanently.
     pub(super) losses: u8,
-    /// A shard becomes corrupt, and its holder knows.
+    /// A shard becomes corrupt, and its holder detects that.
     pub(super) corruptions: u8,
     /// A server is unreachable, and may return with its files.
     pub(super) absences: u8,
@@ -49,7 +49,8 @@ pub(super) struct Faults {
     pub(super) miscodings: u8,
     /// A write is on all members' disks, but commits only with the next writable epoch.
     pub(super) late_commits: u8,
-    /// A member is drained, though not by restored masters. It keeps its replica until that is surplus.
+    /// A member is drained, except by restored masters. The server keeps its replica until it is
+    /// surplus.
     pub(super) moves: u8,
     /// A member's replica is replaced by a whole-file copy.
     pub(super) copies: u8,
@@ -90,7 +91,8 @@ pub(super) enum Rule {
     AddTombstones,
     /// A stub must have the live set of the replica that it replaces.
     CompareDigests,
-    /// Its needles must also have the same versions, which a digest of keys and sizes does not show.
+    /// A stub's needles must also have the same versions, which a digest of keys and sizes does not
+    /// show.
     CompareVersions,
     /// A swap requires that the accepted configuration still asks for it.
     RecheckAtSwap,
@@ -98,7 +100,8 @@ pub(super) enum Rule {
     ConfirmBeforeCopy,
     /// A stranded stub is not admitted as an equal replica.
     StrandedReportsNoTip,
-    /// A stranded member is not left out as damaged, so no epoch opens: its log may be the longest.
+    /// A stranded member is not dropped as damaged, because its log may be the longest. No epoch
+    /// opens meanwhile.
     StrandedMemberStays,
     /// The leader counts a replica's report only for the epoch that it names.
     ReportsOfThisEpoch,
@@ -117,7 +120,7 @@ pub(super) enum Rule {
     HeedOtherReplicas,
     /// The leader spares shards that were assigned in its epoch or later.
     LeaderSparesNewShards,
-    /// So does the holder, by the epoch of the decision.
+    /// The holder also spares shards that were assigned in the epoch of the decision or later.
     HolderSparesNewShards,
     /// A shard is adopted only in the epoch in which it was ordered.
     AdoptInSameEpoch,
@@ -131,7 +134,7 @@ pub(super) enum Rule {
 pub(super) struct Scenario {
     /// The holders of the first generation, if the volume starts coded.
     pub(super) coded: Option<Holders>,
-    /// In this order, each at any time at which the product accepts it. So are the writes.
+    /// The operations in order. Each can happen whenever the product accepts it, as can each write.
     pub(super) operations: Vec<Operation>,
     pub(super) writes: Vec<Write>,
     pub(super) faults: Faults,

@@ -20,7 +20,7 @@ use crate::{
 /// The steps from one state, each with the evidence on which it was decided.
 pub(super) type Steps = Vec<(Step, World, Evidence)>;
 
-/// Adds a step that is possible, and is decided at the moment at which it is taken.
+/// Adds a step, if it is possible, that is decided on current evidence.
 pub(super) fn offer(steps: &mut Steps, step: Step, next: Option<World>) {
     steps.extend(next.map(|next| (step, next, Evidence::Current)));
 }

@@ -1,4 +1,4 @@
-//! What a volume server does with orders and discards, and how a member converts its replica.
+//! Models how a volume server executes orders and discards, and how a member converts its replica.
 
 use dulse_shared::wire::{CodingStage, Conversion, Generation};
 
@@ -12,8 +12,8 @@ use super::{
     },
 };
 
-/// What the holders among `servers` can reconstruct. Shards of different contents, and wrong parity, fail
-/// the needle's checksum.
+/// The content that the holders among `servers` can reconstruct. Mixing shards of different
+/// contents, or using wrong parity, fails the needle's checksum.
 pub(super) fn read_base(world: &World, generation: &Generation, servers: u8) -> Option<Version> {
     let shards = shards_of(generation).filter(|at| servers & 1 << at.server != 0);
     let intact =
@@ -62,7 +62,7 @@ impl Search {
         }
     }
 
-    /// The effect of a message, unless it is refused.
+    /// Applies a message. `None` if it is refused.
     pub(super) fn deliver(&self, world: &World, message: Message) -> Option<World> {
         match message {
             Message::Propose(number) => {
@@ -82,7 +82,7 @@ impl Search {
         }
     }
 
-    /// What its accepted configuration asks of a replica.
+    /// The conversion that a replica's accepted configuration requires.
     pub(super) fn conversion(&self, replica: Replica) -> Conversion {
         let config = self.tables.config(replica.config);
         let base = replica.base.map(generation_id);

@@ -1,4 +1,4 @@
-//! Configurations and commands by number, and what `ClusterState::apply` makes of them.
+//! Interns configurations and commands, and applies them with `ClusterState::apply`.
 
 use std::{cell::RefCell, rc::Rc};
 
@@ -111,7 +111,7 @@ pub(super) fn active(config: &VolumeConfig) -> Option<&Generation> {
     config.coding.as_deref()?.active()
 }
 
-/// Where a generation's shards are supposed to be.
+/// The assigned locations of a generation's shards.
 pub(super) fn shards_of(generation: &Generation) -> impl Iterator<Item = ShardAt> + Clone {
     let index = generation_index(generation.id);
     let at =
@@ -119,7 +119,7 @@ pub(super) fn shards_of(generation: &Generation) -> impl Iterator<Item = ShardAt
     generation.holders.iter().copied().zip(0..).map(at)
 }
 
-/// A server in its present run.
+/// The `Member` for a server's current run.
 pub(super) fn member(world: &World, server: u8) -> Member {
     let run = Incarnation(world.server(server).run.into());
     Member { server: server_id(server.into()), run }

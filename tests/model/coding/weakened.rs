@@ -1,4 +1,5 @@
-//! Each safety condition, removed: either a promise breaks, or another condition covers it.
+//! Removes each safety condition in turn: either a guarantee is violated, or another condition
+//! covers it.
 
 use super::{
     cases::{DEEP_LIMIT, LIMIT, holds_within},
@@ -30,13 +31,13 @@ fn breaks_within(limit: usize, scenario: Scenario, expected: &str) {
     }
 }
 
-/// The promise breaks without the rule, and none breaks within the same bounds with it.
+/// Asserts that `promise` is violated without the rule, and that the same scenario holds with it.
 fn is_needed(rule: Rule, scenario: Scenario, promise: &str) {
     breaks(scenario.clone().without(&[rule]), promise);
     holds_within(LIMIT, scenario);
 }
 
-/// Within these bounds either rule suffices, and the promise breaks without both.
+/// Asserts that either rule suffices in this scenario, and that `promise` is violated without both.
 fn cover_each_other(rules: [Rule; 2], scenario: &Scenario, promise: &str) {
     breaks(scenario.clone().without(&rules), promise);
     for rule in rules {

@@ -13,9 +13,9 @@ pub(super) type Version = Option<u8>;
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Replica {
-    /// The configuration that it has accepted.
+    /// The configuration that the replica has accepted.
     pub(super) config: ConfigId,
-    /// The number of writes in its log.
+    /// The number of writes in the replica's log.
     pub(super) log: u8,
     pub(super) version: Version,
     /// The generation of a stub.
@@ -27,12 +27,13 @@ pub(super) struct Replica {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Output {
     pub(super) base: Option<u8>,
-    /// As the shards have it.
+    /// The needle's version in the shards.
     pub(super) version: Version,
     pub(super) evidence: Evidence,
 }
 
-/// No protocol can react to a loss between a check and the step that it allows.
+/// Whether a server was lost between a check and the step that it allows. No protocol can react to
+/// such a loss.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) enum Evidence {
     Current,
@@ -50,7 +51,7 @@ pub(super) struct Shard {
 pub(super) enum Health {
     Intact,
     Corrupt,
-    /// Wrong parity with valid page checksums: its holder takes it for intact.
+    /// Wrong parity with valid page checksums, so the holder considers the shard intact.
     Miscoded,
 }
 
@@ -84,7 +85,7 @@ pub(super) struct Server {
     pub(super) verifications: [Option<Job>; GENERATIONS],
 }
 
-/// A shard file.
+/// The location of a shard file.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) struct ShardAt {
     pub(super) server: u8,
@@ -92,7 +93,7 @@ pub(super) struct ShardAt {
     pub(super) number: u8,
 }
 
-/// What a leader sends, with the configuration that it decided on.
+/// A message from a leader, with the configuration on which it was decided.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) enum Message {
     /// The number of a `Recoding` in the tables.
@@ -118,9 +119,9 @@ pub(super) enum Message {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct World {
     pub(super) servers: [Server; SERVERS as usize],
-    /// What the masters have committed.
+    /// The configuration that the masters have committed.
     pub(super) config: ConfigId,
-    /// What a deposed leader believes, or what a backup of the masters holds.
+    /// The configuration of a deposed leader, or of a backup of the masters.
     pub(super) old_config: Option<ConfigId>,
     pub(super) is_restored: bool,
     /// The number of a poll in the tables, and the servers whose reports are taken from it.
@@ -130,7 +131,7 @@ pub(super) struct World {
     pub(super) operations: u8,
     pub(super) writes: u8,
     pub(super) has_uncommitted_write: bool,
-    /// What may still happen.
+    /// The remaining fault budget.
     pub(super) faults: Faults,
     pub(super) losses: u8,
     pub(super) is_beyond_tolerance: bool,
@@ -174,7 +175,7 @@ impl World {
         (0..SERVERS).filter(|server| self.is_up(*server)).map(|server| 1 << server).sum()
     }
 
-    /// The world after one of the faults that may still happen.
+    /// Spends one fault from the budget. `None` if none is left.
     pub(super) fn spend(&self, budget: fn(&mut Faults) -> &mut u8) -> Option<Self> {
         let mut next = *self;
         let left = budget(&mut next.faults);

@@ -1,4 +1,4 @@
-//! The scenarios in which no order of events breaks a promise, outside the known windows.
+//! The scenarios in which no order of events violates a guarantee, outside the known windows.
 
 use super::{
     scenario::{
@@ -12,7 +12,7 @@ use super::{
 };
 use crate::explore::{Found, explore};
 
-/// Most states of a search.
+/// The state limit of a search.
 pub(super) const LIMIT: usize = 8_000_000;
 
 pub(super) fn holds(scenario: Scenario) {

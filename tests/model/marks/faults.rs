@@ -79,7 +79,7 @@ impl Search {
         let with = |snapshot| Some(World { snapshot: Some(snapshot), ..*world });
         for (at, machine) in (0..).zip(world.machines).take(self.scenario.servers) {
             if world.budget.left(Incident::Rollback) > 0 {
-                // Without their memory, equal disks have one number.
+                // Drop the in-memory state, so that equal disks are interned as one machine.
                 let stop = Input::Restart { run: 0, lost_records: 0 };
                 let (machine, _) = self.tables.react(machine, stop, &self.scenario).unwrap();
                 offer(steps, Step::CopyDisk(at.into()), with(Snapshot::Disk { at, machine }));
@@ -104,7 +104,8 @@ impl Search {
         (!is_mere_crash).then_some(next)
     }
 
-    /// Only within one run: the masters refuse the heartbeats of an earlier one.
+    /// Reverts a server to a memory snapshot of the same run. The masters refuse the heartbeats of
+    /// an earlier run.
     fn restore_memory(&self, world: &World, at: usize, machine: u32) -> Option<World> {
         let mut next = world.spend(Incident::Revert)?;
         next.machines[at] = machine;
@@ -122,7 +123,7 @@ impl Search {
         (masters != world.masters).then_some(next)
     }
 
-    /// The volume is lost if no other server has a replica.
+    /// Forgets a server. The volume is lost if no other server has a replica.
     fn forget(&self, world: &World, at: usize) -> Option<World> {
         let mut next = world.spend(Incident::Forget)?;
         next.forgotten |= bit(at);

@@ -20,7 +20,7 @@ pub(super) struct Machine {
     pub(super) me: Member,
     pub(super) replica: Option<Server>,
     pub(super) set_aside: Vec<Disk>,
-    /// The last epoch in which it takes no writes, and asks for another.
+    /// The last epoch in which the replica refuses writes and requests a new epoch.
     pub(super) stuck_in: Option<Epoch>,
 }
 
@@ -37,7 +37,7 @@ pub(super) struct Status {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Commit {
     pub(super) report: CommitReport,
-    /// The writes that it covers, for the oracle.
+    /// The writes that the commit covers, for the oracle.
     pub(super) writes: u8,
 }
 
@@ -144,7 +144,7 @@ impl Machine {
         self.stuck_in = None;
     }
 
-    /// Before a reset, files that are set aside change places with the replica.
+    /// Swaps the replica with a set of files that was set aside, before a reset.
     pub(super) fn put_back(&mut self, index: usize) {
         let mut disk = self.set_aside.remove(index);
         disk.standing = disk.standing.map(|stored| StoredStanding { was_stale: true, ..stored });
@@ -152,7 +152,7 @@ impl Machine {
         self.replica = Some(Server::started(self.me, disk));
     }
 
-    /// Supports two writes, each to its own needle.
+    /// Compacts the replica. Supports two writes, each to its own needle.
     pub(super) fn vacuum(&mut self) -> Option<()> {
         let replica = self.replica.as_mut()?;
         replica.compact(&[Write::Put(0), Write::Put(1)]).then(|| replica.fence())

@@ -22,11 +22,11 @@ pub(super) struct Masters {
     pub(super) marked: u8,
 }
 
-/// What heartbeats tell the leader when it plans.
+/// The leader's view of the servers, from their heartbeats.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Topology {
     pub(super) runs: [u8; SERVERS],
-    /// Sets of servers.
+    /// Bit sets of servers: the unreachable ones, and those with a replica.
     pub(super) unreachable: u8,
     pub(super) with_replica: u8,
     pub(super) is_stuck: bool,

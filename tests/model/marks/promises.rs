@@ -1,4 +1,5 @@
-//! The oracle: what no step may do, and the ledger of what the known windows excuse.
+//! The oracle: the guarantees that every step must keep, and the ledger of what the known windows
+//! excuse.
 
 use super::{
     faults::EPOCHS_PER_RESET,
@@ -62,8 +63,9 @@ impl Search {
             && acknowledged & !(exposed | abandoned | machine.writes) != 0
     }
 
-    /// A repaired replica is rightly stale until it hears of the open. So is one that lacks a revived write, once the
-    /// mark covers that.
+    /// Whether a replica is stale without cause. A repaired replica is correctly stale until it
+    /// learns that the epoch has opened. So is one that lacks a revived write, once the mark covers
+    /// that write.
     fn is_falsely_stale(&self, world: &World, at: usize) -> bool {
         let machine = self.machine(world, at);
         let volume = self.volume(world);
@@ -73,7 +75,8 @@ impl Search {
             && has(volume.last_open & !world.ledger.rolled_back, at)
     }
 
-    /// After a cancelled drain, an uncommitted write that no replica has is kept too.
+    /// Whether files were set aside without cause. After a cancelled drain, an uncommitted write
+    /// that no replica has is a cause too.
     fn is_falsely_set_aside(&self, world: &World) -> bool {
         let causes = [Incident::Rollback, Incident::Revert, Incident::Reset];
         let in_place = (0..SERVERS).fold(0, |set, at| set | self.machine(world, at).writes);
@@ -85,8 +88,9 @@ impl Search {
             && causes.into_iter().all(|cause| self.count(world, cause) == 0)
     }
 
-    /// At rest, all members serve the same committed log, and it is writable if there are enough servers. A cancelled
-    /// drain has left no replica behind.
+    /// Whether the volume has failed to recover by itself. At rest, all members must serve the same
+    /// committed log, which is writable if there are enough servers. A cancelled drain must leave
+    /// no replica behind.
     fn needs_operator(&self, world: &World) -> bool {
         let volume = self.volume(world);
         let intact = volume.last_open & !world.ledger.rolled_back & !world.forgotten;
@@ -125,8 +129,8 @@ impl Search {
         world.ledger.exposed &= !volume.marked;
     }
 
-    /// A repair can still truncate the chosen replica before it hears of the reset. It is then rightly stale, and the
-    /// operator chooses again.
+    /// Records a repair that truncated the chosen replica before it learned of the reset. The
+    /// replica is then correctly stale, and the operator chooses again.
     pub(super) fn note_overtaken_reset(&self, world: &mut World) {
         let volume = self.volume(world);
         let chosen = self.machine(world, volume.last_open.trailing_zeros() as usize);

@@ -1,6 +1,6 @@
 //! The bounds of one search, and the rules that it may break.
 
-/// Something that happens a limited number of times.
+/// An event that can happen a limited number of times.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Incident {
     /// A client uploads a new needle.
@@ -22,7 +22,8 @@ pub(super) enum Incident {
     Vacuum,
     /// A commit report is delayed for any time.
     LateReport,
-    /// The drain is cancelled, as is a move whose target is unreachable. The next one begins it again.
+    /// The drain is cancelled, like a move whose target is unreachable. The next such incident
+    /// restarts the drain.
     CancelDrain,
 }
 
@@ -47,7 +48,8 @@ impl Budget {
 /// A rule that a scenario can leave out.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Rule {
-    /// Without it, replicas run as at feature level 4. The masters still compute the mark, for the oracle alone.
+    /// Without this rule, replicas run as at feature level 4. The masters still compute the mark,
+    /// for the oracle alone.
     Marks,
     PlannerSkipsStale,
     StaleUntilMember,
@@ -60,13 +62,14 @@ pub(super) enum Rule {
     UncommittedTailIsTrashed,
     /// The surplus replica of an unreplicated volume is discarded only if the member has every record.
     SingleReplicaIsContained,
-    /// The source of a move is an exception.
+    /// The source of a move is exempt from `SingleReplicaIsContained`.
     SourceMayHaveTail,
     LostVolumeIsKept,
     RevertEndsRun,
 }
 
-/// What marks do not protect. The oracle excuses each, unless a scenario is strict about it.
+/// A case that marks do not protect against. The oracle excuses each, unless a scenario is strict
+/// about it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Window {
     /// A replica goes back to a point at or after the mark, or the mark goes back with the masters.

@@ -80,8 +80,8 @@ impl Search {
         Some(next)
     }
 
-    /// The same, and a leader that knew the replica's status learns the new one. A late poll has the same effect on
-    /// its plans as a late input.
+    /// Applies an input to a machine. A leader that knew the replica's status learns the new one at
+    /// once, because a late poll affects its plans in the same way as a late input.
     pub(super) fn act_observed(&mut self, world: &World, at: usize, input: Input) -> Option<World> {
         let mut next = self.act(world, at, input)?;
         if world.polls[at] == self.machine(world, at).status {
@@ -101,7 +101,8 @@ impl Search {
         (from.into(), to.into())
     }
 
-    /// A message waits for earlier ones on its connection, and for its receiver to accept its epoch.
+    /// Delivers a message, unless an earlier one on its connection is pending or the receiver has
+    /// not accepted its epoch.
     pub(super) fn deliver(&mut self, world: &World, slot: usize) -> Option<World> {
         let number = world.net[slot];
         let (from, to) = self.connection(number);
@@ -137,7 +138,7 @@ impl Search {
         })
     }
 
-    /// Polls a replica again that has no part in its epoch, and is no member of the new one.
+    /// Polls again a replica that has no role in its own epoch and is not a member of the new one.
     fn harmless_poll(&mut self, world: &World) -> Option<World> {
         let volume = self.volume(world);
         let at = (0..self.scenario.servers).find(|at| {

@@ -1,4 +1,4 @@
-//! What servers, the leader and clients do by themselves.
+//! The steps that servers, the leader and clients take without a fault.
 
 use super::{
     masters::Topology,
@@ -10,7 +10,7 @@ use super::{
 use crate::world::bit;
 
 impl Search {
-    /// The steps that happen sooner or later. A volume must recover by these alone.
+    /// Adds the steps that are certain to happen eventually. A volume must recover by these alone.
     pub(super) fn certain_steps(&mut self, world: &World, steps: &mut Steps) {
         for (slot, number) in world.messages().iter().enumerate() {
             offer(steps, Step::Deliver(*number), self.deliver(world, slot));
@@ -34,7 +34,8 @@ impl Search {
         self.plan(world, world.forgotten, false, steps);
     }
 
-    /// A primary that waits in vain asks for a new epoch, and a joiner repeats its request when it is polled.
+    /// Adds the timeouts: a primary with uncommitted writes requests a new epoch, and a joiner
+    /// repeats its request when it is polled.
     pub(super) fn timeouts(&mut self, world: &World, steps: &mut Steps) {
         for at in 0..self.scenario.servers {
             let machine = self.machine(world, at);
@@ -113,10 +114,10 @@ impl Search {
         self.act(&world.spend(incident)?, at, input).filter(|next| next.machines != world.machines)
     }
 
-    /// A heartbeat reports a commit, and the response to a run's first one brings the mark.
+    /// A heartbeat reports a commit. The response to a run's first heartbeat carries the mark.
     fn heartbeat(&mut self, world: &World, at: usize, steps: &mut Steps) {
         let machine = self.machine(world, at);
-        // An idle replica may as well get it with the next poll.
+        // An idle replica can get the mark with the next poll instead, to the same effect.
         if machine.awaits_mark && (machine.serves_reads || self.has_messages(world, at)) {
             let input = Input::Learn { masters: world.masters };
             offer(steps, Step::LearnMark(at), self.act(world, at, input));
@@ -145,7 +146,8 @@ impl Search {
         self.act(&next, at, Input::Learn { masters: world.masters })
     }
 
-    /// The order may be based on reports that a member sent before it went back.
+    /// Removes a surplus replica. The order may be based on reports that a member sent before it
+    /// was rolled back.
     fn remove_surplus(&mut self, world: &World, at: usize) -> Option<World> {
         let volume = self.volume(world);
         let current = servers_where(|at| {
@@ -187,7 +189,7 @@ impl Search {
         let topology = self.topology(world, unreachable, waits);
         let planned = self.propose(world, Proposal::Plan { topology, polls: world.polls });
         let Some(mut next) = planned else { return };
-        // An outage that changes no plan is better kept for later.
+        // Do not spend an outage that changes no plan.
         let is_offered = steps.iter().any(|other| {
             other.state.masters == next.masters
                 && other.state.budget.left(Incident::Outage) >= next.budget.left(Incident::Outage)

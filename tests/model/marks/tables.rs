@@ -1,4 +1,4 @@
-//! The values that worlds point to, and the product's code applied to them, each application once.
+//! Interns the values that states refer to, and memoizes the product's code on them.
 
 use std::rc::Rc;
 
@@ -20,7 +20,7 @@ use crate::{
 /// The number of the status of a server without a replica, or of one that was never polled.
 pub(super) const NO_STATUS: u32 = 0;
 
-/// What happens to a machine.
+/// An input to a machine.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) enum Input {
     Write(u8),
@@ -39,7 +39,7 @@ pub(super) enum Input {
     PutBack(usize),
 }
 
-/// What happens to the masters.
+/// An input to the masters.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) enum Proposal {
     Plan { topology: Topology, polls: [u32; SERVERS] },
@@ -47,11 +47,11 @@ pub(super) enum Proposal {
     Reset { epoch: u64, at: usize, status: u32 },
 }
 
-/// What the search asks of a machine in every state.
+/// The cached properties of a machine that the search reads in every state.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct MachineFacts {
     pub(super) run: u8,
-    /// 0 without a replica.
+    /// The replica's epoch, or 0 without a replica.
     pub(super) epoch: u64,
     pub(super) status: u32,
     pub(super) commit: Option<u32>,
@@ -61,14 +61,14 @@ pub(super) struct MachineFacts {
     pub(super) is_stale: bool,
     pub(super) awaits_mark: bool,
     pub(super) serves_reads: bool,
-    /// Sets of writes: in its replica, committed there, and in any of its files.
+    /// Bit sets of writes: in the replica, committed there, and in any of the machine's files.
     pub(super) writes: u8,
     pub(super) committed: u8,
     pub(super) kept: u8,
     pub(super) set_aside_count: usize,
 }
 
-/// The same of the masters.
+/// The cached properties of the masters' state that the search reads in every state.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct VolumeFacts {
     pub(super) epoch: u64,
@@ -81,7 +81,7 @@ pub(super) struct VolumeFacts {
     pub(super) last_open: u8,
 }
 
-/// The machine after an input, and what left it.
+/// The machine after an input, and its outputs.
 type Reaction = (u32, Rc<[Out]>);
 
 #[derive(Default)]
@@ -153,7 +153,7 @@ impl Tables {
         number
     }
 
-    /// `None` if the input is not possible.
+    /// Applies an input to a machine. `None` if the input is not possible.
     pub(super) fn react(
         &mut self,
         machine: u32,
@@ -219,7 +219,7 @@ impl Tables {
         Some(Vec::new())
     }
 
-    /// `None` if the proposal changes nothing.
+    /// Applies a proposal to the masters. `None` if it changes nothing.
     pub(super) fn decide(
         &mut self,
         masters: u32,

@@ -1,4 +1,5 @@
-//! Each rule is needed, and each window is real: some order of events then breaks a promise.
+//! Each rule is needed and each window is real: without the rule or the excuse, some order of
+//! events violates a guarantee.
 
 use super::{
     cases::{LIMIT, holds},
@@ -18,7 +19,7 @@ fn breaks(scenario: Scenario, promise: &'static str) {
     }
 }
 
-/// The scenario breaks `promise` without the rule, and no promise with it.
+/// Asserts that `promise` is violated without the rule, and that the same scenario holds with it.
 fn is_needed(rule: Rule, scenario: Scenario, promise: &'static str) {
     breaks(scenario.without(rule), promise);
     holds(scenario);

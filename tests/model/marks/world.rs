@@ -1,4 +1,4 @@
-//! One state of the model, by the numbers of its tables, and the steps between states.
+//! One state of the model, as indexes into its tables, and the steps between states.
 
 use std::fmt;
 
@@ -6,10 +6,10 @@ use super::scenario::{Budget, Incident};
 use crate::world::bit;
 
 pub(super) const SERVERS: usize = 3;
-/// Most messages in flight.
+/// The maximum number of messages in flight.
 const NET: usize = 24;
 
-/// Fields of type `u8` are sets of servers or of writes.
+/// One state of the model. Fields of type `u8` are bit sets of servers or of writes.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct World {
     pub(super) machines: [u32; SERVERS],
@@ -17,7 +17,8 @@ pub(super) struct World {
     /// The run and the status that the leader last heard from each server.
     pub(super) runs: [u8; SERVERS],
     pub(super) polls: [u32; SERVERS],
-    /// Ordered by connection, then by time. Free slots are 0, and come last.
+    /// The messages in flight, ordered by connection and then by time. Free slots are 0, and come
+    /// last.
     pub(super) net: [u16; NET],
     pub(super) late_report: Option<u32>,
     pub(super) snapshot: Option<Snapshot>,
@@ -37,23 +38,23 @@ pub(super) enum Snapshot {
     Masters(u32),
 }
 
-/// What only the oracle knows.
+/// The facts that only the oracle knows.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Ledger {
     pub(super) acknowledged: u8,
     /// Writes that a replica lost by going back to a point at or after the mark, until an epoch opens with them.
     pub(super) exposed: u8,
-    /// Writes that such a replica had discarded, and has again.
+    /// Writes that a rolled-back replica had discarded, and now has again.
     pub(super) revived: u8,
-    /// Writes that a reset left out. They need not be served, but must be kept.
+    /// Writes that a reset excluded. They need not be served, but must be kept.
     pub(super) abandoned: u8,
-    /// Servers that went back, until an epoch opens with their present logs.
+    /// Servers that were rolled back, until an epoch opens with their current logs.
     pub(super) rolled_back: u8,
     /// Whether the masters have lost epochs, until a reset.
     pub(super) are_masters_behind: bool,
 }
 
-/// A lone `usize` is a server.
+/// A step between two states. A lone `usize` is a server's index.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Step {
     Write(usize),
@@ -111,7 +112,7 @@ pub(super) fn servers_where(is_in: impl Fn(usize) -> bool) -> u8 {
 }
 
 impl World {
-    /// `None` if the incident cannot happen again.
+    /// Spends an incident from the budget. `None` if none is left.
     pub(super) fn spend(&self, incident: Incident) -> Option<Self> {
         Some(Self { budget: self.budget.spend(incident)?, ..*self })
     }
