@@ -1,4 +1,4 @@
-//! Requests that are wrong: each has one clear error, stores nothing and loses nothing.
+//! Each invalid request gets one clear error, stores nothing and loses nothing.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use md5::{Digest, Md5};
@@ -14,7 +14,7 @@ use crate::{
 const MAX_NEEDLE_BYTES: usize = 256 << 20;
 const FORM: (&str, &str) = ("content-type", "multipart/form-data; boundary=edge");
 
-/// A server with one needle that has to be there at the end.
+/// A server with one needle that must survive the test.
 fn server_with_needle() -> (Server, Needles) {
     let server = Server::builder().start();
     let mut needles = Needles::default();

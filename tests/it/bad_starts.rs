@@ -1,5 +1,5 @@
-//! Starts that cannot work: one line that names the thing and the remedy, the right exit code, and
-//! what was stored is still there.
+//! A start that cannot succeed prints one line with the cause and the remedy, exits with the right
+//! code, and leaves the stored data intact.
 
 use std::{net::TcpListener, process::Output};
 
@@ -25,14 +25,14 @@ fn assert_refused(output: &Output, code: i32, words: &[&str]) {
     assert!(!stdout.lines().any(|line| line == "ready"), "{stdout}");
 }
 
-/// Asserts that the server starts again and has everything.
+/// Asserts that the server restarts and still has all needles.
 #[track_caller]
 fn assert_unharmed(mut server: Server, needles: &Needles) {
     server.restart();
     needles.assert_kept(&server);
 }
 
-/// A server on the directory of another.
+/// A builder for a second server on the directory of `server`.
 fn beside(server: &Server) -> ServerBuilder {
     Server::builder().dir(server.dir())
 }

@@ -1,7 +1,8 @@
-//! Full disks still delete, and get the space back. The coding default survives the loss of all masters.
+//! Full disks still accept deletes, and reclaim the space. The default for erasure coding survives
+//! the loss of all masters.
 //!
-//! A small disk is a tmpfs in its server's own mount namespace, so it goes with the process. Without the permission
-//! to mount, those tests are skipped.
+//! A small disk is a tmpfs in its server's own mount namespace, so it disappears with the process.
+//! Without the permission to mount, those tests are skipped.
 
 mod full_cluster;
 
@@ -117,7 +118,7 @@ impl SmallDisks {
     }
 }
 
-/// A directory that a tmpfs can be mounted on, if this process may.
+/// A mount point for a tmpfs. `None`, after reporting a skip, without the permission to mount.
 pub fn mount_point() -> Option<TempDir> {
     let dir = tempfile::tempdir().unwrap();
     let mut probe = Command::new("unshare");
@@ -151,7 +152,7 @@ fn administer(master: &Server, args: &[&str]) -> String {
     String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
 }
 
-/// The fid and the URL of one more file, if it is accepted.
+/// Uploads one file, and returns its fid and URL if it is accepted.
 fn try_put(master: &Server, needles: &mut Needles, bytes: usize) -> Option<(String, String)> {
     let assigned = try_assign(master, "").ok()?;
     let data = body(needles.len() as u64, bytes);

@@ -23,7 +23,7 @@ use crate::{
 
 const TOKEN: &str = "0123456789abcdef0123";
 const LIMIT: Duration = Duration::from_secs(120);
-/// Less than it takes the consumer to give up one request.
+/// Shorter than the consumer's request timeout.
 const BEFORE_TIMEOUT: Duration = Duration::from_secs(28);
 
 /// The files of a consumer, and its process while that runs.
@@ -72,7 +72,8 @@ impl Consumer {
         }
     }
 
-    /// Catches up. Returns the fids that all of its output amounts to, and the reasons of the resets in it.
+    /// Runs the consumer until it has caught up. Returns the live fids according to its whole
+    /// output, and the reasons of the resets in it.
     fn finish(&mut self, master: &Server) -> (BTreeSet<String>, BTreeSet<String>) {
         let done = self.command(master).arg("--once").output().unwrap();
         assert!(done.status.success(), "{done:?}");

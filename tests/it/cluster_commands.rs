@@ -1,4 +1,4 @@
-//! `dulse cluster` against real servers that come and go.
+//! `dulse cluster` against real servers that join and leave.
 
 use std::{
     process::{Command, Stdio},
@@ -15,7 +15,7 @@ fn cluster(master: &Server, args: &[&str]) -> Command {
     command
 }
 
-/// Exit code, stdout, stderr.
+/// Runs a command, and returns its exit code, stdout and stderr.
 fn ended(command: &mut Command) -> (Option<i32>, String, String) {
     let output = run(command);
     let text = |bytes| String::from_utf8(bytes).unwrap();

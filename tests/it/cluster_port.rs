@@ -1,5 +1,5 @@
-//! Every route of the cluster ports of a cluster with a secret, whoever asks: only a member gets as
-//! far as its handler, and on a public port it is no route.
+//! In a cluster with a secret, only members reach the handlers of the cluster ports, and the public
+//! ports do not serve those routes.
 
 use std::{
     io::{Read, Write},
@@ -39,7 +39,7 @@ use crate::{
 
 const LIMIT: Duration = Duration::from_secs(20);
 
-/// What the master's cluster port answers.
+/// The routes of the master's cluster port.
 const MASTER_ROUTES: &[Route] = &[
     (Method::POST, "/heartbeat"),
     (Method::POST, "/v2/heartbeat"),
@@ -56,7 +56,7 @@ const MASTER_ROUTES: &[Route] = &[
     (Method::POST, "/admin/finalize-upgrade"),
     (Method::GET, "/gateway/dir/assign"),
 ];
-/// And the volume server's.
+/// The routes of the volume server's cluster port.
 const VOLUME_ROUTES: &[Route] = &[
     (Method::GET, "/admin/identity"),
     (Method::GET, "/admin/volumes"),
@@ -138,7 +138,7 @@ impl Store {
     }
 }
 
-/// A client as `curl -k`: it takes every certificate, and has none.
+/// A certificate verifier that accepts every certificate, like `curl -k`.
 #[derive(Debug)]
 struct TakesAnything;
 
@@ -183,10 +183,10 @@ fn request(route: &Route) -> Vec<u8> {
     format!("{method} {path} HTTP/1.1\r\n{head}\r\nContent-Length: 2\r\n\r\n{{}}").into_bytes()
 }
 
-/// What comes back on a connection, up to its end, however it ends.
+/// Sends a request, and returns everything received until the connection closes or fails.
 fn exchange(mut stream: impl Read + Write, route: &Route) -> String {
     let mut answer = Vec::new();
-    // A refusal may come before all is sent.
+    // The server may refuse the request before it is fully sent.
     let _ = stream.write_all(&request(route)).and_then(|()| stream.flush());
     let _ = stream.read_to_end(&mut answer);
     String::from_utf8_lossy(&answer).into_owned()

@@ -1,4 +1,5 @@
-//! A cluster with a secret, as real processes: members work together, others are told why not.
+//! A cluster of real processes with a secret: members cooperate, and others are refused with the
+//! reason.
 
 use std::{
     os::unix::fs::PermissionsExt,

@@ -1,4 +1,4 @@
-//! The client commands against a real server: what they print, what they leave, how they exit.
+//! The client commands against a real server: their output, their effects and their exit codes.
 
 use std::{
     path::Path,
@@ -37,7 +37,7 @@ impl Desk {
         run(&mut self.command(args))
     }
 
-    /// Runs what must succeed in silence, and gives its output.
+    /// Runs a command that must succeed with an empty stderr, and returns its stdout.
     fn stdout_of(&self, args: &[&str]) -> String {
         let output = self.run(args);
         let words = String::from_utf8(output.stderr).unwrap();
@@ -45,7 +45,8 @@ impl Desk {
         String::from_utf8(output.stdout).unwrap()
     }
 
-    /// Runs what must fail with one line that has these parts, and gives its stdout.
+    /// Runs a command that must exit with `code` and print all `parts` to stderr. Returns its
+    /// stdout.
     fn refusal_of(&self, args: &[&str], code: i32, parts: &[&str]) -> String {
         let output = self.run(args);
         let words = String::from_utf8(output.stderr).unwrap();
@@ -71,7 +72,7 @@ impl Desk {
     }
 }
 
-/// Bytes that no run of equal ones shortens.
+/// Pseudorandom bytes without runs of equal values.
 fn noise(len: u32) -> Vec<u8> {
     (0..len).map(|n| (n.wrapping_mul(2_654_435_761) >> 13) as u8).collect()
 }
@@ -149,7 +150,7 @@ fn standard_input_is_stored_under_the_given_name() {
     assert_eq!(desk.stdout_of(&["get", stored["fid"].as_str().unwrap()]), "from a pipe");
 }
 
-/// Needles that can be read.
+/// The number of needles that are not deleted.
 fn live_needles(server: &Server) -> i64 {
     let status = http::get(&format!("{}/status", server.volume_url())).json();
     let live = |volume: &Value| {

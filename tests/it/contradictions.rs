@@ -1,4 +1,4 @@
-//! Masters whose state does not go with what volume servers have.
+//! Masters whose state contradicts the data on the volume servers.
 
 use std::{path::Path, time::Duration};
 

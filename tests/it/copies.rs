@@ -1,5 +1,5 @@
-//! Volumes with two copies on running servers: equal, read and written through any of them, and whole
-//! again after one was lost.
+//! Volumes with two replicas: the replicas are equal, each serves reads and writes, and a lost one
+//! is repaired.
 
 mod moves;
 
@@ -17,7 +17,7 @@ use crate::{
 
 pub const LIMIT: Duration = Duration::from_secs(30);
 
-/// A master that keeps two copies, and volume servers of its own.
+/// Starts a master with two replicas by default, and separate volume servers.
 pub fn cluster(volume_servers: usize) -> (Server, Vec<Server>) {
     let master = Server::builder()
         .role(Role::Master)
@@ -29,7 +29,7 @@ pub fn cluster(volume_servers: usize) -> (Server, Vec<Server>) {
     (master, servers)
 }
 
-/// Where the copies of a needle are.
+/// The URLs of a needle's replicas.
 pub fn copies(master: &Server, fid: &str) -> Vec<String> {
     let found = get(&format!("{}/dir/lookup?volumeId={fid}", master.master_url()));
     let locations = found.json()["locations"].as_array().cloned().unwrap_or_default();
@@ -39,7 +39,7 @@ pub fn copies(master: &Server, fid: &str) -> Vec<String> {
     locations.iter().map(url).collect()
 }
 
-/// Kills a server and waits until nobody is sent there any more.
+/// Kills a server and waits until the master considers it dead.
 pub fn lose(master: &Server, server: &mut Server) {
     server.kill9();
     eventually("the master knows", LIMIT, || {

@@ -1,5 +1,5 @@
-//! A day in the life of a cluster: servers come, leave and die, masters are restarted, and clients of the
-//! library notice none of it. `--nocapture` prints its steps.
+//! A day in the life of a cluster: servers join, leave and crash, masters restart, and clients of
+//! the library see no error. `--nocapture` prints the steps.
 
 use std::{process::Output, thread::sleep, time::Duration};
 
@@ -16,7 +16,7 @@ use crate::{
 };
 
 const LIMIT: Duration = Duration::from_secs(60);
-/// A new server is looked at after this long; what was uploaded in the last part of it counts.
+/// The time after which a new server's share of the uploads is measured.
 const SETTLED: Duration = Duration::from_secs(30);
 /// Enough to measure a share of 20 % with a standard deviation of one point.
 const SAMPLE: usize = 1_600;
@@ -41,7 +41,7 @@ impl Day {
         println!("{:5.1} s  {text}", Clock::System.since(self.begin).as_secs_f64());
     }
 
-    /// What a command printed, having ended with this code.
+    /// Runs a command, asserts its exit code, and returns its output.
     #[track_caller]
     fn told(&self, args: &[&str], code: i32) -> String {
         let Output { status, stdout, stderr } =
@@ -58,7 +58,7 @@ impl Day {
         self.told(&["cluster", "wait", "--healthy", &servers, "--timeout=60s"], 0);
     }
 
-    /// Health says this of what is wrong.
+    /// Waits until a master reports a health finding with this code.
     #[track_caller]
     fn expect_finding(&self, code: &str) {
         let message = eventually("health tells", LIMIT, || {

@@ -1,4 +1,4 @@
-//! How soon a master notices that a volume server is not there any more, and what requests make of it.
+//! How soon a master detects that a volume server has failed, and how requests are affected.
 
 mod pauses;
 mod stops;
@@ -15,7 +15,7 @@ use crate::{
     needles::Needles,
 };
 
-/// A master and a volume server of its own, with a needle on it, and where to look it up.
+/// Starts a master and a volume server with one needle. Also returns the needle's lookup URL.
 fn cluster() -> (Server, Server, String) {
     let master = Server::builder().role(Role::Master).start();
     let volume = Server::builder().role(Role::Volume).master_of(&master).start();
@@ -24,7 +24,7 @@ fn cluster() -> (Server, Server, String) {
     (master, volume, lookup)
 }
 
-/// How long after `end` the master gives out no location of the volume any more.
+/// Calls `end`, and measures the time until lookups of the volume fail.
 fn noticed(lookup: &str, end: impl FnOnce()) -> Duration {
     let clock = Clock::System;
     let start = clock.boot();

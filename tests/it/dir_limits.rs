@@ -1,5 +1,5 @@
-//! Each data directory of a server holds and leaves free what was said of it, whichever way it was
-//! said.
+//! Each data directory keeps to its volume limit and its free-space reserve, however they are
+//! configured.
 
 use std::{path::Path, time::Duration};
 
@@ -16,7 +16,7 @@ const SOON: Duration = Duration::from_secs(20);
 /// Four needles fill a volume of one megabyte.
 const NEEDLE_BYTES: usize = 300_000;
 
-/// A way to tell a server its limits.
+/// A way to configure a server's limits.
 type Way<'a> = &'a dyn Fn(ServerBuilder) -> ServerBuilder;
 
 fn master() -> Server {
@@ -38,7 +38,7 @@ fn numbers(disks: &[Value], field: &str) -> Vec<u64> {
     disks.iter().map(|disk| disk[field].as_u64().unwrap()).collect()
 }
 
-/// Volumes that `/status` calls read-only.
+/// The number of volumes that `/status` reports as read-only.
 fn read_only_count(volume: &Server) -> usize {
     let status = get(&format!("{}/status", volume.volume_url())).json();
     let volumes = status["Volumes"].as_array().unwrap();
@@ -50,7 +50,7 @@ fn volume_files(dir: &Path) -> usize {
     names.filter(|name| name.to_string_lossy().ends_with(".dat")).count()
 }
 
-/// Puts needles until assign says that there is no room.
+/// Uploads needles until assignment fails for lack of capacity.
 fn fill(master: &Server) -> Needles {
     let mut needles = Needles::default();
     let mut seed = 0;
@@ -62,7 +62,7 @@ fn fill(master: &Server) -> Needles {
                 let answer = http::send(reqwest::Method::PUT, &assigned.url, &[], bytes.clone());
                 match answer.status {
                     201 => needles.note(&assigned.fid, &bytes),
-                    // It filled up since it was assigned.
+                    // The volume has filled up since the fid was assigned.
                     507 => {}
                     other => panic!("{other}: {}", answer.text()),
                 }

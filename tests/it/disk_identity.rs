@@ -1,4 +1,4 @@
-//! A disk is recognized wherever it is mounted, and missed when it is not.
+//! A disk is recognized wherever it is mounted, and reported as missing when it is not mounted.
 
 mod hanging;
 pub mod mount;

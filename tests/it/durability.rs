@@ -1,4 +1,4 @@
-//! What was answered is there after `kill -9`, and stays as it was answered.
+//! Acknowledged writes survive `kill -9` unchanged.
 
 use std::{collections::BTreeMap, fs, path::PathBuf, thread, time::Duration};
 
@@ -46,7 +46,7 @@ fn write_much(server: &Server, needles_each: u64) -> Needles {
     })
 }
 
-/// The server's files whose names end so.
+/// The server's files whose names end in `end`.
 fn files(server: &Server, end: &str) -> Vec<PathBuf> {
     let entries = fs::read_dir(server.dir()).unwrap().map(|entry| entry.unwrap().path());
     let found: Vec<PathBuf> =
@@ -124,13 +124,13 @@ fn lose_indexes(needles_each: u64) {
     needles.assert_kept(&server);
 }
 
-/// Until every volume that has files is served.
+/// Runs `dulse cluster accept-copy` until every volume that has files is served.
 fn accept_until_all_served(server: &Server) {
     let volumes = files(server, ".dat").len();
     let master = server.master_address();
     let address = server.volume_url().replace("http://", "");
     eventually("all volumes are served", Duration::from_secs(20), || {
-        // It fails if no volume needs it: those that had no mark yet return by themselves.
+        // The command fails if no volume needs it. Volumes without a mark return by themselves.
         run(dulse().args(["cluster", "accept-copy", &address, "--yes", "--master", &master]));
         let status = get(&format!("{}/status", server.volume_url())).json();
         (status["Volumes"].as_array()?.len() == volumes).then_some(())

@@ -1,4 +1,4 @@
-//! Requests for a volume that the asked server has not.
+//! Requests to a server that does not have the volume.
 
 use std::{
     io::{Read, Write},

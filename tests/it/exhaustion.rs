@@ -1,4 +1,5 @@
-//! What runs out on the machine, or goes wrong with each request, takes neither ports nor log with it.
+//! Exhausted resources and errors that repeat with every request neither close the ports nor flood
+//! the log.
 
 mod memory;
 mod spools;

@@ -38,7 +38,7 @@ const LIMIT: Duration = Duration::from_secs(30);
 const HIGHEST: u32 = 7;
 const SOME_ID: &str = "00000000000000000000000000000007";
 
-/// A cluster port on loopback that stands for a server of another version.
+/// A cluster port on loopback that simulates a server of another version.
 struct MockServer {
     address: String,
     tasks: Tasks,
@@ -111,7 +111,7 @@ impl CallConnection {
     }
 }
 
-/// What a command printed: stdout if it succeeded, else stderr.
+/// Runs a command, and returns its stdout on success or its stderr on failure.
 fn command(master: &str, args: &[&str]) -> Result<String, String> {
     let output = run(dulse().args(args).env("DULSE_MASTER", master));
     let text = |bytes| String::from_utf8(bytes).unwrap();

@@ -1,4 +1,5 @@
-//! Data directories that earlier builds wrote open whole, take new writes and survive a restart.
+//! Data directories written by earlier builds open without loss, accept writes and survive a
+//! restart.
 //!
 //! `tests/fixtures/write.py` packs each directory with the responses of the build that wrote it.
 
@@ -19,7 +20,7 @@ use crate::{
 
 const LIMIT: Duration = Duration::from_secs(60);
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-');
-/// Written by builds without erasure coding.
+/// The fixtures written by builds without erasure coding.
 const BEFORE_CODING: [&str; 3] = ["9d282af.tar.gz", "dfcfa25.tar.gz", "level-2.tar.gz"];
 
 #[derive(Deserialize)]
@@ -73,7 +74,7 @@ fn every_stored_data_directory_opens_whole_and_takes_writes() {
     });
 }
 
-/// Buckets from before there were counters get theirs in the background.
+/// Buckets that predate usage counters are counted in the background.
 fn assert_usage_is_counted(caller: &Caller) {
     for bucket in elements(&caller.get("/").text(), "Name") {
         let usage = eventually("the bucket is counted", LIMIT, || {
@@ -163,7 +164,7 @@ impl ExpectedS3 {
         assert_eq!(["plain", "plain/snapshot/made-private"].map(anonymous), [403; 2]);
     }
 
-    /// Waits until the pending garbage is deleted. That of a fixture written minutes ago is not due.
+    /// Waits until the pending garbage is deleted, unless the fixture is so new that none is due.
     fn await_collection(&self, server: &Server) {
         if time::OffsetDateTime::now_utc().unix_timestamp() < self.garbage_due_secs {
             return;

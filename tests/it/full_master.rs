@@ -1,4 +1,5 @@
-//! A master whose disk is full answers what needs no write, says why, and resumes once space is freed.
+//! A master whose disk is full serves requests that need no write, refuses the others with the
+//! reason, and resumes once space is freed.
 
 use std::{
     fs::{self, File},
@@ -26,11 +27,12 @@ use crate::{
 const LIMIT: Duration = Duration::from_secs(60);
 
 fn limitable_master() -> ServerBuilder {
-    // A process that does not ignore the signal is killed by such a write, which a full disk never does.
+    // Ignore `SIGXFSZ`: a write beyond the size limit would kill the process, which a full disk
+    // never does.
     Server::builder().role(Role::Master).run_by(&["sh", "-c", "trap '' XFSZ; exec \"$@\"", "sh"])
 }
 
-/// Lets the process write so far into files and no further, as if the disk were full.
+/// Limits the process's file size, to simulate a full disk. `None` lifts the limit.
 fn limit_files(server: &Server, bytes: Option<u64>) {
     let pid = Pid::from_raw(i32::try_from(server.pid()).unwrap());
     let limit = rustix::process::Rlimit { current: bytes, ..getrlimit(Resource::Fsize) };
@@ -132,7 +134,7 @@ fn scenario_a_catalog_that_could_not_grow_keeps_every_acknowledged_commit() {
 struct MasterDisk(PathBuf);
 
 impl MasterDisk {
-    /// `None` without the permission to mount.
+    /// Mounts a tmpfs at `path`. `None` without the permission to mount.
     fn mount(path: PathBuf) -> Option<Self> {
         fs::create_dir_all(&path).unwrap();
         let mount = Command::new("mount")

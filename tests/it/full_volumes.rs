@@ -1,5 +1,5 @@
-//! Volumes fill up: the full ones leave the writable list, new ones grow, and where there is no
-//! room left the answer says so until another server brings some.
+//! Full volumes leave the writable list and new ones are created. Without capacity, assignment
+//! fails with the reason until a server is added.
 
 use std::time::Duration;
 
@@ -33,21 +33,21 @@ fn volumes(server: &Server) -> Vec<Value> {
     status["Volumes"].as_array().unwrap().clone()
 }
 
-/// Stores one needle if there is room; what refused it otherwise.
+/// Uploads one needle, or returns the response that refused it.
 fn try_put(server: &Server, needles: &mut Needles, seed: u64) -> Result<Assigned, Box<Answer>> {
     let assigned = try_assign(server, "")?;
     let bytes = body(seed, NEEDLE_BYTES);
     let answer = send(Method::PUT, &assigned.url, &[], bytes.clone());
     match answer.status {
         201 => needles.note(&assigned.fid, &bytes),
-        // It filled up since it was assigned.
+        // The volume has filled up since the fid was assigned.
         507 => return Err(Box::new(answer)),
         other => panic!("{other}: {}", answer.text()),
     }
     Ok(assigned)
 }
 
-/// Puts needles until assign has no room.
+/// Uploads needles until assignment fails for lack of capacity, and returns that response.
 fn fill(server: &Server, needles: &mut Needles) -> Box<Answer> {
     let mut seed = 0;
     eventually("there is no room left", SOON, || {

@@ -1,5 +1,5 @@
-//! Volumes that SeaweedFS wrote, served from a copied data directory: `dulse volume --dir` is all
-//! it takes. Every answer is compared with the one SeaweedFS gave.
+//! Volumes that SeaweedFS wrote are served from a copy of its data directory with only
+//! `dulse volume --dir`. Every response is compared with SeaweedFS's.
 
 mod second_copies;
 
@@ -17,12 +17,12 @@ use crate::{
     needles::try_assign,
 };
 
-/// Needles of this collection expire: they are read under a clock that stands still.
+/// The collection whose needles expire. They are read under a frozen clock.
 pub(crate) const EXPIRING: &str = "brief";
-/// Volumes of this one have a copy in each of the two directories.
+/// The collection whose volumes have a replica in each of the two directories.
 const DOUBLED: &str = "pics";
 
-/// What SeaweedFS answered to a GET of one fid.
+/// SeaweedFS's response to a GET of one fid.
 pub(crate) struct Expected {
     pub(crate) fid: String,
     status: u64,
@@ -32,13 +32,13 @@ pub(crate) struct Expected {
 }
 
 impl Expected {
-    /// The volume it lies in.
+    /// The id of the fid's volume.
     pub(crate) fn volume(&self) -> u64 {
         self.fid.split_once(',').unwrap().0.parse().unwrap()
     }
 
-    /// Whether it expires by itself: that takes a time of writing, which SeaweedFS gives to all
-    /// but empty needles.
+    /// Whether the needle can expire. That needs a write time, which SeaweedFS stores for all but
+    /// empty needles.
     pub(crate) fn has_lifetime(&self) -> bool {
         self.status == 200 && self.length > 0
     }
@@ -93,7 +93,7 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// What differs between an answer and the one expected; nothing if all is well.
+/// The differences between a response and the expected one.
 fn differences(expected: &Expected, answer: &Answer) -> Vec<String> {
     let mut found = Vec::new();
     if u64::from(answer.status) != expected.status {
@@ -112,7 +112,7 @@ fn differences(expected: &Expected, answer: &Answer) -> Vec<String> {
         ));
     }
     for (name, value) in &expected.headers {
-        // Pairs keep the first word that they were stored with.
+        // Metadata pairs keep the `Seaweed-` prefix that they were stored with.
         let ours = answer.header(name).or_else(|| answer.header(&format!("seaweed-{name}")));
         if ours.as_deref() != Some(value) {
             found.push(format!("{name}: {ours:?} instead of {value:?}"));
@@ -153,7 +153,7 @@ fn cluster_without_b(width: &str) -> Cluster {
     copy(&golden(width).join("a"), &dir_a);
     copy(&golden(width).join("b"), &dir_b);
     let master = Server::builder().role(Role::Master).start();
-    // More room than the copied volumes take, however small the disk.
+    // Allow more volumes than were copied, however small the disk.
     let a = master.volume_server().dir(&dir_a).flag("--max-volumes=100").start();
     await_admission(&master.master_url(), &volumes_of(&dir_a, ""));
     await_admission(&master.master_url(), &volumes_of(&dir_a, DOUBLED));
@@ -183,7 +183,8 @@ pub(crate) fn await_admission(master_url: &str, ids: &[u64]) {
     }
 }
 
-/// What can be read under the machine's clock.
+/// The expected responses for the needles that do not expire, and so can be read under the system
+/// clock.
 fn lasting(width: &str) -> Vec<Expected> {
     let dir = golden(width);
     let mut brief = volumes_of(&dir.join("a"), EXPIRING);

@@ -1,5 +1,5 @@
-//! Expiring needles, SeaweedFS's too, served under a clock that stands still: in this process, because
-//! a program has only the machine's clock.
+//! Expiring needles, including SeaweedFS's, are served under a frozen clock. The servers run in
+//! this process, because the program can use only the system clock.
 
 use std::{num::NonZeroU64, path::Path, time::Duration};
 
@@ -22,9 +22,9 @@ use crate::{
 
 const HOST: &str = "127.0.0.1";
 const MAX_NEEDLE_BYTES: u64 = 256 << 20;
-/// 2026-11-22, the day after they were written.
+/// 2026-11-22, the day after the golden needles were written.
 const NEXT_DAY: u64 = 1_795_305_600;
-/// More than three days after they were written.
+/// More than three days after the golden needles were written.
 const LATER: u64 = NEXT_DAY + 3 * 24 * 3600;
 
 /// A master and a volume server in this process.

@@ -20,7 +20,8 @@ use crate::{
 
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// Runs a server alone, stores a file, and restarts it beside two new ones. `alone` are its first flags.
+/// Runs a server alone with the flags in `alone`, stores a file, and restarts the server with two
+/// new peers.
 fn grown(dir: &tempfile::TempDir, alone: &[&str]) -> (Addresses, Vec<Server>, Needles) {
     let addresses = Addresses::choose();
     let (port, cluster_port) = addresses.ports[0];

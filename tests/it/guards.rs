@@ -41,7 +41,7 @@ impl ChunkedUpload {
         self.0.write_all(&chunk).unwrap();
     }
 
-    /// Returns the response.
+    /// Completes the upload and returns the response.
     fn finish(mut self) -> String {
         self.send(b"");
         let mut response = String::new();

@@ -1,7 +1,7 @@
-//! Servers of the real program, each in its own directory on its own ports.
+//! Starts test servers: the real program, each in its own directory and on its own ports.
 //!
-//! Ports are chosen once and kept over restarts, so that addresses stay good after a kill. How a
-//! process is started, waited for and killed is [`crate::process`]'s.
+//! Ports are chosen once and kept across restarts, so addresses stay valid after a kill.
+//! [`crate::process`] starts, awaits and kills the processes.
 
 use std::{
     ops::{Deref, DerefMut},
@@ -15,13 +15,13 @@ pub use crate::{
     process::{Process, dulse, eventually},
 };
 
-/// [`crate::process::run`], with the catalog of the command's cluster.
+/// Calls [`crate::process::run`] with the catalog URL of the command's cluster.
 pub fn run(command: &mut Command) -> Output {
     let catalog = catalog_variable(command);
     crate::process::run(command.envs(catalog))
 }
 
-/// A process with these arguments and variables, and the catalog of its cluster.
+/// Creates an unstarted process that also gets the catalog URL of its cluster.
 pub fn process(
     scratch: tempfile::TempDir,
     args: Vec<String>,
@@ -31,10 +31,10 @@ pub fn process(
     Process::new(scratch, args).envs(envs)
 }
 
-/// Which servers a process runs.
+/// The subcommand that a test server runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Role {
-    /// `dulse server`: both.
+    /// `dulse server`: a master and a volume server in one process.
     Server,
     /// `dulse master`.
     Master,
@@ -42,7 +42,7 @@ pub enum Role {
     Volume,
 }
 
-/// What a server is started with.
+/// The configuration of a test server.
 pub struct ServerBuilder {
     role: Role,
     flags: Vec<String>,
@@ -55,31 +55,30 @@ pub struct ServerBuilder {
 }
 
 impl ServerBuilder {
-    /// The same, run by another program: see [`Process::run_by`].
+    /// Starts the server through the wrapper program in `prefix`. See [`Process::run_by`].
     pub fn run_by(mut self, prefix: &[&str]) -> Self {
         self.prefix = prefix.iter().map(ToString::to_string).collect();
         self
     }
 
-    /// Another role than `dulse server`.
+    /// Overrides the default role, `dulse server`.
     pub fn role(mut self, role: Role) -> Self {
         self.role = role;
         self
     }
 
-    /// One more argument: `--name`, or `--name=value`.
+    /// Adds an argument: `--name` or `--name=value`.
     pub fn flag(mut self, flag: impl Into<String>) -> Self {
         self.flags.push(flag.into());
         self
     }
 
-    /// An environment variable.
     pub fn env(mut self, name: &str, value: &str) -> Self {
         self.envs.push((name.to_owned(), value.to_owned()));
         self
     }
 
-    /// A data directory that outlives the server, instead of one that goes with it.
+    /// Uses a data directory that outlives the server, instead of a temporary one.
     pub fn dir(mut self, dir: impl Into<PathBuf>) -> Self {
         self.dir = Some(dir.into());
         self
@@ -91,25 +90,25 @@ impl ServerBuilder {
         self.flag(format!("--master={address}"))
     }
 
-    /// This port instead of a chosen one: `port`, `master-cluster-port` and so on.
+    /// Fixes the port of the flag `name`, such as `port` or `master-cluster-port`.
     pub fn port(mut self, name: &'static str, port: u16) -> Self {
         self.ports.push((name, port));
         self
     }
 
-    /// Adds no ports: the flags have them, or the defaults are meant.
+    /// Adds no port flags, for tests that pass their own or need the defaults.
     pub fn default_ports(mut self) -> Self {
         self.chooses_ports = false;
         self
     }
 
-    /// No `--dir`: it comes from elsewhere.
+    /// Omits `--dir`, for tests that set the directory in another way.
     pub fn no_dir(mut self) -> Self {
         self.has_dir = false;
         self
     }
 
-    /// Starts the program and waits until it says that it is ready.
+    /// Starts the server and waits until it is ready.
     pub fn start(self) -> Server {
         let mut server = self.prepare();
         server.spawn();
@@ -117,14 +116,14 @@ impl ServerBuilder {
         server
     }
 
-    /// Starts the program without waiting for anything.
+    /// Starts the server without waiting for it.
     pub fn spawn(self) -> Server {
         let mut server = self.prepare();
         server.spawn();
         server
     }
 
-    /// Starts a program that is expected to give up by itself, and waits for that.
+    /// Starts a server that is expected to exit by itself, and waits for the exit.
     pub fn run_to_exit(self) -> Output {
         let mut server = self.prepare();
         server.spawn();
@@ -156,7 +155,7 @@ impl ServerBuilder {
 }
 
 impl Role {
-    /// The sub-command.
+    /// The name of the subcommand.
     pub fn name(self) -> &'static str {
         match self {
             Self::Server => "server",
@@ -179,7 +178,7 @@ impl Role {
     }
 }
 
-/// A server, with the process it runs in: whatever can be done to that can be done to it.
+/// A test server. It dereferences to its [`Process`].
 pub struct Server {
     dir: PathBuf,
     process: Process,
@@ -200,7 +199,7 @@ impl DerefMut for Server {
 }
 
 impl Server {
-    /// `dulse server` with a directory and ports of its own.
+    /// A builder for `dulse server` with its own directory and ports.
     pub fn builder() -> ServerBuilder {
         ServerBuilder {
             role: Role::Server,
@@ -214,7 +213,7 @@ impl Server {
         }
     }
 
-    /// `dulse volume` that joins the cluster of this server.
+    /// A builder for a `dulse volume` that joins this server's cluster.
     pub fn volume_server(&self) -> ServerBuilder {
         Self::builder().role(Role::Volume).master_of(self)
     }
@@ -229,7 +228,7 @@ impl Server {
         self.announced("volume server")
     }
 
-    /// `http://host:port` of the port for clients of S3.
+    /// `http://host:port` of the S3 port.
     pub fn s3_url(&self) -> String {
         self.announced("S3")
     }
@@ -254,12 +253,11 @@ impl Server {
         self.announced_cluster("volume server")
     }
 
-    /// The data directory.
     pub fn dir(&self) -> &Path {
         &self.dir
     }
 
-    /// The line `NAME   URL   cluster port ADDRESS`.
+    /// The line `NAME   URL   cluster port ADDRESS` that the server prints at startup.
     fn announcement(&self, name: &str) -> String {
         let stdout = self.stdout();
         let mut lines = stdout.lines();
@@ -279,7 +277,7 @@ impl Server {
     }
 }
 
-/// `host:port.clusterport`.
+/// Formats an address as `host:port.clusterport`.
 fn with_cluster_port(url: &str, cluster: &str) -> String {
     let port = cluster.rsplit(':').next().unwrap();
     format!("{}.{port}", url.split_once("://").unwrap().1)

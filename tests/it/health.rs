@@ -1,4 +1,5 @@
-//! Every master, page, command and metric gives the same account, and it matches real requests.
+//! Every master, page, command and metric reports the same health, and it matches the outcome of
+//! real requests.
 
 #[cfg(target_os = "linux")]
 mod directories;

@@ -1,4 +1,4 @@
-//! Requests as any client sends them: one connection each, nothing followed, nothing decoded.
+//! A plain HTTP client: one connection per request, no redirects and no decompression.
 
 use std::{
     io::{Read, Write},
@@ -11,10 +11,10 @@ use reqwest::{Client, Method, header::HeaderMap, redirect::Policy};
 use serde_json::Value;
 use tokio::runtime::{Builder, Runtime};
 
-/// Long enough for a growth of volumes on a busy machine; a request that takes longer hangs.
+/// Long enough for volume growth on a busy machine. A slower request is considered hung.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What a server answered.
+/// An HTTP response.
 #[derive(Clone, Debug)]
 pub(crate) struct Answer {
     pub(crate) status: u16,
@@ -23,25 +23,22 @@ pub(crate) struct Answer {
 }
 
 impl Answer {
-    /// The body as JSON.
     #[track_caller]
     pub(crate) fn json(&self) -> Value {
         serde_json::from_slice(&self.body)
             .unwrap_or_else(|error| panic!("{error} in {} {:?}", self.status, self.text()))
     }
 
-    /// The body as text.
     pub(crate) fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).into_owned()
     }
 
-    /// A header, if it is there.
     pub(crate) fn header(&self, name: &str) -> Option<String> {
         let value = self.headers.get(name)?;
         Some(String::from_utf8_lossy(value.as_bytes()).into_owned())
     }
 
-    /// Asserts an error of this status and stable code; gives its sentence.
+    /// Asserts that the response is an error with this status and code. Returns its message.
     #[track_caller]
     pub(crate) fn error(&self, status: u16, code: &str) -> String {
         assert_eq!(self.status, status, "{}", self.text());
@@ -55,13 +52,12 @@ impl Answer {
     }
 }
 
-/// A GET.
 #[track_caller]
 pub(crate) fn get(url: &str) -> Answer {
     send(Method::GET, url, &[], Vec::new())
 }
 
-/// A GET of a fid that asks a master, as any client may that knows nothing else.
+/// Reads a fid by following the master's redirect.
 #[track_caller]
 pub(crate) fn get_by_way_of(master_url: &str, fid: &str) -> Answer {
     let redirect = get(&format!("{master_url}/{fid}"));
@@ -69,14 +65,14 @@ pub(crate) fn get_by_way_of(master_url: &str, fid: &str) -> Answer {
     get(&redirect.header("location").unwrap())
 }
 
-/// A request that must be answered.
+/// Sends a request, and panics if there is no response.
 #[track_caller]
 pub(crate) fn send(method: Method, url: &str, headers: &[(&str, &str)], body: Vec<u8>) -> Answer {
     let what = format!("{method} {url}");
     attempt(method, url, headers, body).unwrap_or_else(|error| panic!("{what}: {error:?}"))
 }
 
-/// A request that may fail to be answered.
+/// Sends a request, and returns an error if there is no response.
 pub(crate) fn attempt(
     method: Method,
     url: &str,
@@ -97,8 +93,8 @@ pub(crate) fn attempt(
     })
 }
 
-/// Bytes to `http://host:port` as they are, then the end of what is sent; everything that comes
-/// back. A server may answer and close before it has read all.
+/// Sends raw bytes to `http://host:port`, and returns everything received until the connection
+/// closes. The server may respond and close before it has read all the bytes.
 pub(crate) fn raw(url: &str, pieces: impl IntoIterator<Item = Vec<u8>>) -> String {
     let address = url.trim_start_matches("http://");
     let mut stream = TcpStream::connect(address).unwrap();
@@ -110,7 +106,7 @@ pub(crate) fn raw(url: &str, pieces: impl IntoIterator<Item = Vec<u8>>) -> Strin
         }
     }
     let mut answer = Vec::new();
-    // A reset after the answer is the server's way to say that it reads no further.
+    // A server that stops reading may reset the connection after its response.
     let _ = stream.read_to_end(&mut answer);
     String::from_utf8_lossy(&answer).into_owned()
 }
@@ -124,7 +120,7 @@ pub(crate) fn client() -> &'static Client {
     })
 }
 
-/// What requests run on, and servers that a test starts in this process.
+/// The runtime for requests, and for servers that a test starts in this process.
 pub(crate) fn runtime() -> &'static Runtime {
     static RUNTIME: OnceLock<Runtime> = OnceLock::new();
     RUNTIME

@@ -15,9 +15,9 @@ use crate::{
     needles::{Needles, assign, body},
 };
 
-/// Buffered in memory.
+/// A length that is buffered in memory.
 const LEN: usize = 5_000_003;
-/// Too long for that.
+/// A length that is spooled to disk.
 const SPOOLED_LEN: usize = (32 << 20) + 3;
 
 fn form(data: &[u8]) -> Vec<u8> {
@@ -25,7 +25,8 @@ fn form(data: &[u8]) -> Vec<u8> {
     [head.as_bytes(), data, b"\r\n--XX--\r\n"].concat()
 }
 
-/// Begins an upload that never ends; it is under way when the server has taken most of it.
+/// Sends the start of an upload that is never completed. Returns when the server has read most of
+/// `sent`.
 fn begin_upload(url: &str, sent: &[u8]) -> TcpStream {
     let (address, fid) = url.trim_start_matches("http://").split_once('/').unwrap();
     let mut stream = TcpStream::connect(address).unwrap();
@@ -36,7 +37,7 @@ fn begin_upload(url: &str, sent: &[u8]) -> TcpStream {
     stream
 }
 
-/// Spools that the server has open and that have no name any more.
+/// The number of unlinked spool files that the server has open.
 fn unnamed_files(server: &Server) -> usize {
     let dir = server.dir().canonicalize().unwrap();
     let open = std::fs::read_dir(format!("/proc/{}/fd", server.pid())).unwrap();

@@ -12,7 +12,7 @@ use crate::{
 };
 
 const LEN: usize = (3 << 20) + 5;
-/// The superblock and the first record's head.
+/// The offset of the first needle's data, after the superblock and the record's head.
 const DATA_START: usize = 8 + 20;
 
 /// Flips a bit in the file of the fid's volume.
@@ -24,7 +24,7 @@ fn flip(server: &Server, fid: &str, offset: usize) {
     file.write_all_at(&[byte[0] ^ (1 << (offset % 8))], offset as u64).unwrap();
 }
 
-/// `None` if the response breaks off.
+/// Reads a range. `None` if the response is cut short.
 fn range(url: &str, start: usize, end: usize) -> Option<Answer> {
     let range = format!("bytes={start}-{}", end - 1);
     http::attempt(Method::GET, url, &[("range", &range)], Vec::new()).ok()

@@ -72,7 +72,7 @@ fn a_server_whose_exit_the_leader_notices_late_is_forgotten() {
     assert!(output.status.success(), "{output:?}");
 }
 
-/// Stores something on this server.
+/// Uploads a needle to `server`, and returns its fid.
 fn put_on(master: &Server, server: &Server, needles: &mut Needles, body: &[u8]) -> String {
     let assigned = try_assign(master, &format!("dataNode={}", address(server))).unwrap();
     let answer = crate::http::send(reqwest::Method::PUT, &assigned.url, &[], body.to_vec());

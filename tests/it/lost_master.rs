@@ -1,5 +1,5 @@
-//! A lone master that lost its directory: no second cluster beside the volumes of the first, and no
-//! volume server that stops because one of its masters is not its own.
+//! A single master that lost its directory creates no second cluster beside the volumes of the
+//! first. A volume server keeps running if one of its masters belongs to another cluster.
 
 use std::{fs, time::Duration};
 

@@ -1,9 +1,10 @@
 //! One binary for all tests that run the real program.
 //!
-//! Each test starts its own servers on its own ports in its own directory through [`harness`],
-//! and polls with deadlines. What one crate can prove by itself is tested there.
+//! Each test starts its own servers on its own ports in its own directory through [`harness`], and
+//! polls with deadlines. Behavior that involves only one crate is tested in that crate.
 //!
-//! Some run only on Linux: macOS has no `/proc`, no `prlimit` and no loopback address but 127.0.0.1.
+//! Some tests run only on Linux: macOS has no `/proc`, no `prlimit` and no loopback address but
+//! 127.0.0.1.
 
 #![allow(
     clippy::unwrap_used,

@@ -1,4 +1,4 @@
-//! Finding the masters: one that is named names the others, and they are followed when they move.
+//! Master discovery: one configured master reveals the others, and address changes are followed.
 
 mod exchanged;
 
@@ -24,7 +24,7 @@ use crate::{
 
 const LIMIT: Duration = Duration::from_secs(30);
 
-/// A master of three in this process.
+/// One of three masters, running in this process.
 struct One {
     master: Master,
     tasks: Tasks,
@@ -65,7 +65,7 @@ impl One {
         self.master.stop().await;
     }
 
-    /// Whether this master hears the volume server.
+    /// Whether this master reports the volume server as alive.
     fn hears(&self) -> bool {
         let health = get(&format!("http://{}/cluster/health", self.master.public_address())).json();
         health["servers"].as_array().unwrap().iter().any(|server| server["state"] == "alive")

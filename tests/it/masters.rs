@@ -1,4 +1,5 @@
-//! Three masters as processes: founding, losing the leader, losing a directory, stopping in turn.
+//! Three masters as processes: bootstrap, loss of the leader, loss of a directory, and rolling
+//! stops.
 
 #[cfg(target_os = "linux")]
 mod catch_up;
@@ -27,7 +28,7 @@ use crate::{
 /// Elections take under a second and a half; the rest is for a busy machine.
 const LIMIT: Duration = Duration::from_secs(20);
 
-/// Public and cluster port of three masters, and the list of them.
+/// The public and cluster ports of three masters, and their `--peers` list.
 pub struct Addresses {
     pub ports: Vec<(u16, u16)>,
     pub peers: String,
@@ -45,7 +46,7 @@ impl Addresses {
         format!("http://127.0.0.1:{}", self.ports[n].0)
     }
 
-    /// The n-th master, not waited for.
+    /// Starts master `n` without waiting for it.
     pub fn master(&self, n: usize) -> Server {
         self.master_with(n, &["--default-replication=000"])
     }
@@ -60,7 +61,7 @@ impl Addresses {
         flags.iter().fold(server, |server, flag| server.flag(*flag)).spawn()
     }
 
-    /// The n-th of three processes that are both, not waited for.
+    /// Starts `dulse server` as peer `n`, without waiting for it.
     pub fn both(&self, n: usize, flags: &[&str]) -> Server {
         flags.iter().fold(self.both_builder(n), |server, flag| server.flag(*flag)).spawn()
     }
@@ -96,7 +97,7 @@ pub fn ready(mut servers: Vec<Server>) -> Vec<Server> {
     servers
 }
 
-/// The fid of a body stored by way of this master.
+/// Uploads a body through this master, and returns its fid.
 pub fn submit(master_url: &str, body: &str) -> String {
     try_submit(master_url, body).unwrap_or_else(|problem| panic!("{problem}"))
 }
@@ -111,7 +112,7 @@ fn text(value: &Value) -> String {
     value.as_str().unwrap().to_owned()
 }
 
-/// Volume and key: what no two needles share, whatever their cookies.
+/// A fid without its cookie: the volume and key, which no two needles may share.
 pub fn id_of(fid: &str) -> String {
     fid[..fid.len() - 8].to_owned()
 }

@@ -1,5 +1,5 @@
-//! A server started without one of its directories, or with a volume that cannot be opened, serves all
-//! else and says what is missing wherever one would look; when it is back, so are its needles.
+//! A server with a missing directory, or a volume that cannot be opened, serves everything else and
+//! reports what is missing in every status. The needles are served again when their files return.
 
 use std::{
     fs,
@@ -19,7 +19,7 @@ use crate::{
 
 /// Several heartbeats on a busy machine.
 const SOON: Duration = Duration::from_secs(20);
-/// Volumes of each directory that have needles, at least.
+/// The minimum number of volumes with needles in each directory.
 const VOLUMES_EACH: usize = 2;
 
 /// A way to lose a directory.
@@ -38,12 +38,12 @@ impl Site {
         let scratch = tempfile::tempdir().unwrap();
         let master = Server::builder().role(Role::Master).start();
         let builder = master.volume_server().no_dir().flag("--max-volumes=9,2");
-        // What grows at first fills the second directory and goes on in the first.
+        // The initial volumes fill the second directory and continue in the first.
         let dir = |name: &str| format!("--dir={}", scratch.path().join(name).display());
         let volume = builder.flag(dir("a")).flag(dir("b")).start();
         grow(&master, 8);
         let mut site = Self { scratch, master, volume, needles: Vec::new() };
-        // Volumes take turns, each of which is longer than several of these take.
+        // Assignment rotates among the volumes, and stays on each for several of these uploads.
         eventually("needles lie in several volumes of both", SOON, || {
             site.put();
             let has_enough = |name| site.ids_in(name).len() >= VOLUMES_EACH;
@@ -63,7 +63,7 @@ impl Site {
         self.scratch.path().join(name)
     }
 
-    /// The volumes in a directory that have needles: what is left of an empty one counts for nothing.
+    /// The ids of the volumes in a directory that have needles. Empty volumes are ignored.
     fn ids_in(&self, name: &str) -> Vec<u64> {
         let names = fs::read_dir(self.dir(name)).unwrap().map(|entry| entry.unwrap().file_name());
         let id = |name: String| name.strip_suffix(".dat")?.parse().ok();
@@ -87,14 +87,14 @@ impl Site {
         get(&format!("{}/status", self.volume.volume_url())).json()
     }
 
-    /// What the page of the volume server says that it does not serve.
+    /// The entries that the volume server's status page lists as unserved.
     fn unserved(&self) -> Vec<Value> {
         let page = get(&format!("{}/ui/status.json", self.volume.volume_url())).json();
         page["unserved"].as_array().unwrap().clone()
     }
 
-    /// Reads every needle from the volume server: those in `served` volumes are whole, others are an
-    /// error of one kind and never wrong bytes.
+    /// Reads every needle from the volume server. Needles in the `served` volumes must be intact,
+    /// and all others must fail with `volume_unavailable`.
     fn assert_served(&self, served: &[u64]) {
         for (fid, bytes) in &self.needles {
             let answer = get(&format!("{}/{fid}", self.volume.volume_url()));
@@ -107,7 +107,7 @@ impl Site {
         }
     }
 
-    /// The sentences of the cluster's health with this code, once there are `count`.
+    /// Waits for `count` health findings with this code, and returns their sentences.
     fn findings(&self, code: &str, count: usize) -> Vec<String> {
         eventually("the master says so", SOON, || {
             let page = get(&format!("{}/ui/status.json", self.master.master_url())).json();
@@ -128,7 +128,7 @@ impl Site {
         String::from_utf8(output.stdout).unwrap()
     }
 
-    /// The server is alive and ready, and takes a new needle.
+    /// Asserts that the server is ready and accepts a new needle.
     fn assert_goes_on(&self) {
         let ready = get(&format!("{}/readyz", self.volume.volume_url()));
         assert_eq!(ready.status, 200, "{}", ready.text());

@@ -1,4 +1,4 @@
-//! Needles that a test stored and wants back.
+//! Stores needles and verifies later that they can be read back.
 
 use std::time::Duration;
 
@@ -9,25 +9,25 @@ use crate::{
     http::{self, Answer},
 };
 
-/// What is stored, by fid; a body of `None` was deleted.
+/// The expected content of each fid. `None` means deleted.
 #[derive(Default)]
 pub(crate) struct Needles {
     kept: Vec<(String, Option<Vec<u8>>)>,
 }
 
-/// A fid and where to write it.
+/// An assigned fid and its upload URL.
 pub(crate) struct Assigned {
     pub(crate) fid: String,
     pub(crate) url: String,
 }
 
-/// Makes volumes beforehand.
+/// Creates `count` volumes in advance.
 pub(crate) fn grow(server: &Server, count: usize) {
     let answer = http::get(&format!("{}/vol/grow?count={count}", server.master_url()));
     assert_eq!(answer.status, 200, "{}", answer.text());
 }
 
-/// Asks the master for a fid; `query` is what follows the question mark.
+/// Requests a fid from the master. `query` is the query string without the `?`.
 pub(crate) fn try_assign(server: &Server, query: &str) -> Result<Assigned, Box<Answer>> {
     let answer = http::get(&format!("{}/dir/assign?{query}", server.master_url()));
     if answer.status != 200 {
@@ -38,7 +38,7 @@ pub(crate) fn try_assign(server: &Server, query: &str) -> Result<Assigned, Box<A
     Ok(Assigned { url: format!("http://{}/{}", text("url"), text("fid")), fid: text("fid") })
 }
 
-/// A fid and where to write it, which there must be.
+/// Requests a fid from the master, and panics on failure.
 #[track_caller]
 pub(crate) fn assign(server: &Server) -> Assigned {
     match try_assign(server, "") {
@@ -58,28 +58,28 @@ impl Needles {
         assigned
     }
 
-    /// Takes note of a needle that was stored otherwise.
+    /// Records a needle that the test has uploaded itself.
     pub(crate) fn note(&mut self, fid: &str, body: &[u8]) {
         self.kept.push((fid.to_owned(), Some(body.to_vec())));
     }
 
-    /// Takes note that a needle was deleted.
+    /// Records that a needle was deleted.
     pub(crate) fn note_deleted(&mut self, fid: &str) {
         self.kept.push((fid.to_owned(), None));
     }
 
-    /// Everything that `other` stored as well.
+    /// Appends the entries of `other`.
     pub(crate) fn extend(&mut self, other: Self) {
         self.kept.extend(other.kept);
     }
 
-    /// How many notes there are.
+    /// The number of entries, including deletions.
     pub(crate) fn len(&self) -> usize {
         self.kept.len()
     }
 
-    /// Reads everything back from whichever volume server the master names; the last note about a
-    /// fid counts.
+    /// Reads every needle back through the master's redirect, and compares it with the last entry
+    /// for its fid.
     #[track_caller]
     pub(crate) fn assert_kept(&self, server: &Server) {
         let master = server.master_url();
@@ -87,7 +87,7 @@ impl Needles {
             if self.kept.iter().skip(at + 1).any(|(later, _)| later == fid) {
                 continue;
             }
-            // Copies may have to ask each other first, for as long as a lease lasts.
+            // Replicas may have to contact each other first, for up to the duration of a lease.
             let answer = eventually("an answer", Duration::from_secs(10), || {
                 Some(http::get_by_way_of(&master, fid)).filter(|answer| answer.status != 503)
             });
@@ -102,7 +102,7 @@ impl Needles {
     }
 }
 
-/// Bytes that look like nothing in particular and differ by seed.
+/// Pseudorandom bytes that depend on `seed`.
 pub(crate) fn body(seed: u64, length: usize) -> Vec<u8> {
     let mut state = seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1;
     let step = || {

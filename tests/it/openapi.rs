@@ -35,7 +35,8 @@ fn operations(description: &Value) -> BTreeSet<(String, String)> {
     found
 }
 
-/// The web pages, with their assets and data, are no API.
+/// Whether the path belongs to the web pages, their assets or their data, which are not part of the
+/// API.
 fn is_page(path: &str) -> bool {
     matches!(path, "/" | "/ui" | "/favicon.ico") || path.starts_with("/ui/")
 }

@@ -17,7 +17,7 @@ const BLOCK_LEN: u16 = 100;
 #[derive(Default)]
 struct Allocator {
     reservations: Vec<TcpListener>,
-    /// The rest of the latest block.
+    /// The unallocated ports of the latest block.
     unused: Range<u16>,
 }
 

@@ -1,14 +1,15 @@
-//! What a test does on a machine that cannot run it. `tests/rig` is compiled with this file too.
+//! Skips a test whose prerequisites are missing. `tests/rig` includes this file too.
 
 use std::io::Write;
 
-/// Fails with `DULSE_RIG=require`. Otherwise it tells the developer what the test `needs`, and the caller returns.
+/// Reports that the test is skipped and what it `needs`. The caller must then return. Panics with
+/// `DULSE_RIG=require`.
 #[track_caller]
 pub fn skip(needs: &str) {
     let is_required = std::env::var("DULSE_RIG").is_ok_and(|value| value == "require");
     assert!(!is_required, "DULSE_RIG=require, but this test needs {needs}");
     let test = std::thread::current().name().unwrap_or_default().to_owned();
-    // Past the test runner, which hides the output of a test that passes.
+    // Write directly, because the test runner hides the captured output of a passing test.
     let notice = format!("\n{test} was NOT run: it needs {needs}\n");
     std::io::stderr().write_all(notice.as_bytes()).unwrap();
 }

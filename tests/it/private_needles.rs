@@ -1,4 +1,4 @@
-//! S3's needles are out of reach of the public fid routes, and within reach of every gateway.
+//! S3's needles are inaccessible through the public fid routes, and accessible to every gateway.
 
 use std::{fs, os::unix::fs::PermissionsExt, time::Duration};
 

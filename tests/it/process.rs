@@ -1,8 +1,8 @@
-//! A process of the program: its output in files, waited for with a deadline, killed when dropped.
+//! Runs the program as a child process that is awaited with a deadline and killed on drop.
 //!
-//! `tests/rig` is compiled with this file too, so that the program is started in one way. Output
-//! goes to one pair of files a start; it is printed when a test fails. What a server is started
-//! with, and where it listens, is for those who start it.
+//! `tests/rig` includes this file too, so all tests start the program in the same way. Each start
+//! writes its output to a new pair of files, which are printed if the test fails. The caller
+//! chooses the arguments and ports.
 
 #![allow(dead_code, reason = "neither binary uses every convenience")]
 
@@ -24,7 +24,7 @@ const READY_LIMIT: Duration = Duration::from_secs(30);
 const EXIT_LIMIT: Duration = Duration::from_secs(30);
 /// Drains and imports do real work, which takes long on a busy machine.
 const COMMAND_LIMIT: Duration = Duration::from_secs(120);
-/// The bounds of the pause between two looks at something that is awaited.
+/// The bounds of the polling interval.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(2);
 const LONGEST_PAUSE: Duration = Duration::from_millis(100);
 
@@ -39,7 +39,7 @@ pub fn dulse() -> Command {
     without_settings(Command::new(program()))
 }
 
-/// What the developer has set must not reach the tests.
+/// Keeps the developer's environment variables from affecting the tests.
 fn without_settings(mut command: Command) -> Command {
     for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("DULSE_")) {
         command.env_remove(name);
@@ -50,7 +50,7 @@ fn without_settings(mut command: Command) -> Command {
     command
 }
 
-/// Runs a command to its end; panics if that takes longer than [`COMMAND_LIMIT`].
+/// Runs a command to completion. Panics after [`COMMAND_LIMIT`].
 pub fn run(command: &mut Command) -> Output {
     let scratch = tempfile::tempdir().unwrap();
     let out = scratch.path().join("out");
@@ -69,7 +69,7 @@ pub fn run(command: &mut Command) -> Output {
     Output { status, stdout: std::fs::read(out).unwrap(), stderr: std::fs::read(err).unwrap() }
 }
 
-/// Calls `probe` until it gives something; panics with `what` when `limit` has passed.
+/// Polls `probe` until it returns a value. Panics with `what` after `limit`.
 pub fn eventually<T>(what: &str, limit: Duration, mut probe: impl FnMut() -> Option<T>) -> T {
     let clock = Clock::System;
     let start = clock.boot();
@@ -101,9 +101,9 @@ fn wait(child: &mut Child, limit: Duration) -> Option<ExitStatus> {
     }
 }
 
-/// A process of the program, started any number of times with the same arguments.
+/// A child process that can be restarted with the same arguments.
 pub struct Process {
-    /// What runs the program: its words come before the program's path.
+    /// A wrapper program and its arguments, which precede the program's path.
     prefix: Vec<String>,
     args: Vec<String>,
     envs: Vec<(String, String)>,
@@ -113,63 +113,62 @@ pub struct Process {
 }
 
 impl Process {
-    /// A process that is not started yet; `scratch` is for its output, and goes with it.
+    /// Creates an unstarted process. `scratch` holds its output and is removed on drop.
     pub fn new(scratch: TempDir, args: Vec<String>) -> Self {
         Self { prefix: Vec::new(), args, envs: Vec::new(), scratch, starts: 0, child: None }
     }
 
-    /// The same, with environment variables.
+    /// Sets the environment variables.
     pub fn envs(mut self, envs: Vec<(String, String)>) -> Self {
         self.envs = envs;
         self
     }
 
-    /// The same, run by another program, which has to become it: its process id is ours to kill.
+    /// Runs the program through the wrapper in `prefix`. The wrapper must `exec` it, because
+    /// signals go to the child's process id.
     pub fn run_by(mut self, prefix: Vec<String>) -> Self {
         self.prefix = prefix;
         self
     }
 
-    /// The process' id.
     pub fn pid(&self) -> u32 {
         self.child.as_ref().expect("it runs").id()
     }
 
-    /// Whether it was started and neither killed nor waited for since.
+    /// Whether the process has been started, and neither killed nor waited for since.
     pub fn is_started(&self) -> bool {
         self.child.is_some()
     }
 
-    /// What the last start has said on stdout so far.
+    /// The standard output since the last start.
     pub fn stdout(&self) -> String {
         std::fs::read_to_string(self.output_path("out")).unwrap()
     }
 
-    /// What the last start has said on stderr so far.
+    /// The standard error since the last start.
     pub fn stderr(&self) -> String {
         std::fs::read_to_string(self.output_path("err")).unwrap()
     }
 
-    /// Ends the process at once, as a crash would.
+    /// Kills the process with `SIGKILL`, to simulate a crash.
     pub fn kill9(&mut self) {
         let mut child = self.child.take().expect("it runs");
         child.kill().unwrap();
         child.wait().unwrap();
     }
 
-    /// Asks the process to stop and waits until it has.
+    /// Sends `SIGTERM` and waits for the exit.
     pub fn terminate(&mut self) -> ExitStatus {
         self.signal(Signal::TERM);
         self.wait_for_exit()
     }
 
-    /// Sends a signal.
     pub fn signal(&self, signal: Signal) {
         let pid = Pid::from_raw(i32::try_from(self.pid()).unwrap()).unwrap();
         kill_process(pid, signal).unwrap();
     }
 
-    /// Waits until the process ends by itself.
+    /// Waits until the process exits by itself.
     pub fn wait_for_exit(&mut self) -> ExitStatus {
         let mut child = self.child.take().expect("it runs");
         wait(&mut child, EXIT_LIMIT).unwrap_or_else(|| {
@@ -185,7 +184,7 @@ impl Process {
         self.await_ready();
     }
 
-    /// [`Process::restart`] without waiting.
+    /// Starts the process without waiting until it is ready.
     pub fn spawn(&mut self) {
         assert!(self.child.is_none(), "it runs already");
         self.starts += 1;
@@ -208,7 +207,7 @@ impl Process {
         command
     }
 
-    /// Waits for the ready line of the last start.
+    /// Waits until the process prints `ready`.
     pub fn await_ready(&mut self) {
         let clock = Clock::System;
         let start = clock.boot();

@@ -1,7 +1,6 @@
-//! The documents, held to what they print: every shell block is run, in order, against the built
-//! program.
+//! Runs every shell block of the documents, in order, against the built program.
 //!
-//! Here free ports stand for the default ones. [`machines`] runs the README without any change, in
+//! Here free ports replace the default ones. [`machines`] runs the README without any change, in
 //! network namespaces, and [`guide`] does so with the guide.
 
 mod guide;
@@ -23,7 +22,7 @@ use crate::{
 
 /// How a reader runs the program without installing it.
 const CARGO_RUN: &str = "cargo run -- ";
-/// Stands for cargo, which would build the program a second time.
+/// A stub for cargo, which would build the program a second time.
 const CARGO_STUB: &str = r#"#!/bin/sh
 [ "$1 $2" = "run --" ] || { echo "unexpected: cargo $*" >&2; exit 1; }
 shift 2
@@ -62,7 +61,7 @@ pub(crate) fn all_shell_blocks(text: &str) -> Vec<String> {
     blocks
 }
 
-/// The same, without those that cannot run here.
+/// The shell blocks of `text` that can run here.
 fn shell_blocks(text: &str) -> Vec<String> {
     let can_run = |block: &String| {
         if block.contains("\naws ") && !has_aws() {
@@ -102,7 +101,7 @@ impl Checkout {
         checkout
     }
 
-    /// What `cargo install` does.
+    /// Simulates `cargo install`.
     fn install(&self) {
         fs::remove_file(self.path("bin/dulse")).unwrap();
         symlink(program(), self.path("bin/dulse")).unwrap();
@@ -126,7 +125,7 @@ impl Checkout {
     }
 }
 
-/// What a document has started in a checkout.
+/// A checkout, and the servers that a document has started in it.
 struct Reader {
     servers: Vec<Server>,
     checkout: Checkout,
@@ -162,7 +161,7 @@ impl Reader {
         while let Some(flag) = words.next() {
             let value = *words.next().unwrap();
             server = match *flag {
-                // Another one is chosen.
+                // The harness chooses a free port instead.
                 "--port" => {
                     assert!(value.parse::<u16>().is_ok());
                     server
@@ -196,7 +195,7 @@ impl Reader {
     }
 }
 
-/// Whether Amazon's client is there. Where DULSE_AWS is set, it has to be.
+/// Whether the AWS CLI is installed. It is required if `DULSE_AWS` is set.
 fn has_aws() -> bool {
     let has_it = Command::new("aws").arg("--version").output().is_ok();
     assert!(has_it || std::env::var_os("DULSE_AWS").is_none(), "install awscli");

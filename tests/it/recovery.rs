@@ -1,4 +1,4 @@
-//! Masters that lost their directories take over what the volume servers hold.
+//! Masters that lost their directories recover the cluster state from the volume servers.
 
 use std::{collections::HashSet, ops::Range, process::Output, time::Duration};
 
@@ -12,10 +12,10 @@ use crate::{
 };
 
 const LIMIT: Duration = Duration::from_secs(20);
-/// Longer than a cluster takes to be founded when nothing is in the way.
+/// Longer than an unobstructed cluster takes to bootstrap.
 const FOUNDING: Duration = Duration::from_secs(4);
 
-/// A volume server as `--from` takes it.
+/// A volume server's address in the form that `--from` takes.
 fn address_of(server: &Server) -> String {
     let public = server.volume_url();
     let cluster = server.volume_cluster_address();
@@ -23,7 +23,7 @@ fn address_of(server: &Server) -> String {
     format!("{}.{port}", public.trim_start_matches("http://"))
 }
 
-/// A fid that nobody stores under.
+/// Assigns a fid without uploading to it.
 fn assign(url: &str) -> String {
     eventually("an assign", LIMIT, || {
         let answer = get(url);
@@ -31,14 +31,14 @@ fn assign(url: &str) -> String {
     })
 }
 
-/// So many keys that nobody stores under: more than a leader has in hand at first.
+/// Assigns `count` keys without uploading to them, to go beyond the leader's first key range.
 fn assign_many(master_url: &str, count: u64) -> Range<u64> {
     let fid = assign(&format!("{master_url}/dir/assign?count={count}"));
     let first = u64::from_str_radix(key_of(&fid), 16).unwrap();
     first..first + count
 }
 
-/// The needle key of a fid, which is the cluster's only one, whatever the volume.
+/// The needle key of a fid, which is unique across all volumes.
 fn key_of(fid: &str) -> &str {
     let (_, key) = fid.split_once(',').unwrap();
     &key[..key.len() - 8]
@@ -55,7 +55,7 @@ fn said(output: &Output) -> String {
     format!("{}{}", text(&output.stdout), text(&output.stderr))
 }
 
-/// Stops the masters at once, and their directories are lost.
+/// Kills the masters together, and restarts them without their directories.
 fn lose(masters: &mut [Server]) {
     masters.iter_mut().for_each(|master| master.kill9());
     for master in masters.iter_mut() {
@@ -64,7 +64,7 @@ fn lose(masters: &mut [Server]) {
     }
 }
 
-/// Fids and bodies of so many needles, by way of each master in turn.
+/// Uploads `count` needles through each master in turn, and returns their fids and bodies.
 fn store(addresses: &Addresses, count: usize, word: &str) -> Vec<(String, String)> {
     let body = |n| format!("{word} {n}");
     (0..count).map(|n| (submit(&addresses.url(n % 3), &body(n)), body(n))).collect()

@@ -1,7 +1,8 @@
-//! Data that the release 26a5cf9d wrote at feature level 5 opens whole, and no upgrade step moves a volume.
+//! Data that the release 26a5cf9d wrote at feature level 5 opens without loss, and no upgrade step
+//! moves a volume.
 //!
-//! `tests/fixtures/write_clusters.py` packs each store with the responses of the release. Its mirror has backup
-//! format 5, with two increments of the catalog.
+//! `tests/fixtures/write_clusters.py` packs each store with the responses of the release. Its
+//! mirror has backup format 5, with two increments of the catalog.
 
 mod imported;
 #[cfg(target_os = "linux")]

@@ -1,5 +1,5 @@
-//! Data that the release 3f9cc79b wrote opens whole, its queues are delivered, and no upgrade step moves a
-//! volume.
+//! Data that the release 3f9cc79b wrote opens without loss, its queues are delivered, and no
+//! upgrade step moves a volume.
 //!
 //! `tests/fixtures/write_clusters.py` packs each store with the responses of the release.
 

@@ -1,5 +1,5 @@
-//! Data that the release 0.1.1 (6194be87) wrote opens whole, with its identities, roster and backup, and no
-//! upgrade step moves a volume.
+//! Data that the release 0.1.1 (6194be87) wrote opens without loss, with its identities, roster and
+//! backup, and no upgrade step moves a volume.
 //!
 //! `tests/fixtures/write_clusters.py` packs each store with the responses of the release.
 

@@ -1,4 +1,5 @@
-//! Data that the release 8950cd8d wrote at feature level 6 opens whole, and no upgrade step moves a volume.
+//! Data that the release 8950cd8d wrote at feature level 6 opens without loss, and no upgrade step
+//! moves a volume.
 //!
 //! `tests/fixtures/write_clusters.py` packs each store with the responses of the release.
 

@@ -1,4 +1,4 @@
-//! Data that the release d99a105 wrote opens whole, and no upgrade step moves a volume.
+//! Data that the release d99a105 wrote opens without loss, and no upgrade step moves a volume.
 //!
 //! `tests/fixtures/write_clusters.py` packs each store with the responses of the release.
 

@@ -32,7 +32,8 @@ use crate::{
 };
 
 pub const LIMIT: Duration = Duration::from_secs(90);
-/// The planners run many times meanwhile. `scripts/check upgrade` watches for longer.
+/// How long to watch for unwanted changes: long enough for many planner runs.
+/// `scripts/check upgrade` watches for longer.
 pub const WATCH: Duration = Duration::from_secs(3);
 /// On a busy machine, a server that starts late must not count as lost.
 const REPAIR_DELAY: &str = "--repair-delay=10m";
@@ -49,7 +50,7 @@ pub struct Expected {
     pub commands: Vec<Vec<String>>,
     /// The content of each fid, or none if it was deleted.
     pub files: BTreeMap<String, Option<String>>,
-    /// By user.
+    /// The credentials, by user.
     pub keys: BTreeMap<String, Value>,
     /// The lines of `dulse s3 users --json`.
     users: Vec<Value>,
@@ -60,18 +61,18 @@ pub struct Expected {
 /// An S3 request without a body, and its response.
 #[derive(Deserialize)]
 pub struct Exchange {
-    /// None for an anonymous request.
+    /// The user, or `None` for an anonymous request.
     user: Option<String>,
     method: String,
     target: String,
     request_headers: BTreeMap<String, String>,
     status: u16,
     headers: BTreeMap<String, String>,
-    /// None for an error.
+    /// The body, or `None` for an error.
     body: Option<String>,
 }
 
-/// Servers are named by their ids.
+/// The location of a volume's replicas and shards, by server id.
 #[derive(Deserialize, PartialEq, Debug)]
 pub struct Placement {
     pub replication: String,
@@ -80,13 +81,13 @@ pub struct Placement {
     shards: Vec<String>,
 }
 
-/// A copy of a store. It must outlive its servers.
+/// An unpacked copy of a store, which must outlive its servers.
 pub struct Unpacked {
     dir: TempDir,
     catalog_url: String,
     /// The masters have stored their addresses, so only one copy of a store can run on a machine.
     _lock: fs::File,
-    /// Of [`RUNNING_STORES`], from the store's first start.
+    /// A permit of [`RUNNING_STORES`], held from the store's first start.
     permit: OnceLock<SemaphorePermit<'static>>,
 }
 
@@ -196,7 +197,7 @@ fn relocate_roster(dir: &Path) {
     fs::write(path, text.replace(&parent(Path::new(stored)), &parent(dir))).unwrap();
 }
 
-/// A later release may add fields.
+/// Asserts that each row has its stored fields. A later release may add fields.
 #[track_caller]
 pub fn assert_same_rows(found: &[Value], stored: &[Value]) {
     assert_eq!(found.len(), stored.len(), "{found:?}");
@@ -214,7 +215,8 @@ pub fn crash(mut servers: Vec<Server>) -> Vec<Server> {
     all_ready(servers)
 }
 
-/// On a busy machine, a store with many volumes and masters takes longer than the harness allows a new server.
+/// Waits until all servers are ready. On a busy machine, a store with many volumes and masters
+/// takes longer than the harness allows a new server.
 fn all_ready(servers: Vec<Server>) -> Vec<Server> {
     let is_ready = |server: &Server| server.stdout().lines().any(|line| line == "ready");
     eventually("the servers are ready", LIMIT, || servers.iter().all(is_ready).then_some(()));
@@ -249,8 +251,9 @@ pub fn send_to_fid(server: &Server, method: &Method, fid: &str) -> Answer {
     })
 }
 
-/// A fixture that was written over five days ago rightly asks for a confirmation of the clock, once it has run for
-/// a while. Giving that would end its retention periods and sessions.
+/// Whether the cluster is healthy, apart from an unconfirmed clock. A fixture that was written over
+/// five days ago asks for that confirmation once it has run for a while, and giving it would end
+/// the fixture's retention periods and sessions.
 pub fn is_healthy_for_its_age(health: &Value) -> bool {
     let findings = health["findings"].as_array().map(Vec::as_slice);
     health["verdict"] == "healthy"
@@ -365,7 +368,7 @@ impl Expected {
         }
     }
 
-    /// The users are unchanged, and every object has its data.
+    /// Asserts that the users are unchanged, and that every object has its data.
     pub fn verify_catalog(&self, unpacked: &Unpacked, master: &str) {
         assert_same_rows(&unpacked.json_lines(master, &["s3", "users", "--json"]), &self.users);
         let checked = unpacked.admin(master, &["s3", "check"]);

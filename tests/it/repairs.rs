@@ -1,4 +1,4 @@
-//! What the copies of a volume give each other, and what operators decide about them.
+//! Repairs between the replicas of a volume, and an operator's decisions about them.
 
 mod displaced;
 
@@ -34,7 +34,7 @@ fn volume_file(server: &Server, volume: &str) -> PathBuf {
     server.dir().join(format!("{volume}.dat"))
 }
 
-/// Where some data lies in a file.
+/// The offset of `data` in a file.
 fn place_of(file: &Path, data: &[u8]) -> usize {
     let bytes = std::fs::read(file).unwrap();
     bytes.windows(data.len()).position(|window| window == data).unwrap()

@@ -7,7 +7,7 @@ use std::{
     thread,
 };
 
-/// From a request's first line and the whole response, to the response that is sent.
+/// Maps a request line and the server's whole response to the response that the client gets.
 type Rewrite = dyn Fn(&str, String) -> String + Send + Sync;
 
 /// Returns the URL of a new proxy for the server at `host`.

@@ -30,7 +30,7 @@ fn await_whole(addresses: &Addresses) {
     administer(addresses, &["cluster", "wait", "--healthy", "--servers=3"]);
 }
 
-/// Sends one upload after another, none of them twice.
+/// Uploads sequentially until `is_done`, without retries.
 fn upload_until(is_done: impl Fn() -> bool, master_url: &str, size_bytes: usize) -> Needles {
     let url = format!("{master_url}/submit");
     let mut needles = Needles::default();

@@ -1,4 +1,4 @@
-//! S3 as clients speak it, with requests signed here: what is refused, what is kept, what is made anew.
+//! The S3 API with signed requests: what is refused, what is stored, and what is recreated.
 
 use std::{collections::BTreeMap, fs, thread, time::Duration};
 

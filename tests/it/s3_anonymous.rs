@@ -11,7 +11,7 @@ use crate::{
 const PRIVATE_KEYS: [&str; 6] =
     ["prefix2/a", "prefix", "prefixa", "Prefix/a", "other/prefix/a", "private"];
 
-/// As mc writes it for `bucket/prefix/`.
+/// The policy that `mc` writes for `bucket/prefix/`.
 fn download_policy() -> Value {
     let everyone = json!({"AWS": ["*"]});
     json!({"Version": "2012-10-17", "Statement": [

@@ -13,11 +13,11 @@ use crate::{
 };
 
 const LIMIT: Duration = Duration::from_secs(30);
-/// The shortest part that is not the last one.
+/// The minimum size of every part but the last.
 pub const PART_BYTES: usize = 5 << 20;
 
 impl Caller {
-    /// The one that may do everything.
+    /// A caller with the cluster's first key, which has full permissions.
     pub fn of(server: &Server) -> Self {
         let keys = || {
             let output =
@@ -64,7 +64,7 @@ impl Caller {
         self.send(Method::GET, target, &[], Vec::new())
     }
 
-    /// Uploads an object in parts.
+    /// Uploads an object as a multipart upload.
     pub fn put_parts(&self, target: &str, parts: &[Vec<u8>]) {
         let begun = self.send(Method::POST, &format!("{target}?uploads"), &[], Vec::new()).text();
         let id = element(&begun, "UploadId");
@@ -82,14 +82,14 @@ impl Caller {
     }
 }
 
-/// What is between the first tags of this name.
+/// The text of the first XML element with this name.
 pub fn element(xml: &str, name: &str) -> String {
     let start =
         xml.split_once(&format!("<{name}>")).unwrap_or_else(|| panic!("no {name} in {xml}")).1;
     start.split_once('<').unwrap().0.to_owned()
 }
 
-/// What is between all tags of this name.
+/// The text of every XML element with this name.
 pub fn elements(xml: &str, name: &str) -> Vec<String> {
     let tag = format!("<{name}>");
     let parts = xml.split(&tag).skip(1);

@@ -35,7 +35,7 @@ const ROOT_KEY: [(&str, &str); 2] =
 pub struct KeyFile(TempDir);
 
 impl KeyFile {
-    /// Returns the fingerprint of each key too.
+    /// Creates a key file with these master keys, and returns it with their fingerprints.
     pub fn with<const N: usize>(names: [&str; N]) -> (Self, [String; N]) {
         let file = Self(tempfile::tempdir().unwrap());
         let fingerprints = names.map(|name| file.add(name));
@@ -50,7 +50,7 @@ impl KeyFile {
         format!("--s3-key-file={}", self.path().display())
     }
 
-    /// Returns the new version's fingerprint.
+    /// Adds a version of a master key, and returns its fingerprint.
     fn add(&self, name: &str) -> String {
         let added =
             run(dulse().args(["s3", "add-master-key", name, "--key-file"]).arg(self.path()));

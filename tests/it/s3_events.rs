@@ -20,7 +20,7 @@ use crate::{
 };
 
 const LIMIT: Duration = Duration::from_secs(90);
-/// Makes the published status follow quickly.
+/// Shortens the interval at which the gateway publishes its status.
 const SHORT_TICKS: &str = "--s3-gc-grace=2s";
 
 /// Defines the target `sink`, and subscribes the store's bucket to it.

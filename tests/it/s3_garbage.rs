@@ -15,7 +15,7 @@ use crate::{
 };
 
 const LIMIT: Duration = Duration::from_secs(60);
-/// Three needles: more than socket buffers take.
+/// The size of three needles, which exceeds the socket buffers.
 const OBJECT_BYTES: usize = 17 << 20;
 
 pub fn await_deleted(server: &Server, at_least: u64) -> u64 {

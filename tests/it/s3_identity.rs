@@ -91,7 +91,7 @@ impl Team {
         eventually(&what, LIMIT, || (self.statuses(server) == expected).then_some(()));
     }
 
-    /// Needs the object `/photos/cat`.
+    /// Waits until the declared permissions apply. The object `/photos/cat` must exist.
     #[track_caller]
     pub fn await_declared_access(&self, server: &Server) {
         self.await_statuses(server, [200, 403, 403, 200]);

@@ -60,7 +60,7 @@ impl Stores {
         command
     }
 
-    /// Returns the counts.
+    /// Runs an import that must succeed, and returns its counts.
     #[track_caller]
     fn import(&self, flags: &[&str]) -> Value {
         let output = run(self.command(flags).arg("--json"));
@@ -85,7 +85,7 @@ impl Stores {
         self.source.ok(&format!("DELETE {target}"), &[], "");
     }
 
-    /// Later imports go through a new proxy.
+    /// Routes later imports through a new proxy that applies `rewrite`.
     fn rewrite(&mut self, rewrite: impl Fn(&str, String) -> String + Send + Sync + 'static) {
         self.url = rewriting_proxy::start(&self.source.caller.host, rewrite);
     }
@@ -114,7 +114,7 @@ fn expect(command: &mut Command, exit_code: i32, phrases: &[&str]) {
     }
 }
 
-/// All that clients see of each version, in order, but for the ids.
+/// Describes everything that clients see of each version except its id, in listing order.
 fn contents_of(store: &Store, bucket: &str) -> Vec<String> {
     let listing = store.text(&format!("/{bucket}?versions&encoding-type=url"));
     let describe = |entry: &str| {

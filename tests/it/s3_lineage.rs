@@ -26,7 +26,8 @@ const EXPIRE_ALL: &str = "<LifecycleConfiguration><Rule><Status>Enabled</Status>
     <Expiration><Date>2020-01-01T00:00:00Z</Date></Expiration></Rule></LifecycleConfiguration>";
 const TAGS: &str = "<Tagging><TagSet><Tag><Key>a</Key><Value>b</Value></Tag></TagSet></Tagging>";
 
-/// With the default grace period, so that nothing is collected before a test wants it.
+/// Starts a server with one object. The default grace period keeps garbage from being collected
+/// before a test wants it.
 fn with_object(url: &str) -> (Server, Caller) {
     let server = Server::builder().env(URL, url).start();
     let caller = caller(&server, url);
@@ -44,7 +45,8 @@ fn remove_rule(caller: &Caller) {
     assert_eq!(caller.send(Method::DELETE, "/bucket?lifecycle", &[], Vec::new()).status, 204);
 }
 
-/// The rule that came back has expired nothing, and a rebuild disables it.
+/// Asserts that a lifecycle rule that a rollback revived has expired nothing, and that a rebuild
+/// disables it.
 fn assert_rule_is_harmless(server: &Server, url: &str, caller: &Caller) {
     caller.put("/bucket/new", b"new".to_vec());
     await_finding(server, OUTDATED, true);
@@ -184,7 +186,7 @@ fn a_failover_is_detected_although_it_loses_only_the_removal_of_a_rule() {
     assert_rule_is_harmless(&server, &url, &caller);
 }
 
-/// The way out for masters that the database has left behind. The overwritten data must survive it.
+/// Recovers masters that are behind the database, and asserts that the overwritten data survives.
 fn take_back(server: &Server, url: &str) {
     await_finding(server, REFUSED, true);
     for command in ["purge --yes", "catalog prune --yes", "catalog migrate --to embedded"] {

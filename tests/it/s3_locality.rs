@@ -53,13 +53,13 @@ fn volumes(server: &Server) -> Vec<serde_json::Value> {
     status["Volumes"].as_array().cloned().unwrap_or_default()
 }
 
-/// By volume id.
+/// The file count of each of a server's volumes, by volume id.
 fn file_counts(server: &Server) -> BTreeMap<u64, u64> {
     let pair = |it: serde_json::Value| it["Id"].as_u64().zip(it["FileCount"].as_u64()).unwrap();
     volumes(server).into_iter().map(pair).collect()
 }
 
-/// The needles in a server's volumes.
+/// The number of needles in a server's volumes.
 pub fn needles(server: &Server) -> u64 {
     file_counts(server).values().sum()
 }
@@ -200,7 +200,7 @@ fn concurrent_assignments_at_any_master_share_no_key_and_no_cookie() {
     assert_eq!((keys.len(), cookies.len()), (48, 48));
 }
 
-/// The requests with this verb that a listener of the server has served.
+/// The number of requests with this verb that one of the server's listeners has served.
 fn requests(server: &Server, listener: &str, verb: &str) -> u64 {
     let metrics = get(&format!("{}/metrics", server.volume_url())).text();
     let labels = format!("listener=\"{listener}\",verb=\"{verb}\"");

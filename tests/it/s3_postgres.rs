@@ -26,7 +26,7 @@ fn text(output: &Output) -> String {
     String::from_utf8([&*output.stdout, &*output.stderr].concat()).unwrap()
 }
 
-/// What `dulse s3 …` prints, having exited with this code.
+/// Runs `dulse s3 …`, asserts its exit code, and returns its output.
 #[track_caller]
 pub fn s3(server: &Server, url: &str, words: &str, code: i32) -> String {
     let mut command = dulse();

@@ -1,4 +1,5 @@
-//! PostgreSQL as people run it: behind a pooler, with limits, beside other applications, and not always up.
+//! PostgreSQL as it is run in production: behind a pooler, with limits, beside other applications,
+//! and with outages.
 
 use std::{
     io::Write,
@@ -28,7 +29,7 @@ impl Owner {
         Self(name)
     }
 
-    /// Not through the pooler.
+    /// The role's direct URL, which bypasses the pooler.
     fn url(&self, password: &str) -> String {
         let server = superuser_url();
         let name = &self.0;
@@ -54,7 +55,7 @@ fn as_superuser(statement: &str) -> String {
     sql(&superuser_url(), statement)
 }
 
-/// What a command prints, if it succeeds.
+/// Runs a command, and returns its stdout if it succeeds.
 fn administer(master: &Server, url: &str, words: &[&str]) -> Option<String> {
     let output =
         run(dulse().args(words).env("DULSE_MASTER", master.master_address()).env(URL, url));

@@ -1,4 +1,4 @@
-//! A catalog that is lost or out of date costs no object: its needles wait in quarantine for a rebuild.
+//! A lost or outdated catalog loses no object: its needles wait in quarantine for a rebuild.
 
 use std::{fs, ops::Range, process::Command, thread, time::Duration};
 
@@ -13,7 +13,7 @@ use crate::{
 
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// A server with 20 objects, of which the catalog's file has some.
+/// Starts a server with 20 objects, only some of which have reached the catalog's file.
 fn start() -> (Server, Caller) {
     let server = Server::builder()
         .env("DULSE_S3_GC_GRACE", "1s")
@@ -36,7 +36,7 @@ fn succeeds(server: &Server, command: &[&str]) -> String {
     output
 }
 
-/// Also after the collector has had several grace periods.
+/// Asserts that the objects are intact after several grace periods of the garbage collector.
 fn assert_present(server: &Server, keys: Range<u64>) {
     thread::sleep(Duration::from_secs(3));
     let caller = Caller::of(server);

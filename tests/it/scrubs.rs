@@ -1,4 +1,4 @@
-//! `dulse volume scrub` against a running server whose disk changes a byte beneath it.
+//! `dulse volume scrub` against a running server whose files are corrupted on disk.
 
 use std::{
     collections::HashSet, os::unix::fs::FileExt, path::PathBuf, process::Output, time::Duration,
@@ -20,7 +20,7 @@ use crate::{
 fn scrub(server: &Server, args: &[&str]) -> Output {
     let mut command = dulse();
     command.args(["volume", "scrub"]).args(args);
-    // The environment of a server must not be in the way.
+    // A server's environment variables must not interfere with the command.
     command.env("DULSE_MASTER", server.master_address()).env("DULSE_DIR", server.dir());
     run(&mut command)
 }

@@ -28,7 +28,7 @@ impl Pair {
         Self { master, servers, fid: assigned.fid }
     }
 
-    /// To files and sockets.
+    /// The bytes that the primary has written to files and sockets.
     fn written_by_primary(&self) -> usize {
         let counters = fs::read_to_string(format!("/proc/{}/io", self.servers[0].pid())).unwrap();
         counters.lines().find_map(|line| line.strip_prefix("wchar: ")).unwrap().parse().unwrap()

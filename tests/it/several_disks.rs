@@ -21,10 +21,10 @@ use crate::{
 };
 
 pub const LIMIT: Duration = Duration::from_secs(90);
-/// A port of the process, and those of its disks after it.
+/// The size of a block of ports: one for the process, followed by those of its disks.
 const BLOCK_PORTS: u16 = 8;
 
-/// The first of some consecutive free ports, below those of [`crate::harness::free_port`].
+/// The first port of a free block, below the ports of [`crate::harness::free_port`].
 fn free_block() -> u16 {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     loop {
@@ -56,7 +56,7 @@ impl Disks {
         self.scratch.path().join(format!("disk{disk}"))
     }
 
-    /// The volume server of the first `--dir` has position 1.
+    /// The address of one disk's volume server. The first `--dir` has position 1.
     pub fn address(&self, position: u16) -> String {
         format!("127.0.0.1:{}", self.ports[2].1 + position)
     }
@@ -67,17 +67,18 @@ impl Disks {
         format!("http://127.0.0.1:{port}")
     }
 
-    /// As in `--peers`.
+    /// The master's address in the form that `--peers` takes.
     pub fn master_address(&self) -> String {
         format!("127.0.0.1:{}.{}", self.ports[0].1, self.ports[1].1)
     }
 
-    /// Of one of the three masters of a machine without `--peers`, from 1.
+    /// The address of one of the three masters of a machine without `--peers`. Positions start at
+    /// 1.
     pub fn own_master_address(&self, position: u16) -> String {
         format!("127.0.0.1:{}.{}", self.ports[0].1 + position, self.ports[1].1 + position)
     }
 
-    /// A server on these of the directories.
+    /// A builder for a server on the directories with these numbers.
     pub fn server(&self, disks: &[usize]) -> ServerBuilder {
         let builder = Server::builder().no_dir().flag("--repair-delay=1s");
         let builder = self.ports.iter().fold(builder, |with, (name, port)| with.port(name, *port));
@@ -86,7 +87,7 @@ impl Disks {
             .fold(builder, |with, disk| with.flag(format!("--dir={}", self.dir(*disk).display())))
     }
 
-    /// Leaves an empty mount point.
+    /// Simulates an unmount, which leaves an empty mount point.
     pub fn unmount(&self, disk: usize) {
         fs::rename(self.dir(disk), self.dir(disk).with_extension("unmounted")).unwrap();
         fs::create_dir(self.dir(disk)).unwrap();
@@ -96,7 +97,8 @@ impl Disks {
         self.mount(disk, &self.dir(disk).with_extension("unmounted"));
     }
 
-    /// Hides what the mount point holds, as a mount does: a role that is ending may still write there.
+    /// Simulates mounting `content`. Like a real mount, this hides the mount point's files, which a
+    /// stopping role may still be writing.
     pub fn mount(&self, disk: usize, content: &Path) {
         eventually("the disk is mounted", LIMIT, || {
             drop(fs::remove_dir_all(self.dir(disk)));
@@ -104,7 +106,7 @@ impl Disks {
         });
     }
 
-    /// Declares an empty mount point a new disk, which a file system of its own would do by itself.
+    /// Marks an empty mount point as a replacement disk. A real file system would need no marker.
     pub fn replace(&self, disk: usize) {
         fs::write(self.dir(disk).join("replacement"), "").unwrap();
     }
@@ -305,7 +307,7 @@ fn directories_that_cannot_be_one_server_are_refused_untouched() {
     assert!(!disks.dir(3).exists() && !disks.dir(1).join("disks.json").exists());
 }
 
-/// What a command that succeeds prints last.
+/// Runs a command that must succeed, and returns its stdout.
 #[track_caller]
 fn told(server: &Server, words: &[&str]) -> String {
     let output = admin(server, words);

@@ -10,10 +10,10 @@ use rustix::process::Signal;
 
 use crate::harness::{Role, Server, dulse, eventually, run};
 
-/// What a stopping server logs after it has waited for requests in vain.
+/// The log message of a stopping server whose wait for requests has timed out.
 const DRAIN_TIMEOUT: &str = "aborting requests";
 
-/// The message of a program that gave up, and its exit code.
+/// Runs a command that is expected to fail, and returns its exit code and stderr.
 fn refusal(args: &[&str]) -> (Option<i32>, String) {
     let scratch = tempfile::tempdir().unwrap();
     let output = run(dulse().args(args).current_dir(&scratch).env("HOME", scratch.path()));
@@ -178,8 +178,7 @@ fn an_idle_server_stops_without_a_timeout_and_says_nothing_on_stdout_after_ready
     }
 }
 
-/// An upload whose last byte has not been sent yet.
-/// An upload that the server has begun to receive, which it says by telling to go on.
+/// Begins an upload without its last byte. Returns once the server has sent `100 Continue`.
 fn begin_upload(server: &Server) -> TcpStream {
     let fid = assign(server);
     let address = server.volume_url();
@@ -204,7 +203,7 @@ fn assign(server: &Server) -> String {
     answer["fid"].as_str().unwrap().to_owned()
 }
 
-/// Until the server refuses connections, which is how it begins to stop.
+/// Waits until the server refuses connections, which is the first step of its shutdown.
 fn await_refusal(server: &Server) {
     let address = server.volume_url();
     let address = address.trim_start_matches("http://").to_owned();

@@ -16,7 +16,7 @@ use crate::{
     several_disks::LIMIT,
 };
 
-/// If not, the caller returns.
+/// Whether `strace` works on this machine. If not, reports a skip, and the test must return.
 pub fn can_trace() -> bool {
     let works =
         Command::new("strace").args(["-z", "true"]).output().is_ok_and(|it| it.status.success());
@@ -26,7 +26,7 @@ pub fn can_trace() -> bool {
     works
 }
 
-/// Each rename of `file` lasts for two heartbeats.
+/// Delays each rename of `file` by two heartbeats.
 pub fn with_slow_renames(server: ServerBuilder, file: &Path) -> ServerBuilder {
     // With -D, the server keeps the process id.
     let strace = ["strace", "-Dfqq", "-o", "/dev/null", "-P", file.to_str().unwrap()];

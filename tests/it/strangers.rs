@@ -1,4 +1,4 @@
-//! What strangers, and pages in somebody's browser, try with a server.
+//! Requests from untrusted clients and from web pages in a user's browser.
 
 use std::{os::unix::fs::PermissionsExt, time::Duration};
 

@@ -12,7 +12,7 @@ use crate::{
     several_disks::{Disks, LIMIT, Stored, admin, await_whole},
 };
 
-/// Whether it succeeded, and what it printed.
+/// Runs the recovery. Returns whether it succeeded, and its output.
 fn recover(dir: &Path, flags: &[&str]) -> (bool, String) {
     let output = run(dulse().args(["cluster", "recover", "--survivor"]).arg(dir).args(flags));
     (output.status.success(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())

@@ -40,7 +40,8 @@ pub fn sql(url: &str, statements: &str) -> String {
     String::from_utf8(output.stdout).unwrap().trim().to_owned()
 }
 
-/// The variable with the URL of a command's cluster, unless the test has chosen a back end by setting it.
+/// The environment variable with the catalog URL of a command's cluster. `None` if the catalog is
+/// embedded, or if the test has set the variable itself.
 pub fn catalog_variable(command: &Command) -> Option<(String, String)> {
     if std::env::var_os("DULSE_TEST_POSTGRES").is_none()
         || variable(command, URL_VARIABLE).is_some()

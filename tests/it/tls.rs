@@ -1,4 +1,4 @@
-//! Ports for clients that speak TLS.
+//! TLS on the ports for clients.
 
 use std::{
     fs,
@@ -35,7 +35,7 @@ use crate::{
 
 const LIMIT: Duration = Duration::from_secs(20);
 
-/// An authority, and the files that a server is started with.
+/// A certificate authority, and the TLS files that a server is started with.
 struct Files {
     params: CertificateParams,
     authority_key: KeyPair,
@@ -45,7 +45,7 @@ struct Files {
 }
 
 impl Files {
-    /// With a certificate for 127.0.0.1.
+    /// Creates the authority and a certificate for 127.0.0.1.
     fn new(dir: &Path) -> Self {
         let mut params = CertificateParams::new(Vec::new()).unwrap();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -60,7 +60,7 @@ impl Files {
         files
     }
 
-    /// A new certificate for a server with these names.
+    /// Issues a new server certificate for these names.
     fn sign(&self, names: &[&str]) {
         let names = names.iter().map(ToString::to_string).collect::<Vec<_>>();
         self.issue(&CertificateParams::new(names).unwrap());

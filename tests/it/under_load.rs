@@ -1,5 +1,5 @@
-//! Three machines, each master and volume server, under clients that use the library all the time: whatever
-//! is restarted or dies, no request of theirs fails.
+//! Three machines, each a master and a volume server, under continuous load from the client
+//! library. No request fails, whichever server restarts or crashes.
 
 use std::{
     sync::{
@@ -21,14 +21,15 @@ use crate::{
 };
 
 const CLIENTS: u64 = 4;
-/// One file in so many is deleted.
+/// One in this many files is deleted.
 const DELETED: u64 = 8;
-/// Between two rounds of a client: all files are looked at in the end.
+/// The pause between a client's rounds. It bounds the number of files, all of which are verified at
+/// the end.
 const PAUSE: Duration = Duration::from_millis(5);
 const STOP_LIMIT: Duration = Duration::from_secs(5);
 const WHOLE_LIMIT: Duration = Duration::from_secs(60);
 
-/// What one client stored and deleted.
+/// The files that one client has stored and deleted, and its failures.
 #[derive(Default)]
 pub struct Files {
     kept: Vec<(Fid, Vec<u8>)>,
@@ -100,7 +101,7 @@ async fn read(client: &Client, fid: Fid, expected: &[u8]) -> Result<(), String> 
     }
 }
 
-/// Everything is as it was answered.
+/// Asserts that no request failed, and that all acknowledged writes and deletes are in effect.
 pub fn check(masters: &str, all: Vec<Files>) {
     let mut kept = 0;
     let mut deleted = 0;

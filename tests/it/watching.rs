@@ -1,4 +1,4 @@
-//! What a server says of itself to whoever watches it.
+//! What a server reports about itself to monitoring.
 
 use reqwest::Method;
 use serde_json::Value;

@@ -1,4 +1,4 @@
-//! The graphs outlast a master's restart, and their file harms nothing.
+//! The graphs survive a master's restart, and a problem with their file affects nothing else.
 
 use std::{fs, path::PathBuf};
 

@@ -1,4 +1,4 @@
-//! What these tests do as an operator: read pages, run commands and take actions.
+//! Helpers that act as an operator: they read pages, run commands and take actions.
 
 use std::{io::Write, time::Duration};
 
@@ -15,7 +15,7 @@ use crate::{
 pub const LIMIT: Duration = Duration::from_secs(90);
 pub const TOKEN: &str = "a-token-for-these-tests";
 
-/// The file, and the flag that names it.
+/// Writes a token file, and returns it with the flag that names it.
 pub fn token_file(token: &str) -> (NamedTempFile, String) {
     let mut file = NamedTempFile::new().unwrap();
     writeln!(file, "{token}").unwrap();
@@ -38,7 +38,7 @@ pub fn address(server: &Server) -> String {
     server.volume_url().replace("http://", "")
 }
 
-/// Returns the needle and its volume's id.
+/// Uploads a needle, and returns it with its volume's id.
 pub fn upload(master: &Server, query: &str, bytes: usize) -> (Assigned, u32) {
     let needle = eventually("an upload", LIMIT, || {
         let needle = try_assign(master, query).ok()?;
@@ -64,7 +64,7 @@ pub fn step(master: &Server, step: &str, action: &Value) -> Answer {
     post_with_token(master, &json!({"step": step, "action": action}))
 }
 
-/// Waits for a preview with these words: heartbeats take a moment.
+/// Waits for a preview that contains `words`, because previews lag by a heartbeat.
 pub fn await_preview(master: &Server, action: &Value, words: &str) -> Value {
     eventually(words, LIMIT, || {
         let preview = step(master, "preview", action).json();

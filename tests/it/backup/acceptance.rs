@@ -1,4 +1,4 @@
-//! Every refusal of a round has a way forward, and one acceptance is enough.
+//! Every refusal of a round has a remedy, and one acceptance is enough.
 
 use std::fs;
 

@@ -17,7 +17,7 @@ use crate::{
 
 const FULL_COPY: &str = "the whole S3 catalog is copied again";
 
-/// With a catalog that is large enough to keep its increments apart.
+/// Starts and backs up a server whose catalog is large enough for its increments to stay separate.
 fn backed_up() -> (Server, Caller, TempDir) {
     let server = Server::builder().flag("--s3-gc-grace=1s").start();
     let root = store_cat(&server, b"first cat");

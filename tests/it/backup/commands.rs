@@ -156,12 +156,12 @@ pub fn store_cat(server: &Server, data: &[u8]) -> Caller {
     root
 }
 
-/// The same access key at another server.
+/// A caller with the same access key for another server.
 pub fn at(server: &Server, caller: &Caller) -> Caller {
     Caller { host: server.s3_url().replace("http://", ""), ..caller.clone() }
 }
 
-/// The file of a directory that contains these bytes, and where.
+/// The file in `dir` that contains `data`, and the offset of `data` in it.
 pub fn find(dir: &Path, data: &[u8]) -> (PathBuf, usize) {
     let mut paths = fs::read_dir(dir).unwrap().map(|file| file.unwrap().path());
     let offset = |path: &Path| fs::read(path).ok()?.windows(data.len()).position(|w| w == data);
@@ -173,7 +173,7 @@ pub fn volume_with(dir: &Path, data: &[u8]) -> String {
     find(dir, data).0.file_stem().unwrap().to_str().unwrap().rsplit('_').next().unwrap().to_owned()
 }
 
-/// Flips a bit at what [`find`] found.
+/// Flips a bit at the position that [`find`] returned.
 pub fn flip((path, offset): &(PathBuf, usize)) {
     let mut bytes = fs::read(path).unwrap();
     bytes[*offset] ^= 1;

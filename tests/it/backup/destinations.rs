@@ -1,4 +1,4 @@
-//! The status counts only backups that protect, and a run refuses to fill the wrong disk.
+//! The status counts only backups that protect the data, and a run refuses to fill the wrong disk.
 
 use std::{fs, os::unix::fs::MetadataExt, path::Path};
 

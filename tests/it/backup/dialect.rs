@@ -9,7 +9,7 @@ use crate::{
     s3_client::Caller,
 };
 
-/// With the variable that `dulse minio` sets for its server.
+/// Starts a server with the variable that `dulse minio` sets.
 fn start_as_minio() -> Server {
     Server::builder().env("DULSE_AS_MINIO", "true").start()
 }

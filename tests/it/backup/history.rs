@@ -1,4 +1,4 @@
-//! A directory's history is never lost in silence.
+//! A backup directory's history is never lost silently.
 
 use std::{
     fs::{self, File},
@@ -30,7 +30,7 @@ use crate::{
 
 const NIGHTLY: &str = "cluster backup --name=nightly";
 
-/// A user who has a state directory, unlike that of the other tests.
+/// A user with a state directory, which the other tests' commands lack.
 struct User(TempDir);
 
 impl User {

@@ -1,4 +1,4 @@
-//! A run appends new records, and a source that has lost some changes nothing.
+//! A run appends new records, and changes nothing if the source has lost records.
 
 use std::{fs, os::unix::fs::MetadataExt, path::Path, process::Command, time::UNIX_EPOCH};
 
@@ -22,7 +22,7 @@ use crate::{
 
 const VACUUM: &str = "volume vacuum --garbage-threshold=0";
 
-/// A volume that is copied in full gets a new one.
+/// The inode of volume 1's data file, which changes when the volume is copied in full.
 fn inode(dir: &TempDir) -> u64 {
     dir.path().join("1.dat").metadata().unwrap().ino()
 }

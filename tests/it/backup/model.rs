@@ -33,7 +33,8 @@ use crate::{
     strace::can_trace,
 };
 
-/// What happens besides writes and deletes. A history has each of them, in an order of its seed's.
+/// An event other than a write or delete. A history has each of them, in an order that its seed
+/// determines.
 #[derive(Clone, Copy, Debug)]
 enum Event {
     Vacuum,

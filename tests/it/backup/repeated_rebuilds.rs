@@ -29,7 +29,7 @@ fn roll_back(server: &mut Server, changes: impl FnOnce()) {
     });
 }
 
-/// Enough log entries for their loss to be evident. They leave no needle.
+/// Writes enough log entries for their loss to be detected, without creating a needle.
 fn churn(caller: &Caller) {
     (0..10).for_each(|n| drop(caller.put(&format!("/lost-{n}"), Vec::new())));
 }

@@ -34,7 +34,8 @@ const BUCKET_POLICY: &str = r#"{"Statement":{"Effect":"Deny","Principal":{"AWS":
 /// Responses by request.
 pub type S3State = BTreeMap<String, String>;
 
-/// Tags, ACLs and locks change after the upload, so that only the catalog knows them.
+/// Fills S3 with every kind of state. Tags, ACLs and locks change after the upload, so that only
+/// the catalog has them.
 pub fn populate(server: &Server) -> Caller {
     let root = Caller::of(server);
     let send = |method, target: &str, headers: &[(&str, &str)], body: &str| {
@@ -102,7 +103,7 @@ fn describe(response: &Answer) -> String {
     format!("200 {headers:?} {:08x} {start}", crc32c::crc32c(&response.body))
 }
 
-/// Everything but the contents of the bucket `busy`.
+/// Reads all S3 state except the contents of the bucket `busy`.
 pub fn observe(server: &Server, root: &Caller) -> S3State {
     let root = at(server, root);
     let listed = |name: &str| (name.to_owned(), administer(server, &format!("s3 {name} --json")));

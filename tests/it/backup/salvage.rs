@@ -1,4 +1,4 @@
-//! Damage to a backup costs only what it hit.
+//! Damage to a backup loses only the data that it affects.
 
 use std::{fs, path::Path};
 

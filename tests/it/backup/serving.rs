@@ -25,7 +25,7 @@ use crate::{
 };
 
 const LIMIT: Duration = Duration::from_secs(30);
-/// What SigV4 encodes in a query.
+/// The characters that SigV4 encodes in a query.
 const IN_QUERY: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 const IN_PATH: &AsciiSet = &IN_QUERY.remove(b'/');
 
@@ -33,7 +33,7 @@ const IN_PATH: &AsciiSet = &IN_QUERY.remove(b'/');
 pub(super) struct Served {
     process: Process,
     caller: Caller,
-    /// With the credential.
+    /// The base URL for fids, including the credential.
     fid_url: String,
 }
 
@@ -67,19 +67,19 @@ impl Served {
         send(Method::GET, &format!("{}/{path}", self.fid_url), headers, Vec::new())
     }
 
-    /// `None` on 404.
+    /// Reads a fid. `None` on 404.
     #[track_caller]
     pub(super) fn get_fid(&self, fid: &str) -> Option<Vec<u8>> {
         content(self.read_fid(fid, &[]))
     }
 
-    /// `None` on 404.
+    /// Reads an object. `None` on 404.
     #[track_caller]
     pub(super) fn get_object(&self, bucket: &str, key: &str) -> Option<Vec<u8>> {
         content(self.caller.get(&format!("/{bucket}/{}", utf8_percent_encode(key, IN_PATH))))
     }
 
-    /// The keys as the XML has them. A bucket that does not exist has none.
+    /// Lists a bucket's keys without unescaping the XML. A bucket that does not exist has none.
     #[track_caller]
     pub(super) fn list_keys(&self, bucket: &str) -> Vec<String> {
         let mut keys = Vec::new();

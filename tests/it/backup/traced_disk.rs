@@ -10,7 +10,8 @@ use std::{
 
 use tempfile::TempDir;
 
-/// Successful calls only, each on one line, with all strings and the paths of descriptors in hexadecimal.
+/// The flags that trace only successful calls, one per line, with all strings and descriptor paths
+/// in hexadecimal.
 pub const STRACE_FLAGS: [&str; 6] =
     ["-fzyqq", "-xx", "-s", "1000000", "-e", "trace=%file,write,ftruncate,fsync,fdatasync"];
 

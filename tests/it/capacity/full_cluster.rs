@@ -16,7 +16,7 @@ use crate::{
 const RESERVE_BYTES: usize = 8 * MB;
 
 impl SmallDisks {
-    /// Volumes of 4 MB, which are coded as soon as they are full.
+    /// Starts a cluster with volumes of 4 MB, which are coded as soon as they are full.
     fn coding_at_once(sizes_mb: &[usize]) -> Option<Self> {
         Self::start_with(
             sizes_mb,
@@ -57,7 +57,7 @@ impl SmallDisks {
         }
     }
 
-    /// Deletes a file at one of its present members, as soon as its volume takes deletes.
+    /// Deletes a file on one of its current members, as soon as its volume accepts deletes.
     fn delete(&mut self, fid: &str) {
         eventually("a delete", LIMIT, || {
             let url =
@@ -68,7 +68,7 @@ impl SmallDisks {
         self.needles.note_deleted(fid);
     }
 
-    /// Has another program fill a disk until `left_bytes` are free.
+    /// Fills a disk with an unrelated file until `left_bytes` are free.
     fn occupy(&self, server: usize, left_bytes: usize) -> PathBuf {
         let path = self.dir(server).join("ballast");
         fs::write(&path, vec![0; self.free_bytes(server) - left_bytes]).unwrap();

@@ -22,7 +22,7 @@ use crate::{
 };
 
 const LIMIT: Duration = Duration::from_secs(90);
-/// A repair rate at which a copy gets its first pieces, and then no more during a test.
+/// A repair rate so low that a copy stalls after its first pieces for the rest of the test.
 const STALLED_RATE: &str = "1KB";
 const FILE_BYTES: usize = 256 << 10;
 

@@ -13,7 +13,8 @@ use crate::{
 /// Longer than the heartbeat timeout.
 const PAUSE: Duration = Duration::from_secs(3);
 
-/// The servers resume in this order, so the first runs for a moment without the others.
+/// Pauses the servers, then resumes them in order, so that the first runs briefly without the
+/// others.
 fn suspend(servers: &[&Server]) {
     servers.iter().for_each(|server| server.signal(Signal::STOP));
     sleep(PAUSE);

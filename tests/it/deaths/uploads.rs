@@ -1,4 +1,5 @@
-//! Uploads go on while a server is frozen. It stays frozen until they are done, so none can have waited for it.
+//! Uploads continue while a server is frozen. It stays frozen until they are done, so none can have
+//! waited for it.
 
 use std::{thread, time::Duration};
 

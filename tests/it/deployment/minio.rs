@@ -13,7 +13,7 @@ use crate::{
     s3_client::{Caller, elements},
 };
 
-/// Its own ports are free ones, and so are S3's unless `words` name it.
+/// Starts `dulse minio` on free ports. `words` may set the S3 port.
 pub(super) fn minio(words: &[&str], variables: &[(&str, &str)]) -> Process {
     let scratch = tempfile::tempdir().unwrap();
     let ports =

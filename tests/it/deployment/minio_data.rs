@@ -75,7 +75,7 @@ fn flip_last_bit(path: &Path) {
     fs::write(path, bytes).unwrap();
 }
 
-/// With the webhook that the drive's MinIO had.
+/// Adds the variables of the webhook that the drive's MinIO had.
 fn with_webhook<'a>(variables: &[(&'a str, &'a str)]) -> Vec<(&'a str, &'a str)> {
     static HOOK: LazyLock<Hook> = LazyLock::new(Hook::start);
     let webhook = [
@@ -104,7 +104,8 @@ pub(super) fn failure(drive: &TempDir, variables: &[(&str, &str)]) -> String {
     server.stderr()
 }
 
-/// The error need not be the last line: Raft's thread may log "failed to report metrics" as the process ends.
+/// The value that the error in `log` suggests for [`VARIABLE`]. The error need not be the last
+/// line: Raft's thread may log "failed to report metrics" as the process ends.
 pub(super) fn acceptance(log: &str) -> &str {
     log.rsplit_once(&format!("{VARIABLE}=")).unwrap().1.lines().next().unwrap()
 }

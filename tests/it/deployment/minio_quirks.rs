@@ -1,4 +1,5 @@
-//! `dulse minio` on a drive with what only MinIO accepts. `tests/fixtures/write_minio_quirks.py` has filled it.
+//! `dulse minio` on a drive with data that only MinIO accepts, written by
+//! `tests/fixtures/write_minio_quirks.py`.
 
 use std::{fs, path::Path, process::Command};
 
@@ -20,7 +21,7 @@ pub const KMS: (&str, &str) =
     ("MINIO_KMS_SECRET_KEY", "fixture:AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=");
 const COPYING: &str = "copying the objects";
 
-/// Without the directory of the bucket whose policy stops an import.
+/// Unpacks the drive, without the bucket whose policy stops an import.
 fn drive() -> TempDir {
     let drive = unpacked("minio-quirks-1.tar.gz");
     fs::remove_dir_all(drive.path().join("office")).unwrap();
@@ -36,7 +37,7 @@ fn rerun_set_up(drive: &Path) {
     }
 }
 
-/// Has the effect of a start of MinIO.
+/// Changes the temporary directory as a start of MinIO does.
 fn touch_temporary_directory(drive: &Path) {
     let scratch = drive.join(".minio.sys/tmp");
     fs::remove_dir_all(&scratch).unwrap();

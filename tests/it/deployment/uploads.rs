@@ -1,4 +1,4 @@
-//! Uploads during an orderly restart.
+//! Uploads during a graceful restart.
 
 use std::{
     collections::BTreeSet,
@@ -26,7 +26,8 @@ struct SlowUpload {
 }
 
 impl SlowUpload {
-    /// Returns once the master reads the body, which it does for a volume server.
+    /// Sends the request head, and returns once the master has begun to read the body for a volume
+    /// server.
     fn begin(master: &Server, length: Option<usize>) -> Self {
         let mut stream = TcpStream::connect(master.master_url().replace("http://", "")).unwrap();
         stream.set_read_timeout(Some(LIMIT)).unwrap();
@@ -47,7 +48,7 @@ impl SlowUpload {
         self.stream.write_all(if self.is_chunked { &chunk } else { piece }).unwrap();
     }
 
-    /// Returns the fid.
+    /// Completes the upload and returns its fid.
     fn finish(mut self) -> String {
         self.send(&[]);
         let mut response = String::new();

@@ -34,7 +34,7 @@ fn await_failure(server: &Server, dir: &Path) {
     });
 }
 
-/// Waits until the server has finished with the disk that this one replaces, and stores files on this one.
+/// Waits until the server has adopted the replacement disk at `dir` and stores files on it.
 fn await_refill(dir: &Path) {
     eventually("the replacement is adopted", LIMIT, || {
         let roster: Value = serde_json::from_slice(&fs::read(dir.join("disks.json")).ok()?).ok()?;

@@ -8,7 +8,8 @@ use std::{
 
 use crate::{harness::eventually, prerequisites::skip, several_disks::LIMIT};
 
-/// `FS_IOC_SHUTDOWN` with `FS_SHUTDOWN_FLAGS_NOLOGFLUSH`. In Rust it would be unsafe code.
+/// A Python script that calls `FS_IOC_SHUTDOWN` with `FS_SHUTDOWN_FLAGS_NOLOGFLUSH`. In Rust the
+/// ioctl would need unsafe code.
 const SHUT_DOWN: &str = "import fcntl, os, struct, sys
 fcntl.ioctl(os.open(sys.argv[1], os.O_RDONLY), 0x8004587D, struct.pack('I', 2))";
 
@@ -18,7 +19,7 @@ pub struct Ext4 {
 }
 
 impl Ext4 {
-    /// `None` if this machine cannot mount one, and the caller returns.
+    /// Mounts a new file system. `None`, after reporting a skip, if this machine cannot.
     pub fn mount(dir: &Path, size_bytes: u64) -> Option<Self> {
         fs::create_dir_all(dir).unwrap();
         let disk = Self { dir: dir.to_owned(), size_bytes };
@@ -29,12 +30,12 @@ impl Ext4 {
         Some(disk)
     }
 
-    /// Every open file fails with EIO from now on.
+    /// Shuts the file system down, so that all I/O on open files fails with `EIO`.
     pub fn destroy(&self) {
         assert!(succeeds(Command::new("python3").args(["-c", SHUT_DOWN]).arg(&self.dir)));
     }
 
-    /// Waits until no process has a file open, as an operator must.
+    /// Unmounts the disk once no process has a file open, as an operator must.
     pub fn unmount(&self) {
         eventually("the server lets go of the disk", LIMIT, || {
             succeeds(Command::new("umount").arg(&self.dir)).then_some(())

@@ -61,7 +61,7 @@ impl Files {
         self.acknowledged.lock().unwrap().iter().filter(|file| file.api == api).count()
     }
 
-    /// `None` unless the upload is acknowledged.
+    /// Uploads a file. `None` unless the upload is acknowledged.
     pub fn upload(&self, api: Api, size_bytes: usize) -> Option<()> {
         let seed = self.next_seed.fetch_add(1, Ordering::Relaxed);
         let data = body(seed, size_bytes);
@@ -128,7 +128,8 @@ impl Files {
     }
 }
 
-/// A server that the volume has just left knows nothing about the file.
+/// Whether the response says that the file does not exist. `volume_not_found` does not count: the
+/// volume may have just left that server.
 fn is_missing(response: &Answer) -> bool {
     response.status == 404 && !response.text().contains("volume_not_found")
 }

@@ -13,7 +13,8 @@ use crate::{
     several_disks::{LIMIT, admin},
 };
 
-/// Whether a server can get mounts of its own. If not, the caller returns.
+/// Whether a server can get its own mount namespace. If not, reports a skip, and the test must
+/// return.
 pub(crate) fn can_mount() -> bool {
     let probe = ["--mount", "mount", "--bind", "/etc/hosts", "/etc/hosts"];
     let works = Command::new("unshare").args(probe).output().is_ok_and(|it| it.status.success());

@@ -19,7 +19,7 @@ use crate::{
     strace::can_trace,
 };
 
-/// Every sync of a server takes longer, until this is dropped.
+/// Delays every sync of a server until it is dropped.
 struct SlowSyncs(Child);
 
 impl SlowSyncs {

@@ -1,4 +1,4 @@
-//! Real file systems for tests, which need root. Without it a test says so and passes, unless
+//! Real file systems for tests. Mounting needs root: without it a test is skipped, unless
 //! `DULSE_RIG=require` makes that an error.
 
 use std::{
@@ -10,25 +10,25 @@ use std::{
 
 use crate::{prerequisites::skip, several_disks::Disks};
 
-/// Of a sparse ext4 image.
+/// The size of the sparse ext4 image.
 const IMAGE_BYTES: u64 = 1 << 30;
 
 /// A file system that keeps its files while it is detached from its mount point.
 pub struct Mount {
     dir: PathBuf,
-    /// Where it stays mounted.
+    /// A second mount point, at which the file system stays mounted.
     source: PathBuf,
 }
 
 impl Mount {
-    /// A file system in memory.
+    /// Mounts a tmpfs at `dir`.
     pub fn new(dir: &Path) -> Option<Self> {
         let mut mount = Command::new("mount");
         mount.args(["-t", "tmpfs", "-o", "size=1g", "dulse-test"]);
         Self::with(dir, mount)
     }
 
-    /// At the first `count` directories.
+    /// Mounts a tmpfs at each of the first `count` directories.
     pub fn several(disks: &Disks, count: usize) -> Option<Vec<Self>> {
         (1..=count).map(|disk| Self::new(&disks.dir(disk))).collect()
     }
@@ -72,10 +72,11 @@ impl Drop for Mount {
     }
 }
 
-/// Thaws when its input closes, or by its timer, so also if the test is killed.
+/// A script that freezes a file system until its input closes or a timer expires, so a killed test
+/// leaves nothing frozen.
 const FREEZE: &str = r#"trap '' INT; fsfreeze -f "$0" && echo && timeout 60 cat; fsfreeze -u "$0""#;
 
-/// Every write to the file system blocks until this is dropped.
+/// Blocks every write to a file system until it is dropped.
 pub struct Frozen(Child);
 
 impl Frozen {

@@ -1,4 +1,4 @@
-//! Requests go around a disk that hangs, or wait for it if there is no other way.
+//! Requests avoid a hung disk, or wait for it if there is no alternative.
 
 use std::{
     path::{Path, PathBuf},
@@ -24,7 +24,7 @@ use crate::{
     several_disks::LIMIT,
 };
 
-/// What the manual promises for a request that does not need the frozen disk.
+/// The documented time limit for a request that does not need the frozen disk.
 const DETOUR_LIMIT: Duration = Duration::from_secs(10);
 /// Bounds the data of a run.
 const REQUEST_PAUSE: Duration = Duration::from_millis(500);
@@ -77,7 +77,8 @@ impl Trio {
         assert_eq!((read.status, read.text()), (200, "old".to_owned()));
     }
 
-    /// One request of the `kind`, from 0 to 4, at server `n`.
+    /// Sends one request to server `n`. `kind` 0 is a read, 1 and 2 are S3 uploads, and 3 and 4 are
+    /// uploads to `/submit`.
     fn request(&self, n: usize, kind: usize) {
         match kind {
             0 => self.read_old(n),
@@ -94,7 +95,7 @@ impl Trio {
     }
 }
 
-/// Ends a test's client threads when it is dropped, so also after a failure.
+/// Stops a test's client threads on drop, so that they also stop after a failure.
 struct Stop<'a>(&'a AtomicBool);
 
 impl Drop for Stop<'_> {

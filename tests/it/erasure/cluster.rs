@@ -21,12 +21,13 @@ pub(super) const LIMIT: Duration = Duration::from_secs(60);
 pub(super) struct Cluster {
     pub(super) master: Server,
     pub(super) servers: Vec<Server>,
-    /// By fid. `None` was deleted.
+    /// The content of each fid, or `None` if it was deleted.
     pub(super) files: BTreeMap<String, Option<Vec<u8>>>,
 }
 
 impl Cluster {
-    /// Volume 1 has two replicas, unless `flags` for the master say otherwise.
+    /// Starts a cluster with volume 1, which has two replicas unless the master's `flags` say
+    /// otherwise.
     pub(super) fn start(servers: usize, flags: &[&str]) -> Self {
         let mut master =
             Server::builder().role(Role::Master).env("DULSE_DEFAULT_REPLICATION", "001");
@@ -82,7 +83,7 @@ impl Cluster {
         locations.iter().map(|at| format!("http://{}", at["url"].as_str().unwrap())).collect()
     }
 
-    /// Reads all files. Only the moments in which the members are being changed are waited out.
+    /// Reads and verifies all files, retrying only while the members change.
     #[track_caller]
     pub(super) fn assert_files(&self) {
         let mut url = None;
@@ -157,12 +158,12 @@ impl Cluster {
         files_in(self.servers[self.holders()[number]].dir(), &format!(".{number}.shard")).remove(0)
     }
 
-    /// The files of all servers that end so.
+    /// The files of all servers whose names end in `suffix`.
     pub(super) fn all_files(&self, suffix: &str) -> Vec<PathBuf> {
         self.servers.iter().flat_map(|server| files_in(server.dir(), suffix)).collect()
     }
 
-    /// What all servers store of volume 1.
+    /// The total size of volume 1's files on all servers.
     pub(super) fn stored_bytes(&self) -> u64 {
         let is_of_it =
             |path: &PathBuf| path.file_name().unwrap().to_str().unwrap().starts_with("1.");

@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::cluster::{Cluster, LIMIT, flip};
 use crate::harness::{dulse, eventually, run};
 
-/// The part of a shard that is the same whenever it is written.
+/// The pages of a shard: the part that is identical in every rebuild.
 fn pages(cluster: &Cluster, number: usize) -> Vec<u8> {
     let mut bytes = fs::read(cluster.shard_file(number)).unwrap();
     bytes.truncate(bytes.len() / 4096 * 4096);

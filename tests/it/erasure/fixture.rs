@@ -1,4 +1,4 @@
-//! A cluster with a coded volume that an earlier build wrote opens whole.
+//! A cluster with a coded volume that an earlier build wrote opens without loss.
 
 use std::{
     collections::BTreeMap,

@@ -14,7 +14,7 @@ use crate::{
 
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// A variable instead of the flag, so that releases without the limit start too.
+/// Sets the limit by a variable instead of the flag, so that releases without the limit start too.
 fn store_with_little_memory() -> Store {
     Store::with(Server::builder().env("DULSE_MEMORY_LIMIT", "64MB"))
 }

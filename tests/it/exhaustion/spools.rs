@@ -1,4 +1,4 @@
-//! Where uploads are spooled, and what their spools leave of the disk.
+//! Where uploads are spooled, and how much disk space the spools leave free.
 
 use std::{thread, time::Duration};
 
@@ -17,8 +17,8 @@ const LIMIT: Duration = Duration::from_secs(60);
 const MIB: usize = 1 << 20;
 const CHUNKED: &[(&str, &str)] = &[("transfer-encoding", "chunked")];
 
-/// Runs `work` while it watches the disk of a server in its own mount namespace, and returns the lowest free
-/// space too.
+/// Runs `work`, and returns its result with the lowest free space seen meanwhile on the disk in the
+/// server's mount namespace.
 fn watching_disk<T: Send>(server: &Server, work: impl FnOnce() -> T + Send) -> (T, usize) {
     let disk = format!("/proc/{}/root{}", server.pid(), server.dir().display());
     thread::scope(|scope| {
@@ -66,7 +66,8 @@ fn scenario_concurrent_uploads_that_fit_succeed_and_their_spools_leave_the_reser
     }
 }
 
-/// The status of an upload. On a busy machine its wait for the others may end with a 503, which is retried.
+/// Uploads a file and returns the status. Retries a 503, which a busy machine can cause while the
+/// upload waits for others.
 fn put(url: &str, fid: &str, file: &[u8]) -> String {
     let head =
         format!("PUT /{fid} HTTP/1.1\r\nConnection: close\r\nContent-Length: {}", file.len());

@@ -1,4 +1,4 @@
-//! What a request says is honoured, or refused with a message that names it.
+//! Every input of a request is either honoured, or refused with a message that names it.
 
 use reqwest::Method;
 use serde_json::json;

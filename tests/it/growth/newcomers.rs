@@ -1,4 +1,4 @@
-//! A volume server that joins gets files within a few uploads, whichever way they come.
+//! A volume server that joins receives files within a few uploads, through every upload API.
 
 use std::{thread, time::Duration};
 

@@ -1,4 +1,4 @@
-//! What a newcomer tries first ends well, or says what to do.
+//! A new user's first commands succeed, or say what to do.
 
 use std::{fs, path::Path};
 

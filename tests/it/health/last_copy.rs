@@ -1,4 +1,4 @@
-//! Commands and findings go by the replicas that exist, wherever they turn up.
+//! Commands and findings are based on the replicas that exist, wherever they are found.
 
 use std::{
     fs::{self, Permissions},
@@ -311,7 +311,7 @@ fn scenario_files_that_were_copied_by_hand_are_discarded_only_if_the_volume_has_
     machines.await_readable(&files);
 }
 
-/// A server that file modes bind, even if root starts it.
+/// Makes a server subject to file permissions, even if root starts it.
 fn bound_by_modes(server: ServerBuilder) -> ServerBuilder {
     if geteuid().is_root() {
         server.run_by(&["setpriv", "--bounding-set=-dac_override", "--inh-caps=-dac_override"])

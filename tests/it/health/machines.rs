@@ -23,7 +23,8 @@ use crate::{
 const PORTS: [&str; 4] =
     ["master-port", "master-cluster-port", "volume-port", "volume-cluster-port"];
 
-/// Place `n` has a directory and ports. Unless a test says otherwise, it is on the machine 127.0.0.(n+2).
+/// Five places for servers, each with a directory and ports. By default, place `n` is on the
+/// machine 127.0.0.(n+2).
 pub(super) struct Machines {
     root: TempDir,
     ports: [[u16; 4]; 5],
@@ -79,12 +80,12 @@ impl Machines {
         ports.fold(self.builder(n, n), |server, (name, port)| server.port(name, port))
     }
 
-    /// `dulse server` as one of the first three.
+    /// `dulse server` with the first three places as `--peers`.
     pub(super) fn peer(&self, n: usize) -> ServerBuilder {
         self.alone(n).flag(format!("--peers={}", [0, 1, 2].map(|n| self.master(n)).join(",")))
     }
 
-    /// Three servers that are healthy.
+    /// Starts three servers and waits until the cluster is healthy.
     pub(super) fn cluster(&self) -> [Server; 3] {
         let mut servers = [0, 1, 2].map(|n| self.peer(n).spawn());
         servers.iter_mut().for_each(|server| server.await_ready());
@@ -153,7 +154,7 @@ impl Machines {
         text
     }
 
-    /// Runs the commands of a finding as they stand.
+    /// Runs the commands of a finding verbatim.
     #[track_caller]
     pub(super) fn apply_remedy(&self, finding: &Value) {
         let commands = finding["commands"].as_array().expect("the finding has commands");
@@ -169,7 +170,7 @@ impl Machines {
         }
     }
 
-    /// Runs a command as a finding prints it. It must refuse to act until `flag` confirms it.
+    /// Runs a command from a finding, and asserts that it refuses to act until `flag` confirms it.
     #[track_caller]
     pub(super) fn confirm(&self, command: &str, flag: &str) {
         let words: Vec<&str> = command.split(' ').skip(1).collect();

@@ -1,4 +1,4 @@
-//! `dulse status --check` passes during planned work, and fails when somebody must act.
+//! `dulse status --check` passes during planned work, and fails when an operator must act.
 
 use std::{collections::BTreeSet, thread};
 

@@ -1,5 +1,5 @@
-//! A replication's digits are the least separation of replicas. Locations and disk types that do not
-//! suit it are named, and add no space.
+//! A replication's digits are the minimum separation of replicas. Locations and disk types that do
+//! not satisfy it are reported, and add no capacity.
 
 use std::collections::BTreeSet;
 

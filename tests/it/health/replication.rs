@@ -1,11 +1,13 @@
-//! A healthy cluster has the replicas that it claims, on as many machines, whatever its flags went through.
+//! A healthy cluster has the replicas that it reports, on as many machines, however its flags have
+//! changed.
 
 use std::collections::BTreeSet;
 
 use super::{LIMIT, machines::Machines};
 use crate::{harness::eventually, http::get};
 
-/// Place 3 is a second volume server on the first machine.
+/// Asserts that each file is on at least two machines. Place 3 is a second volume server on the
+/// first machine.
 #[track_caller]
 fn assert_on_two_machines(machines: &Machines, files: &[(String, String)]) {
     for file in files {

@@ -30,7 +30,7 @@ fn quoted<'a>(sentence: &'a str, flag: &str) -> &'a str {
     sentence.split('`').find(|part| part.contains(flag)).unwrap()
 }
 
-/// Neither the master nor place 1 denies or serves the file.
+/// Asserts that the master and place 1 both respond with 503 for the file.
 #[track_caller]
 fn assert_unavailable(machines: &Machines, (fid, _): &(String, String)) {
     for base in [machines.url(0), format!("http://{}", machines.volume(1))] {

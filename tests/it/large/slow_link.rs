@@ -100,7 +100,7 @@ fn throttle(mut from: TcpStream, mut to: TcpStream, carried_bytes: &AtomicUsize)
         if read == 0 {
             return to.shutdown(Shutdown::Write);
         }
-        // A busy machine oversleeps, which is made up for within limits.
+        // Catch up after a late wakeup on a busy machine, but only to a limit.
         let now = Clock::System.since(began);
         due = due.max(now.saturating_sub(Duration::from_millis(300)));
         due += Duration::from_secs(1) * read as u32 / LINK_BYTES_PER_SEC as u32;

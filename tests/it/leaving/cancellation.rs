@@ -25,7 +25,8 @@ impl SlowCluster {
         Self { master, source, target, fid }
     }
 
-    /// Runs `command`, and `cancellation` once that has begun. Returns what the first one printed.
+    /// Runs `command`, then `cancellation` once the operation has begun. Returns the output of
+    /// `command`.
     fn cancel(&self, command: &[&str], cancellation: &[&str]) -> String {
         let scratch = tempfile::tempdir().unwrap();
         let path = scratch.path().join("stderr");

@@ -1,4 +1,4 @@
-//! Servers that advertise names, and exchange their addresses before DNS knows it.
+//! Servers that advertise host names, and swap their addresses before DNS is updated.
 
 use std::{fs::File, os::unix::fs::FileExt, path::PathBuf, thread, time::Duration};
 
@@ -64,7 +64,7 @@ impl Machines {
         ports.fold(server, |server, (name, port)| server.port(name, port)).spawn()
     }
 
-    /// Uploads through the master at `ip`, which takes a leader and all three replicas.
+    /// Uploads through the master at `ip`, which requires a leader and all three replicas.
     fn await_upload(&self, ip: &str) {
         let url = format!("http://{ip}:{}/submit", self.ports[0]);
         let headers = [("content-type", "application/octet-stream")];

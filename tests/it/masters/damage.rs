@@ -1,4 +1,4 @@
-//! Masters whose catalog file is damaged: repair from another master, and salvage without one.
+//! Masters whose catalog file is corrupt: repair from another master, and salvage without one.
 
 use std::{fs, os::unix::fs::FileExt, path::Path};
 

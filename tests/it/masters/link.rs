@@ -1,4 +1,5 @@
-//! A TCP proxy before a master's cluster port, which adds latency, limits bandwidth and loses messages.
+//! A TCP proxy in front of a master's cluster port, which adds latency, limits bandwidth and loses
+//! messages.
 //!
 //! The master listens on 127.0.0.1 and advertises [`HOST`], where the proxy takes the same port.
 
@@ -17,9 +18,9 @@ pub const HOST: &str = "127.0.0.2";
 
 #[derive(Clone, Copy, Default)]
 pub struct Faults {
-    /// Added in each direction.
+    /// The latency that is added in each direction.
     pub delay: Duration,
-    /// Per connection and direction.
+    /// The bandwidth limit per connection and direction.
     pub bytes_per_second: Option<u32>,
     /// A request with this text breaks its connection before it arrives.
     pub lose_request: Option<&'static str>,

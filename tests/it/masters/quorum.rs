@@ -81,7 +81,7 @@ impl Quorum {
         self.runtime.block_on(Catalog::commit(&self.catalog, commit))
     }
 
-    /// Writes a row, again if need be.
+    /// Writes a row, retrying until it is committed.
     pub fn store(&self, key: &str, value: &str) {
         let is_stored = || self.commit(&put(key, value)) == Ok(CommitOutcome::Committed);
         eventually("a commit", LIMIT, || is_stored().then_some(()));

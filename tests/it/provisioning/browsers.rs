@@ -1,4 +1,4 @@
-//! What pages and people get from the S3 port of `dulse minio`.
+//! The responses that browsers get from the S3 port of `dulse minio`.
 
 use reqwest::Method;
 

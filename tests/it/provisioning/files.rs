@@ -21,7 +21,7 @@ fn example(hook: &Hook) -> String {
     block.replace("http://127.0.0.1:8000/", &hook.url)
 }
 
-/// Also returns the declaration's path.
+/// Writes a declaration and its token file. Returns their directory and the declaration's path.
 fn write(text: &str) -> (TempDir, String) {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("s3.toml");

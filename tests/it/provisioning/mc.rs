@@ -16,7 +16,8 @@ fn admin(caller: &Caller, method: Method, route: &str, body: impl Into<Vec<u8>>)
     caller.send(method, &format!("/minio/admin/v3/{route}"), &[], body.into())
 }
 
-/// The body is one fragment, with zeros as its salt and nonce.
+/// Sends the request of `mc admin config set`. The body is one fragment, with zeros as its salt and
+/// nonce.
 fn set_config(caller: &Caller, line: &str) -> Answer {
     let mut key = [0; 32];
     let rounds = 8_192.try_into().unwrap();

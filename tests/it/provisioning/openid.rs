@@ -45,7 +45,7 @@ impl Provider {
         Self { issuer, config_url, key }
     }
 
-    /// A later variable replaces an earlier one of its name.
+    /// The provider's usual variables, followed by `more`, which override those of the same name.
     fn variables<'a>(&'a self, more: &[(&'a str, &'a str)]) -> Vec<(&'a str, &'a str)> {
         let usual = [
             ("MINIO_IDENTITY_OPENID_CONFIG_URL", &*self.config_url),

@@ -65,7 +65,7 @@ impl Site {
         send(method, &format!("{}{path}", self.url), headers, Vec::new())
     }
 
-    /// As `mc event add` does. Returns the status.
+    /// Subscribes a bucket to a target, as `mc event add` does. Returns the status.
     pub(super) fn subscribe(&self, bucket: &str, target: &str) -> u16 {
         let rule = format!(
             "<NotificationConfiguration><QueueConfiguration><Queue>arn:minio:sqs::{target}:webhook</Queue>\

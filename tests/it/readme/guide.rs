@@ -18,7 +18,7 @@ const EXPECT_HEALTH: &str = "dulse cluster wait --healthy";
 const START_NGINX: &str = "rm -f /etc/nginx/conf.d/*
     echo 'pid /run/nginx.pid; events {} http { include conf.d/*.conf; }' > /etc/nginx/nginx.conf
     nginx";
-/// nginx serves the application's files, and nothing else.
+/// Checks that nginx serves the application's files, and nothing else.
 const CHECK_APPLICATION: &str = r#"status() { curl -s -o /dev/null -w '%{http_code}' "$@"; }
     site=http://127.0.0.1:8000
     test "$(wc -c < thumbnail.png)" -lt "$(wc -c < docs/pictures/cluster.png)"
@@ -29,7 +29,7 @@ const CHECK_APPLICATION: &str = r#"status() { curl -s -o /dev/null -w '%{http_co
     test "$(status $site/files/status)" = 501    # from the application, which has no GET
     test "$(status -F a=@app.py -F b=@app.py $site/upload)" = 400
     curl -fsS $site/files/$fid | cmp - README.md"#;
-/// The declared user is confined to its bucket.
+/// Checks that the declared user is confined to its bucket.
 const CHECK_USER: &str = "(AWS_ACCESS_KEY_ID=billing AWS_SECRET_ACCESS_KEY=$(cat billing.secret)
     aws s3 cp README.md s3://invoices/
     aws s3 cp README.md s3://documents/ 2>&1 | grep AccessDenied)";
@@ -44,7 +44,8 @@ const ADD_MASTER_KEY: &str = r#"dulse s3 master-key add --key-file /etc/dulse/ke
     echo 's3-key-file = "/etc/dulse/keys"' >> /etc/dulse/dulse.toml
     scp -rp /etc/dulse 10.0.0.2:/etc/
     scp -rp /etc/dulse 10.0.0.3:/etc/"#;
-/// The prefix and the bucket of the page on backups. An encrypted upload fails until the master key is active.
+/// Stores the prefix and the bucket that the page on backups uses. An encrypted upload fails until
+/// the master key is active.
 const STORE_MORE: &str = "aws s3 cp hello.txt s3://photos/2026/plain.txt
     until aws s3 cp --sse AES256 README.md s3://photos/2026/secret.md; do sleep 1; done
     aws s3 mb s3://documents
@@ -59,7 +60,7 @@ const MAKE_MISTAKES: &str = r#"aws s3 cp README.md s3://photos/hello.txt
     aws s3 rb s3://documents
     dulse delete "$fid"
     if dulse get "$fid"; then exit 1; fi"#;
-/// The service logs S3 requests, and goes on in a new file after a rotation.
+/// Checks that the service logs S3 requests, and continues in a new file after a rotation.
 const ROTATE_LOG: &str = "log=/var/log/dulse/s3-access.log
     eval \"$(dulse s3 env --endpoint https://10.0.0.1:8333)\"
     aws s3 ls

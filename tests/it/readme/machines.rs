@@ -16,7 +16,7 @@ use crate::{
 /// A network namespace, with a checkout and the servers that were started in it.
 struct Machine {
     servers: Vec<Process>,
-    /// Keeps the namespace, and ends when its stdin is closed.
+    /// A process that keeps the namespace alive until its stdin is closed.
     holder: Child,
     checkout: Checkout,
 }
@@ -81,7 +81,7 @@ impl Machine {
 
 impl Drop for Machine {
     fn drop(&mut self) {
-        // This closes its stdin first.
+        // `wait` closes the holder's stdin first.
         self.holder.wait().unwrap();
     }
 }

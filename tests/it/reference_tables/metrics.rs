@@ -15,7 +15,7 @@ use crate::{
 };
 
 const PATH: &str = "docs/reference/metrics.md";
-/// A master judges the cluster twice a second; the rest is for a busy machine.
+/// A master evaluates the cluster's health twice a second. The rest is for a busy machine.
 const LIMIT: Duration = Duration::from_secs(20);
 
 /// Metrics by the names that they have in queries.

@@ -21,7 +21,7 @@ use crate::{
 
 #[derive(Deserialize)]
 struct Expected {
-    /// By access key.
+    /// The credentials, by access key.
     keys: BTreeMap<String, Value>,
     exchanges: Vec<Exchange>,
 }

@@ -26,12 +26,12 @@ struct Expected {
     commands: BTreeMap<String, Vec<String>>,
     marked_volume: String,
     marked_files: Files,
-    /// Both of its histories begin with `common_files`.
+    /// A volume with two histories, both of which begin with `common_files`.
     forked_volume: String,
     common_files: Files,
     accepted_files: Files,
     set_aside_files: Files,
-    /// As `dulse volume repair --from` takes it.
+    /// The replica's name in the form that `dulse volume repair --from` takes.
     set_aside_replica: String,
 }
 
@@ -90,7 +90,8 @@ impl Expected {
     }
 }
 
-/// A volume that changes its history is briefly located at the server that no longer has it.
+/// Asserts that the files are served. Retries a 404, because a volume that changes its history is
+/// briefly located at the server that no longer has it.
 fn assert_served(master: &Server, files: &Files) {
     for (fid, content) in files {
         let answer = eventually(&format!("{fid} is found"), LIMIT, || {
@@ -113,7 +114,8 @@ fn exchange_older_files(root: &Path) {
     }
 }
 
-/// A master drops old samples, so this moves those of the volume servers' hour to a minute ago. Returns them.
+/// Moves the samples of the volume servers' hourly graph to a minute ago, because a master drops
+/// old samples. Returns the moved samples.
 fn make_graphs_recent(file: &Path) -> Value {
     let mut stored: Value = serde_json::from_slice(&fs::read(file).unwrap()).unwrap();
     let times = &mut stored["volume_servers"]["hour"]["at"];

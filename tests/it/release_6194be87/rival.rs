@@ -81,13 +81,14 @@ impl Fork {
         self.unpacked.builder(&self.expected.commands[name]).env(URL, NO_URL)
     }
 
-    /// Leaves the master with only what it has stored.
+    /// Kills and restarts the master, so that only its stored state remains.
     fn crash_master(&mut self) {
         self.master.kill9();
         self.master.restart();
     }
 
-    /// The recorded copy runs meanwhile, and crashes at once afterwards.
+    /// Finalizes the upgrade while the recorded copy runs, then kills that copy and crashes the
+    /// master.
     fn finalize(&mut self) {
         let mut recorded = self.server("recorded").start();
         self.assert_served(&self.expected.recorded_files);
@@ -102,7 +103,7 @@ impl Fork {
         }
     }
 
-    /// It neither denies the other copy's files nor serves its own.
+    /// Asserts that the rival responds with 503 for the files of both copies.
     fn assert_rival_is_refused(&mut self) {
         let mut rival = self.server("rival").spawn();
         await_finding(&self.master, "SERVER_COPY", RIVAL);

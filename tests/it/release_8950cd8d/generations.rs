@@ -23,9 +23,9 @@ const ROOT: &str = "minioadmin";
 
 #[derive(Deserialize)]
 struct Expected {
-    /// By user.
+    /// The credentials, by user.
     keys: BTreeMap<String, Value>,
-    /// Oldest first. The store is as the last one describes it.
+    /// The generations, oldest first. The last one describes the store itself.
     generations: Vec<Generation>,
     /// The output of `dulse cluster generations --json`.
     listing: Value,
@@ -46,7 +46,7 @@ struct Visit {
     path: String,
     status: u16,
     location: Option<String>,
-    /// None for a redirect.
+    /// The body, or `None` for a redirect.
     body: Option<String>,
 }
 
@@ -70,7 +70,7 @@ impl Visit {
         let what = format!("{}{}", self.host, self.path);
         let page = format!("{website_url}{}", self.path);
         let answer = send(Method::GET, &page, &[("host", &self.host)], Vec::new());
-        // The release told a private page from a missing one.
+        // The release distinguished a private page from a missing one.
         let is_private = self.status == 403;
         let status = if is_private { 404 } else { self.status };
         assert_eq!(answer.status, status, "{what}: {}", answer.text());

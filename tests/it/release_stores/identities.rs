@@ -24,11 +24,12 @@ pub struct Identities {
     /// The lines of `dulse s3 KIND list --json`, by kind.
     #[serde(rename = "identities")]
     listings: BTreeMap<String, Vec<Value>>,
-    /// From the stored provider. Its claims lead to the group `viewers`.
+    /// A token from the stored provider, whose claims map to the group `viewers`.
     identity_token: String,
-    /// From the same provider, since level 5. Its claims name the policy `read-photos`.
+    /// A token from that provider whose claims name the policy `read-photos`. Present since level
+    /// 5.
     policy_token: Option<String>,
-    /// By user.
+    /// The credentials, by user.
     keys: BTreeMap<String, Value>,
 }
 

@@ -23,7 +23,7 @@ const VOLATILE_FIELDS: [&str; 4] = ["last_scan_age_secs", "lag_secs", "failures"
 /// The objects that are stored before and after the upgrade is finalized.
 pub const WRITES: [&str; 2] = ["before", "after"];
 
-/// What `expected.json` has beside the fields of [`Expected`].
+/// The fields of `expected.json` beside those of [`Expected`].
 #[derive(Deserialize)]
 struct Features {
     /// The arguments of the server that is the import's source and the replication's destination.
@@ -110,7 +110,8 @@ impl Features {
         }
     }
 
-    /// Without their stored origins, the imported versions would fail as written here.
+    /// Repeats the import. Without their stored origins, the imported versions would be rejected as
+    /// local writes.
     fn import_again(&self, unpacked: &Unpacked, master: &str, remote: &Server) {
         Caller::new(remote, &self.remote_key).put("/imported/history", b"third".to_vec());
         let source = remote.s3_url();
@@ -131,7 +132,8 @@ impl Features {
         assert_eq!(*webhook.received.lock(), pending);
     }
 
-    /// The pending versions arrive, and those that the release had copied are not sent again.
+    /// Waits until the pending versions arrive, and asserts that those the release had copied are
+    /// not sent again.
     fn await_replication(&self, remote: &Server) {
         let caller = Caller::new(remote, &self.remote_key);
         let content = |key: &str| {

@@ -9,8 +9,8 @@ use crate::{
 /// Every command inherits these, so they are recorded once.
 const GLOBAL_FLAGS: [&str; 4] = ["--config", "--log-format", "--help", "-h"];
 
-/// Help does not list hidden commands and second spellings of flags, so those in `recorded` are
-/// tried by name.
+/// Collects the command line's names. Help does not list hidden commands and second spellings of
+/// flags, so those in `recorded` are tried by name.
 pub(super) fn names(recorded: &Names) -> Names {
     let mut names = Names::new();
     visit("dulse", &mut names);

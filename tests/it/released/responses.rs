@@ -19,7 +19,7 @@ use crate::{
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// The master updates its gauges twice a second.
 const GAUGE_DELAY: Duration = Duration::from_secs(1);
-/// Bucket usage is refreshed far less often.
+/// The limit on scrapes that wait for bucket usage, which is refreshed far less often than gauges.
 const MAX_SCRAPES: usize = 90;
 
 const COMMON_REQUESTS: &[&str] = &[
@@ -78,7 +78,7 @@ const S3_REQUESTS: &[&str] = &[
     "GET /minio/health/cluster",
     "GET /minio/health/cluster/read",
 ];
-/// Each runs with `--json`.
+/// The commands to run, each with `--json`.
 const COMMANDS: &[&str] = &[
     "put {scratch}/file",
     "lookup {fid}",

@@ -26,7 +26,7 @@ fn parse(text: &str) -> Names {
         .collect()
 }
 
-/// The checksum makes a deleted line fail the test.
+/// Formats a list with a checksum, so that a deleted line fails the test.
 fn render(names: &Names) -> String {
     let body: String = names.iter().flat_map(|name| [name, "\n"]).collect();
     format!("# Generated; see README.md. Checksum {:08x}\n{body}", crc32c::crc32c(body.as_bytes()))
@@ -47,7 +47,8 @@ fn promised() -> Names {
     &LISTS.into_iter().flat_map(read).collect::<Names>() - &conflicts()
 }
 
-/// What the program offers. Gauges appear with a delay, so those in `expected` are waited for.
+/// The names that the program offers. Gauges appear with a delay, so those in `expected` are
+/// awaited.
 fn offered(expected: &Names) -> Names {
     let mut names = command_line::names(expected);
     names.extend(responses::names(&names, expected));

@@ -1,4 +1,5 @@
-//! Files that are removed, moved or replaced under a running server get back on disk.
+//! Volume files that are removed, moved or replaced under a running server are written back to
+//! disk.
 
 use std::{
     fs,
@@ -49,7 +50,7 @@ impl Single {
         eventually(what, LIMIT, || is_on_disk(&self.dat, &self.latest).then_some(()));
     }
 
-    /// Kills the server, so that only its disk counts.
+    /// Kills and restarts the server, and asserts that its disk had all needles.
     fn assert_survives_a_crash(&mut self) {
         self.server.kill9();
         self.server.restart();

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use reqwest::Method;
 use ring::{digest, hmac};
 
-/// A caller of one gateway.
+/// An S3 client of one gateway.
 #[derive(Clone)]
 pub struct Caller {
     /// `host:port`.
@@ -15,7 +15,7 @@ pub struct Caller {
 }
 
 impl Caller {
-    /// The headers that sign a request; `headers` are signed with it.
+    /// Returns the request's headers with its signature, which also covers `headers`.
     pub fn sign(
         &self,
         method: &Method,

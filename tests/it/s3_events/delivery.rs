@@ -1,4 +1,4 @@
-//! A bad event is told from a bad target, and what operators type is read as they mean it.
+//! Delivery distinguishes a bad event from a bad target, and operators' input is read as intended.
 
 use std::{fs, thread, time::Duration};
 

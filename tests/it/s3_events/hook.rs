@@ -1,5 +1,5 @@
-//! A webhook that records what it accepts. It never responds for keys that begin with `silent`, and asks for a
-//! pause for those that begin with `busy`.
+//! A webhook that records the events it accepts. It never responds for keys that begin with
+//! `silent`, and asks for a pause for those that begin with `busy`.
 
 use std::{
     collections::HashSet,
@@ -36,7 +36,8 @@ impl Hook {
         Self::listen(None)
     }
 
-    /// Writes the certificate to trust. It is its own CA, like those of `openssl req -x509`.
+    /// Starts a webhook with TLS, and writes its certificate to `ca_file`. The certificate is its
+    /// own CA, like those of `openssl req -x509`.
     pub(crate) fn with_tls(ca_file: &str) -> Self {
         let mut parameters = rcgen::CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
         parameters.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);

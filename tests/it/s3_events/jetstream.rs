@@ -20,7 +20,7 @@ use crate::{
     s3_protocol::store::Store,
 };
 
-/// Killed when it is dropped.
+/// A `nats-server` process and its port. The process is killed on drop.
 struct Broker(Child, u16);
 
 impl Broker {
@@ -28,7 +28,7 @@ impl Broker {
         Self::with_password(dir, port, "secret")
     }
 
-    /// Logs to `log` in its directory.
+    /// Starts a broker that logs to the file `log` in `dir`.
     fn with_password(dir: &Path, port: u16, password: &str) -> Self {
         let mut command = Command::new("nats-server");
         command.env("PATH", std::env::var("PATH").unwrap() + ":/usr/sbin");

@@ -22,7 +22,7 @@ fn listen(store: &Store) -> Option<Response> {
         .filter(|it| it.status() == 200)
 }
 
-/// The next events have these names and keys.
+/// Asserts that the next events have these names and keys.
 #[track_caller]
 fn expect(response: &mut Response, events: &[[&str; 2]]) {
     let mut text = String::new();

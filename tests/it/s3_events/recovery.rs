@@ -20,7 +20,8 @@ fn with_a_backlog() -> (Store, Hook) {
     (store, hook)
 }
 
-/// A new target shows that the cluster has had its chance to send.
+/// Asserts that `hook` gets no event until it is resumed. Delivery to a new target proves that the
+/// cluster had time to send.
 fn assert_silent_until_resumed(server: &Server, root: &Caller, hook: &Hook) {
     let witness = Hook::start();
     let before = hook.accepted();

@@ -1,4 +1,4 @@
-//! The habits of MinIO, AWS, SeaweedFS and Garage, imitated by a proxy.
+//! The quirks of MinIO, AWS, SeaweedFS and Garage, simulated by a proxy.
 
 use super::{CUT_OVER, Stores};
 use crate::{rewriting_proxy::bare, s3_client::element};

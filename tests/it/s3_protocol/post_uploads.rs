@@ -9,7 +9,8 @@ use crate::{
     s3_client::{element, elements},
 };
 
-/// Signed 20 minutes ago, with field names unquoted as .NET sends them.
+/// Sends a POST upload that was signed 20 minutes ago, with unquoted field names as .NET sends
+/// them.
 fn post(store: &Store, fields: Pairs, conditions: &[Value], after_file: Pairs) -> Answer {
     let (credential, date) = store.credential(time::Duration::minutes(20));
     let signing = [

@@ -58,7 +58,7 @@ impl Store {
         self.ok("PUT /bucket?versioning", &[], enabled);
     }
 
-    /// Returns the target with the new upload's id.
+    /// Creates a multipart upload, and returns the request target with its id.
     pub fn begin_upload(&self, path: &str, headers: Pairs) -> String {
         let id = element(&self.ok(&format!("POST {path}?uploads"), headers, "").text(), "UploadId");
         format!("{path}?uploadId={id}")

@@ -1,4 +1,4 @@
-//! Environment variables that are no settings.
+//! Environment variables that match no setting.
 
 use crate::harness::{Server, dulse, run};
 

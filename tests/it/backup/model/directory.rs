@@ -29,11 +29,12 @@ pub(super) struct Bytes {
     rows: Vec<(String, Arc<str>)>,
 }
 
-/// By number: what the cluster stored, and what the generation had when it was published.
+/// Each generation by number: what the cluster stored, and what the generation held when it was
+/// published.
 pub(super) type Generations = BTreeMap<u64, (Contents, Arc<Bytes>)>;
 
 pub(super) struct Directory {
-    /// The backup is below it, so that a history can replace the backup.
+    /// The backup's parent directory, so that a history can replace the backup.
     parent: TempDir,
     generations: Generations,
     pub(super) keep_last: usize,
@@ -96,7 +97,7 @@ impl Directory {
         self.generations.clone()
     }
 
-    /// Takes note of a complete run.
+    /// Records a complete run, and expires the generations beyond the retention.
     pub(super) fn add_complete(&mut self, contents: Contents) {
         let number = self.latest() + 1;
         self.generations.insert(number, (contents, Arc::new(read(&self.path(), number))));
@@ -122,7 +123,7 @@ impl Directory {
         assert!(have_bytes(&self.generations, &found), "a generation has changed");
     }
 
-    /// Each file belongs to a generation, up to its last byte.
+    /// Asserts that every byte of every file belongs to a generation.
     #[track_caller]
     pub(super) fn assert_nothing_is_left_over(&self) {
         let dir = self.path();

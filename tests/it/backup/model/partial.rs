@@ -25,7 +25,7 @@ use crate::{
     s3_protocol::store::Store,
 };
 
-/// The second bucket has versioning.
+/// The buckets, of which the second has versioning.
 const BUCKETS: [&str; 2] = ["plain", "versioned"];
 const KEYS: [&str; 5] = ["a", "a/1", "a/10", "a/2", "b"];
 const TARGETS: [&str; 5] = ["", "", "a/", "a/1", "a"];
@@ -34,7 +34,7 @@ const FILES: usize = 3;
 const ACLS: [&[(&str, &str)]; 3] =
     [&[], &[("x-amz-acl", "public-read")], &[("x-amz-grant-read", "id=reader")]];
 const ROUNDS: usize = 10;
-/// A restore gives up on a key that is written without end.
+/// Limits the concurrent writes, because a restore gives up on a key that keeps changing.
 const MAX_CONCURRENT_WRITES: usize = 40;
 const VERSIONING: &str =
     "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
@@ -75,7 +75,7 @@ struct Step {
 }
 
 impl History {
-    /// Returns the outcomes that occurred.
+    /// Plays one history, and returns the outcomes that occurred.
     fn play(seed: u64) -> BTreeSet<String> {
         let store = Store::start();
         let fids = (0..FILES).map(|_| serving::store(&store.server, "", &[], b"first")).collect();

@@ -19,7 +19,7 @@ use crate::{
 };
 
 const BUCKET: &str = "photos";
-/// Few enough that objects are often overwritten.
+/// The number of keys: few enough that objects are often overwritten.
 const KEYS: u32 = 12;
 const HEALTHY: &str = "cluster wait --healthy --servers=3 --timeout=100s";
 
@@ -67,7 +67,7 @@ pub(super) struct Store {
     others: Vec<Server>,
     pub(super) root: Caller,
     pub(super) contents: Contents,
-    /// A fid from each of the assignments that has a volume of its own.
+    /// One fid for each assign query that gets its own volume.
     special: BTreeMap<&'static str, String>,
 }
 
@@ -130,7 +130,7 @@ impl Store {
         }
     }
 
-    /// Waits out the moments in which a volume changes its members.
+    /// Sends a request for a fid, retrying while its volume changes members.
     fn send(&self, method: Method, fid: &str, data: &[u8]) {
         eventually(&format!("{method} {fid}"), LIMIT, || {
             let url = copies(&self.server, fid).pop()?;
@@ -155,7 +155,7 @@ impl Store {
         administer(&self.server, HEALTHY);
     }
 
-    /// The cluster repairs the replicas and shards of a lost server.
+    /// Replaces a volume server, and waits until the cluster has repaired its replicas and shards.
     pub(super) fn replace_a_server(&mut self) {
         let mut lost = self.others.remove(0);
         let address = lost.volume_url().replace("http://", "");
@@ -165,7 +165,7 @@ impl Store {
         administer(&self.server, HEALTHY);
     }
 
-    /// Returns the id of the volume.
+    /// Deletes the volume of an assign query, and returns its id.
     pub(super) fn delete_volume_of(&mut self, query: &str) -> String {
         let volume = volume_of(&self.special[query]).to_owned();
         administer(&self.server, &format!("volume delete {volume} --yes"));

@@ -107,7 +107,7 @@ impl Site {
         Self { server, dir }
     }
 
-    /// Returns what the command has printed, as an error if it has failed.
+    /// Runs a command and returns its output, as an error if it fails.
     fn run(&self, words: &str) -> Result<String, String> {
         let mut command = dulse();
         command.args(words.split_whitespace()).args(["--master", &self.server.master_address()]);
