@@ -1,7 +1,7 @@
 //! A program written against release 9d282af of `dulse-client`.
 //!
 //! It uses every public item of that release, except the conflicts in
-//! `docs/reference/early-releases.md`.
+//! `tests/interfaces/README.md`.
 //! If it stops compiling, fix the library, not this file.
 //!
 //! Run it with `cargo run -p dulse-client --example api_9d282af -- MASTER`.

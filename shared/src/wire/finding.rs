@@ -1,6 +1,6 @@
 //! Every code that the cluster's status can show, with its severity and its remedy.
 //!
-//! `docs/reference/troubleshooting.md` has a row for each, and a test compares the two.
+//! `docs/reference/troubleshooting.md` lists each, and a test compares the two.
 
 use super::Warning;
 

@@ -215,7 +215,7 @@ fn describe(
     let sentence = format!(
         "the files on {url} {fact}, so {volumes} cannot be read: {remedy}. If those are lost and you have no \
          newer backup, run `{accept}`, which gives up the writes that these lack (see \
-         docs/reference/old-copies.md)"
+         docs/reference/recovery.md)"
     );
     Finding::new(code, sentence).with_commands([accept])
 }

@@ -103,12 +103,12 @@ impl VolumeStatus {
             Self::NotThere => {
                 "is missing from a running server: restart the server with all its data \
                  directories; if the disk is lost, run `dulse volume restore ID --from DIR` (see \
-                 docs/reference/restore.md), or give the data up with `dulse volume delete ID`"
+                 docs/reference/backup.md), or give the data up with `dulse volume delete ID`"
             }
             Self::ServerGone => {
                 "is unavailable because no server with a current replica is reachable: restart the \
                  server, or run `dulse volume restore ID --from DIR` if it is permanently lost \
-                 (see docs/reference/restore.md)"
+                 (see docs/reference/backup.md)"
             }
         }
     }
