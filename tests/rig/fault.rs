@@ -4,6 +4,9 @@
 //! `kill leader 2s, cut leader inbound 3s, restart m2`. A fault with a duration is undone after it,
 //! and the next follows once the cluster is healthy. A fault without one lasts until `heal`, so
 //! several can overlap. This module does no I/O: [`crate::nemesis`] executes the schedule.
+//!
+//! A target is `leader`, `follower`, or a name such as `m1`, `v1`, `s1` or `g1`. The fault `fail`
+//! needs strace.
 
 use std::{fmt, str::FromStr, time::Duration};
 

@@ -3,6 +3,9 @@
 //!
 //! One fixed schedule runs by default, and the random ones are exhaustive tests. For long, measured
 //! runs of one kind of fault, see `scripts/check failover`.
+//!
+//! `DULSE_RIG_SEED` seeds the schedule and the clients. `DULSE_RIG_FAULTS` is the number of faults
+//! in an S3 or erasure coding run. Erasure coding runs ignore `DULSE_RIG_SCHEDULE`.
 
 #![cfg(target_os = "linux")]
 #![allow(

@@ -244,7 +244,10 @@ def pod_that_needs(bucket: str) -> one_node.Resource:
 
 
 def check_rendered() -> None:
-    """`helm template` and `kubectl apply`, with a random text as the secret and ids like those of OpenShift."""
+    """`helm template` and `kubectl apply` stand in for Argo CD, and ids in OpenShift's range for OpenShift.
+
+    The secret is a random text.
+    """
     mine = {"existingSecret": "mine"}
     ids = {"runAsUser": 1000680000, "runAsGroup": 0, "fsGroup": 1000680000}
     release = Release(

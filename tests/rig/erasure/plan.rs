@@ -29,6 +29,7 @@ pub enum Kind {
     Spoil,
     Fill,
     Fail,
+    /// The victim loses what it has not synced. Like `Blackout`, this needs ext4 on a loop device.
     Power,
     /// All masters and volume servers lose power at once.
     Blackout,

@@ -17,7 +17,7 @@ const CHUNK_ENTRIES: usize = 16 << 10;
 const MIN_RECORD_BYTES: u64 = 1 << 20;
 
 /// What identifies a commit of a redb file: the file's geometry, and the commit slot, which has a
-/// hash of all live pages.
+/// hash of all live pages. A log entry would not do, because redb also commits when it closes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct CommitId([u8; 140]);
 
@@ -89,7 +89,8 @@ impl ChecksumFile {
         Ok(checksums)
     }
 
-    /// Durably replaces the contents by a base. A crash meanwhile leaves a file that fails to load.
+    /// Durably replaces the contents by a base. A crash meanwhile leaves a file that fails to load,
+    /// which costs one full verification. Writing in place needs no space for a second file.
     pub(super) fn rewrite(&mut self, commit: CommitId, checksums: &[u32]) -> io::Result<()> {
         self.end = None;
         self.file.set_len(0)?;

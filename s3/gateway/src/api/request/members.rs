@@ -143,6 +143,7 @@ fn check_header(operation: &Operation, name: &str, value: &str) -> S3Result<()> 
         _ => {
             operation.takes_header(name)
                 || name.starts_with(METADATA_PREFIX)
+                // The Java SDK sends a body checksum even with a read.
                 || CHECKSUMS.contains(&name)
                 || [COMMON_HEADERS, HARMLESS_HEADERS, REPEATED_HEADERS, RESPONSE_HEADERS]
                     .iter()

@@ -1,5 +1,5 @@
 //! One seeded run in which a rollback interrupts or follows a bulk deletion, which is anchored only
-//! after all its commits.
+//! after all its commits. The rollback must be detected if it undoes an acknowledged entry.
 
 use dulse_s3_store::{
     data::storage::Storage,
