@@ -18,24 +18,22 @@ use tokio::task::JoinError;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    address_book::AddressBook,
-    database::{Contents, Database},
-    divergence,
+    election::timing::{Timing, VOTE_DELAY},
     error::{ProposeError, RaftStartError},
-    log_store::LogStore,
-    membership::Members,
-    naming::ClusterIdGuard,
-    network::Network,
+    members::{membership::Members, naming::ClusterIdGuard, peers::Peers},
     node::{Node, Raft, RaftConfig},
-    peers::Peers,
+    persistence::{
+        database::{Contents, Database},
+        log_store::LogStore,
+        retention::{LogRetention, min_kept_entries},
+        state_machine::{AppliedState, StateMachine},
+        storage_thread::Storage,
+    },
     proposals::Proposals,
-    retention::{LogRetention, min_kept_entries},
+    recovery::{divergence, sole_voter::SoleVoterGuard},
     runtime::RaftRuntime,
-    sole_voter::SoleVoterGuard,
-    state_machine::{AppliedState, StateMachine},
     status::Status,
-    storage_thread::Storage,
-    timing::{Timing, VOTE_DELAY},
+    transport::{address_book::AddressBook, network::Network},
     type_config::{Core, NodeId, Peer, TypeConfig},
 };
 use crate::{

@@ -21,7 +21,13 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::{joining, naming, node::Raft, rpc, stray, type_config::NodeId};
+use super::{
+    members::{joining, naming},
+    node::Raft,
+    recovery::stray,
+    transport::rpc,
+    type_config::NodeId,
+};
 use crate::finding::{Finding, Verdict};
 
 const ROUND_PAUSE: Duration = Duration::from_secs(1);

@@ -25,9 +25,9 @@ use openraft::{Instant, ServerState, alias::WatchReceiverOf, async_runtime::watc
 use parking_lot::Mutex;
 
 use super::{
-    address_book::AddressBook,
-    state_machine::AppliedState,
-    timing::{LEASE, MIN_ELECTION_TIMEOUT, Timing},
+    election::timing::{LEASE, MIN_ELECTION_TIMEOUT, Timing},
+    persistence::state_machine::AppliedState,
+    transport::address_book::AddressBook,
     type_config::{LeaderId, Membership, Metrics, NodeId, Peer, TypeConfig},
 };
 use crate::{finding::Finding, storage::full_disk::FullDisk};

@@ -7,7 +7,7 @@ use dulse_shared::{net::address::ServerAddress, random_id};
 use openraft::{alias, impls::leader_id_std};
 use serde::{Deserialize, Serialize};
 
-use super::state_machine::StateMachine;
+use super::persistence::state_machine::StateMachine;
 use crate::cluster_state::{Outcome, desired::Proposal};
 
 openraft::declare_raft_types!(

@@ -6,10 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use dulse_shared::{id::ClusterId, wire::FeatureLevel};
 
 use crate::raft::{
-    admission::{AdmissionPlan, CurrentCluster, Obstacle, missing, plan},
-    format::Version,
-    founding::Responses,
-    hello::{Introduction, MasterState},
+    members::{
+        admission::{AdmissionPlan, CurrentCluster, Obstacle, missing, plan},
+        founding::Responses,
+        hello::{Introduction, MasterState},
+    },
+    persistence::format::Version,
     type_config::{Membership, NodeId, Peer},
 };
 

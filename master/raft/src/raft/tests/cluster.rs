@@ -33,8 +33,8 @@ use crate::{
     key_range::KeyRange,
     raft::{
         ProposeError, Raft, RaftConfig, bootstrap,
-        format::Version,
-        rpc::Addressed,
+        persistence::format::Version,
+        transport::rpc::Addressed,
         type_config::{LeaderId, NodeId, TypeConfig, Vote},
     },
 };

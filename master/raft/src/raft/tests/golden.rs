@@ -18,10 +18,10 @@ use super::address;
 use crate::{
     cluster_state::{ClusterState, Command, Deletion, NextEpoch, Recovery, VolumeChange},
     raft::{
-        format::{
+        persistence::format::{
             EntryJson, HeaderJson, PositionJson, SnapshotJson, Version, VoteJson, decode, encode,
         },
-        rpc::Addressed,
+        transport::rpc::Addressed,
         type_config::{
             Entry, LeaderId, LogId, Membership, NodeId, Payload, Peer, SnapshotMeta,
             StoredMembership, TypeConfig, Vote,

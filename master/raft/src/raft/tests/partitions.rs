@@ -15,7 +15,7 @@ use rand::{RngExt, SeedableRng, rngs::SmallRng};
 use tokio::time::{Instant, sleep, timeout};
 
 use self::world::{Running, World};
-use crate::raft::{database::DATABASE_FILE, type_config::NodeId};
+use crate::raft::{persistence::database::DATABASE_FILE, type_config::NodeId};
 
 const DEFAULT_SEEDS: Range<u64> = 0..4;
 const CONCURRENT_SEEDS: usize = 4;

@@ -14,7 +14,7 @@ use super::storage_model::{Changes, Kept};
 use crate::{
     raft::{
         RaftStartError,
-        database::{Change, Database, DatabaseError},
+        persistence::database::{Change, Database, DatabaseError},
         type_config::NodeId,
     },
     storage::simulated_file::{Operation, SimulatedFile},

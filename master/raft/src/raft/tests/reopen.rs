@@ -11,10 +11,9 @@ use proptest::prelude::*;
 
 use super::grant;
 use crate::raft::{
-    database::Database,
-    format::SnapshotJson,
-    log_store::LogStore,
-    storage_thread::Storage,
+    persistence::{
+        database::Database, format::SnapshotJson, log_store::LogStore, storage_thread::Storage,
+    },
     type_config::{Entry, LeaderId, LogId, NodeId, Payload, SnapshotMeta, Vote},
 };
 

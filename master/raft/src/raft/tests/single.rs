@@ -5,7 +5,7 @@ use dulse_shared::{clock::Clock, net::tasks::Tasks, wire::Commit};
 use super::*;
 use crate::raft::{
     ProposeError, Survivor,
-    database::{DATABASE_FILE, Database},
+    persistence::database::{DATABASE_FILE, Database},
 };
 
 #[tokio::test]

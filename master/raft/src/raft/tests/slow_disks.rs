@@ -24,7 +24,7 @@ use tokio::{
 };
 
 use super::{config, eventually, free_port, grant, without_calls};
-use crate::raft::{Raft, bootstrap, proposals, rpc};
+use crate::raft::{Raft, bootstrap, proposals, transport::rpc};
 
 /// The time that a slow disk takes to store a vote.
 const VOTE_SYNC: Duration = Duration::from_millis(800);

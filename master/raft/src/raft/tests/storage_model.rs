@@ -10,8 +10,10 @@ use super::grant;
 use crate::{
     cluster_state::{ClusterState, Command},
     raft::{
-        database::{Change, Contents},
-        format::SnapshotJson,
+        persistence::{
+            database::{Change, Contents},
+            format::SnapshotJson,
+        },
         type_config::{
             Entry, LeaderId, LogId, Membership, NodeId, Payload, SnapshotMeta, StoredMembership,
             Vote,

@@ -20,9 +20,7 @@ use super::{
 };
 use crate::{
     raft::{
-        database::Change,
-        log_store::LogStore,
-        storage_thread::Storage,
+        persistence::{database::Change, log_store::LogStore, storage_thread::Storage},
         type_config::{LogId, TypeConfig},
     },
     storage::simulated_file::{Operation, SimulatedFile},

@@ -15,10 +15,12 @@ use super::power_cuts;
 use crate::{
     catalog::Catalog,
     raft::{
-        database::Database,
-        log_store::LogStore,
-        state_machine::{AppliedState, StateMachine},
-        storage_thread::Storage,
+        persistence::{
+            database::Database,
+            log_store::LogStore,
+            state_machine::{AppliedState, StateMachine},
+            storage_thread::Storage,
+        },
         type_config::{Entry, LogId, TypeConfig, Vote},
     },
     storage::simulated_file::SimulatedFile,

@@ -6,8 +6,7 @@ use super::power_cuts::open;
 use crate::{
     cluster_state::{ClusterState, Command},
     raft::{
-        database::Change,
-        format::SnapshotJson,
+        persistence::{database::Change, format::SnapshotJson},
         type_config::{LeaderId, LogId, NodeId, SnapshotMeta, Vote},
     },
     storage::simulated_file::SimulatedFile,

@@ -1,0 +1,8 @@
+//! Masters whose history is not the cluster's: how they are detected, and how one continues alone.
+
+pub(super) mod divergence;
+pub(super) mod sole_voter;
+pub(super) mod stray;
+pub(super) mod survivor;
+pub(super) mod timeline;
+pub(super) mod unused;

@@ -1,0 +1,247 @@
+//! Sends Raft's requests to the other masters.
+//!
+//! Appends are framed calls, and the others are HTTP requests. An append's deadline grows with its size. Failures
+//! are classified as Raft needs them: unreachable, which makes it back off, timed out, or broken.
+
+use std::{future::Future, time::Duration};
+
+use dulse_protocol::call::CallClient;
+use dulse_shared::{
+    net::{
+        address::ServerAddress,
+        peer::{PeerClient, PeerError},
+    },
+    wire::Code,
+};
+use futures_util::{Stream, StreamExt, future::BoxFuture, stream::BoxStream};
+use openraft::{
+    OptionalSend, RPCTypes, RaftNetworkFactory, RaftNetworkV2, alias,
+    errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable},
+    network::{RPCOption, stream_append_sequential},
+    raft::{
+        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
+        TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    },
+};
+use serde::{Serialize, de::DeserializeOwned};
+
+use super::{
+    address_book::AddressBook,
+    commit_index::defer_commit_index,
+    rpc::{self, Addressed, SnapshotRequest},
+};
+use crate::{
+    cluster_state::desired::ReplicatedState,
+    raft::{
+        election::timing::Timing,
+        persistence::{
+            format::{FormatError, SnapshotJson, Version, decode, encode},
+            log_store::entry_bytes,
+            retention::LogRetention,
+        },
+        type_config::{NodeId, Peer, TypeConfig, Vote},
+    },
+};
+
+type RpcError = RPCError<TypeConfig>;
+type Snapshot = alias::SnapshotOf<TypeConfig, ReplicatedState>;
+
+/// The pause between offers of a snapshot to a follower that is still receiving the catalog.
+const OFFER_PAUSE: Duration = Duration::from_millis(200);
+
+/// The factory for one node's connections to the other masters.
+#[derive(Clone)]
+pub(in crate::raft) struct Network {
+    pub(in crate::raft) from: NodeId,
+    pub(in crate::raft) client: PeerClient,
+    pub(in crate::raft) address_book: AddressBook,
+    pub(in crate::raft) timing: Timing,
+    pub(in crate::raft) retention: LogRetention,
+}
+
+impl RaftNetworkFactory<TypeConfig> for Network {
+    type Network = Connection;
+
+    async fn new_client(&mut self, target: NodeId, node: &Peer) -> Self::Network {
+        let appends = CallClient::new(self.client.clone(), rpc::APPEND);
+        Connection {
+            network: self.clone(),
+            to: target,
+            member_address: node.address.clone(),
+            appends,
+        }
+    }
+}
+
+/// A Raft connection from this node to one other master.
+pub(in crate::raft) struct Connection {
+    network: Network,
+    to: NodeId,
+    /// The peer's address in the committed membership, used unless it has announced a newer one.
+    member_address: ServerAddress,
+    /// The client for append requests. Heartbeats have a `Connection` of their own, so they never
+    /// wait behind entries.
+    appends: CallClient,
+}
+
+impl Connection {
+    async fn call<A: DeserializeOwned>(
+        &self,
+        path: &str,
+        kind: RPCTypes,
+        request: impl Serialize + Sync,
+        limit: Duration,
+    ) -> Result<A, RpcError> {
+        self.post(path, request, limit).await.map_err(|error| self.classify(error, kind, limit))
+    }
+
+    async fn post<A: DeserializeOwned>(
+        &self,
+        path: &str,
+        request: impl Serialize + Sync,
+        limit: Duration,
+    ) -> Result<A, PeerError> {
+        self.network.client.post(&self.address(), path, &self.addressed(request), limit).await
+    }
+
+    /// Sends an append request as a framed call, or over HTTP as a fallback. The bodies are JSON,
+    /// the only encoding that log entries have.
+    async fn append(
+        &self,
+        request: &AppendEntriesRequest<TypeConfig>,
+        limit: Duration,
+    ) -> Result<AppendEntriesResponse<TypeConfig>, PeerError> {
+        let address = self.address();
+        let invalid = |error: FormatError| PeerError::Unreadable {
+            url: address.clone(),
+            reason: error.to_string(),
+        };
+        let body = encode(&self.addressed(request)).map_err(invalid)?;
+        match self.appends.call(&address, body.into(), limit).await? {
+            Some(body) => decode("the response", &body).map_err(invalid),
+            None => self.post(rpc::APPEND, request, limit).await,
+        }
+    }
+
+    fn address(&self) -> String {
+        let address = self.network.address_book.address(self.to);
+        address.as_ref().unwrap_or(&self.member_address).cluster()
+    }
+
+    fn addressed<T>(&self, request: T) -> Addressed<T> {
+        Addressed { version: Version, from: self.network.from, to: self.to, request }
+    }
+
+    /// Offers a snapshot repeatedly until the follower has the matching catalog, and meanwhile
+    /// keeps the log after the snapshot from being purged.
+    async fn offer(
+        &self,
+        request: SnapshotRequest,
+        limit: Duration,
+    ) -> Result<SnapshotResponse<TypeConfig>, RpcError> {
+        loop {
+            match self.post(rpc::SNAPSHOT, &request, limit).await {
+                Err(PeerError::Refused { code: Some(Code::NotReady), .. }) => {
+                    self.network.retention.hold()
+                }
+                Err(error) => return Err(self.classify(error, RPCTypes::InstallSnapshot, limit)),
+                Ok(response) => return Ok(response),
+            }
+            tokio::time::sleep(OFFER_PAUSE).await;
+        }
+    }
+
+    fn classify(&self, error: PeerError, action: RPCTypes, timeout: Duration) -> RpcError {
+        // Log authentication failures, because retries will not fix them.
+        if matches!(
+            error,
+            PeerError::Distrust { .. } | PeerError::Refused { code: Some(Code::Forbidden), .. }
+        ) {
+            tracing::warn!("another master rejected a Raft request: {error}");
+        }
+        match &error {
+            PeerError::Unreachable { source, .. } if source.is_timeout() => {
+                RPCError::Timeout(Timeout {
+                    action,
+                    id: self.network.from,
+                    target: self.to,
+                    timeout,
+                })
+            }
+            PeerError::Unreachable { source, .. } if !source.is_connect() => {
+                RPCError::Network(NetworkError::new(&error))
+            }
+            PeerError::Unreadable { .. } => RPCError::Network(NetworkError::new(&error)),
+            // A peer that refuses is stopping, or is another node than expected.
+            _ => RPCError::Unreachable(Unreachable::new(&error)),
+        }
+    }
+}
+
+impl RaftNetworkV2<TypeConfig> for Connection {
+    type SnapshotData = ReplicatedState;
+
+    async fn append_entries(
+        &mut self,
+        rpc: AppendEntriesRequest<TypeConfig>,
+        _option: RPCOption,
+    ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
+        let limit = self.network.timing.append_limit(rpc.entries.iter().map(entry_bytes).sum());
+        let response = self.append(&rpc, limit).await;
+        response.map_err(|error| self.classify(error, RPCTypes::AppendEntries, limit))
+    }
+
+    fn stream_append<'s, S>(
+        &'s mut self,
+        requests: S,
+        option: RPCOption,
+    ) -> BoxFuture<
+        's,
+        Result<BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RpcError>>, RpcError>,
+    >
+    where
+        S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
+    {
+        stream_append_sequential(self, defer_commit_index(requests.boxed()), option)
+    }
+
+    async fn vote(
+        &mut self,
+        rpc: VoteRequest<TypeConfig>,
+        option: RPCOption,
+    ) -> Result<VoteResponse<TypeConfig>, RpcError> {
+        // A vote waits for the voter's disk, so it gets all the time that openraft allows.
+        self.call(rpc::VOTE, RPCTypes::Vote, rpc, option.hard_ttl()).await
+    }
+
+    async fn pre_vote(
+        &mut self,
+        rpc: VoteRequest<TypeConfig>,
+        option: RPCOption,
+    ) -> Result<VoteResponse<TypeConfig>, RpcError> {
+        self.call(rpc::PRE_VOTE, RPCTypes::Vote, rpc, option.soft_ttl()).await
+    }
+
+    async fn full_snapshot(
+        &mut self,
+        vote: Vote,
+        snapshot: Snapshot,
+        cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
+        option: RPCOption,
+    ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
+        let snapshot = SnapshotJson::new(&snapshot.meta, snapshot.snapshot);
+        let request = SnapshotRequest { vote, snapshot };
+        tokio::select! {
+            response = self.offer(request, option.soft_ttl()) => Ok(response?),
+            closed = cancel => Err(closed.into()),
+        }
+    }
+
+    async fn transfer_leader(
+        &mut self,
+        req: TransferLeaderRequest<TypeConfig>,
+        option: RPCOption,
+    ) -> Result<TransferLeaderResponse<TypeConfig>, RpcError> {
+        self.call(rpc::TRANSFER_LEADER, RPCTypes::TransferLeader, req, option.soft_ttl()).await
+    }
+}
