@@ -39,7 +39,11 @@ pub use dulse_s3_store::{
         spool::check_spool_directory,
     },
     metadata::{
-        access_keys::{Identity, Keys, delete_access_key, list_access_keys, put_access_key},
+        access::{
+            access_keys::{Identity, Keys, delete_access_key, list_access_keys, put_access_key},
+            identity::IdentityKind,
+            permissions::{Permission, Permission as Right},
+        },
         encryption::{
             activation::{
                 KeyState, KeyStatus, forget_master_key, list_master_keys, replace_master_key,
@@ -47,8 +51,6 @@ pub use dulse_s3_store::{
             key_file::{DEFAULT_MASTER_KEY, KeyFile, KeyVersion},
         },
         events::targets::{S3Endpoint, TargetEndpoint, TargetSettings},
-        identity::IdentityKind,
-        permissions::{Permission, Permission as Right},
         rows::Quota,
     },
 };

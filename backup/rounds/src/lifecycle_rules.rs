@@ -7,9 +7,9 @@ use dulse_backup_directory::CatalogFiles;
 use dulse_catalog::Catalog;
 use dulse_process::{Exit, failed};
 use dulse_s3_store::metadata::{
+    bucket::lifecycle,
     codec,
     keys::{self, Table},
-    lifecycle,
     rows::Bucket,
 };
 

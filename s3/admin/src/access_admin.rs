@@ -28,15 +28,17 @@ use dulse_s3_store::{
     },
     error::Result,
     metadata::{
-        access_keys::{self, AccessKey},
+        access::{
+            access_keys::{self, AccessKey},
+            identity::{self, Entity, IdentityKind::User},
+            permissions::{ALL_BUCKETS, Permission, Rights},
+            root_keys,
+        },
+        bucket::usage,
         encryption::key_file::KeyFile,
-        identity::{self, Entity, IdentityKind::User},
         level::require_access_control,
-        permissions::{ALL_BUCKETS, Permission, Rights},
-        root_keys,
         rows::Quota,
         store::Store,
-        usage,
     },
 };
 use dulse_shared::{clock::Clock, wire::Code};

@@ -2,12 +2,13 @@
 //! buckets.
 
 use dulse_catalog::Problem;
-pub use dulse_s3_store::metadata::identity::Dialect;
+pub use dulse_s3_store::metadata::access::identity::Dialect;
 use dulse_s3_store::{
     auth::policy::document::Policy,
     error::{Error, Result},
     metadata::{
-        bucket_policies, dialect,
+        access::bucket_policies,
+        dialect,
         keys::{self, ObjectPath, Table},
         store::Store,
     },

@@ -14,7 +14,7 @@ use dulse_s3_store::{
         service_accounts::IfUserExists,
     },
     error::Result,
-    metadata::identity::{Entity, IdentityKind, ManagedPolicy, Provider},
+    metadata::access::identity::{Entity, IdentityKind, ManagedPolicy, Provider},
 };
 use serde_json::{Value, json};
 

@@ -6,7 +6,7 @@ use dulse_catalog::{Catalog, Problem};
 use dulse_s3_store::{
     data::{needles::Needle, record::Record},
     error::{Error, Result},
-    metadata::{keys::Table, lease, restore},
+    metadata::{background::lease, keys::Table, recovery::restore},
 };
 use dulse_shared::id::Fid;
 

@@ -5,7 +5,9 @@ use std::{ops::Deref, sync::Arc};
 use dulse_catalog::{CommitOutcome, Export, FeatureLevel};
 use dulse_s3_store::{
     data::http_needles::HttpTransport,
-    metadata::access_keys::{Identity, Keys, delete_access_key, list_access_keys, put_access_key},
+    metadata::access::access_keys::{
+        Identity, Keys, delete_access_key, list_access_keys, put_access_key,
+    },
 };
 use dulse_shared::{
     clock::Clock,

@@ -17,8 +17,11 @@ use dulse_s3_store::{
     },
     error::Error,
     metadata::{
-        access_keys::Keys, buckets, encryption::key_file::KeyFile, lifecycle::RuleCache,
-        rows::Bucket, store::Store,
+        access::access_keys::Keys,
+        bucket::{buckets, lifecycle::RuleCache},
+        encryption::key_file::KeyFile,
+        rows::Bucket,
+        store::Store,
     },
 };
 use dulse_shared::{

@@ -6,9 +6,8 @@ use dulse_s3::backup::restore_phase;
 use dulse_s3_store::{
     auth::role_sessions::RoleClaims,
     metadata::{
+        access::{from_variables::FromVariables, identity::Provider},
         codec::{self, RowValue},
-        from_variables::FromVariables,
-        identity::Provider,
         keys::Table,
     },
 };

@@ -1,6 +1,6 @@
 //! Which new policies are accepted, and that stored ones load whatever those rules are.
 
-use dulse_s3_store::metadata::bucket_policies;
+use dulse_s3_store::metadata::access::bucket_policies;
 
 use super::cluster::{Cluster, policy};
 

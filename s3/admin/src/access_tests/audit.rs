@@ -21,7 +21,7 @@ use dulse_s3_store::{
     auth::policy::arn::ACCOUNT,
     metadata::{
         keys::{self, ObjectPath, Table},
-        object_lock,
+        object::object_lock,
     },
 };
 use dulse_shared::wire::Code;

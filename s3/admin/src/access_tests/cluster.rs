@@ -26,7 +26,7 @@ use dulse_s3_gateway::{
 };
 use dulse_s3_store::{
     data::http_needles::HttpTransport,
-    metadata::{access_keys::Keys, permissions::Permission},
+    metadata::access::{access_keys::Keys, permissions::Permission},
 };
 use dulse_shared::{clock::Clock, net::server::Answer as _};
 use futures_util::future::BoxFuture;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use axum::body::Body;
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD as BASE64};
 use dulse_catalog::FeatureLevel;
-use dulse_s3_store::metadata::permissions::Permission;
+use dulse_s3_store::metadata::access::permissions::Permission;
 
 use super::{
     cluster::{Cluster, caller, policy},
@@ -28,7 +28,7 @@ async fn a_rotated_key_hands_its_buckets_to_its_successor_and_expires() {
     cluster.clock.advance(2 * grace);
     cluster.plain(&old, "GET /mine/a").await.refused(403, "InvalidAccessKeyId");
     assert!(
-        dulse_s3_store::metadata::access_keys::delete_access_key(&*cluster.catalog, id)
+        dulse_s3_store::metadata::access::access_keys::delete_access_key(&*cluster.catalog, id)
             .await
             .unwrap()
     );

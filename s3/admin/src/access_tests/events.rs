@@ -9,7 +9,9 @@ use dulse_s3_gateway::workers::{
     lifecycle,
 };
 use dulse_s3_store::metadata::{
-    buckets, codec,
+    access::permissions::Permission,
+    bucket::buckets,
+    codec,
     encryption::secret_keys::{Owner, SealedSecret, StoredSecret},
     events::{
         listeners::{self, ListenerReaper},
@@ -18,7 +20,6 @@ use dulse_s3_store::metadata::{
         targets::{self, Pause, TargetEndpoint, TargetSettings},
     },
     keys::{self, Table},
-    permissions::Permission,
     rows::Bucket,
 };
 use futures_util::{FutureExt, StreamExt};

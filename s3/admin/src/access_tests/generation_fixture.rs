@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fs, sync::Arc};
 
-use dulse_s3_store::metadata::{events::targets, root_keys};
+use dulse_s3_store::metadata::{access::root_keys, events::targets};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 

@@ -1,7 +1,7 @@
 //! A provider's groups reach only those that the role maps them to.
 
 use dulse_catalog::FeatureLevel;
-use dulse_s3_store::metadata::identity::IdentityKind;
+use dulse_s3_store::metadata::access::identity::IdentityKind;
 use serde_json::{Value, json};
 
 use super::{cluster::Cluster, interposed::at_level, issuer::Issuer};

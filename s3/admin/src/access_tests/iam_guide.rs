@@ -1,6 +1,6 @@
 //! Decisions that AWS's IAM guide and service authorization reference prescribe.
 
-use dulse_s3_store::metadata::permissions::Permission;
+use dulse_s3_store::metadata::access::permissions::Permission;
 
 use super::cluster::{Cluster, FIRST_PART, policy};
 

@@ -6,7 +6,7 @@ use std::sync::{
 };
 
 use dulse_catalog::{Catalog, Commit};
-use dulse_s3_store::metadata::{access_keys::Keys, identity::IdentityKind};
+use dulse_s3_store::metadata::access::{access_keys::Keys, identity::IdentityKind};
 use futures_util::FutureExt;
 
 use super::{

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fs, sync::Arc};
 
-use dulse_s3_store::metadata::identity::IdentityKind;
+use dulse_s3_store::metadata::access::identity::IdentityKind;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 

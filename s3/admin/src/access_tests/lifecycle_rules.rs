@@ -1,6 +1,6 @@
 //! Lifecycle rules that can match no object.
 
-use dulse_s3_store::metadata::{buckets, lifecycle};
+use dulse_s3_store::metadata::bucket::{buckets, lifecycle};
 
 use super::cluster::Cluster;
 use crate::declaration::{Declaration, DeclaredBucket};

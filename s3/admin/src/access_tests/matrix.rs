@@ -10,7 +10,7 @@ use dulse_s3_gateway::api::{
     request::operation::{BodyKind, Operation},
     routes::{ON_BUCKET, ON_OBJECT, ON_SERVICE},
 };
-use dulse_s3_store::metadata::permissions::Permission;
+use dulse_s3_store::metadata::access::permissions::Permission;
 
 use super::cluster::{Answer, Caller, Cluster, FIRST_PART, VERSIONING, policy, tagging, trusting};
 use crate::accounts::OPERATIONS;

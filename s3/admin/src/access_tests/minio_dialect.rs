@@ -4,7 +4,10 @@ use std::{collections::BTreeMap, fs, sync::Arc, time::Duration};
 
 use dulse_catalog::FeatureLevel;
 use dulse_s3_gateway::workers::lifecycle;
-use dulse_s3_store::metadata::{access_keys::Keys, dialect, identity::Dialect};
+use dulse_s3_store::metadata::{
+    access::{access_keys::Keys, identity::Dialect},
+    dialect,
+};
 use serde::{Deserialize, Serialize};
 
 use super::{

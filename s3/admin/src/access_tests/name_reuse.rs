@@ -1,6 +1,6 @@
 //! The new holder of a name gets nothing that was granted to the former one.
 
-use dulse_s3_store::metadata::identity::IdentityKind;
+use dulse_s3_store::metadata::access::identity::IdentityKind;
 use serde_json::Value;
 
 use super::{

@@ -2,7 +2,7 @@
 
 use dulse_catalog::{Catalog, Commit};
 use dulse_s3_gateway::api::request::origin::format_time;
-use dulse_s3_store::metadata::permissions::Permission;
+use dulse_s3_store::metadata::access::permissions::Permission;
 
 use super::cluster::{Cluster, FIRST_PART, policy, tagging};
 use crate::access_admin::Question;

@@ -19,7 +19,7 @@ use dulse_s3_gateway::api::{
     request::operation::Operation,
     routes::{ON_BUCKET, ON_OBJECT},
 };
-use dulse_s3_store::metadata::{buckets, keys::Table};
+use dulse_s3_store::metadata::{bucket::buckets, keys::Table};
 use futures_util::{FutureExt, StreamExt, stream};
 use parking_lot::Mutex;
 

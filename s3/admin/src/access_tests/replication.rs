@@ -23,7 +23,7 @@ use dulse_s3_store::{
             targets::{self, S3Endpoint, TargetEndpoint, TargetSettings},
         },
         keys::{ObjectPath, Table},
-        objects,
+        object::objects,
     },
 };
 use tokio::net::TcpSocket;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use dulse_s3_store::metadata::identity::IdentityKind::{self, Group, Provider, Role, User};
+use dulse_s3_store::metadata::access::identity::IdentityKind::{self, Group, Provider, Role, User};
 use serde_json::json;
 
 use super::{

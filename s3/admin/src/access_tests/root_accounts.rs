@@ -3,8 +3,10 @@
 use dulse_s3_store::{
     auth::identities::Identities,
     metadata::{
-        access_keys::{self, AccessKey, Keys},
-        identity::Entity,
+        access::{
+            access_keys::{self, AccessKey, Keys},
+            identity::Entity,
+        },
         keys::Table,
     },
 };

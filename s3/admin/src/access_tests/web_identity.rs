@@ -3,7 +3,7 @@
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD as BASE64};
 use dulse_s3_store::{
     auth::oidc::{key_set::KeySet, token::Token},
-    metadata::identity::Provider,
+    metadata::access::identity::Provider,
 };
 use proptest::{
     collection::vec,

@@ -10,7 +10,7 @@ use dulse_s3_gateway::api::{errors::S3Result, response::xml::Xml};
 use dulse_s3_store::{
     auth::{authorize::Resource, policy::action::Action},
     error::{AccountFault, Error},
-    metadata::identity::IdentityKind,
+    metadata::access::identity::IdentityKind,
 };
 
 use self::Outcome::{ForAccount, ForUser, NoLoginProfile};

@@ -30,7 +30,7 @@ use dulse_s3_store::{
     },
     error::{Error, Result},
     metadata::{
-        identity::{Entity, IdentityKind},
+        access::identity::{Entity, IdentityKind},
         rows::Tags,
         store::Store,
     },

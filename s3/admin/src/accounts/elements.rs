@@ -8,8 +8,8 @@ use dulse_s3_gateway::api::{
 use dulse_s3_store::{
     auth::{policy::arn::user_arn, registry},
     metadata::{
+        access::identity::{Entity, IdentityKind},
         codec::RowValue,
-        identity::{Entity, IdentityKind},
     },
 };
 use percent_encoding::utf8_percent_encode;

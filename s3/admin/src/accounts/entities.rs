@@ -10,7 +10,7 @@ use dulse_s3_store::{
         },
         registry,
     },
-    metadata::identity::{
+    metadata::access::identity::{
         Entity,
         IdentityKind::{self, Group, Policy},
     },

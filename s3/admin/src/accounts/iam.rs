@@ -4,7 +4,7 @@
 use dulse_s3_gateway::api::{errors::S3Result, response::xml::Xml};
 use dulse_s3_store::{
     auth::{self, authorize::Resource, decision::Decision, policy::action::Action},
-    metadata::identity::IdentityKind::{self, Group, Policy, Provider, Role, User},
+    metadata::access::identity::IdentityKind::{self, Group, Policy, Provider, Role, User},
 };
 
 use super::{

@@ -8,7 +8,7 @@ use dulse_s3_store::{
         policy::{action::Action, arn::iam_arn},
     },
     error::{AccountFault, Error},
-    metadata::identity::{
+    metadata::access::identity::{
         Dialect,
         IdentityKind::{self, Policy},
         ManagedPolicy,

@@ -7,7 +7,7 @@ use dulse_s3_store::{
         providers,
         registry::{self, CONSOLE_TAGS},
     },
-    metadata::identity::{IdentityKind, Provider},
+    metadata::access::identity::{IdentityKind, Provider},
 };
 
 use super::{

@@ -11,7 +11,7 @@ use dulse_s3_store::{
         roles::{self, MAX_SESSION_SECS, RoleChange},
     },
     error::Error,
-    metadata::identity::{Entity, IdentityKind::Role},
+    metadata::access::identity::{Entity, IdentityKind::Role},
 };
 
 use super::{

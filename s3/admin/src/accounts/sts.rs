@@ -32,12 +32,14 @@ use dulse_s3_store::{
     },
     error::Result,
     metadata::{
-        identity::{
-            Entity,
-            IdentityKind::{self, Role},
+        access::{
+            identity::{
+                Entity,
+                IdentityKind::{self, Role},
+            },
+            session_salt,
         },
         level::has_bound_principals,
-        session_salt,
     },
 };
 

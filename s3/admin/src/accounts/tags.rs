@@ -7,7 +7,7 @@ use dulse_s3_store::{
         registry,
     },
     metadata::{
-        identity::{Entity, IdentityKind, Provider},
+        access::identity::{Entity, IdentityKind, Provider},
         rows::Tags,
     },
 };

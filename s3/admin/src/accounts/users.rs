@@ -8,7 +8,7 @@ use dulse_s3_store::{
         policy::action::Action,
     },
     error::{AccountFault, Error},
-    metadata::{
+    metadata::access::{
         access_keys::AccessKey,
         identity::{
             Entity,

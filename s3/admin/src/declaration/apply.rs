@@ -6,7 +6,7 @@ use dulse_catalog::Problem;
 use dulse_s3_store::{
     auth::identities::Identities,
     metadata::{
-        access_keys,
+        access::access_keys,
         level::{require_access_control, require_identities},
         store::Store,
     },

@@ -10,13 +10,16 @@ use dulse_s3_store::{
     },
     error::{Error, Result},
     metadata::{
-        bucket_policies, buckets, dialect,
-        identity::{Dialect, IdentityKind},
+        access::{
+            bucket_policies,
+            identity::{Dialect, IdentityKind},
+        },
+        bucket::{buckets, usage},
+        dialect,
         level::require_access_control,
-        object_lock,
+        object::object_lock,
         rows::{Bucket, Metering, Quota, Versioning},
         store::Store,
-        usage,
     },
 };
 use dulse_shared::wire::Code;

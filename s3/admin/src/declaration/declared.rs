@@ -6,7 +6,9 @@ use std::{
 };
 
 use dulse_s3_store::metadata::{
-    access_keys::Keys, events::targets::TargetSettings, permissions::Permission, rows::Quota,
+    access::{access_keys::Keys, permissions::Permission},
+    events::targets::TargetSettings,
+    rows::Quota,
 };
 
 /// Buckets, identities and targets that must exist.

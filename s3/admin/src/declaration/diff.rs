@@ -7,9 +7,11 @@ use dulse_s3_store::{
     auth::registry,
     error::{Error, Result},
     metadata::{
-        bucket_policies,
+        access::{
+            bucket_policies,
+            identity::{Entity, IdentityKind, Provider},
+        },
         events::targets::{TargetEndpoint, TargetSettings},
-        identity::{Entity, IdentityKind, Provider},
         rows::Bucket,
         store::Store,
         xml::Element,

@@ -7,7 +7,7 @@ use dulse_s3_store::{
     auth::{admission, entities, managed_policies, registry},
     error::Result,
     metadata::{
-        identity::{Entity, IdentityKind},
+        access::identity::{Entity, IdentityKind},
         level::require_identities,
         store::Store,
     },

@@ -11,10 +11,12 @@ use dulse_s3_store::{
     },
     error::{Error, Result},
     metadata::{
-        generations::PrincipalBindings,
-        identity::{
-            self, Entity,
-            IdentityKind::{Group, Role},
+        access::{
+            generations::PrincipalBindings,
+            identity::{
+                self, Entity,
+                IdentityKind::{Group, Role},
+            },
         },
         rows::Tags,
         store::Store,

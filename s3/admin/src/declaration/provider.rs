@@ -7,7 +7,7 @@ use dulse_s3_store::{
     },
     error::{Error, Result},
     metadata::{
-        identity::{
+        access::identity::{
             self, Entity,
             IdentityKind::{self, Role},
             PolicyClaim, Provider,

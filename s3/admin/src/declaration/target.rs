@@ -8,10 +8,11 @@ use dulse_s3_store::{
     auth::identities::Identities,
     error::{Error, Result},
     metadata::{
-        buckets, codec,
+        access::generations::PrincipalBindings,
+        bucket::buckets,
+        codec,
         encryption::secret_keys::Owner,
         events::targets::{self, MAX_TARGETS, Target, TargetSettings},
-        generations::PrincipalBindings,
         keys::{self, Table},
         level::require_events,
         store::Store,

@@ -11,10 +11,12 @@ use dulse_s3_store::{
     },
     error::{AccountFault, Error, Result},
     metadata::{
-        access_keys::{self, AccessKey, Keys},
-        identity::{self, Entity, IdentityKind::User},
+        access::{
+            access_keys::{self, AccessKey, Keys},
+            identity::{self, Entity, IdentityKind::User},
+            permissions::{ALL_BUCKETS, Rights},
+        },
         keys::Table,
-        permissions::{ALL_BUCKETS, Rights},
         store::Store,
         transaction::Transaction,
     },

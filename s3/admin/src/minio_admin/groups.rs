@@ -8,7 +8,7 @@ use dulse_s3_store::{
         registry,
     },
     error::{AccountFault, Error},
-    metadata::identity::{
+    metadata::access::identity::{
         self, Entity,
         IdentityKind::{Group, User},
     },

@@ -12,7 +12,7 @@ use dulse_s3_store::{
         service_accounts::{self, is_empty_policy, parse_expiration},
     },
     error::Result,
-    metadata::{
+    metadata::access::{
         access_keys::{self, AccessKey, Keys},
         identity::{Entity, IdentityKind::User, MAX_NAME_BYTES},
         root_keys,

@@ -13,7 +13,7 @@ use dulse_s3_store::{
         registry,
     },
     error::{AccountFault, Error, Result},
-    metadata::identity::{
+    metadata::access::identity::{
         self, Dialect, Entity,
         IdentityKind::{self, Group, Policy, User},
         ManagedPolicy,

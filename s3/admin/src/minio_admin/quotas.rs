@@ -7,7 +7,10 @@ use dulse_s3_gateway::api::{
 };
 use dulse_s3_store::{
     auth::{authorize::Resource, policy::action::Action},
-    metadata::{buckets, rows::Quota, usage},
+    metadata::{
+        bucket::{buckets, usage},
+        rows::Quota,
+    },
 };
 use serde::Deserialize;
 use serde_json::json;

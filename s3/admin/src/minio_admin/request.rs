@@ -5,7 +5,7 @@ use dulse_s3_store::{
     auth::{authorize::Resource, policy::action::Action},
     error::{AccountFault, Error},
     metadata::{
-        identity::{Entity, IdentityKind},
+        access::identity::{Entity, IdentityKind},
         store::Store,
     },
 };

@@ -9,7 +9,7 @@ use dulse_s3_store::{
         registry,
         service_accounts::{self, IfUserExists},
     },
-    metadata::{
+    metadata::access::{
         access_keys::Keys,
         identity::{Entity, IdentityKind::User},
     },

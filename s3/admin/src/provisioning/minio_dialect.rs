@@ -7,7 +7,7 @@ use dulse_catalog::FeatureLevel;
 use dulse_s3_gateway::gateway::Gateway;
 use dulse_s3_store::{
     error::Error,
-    metadata::{dialect, identity::Dialect},
+    metadata::{access::identity::Dialect, dialect},
 };
 
 use super::retry::{MAX_CONFLICTS, retry_transient};

@@ -6,7 +6,7 @@ use dulse_catalog::Problem;
 use dulse_s3_gateway::gateway::Gateway;
 use dulse_s3_store::{
     audit::{self, Source},
-    metadata::{access_keys::Keys, store::Store},
+    metadata::{access::access_keys::Keys, store::Store},
 };
 
 use super::{

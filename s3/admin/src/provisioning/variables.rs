@@ -15,12 +15,14 @@ use dulse_s3_store::{
     },
     error::{AccountFault, Error, Result},
     metadata::{
+        access::{
+            from_variables::{self, Created, FromVariables},
+            identity::{self, Entity, IdentityKind, Provider},
+        },
         events::{
             subscriptions,
             targets::{self, Pause},
         },
-        from_variables::{self, Created, FromVariables},
-        identity::{self, Entity, IdentityKind, Provider},
         store::Store,
     },
 };

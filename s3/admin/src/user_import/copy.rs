@@ -21,8 +21,10 @@ use dulse_s3_store::{
     },
     error::{Error, Result},
     metadata::{
-        access_keys::{self, AccessKey, Keys},
-        identity::{self, Dialect, Entity, IdentityKind, ManagedPolicy},
+        access::{
+            access_keys::{self, AccessKey, Keys},
+            identity::{self, Dialect, Entity, IdentityKind, ManagedPolicy},
+        },
         level::require_identities,
         store::Store,
     },

@@ -10,7 +10,7 @@ use base64::{
 use dulse_s3_minio::Drive;
 use dulse_s3_store::{
     auth::built_in_policies,
-    metadata::{access_keys::Keys, identity::Dialect},
+    metadata::access::{access_keys::Keys, identity::Dialect},
 };
 use ring::hmac;
 use serde::Deserialize;

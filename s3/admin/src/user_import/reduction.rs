@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use dulse_s3_store::{
     auth::managed_policies,
     error::{Error, Result},
-    metadata::{identity::Dialect, store::Store},
+    metadata::{access::identity::Dialect, store::Store},
 };
 use serde_json::Value;
 

@@ -15,14 +15,16 @@ use dulse_s3_store::{
     },
     error::{Error, Result},
     metadata::{
-        buckets,
+        bucket::{buckets, website},
         events::kind::Kind,
-        history::EtagPattern,
         keys::ObjectPath,
-        objects::{self, Found},
+        object::{
+            history::EtagPattern,
+            objects::{self, Found},
+            upload_rows::UploadRows,
+            uploads,
+        },
         rows::{Bucket, Object, ObjectMetadata},
-        upload_rows::UploadRows,
-        uploads, website,
     },
 };
 use http::Method;

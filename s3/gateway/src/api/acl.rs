@@ -5,7 +5,7 @@ use dulse_s3_store::{
     auth::{identities::find_user, policy::action::Action},
     error::Error,
     metadata::{
-        acl::{Acl, Grantee},
+        access::acl::{Acl, Grantee},
         rows::{self, ObjectMetadata},
     },
 };

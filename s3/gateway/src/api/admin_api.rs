@@ -4,7 +4,7 @@
 use axum::response::Response;
 use dulse_s3_store::{
     error::{Error, Result},
-    metadata::{keys::ObjectPath, objects},
+    metadata::{keys::ObjectPath, object::objects},
 };
 use futures_util::future::BoxFuture;
 use http::Method;

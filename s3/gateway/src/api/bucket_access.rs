@@ -5,8 +5,11 @@ use dulse_s3_store::{
     auth::{admission, policy::document::Policy},
     error::{Error, Result},
     metadata::{
-        acl::{Acl, Ownership, PublicAccessBlock},
-        bucket_policies, buckets,
+        access::{
+            acl::{Acl, Ownership, PublicAccessBlock},
+            bucket_policies,
+        },
+        bucket::buckets,
         level::require_access_control,
         rows,
     },

@@ -2,7 +2,7 @@
 //! ETag's quotes. Does no I/O.
 
 use dulse_s3_store::metadata::{
-    history::{EtagPattern, Preconditions},
+    object::history::{EtagPattern, Preconditions},
     rows::Object,
 };
 use dulse_shared::net::conditional::{Conditions, Validators, Verdict, http_date, parse_http_date};

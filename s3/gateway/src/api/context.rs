@@ -12,8 +12,8 @@ use dulse_s3_store::{
     },
     error::{Error, Result},
     metadata::{
-        events::entry::Requester, keys::ObjectPath, rows::Object, store::Store,
-        upload_rows::UploadRows, xml::Element,
+        events::entry::Requester, keys::ObjectPath, object::upload_rows::UploadRows, rows::Object,
+        store::Store, xml::Element,
     },
 };
 use parking_lot::Mutex;

@@ -7,7 +7,7 @@
 use axum::response::{IntoResponse, Response};
 use dulse_s3_store::{
     error::Error,
-    metadata::{buckets, xml::Element},
+    metadata::{bucket::buckets, xml::Element},
 };
 use http::{HeaderMap, HeaderName, HeaderValue, Method, header};
 

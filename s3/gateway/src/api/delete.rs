@@ -1,7 +1,7 @@
 //! The operation DeleteObject, which deletes one object or version, or adds a delete marker.
 
 use axum::response::{IntoResponse, Response};
-use dulse_s3_store::metadata::objects;
+use dulse_s3_store::metadata::object::objects;
 use http::StatusCode;
 
 use super::{

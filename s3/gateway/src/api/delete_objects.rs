@@ -6,10 +6,12 @@ use axum::response::Response;
 use dulse_s3_store::{
     auth::policy::work::MAX_VALUE_BYTES,
     metadata::{
-        bulk_delete::{Deletion, delete_all},
-        history::{EtagPattern, Preconditions},
         keys::ObjectPath,
-        objects,
+        object::{
+            bulk_delete::{Deletion, delete_all},
+            history::{EtagPattern, Preconditions},
+            objects,
+        },
         xml::Element,
     },
 };

@@ -14,8 +14,8 @@ use dulse_s3_store::{
             secret::Secret,
         },
         keys::ObjectPath,
+        object::uploads,
         rows::Object,
-        uploads,
     },
 };
 use http::HeaderValue;

@@ -4,9 +4,11 @@ use dulse_s3_store::{
     auth::{identities::find_user, policy::action::Action},
     error::{Error, Result},
     metadata::{
-        acl::{Acl, AclPermission, Grantee, Ownership},
+        access::{
+            acl::{Acl, AclPermission, Grantee, Ownership},
+            identity::Dialect,
+        },
         dialect,
-        identity::Dialect,
         level::require_access_control,
         rows::Bucket,
         xml::Element,

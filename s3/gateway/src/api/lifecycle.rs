@@ -8,7 +8,7 @@ use axum::response::Response;
 use dulse_s3_store::{
     error::{Error, Result},
     metadata::{
-        buckets, lifecycle,
+        bucket::{buckets, lifecycle},
         rows::{Bucket, Object},
         store::Store,
         xml::Element,

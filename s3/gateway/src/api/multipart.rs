@@ -15,10 +15,12 @@ use dulse_s3_store::{
             envelope::{DataKey, Sse},
         },
         keys,
-        objects::{Purpose, read_history},
+        object::{
+            objects::{Purpose, read_history},
+            uploads,
+        },
         rows::{self, Upload},
         store::Store,
-        uploads,
         xml::Element,
     },
 };

@@ -3,7 +3,7 @@
 use axum::response::Response;
 use dulse_s3_store::{
     metadata::{
-        object_lock::{self, Governance},
+        object::object_lock::{self, Governance},
         rows::{ObjectMetadata, Retention},
         xml::Element,
     },

@@ -15,7 +15,7 @@ use dulse_s3_store::{
             envelope::{DataKey, Sse},
         },
         keys::ObjectPath,
-        objects,
+        object::objects,
         rows::{Object, ObjectMetadata},
     },
     protocol::headers::REDIRECT,

@@ -2,9 +2,9 @@
 
 use axum::response::{IntoResponse, Response};
 use dulse_s3_store::metadata::{
-    objects::{Purpose, read_history},
+    bucket::usage,
+    object::objects::{Purpose, read_history},
     rows::{Object, Quota},
-    usage,
 };
 use http::StatusCode;
 

@@ -7,7 +7,7 @@ use dulse_s3_store::{
     data::{encryption::read::read_plaintext, part_location::locate_part},
     metadata::{
         encryption::envelope::DataKey,
-        objects::Found,
+        object::objects::Found,
         rows::{Checksums, Object},
     },
 };

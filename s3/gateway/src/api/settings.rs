@@ -3,7 +3,7 @@
 use axum::response::{IntoResponse, Response};
 use dulse_s3_store::{
     error::Error,
-    metadata::{buckets, rows::Bucket, store::Store, xml::Element},
+    metadata::{bucket::buckets, rows::Bucket, store::Store, xml::Element},
 };
 use http::StatusCode;
 

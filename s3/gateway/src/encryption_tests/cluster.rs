@@ -27,18 +27,16 @@ use dulse_s3_store::{
     },
     error::{Error, Result},
     metadata::{
-        buckets,
+        bucket::buckets,
         encryption::{
             digests,
             envelope::{self, Sse},
             secret::Secret,
         },
-        history::Preconditions,
         keys::{self, ObjectPath},
-        objects,
+        object::{history::Preconditions, objects, uploads},
         rows::{Bucket, Object, ObjectMetadata, Part, Upload},
         store::Store,
-        uploads,
     },
 };
 use dulse_shared::{clock::Clock, id::Fid, wire::ChunkList};

@@ -6,7 +6,7 @@ use dulse_catalog::{Catalog, Commit};
 use dulse_s3_store::{
     data::record::Record,
     metadata::{
-        access_keys::AccessKey,
+        access::access_keys::AccessKey,
         codec,
         encryption::{envelope::Sse, secret::Blob},
         keys::Table,

@@ -10,8 +10,10 @@ use dulse_s3_store::{
             bucket_default::new_envelope, digests::listed_etag, envelope::Sse, key_file::KeyFile,
             secret::Secret,
         },
-        history::{EtagPattern, Preconditions},
-        objects,
+        object::{
+            history::{EtagPattern, Preconditions},
+            objects,
+        },
         rows::Bucket,
     },
 };

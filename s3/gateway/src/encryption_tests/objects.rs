@@ -9,15 +9,15 @@ use dulse_s3_store::{
     },
     error::Error,
     metadata::{
-        buckets,
+        bucket::buckets,
         encryption::{
             bucket_default::SETTING,
             envelope::{PartEnvelope, Sse},
             secret::Blob,
         },
-        keys, objects,
+        keys,
+        object::{objects, uploads},
         rows::{Part, Piece, Upload},
-        uploads,
     },
 };
 use futures_util::{StreamExt, stream};

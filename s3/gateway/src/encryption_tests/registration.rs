@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use dulse_s3_store::{
     data::storage::Sizes,
-    metadata::{encryption::activation, keys::Table, lease},
+    metadata::{background::lease, encryption::activation, keys::Table},
 };
 use dulse_shared::clock::Clock;
 

@@ -11,7 +11,7 @@ use dulse_s3_store::{
     },
     error::{Error, Result},
     metadata::{
-        access_keys::{self, AccessKey, Identity, Keys, put_access_key},
+        access::access_keys::{self, AccessKey, Identity, Keys, put_access_key},
         keys::Table,
     },
 };

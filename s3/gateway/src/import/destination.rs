@@ -7,7 +7,7 @@ use dulse_s3_store::{
     auth::identities::{Identities, find_user},
     error::Error,
     metadata::{
-        buckets,
+        bucket::buckets,
         encryption::bucket_default,
         keys::Table,
         rows::{Bucket, Object},

@@ -6,9 +6,8 @@ use dulse_s3_store::{
     metadata::{
         codec,
         encryption::digests::listed_etag,
-        history::StoredVersion,
         keys::{self, ObjectPath, Table},
-        objects,
+        object::{history::StoredVersion, objects},
         rows::Object,
         walk::Walk,
     },

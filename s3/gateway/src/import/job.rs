@@ -13,7 +13,7 @@ use dulse_s3_store::{
     data::{ingest::Payload, storage::Storage},
     error::{Error, Result},
     metadata::{
-        identity::Dialect,
+        access::identity::Dialect,
         keys::{ObjectPath, Table},
         rows::Origin,
         store::Store,

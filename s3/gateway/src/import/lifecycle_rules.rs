@@ -2,7 +2,7 @@
 //!
 //! An action is kept whole or left out, so what remains never deletes more than the source would.
 
-use dulse_s3_store::metadata::{lifecycle, store::Store, xml::Element};
+use dulse_s3_store::metadata::{bucket::lifecycle, store::Store, xml::Element};
 
 use super::job::Job;
 use crate::api::setting_table::LIFECYCLE;

@@ -5,11 +5,9 @@ use dulse_s3_store::{
     auth::{admission, policy::minio_adoption},
     error::Error,
     metadata::{
-        bucket_policies, buckets,
-        identity::Dialect,
-        lifecycle,
+        access::{bucket_policies, identity::Dialect},
+        bucket::{buckets, lifecycle, usage},
         rows::{Bucket, Quota},
-        usage,
     },
 };
 use serde_json::{Value, json};

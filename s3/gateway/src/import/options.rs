@@ -1,6 +1,6 @@
 //! The source and the options of an import.
 
-use dulse_s3_store::{metadata::access_keys::Keys, remote::client::Remote};
+use dulse_s3_store::{metadata::access::access_keys::Keys, remote::client::Remote};
 
 use super::source::Source;
 use crate::api::{check_bucket_name, foreign::check_key};

@@ -4,7 +4,7 @@
 
 use dulse_s3_store::{
     error::Error,
-    metadata::{encryption::digests::listed_etag, objects, rows::Object},
+    metadata::{encryption::digests::listed_etag, object::objects, rows::Object},
     remote::description::{Description, Difference},
 };
 use http::Method;

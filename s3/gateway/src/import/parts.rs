@@ -13,10 +13,12 @@ use dulse_s3_store::{
     error::Error,
     metadata::{
         encryption::envelope::Sse,
-        history::Preconditions,
         keys::{self, ObjectPath, Table},
+        object::{
+            history::Preconditions,
+            uploads::{self, Parts},
+        },
         rows::{Object, Part, Upload},
-        uploads::{self, Parts},
     },
     remote::description::{Description, part_count},
 };

@@ -4,7 +4,7 @@
 //! the source must also report each version as missing when it is requested, and nothing is deleted
 //! before the whole bucket is listed.
 
-use dulse_s3_store::metadata::{
+use dulse_s3_store::metadata::object::{
     object_lock::Governance,
     objects::{self, Deleter},
 };

@@ -14,10 +14,11 @@ use dulse_s3_store::{
     auth::registry::missing,
     error::{Error, Result},
     metadata::{
-        buckets, dialect,
+        access::identity::{Dialect, IdentityKind},
+        bucket::buckets,
+        dialect,
         encryption::key_file::DEFAULT_MASTER_KEY,
-        identity::{Dialect, IdentityKind},
-        outdated, restore,
+        recovery::{outdated, restore},
     },
 };
 

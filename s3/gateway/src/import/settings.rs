@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use dulse_s3_store::metadata::{
+    bucket::lifecycle,
     encryption::bucket_default,
-    lifecycle, object_lock,
+    object::object_lock,
     rows::{Bucket, Versioning},
     xml::Element,
 };

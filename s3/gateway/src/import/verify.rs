@@ -5,11 +5,13 @@ use dulse_s3_store::{
     data::{encryption::read::read_plaintext, http_needles::is_absent},
     error::{Error, Result},
     metadata::{
-        buckets,
+        bucket::buckets,
         encryption::envelope,
         events::kind::Kind,
-        object_lock::{self, Governance},
-        objects,
+        object::{
+            object_lock::{self, Governance},
+            objects,
+        },
         rows::Object,
     },
     remote::description::{Description, Difference},

@@ -6,11 +6,11 @@ use dulse_catalog::MemoryCatalog;
 use dulse_s3_store::{
     data::{needles::Needle, record::Record},
     metadata::{
+        bucket::usage::Usage,
         codec::decode,
-        garbage::{Garbage, QUEUES},
+        gc::garbage::{Garbage, QUEUES},
         keys::{self, ObjectPath, Table},
         rows::{Bucket, Metering, Object, Part, Piece, fids},
-        usage::Usage,
     },
 };
 use dulse_shared::{id::Fid, wire::ChunkList};

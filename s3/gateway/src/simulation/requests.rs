@@ -15,18 +15,18 @@ use dulse_s3_store::{
     },
     error::{Error, Result},
     metadata::{
-        buckets,
-        bulk_delete::{self, Deletion},
+        bucket::{buckets, lifecycle},
         clock::DAY_MS,
         events::kind::Kind,
-        history::{EtagPattern, Preconditions},
         keys::ObjectPath,
-        lifecycle,
-        object_lock::{self, Governance},
-        objects,
+        object::{
+            bulk_delete::{self, Deletion},
+            history::{EtagPattern, Preconditions},
+            object_lock::{self, Governance},
+            objects, uploads,
+        },
         rows::{ObjectMetadata, Retention, Tags, Upload, Versioning},
         store::Store,
-        uploads,
     },
 };
 use md5::{Digest, Md5};

@@ -19,13 +19,12 @@ use dulse_s3_store::{
     data::{read::read, storage::Storage},
     error::{Error, Result},
     metadata::{
-        buckets,
+        bucket::buckets,
         clock::DAY_MS,
         codec,
         keys::{self, ObjectPath},
-        objects,
+        object::{objects, uploads},
         rows::{Bucket, Object, Upload},
-        uploads,
     },
 };
 use futures_util::FutureExt;

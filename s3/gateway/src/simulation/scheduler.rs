@@ -10,10 +10,10 @@ use dulse_s3_store::{
     data::storage::{Sizes, Storage},
     error::{Error, Result},
     metadata::{
-        buckets,
+        bucket::buckets,
         clock::DAY_MS,
         keys::ObjectPath,
-        object_lock,
+        object::object_lock,
         rows::{Bucket, Metering, Versioning},
         store::Store,
     },

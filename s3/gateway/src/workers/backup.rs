@@ -8,21 +8,24 @@ use std::{
 };
 
 use dulse_catalog::Catalog;
-pub use dulse_s3_store::metadata::restore::RESTORE_KEY;
+pub use dulse_s3_store::metadata::recovery::restore::RESTORE_KEY;
 use dulse_s3_store::{
     error::Result,
     metadata::{
-        access_keys::AccessKey,
-        backup_series,
+        access::{
+            access_keys::AccessKey,
+            identity::{Entity, IdentityKind},
+        },
         clock::ClockRow,
         codec,
         encryption::{envelope::Envelope, key_file::KeyVersion},
         events::targets::{Pause, Target},
-        garbage::{Garbage, QUEUES},
-        holds::Hold,
-        identity::{Entity, IdentityKind},
+        gc::{
+            garbage::{Garbage, QUEUES},
+            holds::Hold,
+        },
         keys::{self, Table},
-        outdated,
+        recovery::{backup_series, outdated},
         rows::{Object, Part, Upload, fids},
         transaction::Transaction,
         walk::Walk,

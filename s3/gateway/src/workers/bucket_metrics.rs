@@ -5,10 +5,10 @@ use std::collections::HashMap;
 use dulse_s3_store::{
     error::Result,
     metadata::{
+        bucket::usage::{self, Usage},
         keys::{self, Table},
         rows::{Bucket, Quota},
         store::Store,
-        usage::{self, Usage},
     },
 };
 use dulse_shared::{net::metrics::Metrics, wire::S3Totals};

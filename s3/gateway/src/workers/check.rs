@@ -11,11 +11,11 @@ use dulse_s3_store::{
     error::Result,
     metadata::{
         codec,
-        garbage::{self, Garbage},
+        gc::garbage::{self, Garbage},
         keys::{self, ObjectPath, Table},
+        object::uploads,
         rows::{Object, Part, Piece},
         store::Store,
-        uploads,
     },
 };
 

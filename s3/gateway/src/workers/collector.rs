@@ -11,10 +11,12 @@ use dulse_s3_store::{
     error::{Error, Result},
     metadata::{
         codec::{self, Stored},
-        garbage::{self, Garbage, QUEUES, Retry},
-        holds::Hold,
+        gc::{
+            garbage::{self, Garbage, QUEUES, Retry},
+            holds::Hold,
+        },
         keys::{self, Table},
-        outdated,
+        recovery::outdated,
         rows::{Part, fids},
         store::Store,
         walk::Walk,

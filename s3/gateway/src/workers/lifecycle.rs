@@ -19,19 +19,21 @@ use dulse_catalog::Row;
 use dulse_s3_store::{
     error::{Error, Result},
     metadata::{
+        bucket::lifecycle::{self, Rule},
         clock::Time,
         codec::{self, Stored},
         dialect,
-        history::StoredVersion,
         keys::{self, ObjectPath, Table},
-        lifecycle::{self, Rule},
-        object_lock::{self, Governance},
-        objects::{self, Deleter, Purpose, Staged},
-        outdated,
+        object::{
+            history::StoredVersion,
+            object_lock::{self, Governance},
+            objects::{self, Deleter, Purpose, Staged},
+            uploads,
+        },
+        recovery::outdated,
         rows::{Bucket, Object, Part, ReplicationStatus, Upload},
         store::Store,
         transaction::Transaction,
-        uploads,
         walk::Walk,
     },
 };

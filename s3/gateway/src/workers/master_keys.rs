@@ -12,15 +12,15 @@ use dulse_s3_store::{
     data::storage::Storage,
     error::{Error, Result},
     metadata::{
+        access::identity::Dialect,
+        background::lease::renewal,
         codec::Stored,
         dialect,
         encryption::{
             activation::{self, Activations, KeyState, MAX_GATEWAYS, Registration},
             key_file::{KeyFile, KeyVersion},
         },
-        identity::Dialect,
         keys::Table,
-        lease::renewal,
         store::Store,
     },
 };

@@ -13,10 +13,12 @@ use dulse_s3_store::{
     metadata::{
         codec::{self, Stored},
         events::targets,
-        garbage::{Garbage, QUEUES},
+        gc::garbage::{Garbage, QUEUES},
         keys::{self, Table},
-        outdated::{self, Marker},
-        restore,
+        recovery::{
+            outdated::{self, Marker},
+            restore,
+        },
         store::Store,
     },
 };

@@ -7,10 +7,9 @@ use dulse_catalog::FeatureLevel;
 use dulse_s3_store::{
     error::Result,
     metadata::{
-        acl::PublicAccessBlock,
-        bucket_policies,
+        access::{acl::PublicAccessBlock, bucket_policies},
         keys::{self, ObjectPath, Table},
-        object_lock,
+        object::object_lock,
         rows::{Bucket, Object, Versioning},
         store::Store,
         transaction::Transaction,

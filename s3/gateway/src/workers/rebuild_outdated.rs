@@ -8,16 +8,15 @@ use dulse_s3_store::{
     data::{needles::Needle, storage::Storage},
     error::{Error, Result},
     metadata::{
-        backup_series, buckets,
+        bucket::{buckets, lifecycle},
         codec::Stored,
         events::targets,
-        garbage::{Garbage, QUEUES},
+        gc::garbage::{Garbage, QUEUES},
         keys::{self, Table},
-        lifecycle,
-        outdated::Marker,
+        object::uploads,
+        recovery::{backup_series, outdated::Marker},
         rows::Bucket,
         store::Store,
-        uploads,
     },
 };
 

@@ -11,13 +11,15 @@ use dulse_s3_store::{
     metadata::{
         codec::{self, Stored},
         encryption::envelope::Envelope,
-        garbage,
+        gc::garbage,
         keys::{self, ObjectPath},
-        objects,
+        object::{
+            objects,
+            uploads::{self, CLOSED_BY_REBUILD, Parts},
+        },
         rows::{Object, Part, Piece, Upload, fids},
         store::Store,
         transaction::Transaction,
-        uploads::{self, CLOSED_BY_REBUILD, Parts},
     },
 };
 use dulse_shared::id::Fid;

@@ -11,12 +11,11 @@ use dulse_catalog::{FeatureLevel, Row};
 use dulse_s3_store::{
     error::{Error, Result},
     metadata::{
-        buckets,
+        bucket::{buckets, usage::Usage},
         codec::{self, Stored},
         keys::{self, Table},
         rows::{Bucket, Metering, Object},
         store::Store,
-        usage::Usage,
     },
 };
 use futures_util::TryStreamExt;

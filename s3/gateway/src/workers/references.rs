@@ -16,9 +16,9 @@ use dulse_s3_store::{
     error::Result,
     metadata::{
         codec,
-        garbage::{self, Garbage},
+        gc::garbage::{self, Garbage},
         keys::{self, ObjectPath},
-        objects,
+        object::objects,
         rows::{Object, Part, Piece},
         store::Store,
     },

@@ -10,12 +10,12 @@ use dulse_s3_store::{
     error::{Error, Result},
     metadata::{
         codec::Stored,
-        garbage::{Garbage, QUEUES},
+        gc::garbage::{Garbage, QUEUES},
         keys,
+        object::uploads,
         rows::{Part, fids},
         store::Store,
         transaction::{Transaction, Writes},
-        uploads,
     },
 };
 use dulse_shared::id::Fid;

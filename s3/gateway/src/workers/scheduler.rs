@@ -11,11 +11,13 @@ use dulse_s3_store::{
     data::storage::Storage,
     error::{Error, Result},
     metadata::{
-        access_keys, dialect,
-        lease::{self, renewal},
-        outdated,
-        range_leases::{self, Work},
-        restore, root_keys,
+        access::{access_keys, root_keys},
+        background::{
+            lease::{self, renewal},
+            range_leases::{self, Work},
+        },
+        dialect,
+        recovery::{outdated, restore},
     },
 };
 use dulse_shared::{

@@ -5,8 +5,8 @@ use dulse_s3_store::{
     data::storage::Storage,
     error::Result,
     metadata::{
-        batches::{self, Batch},
         codec::Stored,
+        gc::batches::{self, Batch},
         keys::Table,
         store::Store,
     },

@@ -4,14 +4,16 @@
 use dulse_s3_store::{
     error::{Error, Result},
     metadata::{
-        access_keys::{self, AccessKey},
+        access::{
+            access_keys::{self, AccessKey},
+            identity::Entity,
+        },
         codec::{RowValue, Stored},
         encryption::{
             key_file::KeyVersion,
             secret_keys::{Owner, StoredSecret, sealing_version},
         },
         events::targets::{self, Target},
-        identity::Entity,
         keys::{self, Table},
         store::Store,
     },

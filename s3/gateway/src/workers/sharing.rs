@@ -12,8 +12,8 @@ use dulse_s3_store::{
     data::storage::Storage,
     error::Result,
     metadata::{
+        background::range_leases::{self, RangeLease, Work},
         keys,
-        range_leases::{self, RangeLease, Work},
         store::Store,
         walk::Walk,
     },

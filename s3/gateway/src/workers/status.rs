@@ -4,10 +4,12 @@ use dulse_s3_store::{
     error::Result,
     metadata::{
         codec::{self, RowValue},
-        garbage::{self, Garbage},
-        holds::Hold,
+        gc::{
+            garbage::{self, Garbage},
+            holds::Hold,
+        },
         keys::{self, Table},
-        outdated, restore,
+        recovery::{outdated, restore},
         store::Store,
         walk::Walk,
     },

@@ -13,13 +13,15 @@ use super::{
 use crate::{
     error::{AccountFault, Error, Result},
     metadata::{
-        access_keys::{self, AccessKey, Keys},
+        access::{
+            access_keys::{self, AccessKey, Keys},
+            generations,
+            identity::{Entity, IdentityKind::User},
+            permissions::Rights,
+        },
         codec::Stored,
-        generations,
-        identity::{Entity, IdentityKind::User},
         keys::{self, Table},
         level::{has_bound_principals, require_access_control},
-        permissions::Rights,
         rows::Bucket,
         store::Store,
         transaction::Transaction,

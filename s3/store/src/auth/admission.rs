@@ -9,8 +9,11 @@ use super::policy::{
 use crate::{
     error::{Error, Result},
     metadata::{
-        bucket_policies::PolicyRow, dialect, generations::PrincipalBindings, identity::Dialect,
-        level::require_identities, rows::Bucket, store::Store,
+        access::{bucket_policies::PolicyRow, generations::PrincipalBindings, identity::Dialect},
+        dialect,
+        level::require_identities,
+        rows::Bucket,
+        store::Store,
     },
 };
 

@@ -21,7 +21,7 @@ use super::{
 use crate::{
     error::Result,
     metadata::{
-        identity::{
+        access::identity::{
             self, Entity,
             IdentityKind::{Provider, Role},
         },

@@ -16,9 +16,11 @@ use super::{
     principals::{Principal, User},
 };
 use crate::metadata::{
-    acl::{Acl, AclPermission, Grantee},
-    identity::{Dialect, IdentityKind},
-    permissions::ALL_BUCKETS,
+    access::{
+        acl::{Acl, AclPermission, Grantee},
+        identity::{Dialect, IdentityKind},
+        permissions::ALL_BUCKETS,
+    },
     rows::{Bucket, ObjectMetadata},
 };
 

@@ -10,7 +10,10 @@ use super::{policy::document::Policy, principals::Principal};
 use crate::{
     error::{Error, Result},
     metadata::{
-        bucket_policies, bucket_scope::BucketId, dialect, identity::Dialect, rows::Bucket,
+        access::{bucket_policies, identity::Dialect},
+        bucket_scope::BucketId,
+        dialect,
+        rows::Bucket,
         store::Store,
     },
 };

@@ -3,7 +3,7 @@
 //! They are not stored in the catalog, so a change here would change the permissions of existing
 //! users.
 
-use crate::metadata::identity::{Dialect, ManagedPolicy};
+use crate::metadata::access::identity::{Dialect, ManagedPolicy};
 
 const S3: &str = "arn:aws:s3:::*";
 

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use super::policy::{statement::Statement, work::Abort};
-use crate::metadata::permissions::Permission;
+use crate::metadata::access::permissions::Permission;
 
 pub const NOT_FOR_SESSIONS: &str = "temporary credentials cannot change users, keys or policies, except those of a role; nor can a key that has a policy";
 

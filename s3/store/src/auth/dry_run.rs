@@ -24,9 +24,9 @@ use super::{
 use crate::{
     error::{Error, Result},
     metadata::{
-        buckets,
+        bucket::buckets,
         keys::ObjectPath,
-        objects,
+        object::objects,
         rows::{ObjectMetadata, Tags},
         store::Store,
     },

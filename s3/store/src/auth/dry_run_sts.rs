@@ -21,7 +21,7 @@ use super::{
 use crate::{
     error::{Error, Result},
     metadata::{
-        identity::{
+        access::identity::{
             IdentityKind::{self, Role},
             Provider,
         },

@@ -9,10 +9,12 @@ use super::{
 use crate::{
     error::{AccountFault, Error, Result},
     metadata::{
-        access_keys::AccessKey,
+        access::{
+            access_keys::AccessKey,
+            generations,
+            identity::{self, Entity, IdentityKind, ManagedPolicy},
+        },
         codec::{RowValue, Stored},
-        generations,
-        identity::{self, Entity, IdentityKind, ManagedPolicy},
         keys::Table,
         level::require_access_control,
         store::Store,

@@ -9,7 +9,7 @@ use super::registry::{self, GROUPS_CLAIM_TAG, MAPPING_TAG, check_name};
 use crate::{
     error::{Error, Result},
     metadata::{
-        identity::{
+        access::identity::{
             Entity,
             IdentityKind::{Group, Role},
         },

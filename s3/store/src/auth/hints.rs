@@ -10,7 +10,7 @@ use super::{
     },
     principals::{Principal, User},
 };
-use crate::metadata::{acl::Acl, identity::Dialect};
+use crate::metadata::access::{acl::Acl, identity::Dialect};
 
 pub(super) fn for_denial(
     principal: &Principal,

@@ -16,9 +16,11 @@ use super::{
 use crate::{
     error::{Error, Result},
     metadata::{
-        access_keys::{self, AccessKey, Identity, Keys},
-        identity::{Dialect, Entity, IdentityKind},
-        root_keys, session_salt,
+        access::{
+            access_keys::{self, AccessKey, Identity, Keys},
+            identity::{Dialect, Entity, IdentityKind},
+            root_keys, session_salt,
+        },
         store::Store,
     },
 };

@@ -14,8 +14,8 @@ use super::{
 use crate::{
     error::{Error, Result},
     metadata::{
+        access::identity::{Dialect, Entity, IdentityKind, MAX_NAME_BYTES, ManagedPolicy},
         codec::{self, RowValue},
-        identity::{Dialect, Entity, IdentityKind, MAX_NAME_BYTES, ManagedPolicy},
         store::Store,
     },
 };

@@ -8,7 +8,7 @@ use super::{
 use crate::{
     error::{AccountFault, Error, Result},
     metadata::{
-        identity::{
+        access::identity::{
             self, Dialect, Entity,
             IdentityKind::{self, Policy},
             ManagedPolicy,

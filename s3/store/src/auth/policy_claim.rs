@@ -12,7 +12,7 @@ use super::{built_in_policies, managed_policies, oidc::claims::invalid};
 use crate::{
     error::Result,
     metadata::{
-        identity::{Dialect, Entity, PolicyClaim, Provider},
+        access::identity::{Dialect, Entity, PolicyClaim, Provider},
         store::Store,
     },
 };

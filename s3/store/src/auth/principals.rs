@@ -4,8 +4,10 @@ use std::{fmt, sync::Arc};
 
 use super::policy::{arn::split_principal, document::Policy, query::RoleSession};
 use crate::metadata::{
-    identity::{Dialect, IdentityKind},
-    permissions::{ALL_BUCKETS, Permission, Rights},
+    access::{
+        identity::{Dialect, IdentityKind},
+        permissions::{ALL_BUCKETS, Permission, Rights},
+    },
     rows::Bucket,
 };
 

@@ -8,8 +8,10 @@ use super::{
 use crate::{
     error::Result,
     metadata::{
-        generations,
-        identity::{IdentityKind, MAX_NAME_BYTES, Provider},
+        access::{
+            generations,
+            identity::{IdentityKind, MAX_NAME_BYTES, Provider},
+        },
         store::Store,
     },
     protocol::connection::tls_config,

@@ -9,8 +9,8 @@ use dulse_catalog::{Catalog, FeatureLevel};
 use crate::{
     error::{AccountFault, Error, Result},
     metadata::{
+        access::identity::{self, IdentityKind, LastChange},
         codec::RowValue,
-        identity::{self, IdentityKind, LastChange},
         keys::{self, Table},
         level::require_identities,
         rows::Tags,

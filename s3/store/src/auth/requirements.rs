@@ -8,7 +8,7 @@ use super::{
         key::{Context, HEADERS, Key},
     },
 };
-use crate::metadata::acl::AclPermission;
+use crate::metadata::access::acl::AclPermission;
 
 pub type Requirement<'a> = (Action, Resource<'a>);
 

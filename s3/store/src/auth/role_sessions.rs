@@ -21,9 +21,11 @@ use super::{
 use crate::{
     error::Result,
     metadata::{
+        access::{
+            identity::{self, Entity, IdentityKind, Provider},
+            session_salt,
+        },
         encryption::secret_keys::Owner,
-        identity::{self, Entity, IdentityKind, Provider},
-        session_salt,
         store::Store,
     },
 };

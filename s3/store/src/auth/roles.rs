@@ -10,9 +10,11 @@ use super::{
 use crate::{
     error::{Error, Result},
     metadata::{
+        access::{
+            generations::PrincipalBindings,
+            identity::{Entity, IdentityKind::Role, RoleSettings},
+        },
         encryption::secret_keys::{Owner, StoredSecret},
-        generations::PrincipalBindings,
-        identity::{Entity, IdentityKind::Role, RoleSettings},
         store::Store,
     },
 };

@@ -18,8 +18,10 @@ use super::{
 use crate::{
     error::{AccountFault, Error, Result},
     metadata::{
-        access_keys::{self, AccessKey, Identity, Keys},
-        identity::{Dialect, Entity, IdentityKind::User},
+        access::{
+            access_keys::{self, AccessKey, Identity, Keys},
+            identity::{Dialect, Entity, IdentityKind::User},
+        },
         keys::Table,
         store::Store,
     },

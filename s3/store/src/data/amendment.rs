@@ -26,13 +26,15 @@ use crate::{
             kind::Kind,
             outbox::{self, Change},
         },
-        history::{History, Preconditions},
         keys::ObjectPath,
-        object_lock,
-        objects::{Purpose, read_history},
+        object::{
+            history::{History, Preconditions},
+            object_lock,
+            objects::{Purpose, read_history},
+            uploads,
+        },
         rows::{Object, ObjectMetadata},
         store::Store,
-        uploads,
     },
 };
 

@@ -5,11 +5,13 @@ use crate::{
     error::{Error, Result},
     metadata::{
         clock::Time,
-        garbage::Garbage,
-        history::{History, Preconditions},
+        gc::garbage::Garbage,
         keys,
-        object_lock::{self, Governance},
-        objects::Purpose,
+        object::{
+            history::{History, Preconditions},
+            object_lock::{self, Governance},
+            objects::Purpose,
+        },
         rows::{NULL_VERSION, Object, ObjectMetadata, Origin},
         store::Store,
         transaction::Transaction,

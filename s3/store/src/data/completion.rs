@@ -31,14 +31,16 @@ use crate::{
             kind::Kind,
             outbox::{self, Change},
         },
-        garbage::Garbage,
-        history::Preconditions,
+        gc::garbage::Garbage,
         keys::{self, ObjectPath},
-        objects::{Purpose, read_history},
+        object::{
+            history::Preconditions,
+            objects::{Purpose, read_history},
+            uploads::{self, Parts},
+        },
         rows::{Checksums, CompletedUpload, Object, Piece, Upload, fids},
         store::Store,
         transaction::Writes,
-        uploads::{self, Parts},
     },
 };
 

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 
 use crate::{
     error::Result,
-    metadata::{holds::Hold, store::Store},
+    metadata::{gc::holds::Hold, store::Store},
 };
 
 /// The most objects that one hold row can list. With more slow downloads, the hold pauses all

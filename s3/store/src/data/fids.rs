@@ -26,8 +26,10 @@ use super::needles::NeedleStore;
 use crate::{
     error::{Error, Result},
     metadata::{
-        batches::{self, Batch, BatchFence},
-        garbage::Garbage,
+        gc::{
+            batches::{self, Batch, BatchFence},
+            garbage::Garbage,
+        },
         store::Store,
         transaction::Transaction,
     },

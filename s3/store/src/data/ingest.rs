@@ -37,8 +37,8 @@ use crate::{
     error::{Error, Result},
     metadata::{
         encryption::envelope::Sse,
+        object::upload_rows::UploadRows,
         rows::{Bucket, Checksums, Object, Piece},
-        upload_rows::UploadRows,
     },
 };
 

@@ -14,8 +14,8 @@ use crate::{
     error::{Error, Result},
     metadata::{
         encryption::envelope::DataKey,
+        object::uploads::Parts,
         rows::{Checksums, Part},
-        uploads::Parts,
     },
 };
 

@@ -12,6 +12,7 @@ use super::{
 use crate::{
     error::{Error, Result},
     metadata::{
+        bucket::usage,
         bucket_scope::BucketId,
         encryption::{
             bucket_default, digests,
@@ -19,16 +20,17 @@ use crate::{
             secret::random_bytes,
         },
         events::outbox::{self, Change},
-        garbage::Garbage,
-        history::{History, Preconditions},
+        gc::garbage::Garbage,
         keys::{self, ObjectPath},
-        object_lock,
-        objects::{history_from, read_history},
+        object::{
+            history::{History, Preconditions},
+            object_lock,
+            objects::{history_from, read_history},
+            upload_rows::UploadRows,
+        },
         rows::{Object, ObjectMetadata, Part, Upload, fids},
         store::Store,
         transaction::Transaction,
-        upload_rows::UploadRows,
-        usage,
     },
 };
 

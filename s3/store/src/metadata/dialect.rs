@@ -12,8 +12,8 @@ use dulse_catalog::FeatureLevel;
 use serde::{Deserialize, Serialize};
 
 use super::{
+    access::identity::Dialect,
     codec::{self, RowValue, Stored},
-    identity::Dialect,
     keys::Table,
     rows::Bucket,
     store::Store,

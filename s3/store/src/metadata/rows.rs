@@ -6,14 +6,17 @@ use dulse_shared::id::Fid;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    acl::{Acl, Ownership, PublicAccessBlock},
+    access::{
+        acl::{Acl, Ownership, PublicAccessBlock},
+        generations,
+    },
     codec::RowValue,
     encryption::{
         envelope::{Envelope, PartEnvelope},
         secret::Blob,
     },
     events::rules::Rule,
-    generations, keys,
+    keys,
     replication::rules::Replication,
 };
 use crate::error::{Error, Result};

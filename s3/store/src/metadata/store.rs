@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use rand::{RngExt, rngs::StdRng};
 
 use super::{
+    background::{lease::renewal, progress::Progress},
     bucket_scope::BucketScope,
     clock::{ClockRow, Time, TrustedClock},
     encryption::keyring::Keyring,
@@ -23,11 +24,9 @@ use super::{
         subscribed_buckets::SubscribedBuckets,
     },
     keys::Table,
-    lease::renewal,
-    progress::Progress,
+    object::turns::WriterQueues,
     rows::Bucket,
     transaction::Transaction,
-    turns::WriterQueues,
     walk::Walk,
 };
 use crate::error::{Error, Result};

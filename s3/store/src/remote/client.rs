@@ -21,7 +21,7 @@ use super::{
     response::{Response, STALL_LIMIT, stalled},
 };
 use crate::{
-    metadata::access_keys::Keys,
+    metadata::access::access_keys::Keys,
     protocol::connection::{HttpClient, describe, http_client, parse_url},
 };
 

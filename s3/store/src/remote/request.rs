@@ -12,7 +12,7 @@ use time::OffsetDateTime;
 
 use super::error::{RemoteError, RemoteResult};
 use crate::{
-    metadata::{access_keys::Keys, keys::ObjectPath},
+    metadata::{access::access_keys::Keys, keys::ObjectPath},
     protocol::{
         query::{PATH, Query, canonical},
         sha256::Sha256,

@@ -15,7 +15,7 @@ use super::{
 };
 use crate::metadata::{
     keys::ObjectPath,
-    object_lock::Governance,
+    object::object_lock::Governance,
     replication::rules::REPLICA_HEADER,
     rows::{NULL_VERSION, Retention, Tags},
     xml::Element,

@@ -2,7 +2,7 @@
 //!
 //! It is an upper bound: the gateway may deny what is granted here, but must allow nothing else.
 
-use dulse_s3_store::metadata::permissions::Permission;
+use dulse_s3_store::metadata::access::permissions::Permission;
 
 use super::{
     actions,

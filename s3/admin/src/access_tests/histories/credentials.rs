@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use dulse_s3_store::metadata::access_keys::{Keys, delete_access_key};
+use dulse_s3_store::metadata::access::access_keys::{Keys, delete_access_key};
 use serde_json::{Value, json};
 
 use super::{

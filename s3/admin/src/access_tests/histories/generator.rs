@@ -1,7 +1,7 @@
 //! Draws steps and probes. It looks at the ledger so that most steps are valid, and follows no script.
 
 use dulse_s3_gateway::api::routes;
-use dulse_s3_store::metadata::permissions::Permission;
+use dulse_s3_store::metadata::access::permissions::Permission;
 use rand::{
     RngExt,
     rngs::StdRng,

@@ -8,7 +8,7 @@ use dulse_s3_gateway::{
     gateway::{Gateway, GatewayConfig},
     workers::backup,
 };
-use dulse_s3_store::metadata::access_keys::Keys;
+use dulse_s3_store::metadata::access::access_keys::Keys;
 use dulse_shared::wire::{Commit, Row};
 
 use crate::{

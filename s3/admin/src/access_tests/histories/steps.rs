@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use dulse_s3_store::metadata::{identity::IdentityKind, permissions::Permission};
+use dulse_s3_store::metadata::access::{identity::IdentityKind, permissions::Permission};
 
 use super::{
     minio::Minio,

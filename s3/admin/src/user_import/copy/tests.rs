@@ -111,8 +111,10 @@ async fn every_key_can_do_what_it_could_and_no_more() {
 #[tokio::test]
 async fn a_namesake_is_not_changed_and_gets_no_keys() {
     let destination = Destination::new();
-    let everything =
-        Some(vec![("*".to_owned(), dulse_s3_store::metadata::permissions::Permission::All)]);
+    let everything = Some(vec![(
+        "*".to_owned(),
+        dulse_s3_store::metadata::access::permissions::Permission::All,
+    )]);
     destination.admin.create_user("writer", everything, None).await.unwrap();
     let (_, report) = destination.import(&files()).await;
     assert!(

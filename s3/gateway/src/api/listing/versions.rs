@@ -11,7 +11,7 @@ use dulse_s3_store::metadata::{
     codec,
     encryption::digests,
     keys::{self, ObjectPath, Table},
-    objects::{self, Purpose},
+    object::objects::{self, Purpose},
     rows::{Bucket, NULL_VERSION, Object},
     store::Store,
 };

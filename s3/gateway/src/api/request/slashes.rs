@@ -6,7 +6,7 @@
 
 use dulse_s3_store::{
     error::Error,
-    metadata::{dialect, identity::Dialect, store::Store, xml::Element},
+    metadata::{access::identity::Dialect, dialect, store::Store, xml::Element},
 };
 
 use super::{copy_source::SOURCE, head::Head};

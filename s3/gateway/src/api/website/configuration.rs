@@ -5,9 +5,9 @@ use std::{collections::HashMap, sync::Arc};
 use dulse_s3_store::{
     error::Error,
     metadata::{
+        bucket::website::{SETTING, require_level},
         rows::Bucket,
         store::Store,
-        website::{SETTING, require_level},
         xml::Element,
     },
 };

@@ -7,8 +7,8 @@ use axum::response::Response;
 use dulse_s3_store::{
     auth::{authorize::Resource, policy::action::Action},
     metadata::{
-        buckets,
-        objects::Found,
+        bucket::buckets,
+        object::objects::Found,
         rows::{Bucket, ObjectMetadata},
     },
 };

@@ -12,11 +12,13 @@ use dulse_s3_store::{
     },
     error::Error,
     metadata::{
-        acl::Acl,
+        access::acl::Acl,
         encryption::{digests::listed_etag, envelope},
-        history::History,
-        object_lock,
-        objects::{Purpose, read_history},
+        object::{
+            history::History,
+            object_lock,
+            objects::{Purpose, read_history},
+        },
         rows::{Object, ObjectMetadata},
     },
 };

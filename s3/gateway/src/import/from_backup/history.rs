@@ -7,9 +7,9 @@ use dulse_s3_store::{
     data::arrival::{Arrival, Position, Restored},
     error::Error,
     metadata::{
-        acl::Acl,
+        access::acl::Acl,
         codec, keys,
-        objects::{Purpose, read_history},
+        object::objects::{Purpose, read_history},
         rows::{Object, ObjectMetadata},
     },
 };

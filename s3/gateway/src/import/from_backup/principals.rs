@@ -10,8 +10,10 @@ use dulse_s3_store::{
     auth::{identities::find_user, policy::document::Policy},
     error::Result,
     metadata::{
-        acl::Acl, bucket_policies::PolicyRow, dialect, generations::PrincipalBindings,
-        rows::ObjectMetadata, store::Store,
+        access::{acl::Acl, bucket_policies::PolicyRow, generations::PrincipalBindings},
+        dialect,
+        rows::ObjectMetadata,
+        store::Store,
     },
 };
 use parking_lot::Mutex;

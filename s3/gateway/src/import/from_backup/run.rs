@@ -6,7 +6,11 @@ use dulse_catalog::FeatureLevel;
 use dulse_s3_store::{
     error::{Error, Result},
     metadata::{
-        buckets, dialect, identity::Dialect, lifecycle, outdated, restore, rows::Object,
+        access::identity::Dialect,
+        bucket::{buckets, lifecycle},
+        dialect,
+        recovery::{outdated, restore},
+        rows::Object,
         store::Store,
     },
 };

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use dulse_s3_store::{
     data::storage::Storage,
-    metadata::{keys::ObjectPath, lifecycle::Rule, store::Store},
+    metadata::{bucket::lifecycle::Rule, keys::ObjectPath, store::Store},
 };
 
 use super::{

@@ -22,10 +22,9 @@ use dulse_s3_store::{
             digests,
             envelope::{self, DataKey, Sse},
         },
-        history::Preconditions,
         keys,
+        object::{history::Preconditions, uploads},
         rows::{Checksums, CompletedUpload, Object, Upload},
-        uploads,
     },
     remote::description::part_count,
 };

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use dulse_s3_store::{
-    metadata::{buckets, object_lock, rows::NULL_VERSION},
+    metadata::{bucket::buckets, object::object_lock, rows::NULL_VERSION},
     remote::{
         client::Remote,
         error::RemoteError,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use dulse_s3_minio::Drive;
 use dulse_s3_store::{
-    metadata::{access_keys::Keys, keys::ObjectPath, xml::Element},
+    metadata::{access::access_keys::Keys, keys::ObjectPath, xml::Element},
     remote::{client::Remote, request::Request},
 };
 use http::{Method, StatusCode};

@@ -5,6 +5,7 @@ use dulse_catalog::FeatureLevel;
 use dulse_s3_store::{
     auth::{accounts, admission, entities, managed_policies, providers},
     metadata::{
+        access::identity::IdentityKind,
         events::{
             kind::Dialect,
             listeners,
@@ -12,7 +13,6 @@ use dulse_s3_store::{
             subscriptions,
             targets::{self, TargetEndpoint, TargetSettings},
         },
-        identity::IdentityKind,
     },
 };
 

@@ -12,7 +12,7 @@ use dulse_s3_store::{
     data::storage::{Sizes, Storage},
     error::{Error, Result},
     metadata::{
-        buckets,
+        bucket::buckets,
         events::{
             entry::Requester,
             kind::Dialect,
@@ -23,10 +23,9 @@ use dulse_s3_store::{
             targets::{self, TargetEndpoint, TargetSettings},
         },
         keys::{self, ObjectPath},
-        objects,
+        object::{objects, uploads},
         rows::{Bucket, Object, Upload, Versioning},
         store::Store,
-        uploads,
     },
 };
 use dulse_shared::clock::Clock;

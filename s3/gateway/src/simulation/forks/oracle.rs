@@ -8,7 +8,7 @@ use std::collections::{HashMap, HashSet};
 use dulse_catalog::Commit;
 use dulse_s3_store::metadata::{
     codec,
-    garbage::Garbage,
+    gc::garbage::Garbage,
     keys::{ObjectPath, Table},
 };
 use dulse_shared::{id::Fid, wire::OUTDATED_KEY};

@@ -13,13 +13,13 @@ use dulse_s3_store::{
     data::storage::{Sizes, Storage},
     error::Result,
     metadata::{
-        buckets,
+        background::lease::renewal,
+        bucket::buckets,
         keys::ObjectPath,
-        lease::renewal,
-        outdated,
+        object::uploads,
+        recovery::outdated,
         rows::{Bucket, Upload},
         store::Store,
-        uploads,
     },
 };
 use dulse_shared::{clock::Clock, wire::Code};

@@ -1,8 +1,8 @@
 //! What must hold whenever replication says that it has caught up.
 
 use dulse_s3_store::metadata::{
-    history::StoredVersion,
     keys::{ObjectPath, Table},
+    object::history::StoredVersion,
     rows::Object,
 };
 

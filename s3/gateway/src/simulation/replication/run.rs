@@ -4,14 +4,14 @@ use std::{rc::Rc, time::Duration};
 
 use dulse_catalog::Commit;
 use dulse_s3_store::metadata::{
-    buckets, codec,
+    bucket::buckets,
+    codec,
     events::{
         queue::{self, Counts, PAGE_ENTRIES, Queued},
         targets::{self, S3Endpoint, TargetEndpoint, TargetSettings},
     },
-    history::StoredVersion,
     keys::{ObjectPath, Table},
-    object_lock,
+    object::{history::StoredVersion, object_lock},
     replication::{
         configuration,
         rules::{Replication, ReplicationRule},

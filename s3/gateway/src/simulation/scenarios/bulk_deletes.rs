@@ -3,7 +3,7 @@
 use dulse_s3_store::{
     audit::{self, Action, Change, Recorder, Source},
     metadata::{
-        bulk_delete::{Deletion, Outcome, delete_all},
+        bucket::usage::Usage,
         events::{
             entry::Entry,
             kind::Dialect,
@@ -11,11 +11,13 @@ use dulse_s3_store::{
             rules, subscriptions,
             targets::{self, TargetEndpoint, TargetSettings},
         },
-        history::{EtagPattern, Preconditions},
         keys::Table,
-        object_lock::Governance,
+        object::{
+            bulk_delete::{Deletion, Outcome, delete_all},
+            history::{EtagPattern, Preconditions},
+            object_lock::Governance,
+        },
         store::Store,
-        usage::Usage,
     },
 };
 use parking_lot::Mutex;

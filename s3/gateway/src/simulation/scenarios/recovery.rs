@@ -5,7 +5,7 @@ mod repetition;
 
 use dulse_s3_store::metadata::{
     keys::Table,
-    object_lock,
+    object::object_lock,
     rows::{Metering, ObjectMetadata},
 };
 use dulse_shared::wire::{FeatureLevel, OUTDATED_KEY};

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use dulse_catalog::{Catalog, Commit, CommitOutcome};
 use dulse_s3_store::metadata::{
+    background::range_leases::{self, Work},
     codec,
     events::target_leases::{SendAbilities, SendAbility, TargetLease, TargetLeases},
-    range_leases::{self, Work},
 };
 
 use super::cluster::Cluster;

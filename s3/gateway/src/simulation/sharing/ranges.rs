@@ -6,12 +6,10 @@ use dulse_catalog::FeatureLevel;
 use dulse_s3_store::{
     data::storage::Storage,
     metadata::{
-        buckets,
-        garbage::Garbage,
-        holds::Hold,
+        background::range_leases::{self, RangeLease, Work},
+        bucket::{buckets, lifecycle},
+        gc::{garbage::Garbage, holds::Hold},
         keys::{self, ObjectPath, Table},
-        lifecycle,
-        range_leases::{self, RangeLease, Work},
         rows::{Bucket, Object, Versioning},
         transaction::Writes,
     },

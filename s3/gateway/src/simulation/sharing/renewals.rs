@@ -7,9 +7,9 @@ use dulse_s3_store::{
     data::storage::Storage,
     error::Result,
     metadata::{
+        background::lease::{self, renewal},
         events::target_leases::{SendAbility, TargetLeases},
         keys::Table,
-        lease::{self, renewal},
     },
 };
 use dulse_shared::clock::BootTime;

@@ -14,7 +14,8 @@ use dulse_s3_store::{
             queue::{self, Page, Queued},
             targets::{self, Target},
         },
-        keys, outdated,
+        keys,
+        recovery::outdated,
         store::Store,
     },
 };

@@ -6,6 +6,7 @@ use dulse_s3_store::{
     data::storage::Storage,
     error::Result,
     metadata::{
+        background::lease::renewal,
         codec::Stored,
         encryption::secret_keys::Owner,
         events::{
@@ -14,8 +15,7 @@ use dulse_s3_store::{
             targets::{self, Target},
         },
         keys::{self, Table},
-        lease::renewal,
-        outdated,
+        recovery::outdated,
     },
 };
 use dulse_shared::{clock::BootTime, net::tasks::Tasks};

@@ -1,10 +1,10 @@
 //! Compares the newest version of each key with the current one at the destination, for an operator.
 
 use dulse_s3_store::metadata::{
-    buckets,
+    bucket::buckets,
     events::targets,
-    history::StoredVersion,
     keys::{ObjectPath, Table},
+    object::history::StoredVersion,
     replication::{progress::ReplicatedKey, rules::Replication},
     rows::{Object, ReplicationStatus},
     store::Store,

@@ -3,7 +3,7 @@
 
 use dulse_s3_store::{
     metadata::{
-        object_lock::Governance,
+        object::object_lock::Governance,
         rows::{NULL_VERSION, Object, Retention},
     },
     remote::description::{Description, Difference},

@@ -5,9 +5,8 @@
 
 use dulse_s3_store::metadata::{
     events::entry::Entry,
-    history::StoredVersion,
     keys::ObjectPath,
-    objects,
+    object::{history::StoredVersion, objects},
     replication::{configuration, progress::ReplicatedKey, queueing::COMPARISON},
     rows::{
         Object,

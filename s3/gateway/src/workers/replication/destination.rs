@@ -5,7 +5,7 @@ use dulse_s3_store::{
     error::Error,
     metadata::{
         keys::ObjectPath,
-        object_lock::Governance,
+        object::object_lock::Governance,
         rows::{Object, Retention, Tags},
     },
     remote::{description::Description, error::RemoteError},

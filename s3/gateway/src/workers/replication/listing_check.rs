@@ -5,8 +5,8 @@
 //! concurrent write nor a key that is listed out of order is counted.
 
 use dulse_s3_store::metadata::{
-    history::StoredVersion,
     keys::{ObjectPath, Table},
+    object::history::StoredVersion,
     replication::{progress::ReplicatedKey, rules::Replication},
     store::Store,
 };

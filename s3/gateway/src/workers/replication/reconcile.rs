@@ -5,7 +5,7 @@
 //! key.
 
 use dulse_s3_store::metadata::{
-    history::StoredVersion,
+    object::history::StoredVersion,
     replication::progress::ReplicatedKey,
     rows::ReplicationStatus::{Completed, Failed, Pending},
 };

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use dulse_s3_store::{
     metadata::{
-        access_keys::Keys,
-        buckets,
+        access::access_keys::Keys,
+        bucket::buckets,
         encryption::secret_keys::Owner,
         events::targets::{self, S3Endpoint, Target},
         keys::ObjectPath,
-        object_lock,
+        object::object_lock,
         rows::NULL_VERSION,
         store::Store,
     },

@@ -8,8 +8,8 @@ use dulse_s3_store::{
     metadata::{
         encryption::{digests, envelope::DataKey},
         keys::ObjectPath,
+        object::uploads,
         rows::{CompletedUpload, Object},
-        uploads,
     },
     remote::{
         description::{Description, Difference},

@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 
 use crate::{
     error::{Error, Result, TokenFault},
-    metadata::identity::Provider,
+    metadata::access::identity::Provider,
 };
 
 pub(super) const NO_IDENTITY: &str = "it reports a logout or another event: send the ID token";

@@ -13,7 +13,7 @@ use url::Url;
 
 use super::key_set::KeySet;
 use crate::{
-    metadata::identity::Provider,
+    metadata::access::identity::Provider,
     protocol::connection::{describe, http_client, parse_url},
 };
 

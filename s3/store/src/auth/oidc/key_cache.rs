@@ -10,7 +10,7 @@ use tokio::sync::Semaphore;
 use super::{discovery::fetch_keys, key_set::KeySet, token::Token};
 use crate::{
     error::{Error, Result, TokenFault},
-    metadata::identity::Provider,
+    metadata::access::identity::Provider,
 };
 
 /// The age at which cached keys are fetched again. A key that the provider has withdrawn is

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     error::{Error, Result, TokenFault},
-    metadata::identity::Provider,
+    metadata::access::identity::Provider,
 };
 
 /// The maximum size of an identity token, as on AWS.

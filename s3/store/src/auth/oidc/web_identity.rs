@@ -12,8 +12,8 @@ use crate::{
     auth::{group_mapping, loading::Memberships, policy::key::SESSION_CLAIMS, providers},
     error::Result,
     metadata::{
+        access::identity::{self, Entity, IdentityKind, Provider},
         codec,
-        identity::{self, Entity, IdentityKind, Provider},
         store::Store,
     },
 };

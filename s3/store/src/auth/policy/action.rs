@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::metadata::{
+use crate::metadata::access::{
     acl::AclPermission::{self, ReadAcp, WriteAcp},
     identity::IdentityKind,
     permissions::Permission::{self, All, Read, Write},

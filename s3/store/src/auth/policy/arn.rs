@@ -4,7 +4,7 @@
 //! A user's principal name is its plain name. That of a role or a provider is the resource part of
 //! its ARN, such as `role/NAME`.
 
-use crate::metadata::identity::IdentityKind;
+use crate::metadata::access::identity::IdentityKind;
 
 pub const ACCOUNT: &str = "000000000000";
 pub const S3_ARN: &str = "arn:aws:s3:::";

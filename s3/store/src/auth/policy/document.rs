@@ -17,7 +17,7 @@ use super::{
     query::Query,
     statement::{Effect, Statement, parse_principals},
 };
-use crate::metadata::{generations::PrincipalBindings, identity::Dialect};
+use crate::metadata::access::{generations::PrincipalBindings, identity::Dialect};
 
 /// The maximum size of a policy document, which is AWS's limit for a bucket policy.
 pub const MAX_POLICY_BYTES: usize = 20 << 10;

@@ -5,7 +5,7 @@ use serde_json::Value;
 use super::{
     action::Action, document::Policy, minio_differences::stricter_operations, validation::validate,
 };
-use crate::metadata::identity::Dialect;
+use crate::metadata::access::identity::Dialect;
 
 /// The operations that a MinIO policy can allow to anonymous callers, but that always need a
 /// signature here.

@@ -9,7 +9,7 @@ use super::{
     minio_actions::OnMinio,
     work::{Abort, MAX_VALUE_BYTES, Work},
 };
-use crate::metadata::{identity::IdentityKind, rows::Tags};
+use crate::metadata::{access::identity::IdentityKind, rows::Tags};
 
 /// The facts about a role's session that policies can test.
 #[derive(Debug)]

@@ -11,7 +11,7 @@ use super::{
     pattern::{Pattern, Wildcards},
     query::Query,
 };
-use crate::metadata::identity::{Dialect, IdentityKind};
+use crate::metadata::access::identity::{Dialect, IdentityKind};
 
 /// A function that parses the value of `Principal` into sorted names, where `*` means everyone.
 pub(super) type PrincipalParser = fn(Json) -> Result<Vec<String>, String>;

@@ -12,7 +12,7 @@ use super::{
     statement::{Effect, Statement, is_account, parse_principal},
     trust_validation,
 };
-use crate::metadata::{
+use crate::metadata::access::{
     generations::PrincipalBindings,
     identity::{Dialect, IdentityKind},
 };

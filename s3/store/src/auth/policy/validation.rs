@@ -14,7 +14,7 @@ use super::{
     pattern::Pattern,
     statement::{Effect, Statement},
 };
-use crate::metadata::identity::{Dialect, IdentityKind};
+use crate::metadata::access::identity::{Dialect, IdentityKind};
 
 /// The maximum number of distinct action patterns in a policy, because each is matched against
 /// every known action when the policy is loaded.

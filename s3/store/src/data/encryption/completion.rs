@@ -12,9 +12,9 @@ use crate::{
             secret::Secret,
         },
         keys::ObjectPath,
+        object::uploads::Parts,
         rows::{Object, Part, Upload},
         store::Store,
-        uploads::Parts,
     },
 };
 

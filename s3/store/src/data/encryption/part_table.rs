@@ -15,8 +15,8 @@ use crate::{
             envelope::DataKey,
             secret::{Blob, Salt},
         },
+        object::uploads::Parts,
         rows::Upload,
-        uploads::Parts,
     },
 };
 

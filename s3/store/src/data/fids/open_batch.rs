@@ -7,7 +7,10 @@ use parking_lot::Mutex;
 
 use crate::{
     error::Result,
-    metadata::{batches::BatchFence, garbage::Garbage, store::Store},
+    metadata::{
+        gc::{batches::BatchFence, garbage::Garbage},
+        store::Store,
+    },
 };
 
 /// The size class of a needle, which decides the batches that its fid comes from.

@@ -18,8 +18,8 @@ use crate::{
     error::{Error, Result},
     metadata::{
         codec::{self, RowValue},
-        history::{History, StoredVersion},
         keys::{self, ObjectPath, Table},
+        object::history::{History, StoredVersion},
         replication::queueing,
         rows::{Bucket, Object, ReplicationStatus},
         store::Store,

@@ -13,7 +13,8 @@ use crate::{
     error::Result,
     metadata::{
         codec::{self, Stored},
-        keys, restore,
+        keys,
+        recovery::restore,
         store::Store,
         transaction::Writes,
     },

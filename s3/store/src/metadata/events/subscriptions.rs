@@ -12,12 +12,12 @@ use super::{
 use crate::{
     error::{Error, Result},
     metadata::{
-        buckets,
+        bucket::buckets,
         codec::Stored,
         keys::{self, Table},
         level,
+        recovery::restore,
         replication::configuration,
-        restore,
         rows::Bucket,
         store::Store,
     },

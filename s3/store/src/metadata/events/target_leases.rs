@@ -12,9 +12,9 @@ use serde::{Deserialize, Serialize};
 use crate::{
     error::Result,
     metadata::{
+        background::lease::{LEASE_MS, renewal},
         codec::{RowValue, Stored},
         keys,
-        lease::{LEASE_MS, renewal},
         store::Store,
     },
 };

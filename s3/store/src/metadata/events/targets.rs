@@ -9,11 +9,12 @@ use super::queue::Counts;
 use crate::{
     error::{Error, Result},
     metadata::{
+        access::generations::{self, PrincipalBindings},
         codec::{self, RowValue, Stored},
         encryption::secret_keys::{Owner, StoredSecret},
-        generations::{self, PrincipalBindings},
         keys::{self, Table},
-        level, outdated, restore,
+        level,
+        recovery::{outdated, restore},
         rows::Bucket,
         store::Store,
         transaction::Transaction,

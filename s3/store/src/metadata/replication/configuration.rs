@@ -4,7 +4,7 @@ use super::rules::Replication;
 use crate::{
     error::{Error, Result},
     metadata::{
-        buckets,
+        bucket::buckets,
         codec::{self, Stored},
         events::targets::{self, Target},
         keys::{self, Table},

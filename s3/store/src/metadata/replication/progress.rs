@@ -6,8 +6,8 @@ use crate::{
     metadata::{
         codec,
         events::queue::Counts,
-        history::StoredVersion,
         keys::{self, ObjectPath, Table},
+        object::history::StoredVersion,
         rows::{Object, ReplicationStatus},
         store::Store,
     },

@@ -7,7 +7,7 @@ use dulse_s3_store::{
     metadata::{
         codec,
         keys::{ObjectPath, Table},
-        objects,
+        object::objects,
         rows::Object,
     },
 };

@@ -1,6 +1,6 @@
 //! A rebuild can be repeated: garbage stays garbage, and a rejected upload is never restored.
 
-use dulse_s3_store::{data::record::Record, metadata::garbage::Garbage};
+use dulse_s3_store::{data::record::Record, metadata::gc::garbage::Garbage};
 use dulse_shared::id::Fid;
 
 use super::*;
