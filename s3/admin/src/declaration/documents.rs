@@ -4,8 +4,8 @@
 
 use dulse_s3_gateway::api::{
     DefaultCors,
+    bucket::setting_table::{CORS, DeclaredAs, LIFECYCLE, SETTINGS, Setting, WEBSITE},
     foreign::admit_default_cors,
-    setting_table::{CORS, DeclaredAs, LIFECYCLE, SETTINGS, Setting, WEBSITE},
 };
 use dulse_s3_store::{
     auth::registry::invalid,

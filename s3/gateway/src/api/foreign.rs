@@ -6,13 +6,15 @@ use dulse_s3_store::metadata::{
 };
 
 use super::{
-    cors::{self, CORS, DefaultCors},
+    bucket::{
+        cors::{self, CORS, DefaultCors},
+        notifications,
+        settings::{Setting, stored_form},
+    },
+    documents::xml_body::normalized,
     errors::S3Error,
-    headers, notifications,
+    object::{headers, tagging},
     request::head::MAX_KEY_BYTES,
-    settings::{Setting, stored_form},
-    tagging,
-    xml_body::normalized,
 };
 
 impl Setting {

@@ -1,61 +1,28 @@
-//! The S3 protocol. `pipeline` processes a request, `routes` lists the operations, and each family
-//! of operations has its own file.
+//! The S3 protocol. `pipeline` processes a request, `routes` lists the operations, and their
+//! handlers are in a folder for each subject.
 
-mod absent_settings;
-pub mod access;
-mod acl;
 pub mod admin_api;
-mod attributes;
-mod bucket_access;
-mod bucket_encryption;
-mod buckets;
-mod checksums;
-mod condition_keys;
-mod conditions;
-mod console_redirect;
+pub mod authorization;
+pub mod bucket;
 mod context;
-mod cors;
-mod delete;
-mod delete_objects;
-mod encryption;
+mod documents;
 pub mod error_codes;
 pub mod errors;
 mod fields;
 pub mod foreign;
-mod grants;
 pub mod handler;
-mod headers;
-mod lifecycle;
-mod listen;
 mod listing;
-mod minio_keys;
-mod multipart;
-mod notifications;
-mod object_lock;
+mod object;
 mod pipeline;
 mod port;
-mod post;
-mod probes;
-mod put;
-mod quota;
-mod read;
-mod replication;
-mod reports;
 pub mod request;
 pub mod response;
 pub mod routes;
-mod schema;
-mod served_backup;
-pub mod setting_table;
-mod settings;
 pub mod signing;
-mod tagging;
 mod website;
-mod xml_body;
 
-pub use console_redirect::ConsoleLocation;
-pub use cors::DefaultCors;
-pub use port::{GatewayPort, PortConfig};
+pub use bucket::cors::DefaultCors;
+pub use port::{GatewayPort, PortConfig, console_redirect::ConsoleLocation};
 pub use request::{head::check_bucket_name, proxies::TrustedProxies};
 pub use response::access_log::AccessLog;
 pub use website::{WebsiteHosts, WebsitePort};

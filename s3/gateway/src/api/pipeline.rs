@@ -14,15 +14,14 @@ use dulse_shared::{memory::Pool, net::tasks::Tasks};
 use futures_util::{StreamExt, TryStreamExt};
 
 use super::{
-    access,
     admin_api::{AdminApi, is_query},
+    authorization::access,
+    bucket::{listen::listen, notifications, quota, replication},
     context::{AuthState, Context},
+    documents::xml_body,
     errors::{S3Result, s3_error},
     handler::{Handler, Plain, Route},
-    listen::listen,
-    notifications,
-    post::SuccessAction,
-    put, quota, replication,
+    object::{post::SuccessAction, put},
     request::{
         body::{RequestBody, in_time},
         budget::Budget,
@@ -41,7 +40,6 @@ use super::{
         authenticate::{Authenticated, authenticate, authenticate_form},
         sigv4::ChunkVerifier,
     },
-    xml_body,
 };
 use crate::gateway::Gateway;
 

@@ -1,6 +1,11 @@
 //! The S3 port: its configuration, and the handling around every request, such as probes, CORS and
 //! error responses.
 
+pub(super) mod console_redirect;
+pub(super) mod probes;
+mod reports;
+mod served_backup;
+
 use std::sync::Arc;
 
 use axum::{extract::Request, response::Response};
@@ -8,13 +13,12 @@ use dulse_shared::net::{metrics::Metrics, server::RequestInfo, tasks::Tasks};
 use futures_util::{FutureExt, future::BoxFuture};
 use http::{Extensions, HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 
+use self::console_redirect::ConsoleLocation;
 use super::{
     admin_api::AdminApi,
-    console_redirect::ConsoleLocation,
-    cors::{self, CorsRequest, DefaultCors},
+    bucket::cors::{self, CorsRequest, DefaultCors},
     errors::{S3Error, S3Result, s3_error},
     pipeline::Pipeline,
-    probes,
     request::{
         body::RequestBody,
         head::Head,
@@ -25,7 +29,6 @@ use super::{
         error_document::{self, RequestLine},
         observation::{Observation, Observer},
     },
-    served_backup,
     website::{configuration::WebsiteCache, hosts::WebsiteHosts},
 };
 use crate::gateway::Gateway;

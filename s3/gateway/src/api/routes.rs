@@ -7,20 +7,27 @@ use dulse_s3_store::auth::policy::{
 use futures_util::FutureExt;
 
 use super::{
-    absent_settings, acl,
-    attributes::attributes,
-    bucket_access,
-    bucket_encryption::{self, ENCRYPTION},
-    buckets,
-    cors::CORS,
-    delete::delete_object,
-    delete_objects::delete_objects,
+    authorization::{acl, bucket_access},
+    bucket::{
+        absent_settings,
+        bucket_encryption::{self, ENCRYPTION},
+        buckets,
+        cors::CORS,
+        lifecycle::{self, LIFECYCLE},
+        notifications, quota, replication,
+    },
     errors::{S3Result, s3_error},
     handler::Route,
-    lifecycle::{self, LIFECYCLE},
-    listing, multipart, notifications,
-    object_lock::{self, OBJECT_LOCK},
-    put, quota, read, replication,
+    listing,
+    object::{
+        attributes::attributes,
+        delete::delete_object,
+        delete_objects::delete_objects,
+        multipart,
+        object_lock::{self, OBJECT_LOCK},
+        put, read,
+        tagging::{self, TAGGING},
+    },
     request::{
         head::{Head, METADATA_PREFIX},
         operation::{
@@ -28,7 +35,6 @@ use super::{
             Names, Operation, operation,
         },
     },
-    tagging::{self, TAGGING},
     website::configuration::WEBSITE,
 };
 

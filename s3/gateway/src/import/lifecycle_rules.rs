@@ -5,7 +5,7 @@
 use dulse_s3_store::metadata::{bucket::lifecycle, store::Store, xml::Element};
 
 use super::job::Job;
-use crate::api::setting_table::LIFECYCLE;
+use crate::api::bucket::setting_table::LIFECYCLE;
 
 /// The elements of a lifecycle rule that are not actions.
 const SELECTORS: [&str; 4] = ["ID", "Status", "Filter", "Prefix"];

@@ -19,7 +19,7 @@ use super::{
     report::Subject,
     settings::adapted,
 };
-use crate::api::setting_table::LIFECYCLE;
+use crate::api::bucket::setting_table::LIFECYCLE;
 
 /// The condition keys, in lower case, whose values do not depend on who signs a request.
 /// `aws:SourceIp` is excluded, because behind a proxy MinIO sees the client's address and dulse may

@@ -17,7 +17,7 @@ use super::{
     report::Subject,
     source::{RequiredFeatures, Source},
 };
-use crate::api::setting_table::{NOT_IMPORTED, OnImport, SETTINGS, Setting};
+use crate::api::bucket::setting_table::{NOT_IMPORTED, OnImport, SETTINGS, Setting};
 
 /// The elements of an encryption rule that dulse supports. AWS adds others to every new bucket.
 const ENCRYPTION_OPTIONS: [&str; 2] = ["ApplyServerSideEncryptionByDefault", "BucketKeyEnabled"];

@@ -5,7 +5,7 @@ use http::HeaderValue;
 
 use super::query::ListQuery;
 use crate::api::{
-    buckets::REGION,
+    bucket::buckets::REGION,
     response::xml::{Xml, respond},
 };
 

@@ -7,7 +7,7 @@ use dulse_s3_store::{
 };
 
 use crate::api::{
-    access::decide, context::Context, errors::S3Result, request::query::canonical,
+    authorization::access::decide, context::Context, errors::S3Result, request::query::canonical,
     response::xml::Xml,
 };
 

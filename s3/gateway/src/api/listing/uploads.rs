@@ -10,7 +10,7 @@ use dulse_shared::wire::Item;
 
 use super::{document::Page, query::ListQuery};
 use crate::api::{
-    checksums::checksum_type, context::Context, errors::S3Result, response::xml::Xml,
+    context::Context, errors::S3Result, object::checksums::checksum_type, response::xml::Xml,
 };
 
 pub(in crate::api) async fn list_uploads(cx: &Context) -> S3Result<Response> {

@@ -27,8 +27,8 @@ use super::{
     operation::{BodyKind, Operation},
 };
 use crate::api::{
-    checksums::{checksum_header, collect_checksums, parse_algorithm},
     errors::{S3Result, s3_error},
+    object::checksums::{checksum_header, collect_checksums, parse_algorithm},
     signing::sigv4::{CONTENT_SHA256, ChunkVerifier, UNSIGNED_PAYLOAD},
 };
 

@@ -12,7 +12,9 @@ use super::{
     error_messages::{explanation_of, message_of},
     xml::respond_in,
 };
-use crate::api::{buckets::REGION, error_codes::ErrorCode, errors::S3Error, request::query::Query};
+use crate::api::{
+    bucket::buckets::REGION, error_codes::ErrorCode, errors::S3Error, request::query::Query,
+};
 
 /// The XML namespace of STS, which MinIO's clients require in IAM and STS error responses.
 pub const STS_NAMESPACE: &str = "https://sts.amazonaws.com/doc/2011-06-15/";

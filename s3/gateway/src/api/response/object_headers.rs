@@ -10,7 +10,7 @@ use dulse_s3_store::{
 use dulse_shared::net::conditional::http_date;
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 
-use crate::api::{checksums::type_of, request::head::METADATA_PREFIX};
+use crate::api::{object::checksums::type_of, request::head::METADATA_PREFIX};
 
 /// The usual number of headers in an object's response, including those that the port adds. Used as
 /// the initial capacity.

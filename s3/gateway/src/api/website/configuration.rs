@@ -15,11 +15,11 @@ use http::{StatusCode, uri::Authority};
 use parking_lot::Mutex;
 
 use crate::api::{
+    bucket::settings::{DeclaredAs, OnImport, Setting},
+    documents::schema::{Schema, parent, text},
     error_codes::ErrorCode,
     errors::{S3Result, s3_error},
     request::head::MAX_KEY_BYTES,
-    schema::{Schema, parent, text},
-    settings::{DeclaredAs, OnImport, Setting},
 };
 
 /// The maximum number of routing rules, as on AWS.

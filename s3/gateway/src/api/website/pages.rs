@@ -20,11 +20,11 @@ use super::{
     redirects::{self, Visit},
 };
 use crate::api::{
-    access::{decide, find_readable},
+    authorization::access::{decide, find_readable},
     context::Context,
     error_codes::ErrorCode,
     errors::{S3Error, S3Result, s3_error},
-    read,
+    object::read,
     request::slashes::trim_head,
     response::object_headers::DEFAULT_CONTENT_TYPE,
 };

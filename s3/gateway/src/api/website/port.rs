@@ -18,10 +18,9 @@ use super::{
     redirects::Visit,
 };
 use crate::api::{
-    cors::{self, CorsRequest},
+    bucket::cors::{self, CorsRequest},
     errors::{S3Result, s3_error},
-    port::GatewayPort,
-    probes::STARTING,
+    port::{GatewayPort, probes::STARTING},
     request::{
         body::RequestBody,
         head::{Head, check_key},

@@ -28,7 +28,7 @@ use super::{
     request::{RestoreReport, RestoreRequest},
 };
 use crate::{
-    api::setting_table::WEBSITE,
+    api::bucket::setting_table::WEBSITE,
     gateway::Gateway,
     import::failure::{ImportFailure, ImportResult},
 };
