@@ -23,11 +23,9 @@ pub use dulse_s3_gateway::{
     },
     gateway::{Gateway, GatewayConfig},
     import::{Import, ImportCounts, ImportFinding, ImportOptions, ImportSource},
+    rebuild::{OnConflict, RebuildReport, RebuildRun},
     workers::{
-        backup,
-        bucket_metrics::BucketUsage,
-        quarantine::PurgeReport,
-        rebuild::{OnConflict, RebuildReport, RebuildRun},
+        backup, bucket_metrics::BucketUsage, quarantine::PurgeReport,
         replication::check::ReplicationReport,
     },
 };

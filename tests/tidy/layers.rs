@@ -175,7 +175,7 @@ const LAYERS: &[(&str, &[&str])] = &[
         ],
     ),
     ("s3/console/src/", &["assets"]),
-    ("s3/gateway/src/", &["compat", "admin", "import", "api", "gateway", "workers"]),
+    ("s3/gateway/src/", &["compat", "admin", "rebuild", "import", "api", "gateway", "workers"]),
     (
         "s3/minio/src/",
         &[

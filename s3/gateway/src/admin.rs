@@ -12,10 +12,10 @@ use dulse_shared::id::Fid;
 
 use crate::{
     gateway::Gateway,
+    rebuild::{OnConflict, RebuildReport, RebuildRun},
     workers::{
         check,
         quarantine::{self, InProgress, PurgeReport},
-        rebuild::{OnConflict, RebuildReport, RebuildRun},
         recount,
         references::Suspects,
         retained,

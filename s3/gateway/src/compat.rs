@@ -20,7 +20,8 @@ use futures_util::future::BoxFuture;
 use crate::{
     admin::{Admin, ListedNeedle, gc_lease_holder},
     gateway::{Gateway, GatewayConfig},
-    workers::{rebuild::OnConflict, references::PAGE_NEEDLES},
+    rebuild::OnConflict,
+    workers::references::PAGE_NEEDLES,
 };
 
 /// Superseded by [`dulse_catalog::Catalog`], whose contract applies.

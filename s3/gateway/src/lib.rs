@@ -4,6 +4,7 @@
 //!
 //! - `compat`: superseded public interfaces.
 //! - `admin`: the operator's interface to check, quarantine and rebuild.
+//! - `rebuild`: restores catalog rows from the records of quarantined needles.
 //! - `import`: copies buckets from another store.
 //! - `api`: the request pipeline, and the operations.
 //! - `gateway`: what requests and workers share.
@@ -16,6 +17,7 @@ pub mod compat;
 mod encryption_tests;
 pub mod gateway;
 pub mod import;
+pub mod rebuild;
 #[cfg(test)]
 mod simulation;
 pub mod workers;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD as BASE64};
 use dulse_catalog::{Catalog, Commit};
-use dulse_s3_gateway::{admin::Admin, workers::rebuild::OnConflict};
+use dulse_s3_gateway::{admin::Admin, rebuild::OnConflict};
 use ring::hmac;
 
 use super::cluster::{Cluster, FIRST_PART, caller, policy, tagging};

@@ -44,10 +44,12 @@ use futures_util::{TryStreamExt, stream};
 use parking_lot::Mutex;
 use rand::{SeedableRng, rngs::StdRng};
 
-use crate::workers::{
-    quarantine::{self, InProgress},
+use crate::{
     rebuild::{OnConflict, RebuildReport, RebuildRun},
-    references::Suspects,
+    workers::{
+        quarantine::{self, InProgress},
+        references::Suspects,
+    },
 };
 
 pub(super) const SEGMENT: usize = SEGMENT_BYTES as usize;

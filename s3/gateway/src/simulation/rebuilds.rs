@@ -30,7 +30,7 @@ use super::{
     scheduler::{GRACE, Process, Simulation, finish},
     world::Actor,
 };
-use crate::workers::{quarantine, rebuild::OnConflict};
+use crate::{rebuild::OnConflict, workers::quarantine};
 
 const STEPS: usize = 24;
 const MAX_CONCURRENT_REQUESTS: usize = 3;

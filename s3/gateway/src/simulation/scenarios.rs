@@ -36,7 +36,10 @@ use super::{
     scheduler::{DAY, GRACE, Simulation, finish},
     world::Actor,
 };
-use crate::workers::{backup::GcHold, lifecycle, quarantine, rebuild::OnConflict, status};
+use crate::{
+    rebuild::OnConflict,
+    workers::{backup::GcHold, lifecycle, quarantine, status},
+};
 
 const UNVERSIONED: u64 = 0;
 const VERSIONED: u64 = 1;

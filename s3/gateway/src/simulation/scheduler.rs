@@ -30,16 +30,18 @@ use super::{
     requests::{BUCKET, delete_versions, execute, random_request, random_version_ids, refusal},
     world::{Actor, World},
 };
-use crate::workers::{
-    backup::{GcHold, References},
-    check,
-    collector::Collector,
-    lifecycle,
-    quarantine::{self, InProgress},
+use crate::{
     rebuild::{OnConflict, RebuildReport, RebuildRun},
-    recount,
-    references::Suspects,
-    sealing,
+    workers::{
+        backup::{GcHold, References},
+        check,
+        collector::Collector,
+        lifecycle,
+        quarantine::{self, InProgress},
+        recount,
+        references::Suspects,
+        sealing,
+    },
 };
 
 pub(super) const DAY: Duration = Duration::from_millis(DAY_MS);

@@ -1,4 +1,4 @@
-//! Work outside requests: garbage collection, lifecycle, quarantine, check, rebuild and support for backups.
+//! Work outside requests: garbage collection, lifecycle, quarantine, check and support for backups.
 
 pub mod backup;
 pub mod bucket_metrics;
@@ -9,11 +9,6 @@ pub mod lifecycle;
 pub(crate) mod master_keys;
 pub(crate) mod metrics;
 pub mod quarantine;
-pub mod rebuild;
-mod rebuild_adoption;
-mod rebuild_buckets;
-mod rebuild_outdated;
-mod rebuild_parts;
 pub mod recount;
 pub(crate) mod references;
 pub mod replication;

@@ -95,18 +95,18 @@ async fn outside_uploads(
     Ok(needles)
 }
 
-pub(super) async fn are_seals_enforced(store: &Store) -> Result<bool> {
+pub(crate) async fn are_seals_enforced(store: &Store) -> Result<bool> {
     Ok(store.catalog().feature_level().await? >= FeatureLevel::PROTECTED_S3)
 }
 
 /// Quarantines needles whose rows were removed without releasing them.
-pub(super) async fn add_detached(storage: &Storage, fids: Vec<Fid>) -> Result<()> {
+pub(crate) async fn add_detached(storage: &Storage, fids: Vec<Fid>) -> Result<()> {
     add(&storage.store, retained::readable(storage, fids).await?).await
 }
 
 /// Moves the retained parts of aborted uploads into quarantine, so that they are restored or purged
 /// together with their manifests.
-pub(super) async fn add_aborted_parts(storage: &Storage) -> Result<()> {
+pub(crate) async fn add_aborted_parts(storage: &Storage) -> Result<()> {
     let mut entries = storage.store.walk(keys::retained_garbage());
     while let Some(entry) = entries.next::<Garbage>().await? {
         if entry.value.is_aborted_upload() {

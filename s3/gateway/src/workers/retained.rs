@@ -26,7 +26,7 @@ use super::references::{exists, filter_map};
 pub(super) const PAGE_ENTRIES: usize = 100;
 
 /// The needles with these fids, without the missing and the corrupt ones.
-pub(super) async fn readable(storage: &Storage, fids: Vec<Fid>) -> Result<Vec<Needle>> {
+pub(crate) async fn readable(storage: &Storage, fids: Vec<Fid>) -> Result<Vec<Needle>> {
     let describe = async |fid| match storage.needles.describe(fid).await {
         Err(error) if error.is_corruption() => Ok(None),
         found => found,
@@ -46,7 +46,7 @@ pub(super) async fn contents(storage: &Storage, garbage: &Garbage) -> Result<Vec
 
 /// Adds a retained garbage entry to `writes`, which must also remove the last reference to its
 /// needles. Returns whether any of those needles still exists.
-pub(super) async fn stage(
+pub(crate) async fn stage(
     storage: &Storage,
     writes: &mut Writes,
     garbage: Garbage,
@@ -62,7 +62,7 @@ pub(super) async fn stage(
 }
 
 /// Stages turning these quarantine rows into one retained garbage entry.
-pub(super) fn stage_rows(txn: &mut Transaction<'_>, rows: &[&Stored<Needle>]) -> Result<()> {
+pub(crate) fn stage_rows(txn: &mut Transaction<'_>, rows: &[&Stored<Needle>]) -> Result<()> {
     rows.iter().for_each(|row| txn.claim(row));
     let (fids, sizes): (_, Vec<u64>) = rows.iter().map(|it| (it.value.fid, it.value.size)).unzip();
     Garbage::of_needles(fids).retain(&mut txn.writes, &sizes)
@@ -70,7 +70,7 @@ pub(super) fn stage_rows(txn: &mut Transaction<'_>, rows: &[&Stored<Needle>]) ->
 
 /// Turns all queued garbage entries that still have needles into retained ones, and returns their
 /// number. Garbage collection must be paused.
-pub(super) async fn retain_queued(storage: &Storage) -> Result<u64> {
+pub(crate) async fn retain_queued(storage: &Storage) -> Result<u64> {
     let retain = async |entry: Stored<Garbage>| {
         let mut txn = storage.store.begin();
         txn.claim(&entry);
@@ -94,7 +94,7 @@ pub(super) async fn retain_queued(storage: &Storage) -> Result<u64> {
 
 /// Deletes a garbage entry and its part rows without deleting any needle, and returns the fids of
 /// the parts' needles.
-pub(super) async fn dissolve(store: &Store, entry: &Stored<Garbage>) -> Result<Vec<Fid>> {
+pub(crate) async fn dissolve(store: &Store, entry: &Stored<Garbage>) -> Result<Vec<Fid>> {
     let mut detached = Vec::new();
     if let Some(upload_id) = &entry.value.upload {
         let mut parts = store.walk(keys::parts(upload_id));

@@ -33,6 +33,7 @@ use super::{
     stores::{Delayed, Disk, Rows, Site, World},
 };
 use crate::{
+    rebuild::{OnConflict, RebuildRun},
     simulation::{
         model::{Attributes, KEYS, Operation, Request, Rule},
         requests::{BUCKET, change},
@@ -43,7 +44,6 @@ use crate::{
         collector::Collector,
         lifecycle,
         quarantine::{self, InProgress},
-        rebuild::{OnConflict, RebuildRun},
         references::Suspects,
     },
 };

@@ -24,6 +24,7 @@ use rand::RngExt;
 
 use super::{destination::Remote, oracle};
 use crate::{
+    rebuild::OnConflict,
     simulation::{
         model::{Attributes, KEYS, Operation},
         requests::{BUCKET, change},
@@ -31,10 +32,7 @@ use crate::{
         scheduler::{Simulation, finish},
         world::Actor,
     },
-    workers::{
-        rebuild::OnConflict,
-        replication::{copier, memory_bucket::MemoryBucket, scan},
-    },
+    workers::replication::{copier, memory_bucket::MemoryBucket, scan},
 };
 
 pub(super) const TARGET: &str = "offsite";

@@ -11,10 +11,9 @@ use dulse_s3_store::metadata::{
 use dulse_shared::wire::{FeatureLevel, OUTDATED_KEY};
 
 use super::*;
-use crate::workers::{
-    backup, check,
+use crate::{
     rebuild::{RebuildReport, RebuildRun},
-    recount,
+    workers::{backup, check, recount},
 };
 
 const EXPIRE_ALL: Operation =

@@ -20,7 +20,8 @@ use dulse_s3_store::{
     },
 };
 
-use super::{quarantine, rebuild_parts, references::PAGE_NEEDLES, retained};
+use super::parts;
+use crate::workers::{quarantine, references::PAGE_NEEDLES, retained};
 
 /// Moves into quarantine the parts of uploads that may have been completed after the catalog's
 /// state, so that they join their manifests.
@@ -33,7 +34,7 @@ pub(super) async fn rescue_parts(storage: &Storage, marker: &Stored<Marker>) -> 
         if let Some(open) = txn.get(keys::upload(record.path(), &completed.id)).await? {
             txn.require(marker);
             uploads::stage_abort(store, &mut txn, &open, store.now().await?).await?;
-            rebuild_parts::commit_once(&mut txn).await?;
+            parts::commit_once(&mut txn).await?;
         }
     }
     // This includes the parts that clients have aborted or uploaded again.

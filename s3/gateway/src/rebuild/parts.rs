@@ -24,7 +24,7 @@ use dulse_s3_store::{
 };
 use dulse_shared::id::Fid;
 
-use super::quarantine::{self, Quarantined};
+use crate::workers::quarantine::{self, Quarantined};
 
 pub(super) struct MultipartPlan<'a> {
     path: ObjectPath<'a>,

@@ -38,9 +38,9 @@ use dulse_s3_store::{
 use futures_util::TryStreamExt;
 use md5::{Digest, Md5};
 
-use super::{
+use super::parts::{MultipartPlan, PartsObstacle, commit_once};
+use crate::workers::{
     quarantine::Quarantined,
-    rebuild_parts::{MultipartPlan, PartsObstacle, commit_once},
     references::{self, filter_map},
     retained,
 };

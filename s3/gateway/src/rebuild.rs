@@ -5,6 +5,11 @@
 //! operator asks for it. Whatever a rebuild finds to be garbage is retained as garbage, so that
 //! repeating the rebuild changes nothing.
 
+mod adoption;
+mod buckets;
+mod outdated_catalog;
+mod parts;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use dulse_s3_store::{
@@ -23,12 +28,14 @@ use dulse_s3_store::{
     },
 };
 
-pub use super::rebuild_adoption::OnConflict;
-use super::{
+pub use self::adoption::OnConflict;
+use self::{
+    adoption::{AdoptionOutcome, Candidate, RebuildOptions},
+    buckets::RequiredSettings,
+};
+use crate::workers::{
     quarantine::{self, Quarantined, UnreferencedRows},
-    rebuild_adoption::{self, AdoptionOutcome, Candidate, RebuildOptions},
-    rebuild_buckets::{self, RequiredSettings},
-    rebuild_outdated, recount,
+    recount,
     references::filter_map,
     retained,
 };
@@ -156,13 +163,13 @@ impl RebuildRun {
         let store = &storage.store;
         restore::require_finished(&mut store.begin()).await?;
         let mut report = RebuildReport {
-            created_buckets: rebuild_buckets::restore_lost(store).await?,
+            created_buckets: buckets::restore_lost(store).await?,
             skipped_open_batches: self.skips_open_batches,
             was_outdated: self.marker.is_some(),
             ..RebuildReport::default()
         };
         let rescued = match &self.marker {
-            Some(marker) => rebuild_outdated::rescue_parts(storage, marker).await,
+            Some(marker) => outdated_catalog::rescue_parts(storage, marker).await,
             None => quarantine::add_aborted_parts(storage).await,
         };
         match rescued {
@@ -179,11 +186,11 @@ impl RebuildRun {
             self.decide_page(storage, rows, &mut report).await?;
         }
         if let Some(marker) = &self.marker {
-            report.disabled_lifecycles = rebuild_outdated::disable_lifecycle(store).await?;
+            report.disabled_lifecycles = outdated_catalog::disable_lifecycle(store).await?;
             if !self.skips_open_batches && !self.is_partial && !report.has_left_objects() {
                 #[cfg(test)]
                 if dulse_s3_store::flaw::Flaw::RestorableGarbage.is_active() {
-                    rebuild_outdated::rescue_garbage(
+                    outdated_catalog::rescue_garbage(
                         storage,
                         &QUEUES.map(Table::prefix),
                         |_, _| true,
@@ -191,7 +198,7 @@ impl RebuildRun {
                     .await?;
                 }
                 report.quarantined_garbage = retained::retain_queued(storage).await?;
-                rebuild_outdated::remove_marker(store, marker).await?;
+                outdated_catalog::remove_marker(store, marker).await?;
             }
         }
         // A salvage may have dropped rows that the counters include.
@@ -228,7 +235,7 @@ impl RebuildRun {
             None => vec![keys::retained_garbage()],
         };
         let matches = |_: &Garbage, needles: &[Needle]| needles.iter().any(is_named);
-        rebuild_outdated::rescue_garbage(storage, &prefixes, matches).await
+        outdated_catalog::rescue_garbage(storage, &prefixes, matches).await
     }
 
     async fn decide_page(
@@ -244,13 +251,12 @@ impl RebuildRun {
         let mut keys: Vec<Vec<Candidate<'_>>> =
             by_key.values().map(|rows| Candidate::newest_first(rows)).collect();
         if !self.restores_nothing {
-            keys = filter_map(keys, |key| rebuild_adoption::assemble_key(storage, key)).await?;
+            keys = filter_map(keys, |key| adoption::assemble_key(storage, key)).await?;
             let complete = keys.iter().flatten().filter_map(Candidate::record_if_complete);
             let created = self.prepare_buckets(&storage.store, complete.collect()).await?;
             report.created_buckets.extend(created);
         }
-        let outcomes =
-            filter_map(keys, |key| rebuild_adoption::decide_key(storage, key, self.choices()));
+        let outcomes = filter_map(keys, |key| adoption::decide_key(storage, key, self.choices()));
         for (name, outcome) in outcomes.await?.into_iter().flatten() {
             report.record(name, outcome);
         }
@@ -272,7 +278,7 @@ impl RebuildRun {
             }
             if let Some(needs) =
                 records.iter().map(|record| RequiredSettings::of(&record.object)).max()
-                && rebuild_buckets::ensure(store, name, needs).await?
+                && buckets::ensure(store, name, needs).await?
             {
                 created.push(name.to_owned());
             }
