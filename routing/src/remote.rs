@@ -9,6 +9,7 @@ use axum::{
 use dulse_catalog::Catalog;
 use dulse_client::{Client, ClusterHealth, S3Catalog};
 use dulse_process::{Exit, one_line};
+use dulse_protocol::status::GATEWAY_MASTER_SILENCE_MS;
 use dulse_s3::{GatewayConfig, HttpTransport};
 use dulse_shared::{
     net::{
@@ -33,9 +34,6 @@ const POLL_INTERVAL: Duration = Duration::from_secs(10);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// How often a request without a response checks whether its server was declared dead.
 const OVERDUE_INTERVAL: Duration = Duration::from_millis(250);
-/// How long a master may fail to respond to the leader before it counts as dead. Volume servers
-/// have the same limit.
-const MASTER_SILENCE_MS: u64 = 2_000;
 
 /// A pool of servers that can each serve or forward any request. A volume's primary is tried first
 /// if it is known. Otherwise the first server is used until it is unreachable.
@@ -260,7 +258,8 @@ fn volume_ports(health: &ClusterHealth) -> Vec<ServerPorts> {
 /// `health` comes from the leader, which alone knows when it last heard from each.
 fn dead_masters(health: &ClusterHealth) -> Vec<String> {
     let others = health.masters.iter().filter(|master| health.is_leader && !master.is_this_one);
-    let silent = others.filter(|master| master.heard_ms.is_none_or(|ms| ms >= MASTER_SILENCE_MS));
+    let silent =
+        others.filter(|master| master.heard_ms.is_none_or(|ms| ms >= GATEWAY_MASTER_SILENCE_MS));
     silent.filter_map(|master| Some(master_address(&master.address).ok()?.cluster())).collect()
 }
 

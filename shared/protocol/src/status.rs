@@ -9,8 +9,15 @@ use dulse_shared::wire::{
 };
 use serde::{Deserialize, Serialize};
 
-/// How long a master may fail to respond to the leader before it counts as unreachable.
+/// How long a master may fail to respond to the leader before it is reported as unreachable. This
+/// is the longest of the three limits, because a short delay must not alarm an operator.
 const MASTER_SILENCE_MS: u64 = 3_000;
+/// The silence from which a gateway stops waiting for a master. It is shorter, because a client's
+/// request waits meanwhile. Volume servers have the same limit.
+pub const GATEWAY_MASTER_SILENCE_MS: u64 = MASTER_SILENCE_MS * 2 / 3;
+/// The longest silence of a voter that is relied on while another master moves. It is the shortest,
+/// because relying on a dead voter loses the quorum, while doubting a live one only delays the move.
+pub const QUORUM_MASTER_SILENCE_MS: u64 = MASTER_SILENCE_MS / 2;
 
 /// The notices that need an operator although the cluster is healthy: a second copy of the data
 /// falls behind, or clients will soon be refused.

@@ -11,6 +11,7 @@ use dulse_master_core::cluster::{
     Cluster,
     boards::{Colocation, Colocations, MasterMovePermit},
 };
+use dulse_protocol::status::QUORUM_MASTER_SILENCE_MS;
 use dulse_shared::{
     id::ServerId,
     net::{address::ServerAddress, peer::PeerClient, public_url::host_of},
@@ -30,8 +31,6 @@ pub const REQUEST_LIMIT: Duration = Duration::from_secs(2);
 /// How long a permission to move a master lasts without renewal. The moving process renews it every
 /// second.
 const PERMISSION_LIMIT: Duration = Duration::from_secs(10);
-/// The longest that a voter may have been silent and still be relied on for the quorum.
-const MAX_SILENCE_MS: u64 = 1_500;
 /// The smallest number of voters that still has a quorum while one of them is moving.
 const MIN_VOTERS: usize = 3;
 /// How long a drain retries before it reports that a master's move is blocked. By then a moving
@@ -171,7 +170,7 @@ fn readiness(cluster: &Cluster, address: &str, masters: &[MasterReport]) -> Move
 fn readiness_of_others(address: &str, masters: &[MasterReport]) -> MoveReadiness {
     let others = || masters.iter().filter(|master| master.address != address);
     let is_heard = |master: &MasterReport| {
-        master.is_this_one || master.heard_ms.is_some_and(|ms| ms <= MAX_SILENCE_MS)
+        master.is_this_one || master.heard_ms.is_some_and(|ms| ms <= QUORUM_MASTER_SILENCE_MS)
     };
     if others().any(|master| master.role == MasterRole::Learner && is_heard(master)) {
         MoveReadiness::Later
