@@ -240,7 +240,7 @@ fn master_ports(named: &[String], health: &ClusterHealth) -> Vec<ServerPorts> {
 }
 
 fn volume_ports(health: &ClusterHealth) -> Vec<ServerPorts> {
-    let alive = health.servers.iter().filter(|server| server.state == "alive");
+    let alive = health.servers.iter().filter(|server| server.is_alive());
     let ports = alive.map(|server| ServerPorts {
         public: server.public_url.clone(),
         cluster: Some(server.cluster_url.clone()),
@@ -267,7 +267,7 @@ fn dead_masters(health: &ClusterHealth) -> Vec<String> {
 /// same address.
 fn dead_volume_servers(health: &ClusterHealth) -> Vec<String> {
     let (running, dead): (Vec<_>, Vec<_>) =
-        health.servers.iter().partition(|server| ["alive", "stopping"].contains(&&*server.state));
+        health.servers.iter().partition(|server| server.is_running());
     let ports = dead.into_iter().map(|server| server.cluster_url.clone());
     ports.filter(|port| running.iter().all(|server| server.cluster_url != *port)).collect()
 }

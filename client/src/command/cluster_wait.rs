@@ -105,7 +105,7 @@ fn unreachable(health: &ClusterHealth) -> usize {
         health.findings.iter().filter(|it| it.code == FindingCode::ServerUnreachable.as_str());
     let is_named =
         |url: &str| findings.clone().any(|it| it.sentence.split(' ').any(|word| word == url));
-    health.servers.iter().filter(|it| it.state == "alive" && is_named(&it.url)).count()
+    health.servers.iter().filter(|it| it.is_alive() && is_named(&it.url)).count()
 }
 
 #[cfg(test)]

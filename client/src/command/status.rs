@@ -6,7 +6,10 @@ use dulse_client_core::{
     error::ClientError,
     files::client::Client,
 };
-use dulse_protocol::status::{DestinationKind, DestinationStatus, HealthState, Safety};
+use dulse_protocol::{
+    server_state::ServerState,
+    status::{DestinationKind, DestinationStatus, HealthState, Safety},
+};
 use dulse_shared::{
     plural::counted,
     size::ByteSize,
@@ -73,10 +76,12 @@ fn render(status: &HealthReport) -> String {
     add_masters(&mut text, &health.masters, unreachable_masters);
     let servers = health.servers.iter().map(|server| {
         let [url, data_center, rack, state, mut volumes] = server_row(server);
-        if server.volumes == 0 && server.state == "gone" && unreported_servers.contains(&url) {
+        let gone = ServerState::Gone;
+        if server.volumes == 0 && server.state == gone.as_str() && unreported_servers.contains(&url)
+        {
             "unknown".clone_into(&mut volumes);
         }
-        [url, data_center, rack, state.replacen("gone", "unreachable", 1), volumes]
+        [url, data_center, rack, state.replacen(gone.as_str(), gone.words(), 1), volumes]
     });
     let head = ["SERVER", "DATA CENTER", "RACK", "STATE", "VOLUMES"];
     add_table(&mut text, head, servers.collect());

@@ -15,6 +15,7 @@ pub mod legacy_heartbeat;
 pub mod marks;
 pub mod needle_restore;
 pub mod replicas;
+pub mod server_state;
 pub mod staging;
 pub mod status;
 pub mod wrong_port;

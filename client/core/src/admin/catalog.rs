@@ -83,7 +83,7 @@ impl S3Catalog {
     ) -> Result<Vec<VolumeHolders>, ClientError> {
         let mut held: BTreeMap<VolumeId, Vec<Replica>> = BTreeMap::new();
         for server in self.0.health().await?.servers {
-            if server.state != "alive" {
+            if !server.is_alive() {
                 continue;
             }
             let address = server.cluster_url;

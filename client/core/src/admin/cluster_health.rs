@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use dulse_protocol::status::{DestinationStatus, FindingSummary, HealthState, Safety, Space};
+use dulse_protocol::{
+    server_state::ServerState,
+    status::{DestinationStatus, FindingSummary, HealthState, Safety, Space},
+};
 use dulse_shared::{
     net::{
         address::is_loopback,
@@ -173,6 +176,18 @@ pub struct HealthyServer {
 }
 
 impl HealthyServer {
+    /// Whether the server takes new requests.
+    #[doc(hidden)]
+    pub fn is_alive(&self) -> bool {
+        self.state == ServerState::Alive.as_str()
+    }
+
+    /// Whether the server still responds: it is alive, or finishes its requests before it stops.
+    #[doc(hidden)]
+    pub fn is_running(&self) -> bool {
+        self.is_alive() || self.state == ServerState::Stopping.as_str()
+    }
+
     /// Whether a lookup result refers to this server. Allows for a lookup having replaced a
     /// loopback host with the host of the request.
     #[doc(hidden)]
@@ -194,7 +209,7 @@ impl ClusterHealth {
 
     /// The number of volume servers in the state `alive`.
     pub fn alive(&self) -> usize {
-        self.servers.iter().filter(|server| server.state == "alive").count()
+        self.servers.iter().filter(|server| server.is_alive()).count()
     }
 }
 

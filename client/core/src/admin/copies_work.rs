@@ -82,13 +82,14 @@ impl Client {
         let mut found = Comparison::default();
         let mut readings = Vec::new();
         for server in self.health().await?.servers {
+            let is_alive = server.is_alive();
             let mut reading = NeedleCursor {
                 cluster_url: server.cluster_url,
                 read: BTreeMap::new(),
                 next: NeedleKey::new(1),
                 condition: Condition::default(),
             };
-            if server.state == "alive" && self.fetch_page(volume, &mut reading).await? {
+            if is_alive && self.fetch_page(volume, &mut reading).await? {
                 found.copies.push((server.url, reading.condition, 0));
                 readings.push(reading);
             }

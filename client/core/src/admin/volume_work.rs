@@ -146,7 +146,7 @@ impl<W: VolumeWork> Work<W> {
             if sharing(&server.public_url) > 1 {
                 server.public_url.clone_from(&server.url);
             }
-            if server.state == "alive" {
+            if server.is_alive() {
                 this.ask(server, request).await?;
             } else if !this.missing.contains(&server.url) {
                 this.missing.push(server.public_url);

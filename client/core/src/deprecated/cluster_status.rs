@@ -152,7 +152,7 @@ impl Client {
     #[deprecated(note = "use `Client::health`")]
     pub async fn status(&self) -> Result<ClusterStatus, ClientError> {
         let mut health = self.health().await?;
-        health.servers.retain(is_connected);
+        health.servers.retain(HealthyServer::is_running);
         health.servers.sort_by(|a, b| a.public_url.cmp(&b.public_url));
         Ok(ClusterStatus::gather(self, &health).await)
     }
@@ -163,7 +163,7 @@ impl ClusterStatus {
     pub(super) async fn gather(client: &Client, health: &ClusterHealth) -> Self {
         let peers = health.masters.iter().filter(|master| !master.is_this_one);
         let peers = peers.map(public_address).collect();
-        let connected = health.servers.iter().filter(|server| is_connected(server));
+        let connected = health.servers.iter().filter(|server| server.is_running());
         let free_slots =
             connected.map(|server| server.free_slots).fold(0, i64::saturating_add_unsigned);
         let requests = stream::iter(health.servers.clone()).map(|server| query(client, server));
@@ -202,12 +202,8 @@ impl VolumeState {
     }
 }
 
-fn is_connected(server: &HealthyServer) -> bool {
-    matches!(server.state.as_str(), "alive" | "stopping")
-}
-
 async fn query(client: &Client, server: HealthyServer) -> ServerStatus {
-    let response: Result<StatusResponse, String> = if is_connected(&server) {
+    let response: Result<StatusResponse, String> = if server.is_running() {
         let response = client.http().fetch(&server.public_url, "/status", STATUS_TIMEOUT).await;
         response.map_err(|error| error.to_string())
     } else {

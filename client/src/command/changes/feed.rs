@@ -150,7 +150,7 @@ impl<'a> Feed<'a> {
         self.servers.lock().asked_at = Some(Instant::now());
         let health = self.client.health().await;
         let health = health.map_err(|error| FeedError::Unavailable(error.to_string()))?;
-        let alive = health.servers.into_iter().filter(|server| server.state == "alive");
+        let alive = health.servers.into_iter().filter(|server| server.is_alive());
         let mut alive: Vec<String> = alive.map(|server| server.public_url).collect();
         let mut servers = self.servers.lock();
         alive.sort_by_cached_key(|server| {

@@ -4,6 +4,7 @@ use dulse_master_core::{
     http::{state::HttpState, view::ClusterDetails},
     topology::host_of,
 };
+use dulse_protocol::server_state::ServerState;
 use dulse_shared::{
     net::address::ServerAddress,
     wire::{MasterReport, MasterRole},
@@ -42,7 +43,8 @@ pub(super) fn master_rows(state: &HttpState, information: &ClusterDetails) -> Ve
         let host = host_of(&report.address);
         let mut beside =
             information.servers.iter().filter(|it| host_of(&it.url) == host).peekable();
-        let is_stopped = beside.peek().is_some() && beside.all(|server| server.state == "stopped");
+        let is_stopped =
+            beside.peek().is_some() && beside.all(|server| server.state == ServerState::Stopped);
         MasterRow {
             absence: if is_stopped { "stopped" } else { "unreachable" },
             report: report.clone(),

@@ -15,6 +15,7 @@ use dulse_master_core::http::{
     state::HttpState,
     view::{ClusterDetails, ServerView, health_view},
 };
+use dulse_protocol::server_state::ServerState;
 use dulse_shared::net::{
     pages::{PageFrame, page},
     table::Table,
@@ -45,15 +46,15 @@ struct ServersPage {
 
 impl ServerRow {
     pub(super) fn is_up(&self) -> bool {
-        self.server.is_alive && self.server.state != "unreachable"
+        self.server.is_alive && self.server.state != ServerState::Unreachable
     }
 
     /// Why the server needs attention, in a word or two, or `None` if it does not. A drain is planned
     /// work, and needs none.
     pub(super) fn trouble(&self) -> Option<&'static str> {
         let ServerView { state, dirs, plan, drain, .. } = &self.server;
-        if *state != "alive" {
-            Some(self.server.state_words())
+        if *state != ServerState::Alive {
+            Some(state.words())
         } else if dirs.iter().any(|dir| dir.trouble.is_some()) {
             Some("disk failed")
         } else if dirs.iter().any(|dir| dir.is_low) {
@@ -96,6 +97,7 @@ pub(super) async fn as_page(State(state): State<HttpState>, uri: Uri, headers: H
     let has_locations = rows.iter().any(|row| !row.server.location.is_empty());
     let table = Table::new(rows, &[], &uri, |row| {
         let ServerView { url, state, plan, location, version, .. } = &row.server;
+        let state = state.as_str();
         let trouble = row.trouble().unwrap_or_default();
         format!("{url} {state} {trouble} {plan} {location} {version}")
     });

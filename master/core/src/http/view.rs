@@ -5,7 +5,10 @@ mod volumes;
 use std::collections::BTreeMap;
 
 use dulse_master_raft::{cluster_state::ClusterState, finding::Finding, raft::Leadership};
-use dulse_protocol::status::{DestinationStatus, Safety, Space};
+use dulse_protocol::{
+    server_state::ServerState,
+    status::{DestinationStatus, Safety, Space},
+};
 use dulse_shared::{
     clock::Clock,
     id::{ClusterId, ServerId},
@@ -142,8 +145,7 @@ pub struct ServerView {
     pub is_alive: bool,
     /// Deprecated in favour of `state`.
     is_stopping: bool,
-    /// The server's state: `alive`, `unreachable`, `stopping`, `stopped` or `gone`.
-    pub state: &'static str,
+    pub state: ServerState,
     /// A description of the server's drain or maintenance period, or an empty string if it has
     /// neither.
     pub plan: String,
@@ -308,11 +310,11 @@ fn server_views(replicated: &ClusterState, topology: &Topology, clock: &Clock) -
         is_alive: server.is_alive,
         is_stopping: server.stopping,
         state: match (server.is_alive, server.stopping) {
-            (true, false) if server.is_avoided => "unreachable",
-            (true, false) => "alive",
-            (true, true) => "stopping",
-            (false, true) => "stopped",
-            (false, false) => "gone",
+            (true, false) if server.is_avoided => ServerState::Unreachable,
+            (true, false) => ServerState::Alive,
+            (true, true) => ServerState::Stopping,
+            (false, true) => ServerState::Stopped,
+            (false, false) => ServerState::Gone,
         },
         shares_address: !server.is_alive
             && topology.servers().any(|other| other.id != server.id && other.url == server.url),
@@ -360,11 +362,6 @@ impl EventView {
 }
 
 impl ServerView {
-    /// The server's state, in the word that is also used for masters and gateways.
-    pub fn state_words(&self) -> &'static str {
-        if self.state == "gone" { "unreachable" } else { self.state }
-    }
-
     /// The age of the server's last heartbeat, in words.
     pub fn last_contact(&self) -> String {
         if !self.has_reported {
