@@ -240,6 +240,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "staging",
             "disk_progress",
             "marks",
+            "inventory",
             "server_state",
             "status",
         ],

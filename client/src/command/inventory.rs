@@ -1,9 +1,8 @@
 //! The disk usage, gateways and versions in `dulse status`.
 
 use chrono::DateTime;
-use dulse_client_core::admin::inventory::{
-    DiskUsage, Gateway, Inventory, Process, ServerUsage, Usage,
-};
+use dulse_client_core::admin::inventory::Inventory;
+use dulse_protocol::inventory::{DiskUsage, GatewayStatus, Process, ServerUsage, Usage};
 use dulse_shared::size::ByteSize;
 
 use super::table::add_table;
@@ -34,7 +33,7 @@ fn usage_row(server: &ServerUsage) -> [String; 5] {
     [server.address.clone(), live, garbage, trash, free]
 }
 
-fn gateway_row(gateway: &Gateway) -> [String; 5] {
+fn gateway_row(gateway: &GatewayStatus) -> [String; 5] {
     [
         gateway.address.clone(),
         if gateway.is_alive { "alive" } else { "unreachable" }.to_owned(),
@@ -45,12 +44,12 @@ fn gateway_row(gateway: &Gateway) -> [String; 5] {
 }
 
 fn version_row(process: &Process) -> [String; 4] {
-    let expiry =
-        process.certificate_expires_at_secs.and_then(|secs| DateTime::from_timestamp(secs, 0));
+    let expiry = process.info.certificate_expires_at_secs;
+    let expiry = expiry.and_then(|secs| DateTime::from_timestamp(secs.try_into().ok()?, 0));
     [
         process.role.clone(),
         process.address.clone(),
-        process.version.as_deref().unwrap_or("unknown").to_owned(),
+        process.info.version.as_deref().unwrap_or("unknown").to_owned(),
         expiry.map_or_else(|| "-".to_owned(), |at| at.format("%F %R UTC").to_string()),
     ]
 }

@@ -10,6 +10,7 @@ pub mod call;
 pub mod coding_poll;
 pub mod disk_progress;
 pub mod heartbeat;
+pub mod inventory;
 pub mod json_request;
 pub mod legacy_heartbeat;
 pub mod marks;

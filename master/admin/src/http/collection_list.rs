@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use askama::Template;
 use axum::{extract::State, http::Uri};
 use dulse_master_core::http::{
-    disk_usage::DiskUsage, params::Params, render::Reply, state::HttpState, view::all_volumes,
+    disk_usage::DiskUsageView, params::Params, render::Reply, state::HttpState, view::all_volumes,
 };
 use dulse_shared::net::{
     pages::{PageFrame, page},
@@ -80,7 +80,7 @@ fn list(state: &HttpState) -> CollectionList {
         sum.live_bytes += volume.live_bytes;
         sum.garbage_bytes += volume.garbage_bytes;
     }
-    let trash_bytes = DiskUsage::of(&state.cluster).total.trash_bytes;
+    let trash_bytes = DiskUsageView::of(&state.cluster).usage.total.trash_bytes;
     CollectionList { collections: by_name.into_values().collect(), trash_bytes }
 }
 

@@ -36,7 +36,7 @@ impl Machine<'_> {
     fn condition(&self) -> MachineCondition {
         let masters = self.masters.iter().map(|master| master.is_up);
         let servers = self.servers.iter().map(|server| server.is_up());
-        let gateways = self.gateways.iter().map(|gateway| gateway.is_alive);
+        let gateways = self.gateways.iter().map(|gateway| gateway.status.is_alive);
         let mut are_up: Vec<bool> = masters.chain(servers).collect();
         // A gateway's silence is noticed last, so it decides only for a machine without other roles.
         if are_up.is_empty() {
@@ -98,7 +98,7 @@ pub(super) fn machines<'a>(
         by_host.entry(host_of(&row.server.url)).or_default().servers.push(row);
     }
     for gateway in &information.gateways {
-        by_host.entry(host_of(&gateway.address)).or_default().gateways.push(gateway);
+        by_host.entry(host_of(&gateway.status.address)).or_default().gateways.push(gateway);
     }
     for process in &information.versions {
         if let Some(machine) = by_host.get_mut(host_of(&process.address)) {
@@ -107,7 +107,7 @@ pub(super) fn machines<'a>(
     }
     let mut machines = Vec::new();
     for (host, mut machine) in by_host {
-        machine.gateways.sort_by_key(|gateway| gateway.is_alive);
+        machine.gateways.sort_by_key(|gateway| gateway.status.is_alive);
         machines.push(Machine { host, ..machine });
     }
     // The length puts `node9` before `node10`.

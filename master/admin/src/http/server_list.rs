@@ -10,12 +10,11 @@ use axum::{
 };
 use dulse_master_core::http::{
     client_location::adapt_to_client,
-    disk_usage::Usage,
     render::Reply,
     state::HttpState,
     view::{ClusterDetails, ServerView, health_view},
 };
-use dulse_protocol::server_state::ServerState;
+use dulse_protocol::{inventory::Usage, server_state::ServerState};
 use dulse_shared::net::{
     pages::{PageFrame, page},
     table::Table,
@@ -78,8 +77,9 @@ pub(super) fn take_rows(
     headers: &HeaderMap,
 ) -> Vec<ServerRow> {
     adapt_to_client(&mut information.servers, headers);
+    let servers = &information.disk_usage.usage.servers;
     let usages: HashMap<&str, Usage> =
-        information.disk_usage.servers.iter().map(|it| (it.address.as_str(), it.usage)).collect();
+        servers.iter().map(|it| (it.address.as_str(), it.usage)).collect();
     let row = |server: ServerView| ServerRow {
         page: state.relay.http.url(&server.public_url, "/ui"),
         usage: usages.get(server.url.as_str()).copied().filter(|_| server.is_alive),

@@ -11,7 +11,8 @@ impl Cluster {
             return name;
         }
         let masters = self.log.masters().into_iter().map(|master| master.address);
-        let gateways = self.gateways.views(self.clock.boot()).into_iter().map(|it| it.address);
+        let gateways =
+            self.gateways.views(self.clock.boot()).into_iter().map(|it| it.status.address);
         // A master's address may end with its cluster port.
         let is_named = |address: String| {
             address.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))

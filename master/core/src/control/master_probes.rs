@@ -3,13 +3,14 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use dulse_protocol::inventory::ProcessInfo;
 use dulse_shared::net::{
     address::ServerAddress,
     peer::{PeerClient, PeerError},
 };
 use futures_util::future::join_all;
 
-use crate::cluster::{Cluster, activity::Activity, boards::ProcessInfo};
+use crate::cluster::{Cluster, activity::Activity};
 
 /// `GET` on a master's cluster port. Returns its [`ProcessInfo`].
 pub(crate) const PROCESS_ROUTE: &str = "/process";

@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
+use dulse_protocol::inventory::{Process, ProcessInfo};
 use dulse_shared::{net::pages::in_words, plural::listed, wire::FindingCode};
-use serde::Serialize;
 
 use super::Report;
-use crate::cluster::{Cluster, boards::ProcessInfo};
+use crate::cluster::Cluster;
 
 /// How long before a certificate expires the warning begins. By then the automatic renewal of a
 /// 90-day certificate is overdue, and there is still time to renew it by hand.
@@ -15,21 +15,13 @@ const WARNING_SECS: u64 = 14 * 24 * 3_600;
 /// The maximum number of servers that one message names.
 const MAX_NAMED: usize = 6;
 
-#[derive(Serialize)]
-pub struct Process {
-    pub role: &'static str,
-    pub address: String,
-    #[serde(flatten)]
-    pub info: ProcessInfo,
-}
-
 /// Lists all masters, and the running volume servers and gateways. Do not call it inside
 /// [`Cluster::read`].
 pub(crate) fn list(cluster: &Cluster) -> Vec<Process> {
     let mut all = Vec::new();
     for master in cluster.log.masters() {
         all.push(Process {
-            role: "master",
+            role: "master".to_owned(),
             info: cluster.masters.info(&master),
             address: master.address,
         });
@@ -40,12 +32,20 @@ pub(crate) fn list(cluster: &Cluster) -> Vec<Process> {
                 version: Some(server.version.clone()),
                 certificate_expires_at_secs: server.details.certificate_expires_at_secs,
             };
-            all.push(Process { role: "volume server", address: server.url.clone(), info });
+            all.push(Process {
+                role: "volume server".to_owned(),
+                address: server.url.clone(),
+                info,
+            });
         }
     });
     let gateways = cluster.gateways.views(cluster.clock.boot());
-    for gateway in gateways.into_iter().filter(|gateway| gateway.is_alive) {
-        all.push(Process { role: "gateway", address: gateway.address, info: gateway.info });
+    for gateway in gateways.into_iter().filter(|gateway| gateway.status.is_alive) {
+        all.push(Process {
+            role: "gateway".to_owned(),
+            address: gateway.status.address,
+            info: gateway.info,
+        });
     }
     all
 }
@@ -83,7 +83,7 @@ mod tests {
     fn a_certificate_is_a_notice_for_two_weeks_and_then_a_finding() {
         let expiry = 2 * WARNING_SECS;
         let info = ProcessInfo { version: None, certificate_expires_at_secs: Some(expiry) };
-        let processes = [Process { role: "master", address: "a:9333".to_owned(), info }];
+        let processes = [Process { role: "master".to_owned(), address: "a:9333".to_owned(), info }];
         let counts = [WARNING_SECS, WARNING_SECS + 1, expiry, expiry + 1].map(|now_secs| {
             let mut report = Report::default();
             examine(&mut report, &processes, now_secs);

@@ -13,7 +13,7 @@ use axum::{
     routing::{any, get, post},
 };
 use dulse_master_raft::cluster_state::desired::DefaultReplication;
-use dulse_protocol::{call::serve_calls, json_request::JsonRequest};
+use dulse_protocol::{call::serve_calls, inventory::ProcessInfo, json_request::JsonRequest};
 use dulse_shared::{
     net::{address::ServerAddress, gateway::gateway_routes},
     wire::{
@@ -34,7 +34,6 @@ use crate::{
         Assignment,
         forward::{self, ASSIGN, AssignCall, GROW, GrowCall, Grown},
     },
-    cluster::boards::ProcessInfo,
     control::master_probes::PROCESS_ROUTE,
     convergence::DEFAULT_REPLICATION_ROUTE,
     health::{ASSESSMENT_ROUTE, Assessment, ROUTINE_QUERY},

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use dulse_protocol::inventory::{DiskUsage, ServerUsage, Usage};
 use serde::Serialize;
 
 use crate::{
@@ -9,27 +10,11 @@ use crate::{
     topology::{VolumeServer, host_of},
 };
 
-/// Disk usage by category, in bytes on disk, so every replica counts.
-#[derive(Clone, Copy, Default, Serialize)]
-pub struct Usage {
-    /// The bytes of live needles, plus the full size of shards and stubs.
-    pub live_bytes: u64,
-    pub garbage_bytes: u64,
-    pub trash_bytes: u64,
-    pub(super) free_bytes: u64,
-}
-
+/// The cluster's disk usage, with what only the pages need.
 #[derive(Serialize)]
-pub struct ServerUsage {
-    pub address: String,
+pub struct DiskUsageView {
     #[serde(flatten)]
-    pub usage: Usage,
-}
-
-#[derive(Serialize)]
-pub struct DiskUsage {
-    pub total: Usage,
-    pub servers: Vec<ServerUsage>,
+    pub usage: DiskUsage,
     /// The total size of the servers' file systems.
     #[serde(skip)]
     size_bytes: u64,
@@ -43,7 +28,7 @@ pub struct Segment {
     pub width: u128,
 }
 
-impl DiskUsage {
+impl DiskUsageView {
     pub fn of(cluster: &Cluster) -> Self {
         let survey = cluster.coding.survey();
         cluster.read(|_, topology| {
@@ -54,20 +39,20 @@ impl DiskUsage {
             let mut servers = Vec::new();
             for server in alive {
                 let usage =
-                    Usage::of(server, survey.shard_bytes.get(&server.id).copied().unwrap_or(0));
+                    usage_of(server, survey.shard_bytes.get(&server.id).copied().unwrap_or(0));
                 total.live_bytes = total.live_bytes.saturating_add(usage.live_bytes);
                 total.garbage_bytes = total.garbage_bytes.saturating_add(usage.garbage_bytes);
                 total.trash_bytes = total.trash_bytes.saturating_add(usage.trash_bytes);
                 servers.push(ServerUsage { address: server.url.clone(), usage });
             }
-            Self { total, servers, size_bytes }
+            Self { usage: DiskUsage { total, servers }, size_bytes }
         })
     }
 
     /// The segments of the cluster's disk usage bar. They cover the whole file systems, as each
     /// server's bar does.
     pub fn segments(&self) -> [Segment; 5] {
-        let Usage { live_bytes, garbage_bytes, trash_bytes, free_bytes } = self.total;
+        let Usage { live_bytes, garbage_bytes, trash_bytes, free_bytes } = self.usage.total;
         let known = [live_bytes, garbage_bytes, trash_bytes, free_bytes];
         let parts = [
             ("Live", live_bytes),
@@ -87,23 +72,21 @@ impl DiskUsage {
     }
 }
 
-impl Usage {
-    fn of(server: &VolumeServer, shard_bytes: u64) -> Self {
-        let mut live_bytes = shard_bytes;
-        let mut garbage_bytes = 0_u64;
-        for report in server.volumes.values() {
-            // A stub's needle figures describe the data in the shards, so count its file size
-            // instead.
-            if report.logical_bytes() > report.size_bytes {
-                live_bytes = live_bytes.saturating_add(report.size_bytes);
-            } else {
-                live_bytes = live_bytes.saturating_add(report.live_bytes);
-                garbage_bytes = garbage_bytes.saturating_add(report.garbage_bytes);
-            }
+fn usage_of(server: &VolumeServer, shard_bytes: u64) -> Usage {
+    let mut live_bytes = shard_bytes;
+    let mut garbage_bytes = 0_u64;
+    for report in server.volumes.values() {
+        // A stub's needle figures describe the data in the shards, so count its file size
+        // instead.
+        if report.logical_bytes() > report.size_bytes {
+            live_bytes = live_bytes.saturating_add(report.size_bytes);
+        } else {
+            live_bytes = live_bytes.saturating_add(report.live_bytes);
+            garbage_bytes = garbage_bytes.saturating_add(report.garbage_bytes);
         }
-        let trash_bytes = server.details.trash_bytes;
-        Self { live_bytes, garbage_bytes, trash_bytes, free_bytes: free_bytes(&[server]) }
     }
+    let trash_bytes = server.details.trash_bytes;
+    Usage { live_bytes, garbage_bytes, trash_bytes, free_bytes: free_bytes(&[server]) }
 }
 
 fn free_bytes(servers: &[&VolumeServer]) -> u64 {

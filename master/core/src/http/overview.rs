@@ -73,7 +73,7 @@ impl Overview {
             .saturating_add(layouts.capacity.writable_bytes);
         let left_bytes = usable.bytes.min(in_slots);
         let gateways = cluster.gateways.views(cluster.clock.boot());
-        let gateways_up = gateways.iter().filter(|gateway| gateway.is_alive).count();
+        let gateways_up = gateways.iter().filter(|gateway| gateway.status.is_alive).count();
         let is_s3_stale = assessment.notices.iter().any(|it| it.is(FindingCode::S3StatusStale));
         let is_full = assessment.health.count(FindingCode::Full) > 0;
         let is_left_known = left_bytes > 0 || is_full;

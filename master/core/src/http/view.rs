@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use dulse_master_raft::{cluster_state::ClusterState, finding::Finding, raft::Leadership};
 use dulse_protocol::{
+    inventory::Process,
     server_state::ServerState,
     status::{DestinationStatus, Safety, Space},
 };
@@ -25,15 +26,10 @@ use serde::Serialize;
 
 use self::volumes::count_by_state;
 pub use self::volumes::{VolumeView, all_volumes, collection_label, volume_view};
-use super::{disk_usage::DiskUsage, overview::Overview, state::HttpState, status};
+use super::{disk_usage::DiskUsageView, overview::Overview, state::HttpState, status};
 use crate::{
     cluster::boards::{EventScope, GatewayView, NumberedEvent},
-    health::{
-        Assessment, Health, Tolerance, absences,
-        drains::DrainStage,
-        moves,
-        processes::{self, Process},
-    },
+    health::{Assessment, Health, Tolerance, absences, drains::DrainStage, moves, processes},
     placement::{has_left, is_forgotten},
     plan::admission::{Admission, plan_admission},
     topology::{Topology, VolumeServer},
@@ -103,7 +99,7 @@ pub struct ClusterDetails {
     pub mirrors: Vec<DestinationStatus>,
     pub erasure_coding: CodingStatus,
     pub tolerance: Tolerance,
-    pub disk_usage: DiskUsage,
+    pub disk_usage: DiskUsageView,
     pub gateways: Vec<GatewayView>,
     pub versions: Vec<Process>,
 }
@@ -243,7 +239,7 @@ impl ClusterDetails {
             mirrors: assessment.mirrors.clone(),
             erasure_coding: assessment.erasure_coding.clone(),
             tolerance: assessment.tolerance,
-            disk_usage: DiskUsage::of(&state.cluster),
+            disk_usage: DiskUsageView::of(&state.cluster),
             gateways: state.cluster.gateways.views(state.cluster.clock.boot()),
             versions: processes::list(&state.cluster),
         }

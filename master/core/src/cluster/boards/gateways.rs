@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use dulse_protocol::inventory::{GatewayStatus, ProcessInfo};
 use dulse_shared::{
     clock::BootTime,
     traffic::Traffic,
@@ -15,7 +16,7 @@ use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::sync::oneshot;
 
-use super::{command_lines::CommandLogQueue, masters::ProcessInfo};
+use super::command_lines::CommandLogQueue;
 
 /// The silence after which a gateway is considered down. A gateway reports every second, or every
 /// three while another master does not respond.
@@ -28,16 +29,13 @@ const MAX_GATEWAYS: usize = 1_000;
 /// gateway a catalog read.
 const MAX_CHECKS: usize = 64;
 
+/// A gateway in the health report. `dulse status` reads only its `status`.
 #[derive(Serialize)]
 pub struct GatewayView {
-    pub address: String,
-    pub is_alive: bool,
+    #[serde(flatten)]
+    pub status: GatewayStatus,
     #[serde(flatten)]
     pub info: ProcessInfo,
-    /// The number of requests since the gateway started. The error counts cover the same period.
-    pub requests: u64,
-    pub client_errors: u64,
-    pub server_errors: u64,
     pub heard_secs_ago: u64,
 }
 
@@ -170,21 +168,27 @@ impl GatewayBoard {
     /// Returns the gateways that have reported recently, sorted by address.
     pub(crate) fn views(&self, now: BootTime) -> Vec<GatewayView> {
         let view = |(report, heard): &(GatewayReport, BootTime)| GatewayView {
-            address: bounded_sentence(&report.address),
-            is_alive: now.since(*heard) < SILENCE_LIMIT,
+            status: GatewayStatus {
+                address: bounded_sentence(&report.address),
+                is_alive: now.since(*heard) < SILENCE_LIMIT,
+                requests: requests(&report.traffic),
+                client_errors: report.client_errors,
+                server_errors: report
+                    .traffic
+                    .reads
+                    .errors
+                    .saturating_add(report.traffic.writes.errors),
+            },
             info: ProcessInfo {
                 version: Some(bounded_sentence(&report.version)),
                 certificate_expires_at_secs: report.certificate_expires_at_secs,
             },
-            requests: requests(&report.traffic),
-            client_errors: report.client_errors,
-            server_errors: report.traffic.reads.errors.saturating_add(report.traffic.writes.errors),
             heard_secs_ago: now.since(*heard).as_secs(),
         };
         let reports = self.reports.lock();
         let recent = reports.values().filter(|(_, heard)| now.since(*heard) < RETENTION);
         let mut views: Vec<GatewayView> = recent.map(view).collect();
-        views.sort_by(|a, b| a.address.cmp(&b.address));
+        views.sort_by(|a, b| a.status.address.cmp(&b.status.address));
         views
     }
 }

@@ -2,17 +2,9 @@
 
 use std::{collections::BTreeMap, sync::OnceLock};
 
+use dulse_protocol::inventory::ProcessInfo;
 use dulse_shared::{net::public_tls::PublicTls, version, wire::MasterReport};
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
-
-/// The version and the certificate expiry that a process reports.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct ProcessInfo {
-    /// The process's version. `None` if it is unreachable, or too old to report its version.
-    pub version: Option<String>,
-    pub(crate) certificate_expires_at_secs: Option<u64>,
-}
 
 #[derive(Default)]
 pub struct MasterBoard {

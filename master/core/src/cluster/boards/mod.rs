@@ -24,6 +24,6 @@ pub use events::EventScope;
 pub(crate) use events::{EventBoard, NumberedEvent};
 pub(crate) use gateways::GatewayBoard;
 pub use gateways::GatewayView;
-pub(crate) use masters::{MasterBoard, ProcessInfo};
+pub(crate) use masters::MasterBoard;
 pub(crate) use onsets::{Awaited, OnsetBoard};
 pub(crate) use stop_turn::{StopTurn, StopTurns};
