@@ -8,7 +8,7 @@ use axum::{
 };
 use dulse_shared::wire::{Code, FileDigest, Problem, VolumeUpload};
 
-use super::{frame::Frames, send::Replicator, transfer::write_claimed};
+use super::{frame::Frames, send::Replicator, transfer::receive_file};
 use crate::{
     disk::{Claim, VolumeFile},
     io::blocking::on_blocking_pool,
@@ -55,15 +55,11 @@ async fn receive(
     expected: FileDigest,
     claim: &Arc<Claim>,
 ) -> io::Result<()> {
-    let mut missing = expected.bytes;
     let mut checksum = 0;
-    while missing > 0 {
-        let file = file.clone();
-        let at = expected.bytes - missing;
-        let chunk = frames.some(&mut missing).await?;
-        checksum = crc32c::crc32c_append(checksum, &chunk);
-        write_claimed(file, claim.clone(), chunk, at).await?;
-    }
+    receive_file(frames, &file, expected.bytes, claim, |chunk, _| {
+        checksum = crc32c::crc32c_append(checksum, chunk);
+    })
+    .await?;
     if checksum != expected.crc32c {
         return Err(io::Error::other(format!(
             "CRC32C mismatch: expected {:08x}, computed {checksum:08x}",

@@ -150,8 +150,8 @@ async fn fetch(replicator: &Replicator, id: VolumeId, from: ServerId) -> io::Res
     let dat = name.dat(dir);
     let idx = name.idx(dir);
     let copied = async {
-        receive(&mut frames, &volume, &dat, snapshot.dat_len, &claim).await?;
-        receive(&mut frames, &volume, &idx, snapshot.idx_len, &claim).await?;
+        receive_staged(&mut frames, &volume, &dat, snapshot.dat_len, &claim).await?;
+        receive_staged(&mut frames, &volume, &idx, snapshot.idx_len, &claim).await?;
         tracing::info!("copied volume {id} from server {from}: {} bytes", snapshot.dat_len);
         let store = replicator.store.clone();
         let volume = volume.clone();
@@ -169,37 +169,39 @@ async fn fetch(replicator: &Replicator, id: VolumeId, from: ServerId) -> io::Res
 }
 
 /// Receives `len` bytes into the staged file of `path`, and syncs it.
-async fn receive<S>(
-    frames: &mut Frames<S>,
-    volume: &Arc<Volume>,
+async fn receive_staged(
+    frames: &mut Download,
+    volume: &Volume,
     path: &Path,
     len: u64,
     claim: &Arc<Claim>,
-) -> io::Result<()>
-where
-    S: stream::Stream<Item = Result<Bytes, axum::Error>> + Unpin,
-{
+) -> io::Result<()> {
     let file = volume.dir().files().open(&staged_path(path), OpenMode::WriteOrCreate)?;
     file.truncate(0)?;
-    let mut missing = len;
-    while missing > 0 {
-        let file = file.clone();
-        let at = len - missing;
-        let chunk = frames.some(&mut missing).await?;
-        volume.note_arrived(len - missing);
-        write_claimed(file, claim.clone(), chunk, at).await?;
-    }
+    receive_file(frames, &file, len, claim, |_, arrived| volume.note_arrived(arrived)).await?;
     on_blocking_pool(move || file.sync_data()).await
 }
 
-/// Writes the next chunk of a file that is received from its start.
-pub(super) async fn write_claimed(
-    file: Arc<dyn VolumeFile>,
-    claim: Arc<Claim>,
-    chunk: Bytes,
-    at: u64,
+/// Writes the next `len` bytes of `frames` to `file`, from its start. The caller syncs the file.
+///
+/// Before a chunk is written, `on_chunk` gets it, and the number of bytes that have arrived so far.
+pub(super) async fn receive_file(
+    frames: &mut Download,
+    file: &Arc<dyn VolumeFile>,
+    len: u64,
+    claim: &Arc<Claim>,
+    mut on_chunk: impl FnMut(&[u8], u64),
 ) -> io::Result<()> {
-    on_blocking_pool(move || staged_files::write_claimed(&*file, &claim, &chunk, at)).await
+    let mut missing = len;
+    while missing > 0 {
+        let at = len - missing;
+        let chunk = frames.some(&mut missing).await?;
+        on_chunk(&chunk, len - missing);
+        let file = file.clone();
+        let claim = claim.clone();
+        on_blocking_pool(move || staged_files::write_claimed(&*file, &claim, &chunk, at)).await?;
+    }
+    Ok(())
 }
 
 #[derive(Deserialize)]
