@@ -240,6 +240,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "staging",
             "disk_progress",
             "marks",
+            "awaited_job",
             "inventory",
             "server_state",
             "status",

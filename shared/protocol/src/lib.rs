@@ -5,6 +5,7 @@
 //! during a rolling upgrade, so a new field needs a default, and a new variant needs a feature
 //! level.
 
+pub mod awaited_job;
 pub mod body_custody;
 pub mod call;
 pub mod coding_poll;

@@ -5,6 +5,7 @@
 
 use std::{collections::BTreeMap, marker::PhantomData, time::Duration};
 
+use dulse_protocol::awaited_job::{AwaitedJob, JobStatus};
 use dulse_shared::{
     backoff::Backoff,
     id::VolumeId,
@@ -87,12 +88,12 @@ pub struct Work<W> {
     kind: PhantomData<W>,
 }
 
-/// A server that accepted the jobs, and the `completed` count at which each volume's job is done.
+/// A server that accepted the jobs, and the job on each of its volumes.
 #[derive(Debug)]
 struct JobServer {
     url: String,
     cluster_url: String,
-    awaited: BTreeMap<VolumeId, u64>,
+    awaited: BTreeMap<VolumeId, AwaitedJob>,
 }
 
 /// The combined progress of the jobs on all servers.
@@ -164,7 +165,7 @@ impl<W: VolumeWork> Work<W> {
         let address = &server.cluster_url;
         let report: JobReport<W> = peers.post(address, W::ROUTE, request, REPORT_LIMIT).await?;
         let jobs = report.volumes.iter().map(VolumeWork::job);
-        let awaited = jobs.map(|job| (job.volume, job.completed + 1));
+        let awaited = jobs.map(|job| (job.volume, AwaitedJob::of(job)));
         self.servers.push(JobServer {
             url: server.public_url,
             cluster_url: server.cluster_url,
@@ -260,11 +261,10 @@ impl JobServer {
     /// Whether the awaited job on a volume has completed. Fails if the volume is idle without
     /// having completed it, which means that the job was lost.
     fn has_completed<W: VolumeWork>(&self, job: &VolumeJob) -> Result<bool, ClientError> {
-        let awaited = self.awaited.get(&job.volume).copied().unwrap_or(0);
-        match job.phase {
-            JobPhase::Idle if job.completed < awaited => Err(self.interrupted::<W>(job.volume)),
-            JobPhase::Idle => Ok(true),
-            JobPhase::Waiting | JobPhase::Running => Ok(job.completed >= awaited),
+        match self.awaited.get(&job.volume).map(|awaited| awaited.status(job)) {
+            Some(JobStatus::Lost) => Err(self.interrupted::<W>(job.volume)),
+            Some(JobStatus::Pending) => Ok(false),
+            Some(JobStatus::Completed) | None => Ok(true),
         }
     }
 
@@ -330,7 +330,7 @@ mod tests {
         let server = JobServer {
             url: "a:8080".to_owned(),
             cluster_url: "a:18080".to_owned(),
-            awaited: BTreeMap::from([(volume, 2)]),
+            awaited: BTreeMap::from([(volume, AwaitedJob { completed_before: 1 })]),
         };
         let is_done = |phase, completed| {
             let collection = Collection::default();

@@ -12,9 +12,10 @@ use dulse_master_core::http::{
     state::HttpState,
     status::dir_status,
 };
+use dulse_protocol::awaited_job::{AwaitedJob, JobStatus};
 use dulse_shared::{
     net::peer::PeerError,
-    wire::{Code, JobPhase, Problem, StartVacuum, VacuumReport, VolumeJob, route},
+    wire::{Code, Problem, StartVacuum, VacuumReport, route},
 };
 use futures_util::future::join_all;
 
@@ -69,15 +70,18 @@ async fn vacuum_server(
     let refused = |error: PeerError| format!("did not confirm completion: {error}");
     let started = state.peers.post(cluster_url, route::VACUUM, &request, REPORT_LIMIT).await;
     let started: VacuumReport = started.map_err(refused)?;
-    for VolumeJob { volume, completed, .. } in started.volumes.into_iter().map(|of| of.job) {
+    for vacuum in started.volumes {
+        let volume = vacuum.job.volume;
+        let awaited = AwaitedJob::of(&vacuum.job);
         let path = format!("{}?volume={volume}", route::VACUUM);
         loop {
             let report = state.peers.fetch(cluster_url, &path, REPORT_LIMIT).await;
             let report: VacuumReport = report.map_err(refused)?;
-            match report.volumes.iter().map(|of| &of.job).find(|job| job.volume == volume) {
-                Some(job) if job.completed > completed => break,
-                Some(job) if job.phase != JobPhase::Idle => tokio::time::sleep(PAUSE).await,
-                _ => {
+            let polled = report.volumes.iter().find(|of| of.job.volume == volume);
+            match polled.map_or(JobStatus::Lost, |of| awaited.status(&of.job)) {
+                JobStatus::Completed => break,
+                JobStatus::Pending => tokio::time::sleep(PAUSE).await,
+                JobStatus::Lost => {
                     return Err(format!(
                         "restarted before the vacuum of volume {volume} completed: try again"
                     ));
