@@ -9,7 +9,7 @@ use super::{
     action::Action,
     action_set::{ActionSet, Expansions},
     arn::S3_ARN,
-    json::{Json, Members, refuse_remaining},
+    json::{Json, Members, parse_document, refuse_remaining, statement_list},
     minio_actions::{self, OnMinio},
     minio_bucket, minio_dialect,
     pattern::Pattern,
@@ -98,8 +98,7 @@ impl Policy {
         if text.len() > MAX_POLICY_BYTES {
             return Err(format!("it has {} bytes; the limit is {MAX_POLICY_BYTES}", text.len()));
         }
-        let json = serde_json::from_str::<Json>(text.trim_start_matches('\u{feff}'));
-        let mut members = json.map_err(|error| error.to_string())?.into_object("a policy")?;
+        let mut members = parse_document(text)?;
         let version = members.remove("Version").map(|it| it.into_text("Version")).transpose()?;
         match version.as_deref().unwrap_or(OLD_VERSION) {
             VERSION => {}
@@ -114,7 +113,7 @@ impl Policy {
         }
         let statements = members.remove("Statement");
         refuse_remaining(&members)?;
-        let statements = statements.ok_or("Statement is required")?.into_list("Statement")?;
+        let statements = statement_list(statements)?;
         let mut expansions = Expansions::default();
         let parse = |(json, position): (Json, usize)| {
             let members = json.into_object("a statement");

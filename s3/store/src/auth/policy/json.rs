@@ -43,6 +43,17 @@ impl Json {
     }
 }
 
+/// Parses a policy document into its members. A byte order mark is ignored.
+pub(super) fn parse_document(text: &str) -> Result<Members, String> {
+    let json = serde_json::from_str::<Json>(text.trim_start_matches('\u{feff}'));
+    json.map_err(|error| error.to_string())?.into_object("a policy")
+}
+
+/// Converts a policy's `Statement` member, which is required, to a list.
+pub(super) fn statement_list(member: Option<Json>) -> Result<Vec<Json>, String> {
+    member.ok_or("Statement is required")?.into_list("Statement")
+}
+
 /// Fails if any member is left after a parser has removed those that it knows.
 pub(super) fn refuse_remaining(members: &Members) -> Result<(), String> {
     members.keys().next().map_or(Ok(()), |name| Err(format!("the element {name:?} is unknown")))

@@ -2,7 +2,7 @@
 //! of each action.
 
 use super::{
-    json::{Json, Members},
+    json::{Json, Members, parse_document, statement_list},
     minio_dialect,
     statement::take_label,
 };
@@ -28,11 +28,9 @@ pub(super) fn translate(mut members: Members) -> Result<Option<Members>, String>
 /// The labels of a valid bucket policy's statements that have no effect, because they name only
 /// callers who sign their requests.
 pub fn ignored_statements(text: &str) -> Result<Vec<String>, String> {
-    let json = serde_json::from_str::<Json>(text.trim_start_matches('\u{feff}'));
-    let mut policy = json.map_err(|error| error.to_string())?.into_object("a policy")?;
-    let statements = policy.remove("Statement").ok_or("Statement is required")?;
+    let statements = statement_list(parse_document(text)?.remove("Statement"))?;
     let mut labels = Vec::new();
-    for (statement, position) in statements.into_list("Statement")?.into_iter().zip(1..) {
+    for (statement, position) in statements.into_iter().zip(1..) {
         let mut members = statement.into_object("a statement")?;
         if members.get("Principal").is_some_and(|principal| !names_everyone(principal)) {
             labels.push(take_label(&mut members, position)?);
