@@ -28,7 +28,7 @@ const MAX_RULES: usize = 50;
 /// request to the bucket reads and which must fit in a commit.
 const MAX_XML_BYTES: usize = 32 << 10;
 /// The maximum length of a redirect's `HostName`: enough for a DNS name and a port.
-const MAX_HOST_BYTES: usize = 260;
+const MAX_AUTHORITY_BYTES: usize = 260;
 const REDIRECT_CODES: [u16; 7] = [301, 302, 303, 304, 305, 307, 308];
 const MAX_CACHED: usize = 256;
 
@@ -227,7 +227,7 @@ fn is_tls(protocol: &str) -> S3Result<bool> {
 
 fn host(text: &str) -> S3Result<String> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b".-_:[]".contains(&byte);
-    let is_valid = text.len() <= MAX_HOST_BYTES
+    let is_valid = text.len() <= MAX_AUTHORITY_BYTES
         && text.bytes().all(is_plain)
         && text.parse::<Authority>().is_ok_and(|it| !it.host().is_empty());
     if !is_valid {
