@@ -4,7 +4,7 @@ use std::{borrow::Cow, collections::BTreeMap, time::Duration};
 
 use dulse_s3_gateway::{
     api::{
-        authorization::access::enforce,
+        authorization::denial::enforce,
         error_codes::ErrorCode,
         errors::{S3Error, S3Result},
         request::{

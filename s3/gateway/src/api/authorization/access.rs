@@ -4,13 +4,12 @@ use dulse_s3_store::{
     auth::{
         authorize::{Resource, authorize, is_exempt_from_bucket_policy},
         bucket_rules::BucketRules,
-        decision::{Decision, NO_SHARING, NOT_FOR_SESSIONS, Source},
+        decision::Decision,
         policy::{
             action::{AclNeed, Action},
             arn::ACCOUNT,
             minio_actions::OnMinio,
         },
-        principals::Principal,
         requirements::{compares_etag, for_sharing, implied},
     },
     error::{Error, Result},
@@ -29,16 +28,13 @@ use dulse_s3_store::{
 };
 use http::Method;
 
-use super::condition_keys::RequestKeys;
+use super::{condition_keys::RequestKeys, denial::enforce};
 use crate::api::{
     context::Context,
     errors::{S3Error, S3Result},
     request::operation::Access,
 };
 
-/// The maximum length of an ARN quoted in a denial message. A denial names its key separately, and
-/// DeleteObjects returns up to a thousand denials.
-const MAX_QUOTED_ARN_BYTES: usize = 256;
 pub(in crate::api) const BYPASS: &str = "x-amz-bypass-governance-retention";
 
 /// Authorizes the request. Stores the rows that it read in the context, so that the handler acts on
@@ -462,47 +458,4 @@ fn require_implied(
 ) -> S3Result<()> {
     let mut needed = implied(action, resource, keys).into_iter();
     needed.try_for_each(|(action, resource)| require_with(cx, action, resource, keys))
-}
-
-/// Turns a denial into an AccessDenied error. The message names no policy statement, because the
-/// caller may not be allowed to read the policy.
-pub fn enforce(
-    decision: Decision<'_>,
-    caller: &Principal,
-    action: Action,
-    resource: Resource<'_>,
-) -> S3Result<()> {
-    let cause = match decision {
-        Decision::Allowed(_) => return Ok(()),
-        Decision::Denied(Source::User(_), _) if caller.role_session().is_some() => {
-            "a policy of the role or its groups denies it".to_owned()
-        }
-        Decision::Denied(Source::User(_), _) => "a user policy denies it".to_owned(),
-        Decision::Denied(source, _) => format!("{source} denies it"),
-        Decision::NotAllowed | Decision::OutsideKey
-            if resource.on_minio == OnMinio::Never && caller.is_from_minio() =>
-        {
-            NO_SHARING.to_owned()
-        }
-        Decision::OutsideSession => "the session policy does not allow it".to_owned(),
-        Decision::OutsideKey => "the access key's policy does not allow it".to_owned(),
-        Decision::NotForSessions => NOT_FOR_SESSIONS.to_owned(),
-        Decision::Aborted(cause) => return Err(S3Error::denied(cause)),
-        Decision::NotAllowed => {
-            let scope = if resource.rules.is_some() && action.is_s3() {
-                format!("bucket {}", resource.bucket)
-            } else {
-                "every bucket".to_owned()
-            };
-            let permission = action.permission();
-            format!(
-                "it requires the permission `{permission}` on {scope}, or a policy that allows it"
-            )
-        }
-    };
-    let mut arn = resource.arn();
-    if arn.len() > MAX_QUOTED_ARN_BYTES {
-        arn.replace_range(arn.floor_char_boundary(MAX_QUOTED_ARN_BYTES).., "…");
-    }
-    Err(S3Error::denied(format!("{caller} may not {action} on {arn}: {cause}")))
 }
