@@ -47,8 +47,10 @@ pub enum Restored {
 /// Why a file was not restored.
 #[derive(Debug)]
 pub enum NotRestored {
-    /// The cluster has other content under this fid, of the file or of a chunk, or corrupt content.
+    /// The cluster has other content under this fid, of the file or of a chunk.
     Differs(Fid),
+    /// The cluster's needle is corrupt, so it cannot be compared with the backup's.
+    Corrupt(Fid),
     /// The message says what has failed, and what to do instead.
     Failed(String),
 }
@@ -73,6 +75,7 @@ enum ClusterContent {
     Absent,
     Same,
     Different,
+    Corrupt,
 }
 
 struct ComparedNeedle {
@@ -136,10 +139,14 @@ impl FidRestore {
             needles.push(self.compare(chunk).await.map_err(|failure| failure.cause)?);
         }
         needles.push(file);
-        let changed = needles.iter().find(|it| it.current == ClusterContent::Different);
-        let has_replaced = changed.is_some();
-        if let Some(changed) = changed.filter(|_| !self.may_overwrite) {
-            return Err(NotRestored::Differs(changed.fid));
+        let conflict = needles.iter().find_map(|needle| match needle.current {
+            ClusterContent::Different => Some(NotRestored::Differs(needle.fid)),
+            ClusterContent::Corrupt => Some(NotRestored::Corrupt(needle.fid)),
+            ClusterContent::Absent | ClusterContent::Same => None,
+        });
+        let has_replaced = conflict.is_some();
+        if let Some(conflict) = conflict.filter(|_| !self.may_overwrite) {
+            return Err(conflict);
         }
         if !self.rewrites && needles.iter().all(|needle| needle.current == ClusterContent::Same) {
             return Ok(Restored::Unchanged);
@@ -180,7 +187,8 @@ impl FidRestore {
         request.headers.insert(header::ACCEPT_ENCODING, HeaderValue::from_static("gzip"));
         let current = match self.cluster.send(Method::GET, fid, request).await {
             Ok(response) if has_content_of(&response, &needle) => ClusterContent::Same,
-            Ok(_) | Err(Refusal { code: Some(Code::Corrupt), .. }) => ClusterContent::Different,
+            Ok(_) => ClusterContent::Different,
+            Err(Refusal { code: Some(Code::Corrupt), .. }) => ClusterContent::Corrupt,
             Err(Refusal { code: Some(Code::NotFound), .. }) => ClusterContent::Absent,
             Err(refusal) => return Err(Failure::of_cluster(fid, &refusal)),
         };
@@ -218,7 +226,9 @@ impl FidRestore {
         let upload = upload_of(&needle).await.map_err(Failure::of_backup)?;
         let mode = match compared.current {
             ClusterContent::Absent => RestoreMode::Missing,
-            ClusterContent::Same | ClusterContent::Different => RestoreMode::Replace,
+            ClusterContent::Same | ClusterContent::Different | ClusterContent::Corrupt => {
+                RestoreMode::Replace
+            }
         };
         let response = self.cluster.put(fid, upload, mode).await;
         if has_content_of(&response.map_err(|refusal| Failure::of_cluster(fid, &refusal))?, &needle)
@@ -239,7 +249,7 @@ impl FidRestore {
 impl Display for NotRestored {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Differs(fid) => write!(
+            Self::Differs(fid) | Self::Corrupt(fid) => write!(
                 f,
                 "needle {fid} has other content now, or is corrupt: replace it with --may-lose, or \
                  {UNDER_A_NEW_FID}"

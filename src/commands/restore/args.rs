@@ -11,7 +11,7 @@ use clap::Args;
 use dulse_backup_directory::At;
 use dulse_process::Exit;
 use dulse_s3::check_bucket_name;
-use dulse_s3_gateway::import::from_backup::ObjectTarget;
+use dulse_s3_gateway::import::from_backup::{KeyScope, ObjectTarget};
 use dulse_shared::id::Fid;
 
 use crate::flags::{KeyFileArgs, OutputArgs, S3DataArgs, parse_fid};
@@ -69,7 +69,7 @@ pub(crate) struct RestoreDataArgs {
 /// One target on the command line.
 #[derive(Clone, Debug)]
 enum Named {
-    Objects(ObjectTarget),
+    Objects { target: ObjectTarget, has_final_slash: bool },
     File(Fid),
 }
 
@@ -83,14 +83,22 @@ pub(super) enum Target {
 impl RestoreDataArgs {
     pub(super) fn target(&self) -> Result<Target, Exit> {
         let usage = |text: &str| Exit::Usage(text.to_owned());
-        if let ([Named::Objects(objects)], None) = (&self.targets[..], &self.fids_file) {
-            return Ok(Target::Objects(objects.clone()));
+        if let ([Named::Objects { target, has_final_slash }], None) =
+            (&self.targets[..], &self.fids_file)
+        {
+            // An unset variable in `s3://BUCKET/$key` must not overwrite the whole bucket.
+            if self.overwrite && *has_final_slash && target.scope == KeyScope::Bucket {
+                return Err(usage(
+                    "the key is empty: to overwrite the whole bucket, write it without the slash",
+                ));
+            }
+            return Ok(Target::Objects(target.clone()));
         }
         let mut fids = Vec::new();
         for named in &self.targets {
             match named {
                 Named::File(fid) => fids.push(*fid),
-                Named::Objects(_) => {
+                Named::Objects { .. } => {
                     return Err(usage(
                         "name only one key, prefix or bucket, and no fids beside it",
                     ));
@@ -118,7 +126,7 @@ impl RestoreDataArgs {
 
 fn parse_target(text: &str) -> Result<Named, String> {
     if text.starts_with("s3://") {
-        return text.parse().map(Named::Objects);
+        return Ok(Named::Objects { target: text.parse()?, has_final_slash: text.ends_with('/') });
     }
     let fid =
         parse_fid(text).map_err(|cause| format!("expected s3://BUCKET/KEY, or a fid: {cause}"));

@@ -28,7 +28,7 @@ impl RestoreDataArgs {
             report.print_summary(source.generation.info());
         }
         result?;
-        if counts.differs > 0 {
+        if counts.differs > 0 && !self.overwrite {
             eprintln!("what differs is left as it is: pass --overwrite to replace it");
         }
         if counts.expired > 0 {
@@ -38,7 +38,12 @@ impl RestoreDataArgs {
             );
         }
         if !report.has_found_missing() {
-            eprintln!("nothing was missing{}", source.older_generations());
+            let found = if report.has_new_bucket() {
+                "the bucket is empty in this generation"
+            } else {
+                "nothing was missing"
+            };
+            eprintln!("{found}{}", source.older_generations());
         }
         if counts.failed == 0 { Ok(()) } else { Err(Exit::Reported) }
     }

@@ -28,6 +28,10 @@ pub(super) async fn restore(
             Ok(Restored::Written { has_replaced: true, .. }) => Outcome::Replaced,
             Ok(Restored::Written { has_replaced: false, .. }) => Outcome::Restored,
             Err(NotRestored::Differs(_)) => Outcome::Differs,
+            Err(NotRestored::Corrupt(needle)) => Outcome::Failed(format!(
+                "needle {needle} is corrupt, and may be newer than the backup's: pass --overwrite \
+                 to replace it"
+            )),
             Err(NotRestored::Failed(cause)) => Outcome::Failed(cause),
         };
         report.file(fid, outcome);

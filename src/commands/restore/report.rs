@@ -54,10 +54,14 @@ impl Report {
         self.counts.get()
     }
 
-    /// Whether the cluster lacked anything that the backup has, or may have.
+    /// Whether the cluster lacked any object or file that the backup has, or may have.
     pub(super) fn has_found_missing(&self) -> bool {
         let Counts { restored, replaced, expired, failed, .. } = self.counts();
-        self.has_new_bucket.get() || restored + replaced + expired + failed > 0
+        restored + replaced + expired + failed > 0
+    }
+
+    pub(super) fn has_new_bucket(&self) -> bool {
+        self.has_new_bucket.get()
     }
 
     pub(super) fn file(&self, fid: Fid, outcome: Outcome) {

@@ -228,7 +228,12 @@ impl History {
             let is_covered =
                 |name: &String| *name == path || (path.ends_with('/') && name.starts_with(&path));
             let scope = self.names().into_iter().filter(is_covered).collect();
-            (format!("s3://{path}"), scope, saved.keys().any(is_covered))
+            let is_bucket = path == format!("{bucket}/");
+            (
+                format!("s3://{}", if is_bucket { bucket } else { path.as_str() }),
+                scope,
+                saved.keys().any(is_covered),
+            )
         };
         let overwrite = if overwrites { " --overwrite" } else { "" };
         let words = format!("restore {target} --at={}{overwrite}", generation + 1);

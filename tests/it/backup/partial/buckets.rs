@@ -7,7 +7,8 @@ use serde_json::json;
 
 use super::{add_key, destroy, restore};
 use crate::{
-    backup::commands::{administer, back_up, find, flip},
+    backup::commands::{administer, back_up, find, flip, succeeds},
+    harness::Server,
     needles::body,
     s3_client::{Caller, PART_BYTES, element, elements},
     s3_protocol::store::Store,
@@ -163,4 +164,87 @@ fn a_bucket_of_another_owner_is_refused_unless_that_owner_is_named() {
     let words = format!("s3://bucket --owner={}", tenant.access_key);
     restore(&store.server, dir.path(), &words, 0, &["1 restored"]);
     assert_eq!(tenant.get("/bucket/secret").text(), "text");
+}
+
+#[test]
+fn private_objects_do_not_return_into_a_shared_bucket_unless_its_owner_is_named() {
+    let store = Store::start();
+    let owner = add_key(&store, "");
+    owner.put("/site", Vec::new());
+    owner.put("/site/payroll", "secret".into());
+    let dir = back_up(&store.server);
+    destroy(&store, "site");
+    administer(&store.server, &format!("s3 key delete {}", owner.access_key));
+    store.ok("PUT /site", &[], "");
+    for bucket in ["site", "bucket"] {
+        allow_reads(&store, bucket, "*", "*");
+    }
+    let expect =
+        |words: &str, code, phrase| restore(&store.server, dir.path(), words, code, &[phrase]);
+
+    expect("s3://site", 1, "has a policy");
+    expect("s3://site --to=bucket", 1, "has a policy");
+    let statuses = || ["/site/payroll", "/bucket/payroll"].map(|it| anonymous_status(&store, it));
+    assert!(!statuses().contains(&200));
+    expect(&format!("s3://site --owner={}", store.caller.access_key), 0, "1 restored");
+    assert_eq!(statuses()[0], 200);
+}
+
+#[test]
+#[ignore = "scenario"]
+fn scenario_a_partly_restored_or_empty_bucket_does_not_lose_its_history() {
+    let store = Store::start();
+    store.enable_versioning();
+    let dir = tempfile::tempdir().unwrap();
+    for contents in [&[][..], &["first"], &["second", "third"]] {
+        for content in contents {
+            store.ok("PUT /bucket/a", &[], content);
+            store.ok("PUT /bucket/b", &[], content);
+        }
+        succeeds(&store.server, "cluster backup --keep-last=3", dir.path());
+    }
+    let ids = || elements(&store.text("/bucket?versions"), "VersionId");
+    let before = ids();
+    destroy(&store, "bucket");
+    let expect =
+        |words, code, phrases: &[&str]| restore(&store.server, dir.path(), words, code, phrases);
+
+    expect("s3://bucket --at=1", 0, &["created bucket", "is empty in this generation"]);
+    expect("s3://bucket/a --at=2", 0, &["1 restored", "only partly restored"]);
+    store.ok("PUT /bucket?lifecycle", &[], LIFECYCLE);
+    expect("s3://bucket", 1, &["disable its lifecycle rules"]);
+    store.ok("DELETE /bucket?lifecycle", &[], "");
+    let counts = "5 restored, 1 replaced, 1 unchanged, 0 different";
+    expect("s3://bucket --overwrite --dry-run", 0, &[counts]);
+    expect("s3://bucket --overwrite", 0, &[counts]);
+    assert!(before.iter().all(|id| ids().contains(id)));
+    assert_eq!(store.text("/bucket/a"), "third");
+}
+
+#[test]
+fn a_copy_has_no_locks_and_may_belong_to_a_configured_root_key() {
+    let key = json!({"access_key": "ROOTKEY", "secret_key": "a secret of the root key"});
+    let server = Server::builder()
+        .flag("--s3-access-key=ROOTKEY")
+        .env("DULSE_S3_SECRET_KEY", "a secret of the root key")
+        .start();
+    let root = Caller::new(&server, &key);
+    let send = |method, path: &str, headers: &[(&str, &str)]| {
+        let answer = root.send(method, path, headers, Vec::new());
+        assert!(answer.status < 300, "{path}: {}", answer.text());
+        answer
+    };
+    send(Method::PUT, "/vault", &[("x-amz-bucket-object-lock-enabled", "true")]);
+    let held =
+        [("x-amz-object-lock-legal-hold", "ON"), ("content-md5", "1B2M2Y8AsgTpgAmY7PhCfg==")];
+    let id = send(Method::PUT, "/vault/a", &held).header("x-amz-version-id").unwrap();
+    let dir = back_up(&server);
+
+    for (copy, flags) in [("first", ""), ("second", " --owner=ROOTKEY")] {
+        let words = format!("s3://vault --to={copy}{flags}");
+        restore(&server, dir.path(), &words, 0, &["no object lock", "1 restored"]);
+        assert!(root.get(&format!("/{copy}?acl")).text().contains("ROOTKEY"));
+        send(Method::DELETE, &format!("/{copy}/a?versionId={id}"), &[]);
+        send(Method::DELETE, &format!("/{copy}"), &[]);
+    }
 }

@@ -20,6 +20,7 @@ use crate::{
     harness::{Server, eventually},
     http::{Answer, get, send},
     needles::{body, try_assign},
+    scrubs::damage,
 };
 
 fn request(server: &Server, method: Method, path: &str, data: &[u8]) -> Answer {
@@ -68,6 +69,19 @@ fn a_deleted_file_returns_and_an_overwritten_one_only_with_overwrite() {
     fs::write(&list, format!("{deleted}\nnonsense\n")).unwrap();
     expect(&words, 2, &["line 2"]);
     restore(&Server::builder().start(), dir.path(), &same, 1, &["another cluster"]);
+}
+
+#[test]
+fn a_corrupt_file_is_a_failure_until_it_is_overwritten() {
+    let server = Server::builder().start();
+    let data = body(1, 3_000);
+    let fid = store(&server, "", &[], &data);
+    let dir = back_up(&server);
+    damage(&server, &data);
+
+    restore(&server, dir.path(), &fid, 1, &["is corrupt", "pass --overwrite"]);
+    restore(&server, dir.path(), &format!("{fid} --overwrite"), 0, &[" 1 replaced"]);
+    assert!(read(&server, &fid) == Some(data));
 }
 
 #[test]

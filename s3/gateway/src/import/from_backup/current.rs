@@ -12,7 +12,6 @@ use dulse_s3_store::{
     },
     error::Error,
     metadata::{
-        access::acl::Acl,
         encryption::{digests::listed_etag, envelope},
         object::{
             history::History,
@@ -51,12 +50,13 @@ async fn restore_once(task: &Task<'_>, key: &str, saved: &Object) -> ImportResul
     let store = task.store();
     let history = read_history(&mut store.begin(), task.path(key), Purpose::Put).await?;
     let now = store.now().await?;
-    let private = || ObjectMetadata { acl: Acl::Private, owner: None, ..saved.metadata.clone() };
     let (mut metadata, outcome) = match compare(task, &history, saved).await? {
         Comparison::Same => return Ok(Outcome::Unchanged),
-        Comparison::Missing => (private(), Outcome::Restored),
+        Comparison::Missing => (task.private(saved), Outcome::Restored),
         Comparison::Lost(metadata) => (*metadata, Outcome::Restored),
-        Comparison::Different if task.request.overwrites => (private(), Outcome::Replaced),
+        Comparison::Different if task.request.overwrites => {
+            (task.private(saved), Outcome::Replaced)
+        }
         Comparison::Different => return Ok(Outcome::Differs),
     };
     let mut rules = task.rules.iter();

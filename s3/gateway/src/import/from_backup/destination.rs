@@ -13,10 +13,12 @@ use dulse_s3_store::{
             acl::Acl,
             bucket_policies::{self, PolicyRow},
             identity::IdentityKind,
+            root_keys,
         },
         bucket::{buckets, lifecycle},
         encryption::bucket_default,
         level::has_bound_principals,
+        object::object_lock,
         rows::Bucket,
         store::Store,
     },
@@ -25,7 +27,7 @@ use dulse_s3_store::{
 use super::{
     attempts::in_backup,
     principals::Principals,
-    request::{RestoreReport, RestoreRequest},
+    request::{KeyScope, RestoreReport, RestoreRequest},
 };
 use crate::{
     api::bucket::setting_table::WEBSITE,
@@ -70,13 +72,13 @@ impl Preparation<'_> {
         }
     }
 
-    /// Ends the bucket's unfinished state, and gives it its quota. An earlier quota would refuse a
-    /// bucket that had outgrown it.
-    pub(super) async fn finish(&self, confined: &Store) -> ImportResult<()> {
+    /// Gives the bucket its quota, because an earlier quota would refuse a bucket that had outgrown
+    /// it. Ends its unfinished state, unless `is_empty`: an older generation may then still fill it.
+    pub(super) async fn finish(&self, confined: &Store, is_empty: bool) -> ImportResult<()> {
         let quota = self.original.quota.filter(|_| !self.request.is_private());
         let change = |bucket: &mut Bucket| {
             if is_unfinished(bucket) {
-                bucket.accepted_source_ms = None;
+                bucket.accepted_source_ms.take_if(|_| !is_empty);
                 bucket.quota = bucket.quota.or(quota);
             }
             Ok(())
@@ -85,44 +87,94 @@ impl Preparation<'_> {
     }
 
     async fn accept(&self, bucket: Bucket) -> ImportResult<Destination> {
-        let Self { request, original, .. } = *self;
+        let Self { request, report, original, .. } = *self;
         let name = request.bucket();
-        if !self.is_meant_owner(&bucket).await? {
-            return Err(ImportFailure::Refused(format!(
-                "bucket {name} belongs to {:?} now: name that user with --owner to restore into it, \
-                 or another bucket with --to",
-                bucket.owner
-            )));
-        }
-        if request.is_private() && bucket.policy_digest.is_some() {
-            self.report
-                .note(format!("the policy of bucket {name} applies to the restored objects"));
-        }
-        let takes_history = is_unfinished(&bucket)
-            && bucket.created_ms != original.created_ms
-            && (bucket.versioning.is_some() || original.versioning.is_none())
-            && !lifecycle::has_enabled_rules(&bucket);
+        self.check_recipient(&bucket).await?;
+        let is_continued = is_unfinished(&bucket) && bucket.created_ms != original.created_ms;
+        let takes_history = is_continued && self.can_take_history(&bucket)?;
         // An ACL may grant more under other restrictions than it did in the backup.
         let takes_acls = !request.is_private()
             && bucket.policy_digest == original.policy_digest
             && bucket.ownership == original.ownership
             && bucket.public_access_block == original.public_access_block;
+        if takes_history {
+            let acls = if takes_acls {
+                "and ACLs"
+            } else if request.is_private() {
+                "but without ACLs"
+            } else {
+                "but without ACLs, because its access settings differ from the backup's"
+            };
+            report.note(format!(
+                "continuing the restore of bucket {name}: all versions return with their ids {acls}"
+            ));
+        }
         Ok(Destination { bucket: Some(bucket), takes_history, takes_acls })
     }
 
-    async fn is_meant_owner(&self, bucket: &Bucket) -> ImportResult<bool> {
-        let Self { request, original, .. } = *self;
-        if let Some(owner) = &request.owner {
-            return Ok(*owner == bucket.owner);
-        }
-        let has_same_owner = !request.is_foreign
-            && bucket.owner == original.owner
-            && bucket.owner_generation == original.owner_generation;
-        let is_same_bucket = bucket.created_ms == original.created_ms;
-        if has_same_owner && (is_same_bucket || self.principals.is_unchanged(&bucket.owner).await?)
-        {
+    /// Whether an unfinished bucket can take old versions. If it cannot, a restore of the whole
+    /// bucket is refused.
+    fn can_take_history(&self, bucket: &Bucket) -> ImportResult<bool> {
+        let remedy = if bucket.versioning.is_none() && self.original.versioning.is_some() {
+            "enable its versioning"
+        } else if lifecycle::has_enabled_rules(bucket) {
+            "disable its lifecycle rules"
+        } else {
             return Ok(true);
+        };
+        let name = self.request.bucket();
+        if self.request.target.scope == KeyScope::Bucket {
+            return Err(ImportFailure::Refused(format!(
+                "bucket {name} is only partly restored, and cannot take its old versions now: \
+                 {remedy}, and repeat the command"
+            )));
         }
+        self.report.note(format!(
+            "only current versions return to bucket {name}: to get all of them, {remedy}"
+        ));
+        Ok(false)
+    }
+
+    /// Refuses an existing bucket in which the objects would reach others than in the backup, unless
+    /// `--owner` confirms it.
+    async fn check_recipient(&self, bucket: &Bucket) -> ImportResult<()> {
+        let Self { request, original, .. } = *self;
+        let owner = &bucket.owner;
+        let refuse = |problem: String| {
+            Err(ImportFailure::Refused(format!(
+                "bucket {} {problem}: pass `--owner {owner}` to restore into it, or name a new \
+                 bucket with --to",
+                request.bucket()
+            )))
+        };
+        let other_owner = || refuse(format!("belongs to {owner:?} now"));
+        if let Some(named) = &request.owner {
+            return if named == owner { Ok(()) } else { other_owner() };
+        }
+        let has_same_owner = self.has_same_owner(bucket).await?;
+        if !has_same_owner && !self.stands_in_for_owner(bucket).await? {
+            return other_owner();
+        }
+        let is_private = bucket.policy_digest.is_none() && bucket.acl == Acl::Private;
+        let is_shared_as_before =
+            bucket.policy_digest == original.policy_digest && bucket.acl == original.acl;
+        if is_private || (!request.is_private() && (has_same_owner || is_shared_as_before)) {
+            return Ok(());
+        }
+        refuse("has a policy or an ACL that would apply to the restored objects".to_owned())
+    }
+
+    async fn has_same_owner(&self, bucket: &Bucket) -> ImportResult<bool> {
+        let Self { request, original, .. } = *self;
+        let is_same_bucket = bucket.created_ms == original.created_ms;
+        Ok(!request.is_foreign
+            && bucket.owner == original.owner
+            && bucket.owner_generation == original.owner_generation
+            && (is_same_bucket || self.principals.is_unchanged(&bucket.owner).await?))
+    }
+
+    /// Whether a bucket belongs to an administrator, as a new one would.
+    async fn stands_in_for_owner(&self, bucket: &Bucket) -> ImportResult<bool> {
         if self.new_owner().await?.is_some() {
             return Ok(false);
         }
@@ -137,9 +189,12 @@ impl Preparation<'_> {
     async fn new_owner(&self) -> ImportResult<Option<(String, u64)>> {
         let Self { request, original, .. } = *self;
         if let Some(name) = &request.owner {
-            let user = find_user(self.store(), name).await?;
-            let user = user.ok_or_else(|| missing(IdentityKind::User, name))?;
-            return Ok(Some((name.clone(), user.generation)));
+            let generation = match find_user(self.store(), name).await? {
+                Some(user) => user.generation,
+                None if root_keys::is_recorded(self.store().catalog(), name).await? => 0,
+                None => return Err(missing(IdentityKind::User, name).into()),
+            };
+            return Ok(Some((name.clone(), generation)));
         }
         let is_kept =
             !request.is_private() && self.principals.is_unchanged(&original.owner).await?;
@@ -160,12 +215,12 @@ impl Preparation<'_> {
         if let Some(default) = bucket_default::of(&bucket)? {
             default.wrapping_key(&store.keyring)?;
         }
+        (bucket.owner, bucket.owner_generation) = match &owner {
+            Some(owner) => owner.clone(),
+            None => self.administrator().await?,
+        };
         let mut created = None;
         if !self.request.is_dry_run {
-            (bucket.owner, bucket.owner_generation) = match &owner {
-                Some(owner) => owner.clone(),
-                None => self.administrator().await?,
-            };
             bucket.created_ms = store.now().await?.latest_ms();
             bucket.accepted_source_ms = Some(bucket.created_ms);
             match buckets::create_with_policy(store, name, &bucket, policy.as_ref()).await {
@@ -183,7 +238,14 @@ impl Preparation<'_> {
         Ok(Destination { bucket: created, takes_history: true, takes_acls })
     }
 
+    /// The name and principal generation of an administrator. A gateway's root key may be the only
+    /// one, and this process knows it only from the catalog.
     async fn administrator(&self) -> ImportResult<(String, u64)> {
+        for name in root_keys::recorded(self.store()).await? {
+            if find_user(self.store(), &name).await?.is_none() {
+                return Ok((name, 0));
+            }
+        }
         let name = self.cluster.identities.administrator(self.store()).await?;
         let generation = find_user(self.store(), &name).await?.map_or(0, |user| user.generation);
         Ok((name, generation))
@@ -201,6 +263,9 @@ impl Preparation<'_> {
             ..Bucket::default()
         };
         lifecycle::disable_rules(&mut bucket);
+        if !request.keeps_locks() {
+            bucket.settings.remove(object_lock::SETTING);
+        }
         if request.is_private() {
             bucket.settings.remove(WEBSITE.root());
             return Ok((bucket, None));
@@ -223,6 +288,9 @@ impl Preparation<'_> {
                 .note("the bucket is private: it has no ACLs, policy, website or quota".to_owned());
         } else if has_lost_owner {
             report.note(format!("the bucket's owner {:?} was deleted since", original.owner));
+        }
+        if !request.keeps_locks() && object_lock::is_enabled(original) {
+            report.note("the copy has no object lock, so that it can be deleted".to_owned());
         }
         if lifecycle::has_enabled_rules(original) {
             let text =

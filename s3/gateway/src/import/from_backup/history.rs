@@ -7,10 +7,9 @@ use dulse_s3_store::{
     data::arrival::{Arrival, Position, Restored},
     error::Error,
     metadata::{
-        access::acl::Acl,
         codec, keys,
         object::objects::{Purpose, read_history},
-        rows::{Object, ObjectMetadata},
+        rows::Object,
     },
 };
 
@@ -45,28 +44,40 @@ pub(super) async fn restore(task: &Task<'_>, key: &str, versions: &[Object]) -> 
     }
     let is_final = is_final(&outcome, newest);
     task.record(key, newest.version_id().as_deref(), outcome);
-    if has_failed { Ok(is_final) } else { restore_older(task, key, &versions[1..]).await }
+    if has_failed { Ok(is_final) } else { restore_older(task, key, &versions[1..], false).await }
 }
 
 /// Restores the history of a key that was written since the bucket was created. Its current version
 /// is then treated as in an existing bucket.
 async fn restore_beneath(task: &Task<'_>, key: &str, versions: &[Object]) -> ImportResult<bool> {
     let Some(newest) = versions.first().filter(|newest| !newest.is_marker) else {
-        return restore_older(task, key, versions).await;
+        return restore_older(task, key, versions, false).await;
     };
     // A null version has no id to return under.
     let older = if newest.is_versioned { versions } else { &versions[1..] };
-    let are_final = restore_older(task, key, older).await?;
+    // The upload goes first, because no version can return above the current one.
     let outcome = current::restore(task, key, newest).await?;
     let is_final = is_final(&outcome, newest);
+    let is_upload_omitted =
+        task.request.is_dry_run && matches!(outcome, Outcome::Restored | Outcome::Replaced);
     task.record(key, None, outcome);
-    Ok(are_final && is_final)
+    Ok(restore_older(task, key, older, is_upload_omitted).await? && is_final)
 }
 
-async fn restore_older(task: &Task<'_>, key: &str, versions: &[Object]) -> ImportResult<bool> {
+/// Restores noncurrent versions. `is_upload_omitted` says that a dry run has not stored the upload
+/// beneath which they would go.
+async fn restore_older(
+    task: &Task<'_>,
+    key: &str,
+    versions: &[Object],
+    is_upload_omitted: bool,
+) -> ImportResult<bool> {
     let mut are_final = true;
     for version in versions {
-        let outcome = attempt(async |_| restore_version(task, key, version).await).await?;
+        let mut outcome = attempt(async |_| restore_version(task, key, version).await).await?;
+        if is_upload_omitted && version.is_versioned && outcome == Outcome::Differs {
+            outcome = Outcome::Restored;
+        }
         are_final &= is_final(&outcome, version);
         task.record(key, Some(&version.version()), outcome);
     }
@@ -112,7 +123,7 @@ async fn restore_version(task: &Task<'_>, key: &str, saved: &Object) -> ImportRe
     }
     let metadata = match task.principals {
         Some(principals) => principals.surviving(&saved.metadata).await?,
-        None => ObjectMetadata { acl: Acl::Private, owner: None, ..saved.metadata.clone() },
+        None => task.private(saved),
     };
     let restored = Restored { metadata, position, seen_revision };
     let written = if !saved.is_marker {

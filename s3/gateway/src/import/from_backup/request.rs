@@ -102,6 +102,12 @@ impl RestoreRequest {
     pub(super) fn is_private(&self) -> bool {
         self.destination.is_some() || self.is_foreign
     }
+
+    /// Whether retention and legal holds return. A copy under another name has none, because it
+    /// could otherwise not be deleted for years.
+    pub(super) fn keeps_locks(&self) -> bool {
+        self.bucket() == self.target.bucket
+    }
 }
 
 #[cfg(test)]

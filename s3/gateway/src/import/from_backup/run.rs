@@ -116,8 +116,17 @@ async fn run(
         rules,
     };
     let is_complete = restore_keys(&task, takes_history).await?;
-    if takes_history && is_complete && target.scope == KeyScope::Bucket && !request.is_dry_run {
-        retry(RETRIES, async |_| preparation.finish(task.store()).await).await?;
+    if !takes_history {
+        return Ok(());
+    }
+    if !is_complete || target.scope != KeyScope::Bucket {
+        report.note(format!(
+            "bucket {} is only partly restored: a restore of all of it adds the rest, and any quota",
+            request.bucket()
+        ));
+    } else if !request.is_dry_run {
+        let first = BackupKeys::all(backup.store(), target).next().await.map_err(in_backup)?;
+        retry(RETRIES, async |_| preparation.finish(task.store(), first.is_none()).await).await?;
     }
     Ok(())
 }

@@ -4,7 +4,13 @@ use std::sync::Arc;
 
 use dulse_s3_store::{
     data::storage::Storage,
-    metadata::{bucket::lifecycle::Rule, keys::ObjectPath, store::Store},
+    metadata::{
+        access::acl::Acl,
+        bucket::lifecycle::Rule,
+        keys::ObjectPath,
+        rows::{Object, ObjectMetadata},
+        store::Store,
+    },
 };
 
 use super::{
@@ -37,6 +43,17 @@ impl Task<'_> {
 
     pub(super) fn backup_path<'a>(&'a self, key: &'a str) -> ObjectPath<'a> {
         ObjectPath { bucket: &self.request.target.bucket, key }
+    }
+
+    /// A version's metadata without its ACL and owner, and without locks that do not return.
+    pub(super) fn private(&self, saved: &Object) -> ObjectMetadata {
+        let mut metadata =
+            ObjectMetadata { acl: Acl::Private, owner: None, ..saved.metadata.clone() };
+        if !self.request.keeps_locks() {
+            metadata.retention = None;
+            metadata.has_legal_hold = false;
+        }
+        metadata
     }
 
     pub(super) fn record(&self, key: &str, version_id: Option<&str>, outcome: Outcome) {

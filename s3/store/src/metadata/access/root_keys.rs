@@ -14,6 +14,7 @@ use crate::{
         codec::{self, RowValue},
         keys::Table,
         level::has_bound_principals,
+        store::Store,
         transaction::Transaction,
     },
 };
@@ -28,6 +29,17 @@ impl RowValue for Marker {
 
 pub async fn is_recorded(catalog: &dyn Catalog, access_key: &str) -> Result<bool> {
     Ok(codec::get::<Marker>(catalog, Table::RootKeys.key(access_key)).await?.is_some())
+}
+
+/// The access keys that have been a gateway's root key.
+pub async fn recorded(store: &Store) -> Result<Vec<String>> {
+    let prefix = Table::RootKeys.key("");
+    let mut walk = store.walk(prefix.clone());
+    let mut access_keys = Vec::new();
+    while let Some(row) = walk.next::<Marker>().await? {
+        access_keys.push(row.key[prefix.len()..].to_owned());
+    }
+    Ok(access_keys)
 }
 
 /// Records that this access key is a gateway's root key. Does nothing below feature level 5.
