@@ -55,7 +55,7 @@ pub(crate) async fn volumes_of_servers(
     health: &ClusterHealth,
 ) -> (Vec<VolumeSpec>, usize) {
     let mut volumes = BTreeMap::new();
-    for server in health.servers.iter().filter(|server| server.state == "alive") {
+    for server in health.servers.iter().filter(|server| server.is_alive()) {
         match client
             .peers()
             .fetch::<HeldVolumes>(&server.cluster_url, route::VOLUMES, CALL_LIMIT)

@@ -7,7 +7,7 @@ use serde::Serialize;
 use super::{
     BackupDir,
     damage::Damage,
-    older_files::{delete_unused, mark_forgotten, vanished},
+    older_files::{delete_unused, lacking_shared_file, mark_forgotten, vanished},
     preparation::refuse_replaced_manifest,
     published::PublishedState,
     retention::{GenerationInfo, Retention},
@@ -44,6 +44,7 @@ impl Listing {
         let mut damage = Damage::load(dir)?.applied_to(published);
         if published.staging.is_none() {
             damage.generations.extend(vanished(dir, history));
+            damage.generations.extend(lacking_shared_file(dir, history));
         }
         let mut exclusive = BTreeMap::<u64, u64>::new();
         let mut older_bytes = 0;

@@ -90,6 +90,15 @@ pub(crate) fn vanished(dir: &Path, history: &History) -> BTreeSet<u64> {
     history.older().iter().map(|generation| generation.number).filter(has_vanished).collect()
 }
 
+/// The generations that use a file of the latest one that no longer exists. Every published run must
+/// already have been promoted.
+pub(crate) fn lacking_shared_file(dir: &Path, history: &History) -> impl Iterator<Item = u64> {
+    let is_gone = |name: &str| matches!(dir.join(name).try_exists(), Ok(false));
+    let gone = history.created.iter().filter(|(name, _)| is_gone(name));
+    let first = gone.map(|(_, created)| *created).min().unwrap_or(u64::MAX);
+    history.generations.iter().map(|it| it.number).filter(move |number| *number >= first)
+}
+
 /// Deletes the older manifests and retired directories that no listed generation uses. Every
 /// published run must already have been promoted.
 ///

@@ -39,9 +39,9 @@ impl Deferral {
         new: Retention,
         now_ms: u64,
     ) -> Option<Self> {
-        let keeps_more = |rules: Retention| rules.union(new) != new;
-        let pending = pending.filter(|it| now_ms < it.until_ms && keeps_more(it.retention));
-        if !keeps_more(old) {
+        let pending =
+            pending.filter(|it| now_ms < it.until_ms && it.retention.keeps_more_than(new));
+        if !old.keeps_more_than(new) {
             return pending;
         }
         let retention = pending.map_or(old, |pending| pending.retention.union(old));
@@ -109,6 +109,12 @@ impl GenerationInfo {
 }
 
 impl Retention {
+    /// Whether replacing these rules by `other` can expire a generation.
+    #[doc(hidden)]
+    pub fn keeps_more_than(self, other: Self) -> bool {
+        self.union(other) != other
+    }
+
     /// The rules that keep every generation that `self` or `other` keeps.
     pub(crate) fn union(self, other: Self) -> Self {
         Self {

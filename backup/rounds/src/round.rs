@@ -304,7 +304,7 @@ impl Published {
         let vanished = &self.retained.as_ref()?.vanished;
         (!vanished.is_empty()).then(|| {
             format!(
-                "files of {} have vanished: put them back, or give that history up with `dulse \
+                "files of {} have vanished: put them back and verify the backup, or give that history up with `dulse \
                  cluster generations DIR --forget {}`",
                 counted(vanished.len(), "older generation"),
                 joined(vanished, ",")

@@ -24,7 +24,7 @@ use dulse_shared::{
 
 use super::{
     destination,
-    reporter::{Reporter, feature_level, require_generations},
+    reporter::{Reporter, feature_level, require_deferral, require_generations},
     run_record::StatusRecord,
 };
 use crate::flags::{S3AdminArgs, parse_interval};
@@ -91,6 +91,7 @@ impl BackupArgs {
         }
         let mut writer = BackupWriter::open(client, &self.dir).await.map_err(failed)?;
         reporter.opened(&self.dir, &mut writer).await?;
+        require_deferral(client, &self.retention, &writer).await?;
         let Some(listed) = inventory(client).await.map_err(failed)? else {
             return self.volumes_only(writer).await;
         };

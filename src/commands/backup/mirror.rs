@@ -33,7 +33,7 @@ use tokio::time::sleep;
 
 use super::{
     destination,
-    reporter::{Reporter, feature_level, require_generations},
+    reporter::{Reporter, feature_level, require_deferral, require_generations},
     run_record::StatusRecord,
 };
 use crate::flags::{AdminArgs, KeyFileArgs, S3AdminArgs, parse_interval};
@@ -190,6 +190,7 @@ impl Mirror<'_> {
         let begun = Clock::System.boot();
         self.reporter.started(self.args.max_age).await;
         self.reporter.opened(&self.args.dir, &mut writer).await?;
+        require_deferral(&self.client, &self.args.retention, &writer).await?;
         self.rounds.begin(&mut writer).await?;
         self.rounds.prefetch(&mut writer).await?;
         let published = self.rounds.finish(writer).await?;

@@ -5,7 +5,7 @@
 
 use std::{path::Path, time::Duration};
 
-use dulse_backup_rounds::Published;
+use dulse_backup_rounds::{Published, RetentionArgs};
 use dulse_client::{
     Client, ClientError,
     backup::{BackupWriter, inventory},
@@ -232,6 +232,22 @@ impl Reporter {
 pub(super) async fn feature_level(client: &Client) -> Result<FeatureLevel, Exit> {
     let listed = inventory(client).await.map_err(failed)?;
     Ok(listed.map(|listed| listed.settings.feature_level).unwrap_or_default())
+}
+
+/// Refuses `--keep` flags that need a deferral below feature level 7, where none can be stored.
+pub(super) async fn require_deferral(
+    client: &Client,
+    flags: &RetentionArgs,
+    writer: &BackupWriter,
+) -> Result<(), Exit> {
+    if !flags.needs_deferral(writer.retention())
+        || feature_level(client).await? >= FeatureLevel::DATED_GENERATIONS
+    {
+        return Ok(());
+    }
+    let message = "these --keep flags keep less than the directory's, and each omitted one counts as \
+                   0: pass all three, or run `dulse cluster finalize-upgrade`";
+    Err(Exit::Failed(message.to_owned()))
 }
 
 /// Refuses `flags` below feature level 6, because the previous release could not read what they

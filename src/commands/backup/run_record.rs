@@ -56,6 +56,11 @@ impl RunRecord {
         self.has_vanished = previous
             .as_ref()
             .is_some_and(|it| it.has_vanished || (it.keeps_generations && is_first_run));
+        // One run without a name must not hide later damage from the directory's named record.
+        if let Some(previous) = previous.as_ref().filter(|_| self.status == StatusRecord::Shared) {
+            self.kind = previous.kind;
+            self.status = previous.status.clone();
+        }
         if previous.as_ref() != Some(&self) {
             create_dir(parent(&path))?;
             replace_file(&path, &serde_json::to_vec_pretty(&self)?)?;

@@ -87,6 +87,10 @@ impl VerifyArgs {
     /// Shows a failure in the status of the cluster that this user backs up into the directory.
     async fn report(&self, error: String, is_latest_damaged: bool) {
         let Some(RunRecord { cluster, kind, status, .. }) = RunRecord::of(&self.dir) else {
+            eprintln!(
+                "note: `dulse status` does not show this failure: this user has made no run into \
+                 this directory, or XDG_STATE_HOME differs"
+            );
             return;
         };
         let reported = async {

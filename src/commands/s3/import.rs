@@ -25,8 +25,8 @@ use crate::{
 /// copies what is new. Exit code 1 if a bucket or a version could not be copied, or if --verify
 /// leaves a difference.
 ///
-/// To restore from `dulse cluster serve-backup`, pass --prefix, --to or --overwrite. With any of
-/// them, the import deletes nothing, and changes no setting of an existing bucket.
+/// With --prefix, --to or --overwrite, the import deletes nothing, and changes no setting of an
+/// existing bucket. To get objects back from a backup, use `dulse restore`.
 #[derive(Debug, Args)]
 #[command(before_help = "Examples:\n  \
     dulse s3 import /srv/minio --users\n  \

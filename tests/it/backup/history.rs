@@ -97,7 +97,9 @@ fn scenario_below_level_7_a_manifest_has_only_the_fields_of_its_release() {
         let manifest = fs::read_to_string(unpacked.path().join("dated/backup.json")).unwrap();
         ["ended_ms", "deferral"].map(|field| manifest.contains(field))
     };
-    assert_eq!(["--keep-last=9", "--keep-last=8"].map(new_fields_after), [[false; 2]; 2]);
+    assert_eq!(["--keep-last=8", "--keep-last=9"].map(new_fields_after), [[false; 2]; 2]);
+    let fewer = ["cluster", "backup", "dated", "--keep-monthly=12"];
+    assert_failure(unpacked.admin(&servers[0].master_address(), &fewer), "pass all three");
     unpacked.finalize(&servers[0]);
     assert_eq!(new_fields_after("--keep-last=7"), [true; 2]);
 }
@@ -137,6 +139,18 @@ fn generations_whose_files_have_vanished_are_a_notice_until_they_are_forgotten()
     assert!(!succeeds(&server, words, dir.path()).contains("vanished"));
     await_state(&server, "nightly", "current");
     assert_intact(dir.path());
+}
+
+#[test]
+fn generations_are_listed_as_damaged_once_a_file_that_they_share_has_vanished() {
+    let server = Server::builder().start();
+    let dir = tempfile::tempdir().unwrap();
+    succeeds(&server, NIGHTLY, dir.path());
+    Needles::default().put(&server, b"from the second night");
+    succeeds(&server, NIGHTLY, dir.path());
+    succeeds(&server, NIGHTLY, dir.path());
+    fs::remove_file(find(dir.path(), b"from the second night").0).unwrap();
+    assert!(states(dir.path()).ends_with("2 damaged, 3 damaged"), "{}", states(dir.path()));
 }
 
 #[test]
@@ -188,11 +202,12 @@ fn a_failed_verification_reaches_the_status_without_a_run() {
     let user = User::new();
     Needles::default().put(&server, b"rots in the backup");
     user.back_up(&server, dir.path());
+    assert!(user.run(&server, "cluster backup", dir.path()).status.success());
     flip(&find(dir.path(), b"rots in the backup"));
     let verify = |server: &Server, dir: &Path| user.run(server, "cluster verify-backup", dir);
 
     let copy = copy_of(dir.path());
-    assert_failure(verify(&server, copy.path()), "checksum mismatch");
+    assert_failure(verify(&server, copy.path()), "does not show this failure");
     let other = Server::builder().start();
     assert_failure(verify(&other, dir.path()), "--master names another cluster");
     await_state(&server, "nightly", "current");
