@@ -64,7 +64,7 @@ impl BackupDir {
             io::ErrorKind::WouldBlock => io::Error::new(
                 error.kind(),
                 "cannot lock the backup directory: it is in use by a server or another backup \
-                     command",
+                 command, or by a copy under `flock`",
             ),
             _ => error,
         });

@@ -31,6 +31,8 @@ pub struct RetentionOutcome {
     pub deferred: Option<(Deferral, Vec<u64>)>,
     /// The kept generations of which a file no longer exists.
     pub vanished: BTreeSet<u64>,
+    /// The other kept generations that are known to be damaged.
+    pub damaged: Vec<u64>,
 }
 
 pub(crate) struct Publication<'a> {
@@ -76,13 +78,20 @@ impl Publication<'_> {
         }
         let deferred = history.deferral.map(|deferral| (deferral, history.deferred(damaged)));
         let History { retention, generations, .. } = &history;
+        let kept: Vec<u64> = generations.iter().map(|generation| generation.number).collect();
+        let vanished = older_files::vanished(path, &history);
         Ok(RetentionOutcome {
             number: history.latest(),
             retention: *retention,
-            kept: generations.iter().map(|generation| generation.number).collect(),
+            damaged: damaged
+                .difference(&vanished)
+                .copied()
+                .filter(|it| kept.contains(it))
+                .collect(),
+            kept,
             expired,
             deferred: deferred.filter(|(_, generations)| !generations.is_empty()),
-            vanished: older_files::vanished(path, &history),
+            vanished,
         })
     }
 

@@ -299,6 +299,18 @@ impl Published {
         ))
     }
 
+    /// A message about the kept generations that no run can repair. `None` if there are none.
+    pub fn damaged_generations(&self) -> Option<String> {
+        let damaged = &self.retained.as_ref()?.damaged;
+        (!damaged.is_empty()).then(|| {
+            format!(
+                "no run can repair the damage in {} ({}): see `dulse cluster verify-backup`",
+                counted(damaged.len(), "older generation"),
+                joined(damaged, ", ")
+            )
+        })
+    }
+
     /// A message about the kept generations whose files no longer exist. `None` if there are none.
     pub fn vanished_generations(&self) -> Option<String> {
         let vanished = &self.retained.as_ref()?.vanished;

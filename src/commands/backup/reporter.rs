@@ -104,7 +104,7 @@ impl Reporter {
         Ok(())
     }
 
-    /// Records a published run, and warns of history that has vanished or is about to expire.
+    /// Records a published run, and warns of history that has vanished, is damaged or is about to expire.
     pub(super) fn published(&mut self, dir: &Path, published: &Published) {
         let record = RunRecord {
             cluster: published.manifest.cluster.clone(),
@@ -132,7 +132,9 @@ impl Reporter {
             )
         });
         self.vanished = emptied.or_else(|| published.vanished_generations());
-        for warning in self.vanished.iter().chain(&published.deferral_warning()) {
+        let warnings =
+            [self.vanished.clone(), published.damaged_generations(), published.deferral_warning()];
+        for warning in warnings.into_iter().flatten() {
             eprintln!("warning: {warning}");
         }
     }

@@ -186,6 +186,9 @@ impl Upload {
         match spawn_blocking(move || Salvaged::read(&generation, &entry)).await.map_err(failed)? {
             Ok(Salvaged { upload, superblock, losses }) => {
                 gaps.extend(losses.iter().map(|loss| format!("volume {id}: {loss}")));
+                if volume.collection.is_s3() && !losses.is_empty() {
+                    gaps.push(format!("volume {id} is S3's: `dulse s3 check` names lost objects"));
+                }
                 let request = request_with(volume, &superblock);
                 Ok(Some(Self { volume: volume.clone(), request, files: Some(upload) }))
             }

@@ -14,6 +14,9 @@ impl RestoreDataArgs {
     pub(crate) async fn run(&self) -> Result<(), Exit> {
         let target = self.target()?;
         let source = Source::open(&self.from, self.at)?;
+        if self.dry_run {
+            eprintln!("this is a dry run: the lines below say what a run would do");
+        }
         let report = Report::new(self.output.json, self.dry_run);
         let work = async {
             match target {

@@ -55,7 +55,9 @@ impl Source {
                 describe(info),
                 info.number
             ),
-            None => format!("generation {number} lacks {what}, and no other generation has it"),
+            None => {
+                format!("generation {number} lacks {what}, and no other readable generation has it")
+            }
         }
     }
 

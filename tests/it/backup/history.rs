@@ -202,7 +202,6 @@ fn a_failed_verification_reaches_the_status_without_a_run() {
     let user = User::new();
     Needles::default().put(&server, b"rots in the backup");
     user.back_up(&server, dir.path());
-    assert!(user.run(&server, "cluster backup", dir.path()).status.success());
     flip(&find(dir.path(), b"rots in the backup"));
     let verify = |server: &Server, dir: &Path| user.run(server, "cluster verify-backup", dir);
 
@@ -215,8 +214,13 @@ fn a_failed_verification_reaches_the_status_without_a_run() {
     assert_failure(verify(&server, dir.path()), "checksum mismatch");
     await_failure(&server, "verification has found damage in the latest generation");
     await_answer(&server, "backup", "None is recorded. ");
-    user.back_up(&server, dir.path());
+    assert!(user.back_up(&server, dir.path()).contains("damage in 1 older generation (1)"));
     await_state(&server, "nightly", "current");
+
+    // A run without the name does not change where a verification reports.
+    assert!(user.run(&server, "cluster backup", dir.path()).status.success());
+    assert_failure(verify(&server, dir.path()), "checksum mismatch");
+    await_failure(&server, "verification has found damage in an older generation");
 }
 
 #[test]

@@ -70,11 +70,9 @@ impl BackupWriter {
         };
         let retained = published.map_err(sink(self.dir.path()))?;
         let mut remaining = Damage { latest: 1, ..Damage::default() };
-        if let Some(RetentionOutcome { number, kept, vanished, .. }) = &retained {
+        if let Some(RetentionOutcome { number, vanished, damaged, .. }) = &retained {
             remaining.latest = *number;
-            remaining.generations =
-                kept.iter().copied().filter(|it| damaged.contains(it)).collect();
-            remaining.generations.extend(vanished);
+            remaining.generations = damaged.iter().chain(vanished).copied().collect();
         }
         self.set.damaged.iter().for_each(|id| remaining.add_volume(*id));
         self.damage_note.replace_after_run(self.dir.path(), &remaining);

@@ -162,7 +162,7 @@ fn a_bucket_of_another_owner_is_refused_unless_that_owner_is_named() {
     }
     assert_eq!(tenant.get("/bucket/secret").status, 404);
     let words = format!("s3://bucket --owner={}", tenant.access_key);
-    restore(&store.server, dir.path(), &words, 0, &["1 restored"]);
+    restore(&store.server, dir.path(), &words, 0, &["1 restored", "only current versions"]);
     assert_eq!(tenant.get("/bucket/secret").text(), "text");
 }
 

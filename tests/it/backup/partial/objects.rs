@@ -55,7 +55,7 @@ fn a_key_restores_only_that_key() {
     expect("s3://bucket/users/1 --overwrite", 0, &["using generation 1 from", " 1 replaced"]);
     assert_eq!(contents(), ["old", "new", "new"]);
 
-    expect("s3://bucket/users", 1, &["no other generation has it", "write s3://bucket/users/"]);
+    expect("s3://bucket/users", 1, &["no other readable generation", "write s3://bucket/users/"]);
     expect("s3://bucket/a s3://bucket/b", 2, &["only one key, prefix or bucket"]);
     expect("s3://bucket/ --overwrite", 2, &["the key is empty"]);
     expect("3,01637037d6 --to=copy", 2, &["apply only to S3"]);

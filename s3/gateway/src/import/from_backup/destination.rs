@@ -109,6 +109,13 @@ impl Preparation<'_> {
                 "continuing the restore of bucket {name}: all versions return with their ids {acls}"
             ));
         }
+        let is_namesake = !is_unfinished(&bucket) && bucket.created_ms != original.created_ms;
+        if is_namesake && !request.is_private() && request.target.scope == KeyScope::Bucket {
+            report.note(format!(
+                "bucket {name} was created after the backup, so it gets only current versions, and \
+                 no ACLs, policy or settings: to get those too, delete it first"
+            ));
+        }
         Ok(Destination { bucket: Some(bucket), takes_history, takes_acls })
     }
 
