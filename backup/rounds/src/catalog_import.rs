@@ -7,7 +7,7 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use dulse_backup_directory::{CatalogFiles, Manifest, time_text};
-use dulse_catalog::{Catalog, Commit, CommitOutcome, Item, Row, Scan};
+use dulse_catalog::{Catalog, Commit, CommitOutcome, Item, Row, Scan, lineage::marker_row};
 use dulse_process::{Exit, damaged, failed};
 use dulse_s3::backup::{
     RESTORE_KEY, RestorePhase, access_key_range, bucket_range, identity_ranges, restore_phase,
@@ -159,8 +159,11 @@ impl CatalogImport<'_> {
             self.write(&batch, phase).await?;
         }
         let deleted = self.delete_own_identities().await?;
-        let end = [(RESTORE_KEY.to_owned(), None), (finished_key(), Some(self.encoded(position)?))];
-        self.advance(|state| fenced(state, end.to_vec())).await?;
+        // The marker makes the status ask for a rebuild, until which S3 lacks its objects.
+        let mut end = Vec::from_iter(self.manifest.lacks_catalog().then(marker_row));
+        end.push((RESTORE_KEY.to_owned(), None));
+        end.push((finished_key(), Some(self.encoded(position)?)));
+        self.advance(|state| fenced(state, end.clone())).await?;
         Ok(deleted)
     }
 

@@ -16,6 +16,7 @@ use crate::{
     harness::{Server, run},
     http::get,
     needles::Needles,
+    release_stores::await_finding,
     s3_client::Caller,
 };
 
@@ -99,7 +100,9 @@ fn scenario_the_volumes_of_a_backup_without_an_intact_catalog_are_restored_for_a
     fails(&source, "cluster restore", dir.path(), "no generation has an intact S3 catalog");
     let (restored, losses) = salvage(dir.path());
     assert!(losses.contains("the S3 catalog is left out"), "{losses}");
-    administer(&restored, "s3 rebuild");
+    await_finding(&restored, "S3_CATALOG_OUTDATED", "dulse s3 rebuild");
+    administer(&restored, "s3 rebuild --replace");
+    administer(&restored, "cluster wait --healthy --timeout=100s");
     assert_eq!(Caller::of(&restored).get("/photos/cat").text(), "meow");
 }
 
