@@ -1,7 +1,7 @@
 //! Consensus among the masters: the replicated log on disk, elections and membership.
 //!
 //! The rest of the master sees only [`Raft`]. No type of the consensus library leaves this
-//! directory, and the stored formats are our own ([`persistence::format`]), each with a version.
+//! directory, and the stored formats are our own (`persistence::format`), each with a version.
 
 mod bootstrap;
 mod election;
