@@ -222,6 +222,23 @@ fn scenario_a_partly_restored_or_empty_bucket_does_not_lose_its_history() {
 }
 
 #[test]
+fn an_existing_bucket_under_another_name_keeps_locks_or_says_that_it_cannot() {
+    let store = Store::start();
+    for bucket in ["vault", "locked"] {
+        store.ok(&format!("PUT /{bucket}"), &[("x-amz-bucket-object-lock-enabled", "true")], "");
+    }
+    let held =
+        [("x-amz-object-lock-legal-hold", "ON"), ("content-md5", "1B2M2Y8AsgTpgAmY7PhCfg==")];
+    store.ok("PUT /vault/a", &held, "");
+    let dir = back_up(&store.server);
+    let expect = |words, phrases: &[&str]| restore(&store.server, dir.path(), words, 0, phrases);
+
+    expect("s3://vault --to=locked", &["1 restored"]);
+    assert_eq!(element(&store.text("/locked/a?legal-hold"), "Status"), "ON");
+    expect("s3://vault --to=bucket", &["bucket has no object lock", "1 restored"]);
+}
+
+#[test]
 fn a_copy_has_no_locks_and_may_belong_to_a_configured_root_key() {
     let key = json!({"access_key": "ROOTKEY", "secret_key": "a secret of the root key"});
     let server = Server::builder()

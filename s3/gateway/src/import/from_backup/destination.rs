@@ -43,6 +43,9 @@ pub(super) struct Destination {
     pub(super) takes_history: bool,
     /// Whether those versions keep their ACLs and owners.
     pub(super) takes_acls: bool,
+    /// Whether retention and legal holds return. Under another name, they do only if the bucket has
+    /// object lock. A new copy has none, because it could otherwise not be deleted for years.
+    pub(super) takes_locks: bool,
 }
 
 /// The preparation of a [`Destination`].
@@ -113,10 +116,12 @@ impl Preparation<'_> {
         if is_namesake && !request.is_private() && request.target.scope == KeyScope::Bucket {
             report.note(format!(
                 "bucket {name} was created after the backup, so it gets only current versions, and \
-                 no ACLs, policy or settings: to get those too, delete it first"
+                 no ACLs, policy or settings. If it is empty, delete it first to get those too"
             ));
         }
-        Ok(Destination { bucket: Some(bucket), takes_history, takes_acls })
+        let takes_locks = !request.is_renamed() || object_lock::is_enabled(&bucket);
+        self.report_dropped_locks(takes_locks);
+        Ok(Destination { bucket: Some(bucket), takes_history, takes_acls, takes_locks })
     }
 
     /// Whether an unfinished bucket can take old versions. If it cannot, a restore of the whole
@@ -242,7 +247,9 @@ impl Preparation<'_> {
         self.report.new_bucket(name, owner.as_ref().map(|(name, _)| name.as_str()));
         self.report_omissions(owner.is_none());
         let takes_acls = !self.request.is_private();
-        Ok(Destination { bucket: created, takes_history: true, takes_acls })
+        let takes_locks = !self.request.is_renamed();
+        self.report_dropped_locks(takes_locks);
+        Ok(Destination { bucket: created, takes_history: true, takes_acls, takes_locks })
     }
 
     /// The name and principal generation of an administrator. A gateway's root key may be the only
@@ -270,7 +277,7 @@ impl Preparation<'_> {
             ..Bucket::default()
         };
         lifecycle::disable_rules(&mut bucket);
-        if !request.keeps_locks() {
+        if request.is_renamed() {
             bucket.settings.remove(object_lock::SETTING);
         }
         if request.is_private() {
@@ -287,6 +294,15 @@ impl Preparation<'_> {
         Ok((bucket, policy))
     }
 
+    fn report_dropped_locks(&self, takes_locks: bool) {
+        if !takes_locks && object_lock::is_enabled(self.original) {
+            self.report.note(format!(
+                "bucket {} has no object lock, so the copies have no retention or legal hold",
+                self.request.bucket()
+            ));
+        }
+    }
+
     /// Reports how a new bucket differs from the backup's.
     fn report_omissions(&self, has_lost_owner: bool) {
         let Self { request, report, original, .. } = *self;
@@ -295,9 +311,6 @@ impl Preparation<'_> {
                 .note("the bucket is private: it has no ACLs, policy, website or quota".to_owned());
         } else if has_lost_owner {
             report.note(format!("the bucket's owner {:?} was deleted since", original.owner));
-        }
-        if !request.keeps_locks() && object_lock::is_enabled(original) {
-            report.note("the copy has no object lock, so that it can be deleted".to_owned());
         }
         if lifecycle::has_enabled_rules(original) {
             let text =

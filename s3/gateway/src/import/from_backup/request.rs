@@ -103,10 +103,9 @@ impl RestoreRequest {
         self.destination.is_some() || self.is_foreign
     }
 
-    /// Whether retention and legal holds return. A copy under another name has none, because it
-    /// could otherwise not be deleted for years.
-    pub(super) fn keeps_locks(&self) -> bool {
-        self.bucket() == self.target.bucket
+    /// Whether the receiving bucket has another name than the backup's.
+    pub(super) fn is_renamed(&self) -> bool {
+        self.bucket() != self.target.bucket
     }
 }
 

@@ -95,7 +95,7 @@ async fn run(
     let principals = &Principals::new(backup.store(), cluster.store());
     let preparation =
         Preparation { request, report, backup: backup.store(), cluster, principals, original };
-    let Destination { bucket, takes_history, takes_acls } =
+    let Destination { bucket, takes_history, takes_acls, takes_locks } =
         retry(RETRIES, async |_| preparation.run().await).await?;
     let mut storage = cluster.storage.clone();
     let mut rules = Vec::new();
@@ -113,6 +113,7 @@ async fn run(
         cluster: storage,
         has_bucket: bucket.is_some(),
         principals: takes_acls.then_some(principals),
+        takes_locks,
         rules,
     };
     let is_complete = restore_keys(&task, takes_history).await?;

@@ -28,6 +28,8 @@ pub(super) struct Task<'a> {
     pub(super) has_bucket: bool,
     /// The identities that ACLs may name. `None` if versions return without ACLs.
     pub(super) principals: Option<&'a Principals<'a>>,
+    /// Whether versions keep their retention and legal holds.
+    pub(super) takes_locks: bool,
     /// The lifecycle rules whose expired objects are skipped.
     pub(super) rules: Vec<Rule>,
 }
@@ -49,7 +51,7 @@ impl Task<'_> {
     pub(super) fn private(&self, saved: &Object) -> ObjectMetadata {
         let mut metadata =
             ObjectMetadata { acl: Acl::Private, owner: None, ..saved.metadata.clone() };
-        if !self.request.keeps_locks() {
+        if !self.takes_locks {
             metadata.retention = None;
             metadata.has_legal_hold = false;
         }
