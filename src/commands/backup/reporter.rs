@@ -188,12 +188,9 @@ impl Reporter {
     }
 
     async fn update_destination(&self, event: MirrorEvent, is_damaged: bool) {
-        let (StatusRecord::Named(name) | StatusRecord::SharedAndExisting(name)) = &self.record
-        else {
-            return;
-        };
+        let Some(name) = self.record.name() else { return };
         let report = DestinationReport {
-            report: MirrorReport { name: name.clone(), event },
+            report: MirrorReport { name: name.to_owned(), event },
             kind: self.kind,
             file_system: self.file_system.clone(),
             is_damaged,

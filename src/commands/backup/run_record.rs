@@ -26,8 +26,17 @@ pub(super) enum StatusRecord {
     /// failure.
     Shared,
     /// The run updates the shared record, and the record with this name if one exists. This is for
-    /// `--once` beside a mirror that runs as a service.
+    /// `--once` beside a mirror that runs as a service, and for a directory that has had a name.
     SharedAndExisting(String),
+}
+
+impl StatusRecord {
+    pub(super) fn name(&self) -> Option<&str> {
+        match self {
+            Self::Named(name) | Self::SharedAndExisting(name) => Some(name),
+            Self::Shared => None,
+        }
+    }
 }
 
 #[derive(PartialEq, Eq, Serialize, Deserialize)]
@@ -56,10 +65,14 @@ impl RunRecord {
         self.has_vanished = previous
             .as_ref()
             .is_some_and(|it| it.has_vanished || (it.keeps_generations && is_first_run));
-        // One run without a name must not hide later damage from the directory's named record.
-        if let Some(previous) = previous.as_ref().filter(|_| self.status == StatusRecord::Shared) {
+        // One run without a name must not hide later damage from the directory's named record. That
+        // record may have been forgotten since, so the shared one is told too.
+        if self.status == StatusRecord::Shared
+            && let Some(previous) = &previous
+            && let Some(name) = previous.status.name()
+        {
             self.kind = previous.kind;
-            self.status = previous.status.clone();
+            self.status = StatusRecord::SharedAndExisting(name.to_owned());
         }
         if previous.as_ref() != Some(&self) {
             create_dir(parent(&path))?;

@@ -224,6 +224,21 @@ fn a_failed_verification_reaches_the_status_without_a_run() {
 }
 
 #[test]
+fn a_failed_verification_reaches_the_status_after_the_name_is_forgotten() {
+    let Some(dir) = other_file_system() else { return };
+    let server = Server::builder().start();
+    let user = User::new();
+    Needles::default().put(&server, b"rots in the backup");
+    user.back_up(&server, dir.path());
+    administer(&server, "cluster forget-mirror nightly");
+    assert!(user.run(&server, "cluster backup", dir.path()).status.success());
+    flip(&find(dir.path(), b"rots in the backup"));
+
+    assert_failure(user.run(&server, "cluster verify-backup", dir.path()), "checksum mismatch");
+    await_answer(&server, "backup", "None is recorded. A backup without a name is damaged");
+}
+
+#[test]
 #[ignore = "scenario"]
 fn scenario_a_time_during_a_run_does_not_select_its_generation() {
     let server = Server::builder().flag("--repair-rate=1MB").start();
