@@ -8,6 +8,7 @@ use crate::{
     health::health,
     needles::Needles,
     s3_client::{Caller, s3},
+    test_database::catalog_url,
 };
 
 const FOURTH: &str = "--ip=127.0.0.4";
@@ -23,7 +24,12 @@ fn with_file(master: &Server, scratch: &Path) -> ServerBuilder {
 fn an_unlisted_server_stores_files_and_serves_s3_without_a_master() {
     let scratch = tempfile::tempdir().unwrap();
     let first = Server::builder().start();
-    let mut fourth = with_file(&first, scratch.path()).flag(FOURTH).start();
+    let mut fourth = with_file(&first, scratch.path()).flag(FOURTH);
+    // The harness does not read the file, so it would give this server a database of its own.
+    if let Some(url) = catalog_url(&first) {
+        fourth = fourth.env("DULSE_CATALOG_URL", &url);
+    }
+    let mut fourth = fourth.start();
     assert!(fourth.stdout().contains("none, because --peers does not list this machine"));
     assert!(!fourth.dir().join("master").exists());
     assert_soon_used(&fourth, |_| drop(Needles::default().put(&first, b"by fid")));
