@@ -56,6 +56,7 @@ mod joining;
 mod large;
 mod large_ranges;
 mod leaving;
+mod live_dir;
 mod lost_master;
 mod master_dir;
 mod master_names;

@@ -7,6 +7,7 @@ use reqwest::Method;
 use crate::{
     harness::{Server, eventually},
     http::{get, send},
+    live_dir::entries_in,
     needles::assign,
 };
 
@@ -63,11 +64,9 @@ fn what_is_stored_is_not_for_all_users_of_the_machine() {
     let mode =
         |path: &std::path::Path| std::fs::metadata(path).unwrap().permissions().mode() & 0o777;
     assert_eq!(mode(server.dir()) & 0o027, 0);
-    let mut files = 0;
-    for entry in std::fs::read_dir(server.dir()).unwrap() {
-        let path = entry.unwrap().path();
-        assert_eq!(mode(&path) & 0o027, 0, "{}", path.display());
-        files += 1;
+    let paths = entries_in(server.dir());
+    for path in &paths {
+        assert_eq!(mode(path) & 0o027, 0, "{}", path.display());
     }
-    assert!(files > 4, "{files}");
+    assert!(paths.len() > 4, "{paths:?}");
 }

@@ -6,12 +6,13 @@ use reqwest::Method;
 
 use super::{
     LIMIT,
-    machines::{Machines, copy_dir, remove_volume, roll_back, volume_of},
+    machines::{Machines, remove_volume, roll_back, volume_of},
     stale_replicas::upload_beside,
 };
 use crate::{
     harness::eventually,
     http::{get, send},
+    live_dir::copy_dir,
 };
 
 #[test]

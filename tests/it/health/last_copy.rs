@@ -13,14 +13,14 @@ use rustix::process::{Signal, geteuid};
 use super::{
     LIMIT,
     machines::{
-        Machines, VOLUME_FILES, copy_dir, copy_volume, remove_volume, roll_back, sentence,
-        volume_of,
+        Machines, VOLUME_FILES, copy_volume, remove_volume, roll_back, sentence, volume_of,
     },
     stale_replicas::upload_beside,
 };
 use crate::{
     harness::{Server, ServerBuilder, dulse, eventually},
     http::{get, send},
+    live_dir::copy_dir,
     masters::try_submit,
 };
 

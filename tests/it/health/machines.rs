@@ -2,8 +2,7 @@
 
 use std::{
     collections::BTreeSet,
-    fs::{self, File},
-    io,
+    fs,
     path::{Path, PathBuf},
     process::{Command, Output},
 };
@@ -16,6 +15,7 @@ use super::LIMIT;
 use crate::{
     harness::{Role, Server, ServerBuilder, dulse, eventually, free_port, run},
     http::attempt,
+    live_dir::copy_dir,
     masters::try_submit,
     process::program,
 };
@@ -224,35 +224,6 @@ impl Machines {
 
 pub(super) fn sentence(finding: &Value) -> &str {
     finding["sentence"].as_str().unwrap()
-}
-
-/// Copies a data directory as `cp -a` does, also while its server runs.
-pub(super) fn copy_dir(from: &Path, to: &Path) {
-    fs::create_dir(to).unwrap();
-    fs::set_permissions(to, fs::metadata(from).unwrap().permissions()).unwrap();
-    for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
-        let source = entry.path();
-        let target = to.join(entry.file_name());
-        if entry.file_type().unwrap().is_dir() {
-            copy_dir(&source, &target);
-        } else {
-            copy_file(&source, &target);
-        }
-    }
-}
-
-fn copy_file(from: &Path, to: &Path) {
-    let mut source = match File::open(from) {
-        Ok(source) => source,
-        // The server has renamed a temporary file since it was listed, which makes `cp` fail.
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return,
-        Err(error) => panic!("cannot read {}: {error}", from.display()),
-    };
-    let metadata = source.metadata().unwrap();
-    let mut target = File::create_new(to).unwrap();
-    io::copy(&mut source, &mut target).unwrap();
-    target.set_permissions(metadata.permissions()).unwrap();
-    target.set_modified(metadata.modified().unwrap()).unwrap();
 }
 
 /// Replaces a directory by a copy that was made earlier.

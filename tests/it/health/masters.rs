@@ -4,9 +4,9 @@ use std::fs;
 
 use super::{
     LIMIT,
-    machines::{Machines, copy_dir, roll_back, sentence},
+    machines::{Machines, roll_back, sentence},
 };
-use crate::{harness::eventually, masters::try_submit};
+use crate::{harness::eventually, live_dir::copy_dir, masters::try_submit};
 
 #[test]
 #[ignore = "scenario"]

@@ -11,13 +11,13 @@ use serde_json::json;
 use super::{
     LIMIT, await_finding,
     machines::{
-        Machines, VOLUME_FILES, copy_dir, copy_volume, remove_volume, roll_back, sentence,
-        volume_of,
+        Machines, VOLUME_FILES, copy_volume, remove_volume, roll_back, sentence, volume_of,
     },
 };
 use crate::{
     harness::{Role, Server, dulse, eventually, run},
     http::{attempt, get, send},
+    live_dir::copy_dir,
     masters::try_submit,
     needles::Needles,
     strace::{can_trace, with_slow_renames},

@@ -14,6 +14,7 @@ use crate::{
     harness::{Role, Server, eventually},
     health::{await_finding, await_healthy},
     http::send,
+    live_dir::{copy_dir, files_in, remove_dir, remove_file},
     needles::{Needles, body, try_assign},
 };
 
@@ -78,12 +79,7 @@ fn is_on_disk(dat: &Path, data: &[u8]) -> bool {
 }
 
 fn remove_volume(dat: &Path) {
-    SUFFIXES.iter().for_each(|suffix| fs::remove_file(dat.with_extension(suffix)).unwrap());
-}
-
-fn files_in(dir: &Path) -> Vec<PathBuf> {
-    let paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
-    paths.filter(|path| path.is_file()).collect()
+    SUFFIXES.iter().for_each(|suffix| remove_file(&dat.with_extension(suffix)));
 }
 
 #[test]
@@ -184,7 +180,7 @@ fn scenario_older_copies_of_a_volumes_files_do_not_take_their_place() {
 #[test]
 fn a_server_that_is_stopped_at_once_restores_removed_files_first() {
     let mut single = Single::start();
-    files_in(single.server.dir()).iter().for_each(|path| fs::remove_file(path).unwrap());
+    files_in(single.server.dir()).iter().for_each(|path| remove_file(path));
     assert!(single.server.terminate().success());
     assert!(is_on_disk(&single.dat, &single.latest));
     single.server.restart();
@@ -198,12 +194,12 @@ fn a_directory_that_is_emptied_or_removed_gets_its_data_back() {
     let dir = single.server.dir().to_owned();
     let identity = dir.join("dulse.json");
 
-    files_in(&dir).iter().for_each(|path| fs::remove_file(path).unwrap());
+    files_in(&dir).iter().for_each(|path| remove_file(path));
     single.await_on_disk("the emptied directory has the volume");
     eventually("it has its identity", LIMIT, || identity.exists().then_some(()));
     single.put();
 
-    fs::remove_dir_all(&dir).unwrap();
+    remove_dir(&dir);
     await_finding(&single.master, "DIRECTORY_FAILED");
     single.await_on_disk("the removed directory has the volume");
     single.assert_survives_a_crash();
@@ -229,11 +225,7 @@ fn scenario_a_copy_that_is_swapped_in_is_left_alone_and_is_stale_at_the_next_sta
     let dir = single.server.dir().to_owned();
     eventually("the first run token", LIMIT, || dir.join("run.json").exists().then_some(()));
     let copy = dir.with_extension("copy");
-    fs::create_dir(&copy).unwrap();
-    for path in files_in(&dir) {
-        // A staged file may have been renamed meanwhile.
-        drop(fs::copy(&path, copy.join(path.file_name().unwrap())));
-    }
+    copy_dir(&dir, &copy);
     single.put();
     fs::rename(&dir, dir.with_extension("original")).unwrap();
     fs::rename(&copy, &dir).unwrap();
