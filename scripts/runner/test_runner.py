@@ -21,6 +21,12 @@ from .table import CHECKS
 from .unoptimized import measures, refuse_unoptimized
 
 
+def setUpModule():
+    # Checks are stopped by SIGINT, which a background job ignores. The command line installs a handler too.
+    inherited = signal.signal(signal.SIGINT, signal.default_int_handler)
+    unittest.addModuleCleanup(signal.signal, signal.SIGINT, inherited)
+
+
 def shell(script, is_alone=False):
     return Step("", ["sh", "-c", script], is_alone)
 
@@ -57,7 +63,6 @@ class SuiteTest(unittest.TestCase):
         self.assertEqual(self.run_fakes(a="false"), (1, ["a"]))
 
     def test_an_interrupted_suite_resumes_at_the_interrupted_check(self):
-        self.addCleanup(signal.signal, signal.SIGINT, signal.signal(signal.SIGINT, signal.default_int_handler))
         interrupt = f"sleep 0.2; kill -INT {os.getpid()}; exec sleep 60"
         self.assertEqual(self.run_fakes(a="true", b=interrupt, c="true"), (130, ["a", "b"]))
         self.assertEqual(self.run_fakes(a="true", b="true", c="true"), (0, ["b", "c"]))
