@@ -93,13 +93,17 @@ impl ServerLocation {
         Master::start(self.dir.path().join(n.to_string()), &self.addresses[n], peers).await
     }
 
-    /// The first three, each knowing all three.
+    /// The first three, each knowing all three and the cluster's id.
     async fn three(&self) -> Vec<Master> {
         let mut masters = Vec::new();
         for n in 0..3 {
             masters.push(self.start(n, &self.addresses[..3]).await);
         }
         leader(&masters).await;
+        // A follower applies the id after the leader does.
+        for master in &masters {
+            eventually("a cluster id", || master.cluster()).await;
+        }
         masters
     }
 }
