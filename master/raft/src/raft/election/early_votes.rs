@@ -75,6 +75,20 @@ pub(in crate::raft) async fn collect(raft: &Raft) -> Result<bool, Fatal<TypeConf
     Ok(is_granted)
 }
 
+/// If `voter` has refused master `id` with a vote for `id` itself, makes that a vote for `voter`.
+///
+/// The previous election can still be won while early votes are stored. openraft adopts the later
+/// vote of a refusal, but gives up its earlier term only if that vote is for another node. It would
+/// otherwise remain a leader that nobody follows, and call no election.
+///
+/// The changed vote is safe to adopt. openraft ignores it if this master has voted in that term, and
+/// `voter` cannot be a candidate in a term in which it has voted for another.
+pub(in crate::raft) fn disown(vote: &mut Vote, id: NodeId, voter: NodeId) {
+    if !vote.committed && vote.leader_id.voted_for == id {
+        vote.leader_id.voted_for = voter;
+    }
+}
+
 impl Candidacy {
     async fn read(raft: &Raft) -> Result<Self, Fatal<TypeConfig>> {
         let reading = raft.core.with_raft_state(|state| Self {

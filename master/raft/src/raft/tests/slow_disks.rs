@@ -16,6 +16,7 @@ use axum::{
     response::Response,
 };
 use dulse_shared::net::tasks::Tasks;
+use openraft::raft::VoteRequest;
 use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::{
@@ -24,7 +25,11 @@ use tokio::{
 };
 
 use super::{config, eventually, free_port, grant, without_calls};
-use crate::raft::{Raft, bootstrap, proposals, transport::rpc};
+use crate::raft::{
+    Raft, bootstrap, proposals,
+    transport::rpc,
+    type_config::{LogId, Vote},
+};
 
 /// The time that a slow disk takes to store a vote.
 const VOTE_SYNC: Duration = Duration::from_millis(800);
@@ -126,6 +131,27 @@ async fn a_leader_is_elected_although_each_vote_takes_longer_than_the_election_t
     let disks = Arc::new(Disks { has_slow_votes: true.into(), ..Disks::default() });
     let masters = Masters::start(&disks, Duration::from_millis(500)).await;
     masters.leader().await.proposals.propose(grant(1)).await.unwrap();
+    masters.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_is_elected_again_after_a_voter_has_stored_its_early_vote_for_the_next_term() {
+    let masters = Masters::start(&Arc::default(), Duration::from_millis(500)).await;
+    let leader = masters.leader().await;
+    let voter = masters.rafts.iter().find(|raft| raft.status.id != leader.status.id).unwrap();
+    let term = leader.status.leadership().term;
+    // The voter takes this request whatever its log and its lease, as it would before the first append.
+    let early = VoteRequest {
+        vote: Vote::new(term + 1, leader.status.id),
+        last_log_id: Some(LogId::new_term_index(term, u64::MAX)),
+        leadership_transfer: true,
+    };
+    voter.core.vote(early).await.unwrap();
+    let leads_later = |raft: &&Raft| {
+        let leadership = raft.status.leadership();
+        leadership.is_leader && leadership.term > term
+    };
+    eventually("a leader of a later term", || masters.rafts.iter().find(leads_later)).await;
     masters.stop().await;
 }
 

@@ -33,7 +33,7 @@ use super::{
 use crate::{
     cluster_state::desired::ReplicatedState,
     raft::{
-        election::timing::Timing,
+        election::{early_votes::disown, timing::Timing},
         persistence::{
             format::{FormatError, SnapshotJson, Version, decode, encode},
             log_store::entry_bytes,
@@ -102,6 +102,19 @@ impl Connection {
         limit: Duration,
     ) -> Result<A, PeerError> {
         self.network.client.post(&self.address(), path, &self.addressed(request), limit).await
+    }
+
+    async fn request_vote(
+        &self,
+        path: &str,
+        request: VoteRequest<TypeConfig>,
+        limit: Duration,
+    ) -> Result<VoteResponse<TypeConfig>, RpcError> {
+        let mut response: VoteResponse<_> = self.call(path, RPCTypes::Vote, request, limit).await?;
+        if !response.vote_granted {
+            disown(&mut response.vote, self.network.from, self.to);
+        }
+        Ok(response)
     }
 
     /// Sends an append request as a framed call, or over HTTP as a fallback. The bodies are JSON,
@@ -187,7 +200,10 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         _option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
         let limit = self.network.timing.append_limit(rpc.entries.iter().map(entry_bytes).sum());
-        let response = self.append(&rpc, limit).await;
+        let mut response = self.append(&rpc, limit).await;
+        if let Ok(AppendEntriesResponse::HigherVote(vote)) = &mut response {
+            disown(vote, self.network.from, self.to);
+        }
         response.map_err(|error| self.classify(error, RPCTypes::AppendEntries, limit))
     }
 
@@ -211,7 +227,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
         // A vote waits for the voter's disk, so it gets all the time that openraft allows.
-        self.call(rpc::VOTE, RPCTypes::Vote, rpc, option.hard_ttl()).await
+        self.request_vote(rpc::VOTE, rpc, option.hard_ttl()).await
     }
 
     async fn pre_vote(
@@ -219,7 +235,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        self.call(rpc::PRE_VOTE, RPCTypes::Vote, rpc, option.soft_ttl()).await
+        self.request_vote(rpc::PRE_VOTE, rpc, option.soft_ttl()).await
     }
 
     async fn full_snapshot(
@@ -231,10 +247,12 @@ impl RaftNetworkV2<TypeConfig> for Connection {
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let snapshot = SnapshotJson::new(&snapshot.meta, snapshot.snapshot);
         let request = SnapshotRequest { vote, snapshot };
-        tokio::select! {
-            response = self.offer(request, option.soft_ttl()) => Ok(response?),
-            closed = cancel => Err(closed.into()),
-        }
+        let mut response = tokio::select! {
+            response = self.offer(request, option.soft_ttl()) => response?,
+            closed = cancel => return Err(closed.into()),
+        };
+        disown(&mut response.vote, self.network.from, self.to);
+        Ok(response)
     }
 
     async fn transfer_leader(
