@@ -82,7 +82,7 @@ pub(in crate::raft) async fn collect(raft: &Raft) -> Result<bool, Fatal<TypeConf
 /// otherwise remain a leader that nobody follows, and call no election.
 ///
 /// The changed vote is safe to adopt. openraft ignores it if this master has voted in that term, and
-/// `voter` cannot be a candidate in a term in which it has voted for another.
+/// still compares the logs if `voter` requests that vote.
 pub(in crate::raft) fn disown(vote: &mut Vote, id: NodeId, voter: NodeId) {
     if !vote.committed && vote.leader_id.voted_for == id {
         vote.leader_id.voted_for = voter;
