@@ -35,7 +35,7 @@ use crate::{
 };
 
 const LIMIT: Duration = Duration::from_secs(30);
-const HIGHEST: u32 = 7;
+const HIGHEST: u32 = 8;
 const SOME_ID: &str = "00000000000000000000000000000007";
 
 /// A cluster port on loopback that simulates a server of another version.

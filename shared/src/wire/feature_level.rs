@@ -63,8 +63,10 @@ impl FeatureLevel {
     pub const NEEDLE_RESTORES: Self = Self(7);
     /// The level from which a backup records when each run ended, and defers a change of retention.
     pub const DATED_GENERATIONS: Self = Self(7);
+    /// The level from which volume servers count bad sectors, and masters report a worn disk.
+    pub const WORN_DISKS: Self = Self(8);
     /// The highest level that this build supports.
-    pub const HIGHEST: Self = Self::STAGED_MOVES;
+    pub const HIGHEST: Self = Self::WORN_DISKS;
 
     /// Whether this is the initial level, which stored formats omit.
     pub fn is_initial(&self) -> bool {
