@@ -27,7 +27,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    VolumeName,
+    BadSectors, SectorDisk, VolumeName,
     dirty::DirtyVolumes,
     file::{Disk, Lock, durable_replace, read_small_file},
     space::DirSpace,
@@ -114,6 +114,7 @@ fn remedy(error: &io::Error) -> &'static str {
 #[derive(Debug)]
 pub struct DataDir {
     files: Arc<dyn Disk>,
+    bad_sectors: Arc<BadSectors>,
     path: PathBuf,
     disk: DiskType,
     /// The contents of the identity file. Heartbeats read them, so this lock is never held during
@@ -172,8 +173,10 @@ impl DataDir {
         lock: Option<Box<dyn Lock>>,
         space: DirSpace,
     ) -> Self {
+        let files = SectorDisk::new(files.clone(), Some(path.join(IDENTITY_FILE)));
         Self {
-            files: files.clone(),
+            bad_sectors: files.sectors().clone(),
+            files: Arc::new(files),
             path,
             disk: config.disk.clone(),
             identity: Mutex::new(identity),
@@ -204,6 +207,10 @@ impl DataDir {
     /// The file system that the directory is on.
     pub fn files(&self) -> &Arc<dyn Disk> {
         &self.files
+    }
+
+    pub(crate) fn bad_sectors(&self) -> &BadSectors {
+        &self.bad_sectors
     }
 
     pub fn trash(&self) -> Trash {

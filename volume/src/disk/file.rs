@@ -11,6 +11,7 @@ use std::{
     ops::Range,
     path::{Path, PathBuf},
     sync::Arc,
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -20,6 +21,12 @@ use super::{FileStamp, Stub};
 
 /// The largest unit in which the kernel caches a file. Units are aligned to their size.
 pub const CACHED_AS_ONE_BYTES: u64 = 2 << 20;
+
+/// The time between two failed reads that make a sector bad. A reset of the disk's link is shorter.
+const RETRY_DELAY: Duration = Duration::from_secs(2);
+
+/// The device and inode numbers of an open file.
+pub(super) type FileIdentity = (u64, u64);
 
 /// A file with positional reads and writes. The default methods are those of a read-only file
 /// without a page cache.
@@ -31,6 +38,29 @@ pub trait VolumeFile: Send + Sync + Debug {
     fn read_cached_at(&self, _buffer: &mut [u8], _offset: u64) -> io::Result<Option<usize>> {
         Ok(None)
     }
+
+    /// Reads from the disk, past the page cache. The offset and the buffer's length must be
+    /// multiples of [`VolumeFile::direct_alignment`]. `None` if the file has no direct I/O.
+    #[doc(hidden)]
+    fn read_direct_at(&self, _buffer: &mut [u8], _offset: u64) -> Option<io::Result<usize>> {
+        None
+    }
+
+    /// How long to wait after a failed read, before another failure shows that the sector is bad.
+    #[doc(hidden)]
+    fn retry_delay(&self) -> Duration {
+        RETRY_DELAY
+    }
+
+    /// The ranges of the sectors that were found to be bad, and have not been read since, in order.
+    #[doc(hidden)]
+    fn bad_sectors(&self) -> Vec<Range<u64>> {
+        Vec::new()
+    }
+
+    /// Makes the next read of each bad sector that begins in `range` ask the disk again.
+    #[doc(hidden)]
+    fn retry_bad_sectors(&self, _range: Range<u64>) {}
 
     /// Returns a non-empty prefix of `range` without copying, if this process holds those bytes in
     /// memory.
@@ -98,6 +128,12 @@ pub trait VolumeFile: Send + Sync + Debug {
     /// inodes.
     fn stamp(&self) -> Option<FileStamp> {
         None
+    }
+
+    /// What all descriptors of this file have in common, and no other file that exists.
+    #[doc(hidden)]
+    fn identity(&self) -> Option<(u64, u64)> {
+        self.stamp().map(FileStamp::inode)
     }
 
     /// Returns this file as a stub, if it belongs to an erasure-coded volume whose needles are
@@ -231,16 +267,25 @@ pub(crate) fn begin_reading_only(file: &dyn VolumeFile, range: Range<u64>) {
 
 /// Reads exactly `buffer.len()` bytes; an end of file before that is `UnexpectedEof`.
 pub fn read_exact_at(file: &dyn VolumeFile, buffer: &mut [u8], offset: u64) -> io::Result<()> {
+    read_until_error(file, buffer, offset).1
+}
+
+/// Like [`read_exact_at`], but also returns the number of bytes that were read before an error.
+pub(crate) fn read_until_error(
+    file: &dyn VolumeFile,
+    buffer: &mut [u8],
+    offset: u64,
+) -> (usize, io::Result<()>) {
     let mut filled = 0;
     while filled < buffer.len() {
         match file.read_at(&mut buffer[filled..], offset + filled as u64) {
-            Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
+            Ok(0) => return (filled, Err(io::ErrorKind::UnexpectedEof.into())),
             Ok(read) => filled += read,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) => return Err(error),
+            Err(error) => return (filled, Err(error)),
         }
     }
-    Ok(())
+    (filled, Ok(()))
 }
 
 /// Writes all of `slices` one after the other from `offset` on.

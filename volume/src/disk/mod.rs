@@ -1,6 +1,7 @@
 //! Data directories and their files. No other module touches the file system.
 //!
 //! - `file`: the [`Disk`] and [`VolumeFile`] traits. `real` and [`simulated`] implement them.
+//! - `bad_sectors`: tells a worn disk's errors from others. `zero_filled`: reads past them.
 //! - `direct_writer`: long writes past the page cache. `platform`: what only Linux offers.
 //! - `data_dir`, `open_dirs`, `names`: directories, their identity, and the names in them.
 //! - `mount_guard`, `presence`: whether paths still name the open directories and files.
@@ -11,6 +12,7 @@
 //! - `shard_file`, `stub`: the files of erasure-coded volumes. `seaweedfs_shards`: those of
 //!   SeaweedFS.
 
+mod bad_sectors;
 mod capacity;
 mod data_dir;
 mod direct_writer;
@@ -35,17 +37,20 @@ pub(crate) mod stub;
 mod test_dir;
 pub(crate) mod token_file;
 mod trash;
+mod zero_filled;
 
+pub use bad_sectors::is_bad_sector;
+pub(crate) use bad_sectors::{BadSectors, SectorDisk, end_of_bad_sector};
 pub(crate) use capacity::FileSystems;
 pub use data_dir::{DataDir, DataDirError, IDENTITY_FILE, Identity};
 pub(crate) use direct_writer::DirectWriter;
 pub(crate) use dirty::DirtyFlag;
-pub(crate) use file::begin_reading_only;
 pub use file::{
     CACHED_AS_ONE_BYTES, Capacity, DirEntry, Disk, FileRange, Lock, NoFile, OpenMode, VolumeFile,
     durable_replace, read_exact_at, read_small_file, replace_file, staged_path, write_all_at,
     write_file,
 };
+pub(crate) use file::{begin_reading_only, read_until_error};
 pub(crate) use json_file::JsonFile;
 pub(crate) use mount_guard::MountGuard;
 pub use names::VolumeName;
@@ -63,6 +68,7 @@ pub(crate) use stub::Stub;
 #[cfg(test)]
 pub(crate) use test_dir::test_dir;
 pub use trash::{Trash, TrashedVolume};
+pub(crate) use zero_filled::ZeroFilled;
 
 // The former name of `Capacity`, kept because it was released.
 pub use self::file::Capacity as Room;

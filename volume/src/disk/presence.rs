@@ -45,6 +45,10 @@ impl FileStamp {
         Self { inode: (metadata.dev(), metadata.ino()), len: metadata.len(), modified }
     }
 
+    pub(super) fn inode(self) -> (u64, u64) {
+        self.inode
+    }
+
     /// How long further changes may leave the modification time as it is. The kernel's clock for
     /// it advances every 10 ms or faster, but some file systems store only every other second.
     pub(super) fn granularity(self) -> Duration {

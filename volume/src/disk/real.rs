@@ -182,6 +182,10 @@ impl VolumeFile for RealFile {
         self.fast_paths.read_cached(&self.file, buffer, offset)
     }
 
+    fn read_direct_at(&self, buffer: &mut [u8], offset: u64) -> Option<io::Result<usize>> {
+        platform::read_direct(&self.file, buffer, offset)
+    }
+
     fn begin_reading(&self, range: Range<u64>) {
         platform::begin_reading(&self.file, range);
     }
@@ -262,6 +266,18 @@ mod tests {
         assert_eq!(fs::read(&path).unwrap(), b"\0not aligned");
         let page = memmap2::MmapMut::map_anon(4096).unwrap();
         assert!(RealFile::open(&path, OpenMode::Read).unwrap().write_direct_at(&page, 0).is_err());
+    }
+
+    #[test]
+    fn a_direct_read_sees_unsynced_writes_and_ends_with_the_file() {
+        let file = RealFile::from(tempfile::tempfile().unwrap());
+        let sector_bytes = file.direct_alignment();
+        write_all_at(&file, &mut [IoSlice::new(b"direct")], sector_bytes as u64).unwrap();
+        let mut sectors = vec![1; 2 * sector_bytes];
+        // Not every file system has direct I/O.
+        if let Some(read) = file.read_direct_at(&mut sectors, sector_bytes as u64) {
+            assert_eq!(&sectors[..read.unwrap()], b"direct");
+        }
     }
 
     /// Shows that a run with the feature has tested the portable path.

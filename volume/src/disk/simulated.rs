@@ -1,4 +1,5 @@
-//! A simulated disk in memory, which injects errors, torn and misdirected writes, and power loss.
+//! A simulated disk in memory, which injects errors, bad sectors, torn and misdirected writes, and
+//! power loss.
 //!
 //! Unsynced data and directory entries are tracked apart from synced ones. A crash keeps a random
 //! subset: any mixture of a file's sector states, and any of a directory's changes. The seed and
@@ -17,6 +18,7 @@ use std::{
     ops::Range,
     path::{Path, PathBuf},
     sync::Arc,
+    time::Duration,
 };
 
 pub use fault::{EIO, ENOSPC, Fault, Operation};
@@ -24,7 +26,11 @@ use fault::{PlannedFault, failure};
 use parking_lot::{Mutex, MutexGuard};
 use state::State;
 
-use super::file::{Capacity, DirEntry, Disk, Lock, OpenMode, VolumeFile};
+use super::file::{CACHED_AS_ONE_BYTES, Capacity, DirEntry, Disk, Lock, OpenMode, VolumeFile};
+
+/// The size of a sector that [`SimulatedDisk::add_bad_sector`] makes unreadable.
+#[doc(hidden)]
+pub const BAD_SECTOR_BYTES: u64 = 4096;
 
 /// A simulated disk in memory. Clones share the same disk.
 #[derive(Clone, Debug)]
@@ -115,6 +121,40 @@ impl SimulatedDisk {
         if let Some(inode) = self.0.lock().inode_mut(path) {
             inode.flip(bit);
         }
+    }
+
+    /// Makes the sector at `offset` of a file unreadable, until it is written whole or freed. As on
+    /// Linux, reads through the cache also fail around it, and so do partial writes of it.
+    #[doc(hidden)]
+    pub fn add_bad_sector(&self, path: &Path, offset: u64) {
+        if let Some(inode) = self.0.lock().inode_mut(path) {
+            inode.add_bad_sector(offset);
+        }
+    }
+
+    /// The offsets of a file's bad sectors.
+    #[doc(hidden)]
+    pub fn bad_sectors(&self, path: &Path) -> Vec<u64> {
+        let state = self.0.lock();
+        state.inode(path).iter().flat_map(|inode| &inode.bad_sectors).copied().collect()
+    }
+
+    /// The number of reads that have met a bad sector.
+    #[doc(hidden)]
+    pub fn failed_reads(&self) -> u64 {
+        self.0.lock().failed_reads
+    }
+
+    /// Replaces `range` of a file by random bytes, as far as the file has it. Reads succeed.
+    #[doc(hidden)]
+    pub fn fill_with_garbage(&self, path: &Path, range: Range<u64>) {
+        self.0.lock().overwrite(path, range, |random| random.below(256) as u8);
+    }
+
+    /// Replaces `range` of a file by zeros, as far as the file has it. Reads succeed.
+    #[doc(hidden)]
+    pub fn fill_with_zeros(&self, path: &Path, range: Range<u64>) {
+        self.0.lock().overwrite(path, range, |_| 0);
     }
 }
 
@@ -249,20 +289,49 @@ impl SimulatedFile {
         let fault = state.begin_on(operation, self.inode)?;
         Ok((state, fault))
     }
-}
 
-impl VolumeFile for SimulatedFile {
-    fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        let (state, _) = self.begin(Operation::Read)?;
+    /// Reads at `offset`. The disk is asked for whole units of `unit_bytes`, so a bad sector in one
+    /// of those fails the read.
+    fn read(&self, buffer: &mut [u8], offset: u64, unit_bytes: u64) -> io::Result<usize> {
+        let (mut state, _) = self.begin(Operation::Read)?;
+        let end = offset.saturating_add(buffer.len() as u64);
+        let units = offset - offset % unit_bytes..end.next_multiple_of(unit_bytes);
+        if state.inodes[self.inode].bad_sectors.range(units).next().is_some() {
+            state.failed_reads += 1;
+            return Err(failure(EIO));
+        }
         let offset = usize::try_from(offset).map_err(io::Error::other)?;
         let held = state.inodes[self.inode].cache.get(offset..).unwrap_or_default();
         let len = held.len().min(buffer.len());
         buffer[..len].copy_from_slice(&held[..len]);
         Ok(len)
     }
+}
+
+impl VolumeFile for SimulatedFile {
+    fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+        self.read(buffer, offset, CACHED_AS_ONE_BYTES)
+    }
 
     fn read_cached_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<Option<usize>> {
-        self.read_at(buffer, offset).map(Some)
+        let is_worn = !self.disk.0.lock().inodes[self.inode].bad_sectors.is_empty();
+        if is_worn { Ok(None) } else { self.read_at(buffer, offset).map(Some) }
+    }
+
+    fn read_direct_at(&self, buffer: &mut [u8], offset: u64) -> Option<io::Result<usize>> {
+        Some(self.read(buffer, offset, BAD_SECTOR_BYTES))
+    }
+
+    fn retry_delay(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    fn direct_alignment(&self) -> usize {
+        BAD_SECTOR_BYTES as usize
+    }
+
+    fn identity(&self) -> Option<(u64, u64)> {
+        Some((0, self.inode as u64))
     }
 
     fn write_vectored_at(&self, slices: &[IoSlice<'_>], offset: u64) -> io::Result<usize> {
@@ -311,6 +380,7 @@ impl VolumeFile for SimulatedFile {
     fn truncate(&self, len: u64) -> io::Result<()> {
         let (mut state, _) = self.begin(Operation::Truncate)?;
         let len = usize::try_from(len).map_err(io::Error::other)?;
+        state.inodes[self.inode].free_bad_sectors_from(len as u64)?;
         state.inodes[self.inode].truncate(len);
         Ok(())
     }

@@ -13,6 +13,7 @@ use super::{
     response_memory::{self, ResponseMemory},
 };
 use crate::{
+    disk::is_bad_sector,
     engine::{
         needle_data::NeedleData,
         verified::VerifiedLately,
@@ -341,7 +342,7 @@ impl ReadContext<'_> {
         if source.kind() == io::ErrorKind::UnexpectedEof {
             return self.corrupt(&"the record extends past the end of the volume file");
         }
-        if source.kind() == LOST {
+        if source.kind() == LOST || is_bad_sector(&source) {
             return self.corrupt(&source);
         }
         self.volume.note_suspect(self.key);

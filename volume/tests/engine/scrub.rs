@@ -198,14 +198,13 @@ fn a_damaged_needle_keeps_strangers_out() {
 #[test]
 fn a_needle_that_the_disk_does_not_give_is_written_over_once_a_scrub_said_so() {
     let (disk, rig) = three_needles();
-    let fails = || disk.plan(Operation::Read, Some("dat"), 0, Fault::Fails(EIO));
-    fails();
+    // No file of the disk reads, so the errors are not those of a bad sector.
+    (0..100).for_each(|_| disk.plan(Operation::Read, None, 0, Fault::Fails(EIO)));
     assert!(matches!(rig.put(1, b"again"), Err(WriteError::Unreadable(_))));
-    (0..6).for_each(|_| fails());
-    assert_eq!(keys(&scrub(&rig)), [1]);
-    disk.forgive();
-    fails();
+    assert_eq!(keys(&scrub(&rig)), [1, 2, 3]);
     rig.put(1, b"again").unwrap();
+    disk.forgive();
+    assert_eq!(keys(&scrub(&rig)), [0; 0]);
     assert_eq!(rig.data(1).unwrap(), b"again");
     assert_eq!(rig.volume.report().condition, Condition::Writable);
 }

@@ -1,10 +1,11 @@
-//! Linux's non-blocking reads, direct writes and hints to the page cache.
+//! Linux's non-blocking reads, direct I/O and hints to the page cache.
 
 use std::{
     fs::File,
     io::{self, IoSliceMut},
     num::NonZeroU64,
     ops::Range,
+    os::fd::OwnedFd,
     sync::atomic::{AtomicBool, Ordering},
 };
 
@@ -12,7 +13,7 @@ use dulse_shared::platform::path_of;
 use memmap2::MmapMut;
 use rustix::{
     fs::{Advice, AtFlags, Mode, OFlags, StatxFlags, fadvise, fcntl_getfl, statx},
-    io::{Errno, ReadWriteFlags, preadv2, pwrite},
+    io::{Errno, ReadWriteFlags, pread, preadv2, pwrite},
 };
 
 /// Non-blocking reads and direct writes for one file. Once the file system refuses either, it is
@@ -68,7 +69,7 @@ impl FastPaths {
     }
 }
 
-/// Whether a direct write failed because the system does not offer it, and not because of the disk.
+/// Whether direct I/O failed because the system does not offer it, and not because of the disk.
 fn is_unavailable(error: &io::Error) -> bool {
     let errno = Errno::from_io_error(error);
     matches!(errno, Some(Errno::INVAL | Errno::OPNOTSUPP | Errno::NOENT | Errno::ACCESS))
@@ -81,13 +82,34 @@ pub(crate) fn overwrite_direct(file: &File, bytes: &[u8]) -> Option<io::Result<u
         .filter(|result| !result.as_ref().is_err_and(is_unavailable))
 }
 
-/// Writes through a temporary `O_DIRECT` descriptor. The file is reopened for each write, because
+/// Reads with direct I/O, and returns the disk's result. `None` if the file system has no such read.
+pub(crate) fn read_direct(
+    file: &File,
+    buffer: &mut [u8],
+    offset: u64,
+) -> Option<io::Result<usize>> {
+    Some(try_direct_read(file, buffer, offset))
+        .filter(|result| !result.as_ref().is_err_and(is_unavailable))
+}
+
+fn try_direct_read(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+    let mut aligned = MmapMut::map_anon(buffer.len())?;
+    let len = pread(reopen_direct(file)?, &mut aligned[..], offset)?;
+    buffer[..len].copy_from_slice(&aligned[..len]);
+    Ok(len)
+}
+
+fn try_direct_write(file: &File, bytes: &[u8], offset: u64) -> io::Result<usize> {
+    Ok(pwrite(reopen_direct(file)?, bytes, offset)?)
+}
+
+/// Opens a temporary `O_DIRECT` descriptor. The file is reopened for each operation, because
 /// readers share its descriptor and flags, and a permanent second one for every volume would double
 /// the open files.
-fn try_direct_write(file: &File, bytes: &[u8], offset: u64) -> io::Result<usize> {
+fn reopen_direct(file: &File) -> io::Result<OwnedFd> {
     let access = fcntl_getfl(file)? & OFlags::RWMODE;
     let flags = access | OFlags::DIRECT | OFlags::CLOEXEC;
-    Ok(pwrite(rustix::fs::open(path_of(file)?, flags, Mode::empty())?, bytes, offset)?)
+    Ok(rustix::fs::open(path_of(file)?, flags, Mode::empty())?)
 }
 
 /// The alignment that direct writes to `file` need: at least a page, because the kernel caches

@@ -27,6 +27,14 @@ pub(crate) fn overwrite_direct(_file: &File, _bytes: &[u8]) -> Option<io::Result
     None
 }
 
+pub(crate) fn read_direct(
+    _file: &File,
+    _buffer: &mut [u8],
+    _offset: u64,
+) -> Option<io::Result<usize>> {
+    None
+}
+
 pub(crate) fn direct_alignment(_file: &File) -> usize {
     rustix::param::page_size()
 }

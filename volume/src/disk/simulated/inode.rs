@@ -5,9 +5,13 @@
 //! reflects some prefix of its writes, independently of its neighbours, and the length is one of
 //! those that the file has had since its last sync.
 
-use std::{collections::BTreeSet, ops::Range};
+use std::{collections::BTreeSet, io, ops::Range};
 
-use super::random::Random;
+use super::{
+    BAD_SECTOR_BYTES,
+    fault::{EIO, failure},
+    random::Random,
+};
 
 /// The size of a sector, which a disk writes atomically.
 pub(super) const SECTOR_BYTES: usize = 512;
@@ -20,6 +24,8 @@ pub(super) struct Inode {
     disk: Vec<u8>,
     /// The unsynced changes, which may or may not survive a crash.
     pending: Vec<Change>,
+    /// The offsets of the sectors that cannot be read.
+    pub(super) bad_sectors: BTreeSet<u64>,
 }
 
 #[derive(Debug)]
@@ -31,7 +37,7 @@ enum Change {
 impl Inode {
     /// Creates a file whose durable contents are `bytes`.
     pub(super) fn durable(bytes: Vec<u8>) -> Self {
-        Self { cache: bytes.clone(), disk: bytes, pending: Vec::new() }
+        Self { cache: bytes.clone(), disk: bytes, ..Self::default() }
     }
 
     pub(super) fn write(&mut self, offset: usize, bytes: Vec<u8>) {
@@ -78,6 +84,7 @@ impl Inode {
     pub(super) fn crash(&mut self, random: &mut Random) {
         self.settle(random);
         self.cache.clone_from(&self.disk);
+        self.bad_sectors.retain(|sector| *sector < self.disk.len() as u64);
     }
 
     /// Flips a bit on the disk and in the cache.
@@ -89,6 +96,51 @@ impl Inode {
     /// Flips a bit on the disk.
     pub(super) fn flip_beneath_cache(&mut self, bit: usize) {
         flip_in(&mut self.disk, bit);
+    }
+
+    pub(super) fn add_bad_sector(&mut self, offset: u64) {
+        if offset < self.cache.len() as u64 {
+            self.bad_sectors.insert(offset - offset % BAD_SECTOR_BYTES);
+        }
+    }
+
+    /// Heals the bad sectors that a write of `range` covers. Fails if it covers one only partly,
+    /// because the kernel would have to read the rest.
+    pub(super) fn heal_bad_sectors(&mut self, range: Range<u64>) -> io::Result<()> {
+        if !range.is_empty() {
+            self.check_is_not_in_bad_sector(range.start)?;
+            self.check_is_not_in_bad_sector(range.end)?;
+            self.bad_sectors.retain(|sector| !range.contains(sector));
+        }
+        Ok(())
+    }
+
+    /// Frees the bad sectors that a truncation to `len` removes. Fails if it ends inside one, whose
+    /// remainder the kernel would have to clear.
+    pub(super) fn free_bad_sectors_from(&mut self, len: u64) -> io::Result<()> {
+        if len != self.cache.len() as u64 {
+            self.check_is_not_in_bad_sector(len)?;
+        }
+        self.bad_sectors.retain(|sector| *sector < len);
+        Ok(())
+    }
+
+    fn check_is_not_in_bad_sector(&self, boundary: u64) -> io::Result<()> {
+        let inside = boundary % BAD_SECTOR_BYTES;
+        if inside > 0 && self.bad_sectors.contains(&(boundary - inside)) {
+            return Err(failure(EIO));
+        }
+        Ok(())
+    }
+
+    /// Replaces the existing bytes of `range`, on the disk and in the cache.
+    pub(super) fn overwrite(&mut self, range: Range<u64>, mut next_byte: impl FnMut() -> u8) {
+        for offset in range.start as usize..self.cache.len().min(range.end as usize) {
+            self.cache[offset] = next_byte();
+            if let Some(stored) = self.disk.get_mut(offset) {
+                *stored = self.cache[offset];
+            }
+        }
     }
 
     /// Applies a random part of the pending changes to the disk, and discards the rest.

@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
+    ops::Range,
     path::{Path, PathBuf},
 };
 
@@ -42,6 +43,8 @@ pub(super) struct State {
     pub(super) operations: Vec<Operation>,
     pub(super) stop_at: Option<u64>,
     pub(super) is_stopped: bool,
+    /// The number of reads that have met a bad sector.
+    pub(super) failed_reads: u64,
 }
 
 /// An atomic change to directory entries.
@@ -70,6 +73,7 @@ impl State {
             operations: Vec::new(),
             stop_at: None,
             is_stopped: false,
+            failed_reads: 0,
         }
     }
 
@@ -253,6 +257,7 @@ impl State {
         if fits == 0 && !bytes.is_empty() {
             return Err(failure(ENOSPC));
         }
+        self.inodes[inode].heal_bad_sectors(offset as u64..(offset + fits) as u64)?;
         self.inodes[inode].write(offset, bytes[..fits].to_vec());
         Ok(fits)
     }
@@ -266,6 +271,18 @@ impl State {
 
     pub(super) fn lose_pages(&mut self, inode: usize, keeps_cache: bool) {
         self.inodes[inode].lose_pages(keeps_cache, &mut self.random);
+    }
+
+    /// Replaces `range` of a file by the bytes that `next_byte` draws.
+    pub(super) fn overwrite(
+        &mut self,
+        path: &Path,
+        range: Range<u64>,
+        next_byte: fn(&mut Random) -> u8,
+    ) {
+        if let Some(inode) = self.entries.get(path) {
+            self.inodes[*inode].overwrite(range, || next_byte(&mut self.random));
+        }
     }
 
     pub(super) fn inode(&self, path: &Path) -> Option<&Inode> {

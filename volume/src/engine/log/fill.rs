@@ -9,9 +9,12 @@
 //! The zeros are trimmed when the volume is idle, so that other programs can read the file. Key 0
 //! does not exist, so recovery cannot mistake them for a record.
 
-use std::io::{self, IoSlice};
+use std::{
+    io::{self, IoSlice},
+    ops::Range,
+};
 
-use crate::disk::{VolumeFile, read_exact_at};
+use crate::disk::{VolumeFile, end_of_bad_sector, is_bad_sector, read_exact_at, read_until_error};
 
 /// The maximum number of zeros that one write preallocates. Up to this size they hardly lengthen
 /// the sync.
@@ -68,7 +71,8 @@ pub(super) fn push_zeros(slices: &mut Vec<IoSlice<'_>>, mut len: u64) {
     }
 }
 
-/// The offset at which the trailing zeros of a file of `len` bytes begin, but at least `from`.
+/// The offset at which the trailing zeros of a file of `len` bytes begin, but at least `from`. A
+/// bad sector counts as data.
 pub fn end_of_data(file: &dyn VolumeFile, from: u64, len: u64) -> io::Result<u64> {
     let mut buffer = vec![0; ZEROS.len()];
     let mut end = len;
@@ -76,13 +80,36 @@ pub fn end_of_data(file: &dyn VolumeFile, from: u64, len: u64) -> io::Result<u64
         let piece = usize::try_from(end - from).unwrap_or(usize::MAX).min(buffer.len());
         let start = end - piece as u64;
         let bytes = &mut buffer[..piece];
-        read_exact_at(file, bytes, start)?;
+        match read_exact_at(file, bytes, start) {
+            Err(error) if is_bad_sector(&error) => return end_after_bad_sector(file, start..end),
+            read => read?,
+        }
         if let Some(last) = bytes.iter().rposition(|byte| *byte != 0) {
             return Ok(start + last as u64 + 1);
         }
         end = start;
     }
     Ok(from)
+}
+
+/// The end of the data in `range`, which has a bad sector.
+fn end_after_bad_sector(file: &dyn VolumeFile, range: Range<u64>) -> io::Result<u64> {
+    let mut buffer = vec![0; (range.end - range.start) as usize];
+    let mut position = range.start;
+    let mut end = position;
+    while position < range.end {
+        let bytes = &mut buffer[..(range.end - position) as usize];
+        let (readable, result) = read_until_error(file, bytes, position);
+        if let Some(last) = bytes[..readable].iter().rposition(|byte| *byte != 0) {
+            end = position + last as u64 + 1;
+        }
+        position += readable as u64;
+        if let Err(error) = result {
+            position = range.end.min(end_of_bad_sector(file, error, position)?);
+            end = position;
+        }
+    }
+    Ok(end)
 }
 
 #[cfg(test)]

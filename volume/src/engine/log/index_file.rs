@@ -10,7 +10,10 @@ use std::{
 };
 
 use crate::{
-    disk::{FileStamp, OpenMode, VolumeFile, presence::lacks, read_exact_at, write_all_at},
+    disk::{
+        FileStamp, OpenMode, VolumeFile, end_of_bad_sector, is_bad_sector, presence::lacks,
+        read_exact_at, read_until_error, write_all_at,
+    },
     engine::{
         counters::Counters,
         map::{Entry, Loader, NeedleMap},
@@ -150,10 +153,13 @@ impl IndexFile {
         let mut counters = Counters::default();
         let len = self.len.saturating_sub(count.saturating_mul(self.width.row_len() as u64));
         let mut moved = |key, before, after| counters.moved(key, before, after, CURRENT_VERSION);
-        let (len, crc) = load_rows(&**self.file()?, self.width, 0..len, |row| {
+        let (loaded, crc) = load_rows(&**self.file()?, self.width, 0..len, |row| {
             let entry = Entry { offset: row.offset, size: row.size };
             loader.enter(row.key, entry, &mut moved);
         })?;
+        if loaded != len {
+            return Err(io::Error::other("the index file is damaged"));
+        }
         let map = loader.finish(&mut moved);
         let idx = Self::over(self.file()?.clone(), self.width, len, crc);
         idx.trim()?;
@@ -205,8 +211,8 @@ impl VolumeFile for ExtendedIndex {
     }
 }
 
-/// Reads the rows in `range` in order, up to the first invalid one. Returns the offset after the
-/// last valid row, and the CRC-32C of the valid rows.
+/// Reads the rows in `range` in order, up to the first that is invalid or on a bad sector. Returns
+/// the offset after the last valid row, and the CRC-32C of the valid rows.
 pub fn load_rows(
     file: &dyn VolumeFile,
     width: OffsetWidth,
@@ -224,8 +230,10 @@ pub fn load_rows(
         if piece.is_empty() {
             break;
         }
-        read_exact_at(file, piece, position)?;
-        let parsed = piece.chunks_exact(row_len).map_while(|row| IndexRow::parse(row, width));
+        let (readable, result) = read_until_error(file, piece, position);
+        result.or_else(|error| if is_bad_sector(&error) { Ok(()) } else { Err(error) })?;
+        let parsed =
+            piece[..readable].chunks_exact(row_len).map_while(|row| IndexRow::parse(row, width));
         let rows_len = parsed.map(&mut row).count() * row_len;
         position += rows_len as u64;
         crc = crc32c::crc32c_append(crc, &piece[..rows_len]);
@@ -234,4 +242,32 @@ pub fn load_rows(
         }
     }
     Ok((position, crc))
+}
+
+/// Reads every row in `range` that is readable and valid, also after damage. A row may be garbage,
+/// so the caller must compare it with its record.
+pub(crate) fn surviving_rows(
+    file: &dyn VolumeFile,
+    width: OffsetWidth,
+    range: Range<u64>,
+    mut row: impl FnMut(IndexRow),
+) -> io::Result<()> {
+    let row_len = width.row_len();
+    let bytes = usize::try_from(range.end.saturating_sub(range.start)).unwrap_or(usize::MAX);
+    let mut buffer = vec![0; bytes.min(ROWS_PER_READ * row_len)];
+    let mut position = range.start;
+    while position < range.end {
+        let left = usize::try_from(range.end - position).unwrap_or(usize::MAX).min(buffer.len());
+        let (readable, result) = read_until_error(file, &mut buffer[..left], position);
+        let rows = buffer[..readable].chunks_exact(row_len);
+        rows.filter_map(|row| IndexRow::parse(row, width)).for_each(&mut row);
+        position += match result {
+            Ok(()) => left as u64,
+            Err(error) => {
+                let end = end_of_bad_sector(file, error, position + readable as u64)?;
+                (end - position).next_multiple_of(row_len as u64)
+            }
+        };
+    }
+    Ok(())
 }

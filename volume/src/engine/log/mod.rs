@@ -56,8 +56,8 @@ pub(in crate::engine) use self::{
     thread::enqueue_all, volume_log::Log,
 };
 pub(crate) use self::{
-    increment::Committed, progress::report_receiving, thread::enqueue_restore,
-    write::RestoreCondition,
+    increment::Committed, index_file::surviving_rows, progress::report_receiving,
+    thread::enqueue_restore, write::RestoreCondition,
 };
 
 // Former names, kept because they were released.

@@ -11,8 +11,8 @@ use crate::{
     engine::{
         counters::Counters,
         log::{
-            load_rows,
             sidecar::{Checkpoint, FileFacts},
+            surviving_rows,
         },
         map::{Entry, Loader, NeedleMap},
         records::Scanner,
@@ -179,7 +179,7 @@ fn durable_record(
 /// another program's empty needle from a tombstone.
 pub fn empty_needles(subject: &Subject<'_>) -> io::Result<HashSet<u64>> {
     let mut empties = HashSet::new();
-    load_rows(subject.idx, subject.width, 0..subject.idx.len()?, |row| {
+    surviving_rows(subject.idx, subject.width, 0..subject.idx.len()?, |row| {
         if row.size == RowSize::Live(0) {
             empties.insert(row.offset.as_bytes());
         }
@@ -199,7 +199,7 @@ impl RowsByOffset<'_> {
         if self.rows.is_none() {
             let Subject { idx, width, .. } = *self.subject;
             let mut rows = Vec::new();
-            load_rows(idx, width, self.of.from..idx.len()?, |row| rows.push(row))?;
+            surviving_rows(idx, width, self.of.from..idx.len()?, |row| rows.push(row))?;
             rows.sort_by_key(|row| row.offset);
             self.rows = Some(rows);
         }

@@ -1,7 +1,8 @@
 //! Scans a volume file record by record, and verifies each.
 //!
 //! A scan checks exactly what a read would: the structure, the data checksum and, in dulse's own
-//! records, the checksums in the padding. Memory is bounded whatever sizes the file claims.
+//! records, the checksums in the padding. A record on a bad sector counts as corrupt. Memory is
+//! bounded whatever sizes the file claims.
 
 use std::io;
 
@@ -9,7 +10,7 @@ use bytes::Bytes;
 use dulse_shared::id::{Cookie, NeedleKey, Ts};
 
 use crate::{
-    disk::{CACHED_AS_ONE_BYTES, VolumeFile, read_exact_at},
+    disk::{CACHED_AS_ONE_BYTES, VolumeFile, is_bad_sector, read_exact_at, read_until_error},
     format::{DecodeError, HEAD_LEN, Head, NeedleHeader, Tail, Version, append_crc},
 };
 
@@ -21,6 +22,9 @@ const WINDOWS_AHEAD: u64 = 4;
 
 /// The read size of a background scan, which occupies the disk for a fraction of a millisecond.
 const SMALL_WINDOW_BYTES: usize = 256 << 10;
+
+/// The alignment of records in a volume file.
+const ALIGNMENT_BYTES: usize = 8;
 
 /// A record that a scan has read and verified.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -66,6 +70,13 @@ impl Scanned {
 
 const PAST_END: DecodeError = DecodeError("the record extends past the end of the volume file");
 
+const ON_BAD_SECTOR: DecodeError = DecodeError("the record lies on a bad sector of the disk");
+
+/// Converts the error of a bad sector to the result for a corrupt record.
+fn corrupt_if_bad_sector<T>(error: io::Error) -> io::Result<Result<T, DecodeError>> {
+    if is_bad_sector(&error) { Ok(Err(ON_BAD_SECTOR)) } else { Err(error) }
+}
+
 /// The order in which a record's data and tail are read.
 #[derive(Clone, Copy)]
 enum Order {
@@ -88,8 +99,8 @@ pub struct Scanner<'a> {
     window_bytes: usize,
     /// The offset up to which the page cache has been evicted; `None` if the scan does not evict.
     cached_from: Option<u64>,
-    /// The end offset of the last window whose read failed. Before this offset only the requested
-    /// bytes are read, to isolate a bad sector.
+    /// The end offset of the last window whose read failed without a known bad sector. Before this
+    /// offset only the requested bytes are read, to isolate the error.
     alone_to: u64,
 }
 
@@ -180,8 +191,25 @@ impl<'a> Scanner<'a> {
             return Ok(Err(PAST_END));
         }
         let mut head = [0; HEAD_LEN];
-        head.copy_from_slice(self.bytes(offset, HEAD_LEN)?);
+        match self.bytes(offset, HEAD_LEN) {
+            Ok(bytes) => head.copy_from_slice(bytes),
+            Err(error) => return corrupt_if_bad_sector(error),
+        }
         Ok(Head::parse(&head, self.version))
+    }
+
+    /// Searches for the first valid record at or after the aligned `offset`. The result may be part
+    /// of a damaged needle's data, because a needle can contain a volume file.
+    pub(crate) fn search_from(&mut self, offset: u64) -> io::Result<Option<Scanned>> {
+        for offset in (offset..self.end).step_by(ALIGNMENT_BYTES) {
+            // Without a checksum in its padding, almost any header passes for a tombstone.
+            if let Ok(record) = self.record_at(offset)?
+                && (record.size > 0 || offset >= self.own_from)
+            {
+                return Ok(Some(record));
+            }
+        }
+        Ok(None)
     }
 
     fn record_of(
@@ -193,8 +221,9 @@ impl<'a> Scanner<'a> {
         if head.record_len() > self.end.saturating_sub(offset) {
             return Ok(Err(PAST_END));
         }
-        self.hold_whole(offset, head.record_len())?;
-        self.verify(offset, head, order)
+        self.hold_whole(offset, head.record_len())
+            .and_then(|()| self.verify(offset, head, order))
+            .or_else(corrupt_if_bad_sector)
     }
 
     /// Loads a record that fits in a window but crosses the end of the current one. Otherwise its
@@ -284,8 +313,8 @@ impl<'a> Scanner<'a> {
         Ok(&self.window[from..from + len])
     }
 
-    /// Reads the window at `offset`, or after an error only the `len` requested bytes, so that a
-    /// bad sector affects only the records on it.
+    /// Reads the window at `offset`, or after an error only the `len` requested bytes, so that the
+    /// error affects as few records as possible.
     fn load(&mut self, offset: u64, len: usize) -> io::Result<()> {
         if offset < self.alone_to {
             return self.fill(offset, len);
@@ -293,7 +322,8 @@ impl<'a> Scanner<'a> {
         let left = usize::try_from(self.end.saturating_sub(offset)).unwrap_or(usize::MAX);
         let whole = left.min(self.window_bytes).max(len);
         match self.fill(offset, whole) {
-            Err(_) if whole > len => {
+            Err(_) if self.window.len() >= len => return Ok(()),
+            Err(error) if whole > len && !is_bad_sector(&error) => {
                 self.alone_to = offset + whole as u64;
                 return self.fill(offset, len);
             }
@@ -306,11 +336,13 @@ impl<'a> Scanner<'a> {
         Ok(())
     }
 
+    /// Reads `len` bytes into the window. After an error it has only those that precede the error.
     fn fill(&mut self, offset: u64, len: usize) -> io::Result<()> {
-        self.window.resize(len, 0);
         self.window_start = offset;
-        // After an error the buffer must not pass for the file's bytes.
-        read_exact_at(self.file, &mut self.window, offset).inspect_err(|_| self.window.clear())
+        self.window.resize(len, 0);
+        let (filled, result) = read_until_error(self.file, &mut self.window, offset);
+        self.window.truncate(filled);
+        result
     }
 }
 

@@ -14,7 +14,7 @@ use dulse_shared::id::{NeedleKey, VolumeId};
 use crate::{
     disk::{DataDir, OpenMode, Stub, TrashedVolume, VolumeFile, read_small_file},
     engine::{
-        log::{BadRecord, Records, load_rows},
+        log::{BadRecord, Records, surviving_rows},
         records::{Scanned, Scanner},
         volume::Volume,
     },
@@ -86,7 +86,7 @@ impl Donor {
         width: OffsetWidth,
         keys: &HashSet<NeedleKey>,
     ) -> io::Result<()> {
-        load_rows(idx, width, 0..idx.len()?, |row| self.enter(row, keys)).map(drop)
+        surviving_rows(idx, width, 0..idx.len()?, |row| self.enter(row, keys))
     }
 
     fn enter(&mut self, row: IndexRow, keys: &HashSet<NeedleKey>) {

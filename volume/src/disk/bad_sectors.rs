@@ -1,0 +1,137 @@
+//! Finds the bad sectors of a disk, and confines read errors to them.
+//!
+//! A read through the page cache fails for up to 2 MiB around a bad sector, and a disk takes
+//! seconds for each failure. So after an I/O error, [`SectorDisk`] reads the range sector by sector
+//! with direct I/O, and remembers the sectors that fail. Reads of those then fail at once, with an
+//! error that [`is_bad_sector`] recognizes, and reads near them bypass the page cache.
+//!
+//! A dead disk or a loose cable must not pass for wear, because a bad sector counts as corruption
+//! and may be overwritten. A sector is therefore bad only if it fails, another file of the disk
+//! then reads, and it fails again seconds later. Every other error is returned unchanged.
+
+mod file;
+mod registry;
+
+use std::{
+    io,
+    ops::Range,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use self::file::SectorFile;
+pub(crate) use self::registry::BadSectors;
+use super::{
+    FileStamp,
+    file::{Capacity, DirEntry, Disk, Lock, OpenMode, VolumeFile},
+};
+
+/// The error of a read that begins in a bad sector.
+#[derive(Debug, thiserror::Error)]
+#[error("the disk cannot read the sector at offset {}", .0.start)]
+struct BadSector(Range<u64>);
+
+/// Whether a read failed because of a bad sector, and not because of the whole disk.
+#[doc(hidden)]
+pub fn is_bad_sector(error: &io::Error) -> bool {
+    bad_sector_of(error).is_some()
+}
+
+/// The offset in `file` after the bad sector that made the read at `offset` fail with `error`. Any
+/// other error is returned.
+pub(crate) fn end_of_bad_sector(
+    file: &dyn VolumeFile,
+    error: io::Error,
+    offset: u64,
+) -> io::Result<u64> {
+    let sector = bad_sector_of(&error).ok_or(error)?;
+    let stored = file.stub().map_or(offset, |stub| stub.stored_offset(offset));
+    Ok(offset + sector.end.saturating_sub(stored))
+}
+
+/// The range of the bad sector that caused `error`, in the file that the disk stores.
+fn bad_sector_of(error: &io::Error) -> Option<Range<u64>> {
+    let BadSector(range) = error.get_ref()?.downcast_ref()?;
+    Some(range.clone())
+}
+
+/// A disk whose files tell bad sectors from other errors.
+#[derive(Debug)]
+pub(crate) struct SectorDisk {
+    disk: Arc<dyn Disk>,
+    sectors: Arc<BadSectors>,
+}
+
+impl SectorDisk {
+    /// Wraps `disk`. A read of the file `probe` shows that the disk still works. Without a probe
+    /// any lasting error counts as a bad sector, so that is only for readers that change nothing.
+    pub(crate) fn new(disk: Arc<dyn Disk>, probe: Option<PathBuf>) -> Self {
+        let sectors = Arc::new(BadSectors::new(disk.clone(), probe));
+        Self { disk, sectors }
+    }
+
+    pub(crate) fn sectors(&self) -> &Arc<BadSectors> {
+        &self.sectors
+    }
+}
+
+impl Disk for SectorDisk {
+    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn VolumeFile>> {
+        let file = SectorFile::new(self.disk.open(path, mode)?, self.sectors.clone());
+        // A new file may have the inode of a removed one.
+        file.forget_sectors_beyond_end();
+        Ok(Arc::new(file))
+    }
+
+    /// Returns a plain file: its data is checksummed, and can be sent again.
+    fn spool(&self, dir: &Path) -> io::Result<Arc<dyn VolumeFile>> {
+        self.disk.spool(dir)
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.disk.rename(from, to)
+    }
+
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        self.disk.remove(path)
+    }
+
+    fn sync_dir(&self, dir: &Path) -> io::Result<()> {
+        self.disk.sync_dir(dir)
+    }
+
+    fn create_dir(&self, path: &Path) -> io::Result<()> {
+        self.disk.create_dir(path)
+    }
+
+    fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
+        self.disk.list(dir)
+    }
+
+    fn resolve(&self, path: &Path) -> io::Result<PathBuf> {
+        self.disk.resolve(path)
+    }
+
+    fn lock(&self, path: &Path) -> io::Result<Box<dyn Lock>> {
+        self.disk.lock(path)
+    }
+
+    fn is_there(&self, path: &Path) -> io::Result<bool> {
+        self.disk.is_there(path)
+    }
+
+    fn stamp(&self, path: &Path) -> io::Result<Option<FileStamp>> {
+        self.disk.stamp(path)
+    }
+
+    fn room(&self, dir: &Path) -> io::Result<Capacity> {
+        self.disk.room(dir)
+    }
+
+    fn modified_at_secs(&self, path: &Path) -> u64 {
+        self.disk.modified_at_secs(path)
+    }
+}
+
+#[cfg(test)]
+mod tests;
