@@ -13,6 +13,7 @@ use dulse_shared::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    corruption::CorruptReplica,
     disk_progress::DiskStatus,
     marks::{CommitReport, VolumeMark},
     replicas::{SetAsideReplica, SurplusReplica},
@@ -38,6 +39,9 @@ pub struct ServerFacts {
     /// with.
     pub stale: Vec<(VolumeId, Epoch)>,
     pub set_aside: Vec<SetAsideReplica>,
+    /// The server's replicas that have corrupt needles. Releases up to 0.3.0 do not send them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub corrupt: Vec<CorruptReplica>,
     /// The highest timeline (branch of the masters' history) that the server has stored.
     pub timeline: Timeline,
     /// The roster generation of the latest token that the server knows the masters to have recorded

@@ -9,6 +9,7 @@ pub mod awaited_job;
 pub mod body_custody;
 pub mod call;
 pub mod coding_poll;
+pub mod corruption;
 pub mod disk_progress;
 pub mod heartbeat;
 pub mod inventory;

@@ -103,8 +103,9 @@ impl Condition {
                  volume server"
             }
             Self::Corrupt => {
-                "is partly corrupt and excluded from new assignments: list the corrupt needles \
-                 with `dulse volume scrub`, then upload them again or delete them"
+                "is partly corrupt and excluded from new assignments: its corrupt needles are \
+                 repaired from any replica that has an intact copy, and `dulse volume scrub` lists \
+                 them"
             }
             Self::NoRoom => {
                 "is out of disk space and cannot accept uploads: free disk space, or request a \

@@ -194,7 +194,8 @@ finding_codes! {
         "Put back its files and restart the server, restore it, or give it up with `dulse \
          volume delete ID`";
     VolumeCorrupt = "VOLUME_CORRUPT", AtRisk,
-        "Run `dulse volume scrub`, upload lost files again, and replace the disk";
+        "Run `dulse volume scrub`, which repairs files from other replicas. Restore or upload \
+         again those that have no intact copy";
     VolumeDamaged = "VOLUME_DAMAGED", AtRisk,
         "Keep the server running while it is repaired. Without a replica or an open file, restore \
          it from a backup";
@@ -279,4 +280,7 @@ finding_codes! {
     // Startup
     Starting = "STARTING", Unavailable,
         "Wait";
+    // Worn disks
+    DiskWorn = "DISK_WORN", Notice,
+        "Replace the disk, after `dulse cluster drain HOST:PORT`";
 }

@@ -38,6 +38,7 @@ pub(super) fn facts(context: &ReportContext, heartbeat: &Heartbeat) -> ServerFac
         commits: changed.filter_map(|volume| commit_report(&volume)).collect(),
         stale: stopped.filter_map(|volume| Some((volume.id(), stale_in(&volume)?))).collect(),
         set_aside: set_aside(store),
+        corrupt: Vec::new(),
         timeline: store.level().timeline(),
         generation: tokens.generation,
         tokens: tokens.values,
