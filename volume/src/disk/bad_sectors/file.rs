@@ -78,6 +78,15 @@ impl SectorFile {
         })
     }
 
+    /// Looks for bad sectors in the whole unit of the page cache at `offset`. Until they are known,
+    /// every read of that unit would ask the disk for them again.
+    fn search_cache_unit(&self, offset: u64) -> io::Result<()> {
+        let Geometry { identity, sector_bytes } = self.geometry().ok_or(Errno::IO)?;
+        let start = offset - offset % CACHED_AS_ONE_BYTES;
+        let end = self.file.len()?.next_multiple_of(sector_bytes).min(start + CACHED_AS_ONE_BYTES);
+        self.sectors.test(&*self.file, identity, start..end)
+    }
+
     /// Reads with direct I/O, up to the next bad sector. An error of the disk makes it look for new
     /// ones.
     fn read_to_bad_sector(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
@@ -139,7 +148,7 @@ impl VolumeFile for SectorFile {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         if !self.is_near_bad_sector(offset, buffer.len() as u64) {
             match self.file.read_at(buffer, offset) {
-                Err(error) if is_io_error(&error) => {}
+                Err(error) if is_io_error(&error) => self.search_cache_unit(offset)?,
                 read => return read,
             }
         }

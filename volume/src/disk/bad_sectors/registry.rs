@@ -128,8 +128,9 @@ impl BadSectors {
 
     /// Whether the sector at `offset` gives an I/O error although the disk works.
     fn fails(&self, file: &dyn VolumeFile, offset: u64) -> io::Result<bool> {
-        match read_sector(file, offset) {
-            Ok(()) => Ok(false),
+        // Without direct I/O, no error can be attributed to a sector.
+        match read_sector(file, offset).ok_or(Errno::IO)? {
+            Ok(_) => Ok(false),
             Err(error) if is_io_error(&error) && self.disk_works() => Ok(true),
             Err(error) => Err(error),
         }
@@ -137,15 +138,14 @@ impl BadSectors {
 
     fn disk_works(&self) -> bool {
         self.probe.as_ref().is_none_or(|path| {
-            self.disk.open(path, OpenMode::Read).and_then(|file| read_sector(&*file, 0)).is_ok()
+            let probe = self.disk.open(path, OpenMode::Read);
+            probe.is_ok_and(|file| matches!(read_sector(&*file, 0), Some(Ok(_))))
         })
     }
 }
 
-fn read_sector(file: &dyn VolumeFile, offset: u64) -> io::Result<()> {
-    let mut sector = vec![0; file.direct_alignment()];
-    let read = file.read_direct_at(&mut sector, offset);
-    read.unwrap_or_else(|| Err(io::ErrorKind::Unsupported.into())).map(drop)
+fn read_sector(file: &dyn VolumeFile, offset: u64) -> Option<io::Result<usize>> {
+    file.read_direct_at(&mut vec![0; file.direct_alignment()], offset)
 }
 
 /// Whether `error` is `EIO`, which is all that the kernel reports for a bad sector.

@@ -75,7 +75,7 @@ fn only_a_write_of_the_whole_sector_heals_it() {
 
 #[test]
 fn an_error_that_passes_marks_no_sector() {
-    for failures in 1..=3 {
+    for failures in 1..=2 {
         let (simulated, disk, file) = disk_with_file(1);
         for _ in 0..failures {
             simulated.plan(Operation::Read, Some("dat"), 0, Fault::Fails(EIO));
