@@ -13,7 +13,7 @@ mod file;
 mod registry;
 
 use std::{
-    io,
+    io::{self, IoSlice},
     ops::Range,
     path::{Path, PathBuf},
     sync::Arc,
@@ -23,7 +23,7 @@ use self::file::SectorFile;
 pub(crate) use self::registry::BadSectors;
 use super::{
     FileStamp,
-    file::{Capacity, DirEntry, Disk, Lock, OpenMode, VolumeFile},
+    file::{Capacity, DirEntry, Disk, Lock, OpenMode, VolumeFile, write_all_at},
 };
 
 /// The error of a read that begins in a bad sector.
@@ -47,6 +47,38 @@ pub(crate) fn end_of_bad_sector(
     let sector = bad_sector_of(&error).ok_or(error)?;
     let stored = file.stub().map_or(offset, |stub| stub.stored_offset(offset));
     Ok(offset + sector.end.saturating_sub(stored))
+}
+
+/// The bad sector that has the bytes on both sides of `offset`, if there is one. A write cannot
+/// begin or end there, and the file cannot be truncated there.
+pub(crate) fn bad_sector_across(
+    file: &dyn VolumeFile,
+    offset: u64,
+) -> io::Result<Option<Range<u64>>> {
+    let (stored, at) = match file.stub() {
+        Some(stub) => (&**stub.stored_file(), stub.stored_offset(offset)),
+        None => (file, offset),
+    };
+    let Some(before) = at.checked_sub(1) else { return Ok(None) };
+    let Err(error) = stored.read_at(&mut [0], before) else { return Ok(None) };
+    let sector = bad_sector_of(&error).ok_or(error)?;
+    let start = offset.saturating_sub(at - sector.start);
+    Ok((sector.end > at).then_some(start..offset + (sector.end - at)))
+}
+
+/// Writes `bytes` at `offset`, except into a bad sector that they cover only partly. Returns the
+/// range that was written.
+pub(crate) fn write_unless_bad_edges(
+    file: &dyn VolumeFile,
+    bytes: &[u8],
+    offset: u64,
+) -> io::Result<Range<u64>> {
+    let end = offset + bytes.len() as u64;
+    let from = bad_sector_across(file, offset)?.map_or(offset, |sector| sector.end.min(end));
+    let to = bad_sector_across(file, end)?.map_or(end, |sector| sector.start.max(from));
+    let inner = &bytes[(from - offset) as usize..(to - offset) as usize];
+    write_all_at(file, &mut [IoSlice::new(inner)], from)?;
+    Ok(from..to)
 }
 
 /// The range of the bad sector that caused `error`, in the file that the disk stores.

@@ -40,7 +40,9 @@ mod trash;
 mod zero_filled;
 
 pub use bad_sectors::is_bad_sector;
-pub(crate) use bad_sectors::{BadSectors, SectorDisk, end_of_bad_sector};
+pub(crate) use bad_sectors::{
+    BadSectors, SectorDisk, bad_sector_across, end_of_bad_sector, write_unless_bad_edges,
+};
 pub(crate) use capacity::FileSystems;
 pub use data_dir::{DataDir, DataDirError, IDENTITY_FILE, Identity};
 pub(crate) use direct_writer::DirectWriter;

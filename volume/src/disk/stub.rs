@@ -21,7 +21,10 @@ use dulse_shared::{
 use parking_lot::RwLock;
 
 use crate::{
-    disk::{CACHED_AS_ONE_BYTES, VolumeFile, read_exact_at, write_all_at},
+    disk::{
+        CACHED_AS_ONE_BYTES, VolumeFile, is_bad_sector, read_exact_at, write_all_at,
+        write_unless_bad_edges,
+    },
     erasure::{BaseReader, BaseRow, Descriptor, ROW_BYTES, ShardAccess, UNAVAILABLE},
     format::{CURRENT_VERSION, SUPERBLOCK_LEN, Superblock},
 };
@@ -45,13 +48,23 @@ pub struct Stub {
     /// The superblock as an ordinary volume file has it, with the real version byte.
     superblock: [u8; SUPERBLOCK_LEN],
     descriptor: Arc<Descriptor>,
-    rows_start: u64,
+    /// The bytes that precede the rows in the local file.
+    header: Vec<u8>,
     /// The servers last known to hold the shards. They are kept after the shard generation is
     /// retired, for the reads that began before.
     holders: RwLock<Arc<[ServerId]>>,
     access: OnceLock<Arc<dyn ShardAccess>>,
     has_corrupt_rows: AtomicBool,
     wants_vacuum: AtomicBool,
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("the header of the erasure-coded volume file is corrupt")]
+struct CorruptHeader;
+
+/// Whether [`Stub::wrap`] failed because the start of the file is destroyed.
+pub(crate) fn is_damaged_header(error: &io::Error) -> bool {
+    is_bad_sector(error) || error.get_ref().is_some_and(|cause| cause.is::<CorruptHeader>())
 }
 
 impl Stub {
@@ -61,12 +74,15 @@ impl Stub {
         if file.read_at(&mut preamble[..1], 0)? == 0 || preamble[0] != STUB_VERSION {
             return Ok(file);
         }
-        let corrupt = || io::Error::other("the header of the erasure-coded volume file is corrupt");
+        let corrupt = || io::Error::other(CorruptHeader);
         read_exact_at(&*file, &mut preamble, 0)?;
         let [mut superblock @ .., l0, l1, l2, l3] = preamble;
         let len =
             Some(u32::from_be_bytes([l0, l1, l2, l3])).filter(|len| *len <= MAX_DESCRIPTOR_BYTES);
         let mut header = vec![0; PREAMBLE_BYTES + len.ok_or_else(corrupt)? as usize + 4];
+        if header.len() as u64 > file.len()? {
+            return Err(corrupt());
+        }
         read_exact_at(&*file, &mut header, 0)?;
         let (covered, crc) = header.split_at(header.len() - 4);
         if crc32c::crc32c(covered).to_be_bytes() != crc {
@@ -75,7 +91,7 @@ impl Stub {
         let descriptor: Descriptor = serde_json::from_slice(&covered[PREAMBLE_BYTES..])?;
         descriptor.validate()?;
         superblock[0] = CURRENT_VERSION.as_byte();
-        let stub = Self::new(file, superblock, Arc::new(descriptor), header.len() as u64);
+        let stub = Self::new(file, superblock, Arc::new(descriptor), header);
         if stub.file.len()? < stub.log_start() {
             return Err(io::Error::other("the erasure-coded volume file is truncated"));
         }
@@ -95,12 +111,8 @@ impl Stub {
         header.extend(crc32c::crc32c(&header).to_be_bytes());
         file.truncate(0)?;
         write_all_at(&*file, &mut [IoSlice::new(&header)], 0)?;
-        let unverified = Self::new(
-            file.clone(),
-            superblock.encode(),
-            base.descriptor.clone(),
-            header.len() as u64,
-        );
+        let unverified =
+            Self::new(file.clone(), superblock.encode(), base.descriptor.clone(), header);
         unverified.copy_rows(base)?;
         let written = Self::wrap(file)?;
         let stub =
@@ -114,14 +126,14 @@ impl Stub {
         file: Arc<dyn VolumeFile>,
         superblock: [u8; SUPERBLOCK_LEN],
         descriptor: Arc<Descriptor>,
-        rows_start: u64,
+        header: Vec<u8>,
     ) -> Self {
         let (holders, access, has_corrupt_rows, wants_vacuum) = Default::default();
         Self {
             file,
             superblock,
             descriptor,
-            rows_start,
+            header,
             holders,
             access,
             has_corrupt_rows,
@@ -136,7 +148,7 @@ impl Stub {
             access: self.access.clone(),
             has_corrupt_rows: self.has_corrupt_rows().into(),
             wants_vacuum: self.wants_vacuum().into(),
-            ..Self::new(file, self.superblock, self.descriptor.clone(), self.rows_start)
+            ..Self::new(file, self.superblock, self.descriptor.clone(), self.header.clone())
         }
     }
 
@@ -164,8 +176,33 @@ impl Stub {
         self.log_start().saturating_add(offset.saturating_sub(self.descriptor.records_end))
     }
 
+    /// The bytes that precede the rows in the local file, as they were written.
+    pub(crate) fn header(&self) -> &[u8] {
+        &self.header
+    }
+
+    fn rows_start(&self) -> u64 {
+        self.header.len() as u64
+    }
+
     fn log_start(&self) -> u64 {
-        self.rows_start + self.descriptor.rows_bytes()
+        self.rows_start() + self.descriptor.rows_bytes()
+    }
+
+    /// What was written to `range` of the local file, as far as it precedes the log. The rows come
+    /// from the shards.
+    pub(crate) fn original_bytes(&self, range: Range<u64>) -> io::Result<Vec<u8>> {
+        let in_header = |offset: u64| offset.min(self.rows_start()) as usize;
+        let mut bytes = self.header[in_header(range.start)..in_header(range.end)].to_vec();
+        let in_base = |offset: u64| {
+            let in_rows = offset.min(self.log_start()).saturating_sub(self.rows_start());
+            self.descriptor.records_end + in_rows
+        };
+        let rows = in_base(range.start)..in_base(range.end);
+        if !rows.is_empty() {
+            bytes.extend(self.base()?.read_blocking(rows)?);
+        }
+        Ok(bytes)
     }
 
     pub(crate) fn connect(&self, access: &Arc<dyn ShardAccess>) {
@@ -231,7 +268,7 @@ impl Stub {
     }
 
     /// Rewrites the stub's rows from their copy in the shards. The bytes are the same, so an
-    /// interruption does no harm.
+    /// interruption does no harm. A bad sector that they share with other bytes stays.
     pub(crate) fn repair_rows(&self) -> io::Result<()> {
         self.copy_rows(&self.base()?)?;
         self.has_corrupt_rows.store(false, Ordering::Relaxed);
@@ -251,7 +288,7 @@ impl Stub {
         let start = self.descriptor.records_end;
         for piece in self.row_pieces() {
             let bytes = base.read_blocking(start + piece.start..start + piece.end)?;
-            write_all_at(&*self.file, &mut [IoSlice::new(&bytes)], self.rows_start + piece.start)?;
+            write_unless_bad_edges(&*self.file, &bytes, self.rows_start() + piece.start)?;
         }
         self.file.sync_data()?;
         self.forget_rows()
@@ -268,7 +305,7 @@ impl Stub {
     }
 
     fn read_rows(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
-        read_exact_at(&*self.file, buffer, self.rows_start + offset)
+        read_exact_at(&*self.file, buffer, self.rows_start() + offset)
             .inspect_err(|_| self.has_corrupt_rows.store(true, Ordering::Relaxed))
     }
 

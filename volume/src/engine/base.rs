@@ -17,7 +17,7 @@ use super::{
     volume::Volume,
 };
 use crate::{
-    disk::{Stub, VolumeFile, read_exact_at},
+    disk::{Stub, VolumeFile, ZeroFilled, read_exact_at},
     erasure::{BaseRow, RecordStream},
     format::{CURRENT_VERSION, Superblock, record_len},
 };
@@ -128,9 +128,11 @@ pub(crate) fn read_base(volume: &Volume, sink: &mut BaseSink<'_>) -> io::Result<
     start.resize(records_start as usize, 0);
     sink(&start, &[])?;
     let records = RecordStream::new(records_start, u64::MAX);
+    // A record on a bad sector then fails its own verification, and is the one that is named.
+    let dat = ZeroFilled::new(dat);
     let mut reader = LiveReader {
         volume,
-        dat: &*dat,
+        dat: &dat,
         sink,
         records,
         chosen: 0..0,

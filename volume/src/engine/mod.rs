@@ -8,6 +8,7 @@
 //! - [`map`]: needle locations in memory. [`records`]: scans of a volume file.
 //! - [`compact`], [`scrub`], [`check`], [`expiry`]: vacuum, verification and expiry.
 //! - [`salvage`]: repairs from a replica that is being replaced or is in the trash.
+//! - `wear`: repairs of bad sectors, and of a damaged index or header.
 //! - `displaced`: files that were removed or replaced while they were open.
 //! - `marks`: whether a replica is stale, and what may become of its files.
 //! - `move_order`, `moving`, `staged_files`: the order, source and files of a move's staged copy.
@@ -41,3 +42,5 @@ pub(crate) mod staged_files;
 mod tracked;
 pub mod verified;
 pub mod volume;
+#[doc(hidden)]
+pub mod wear;

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     disk::VolumeFile,
-    format::{Offset, RowSize},
+    format::{Offset, RowSize, Superblock},
 };
 
 /// The maximum number of map entries that are copied during one hold of the lock.
@@ -25,7 +25,8 @@ const ENTRIES_AT_ONCE: usize = 4096;
 #[derive(Debug)]
 pub struct Published {
     pub(super) dat: Arc<dyn VolumeFile>,
-    /// The file's compaction revision.
+    /// The file's superblock, and its compaction revision.
+    pub(super) superblock: Superblock,
     pub(super) revision: u16,
     /// The file offset after the last committed record.
     pub(super) end: u64,
@@ -89,16 +90,17 @@ impl Published {
     /// The state of a volume that was just opened, which has no uncommitted records.
     pub(super) fn opened(
         dat: Arc<dyn VolumeFile>,
-        revision: u16,
+        superblock: Superblock,
         end: u64,
         log_end: LogIndex,
         own_from: u64,
         map: NeedleMap,
         counters: Counters,
     ) -> Self {
+        let revision = superblock.compaction_revision;
         let repair_end = 0;
         let newer = HashMap::new();
-        Self { dat, revision, end, repair_end, log_end, own_from, map, counters, newer }
+        Self { dat, superblock, revision, end, repair_end, log_end, own_from, map, counters, newer }
     }
 
     /// The number of keys in the map, tombstones included.

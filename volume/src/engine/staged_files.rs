@@ -6,6 +6,7 @@
 //! checkpoint with which the installed replica opens without a scan.
 
 use std::{
+    collections::BTreeMap,
     io::{self, IoSlice},
     path::PathBuf,
     sync::Arc,
@@ -13,21 +14,24 @@ use std::{
 
 use dulse_shared::{
     capacity::Work,
-    id::ClusterId,
-    wire::{Member, VolumeConfig},
+    id::{ClusterId, NeedleKey},
+    wire::{Epoch, Member, VolumeConfig},
 };
 use serde::{Deserialize, Serialize};
 
 use super::{
     log::{
-        Snapshot,
+        BadRecord, RecordBytes, Snapshot, overwrite_record,
         sidecar::{Checkpoint, FileFacts, Sidecar},
     },
-    open::{Files, Opener, remove_created, require_absent},
-    volume::Volume,
+    open::{Files, Opener, Recovered, remove_created, require_absent},
+    volume::{Located, Volume},
 };
-use crate::disk::{
-    Claim, DataDir, OpenMode, VolumeFile, VolumeName, replace_file, staged_path, write_all_at,
+use crate::{
+    disk::{
+        Claim, DataDir, OpenMode, VolumeFile, VolumeName, replace_file, staged_path, write_all_at,
+    },
+    format::{IndexRow, Version, record_len},
 };
 
 /// A name that no operator would give to a directory of volumes, because a start deletes those.
@@ -77,7 +81,17 @@ pub(crate) struct StagedFiles {
     round: Option<Round>,
     /// The primary's files in the last complete round, with a checkpoint over the staged ones.
     verified: Option<Snapshot>,
-    has_corrupt_records: bool,
+    /// The live records that are corrupt, and have not been requested again yet.
+    corrupt: BTreeMap<NeedleKey, CorruptRecord>,
+    /// Whether a corrupt record has no intact copy.
+    has_lost_records: bool,
+}
+
+/// A corrupt live record of a staged copy.
+#[derive(Debug)]
+struct CorruptRecord {
+    place: Located,
+    version: Version,
 }
 
 /// A round that is being received.
@@ -98,7 +112,8 @@ impl StagedFiles {
             dat_len: 0,
             round: None,
             verified: None,
-            has_corrupt_records: false,
+            corrupt: BTreeMap::new(),
+            has_lost_records: false,
         }
     }
 
@@ -147,8 +162,8 @@ impl StagedFiles {
         Ok(())
     }
 
-    /// Ends a round: syncs the new records, and verifies them from the disk. Corrupt ones stay, as
-    /// in any transfer. After a failure the files must be removed.
+    /// Ends a round: syncs the new records, and verifies them from the disk. Corrupt ones stay
+    /// until they are settled. After a failure the files must be removed.
     pub(crate) fn verify(
         &mut self,
         cluster: ClusterId,
@@ -175,7 +190,7 @@ impl StagedFiles {
             return Err(io::Error::other(message));
         }
         found.idx.sync()?;
-        self.has_corrupt_records |= !found.bad.is_empty();
+        self.note_corrupt_records(&files, facts, &found);
         snapshot.file.checkpoint = Checkpoint::covering(
             found.end,
             found.next_index,
@@ -184,6 +199,47 @@ impl StagedFiles {
             found.last_ts,
         );
         self.verified = Some(snapshot);
+        Ok(())
+    }
+
+    /// Adds the corrupt records that a round has `found`, and drops those that it has replaced.
+    fn note_corrupt_records(&mut self, files: &Files, facts: FileFacts, found: &Recovered) {
+        for IndexRow { key, offset, size } in found.bad.iter().map(|bad| bad.row) {
+            let offset = offset.as_bytes();
+            let is_own = offset >= facts.own_from;
+            let place =
+                Located { dat: files.dat.clone(), revision: facts.revision, offset, size, is_own };
+            self.corrupt.insert(key, CorruptRecord { place, version: files.superblock.version });
+        }
+        self.corrupt.retain(|key, record| {
+            found.map.lookup(*key).is_some_and(|live| live.offset.as_bytes() == record.place.offset)
+        });
+    }
+
+    /// The corrupt live records that are not settled, as the members of `epoch` identify them.
+    pub(crate) fn corrupt_records(&self, epoch: Epoch) -> Vec<BadRecord> {
+        let describe = |(key, record): (&NeedleKey, &CorruptRecord)| {
+            let len = record_len(record.place.body_len(), record.version);
+            BadRecord { key: *key, len, ts: None, epoch }
+        };
+        self.corrupt.iter().map(describe).collect()
+    }
+
+    /// Overwrites the corrupt record of `key` with its `intact` copy, and verifies that from the
+    /// disk. Without a copy, the record is given up.
+    pub(crate) fn settle_record(
+        &mut self,
+        key: NeedleKey,
+        intact: Option<&RecordBytes>,
+    ) -> io::Result<()> {
+        // The files may have become a replica meanwhile.
+        self.verified.as_ref().ok_or_else(no_round)?;
+        let Some(CorruptRecord { place, version }) = self.corrupt.get(&key) else { return Ok(()) };
+        match intact {
+            Some(record) => overwrite_record(key, place, *version, record)?,
+            None => self.has_lost_records = true,
+        }
+        self.corrupt.remove(&key);
         Ok(())
     }
 
@@ -200,7 +256,7 @@ impl StagedFiles {
         require_absent(disk, self.dir.path(), &self.name).map_err(io::Error::other)?;
         self.move_to_data_directory(snapshot.file.checkpoint)
             .inspect_err(|_| remove_created(disk, self.dir.path(), &self.name))?;
-        if self.has_corrupt_records {
+        if self.has_lost_records || !self.corrupt.is_empty() {
             // Every recovery must find those records again, until they are repaired.
             snapshot.file.checkpoint = Checkpoint::of_copy(snapshot.dat_len);
         }

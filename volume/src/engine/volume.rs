@@ -35,6 +35,7 @@ use super::{
     scrub::ScrubBook,
     tracked::Tracked,
     verified::VerifiedLately,
+    wear::needs_repair,
 };
 use crate::{
     config::check_volume_size_limit,
@@ -122,6 +123,9 @@ pub struct Volume {
     /// The time until which uploads are refused, because another replica has no space for them.
     pub(super) uploads_paused_until: Mutex<Option<BootTime>>,
     pub(super) move_order: MoveOrder,
+    /// Whether recovery could not follow the log past damage. The map then comes from a search for
+    /// records, and serves only repairs.
+    pub(super) has_gaps: bool,
 }
 
 /// The volume's current configuration and what it allows, readable without the log's lock.
@@ -210,7 +214,7 @@ impl Volume {
         self.config().epoch == Epoch::default()
     }
 
-    /// Whether the volume's first record was written by dulse.
+    /// Whether the volume's first intact record was written by dulse.
     pub fn has_own_records(&self) -> bool {
         let published = self.published();
         if published.dat.stub().is_some() {
@@ -219,8 +223,11 @@ impl Volume {
         let first = self.superblock.first_needle_offset().as_bytes();
         let dat = &*published.dat;
         let end = published.end;
-        let mut scanner = Scanner::new(dat, self.version(), first, first, end).in_small_steps();
-        matches!(scanner.advance(), Ok(Some(Ok(_))))
+        let scanner = |own_from| Scanner::new(dat, self.version(), own_from, first, end);
+        let Ok(Some(record)) = scanner(u64::MAX).in_small_steps().search_from(first) else {
+            return matches!(scanner(first).advance(), Ok(Some(Ok(_))));
+        };
+        matches!(scanner(first).in_small_steps().record_at(record.offset), Ok(Ok(_)))
     }
 
     /// The location of a live needle; `None` if it is missing or deleted.
@@ -231,6 +238,9 @@ impl Volume {
     /// What a read may return now. `is_confirmed` stands in for the lease: all other replicas have
     /// just confirmed that they know no newer epoch.
     pub fn reads(&self, is_confirmed: bool) -> Reads {
+        if self.has_gaps {
+            return Reads::Refused;
+        }
         let [without_lease, with_lease] = self.served.read().reads;
         let counts = without_lease != with_lease
             && (is_confirmed || self.shared.lease.holds(self.clock().boot()));
@@ -242,10 +252,10 @@ impl Volume {
         *self.arrived_bytes.write() = bytes;
     }
 
-    /// Requests that `suspect` be verified from the disk, and that the corrupt needles be repaired
-    /// from another replica if there is one.
+    /// Requests that `suspect` be verified from the disk, and that the corrupt needles and bad
+    /// sectors be repaired, as far as intact copies exist.
     pub fn ask_to_mend(&self, suspect: Option<NeedleKey>) {
-        if suspect.is_some() || self.scrubbed.has_bad_needles() {
+        if suspect.is_some() || needs_repair(self) {
             self.shared.outbox.mend(self.id(), suspect);
         }
     }

@@ -19,6 +19,12 @@ pub fn offset_width(text: &[u8]) -> Option<OffsetWidth> {
     OffsetWidth::from_number(width)
 }
 
+/// Whether `text` is not JSON, or names another width than the index has.
+pub(crate) fn is_corrupt(text: &[u8], width: OffsetWidth) -> bool {
+    serde_json::from_slice::<Value>(text).is_err()
+        || offset_width(text).is_some_and(|named| named != width)
+}
+
 /// The `.vif` text for a new volume that expires at `expire_at_secs` since 1970, or never if that
 /// is 0. Order and spaces are fixed, so that files can be compared byte by byte.
 pub fn encode(width: OffsetWidth, expire_at_secs: u64) -> String {

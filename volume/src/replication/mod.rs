@@ -8,7 +8,7 @@
 //! - `transfer`: replaces a replica by another's files.
 //! - `staging`, `catch_up`: copy a volume to the target of a move, while it takes writes.
 //! - `backup`, `restore`: send a volume to a backup, and receive one from it.
-//! - `repair`: fetches intact records for corrupt ones.
+//! - `repair`, `intact_records`: fetch intact records for corrupt ones, and serve them.
 //! - `disposal`: removes surplus replicas, and serves an operator's choice between replicas.
 //! - `exhausted`: tells primaries that a follower's disk is full.
 
@@ -18,6 +18,7 @@ mod catch_up;
 mod disposal;
 mod exhausted;
 mod frame;
+mod intact_records;
 mod receive;
 mod repair;
 mod restore;

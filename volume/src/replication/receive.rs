@@ -31,8 +31,7 @@ use futures_util::StreamExt;
 use serde::Deserialize;
 
 use super::{
-    ahead, disposal, exhausted, frame::Frames, repair::send_record, send::Replicator, staging,
-    transfer,
+    ahead, disposal, exhausted, frame::Frames, intact_records, send::Replicator, staging, transfer,
 };
 use crate::{
     engine::{
@@ -65,7 +64,7 @@ pub(crate) fn routes(replicator: Replicator) -> Router {
         .route("/replica/epoch", get(epoch))
         .route("/replica/file", get(send_file))
         .route(staging::ROUTE, get(staging::send_committed))
-        .route("/replica/needle", get(send_record))
+        .route(intact_records::ROUTE, get(intact_records::send_record))
         .route("/replica/needles", get(needles))
         .route("/replica/described", get(described))
         .route(route::DISCARD_REPLICA, post(discard))

@@ -1,23 +1,19 @@
-//! Repairs corrupt needles from other replicas, and serves intact records to them.
+//! Repairs a volume's corrupt needles from other replicas, and with them its bad sectors.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{collections::HashMap, io, sync::Arc, time::Duration};
 
-use axum::{
-    body::Body,
-    extract::{Query, State},
-};
-use dulse_shared::{
-    id::{NeedleKey, Ts, VolumeId},
-    wire::{Code, Epoch, Neighbour, Problem},
-};
-use serde::Deserialize;
+use dulse_shared::id::{NeedleKey, VolumeId};
+use parking_lot::Mutex;
+use tokio::{sync::Notify, time::sleep};
 
-use super::{frame::Frames, send::Replicator, transfer::stream_files};
+use super::{intact_records::fetch_record, send::Replicator};
 use crate::{
     engine::{
-        log::{self, BadRecord, bad_record, intact_record},
-        salvage::trashed_record,
+        log::{bad_record, repair_record},
+        salvage::successor_of,
+        scrub::scrub_neighbours,
         volume::Volume,
+        wear::{has_bad_sectors, needs_repair, repair_sectors, repair_unwritable_index},
     },
     io::blocking::on_blocking_pool,
 };
@@ -27,125 +23,148 @@ use crate::{
 const ATTEMPTS: u32 = 8;
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
 
-/// A request for a record that is corrupt on another replica; see [`BadRecord`].
-#[derive(Deserialize)]
-pub(super) struct RecordQuery {
-    volume: VolumeId,
-    key: NeedleKey,
-    len: u64,
-    ts: Option<Ts>,
-    epoch: Epoch,
+/// The volumes whose repair is running, each with the signal that new damage was found.
+#[derive(Debug, Default)]
+pub(super) struct Repairs(Mutex<HashMap<VolumeId, Arc<Notify>>>);
+
+impl Repairs {
+    /// Begins a volume's repair, and returns its signal. `None` if it is running already, in which
+    /// case `is_news` makes it start over.
+    fn begin(&self, id: VolumeId, is_news: bool) -> Option<Arc<Notify>> {
+        let mut running = self.0.lock();
+        let Some(news) = running.get(&id) else {
+            return Some(running.entry(id).or_default().clone());
+        };
+        if is_news {
+            news.notify_one();
+        }
+        None
+    }
+
+    /// Ends a volume's repair, unless there is news. Returns whether it did.
+    fn end(&self, id: VolumeId, news: &Notify) -> bool {
+        let mut running = self.0.lock();
+        let has_news = futures_util::FutureExt::now_or_never(news.notified()).is_some();
+        !has_news && running.remove(&id).is_some()
+    }
 }
 
-/// Sends an intact copy of the record, from the replica here or from one in the trash.
-pub(super) async fn send_record(
-    State(replicator): State<Replicator>,
-    Query(RecordQuery { volume, key, len, ts, epoch }): Query<RecordQuery>,
-) -> Result<Body, Problem> {
-    let store = replicator.store.clone();
-    let bad = BadRecord { key, len, ts, epoch };
-    let search = move || match store.volume(volume).map_or(Ok(None), |v| intact_record(&v, &bad)) {
-        Ok(Some(record)) => Ok(Some(record)),
-        missed => trashed_record(store.data_dirs(), volume, &bad).map_or(missed, |r| Ok(Some(r))),
-    };
-    let intact = on_blocking_pool(search).await;
-    let intact = intact.map_err(|error| Problem::new(Code::Corrupt, error.to_string()))?;
-    let no_such = || {
-        Problem::new(
-            Code::NotFound,
-            "cannot send the needle to repair another replica: this replica has no intact copy of \
-             it",
-        )
-    };
-    let record = intact.ok_or_else(no_such)?;
-    Ok(stream_files(None, vec![(record.dat, record.range)], Some(replicator.rate)))
-}
-
-/// Repairs all known corrupt needles of a volume, and `suspect` if it proves corrupt.
+/// Repairs all known corrupt needles and bad sectors of a volume, and `suspect` if it proves
+/// corrupt.
 pub(super) async fn repair_needles(
     replicator: Replicator,
     id: VolumeId,
     suspect: Option<NeedleKey>,
 ) {
+    let mut is_news = suspect.is_none();
     if let (Some(volume), Some(key)) = (replicator.store.volume(id), suspect) {
-        // Checking the needle marks it if it is corrupt, so a repair that is already running finds
-        // it too.
-        drop(on_blocking_pool(move || Ok(bad_record(&volume, key))).await);
+        is_news = on_blocking_pool(move || Ok(examine(&volume, key))).await.unwrap_or(false);
     }
     if suspect.is_some() {
         replicator.store.shared().outbox.release_suspect();
     }
-    // A single replica has no source for a repair, but its heartbeats now report the corruption.
-    let has_others =
-        replicator.store.volume(id).is_some_and(|it| it.config().placement.copies() > 1);
-    if !has_others || !replicator.repairing.begin(id) {
-        return;
-    }
-    let mut pause = FIRST_PAUSE;
-    for _ in 0..ATTEMPTS {
-        let Some(volume) = replicator.store.volume(id) else { break };
-        for key in volume.scrubbed().bad_keys() {
-            repair_needle(&replicator, &volume, key).await;
-        }
-        if !volume.scrubbed().has_bad_needles() {
-            break;
-        }
+    let Some(news) = replicator.repairing.begin(id, is_news) else { return };
+    loop {
         tokio::select! {
-            () = tokio::time::sleep(pause) => pause *= 2,
-            () = replicator.tasks.stopped() => break,
+            () = repair_with_retries(&replicator, id, &news) => {}
+            () = replicator.tasks.stopped() => return,
+        }
+        if replicator.repairing.end(id, &news) {
+            return;
         }
     }
-    replicator.repairing.end(id);
+}
+
+/// Verifies a suspect needle, and its neighbours if it is corrupt. Returns whether that is news.
+pub(super) fn examine(volume: &Volume, key: NeedleKey) -> bool {
+    let was_known =
+        volume.locate(key).is_some_and(|it| volume.scrubbed().has_bad_needle_at(it.place()));
+    let is_news = bad_record(volume, key).is_some() && !was_known;
+    if is_news {
+        scrub_neighbours(volume, key);
+    }
+    is_news
+}
+
+async fn repair_with_retries(replicator: &Replicator, id: VolumeId, news: &Notify) {
+    let mut failures = 0;
+    loop {
+        let Some(volume) = replicator.store.volume(id) else { return };
+        let repaired = repair_once(replicator, &volume).await;
+        if let Err(error) = &repaired {
+            tracing::warn!(volume = %id, "cannot repair the volume's files: {error}");
+        }
+        failures += 1;
+        if (repaired.is_ok() && !needs_repair(&volume)) || failures == ATTEMPTS {
+            return;
+        }
+        // The volume's open files would hold their space after a move to the trash.
+        drop(volume);
+        sleep(FIRST_PAUSE).await;
+        tokio::select! {
+            () = sleep(FIRST_PAUSE * (2_u32.pow(failures - 1) - 1)) => {}
+            () = news.notified() => failures = 0,
+        }
+    }
+}
+
+async fn repair_once(replicator: &Replicator, volume: &Arc<Volume>) -> io::Result<()> {
+    let here = volume.clone();
+    // This also marks every live record on a bad sector, so that all of them are fetched.
+    let prepared =
+        on_blocking_pool(move || repair_unwritable_index(&here).and(repair_sectors(&here))).await;
+    for key in volume.scrubbed().bad_keys() {
+        repair_needle(replicator, volume, key).await?;
+    }
+    let here = volume.clone();
+    let finished = on_blocking_pool(move || {
+        let had_bad_sectors = has_bad_sectors(&here);
+        let repaired = repair_sectors(&here);
+        if had_bad_sectors {
+            here.scrub_needles(&here.scrubbed().bad_keys(), &|_| true);
+        }
+        repaired
+    });
+    finished.await.and(prepared)
 }
 
 /// Tries to repair a needle from every present and former replica, because an old one may still
 /// have what the present ones lost.
-async fn repair_needle(replicator: &Replicator, volume: &Arc<Volume>, key: NeedleKey) {
-    for other in replicator.store.neighbours().all() {
-        match fetch(replicator, volume, key, &other).await {
-            Ok(true) => return,
-            Ok(false) => {}
-            Err(error) => {
-                tracing::debug!(
-                    volume = %volume.id(), %key,
-                    "cannot repair the needle from {}: {error}",
-                    other.url
-                );
-            }
-        }
-    }
-}
-
-/// Repairs a needle from one server. Returns whether it is intact now.
-async fn fetch(
+async fn repair_needle(
     replicator: &Replicator,
     volume: &Arc<Volume>,
     key: NeedleKey,
-    from: &Neighbour,
-) -> io::Result<bool> {
-    let here = volume.clone();
-    let Some(bad) = on_blocking_pool(move || Ok(bad_record(&here, key))).await? else {
-        return Ok(true);
-    };
-    let BadRecord { len, ts, epoch, .. } = bad;
-    let path = format!(
-        "/replica/needle?volume={}&key={}&len={len}&epoch={}{}",
-        volume.id(),
-        key.as_u64(),
-        epoch.0,
-        ts.map_or_else(String::new, |ts| format!("&ts={}", ts.0))
-    );
-    let body =
-        replicator.peers.download(&from.cluster_url, &path).await.map_err(io::Error::other)?;
-    let record = Frames::new(body.into_data_stream()).records(volume.dir(), len).await?;
-    let here = volume.clone();
-    let is_repaired = on_blocking_pool(move || log::repair_record(&here, &bad, &record)).await?;
-    if is_repaired {
-        tracing::info!(
-            volume = %volume.id(), %key,
-            "repaired a corrupt needle from the replica on {}",
-            from.url
-        );
+) -> io::Result<()> {
+    let others = replicator.store.neighbours().all();
+    if others.is_empty() {
+        return Ok(());
     }
-    Ok(is_repaired)
+    let here = volume.clone();
+    let described = on_blocking_pool(move || {
+        let Some(bad) = bad_record(&here, key) else { return Ok(None) };
+        Ok(Some((bad, if bad.ts.is_none() { successor_of(&here, key) } else { None })))
+    });
+    let Some((bad, successor)) = described.await? else { return Ok(()) };
+    for other in others {
+        let repaired = async {
+            let record =
+                fetch_record(replicator, &other, volume.id(), volume.dir(), &bad, successor)
+                    .await?;
+            let here = volume.clone();
+            on_blocking_pool(move || repair_record(&here, &bad, &record)).await
+        };
+        let from = &other.url;
+        match repaired.await {
+            Ok(true) => {
+                tracing::info!(volume = %volume.id(), %key, "repaired a corrupt needle from the replica on {from}");
+                return Ok(());
+            }
+            // The copy waits for the other records on its bad sector.
+            Ok(false) => return Ok(()),
+            Err(error) => {
+                tracing::debug!(volume = %volume.id(), %key, "cannot repair the needle from {from}: {error}");
+            }
+        }
+    }
+    Ok(())
 }

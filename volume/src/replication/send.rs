@@ -18,10 +18,11 @@ use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
 use super::{
     ahead::{Buffers, Receipts},
     frame,
-    repair::repair_needles,
+    repair::{Repairs, repair_needles},
     transfer::{InProgress, transfer_volume},
 };
 use crate::{
+    disk::ZeroFilled,
     engine::{
         log::{Job, Outgoing, Records, SendQueue},
         moving::move_target,
@@ -52,7 +53,7 @@ pub struct Replicator {
     pub(crate) peers: PeerClient,
     pub(crate) tasks: Tasks,
     pub(super) transferring: Arc<InProgress>,
-    pub(super) repairing: Arc<InProgress>,
+    pub(super) repairing: Arc<Repairs>,
     /// Held while surplus replicas are removed.
     pub(super) removing: Arc<tokio::sync::Mutex<()>>,
     /// The rate limit for repair traffic.
@@ -211,16 +212,26 @@ impl OutgoingStream {
         }
         let is_long = |records: &mut Records| has_several && len(&records.range) > MESSAGE_BYTES;
         if let Some(whole) = records.take_if(is_long) {
-            let parts = on_blocking_pool(move || split(message, whole)).await?;
-            let first;
-            ((message, first), self.left) = parts;
-            records = Some(first);
+            let batch = message.clone();
+            match on_blocking_pool(move || split(batch, whole)).await {
+                Ok((first, rest)) => {
+                    (message, records, self.left) = (first.0, Some(first.1), rest);
+                }
+                // The receiver rejects a batch without its records, and asks for a file transfer.
+                Err(error) => tracing::warn!(
+                    "cannot send the log of volume {} to server {}: {error}",
+                    self.queue.volume,
+                    self.queue.to
+                ),
+            }
         }
         if let Some(records) = records.as_ref().filter(|_| self.is_paced(&message)) {
             self.replicator.rate.take(len(&records.range)).await;
         }
         let head = frame::head(message, None, records.as_ref().map_or(0, |r| len(&r.range)))?;
-        self.records = records;
+        // Zeros for a bad sector fail the receiver's verification, with the same result.
+        self.records = records
+            .map(|Records { dat, range }| Records { dat: Arc::new(ZeroFilled::new(dat)), range });
         Ok(Some((head, self)))
     }
 
@@ -279,7 +290,10 @@ fn split(message: Message, records: Records) -> io::Result<(Part, Option<Part>)>
     while middle < range.end && middle - range.start < MESSAGE_BYTES {
         let head = scanner.head_at(middle)?.map_err(io::Error::other)?;
         count += 1;
-        middle = (middle + head.record_len()).min(range.end);
+        middle += head.record_len();
+        if middle > range.end || (count == run.count) != (middle == range.end) {
+            return Err(io::Error::other("a record's length is corrupt"));
+        }
     }
     let part = |first: LogIndex, count| Message {
         epoch: message.epoch,

@@ -27,14 +27,17 @@ use tokio::time::sleep;
 
 use super::{
     catch_up::CatchUp,
+    intact_records::fetch_record,
     receive::find,
     send::Replicator,
     transfer::{Download, download, length_prefixed, stream_files},
 };
 use crate::{
     engine::{
+        log::{BadRecord, RecordBytes},
         moving::{note_move_target, source_files},
         staged_files::{Offsets, SourceFiles, StagedFiles},
+        wear::{verify_index, zero_filled},
     },
     io::blocking::on_blocking_pool,
     store::{
@@ -197,8 +200,52 @@ impl StagingTask {
         let verified = self.with_files(move |files| files.verify(cluster, &config, now_ns)).await;
         self.remove_files_after(verified, catch_up).await?;
         self.copy.is_verified.store(true, Ordering::SeqCst);
+        self.repair_corrupt_records().await?;
         catch_up.end_round();
         Ok(())
+    }
+
+    /// Fetches the copy's corrupt live records from the members, because the one that leaves may
+    /// have the only intact copies. A record stays corrupt only if every member has responded that
+    /// it has none. The request also makes a member repair its own corrupt copy.
+    async fn repair_corrupt_records(&self) -> io::Result<()> {
+        let config = self.copy.order.lock().config.clone();
+        let epoch = config.epoch;
+        for bad in self.with_files(move |files| Ok(files.corrupt_records(epoch))).await? {
+            self.report(StagingProgress::Copying);
+            let record = self.unless_interrupted(self.fetch_from_members(&config, &bad)).await??;
+            if record.is_none() {
+                tracing::error!(
+                    volume = %self.id, key = %bad.key,
+                    "no replica has an intact copy of the needle, so it moves as a corrupt one"
+                );
+            }
+            self.with_files(move |files| files.settle_record(bad.key, record.as_ref())).await?;
+        }
+        Ok(())
+    }
+
+    /// An intact copy of `bad`. `None` if every member has responded that it has none.
+    async fn fetch_from_members(
+        &self,
+        config: &VolumeConfig,
+        bad: &BadRecord,
+    ) -> io::Result<Option<RecordBytes>> {
+        let mut result = Ok(None);
+        for member in &config.members {
+            let fetched = match self.replicator.store.neighbours().find(member.server) {
+                Some(from) => {
+                    fetch_record(&self.replicator, &from, self.id, &self.copy.dir, bad, None).await
+                }
+                None => Err(io::Error::other("a member's address is unknown")),
+            };
+            match fetched {
+                Ok(record) => return Ok(Some(record)),
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                Err(error) => result = Err(error),
+            }
+        }
+        result
     }
 
     async fn request(
@@ -210,7 +257,10 @@ impl StagingTask {
         let primary = primary.and_then(|server| self.replicator.store.neighbours().find(server));
         let primary =
             primary.ok_or_else(|| io::Error::other("its primary's address is unknown"))?;
-        let path = format!("{ROUTE}?volume={}&dat={dat}&idx={idx}&is_paced={is_paced}", self.id);
+        let path = format!(
+            "{ROUTE}?volume={}&dat={dat}&idx={idx}&is_paced={is_paced}&zero_fill=true",
+            self.id
+        );
         download(&self.replicator, &primary.cluster_url, &path).await.map_err(|error| {
             match error.get_ref().and_then(|cause| cause.downcast_ref()) {
                 Some(PeerError::Refused { code: Some(Code::NotReady), .. }) => {
@@ -289,6 +339,9 @@ pub(super) struct CommittedQuery {
     idx: u64,
     /// Whether the repair rate applies.
     is_paced: bool,
+    /// Whether bad sectors are to be sent as zeros. Otherwise they end the stream with an error.
+    #[serde(default)]
+    zero_fill: bool,
 }
 
 /// Streams a [`SourceFiles`] header, and then the committed bytes from the requested offsets on.
@@ -298,7 +351,15 @@ pub(super) async fn send_committed(
 ) -> Result<Body, Problem> {
     let volume = find(&replicator.store, query.volume)?;
     let stream = move || {
-        let (source, [dat, idx]) = source_files(&volume)?;
+        if query.idx == 0 {
+            // The first call fails while the copy has to wait, without a read of the whole index.
+            source_files(&volume)?;
+            verify_index(&volume)?;
+        }
+        let (source, [mut dat, idx]) = source_files(&volume)?;
+        if query.zero_fill {
+            dat = zero_filled(&volume, dat, source.snapshot.file.revision);
+        }
         let files = vec![
             (idx, query.idx..source.snapshot.idx_len),
             (dat, query.dat..source.snapshot.dat_len),

@@ -26,6 +26,7 @@ use crate::{
         space::{claim_for_repair, release_repair_claim},
         staged_files,
         volume::Volume,
+        wear::{verify_index, zero_filled, zero_filled_stub},
     },
     io::blocking::on_blocking_pool,
 };
@@ -38,7 +39,7 @@ const LEN_BYTES: usize = 4;
 /// The bytes of the files that another server sends.
 pub(super) type Download = Frames<BodyDataStream>;
 
-/// The volumes for which a transfer, or a needle repair, is running.
+/// The volumes for which a transfer is running.
 #[derive(Debug, Default)]
 pub(crate) struct InProgress(Mutex<HashSet<VolumeId>>);
 
@@ -110,7 +111,7 @@ async fn request(
     options: &str,
 ) -> io::Result<(Snapshot, Download)> {
     let source = replicator.store.neighbours().find(from).ok_or(io::ErrorKind::NotFound)?;
-    let path = format!("/replica/file?volume={id}&pending_rows=true{options}");
+    let path = format!("/replica/file?volume={id}&pending_rows=true&zero_fill=true{options}");
     download(replicator, &source.cluster_url, &path).await
 }
 
@@ -214,6 +215,9 @@ pub(super) struct FileQuery {
     /// anyway.
     #[serde(default)]
     snapshot_only: bool,
+    /// Whether bad sectors are to be sent as zeros. Otherwise they end the stream with an error.
+    #[serde(default)]
+    zero_fill: bool,
 }
 
 /// Streams a volume in the form that [`fetch`] reads. A replica, which asks for `pending_rows`,
@@ -223,13 +227,18 @@ pub(super) fn stream_volume(
     query: &FileQuery,
     rate: Arc<Pacer>,
 ) -> io::Result<Body> {
-    let FileQuery { pending_rows, snapshot_only, .. } = *query;
+    let FileQuery { pending_rows, snapshot_only, zero_fill, .. } = *query;
+    if !snapshot_only {
+        verify_index(volume)?;
+    }
     let (mut snapshot, [mut dat, idx]) =
         if pending_rows { Snapshot::with_pending_rows(volume)? } else { volume.snapshot()? };
     if let Some(stub) = dat.stub().filter(|_| pending_rows) {
         stub.verify_rows()?;
         snapshot.dat_len = stub.stored_offset(snapshot.dat_len);
-        dat = stub.stored_file().clone();
+        dat = if zero_fill { zero_filled_stub(stub) } else { stub.stored_file().clone() };
+    } else if zero_fill {
+        dat = zero_filled(volume, dat, snapshot.file.revision);
     }
     if !pending_rows && !snapshot_only {
         snapshot.log.history.forget_writers();

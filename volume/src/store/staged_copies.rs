@@ -35,7 +35,7 @@ pub(super) struct StagedCopies(Mutex<HashMap<VolumeId, Arc<StagedCopy>>>);
 #[derive(Debug)]
 pub(crate) struct StagedCopy {
     pub(crate) cluster: ClusterId,
-    dir: Arc<DataDir>,
+    pub(crate) dir: Arc<DataDir>,
     pub(crate) order: Mutex<Order>,
     pub(crate) progress: Mutex<StagingProgress>,
     /// Whether a round is complete. Until then, `files` may stay locked for a scan of the whole copy.

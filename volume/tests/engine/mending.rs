@@ -24,7 +24,7 @@ fn copies() -> [(SimulatedDisk, Rig); 2] {
     })
 }
 
-fn fetch(from: &Rig, bad: &BadRecord) -> Option<RecordBytes> {
+pub fn fetch(from: &Rig, bad: &BadRecord) -> Option<RecordBytes> {
     let found = intact_record(&from.volume, bad).unwrap()?;
     let mut bytes = vec![0; bad.len as usize];
     read_exact_at(&*found.dat, &mut bytes, found.range.start).unwrap();

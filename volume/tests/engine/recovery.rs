@@ -272,8 +272,8 @@ fn rows_past_the_checkpoint_are_not_believed() {
 
 #[test]
 fn a_superblock_that_its_sidecar_contradicts_is_not_believed() {
-    // Format, ttl and compaction revision.
-    for bit in (0..8).chain(16..24).chain(32..48) {
+    // Another format, and another compaction revision. Both leave a valid superblock.
+    for bit in (0..2).chain(32..48) {
         let (disk, mut rig, _) = three_needles();
         rig.volume.rest().unwrap();
         disk.flip(&rig.dat(), bit);
@@ -324,7 +324,7 @@ fn the_sidecar_and_the_index_of_another_volume_are_not_believed() {
 fn a_volume_file_that_could_not_be_opened_is_never_created_over() {
     let (disk, rig, _) = three_needles();
     let mut dat = disk.contents(&rig.dat()).unwrap();
-    dat[0] = 9;
+    dat[0] = 2;
     disk.put(&rig.dat(), dat.clone());
     assert!(rig.opener.open(&rig.dir, &name()).is_err());
     let config = (*rig.volume.config()).clone();

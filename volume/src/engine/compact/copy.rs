@@ -15,7 +15,9 @@ use dulse_shared::id::LogIndex;
 
 use super::{error::CompactionError, marker::remove_marker};
 use crate::{
-    disk::{CACHED_AS_ONE_BYTES, Claim, OpenMode, VolumeFile, read_exact_at, write_all_at},
+    disk::{
+        CACHED_AS_ONE_BYTES, Claim, OpenMode, VolumeFile, ZeroFilled, read_exact_at, write_all_at,
+    },
     engine::{
         counters::Counters,
         log::{
@@ -118,7 +120,7 @@ impl<'a> Copy<'a> {
         idx.trim()?;
         let first = superblock.first_needle_offset().as_bytes();
         let mut start = vec![0; usize::try_from(first).map_err(io::Error::other)?];
-        read_exact_at(&*source.dat, &mut start, 0)?;
+        read_exact_at(&ZeroFilled::new(source.dat.clone()), &mut start, 0)?;
         start[..SUPERBLOCK_LEN].copy_from_slice(&superblock.encode());
         write_all_at(&*new, &mut [IoSlice::new(&start)], 0)?;
         Ok(Self {

@@ -111,7 +111,12 @@ fn rewrite(
     let pace = &mut |bytes| !is_displaced(volume) && pace(bytes);
     let compacted = copy_and_swap(volume, output, &claim, pace);
     match &compacted {
-        Err(_) => abort(volume),
+        Err(error) => {
+            abort(volume);
+            let damaged =
+                if let CompactionError::Damaged { key, .. } = error { Some(*key) } else { None };
+            volume.ask_to_mend(damaged);
+        }
         Ok(_) => {
             if let Err(error) = volume.checkpoint() {
                 tracing::warn!(

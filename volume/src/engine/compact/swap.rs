@@ -71,6 +71,7 @@ impl Copy<'_> {
         // Every live needle of the new file was verified.
         self.volume.scrubbed.note_all_read(0);
         log.idx_is_broken = false;
+        log.sector_copies.clear();
         (log.end, log.fill) = (end, FillAhead::at_rest(end));
         log.pending.moved(self.copied_to, self.len);
         if let Some(stub) = self.dat.stub() {
@@ -81,6 +82,7 @@ impl Copy<'_> {
         let modified_at_secs = published.counters.modified_at_secs;
         let new = Published {
             dat: self.dat,
+            superblock: self.superblock,
             revision: facts.revision,
             end: self.len,
             log_end: published.log_end,

@@ -4,10 +4,7 @@
 //! never sees a compaction, a transfer or a move to the trash half done.
 
 use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::atomic::{AtomicBool, Ordering},
     time::Duration,
 };
 
@@ -18,10 +15,10 @@ use dulse_shared::{
 
 use crate::{
     disk::{
-        DirtyFlag, VolumeFile,
+        DirtyFlag,
         presence::{self, RESTORE_DELAY, RESTORE_RETRY},
     },
-    engine::{log::Log, tracked::Tracked, volume::Volume},
+    engine::{log::Log, tracked::Tracked, volume::Volume, wear::stored_file},
 };
 
 /// How often a volume that is being written checks that its files are still in place.
@@ -99,13 +96,6 @@ pub(crate) fn probe_unless_busy(volume: &Volume) -> bool {
     let Some(mut log) = volume.log.try_lock() else { return false };
     log.probe_files(volume);
     true
-}
-
-/// The volume's local `.dat` file. For a stub, that is the underlying file without the
-/// erasure-coded needles.
-pub(super) fn stored_file(volume: &Volume) -> Arc<dyn VolumeFile> {
-    let dat = &volume.published().dat;
-    dat.stub().map_or(dat, |stub| stub.stored_file()).clone()
 }
 
 pub(super) fn is_dat_displaced(volume: &Volume) -> bool {

@@ -6,21 +6,18 @@
 
 use std::{io, sync::Arc};
 
-use dulse_shared::{capacity::Work, id::NeedleKey};
+use dulse_shared::capacity::Work;
 
-use super::probe::{has_ended, is_dat_displaced, is_displaced, stored_file};
+use super::probe::{has_ended, is_dat_displaced, is_displaced};
 use crate::{
     disk::{Claim, OpenMode, VolumeFile, presence::copy_file, replace_file, write_file},
     engine::{
-        log::{IndexFile, Log},
-        open::{IndexRows, Subject, Walked, walk},
+        log::Log,
         volume::Volume,
+        wear::{RebuiltIndex, rebuild_index, stored_file},
     },
-    format::{IndexRow, vif},
+    format::vif,
 };
-
-/// The number of index rows in one write.
-const ROWS_AT_ONCE: usize = 1 << 14;
 
 /// Restores the volume's files if they were found removed or replaced, and the next attempt is due.
 /// Blocks.
@@ -66,7 +63,8 @@ fn rewrite_files(volume: &Volume) -> io::Result<()> {
         (is_dat_displaced(volume), needs_idx, log.repaired_records)
     };
     let dat = needs_dat.then(|| copy_dat(volume)).transpose()?;
-    let idx = needs_idx.then(|| rebuild_index(volume)).transpose()?;
+    // The old index cannot be copied, because an idle volume keeps it closed.
+    let idx = needs_idx.then(|| rebuild_index(volume, None)).transpose()?;
     // Keep the old file open until the log's lock is released, because freeing the blocks of a
     // large file is slow.
     let _old = volume.published().dat.clone();
@@ -142,88 +140,11 @@ fn install_dat(volume: &Volume, new: Arc<dyn VolumeFile>) -> io::Result<()> {
     Ok(())
 }
 
-/// A rebuilt index of the records that were committed when the rebuild began.
-struct RebuiltIndex {
-    /// The new index file. `None` if the scan could not get past a corrupt record.
-    file: Option<IndexFile>,
-    /// The rows of the records that were still uncommitted when the rebuild began.
-    pending_rows: Vec<IndexRow>,
-}
-
-/// Rebuilds the index by scanning the volume file. The old index cannot be copied, because an idle
-/// volume keeps it closed.
-fn rebuild_index(volume: &Volume) -> io::Result<RebuiltIndex> {
-    let (dat, end, facts, pending_rows) = {
-        let log = volume.log();
-        let facts = log.facts(volume);
-        let pending_rows = log.pending_rows().collect();
-        let published = volume.published();
-        (published.dat.clone(), published.end, facts, pending_rows)
-    };
-    let idx_bytes = volume.log().idx.len();
-    // Space for two files: the spooled map, and the new index.
-    let claim = claim(volume, idx_bytes.saturating_mul(2))?;
-    let live_rows = spool_map(volume, &claim)?;
-    let superblock = volume.superblock;
-    let width = volume.width;
-    let subject = Subject {
-        dat: &*dat,
-        dat_len: end,
-        idx: &*live_rows,
-        superblock,
-        width,
-        facts: Some(facts),
-    };
-    let path = volume.name.compacted_idx(volume.dir.path());
-    let mut idx =
-        IndexFile::over(volume.dir.files().open(&path, OpenMode::WriteOrCreate)?, width, 0, 0);
-    idx.trim()?;
-    let mut rows = Vec::with_capacity(ROWS_AT_ONCE);
-    let mut write = |row: &IndexRow| {
-        rows.push(*row);
-        if rows.len() == ROWS_AT_ONCE { idx.append(rows.drain(..)) } else { Ok(()) }
-    };
-    let hints = IndexRows { from: 0, is_sure: false };
-    let walked = walk(&subject, Walked::default(), subject.first(), hints, &mut write)?;
-    idx.append(rows.into_iter())?;
-    idx.sync()?;
-    Ok(RebuiltIndex { file: (walked.end == end).then_some(idx), pending_rows })
-}
-
-/// Writes the needle map to a temporary file in index format. That tells the scan what the records
-/// do not: the length of a corrupt record, and which of another program's records are empty needles
-/// and not tombstones.
-fn spool_map(volume: &Volume, claim: &Claim) -> io::Result<Arc<dyn VolumeFile>> {
-    let file = volume.dir.files().spool(volume.dir.path())?;
-    let mut idx = IndexFile::over(file.clone(), volume.width, 0, 0);
-    let mut next = NeedleKey::new(1);
-    while let Some(first) = next {
-        let piece = volume.published().piece(first);
-        claim.consume((piece.entries.len() * volume.width.row_len()) as u64)?;
-        let rows = piece.entries.into_iter();
-        idx.append(rows.map(|(key, entry)| IndexRow {
-            key,
-            offset: entry.offset,
-            size: entry.size,
-        }))?;
-        next = piece.next;
-    }
-    Ok(file)
-}
-
 fn install_index(volume: &Volume, log: &mut Log, rebuilt: RebuiltIndex) -> io::Result<()> {
-    let Some(mut idx) = rebuilt.file else {
+    if !rebuilt.install(volume, log)? {
         // The volume file is still worth restoring.
         log.idx_is_broken = true;
         volume.fail("rebuilding the removed index", &"the volume file has a corrupt record");
-        return Ok(());
-    };
-    let committed = rebuilt.pending_rows.len().saturating_sub(log.pending_rows().count());
-    idx.append(rebuilt.pending_rows.into_iter().take(committed))?;
-    idx.sync()?;
-    let name = &volume.name;
-    let dir = volume.dir.path();
-    replace_file(&**volume.dir.files(), &name.compacted_idx(dir), &name.idx(dir))?;
-    (log.idx, log.idx_is_broken) = (idx, false);
+    }
     Ok(())
 }

@@ -128,6 +128,8 @@ fn adopt_config(
     let responses = std::mem::take(&mut log.responses);
     drop(log);
     send_all(responses);
+    // Damage that recovery found can be repaired once the other replicas are known and current.
+    volume.ask_to_mend(None);
     Ok(report)
 }
 
@@ -141,7 +143,10 @@ impl Log {
     fn trim(&mut self, volume: &Volume) -> io::Result<()> {
         let dat = volume.published().dat.clone();
         let end = self.end;
-        if !self.fill.is_beyond(end) || volume.condition() == Condition::Failed {
+        if !self.fill.is_beyond(end)
+            || volume.condition() == Condition::Failed
+            || self.ends_in_bad_sector(volume)
+        {
             return Ok(());
         }
         dat.truncate(end)?;

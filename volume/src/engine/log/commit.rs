@@ -11,7 +11,7 @@
 use std::io;
 
 use dulse_shared::{
-    id::{LogIndex, VolumeId},
+    id::{LogIndex, ServerId, VolumeId},
     net::reply::send_all,
     wire::{Condition, VolumeState},
 };
@@ -141,6 +141,10 @@ impl Log {
                 volume.note_stuck();
                 continue;
             }
+            if volume.obstacle.condition() == Some(Condition::Damaged) && needs_files(&message) {
+                self.replace_damaged_files(volume, from, &message);
+                continue;
+            }
             let payload = records.map_or(Payload::Nothing, Payload::Replicated);
             let event = Event::Received { from, message };
             if let Err(failure) = self.step(event, volume, &payload) {
@@ -160,6 +164,16 @@ impl Log {
         }
         self.sync_and_commit(volume);
         std::mem::take(&mut self.responses)
+    }
+
+    /// Handles a message for a replica whose file has lost records. Its log cannot be continued, so
+    /// its repair is a file transfer.
+    fn replace_damaged_files(&self, volume: &Volume, from: ServerId, message: &Message) {
+        let is_target = self.config.state == VolumeState::Repairing { target: volume.me.server };
+        let begins_repair = matches!(message.word, MessageBody::Parted { .. });
+        if is_target && begins_repair && message.epoch == self.config.epoch {
+            volume.shared.outbox.request_transfer(volume.id(), from);
+        }
     }
 
     /// Feeds an event to the state machine, and executes its actions up to the first failure. A
@@ -188,7 +202,10 @@ impl Log {
                 has_committed = true;
                 Ok(())
             }
-            Action::Send { to, message } => self.send(volume, to, message, payload),
+            Action::Send { to, message } => {
+                self.send(volume, to, message, payload);
+                Ok(())
+            }
             Action::Cut(end) => self.truncate(volume, end),
             Action::Copy { from } => {
                 volume.shared.outbox.request_transfer(volume.id(), from);

@@ -5,8 +5,8 @@
 //!
 //! A corrupt needle is lost, and overwriting or deleting it is the remedy. Its cookie still
 //! protects it, allowing for one flipped bit, unless the record is gone or another one is in its
-//! place. A read error may be transient, so an unreadable needle can be replaced only after a scrub
-//! has marked it.
+//! place. A read error may be transient, so an unreadable needle can be replaced only if it lies on a
+//! bad sector, or after a scrub has marked it.
 
 use std::io;
 
@@ -14,7 +14,7 @@ use dulse_shared::id::{Cookie, NeedleKey, Ts};
 
 use super::pending::NewRecord;
 use crate::{
-    disk::read_exact_at,
+    disk::{is_bad_sector, read_exact_at},
     engine::volume::{Located, Volume},
     format::{DecodeError, HEAD_LEN, Head, NeedleHeader, RowSize, Tail},
 };
@@ -71,7 +71,7 @@ impl Volume {
         };
         let failure = match read_ends(self, key, &record) {
             Ok(existing) => return Ok(Some(existing)),
-            Err(RecordError::Disk(error)) if !self.scrubbed.has_bad_needle_at(record.place()) => {
+            Err(RecordError::Disk(error)) if !self.is_lost(&record, &error) => {
                 return Err(error);
             }
             Err(failure) => failure,
@@ -92,6 +92,13 @@ impl Volume {
             ts: Ts::default(),
             is_committed: true,
         }))
+    }
+
+    /// Whether `error`, from a read of `record`, is known to last. The cookies of erasure-coded
+    /// records are not lost, because the shards have them too.
+    fn is_lost(&self, record: &Located, error: &io::Error) -> bool {
+        let is_local = record.dat.stub().is_none_or(|stub| !stub.is_in_base(record.offset));
+        (is_local && is_bad_sector(error)) || self.scrubbed.has_bad_needle_at(record.place())
     }
 }
 

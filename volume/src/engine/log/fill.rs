@@ -52,7 +52,7 @@ impl FillAhead {
     }
 
     /// Records that the file is written up to `len`.
-    pub(super) fn reaches(&mut self, len: u64) {
+    pub(in crate::engine) fn reaches(&mut self, len: u64) {
         self.filled_to = self.filled_to.max(len);
     }
 

@@ -11,8 +11,8 @@ use std::{
 
 use crate::{
     disk::{
-        FileStamp, OpenMode, VolumeFile, end_of_bad_sector, is_bad_sector, presence::lacks,
-        read_exact_at, read_until_error, write_all_at,
+        FileStamp, OpenMode, VolumeFile, bad_sector_across, end_of_bad_sector, is_bad_sector,
+        presence::lacks, read_exact_at, read_until_error, write_all_at,
     },
     engine::{
         counters::Counters,
@@ -58,12 +58,25 @@ impl IndexFile {
     }
 
     /// Whether rows may be missing from the file, so that no checkpoint may cover them.
-    pub(super) fn is_read_only(&self) -> bool {
+    pub(in crate::engine) fn is_read_only(&self) -> bool {
         self.unstored.is_some()
     }
 
+    /// Keeps further rows in memory if the file ends inside a bad sector, where nothing can be
+    /// appended. Returns whether it does.
+    pub(super) fn stop_at_bad_sector(&mut self) -> bool {
+        let sector = self.file().and_then(|file| bad_sector_across(&**file, self.len));
+        if matches!(sector, Ok(Some(_))) {
+            self.unstored.get_or_insert_default();
+        }
+        self.is_read_only()
+    }
+
     /// Returns the rows of `volume` as a file that can be read without the log's lock.
-    pub(super) fn open_to_read(&self, volume: &Volume) -> io::Result<Arc<dyn VolumeFile>> {
+    pub(in crate::engine) fn open_to_read(
+        &self,
+        volume: &Volume,
+    ) -> io::Result<Arc<dyn VolumeFile>> {
         if self.is_read_only() {
             return self.contents();
         }

@@ -53,11 +53,11 @@ pub use self::{
 };
 pub(in crate::engine) use self::{
     existing::ExistingVersion, fill::FillAhead, pending::Pending, progress::Progress,
-    thread::enqueue_all, volume_log::Log,
+    repair::overwrite_record, thread::enqueue_all, volume_log::Log,
 };
 pub(crate) use self::{
     increment::Committed, index_file::surviving_rows, progress::report_receiving,
-    thread::enqueue_restore, write::RestoreCondition,
+    repair::is_current_for, thread::enqueue_restore, write::RestoreCondition,
 };
 
 // Former names, kept because they were released.

@@ -1,22 +1,25 @@
 //! Repairs a corrupt record in place. A record's bytes are identical on every replica, so any
 //! intact one can overwrite it.
 
-use std::io;
+use std::{io, ops::Range};
 
-use super::{
-    append::{AppendError, RecordBytes, append_records},
-    existing::read_ends,
-    outbox::Records,
-};
+use super::{append::RecordBytes, buffered::BufferedRecords, existing::read_ends, outbox::Records};
 use crate::{
-    engine::{records::Scanner, volume::Volume},
-    format::record_len,
+    disk::{CACHED_AS_ONE_BYTES, VolumeFile, read_exact_at, write_unless_bad_edges},
+    engine::{
+        records::Scanner,
+        volume::{Located, Volume},
+    },
+    format::{Version, record_len},
     replica::Event,
 };
 use dulse_shared::{
     id::{NeedleKey, Ts},
     wire::Epoch,
 };
+
+/// The size and the alignment of the writes of a repair, so that none ends inside a sector.
+const PIECE_BYTES: u64 = 256 << 10;
 
 /// Identifies a corrupt record to other replicas.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -43,6 +46,15 @@ pub fn bad_record(volume: &Volume, key: NeedleKey) -> Option<BadRecord> {
     is_bad.then_some(BadRecord { key, len, ts, epoch })
 }
 
+/// Whether this replica's version of `key` is the one that every member of `epoch` has.
+pub(crate) fn is_current_for(volume: &Volume, key: NeedleKey, epoch: Epoch) -> bool {
+    let config = volume.config();
+    config.epoch == epoch
+        && config.members.contains(&volume.me)
+        && !volume.has_gaps
+        && !volume.published().has_newer(key)
+}
+
 /// Locates this replica's copy of another replica's corrupt record `bad`. `None` unless the copy is
 /// intact and the same version.
 pub fn intact_record(volume: &Volume, bad: &BadRecord) -> io::Result<Option<Records>> {
@@ -52,17 +64,16 @@ pub fn intact_record(volume: &Volume, bad: &BadRecord) -> io::Result<Option<Reco
     let end = found.offset + len;
     let own_from = if found.is_own { start } else { end };
     let mut scanner = Scanner::new(&*found.dat, volume.version(), own_from, start, end);
-    let config = volume.config();
-    let is_current = config.epoch == epoch
-        && config.members.contains(&volume.me)
-        && !volume.published().has_newer(key);
+    let is_current = is_current_for(volume, key, epoch);
     let is_same = scanner.record_at(start)?.is_ok_and(|record| {
         (record.key, record.len) == (key, len) && ts.map_or(is_current, |ts| record.ts == ts)
     });
     Ok(is_same.then(|| Records { dat: found.dat.clone(), range: start..end }))
 }
 
-/// Overwrites a corrupt record with `record`. Returns whether the needle is no longer corrupt.
+/// Overwrites a corrupt record with `record`, which must verify. Returns whether the needle is no
+/// longer corrupt. A part of it that shares a bad sector with other bytes is only kept, for the
+/// repair of that sector.
 pub fn repair_record(volume: &Volume, bad: &BadRecord, record: &RecordBytes) -> io::Result<bool> {
     {
         // The lock excludes appends and truncations, and keeps this sync's error apart from that of
@@ -73,13 +84,74 @@ pub fn repair_record(volume: &Volume, bad: &BadRecord, record: &RecordBytes) -> 
         if !is_bad || record_len(found.body_len(), volume.version()) != record.len() {
             return Ok(!is_bad);
         }
-        let written = append_records(&*found.dat, &[record], 0, found.offset);
+        let copy = BufferedRecords::new(found.offset, [record]);
+        require_record(&copy, bad.key, &found, volume.version())?;
         log.repaired_records += 1;
-        written.map_err(|(AppendError::Volume(error) | AppendError::Spool(error))| error)?;
+        let unwritten = write_copy(&*found.dat, &copy, found.offset..found.offset + record.len())?;
+        log.sector_copies.extend(unwritten);
         found.dat.sync_data().inspect_err(|error| {
             volume.fail("syncing the volume file", error);
             log.replica.step(Event::DiskFailed, &mut Vec::new());
         })?;
     }
     Ok(bad_record(volume, bad.key).is_none())
+}
+
+/// Overwrites the corrupt record of `key` at `place` with `record`, which must verify, and reads it
+/// back from the disk. The file must have no other writer.
+pub(in crate::engine) fn overwrite_record(
+    key: NeedleKey,
+    place: &Located,
+    version: Version,
+    record: &RecordBytes,
+) -> io::Result<()> {
+    let Range { start, end } = place.offset..place.offset + record.len();
+    let copy = BufferedRecords::new(start, [record]);
+    require_record(&copy, key, place, version)?;
+    write_copy(&*place.dat, &copy, start..end)?;
+    place.dat.sync_data()?;
+    let units = start - start % CACHED_AS_ONE_BYTES..end.next_multiple_of(CACHED_AS_ONE_BYTES);
+    place.dat.forget_cached(units)?;
+    require_record(&*place.dat, key, place, version)
+}
+
+/// Fails unless `file` has an intact record of `key` at the offset of `place`, and of its size.
+fn require_record(
+    file: &dyn VolumeFile,
+    key: NeedleKey,
+    place: &Located,
+    version: Version,
+) -> io::Result<()> {
+    let start = place.offset;
+    let end = start + record_len(place.body_len(), version);
+    let own_from = if place.is_own { start } else { end };
+    match Scanner::new(file, version, own_from, start, end).in_small_steps().record_at(start)? {
+        Ok(found) if (found.key, found.size) == (key, place.body_len()) => Ok(()),
+        _ => Err(io::Error::other(format!("the copy of needle {key} is corrupt"))),
+    }
+}
+
+/// Copies `range` from `copy` to `dat`. Returns the parts, by offset, that cannot be written
+/// because they cover only some of a bad sector.
+fn write_copy(
+    dat: &dyn VolumeFile,
+    copy: &BufferedRecords,
+    range: Range<u64>,
+) -> io::Result<Vec<(u64, Vec<u8>)>> {
+    let mut unwritten = Vec::new();
+    let mut start = range.start;
+    while start < range.end {
+        let end = range.end.min((start + 1).next_multiple_of(PIECE_BYTES));
+        let mut bytes = vec![0; (end - start) as usize];
+        read_exact_at(copy, &mut bytes, start)?;
+        let written = write_unless_bad_edges(dat, &bytes, start)?;
+        for edge in [start..written.start, written.end..end] {
+            let part = &bytes[(edge.start - start) as usize..(edge.end - start) as usize];
+            if !part.is_empty() {
+                unwritten.push((edge.start, part.to_vec()));
+            }
+        }
+        start = end;
+    }
+    Ok(unwritten)
 }

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use super::index_file::IndexFile;
 use crate::{
-    disk::{Disk, VolumeName, durable_replace, read_small_file},
+    disk::{Disk, VolumeName, durable_replace, is_bad_sector, read_small_file},
     engine::counters::Counters,
     replica::{EpochHistory, StoredStanding},
 };
@@ -207,9 +207,14 @@ impl Sidecar {
         self
     }
 
-    /// Reads a volume's sidecar. One that belongs to another volume counts as absent.
+    /// Reads a volume's sidecar. One on a bad sector, or of another volume, counts as absent.
     pub fn read(disk: &dyn Disk, dir: &Path, name: &VolumeName) -> io::Result<Found> {
-        let bytes = read_small_file(disk, &name.sidecar(dir))?;
+        let bytes = match read_small_file(disk, &name.sidecar(dir)) {
+            Err(error) if is_bad_sector(&error) => {
+                return Ok(Found::Absent(Some(error.to_string())));
+            }
+            bytes => bytes?,
+        };
         let found = bytes.map_or(Found::Absent(None), |bytes| Self::decode(&bytes));
         Ok(match found {
             Found::Sidecar(sidecar) if !sidecar.is_of(name) => {

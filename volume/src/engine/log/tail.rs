@@ -20,13 +20,13 @@ use super::{
     volume_log::Log,
 };
 use crate::{
-    disk::{FileRange, VolumeFile},
+    disk::{FileRange, VolumeFile, ZeroFilled, bad_sector_across},
     engine::{
         map::Entry, published::UncommittedVersion, records::Scanner, verified::Place,
-        volume::Volume,
+        volume::Volume, wear::has_bad_sectors,
     },
     format::{CURRENT_VERSION, IndexRow, Offset, RowSize},
-    replica::{Message, MessageBody},
+    replica::{Message, MessageBody, Segment},
 };
 
 /// The minimum record length for sending a batch from its upload buffers. Shorter records cost less
@@ -117,6 +117,10 @@ impl Log {
     ) -> Result<(), ActionFailure> {
         let start = self.end;
         let dat = volume.published().dat.clone();
+        if self.ends_in_bad_sector(volume) {
+            report_bad_last_sector(volume);
+            return Err(ActionFailure::RolledBack);
+        }
         if self.fill.is_beyond(start) && records.iter().any(|record| record.is_direct()) {
             // Drop the preallocated zeros, because a write bypasses the page cache only at the end
             // of the file.
@@ -137,6 +141,12 @@ impl Log {
         Ok(())
     }
 
+    /// Whether the log ends inside a known bad sector, so that nothing can be appended.
+    pub(super) fn ends_in_bad_sector(&self, volume: &Volume) -> bool {
+        let dat = volume.published().dat.clone();
+        has_bad_sectors(volume) && matches!(bad_sector_across(&*dat, self.end), Ok(Some(_)))
+    }
+
     /// Truncates a partial or failed append. If that succeeds, nothing was stored; otherwise the
     /// volume fails.
     fn roll_back(&mut self, volume: &Volume, error: AppendError) -> ActionFailure {
@@ -147,6 +157,11 @@ impl Log {
         };
         let dat = volume.published().dat.clone();
         let start = self.end;
+        // A write that begins inside a bad sector stores nothing, and no truncation can end there.
+        if matches!(bad_sector_across(&*dat, start), Ok(Some(_))) {
+            report_bad_last_sector(volume);
+            return failure;
+        }
         if let Err(truncate) = dat.truncate(start).and_then(|()| dat.sync_data()) {
             tracing::error!(volume = %volume.id(), "cannot roll back a failed write: {truncate}");
             volume.fail("writing the volume file", &error);
@@ -214,15 +229,14 @@ impl Log {
         if count == 0 {
             return;
         }
-        if !self.idx_is_broken {
-            let rows = self.pending.records().take(count).map(|record| record.row);
-            if let Err(error) = self.idx.reopen(volume).and_then(|()| self.idx.append(rows)) {
-                // If the index file was removed or replaced, its restore adds the missing rows.
-                if !self.probe_files(volume) {
-                    volume.fail("writing the index file", &error);
-                }
-                self.idx_is_broken = true;
+        if !self.idx_is_broken
+            && let Err(error) = self.append_rows(volume, count)
+        {
+            // If the index file was removed or replaced, its restore adds the missing rows.
+            if !self.probe_files(volume) {
+                volume.fail("writing the index file", &error);
             }
+            self.idx_is_broken = true;
         }
         let mut published = volume.published.write();
         let revision = published.revision;
@@ -246,30 +260,50 @@ impl Log {
         self.responses.extend(self.pending.take_committed_waiters(end));
     }
 
-    /// Queues a message in the outbox. A batch refers to its records by their range in the file.
+    /// Appends the rows of the first `count` pending records to the index. After a bad sector they
+    /// stay in memory until the index is rebuilt.
+    fn append_rows(&mut self, volume: &Volume, count: usize) -> io::Result<()> {
+        let rows = || self.pending.records().take(count).map(|record| record.row);
+        self.idx.reopen(volume)?;
+        match self.idx.append(rows()) {
+            Err(_) if self.idx.stop_at_bad_sector() => {
+                volume.shared.outbox.mend(volume.id(), None);
+                self.idx.append(rows())
+            }
+            appended => appended,
+        }
+    }
+
+    /// Queues a message in the outbox. A batch refers to its records by their range in the file. If
+    /// the index cannot locate them, it goes without, and its receiver asks for a file transfer.
     pub(super) fn send(
         &mut self,
         volume: &Volume,
         to: ServerId,
         message: Message,
         payload: &Payload<'_>,
-    ) -> Result<(), ActionFailure> {
+    ) {
         let records = match &message.word {
             MessageBody::Batch { run, .. } if run.count > 0 => {
-                let range = self.offset_of(volume, run.first).and_then(|start| {
-                    let end = self.offset_of(volume, run.first.after(run.count))?;
-                    Ok(start..end)
+                let range = self.range_of(volume, run).inspect_err(|error| {
+                    tracing::warn!(volume = %volume.id(), "cannot send the log to server {to}: {error}");
                 });
-                let range: Range<u64> = range.map_err(|error| {
-                    volume.fail("reading the index file", &error);
-                    ActionFailure::Disk
-                })?;
-                Some(Records { dat: self.file_to_send(volume, payload), range })
+                range.ok().map(|range| Records { dat: self.file_to_send(volume, payload), range })
             }
             _ => None,
         };
         volume.shared.outbox.send(volume.id(), to, Outgoing { message, records });
-        Ok(())
+    }
+
+    /// The file range of the records of `segment`.
+    fn range_of(&mut self, volume: &Volume, segment: &Segment) -> io::Result<Range<u64>> {
+        let start = self.offset_of(volume, segment.first)?;
+        let end = self.offset_of(volume, segment.first.after(segment.count))?;
+        if self.start.offset <= start && start < end && end <= self.end {
+            Ok(start..end)
+        } else {
+            Err(io::Error::other("the index file is corrupt"))
+        }
     }
 
     /// The source from which to send a batch: the volume file, overlaid with the upload buffers if
@@ -326,17 +360,23 @@ impl Log {
         }
         self.publish_uncommitted(volume, 0);
         let dat = volume.published().dat.clone();
-        dat.truncate(len)?;
+        // A file cannot be truncated inside a bad sector. Its repair clears the remainder.
+        let file_len = bad_sector_across(&*dat, len)?.map_or(len, |sector| sector.end);
+        if file_len < dat.len()? {
+            dat.truncate(file_len)?;
+        }
         dat.sync_data()?;
         (self.end, self.fill) = (len, FillAhead::at_rest(len));
+        self.fill.reaches(file_len);
+        self.sector_copies.clear();
         Ok(())
     }
 
     /// Saves the bytes from offset `len` on to the trash before they are truncated. If no replica
     /// kept running, this one may have had the newest data.
     fn save_truncated(&self, volume: &Volume, len: u64) -> io::Result<()> {
-        let dat = volume.published().dat.clone();
-        let mut bytes = FileRange::new(&*dat, len..self.end);
+        let dat = ZeroFilled::new(volume.published().dat.clone());
+        let mut bytes = FileRange::new(&dat, len..self.end);
         let now_ns = volume.clock().wall_ns();
         let kept = volume.dir.trash().keep_torn(&volume.name.stem(), now_ns, &mut bytes)?;
         tracing::warn!(
@@ -364,4 +404,15 @@ impl Log {
         // records.
         self.write_sidecar(volume)
     }
+}
+
+/// Logs why a write was refused, and asks for the repair of the sector.
+fn report_bad_last_sector(volume: &Volume) {
+    tracing::error!(
+        volume = %volume.id(),
+        "cannot append to {}: it ends in a bad sector, which is repaired once its files have intact \
+         copies; otherwise drain this disk",
+        volume.name.dat(volume.dir.path()).display()
+    );
+    volume.ask_to_mend(None);
 }

@@ -1,7 +1,7 @@
 //! The mutable state of a volume's log. Only the thread that holds its lock changes the volume's
 //! files.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use dulse_shared::{
     clock::BootTime,
@@ -64,6 +64,9 @@ pub(in crate::engine) struct Log {
     pub(in crate::engine) has_expired: bool,
     /// The number of records that were repaired in place since the volume was opened.
     pub(in crate::engine) repaired_records: u64,
+    /// The parts of verified copies of records that wait for the repair of their bad sectors, by
+    /// file offset. Each lies within one sector.
+    pub(in crate::engine) sector_copies: BTreeMap<u64, Vec<u8>>,
     /// The sidecar entry for a compaction's output, which applies once the files are swapped.
     pub(in crate::engine) next: Option<FileFacts>,
     /// Disk space reserved for the log that a new replica receives in this epoch.

@@ -4,7 +4,6 @@
 //! index's offsets. Their contents are left to [`super::recover`].
 
 use std::{
-    fmt::Display,
     io,
     path::{Path, PathBuf},
     sync::Arc,
@@ -13,33 +12,21 @@ use std::{
 use dulse_protocol::replicas::NOT_WRITABLE;
 use dulse_shared::disk::parent;
 
+use super::{
+    error::OpenError,
+    superblock::{compare_superblock, derive_superblock, has_indexed_record, read_superblock},
+};
 use crate::{
     disk::{
-        Disk, NoFile, OpenMode, RealDisk, Stub, VolumeFile, VolumeName, read_exact_at,
-        read_small_file, staged_path,
+        Disk, NoFile, OpenMode, RealDisk, Stub, VolumeFile, VolumeName, is_bad_sector,
+        read_exact_at, read_small_file, staged_path, stub::is_damaged_header,
     },
-    engine::log::{end_of_data, load_rows},
-    format::{
-        HEADER_LEN, IndexRow, NeedleHeader, OffsetWidth, SUPERBLOCK_LEN, Superblock, record_len,
-        vif,
+    engine::log::{
+        end_of_data, load_rows,
+        sidecar::{FileFacts, Sidecar},
     },
+    format::{HEADER_LEN, IndexRow, NeedleHeader, OffsetWidth, Superblock, record_len, vif},
 };
-
-/// Why a volume cannot be opened, and what to do about it. Other volumes are unaffected.
-#[derive(Debug, thiserror::Error)]
-#[error("{path}: {reason}")]
-pub struct OpenError {
-    path: PathBuf,
-    pub reason: String,
-}
-
-impl OpenError {
-    /// Returns a function that converts any error into an `OpenError` about `path`.
-    pub fn at<E: Display>(path: &Path) -> impl FnOnce(E) -> Self {
-        let path = path.to_owned();
-        move |reason| Self { path, reason: reason.to_string() }
-    }
-}
 
 /// The open files of a volume, not yet verified.
 #[derive(Debug)]
@@ -57,6 +44,8 @@ pub struct Files {
     /// The message for the operator if the files were opened read-only because this process may not
     /// write them.
     pub(super) write_denial: Option<String>,
+    /// Whether the file's own superblock is destroyed, and `superblock` comes from the sidecar.
+    pub(super) is_superblock_derived: bool,
 }
 
 impl Files {
@@ -75,14 +64,68 @@ impl Files {
         Ok(files)
     }
 
+    /// Like [`Files::open`], but takes a destroyed superblock from `sidecar` if that is safe.
+    pub(crate) fn open_with_sidecar(
+        disk: &Arc<dyn Disk>,
+        dir: &Path,
+        name: &VolumeName,
+        default_width: OffsetWidth,
+        mode: OpenMode,
+        sidecar: Option<&Sidecar>,
+    ) -> Result<Self, OpenError> {
+        match (Self::open(disk, dir, name, default_width, mode), sidecar) {
+            (Err(error), Some(sidecar)) if error.is_damage() => {
+                let files =
+                    Self::with_derived_superblock(disk, dir, name, default_width, mode, sidecar);
+                files.map_err(OpenError::at(&name.dat(dir)))?.ok_or(error)
+            }
+            (opened, _) => opened,
+        }
+    }
+
+    fn with_derived_superblock(
+        disk: &Arc<dyn Disk>,
+        dir: &Path,
+        name: &VolumeName,
+        default_width: OffsetWidth,
+        mode: OpenMode,
+        sidecar: &Sidecar,
+    ) -> io::Result<Option<Self>> {
+        let dat = disk.open(&name.dat(dir), mode)?;
+        let idx = open_index(&**disk, &name.idx(dir), mode)?;
+        let widths = match width_in_vif(&**disk, &name.vif(dir))? {
+            Some(width) => vec![width],
+            None => vec![default_width, OffsetWidth::Four, OffsetWidth::Five],
+        };
+        for width in widths {
+            if let Some(superblock) = derive_superblock(sidecar, &*dat, &*idx, width)? {
+                tracing::warn!(volume = %name.id, "the superblock is damaged: using the sidecar file's");
+                return Ok(Some(Self {
+                    name: name.clone(),
+                    disk: disk.clone(),
+                    dat_len: dat.len()?,
+                    dat,
+                    idx,
+                    superblock,
+                    width,
+                    dir: dir.to_owned(),
+                    write_denial: None,
+                    is_superblock_derived: true,
+                }));
+            }
+        }
+        Ok(None)
+    }
+
     /// Opens the files for writing, or for reading if this process may not write one of them.
     pub(super) fn open_to_serve(
         disk: &Arc<dyn Disk>,
         dir: &Path,
         name: &VolumeName,
         default_width: OffsetWidth,
+        sidecar: Option<&Sidecar>,
     ) -> Result<Self, OpenError> {
-        let open = |mode| Self::open(disk, dir, name, default_width, mode);
+        let open = |mode| Self::open_with_sidecar(disk, dir, name, default_width, mode, sidecar);
         open(OpenMode::Write).or_else(|error| {
             let paths = [name.dat(dir), name.idx(dir)];
             let denial = paths.iter().find_map(|path| write_denial(&**disk, path)).ok_or(error)?;
@@ -109,6 +152,7 @@ impl Files {
             width,
             dir: parent(dat_path).to_owned(),
             write_denial: None,
+            is_superblock_derived: false,
         })
     }
 
@@ -141,14 +185,11 @@ impl Files {
         width: OffsetWidth,
         mode: OpenMode,
     ) -> Result<Self, OpenError> {
-        let dat =
-            disk.open(&dat_path, mode).and_then(Stub::wrap).map_err(OpenError::at(&dat_path))?;
-        let reads = mode == OpenMode::Read;
-        let idx = disk.open(&idx_path, if reads { mode } else { OpenMode::WriteOrCreate });
-        let idx = match idx {
-            Err(error) if reads && error.kind() == io::ErrorKind::NotFound => Arc::new(NoFile),
-            idx => idx.map_err(OpenError::at(&idx_path))?,
-        };
+        let dat = disk.open(&dat_path, mode).and_then(Stub::wrap);
+        let dat = dat.map_err(|error| {
+            OpenError::at(&dat_path)(&error).with_damage(is_damaged_header(&error))
+        })?;
+        let idx = open_index(&**disk, &idx_path, mode).map_err(OpenError::at(&idx_path))?;
         let superblock = read_superblock(&*dat, &dat_path)?;
         let dat_len = dat.len().map_err(OpenError::at(&dat_path))?;
         if let Some(other) =
@@ -166,6 +207,7 @@ impl Files {
             width,
             dir: dir.to_owned(),
             write_denial: None,
+            is_superblock_derived: false,
         })
     }
 
@@ -173,24 +215,50 @@ impl Files {
     /// which `.idx` is plausible.
     fn find_width(&self, default: OffsetWidth) -> Result<OffsetWidth, OpenError> {
         let vif_path = self.name.vif(&self.dir);
-        let text = read_small_file(&*self.disk, &vif_path).map_err(OpenError::at(&vif_path))?;
-        if let Some(width) = text.and_then(|text| vif::offset_width(&text)) {
+        if let Some(width) =
+            width_in_vif(&*self.disk, &vif_path).map_err(OpenError::at(&vif_path))?
+        {
             return Ok(width);
         }
         let idx_path = self.name.idx(&self.dir);
         if self.idx.is_empty().map_err(OpenError::at(&idx_path))? {
             return Ok(default);
         }
-        let four = self.is_plausible(OffsetWidth::Four).map_err(OpenError::at(&idx_path))?;
-        let five = self.is_plausible(OffsetWidth::Five).map_err(OpenError::at(&idx_path))?;
-        match (four, five) {
-            (true, false) => Ok(OffsetWidth::Four),
-            (false, true) => Ok(OffsetWidth::Five),
-            _ => Err(OpenError::at(&idx_path)(
+        let width = match only_width(|width| self.is_plausible(width)) {
+            // After a crash, the index may end before the data does.
+            Ok(None) => only_width(|width| self.has_own_indexed_record(width)),
+            width => width,
+        };
+        width.map_err(OpenError::at(&idx_path))?.ok_or_else(|| {
+            OpenError::at(&idx_path)(
                 "cannot determine whether the index uses 4-byte or 5-byte offsets: restore the \
                  .vif file, or delete the .idx file to rebuild the index",
-            )),
-        }
+            )
+        })
+    }
+
+    /// Whether the index, read with `width`, names an intact record that dulse wrote. For a stub,
+    /// whose shards are not accessible yet, a row of its base stands in for that.
+    fn has_own_indexed_record(&self, width: OffsetWidth) -> io::Result<bool> {
+        let Some(stub) = self.dat.stub() else {
+            return has_indexed_record(&*self.dat, &*self.idx, width);
+        };
+        let mut first = None;
+        let one_row = self.idx.len()?.min(width.row_len() as u64);
+        load_rows(&*self.idx, width, 0..one_row, |row| first = Some(row))?;
+        Ok(first.is_some_and(|row| {
+            stub.row_at(row.offset.as_bytes()).is_ok_and(|found| found.index_row() == row)
+        }))
+    }
+
+    /// Checks the superblock against the sidecar, and returns the sidecar's entry for this file.
+    pub fn check_superblock(&self, sidecar: &Sidecar) -> Result<FileFacts, OpenError> {
+        compare_superblock(self.superblock, self.dat_len, sidecar).map_err(|contradiction| {
+            OpenError::at(&self.name.dat(&self.dir))(format!(
+                "the superblock is damaged: it {contradiction}; the file was not modified: correct \
+                 its first eight bytes, or restore it from a backup"
+            ))
+        })
     }
 
     /// Whether the index covers the volume file exactly: every row has an offset, and the file's
@@ -211,7 +279,10 @@ impl Files {
             return Ok(false);
         }
         let mut header = [0; HEADER_LEN];
-        read_exact_at(&*self.dat, &mut header, row.offset.as_bytes())?;
+        match read_exact_at(&*self.dat, &mut header, row.offset.as_bytes()) {
+            Err(error) if is_bad_sector(&error) => return Ok(false),
+            read => read?,
+        }
         Ok(NeedleHeader::parse(&header).is_ok_and(|header| header.key == row.key))
     }
 
@@ -254,6 +325,37 @@ impl Files {
     }
 }
 
+/// Opens an index file. A missing one is created, or replaced by [`NoFile`] in read-only mode.
+fn open_index(disk: &dyn Disk, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn VolumeFile>> {
+    if mode != OpenMode::Read {
+        return disk.open(path, OpenMode::WriteOrCreate);
+    }
+    match disk.open(path, mode) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Arc::new(NoFile)),
+        idx => idx,
+    }
+}
+
+/// The offset width that a `.vif` file names. `None` if it is missing, invalid or on a bad sector.
+pub(in crate::engine) fn width_in_vif(
+    disk: &dyn Disk,
+    path: &Path,
+) -> io::Result<Option<OffsetWidth>> {
+    match read_small_file(disk, path) {
+        Err(error) if is_bad_sector(&error) => Ok(None),
+        text => Ok(text?.and_then(|text| vif::offset_width(&text))),
+    }
+}
+
+/// The offset width that passes `test`, unless both or neither do.
+fn only_width(test: impl Fn(OffsetWidth) -> io::Result<bool>) -> io::Result<Option<OffsetWidth>> {
+    Ok(match (test(OffsetWidth::Four)?, test(OffsetWidth::Five)?) {
+        (true, false) => Some(OffsetWidth::Four),
+        (false, true) => Some(OffsetWidth::Five),
+        _ => None,
+    })
+}
+
 /// The message for the operator if this process may not write the file at `path`.
 pub(super) fn write_denial(disk: &dyn Disk, path: &Path) -> Option<String> {
     let remedy = match disk.open(path, OpenMode::Write).err()?.kind() {
@@ -267,14 +369,6 @@ pub(super) fn write_denial(disk: &dyn Disk, path: &Path) -> Option<String> {
         "{} {NOT_WRITABLE}, so it takes no uploads or deletes: {remedy}, and restart the server",
         path.display()
     ))
-}
-
-fn read_superblock(dat: &dyn VolumeFile, path: &Path) -> Result<Superblock, OpenError> {
-    let mut superblock = [0; SUPERBLOCK_LEN];
-    read_exact_at(dat, &mut superblock, 0).map_err(OpenError::at(path))?;
-    Superblock::parse(&superblock)
-        .map_err(|error| format!("{error}; the file was not modified"))
-        .map_err(OpenError::at(path))
 }
 
 /// The range from an index's lowest offset to the end of its last record.

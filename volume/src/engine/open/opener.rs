@@ -1,6 +1,7 @@
 //! Opens an existing volume, creates a new one, or installs transferred files.
 
 use std::{
+    collections::BTreeMap,
     io,
     path::Path,
     sync::{Arc, OnceLock},
@@ -17,13 +18,18 @@ use dulse_shared::{
 use parking_lot::Mutex;
 
 use super::{
-    files::{Files, OpenError, write_denial},
+    damaged::{has_other_replicas, open_damaged},
+    error::OpenError,
+    files::{Files, width_in_vif, write_denial},
     leftovers::{remove_leftovers, stray_names},
     recover::{AFTER_FOREIGN, Recovered},
     walk::BadRecord,
 };
 use crate::{
-    disk::{DataDir, Disk, OpenMode, VolumeName, replace_file, staged_path, write_file},
+    disk::{
+        DataDir, Disk, OpenMode, VolumeName, is_bad_sector, read_small_file, replace_file,
+        staged_path, write_file, write_unless_bad_edges,
+    },
     engine::{
         compact::finish_swap,
         displaced::Displacement,
@@ -52,6 +58,16 @@ pub struct Opener {
     pub default_width: OffsetWidth,
 }
 
+/// A volume's files, and what recovery has made of them.
+struct Opened {
+    files: Files,
+    /// The sidecar's entry for the files, if there is a sidecar.
+    facts: Option<FileFacts>,
+    recovered: Recovered,
+    /// Whether the log could not be followed past damage.
+    has_gaps: bool,
+}
+
 impl Opener {
     /// Opens and recovers the volume `name`. Without a sidecar it is *foreign*, and is not served
     /// until the masters adopt it.
@@ -73,10 +89,12 @@ impl Opener {
             let denial = write_denial(&**dir.files(), &name.dat(dir.path()));
             denial.map_or(error, OpenError::at(dir.path()))
         })?;
-        let files = Files::open_to_serve(dir.files(), dir.path(), name, self.default_width)?;
-        require_writable_if_needed(&files, sidecar.as_ref())?;
-        let facts = sidecar.as_ref().map(|sidecar| files.check_superblock(sidecar)).transpose()?;
-        let recovered = files.recover(facts, &dir.trash(), self.shared.clock.wall_ns())?;
+        if sidecar.is_none() {
+            set_unreadable_sidecar_aside(&**dir.files(), &name.sidecar(dir.path()))?;
+        }
+        let Opened { files, facts, recovered, has_gaps } = self
+            .recover(dir, name, sidecar.as_ref())
+            .or_else(|error| self.open_to_copy_again(dir, name, sidecar.as_ref(), error))?;
         let sidecar = sidecar.unwrap_or_else(|| {
             // Any bytes that remain after the last record are not ours either.
             let own_from = recovered.damage.as_ref().map_or(recovered.end, |_| files.dat_len);
@@ -91,7 +109,7 @@ impl Opener {
         if let Some(stub) = files.dat.stub() {
             stub.follow(&sidecar.config);
         }
-        let volume = self.assemble(dir, &files, sidecar, facts, recovered);
+        let volume = self.assemble(dir, &files, sidecar, facts, recovered, has_gaps);
         let stored = read_standing(&**dir.files(), dir.path(), name);
         let stored = stored.map_err(OpenError::at(&name.sidecar(dir.path())))?;
         // A directory with a new identity does not know the feature level yet, so a stored standing
@@ -103,6 +121,47 @@ impl Opener {
             remove_stray(&**dir.files(), &dir.path().join(stray));
         }
         Ok(volume)
+    }
+
+    fn recover(
+        &self,
+        dir: &DataDir,
+        name: &VolumeName,
+        sidecar: Option<&Sidecar>,
+    ) -> Result<Opened, OpenError> {
+        let files =
+            Files::open_to_serve(dir.files(), dir.path(), name, self.default_width, sidecar)?;
+        require_writable_if_needed(&files, sidecar)?;
+        let facts = sidecar.map(|sidecar| files.check_superblock(sidecar)).transpose()?;
+        let recovered = files.recover(facts, &dir.trash(), self.shared.clock.wall_ns())?;
+        if files.is_superblock_derived && files.write_denial.is_none() {
+            // On a bad sector this writes nothing, and the sector's repair restores it.
+            let written = write_unless_bad_edges(&*files.dat, &files.superblock.encode(), 0);
+            let synced = written.and_then(|_| files.dat.sync_data());
+            synced.map_err(OpenError::at(&name.dat(dir.path())))?;
+        }
+        Ok(Opened { files, facts, recovered, has_gaps: false })
+    }
+
+    /// Opens a replica that has failed to open with `error`, if the cause is damage and another
+    /// replica can replace it. Otherwise returns that error.
+    fn open_to_copy_again(
+        &self,
+        dir: &DataDir,
+        name: &VolumeName,
+        sidecar: Option<&Sidecar>,
+        error: OpenError,
+    ) -> Result<Opened, OpenError> {
+        let Some(sidecar) = sidecar else { return Err(error) };
+        if !error.is_damage() || !has_other_replicas(sidecar) {
+            return Err(error);
+        }
+        let opened = width_in_vif(&**dir.files(), &name.vif(dir.path())).and_then(|width| {
+            let width = width.unwrap_or(self.default_width);
+            open_damaged(dir.files(), dir.path(), name, sidecar, width, &error)
+        });
+        let (files, recovered) = opened.map_err(OpenError::at(&name.dat(dir.path())))?;
+        Ok(Opened { files, facts: Some(sidecar.file), recovered, has_gaps: true })
     }
 
     /// Creates the files of an empty volume. After a failure it removes what it can, and the next
@@ -206,16 +265,17 @@ impl Opener {
         sidecar: Sidecar,
         facts: FileFacts,
         recovered: Recovered,
+        has_gaps: bool,
     ) -> Arc<Volume> {
         let Sidecar { cluster, config, history, has_expired, .. } = sidecar;
         let Recovered { map, counters, idx, end, next_index, last_ts, bad, damage } = recovered;
         let me = Member { server: dir.identity().server, run: self.shared.run };
         let log = LogExtent { history, begin: facts.log.index, end: next_index };
         let replica = Replica::recovered(me, &config, log);
-        let revision = files.superblock.compaction_revision;
         let dat = files.dat.clone();
         let own_from = facts.own_from;
-        let published = Published::opened(dat, revision, end, next_index, own_from, map, counters);
+        let published =
+            Published::opened(dat, files.superblock, end, next_index, own_from, map, counters);
         let served = ServingState::new(config.clone().into(), &replica, next_index);
         let dirty = &dir.dirty().flag_of(files.name.id);
         let volume = Volume {
@@ -248,6 +308,7 @@ impl Opener {
                 configured_at: None,
                 has_expired,
                 repaired_records: 0,
+                sector_copies: BTreeMap::new(),
                 next: None,
                 repair_claim: None,
             }),
@@ -264,6 +325,7 @@ impl Opener {
             installed_in: OnceLock::new(),
             uploads_paused_until: Mutex::default(),
             move_order: MoveOrder::default(),
+            has_gaps,
         };
         note_stored_state(&volume, has_expired, damage, bad);
         note_write_denial(&volume, files);
@@ -347,7 +409,7 @@ fn note_stored_state(
         let offset = bad.row.offset.as_bytes();
         tracing::error!(
             volume = %volume.id(), %key, offset,
-            "corrupt needle: {}; if no replica can repair it, upload it again or delete it",
+            "corrupt needle: {}; it is repaired if another replica has an intact copy",
             bad.reason
         );
         volume.scrubbed.mark_corrupt(Place { revision, offset }, key, bad.reason.to_string());
@@ -371,46 +433,14 @@ fn unclaimed(name: &VolumeName, superblock: &Superblock, dir: &DataDir) -> Volum
     }
 }
 
-impl Files {
-    /// Checks the superblock against the sidecar, and returns the sidecar's entry for this file.
-    /// The superblock has no checksum, and one wrong byte could expire new needles or make the
-    /// whole file unreadable.
-    pub fn check_superblock(&self, sidecar: &Sidecar) -> Result<FileFacts, OpenError> {
-        let contradiction = |what: String| {
-            Err(OpenError::at(&self.name.dat(&self.dir))(format!(
-                "the superblock is damaged: it {what}; the file was not modified: correct its \
-                 first eight bytes, or restore it from a backup"
-            )))
-        };
-        let Superblock { version, ttl, compaction_revision, .. } = self.superblock;
-        let Some(facts) = sidecar.facts_of(compaction_revision) else {
-            let kept = sidecar.file.revision;
-            return contradiction(format!(
-                "has compaction revision {compaction_revision}, but the sidecar file has {kept}"
-            ));
-        };
-        if version != CURRENT_VERSION && facts.own_from < self.dat_len {
-            let version = version.as_byte();
-            return contradiction(format!(
-                "declares version {version}, but the file contains version 3 records"
-            ));
-        }
-        if ttl != sidecar.config.ttl {
-            let kept = sidecar.config.ttl;
-            return contradiction(format!(
-                "has TTL \"{ttl}\", but the sidecar file has \"{kept}\""
-            ));
-        }
-        let first = self.superblock.first_needle_offset().as_bytes();
-        let own_from = facts.own_from;
-        if first > own_from {
-            return contradiction(format!(
-                "places the first needle at offset {first}, but the sidecar file has one at \
-                 {own_from}"
-            ));
-        }
-        Ok(facts)
+/// Renames a sidecar that lies on a bad sector, so that the next one does not destroy it.
+fn set_unreadable_sidecar_aside(disk: &dyn Disk, path: &Path) -> Result<(), OpenError> {
+    if !read_small_file(disk, path).is_err_and(|error| is_bad_sector(&error)) {
+        return Ok(());
     }
+    let aside = path.with_extension("dulse.unreadable");
+    tracing::warn!("renaming {} to {}", path.display(), aside.display());
+    replace_file(disk, path, &aside).map_err(OpenError::at(path))
 }
 
 /// Removes a staged file that a crash left. The file that it was to replace is intact.

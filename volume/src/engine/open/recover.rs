@@ -5,29 +5,34 @@
 //! names was durable once, and is never truncated: if it is corrupt, its needle reads as an error
 //! until it is replaced. Any other invalid record ends the log, and the tail from there goes to the
 //! trash. Only checkpoints sync the index, so after a power loss that tail can begin with an
-//! acknowledged record that was corrupted later. In a file that dulse may not have written, only
+//! acknowledged record that was corrupted later: see [`super::tail`]. In a file that dulse may not have written, only
 //! zeros are truncated.
 
-use std::{io, ops::Range, sync::Arc};
+use std::{collections::BTreeMap, io, sync::Arc};
 
-use dulse_shared::id::{LogIndex, Ts};
+use dulse_shared::id::{LogIndex, NeedleKey, Ts};
 
 use super::{
-    files::{Files, OpenError},
+    error::OpenError,
+    files::Files,
     walk::{BadRecord, IndexRows, Subject, Walked, walk},
 };
 use crate::{
-    disk::{CACHED_AS_ONE_BYTES, FileRange, NoFile, OpenMode, Trash, replace_file, staged_path},
+    disk::{
+        CACHED_AS_ONE_BYTES, FileRange, NoFile, OpenMode, Trash, VolumeFile, VolumeName,
+        ZeroFilled, replace_file, staged_path,
+    },
     engine::{
         counters::Counters,
         log::{
             IndexFile, end_of_data, load_rows,
             sidecar::{Checkpoint, FileFacts},
+            surviving_rows,
         },
         map::NeedleMap,
         records::Scanner,
     },
-    format::{HEADER_LEN, IndexRow, Version},
+    format::{HEADER_LEN, IndexRow, RowSize, Version},
 };
 
 /// The index at which the log begins in a file that another program wrote. The existing records
@@ -36,6 +41,9 @@ pub(super) const AFTER_FOREIGN: LogIndex = LogIndex(1);
 
 /// The number of index rows in one write during a rebuild: few system calls, and little memory.
 const ROWS_PER_WRITE: usize = 1 << 14;
+
+/// The maximum number of needles that the log names after a rebuild.
+const MAX_NAMED: usize = 1000;
 
 /// A volume's recovered in-memory state.
 #[derive(Debug)]
@@ -85,7 +93,9 @@ impl Files {
         };
         let Checkpoint { dat_len, idx_len, idx_crc32c, .. } = facts.checkpoint;
         let (walked, len, crc) = self.load_index(idx_len).map_err(OpenError::at(&idx_path))?;
-        if (len, crc) != (idx_len, idx_crc32c) {
+        if (len, crc) != (idx_len, idx_crc32c)
+            || self.has_unreadable_rows(idx_len).map_err(OpenError::at(&idx_path))?
+        {
             return self.rebuild(&subject, trash, now_ns);
         }
         if dat_len <= self.dat_len {
@@ -96,6 +106,12 @@ impl Files {
             "the volume file is truncated to {found} of {dat_len} bytes: restore it from a backup"
         );
         Ok(Recovered { damage: Some(damage), ..self.as_indexed(Some(facts))? })
+    }
+
+    /// Whether the index has a bad sector from offset `from` on, where new rows could not be written.
+    fn has_unreadable_rows(&self, from: u64) -> io::Result<bool> {
+        surviving_rows(&*self.idx, self.width, from..self.idx.len()?, |_| {})?;
+        Ok(!self.idx.bad_sectors().is_empty())
     }
 
     /// Whether recovery keeps new index rows in memory. A foreign volume's must be stored, because
@@ -170,6 +186,7 @@ impl Files {
         let walked = walk(subject, walked, from, index_rows, &mut keep);
         let mut walked = walked.map_err(OpenError::at(&dat_path))?;
         walked.bad.extend(self.lost_last_records(facts).map_err(OpenError::at(&dat_path))?);
+        self.require_end_of_log(subject, &walked)?;
         let next_index = index.after(walked.log_records);
         let damage = self.truncate_tail(subject, &walked, trash, now_ns)?;
         // Overwrite the index before trimming it, so that after an interruption the next start
@@ -219,7 +236,8 @@ impl Files {
         let dat_path = self.name.dat(&self.dir);
         let idx_path = self.name.idx(&self.dir);
         let is_transferred = subject.covered().is_of_copy();
-        if subject.facts.is_some() && !is_transferred {
+        let is_index_damaged = subject.facts.is_some() && !is_transferred;
+        if is_index_damaged {
             tracing::warn!(volume = %self.name.id,
                 "the index does not match the checkpoint: rebuilding it");
         }
@@ -233,7 +251,11 @@ impl Files {
         };
         idx.trim().map_err(OpenError::at(&new_path))?;
         let mut rows = Vec::with_capacity(ROWS_PER_WRITE);
+        let mut bodiless = BTreeMap::new();
         let mut write = |row: &IndexRow| {
+            if row.size == RowSize::Tombstone && row.offset.as_bytes() < subject.own_from() {
+                bodiless.insert(row.offset.as_bytes(), row.key);
+            }
             rows.push(*row);
             if rows.len() == ROWS_PER_WRITE { idx.append(rows.drain(..)) } else { Ok(()) }
         };
@@ -241,21 +263,13 @@ impl Files {
         let index_rows = IndexRows { from: 0, is_sure: is_transferred };
         let walked = walk(subject, Walked::default(), subject.first(), index_rows, &mut write);
         let walked = walked.map_err(OpenError::at(&dat_path))?;
-        // For a foreign file, the old index may be the only record of what follows a corrupt
-        // record.
-        let indexed_end = match subject.facts {
-            Some(facts) => facts.checkpoint.dat_len,
-            None => self.indexed_end().map_err(OpenError::at(&idx_path))?,
-        };
-        if walked.end < indexed_end {
-            return Err(OpenError::at(&dat_path)(format!(
-                "cannot rebuild the index past the corrupt record at offset {}: restore the \
-                 volume, or salvage the remaining needles with `dulse export`",
-                walked.end
-            )));
-        }
+        self.require_whole_file(subject, &walked)?;
         let finished = idx.append(rows.drain(..)).and_then(|()| idx.sync());
         finished.map_err(OpenError::at(&new_path))?;
+        if is_index_damaged && !is_in_memory {
+            self.name_doubtful_tombstones(bodiless).map_err(OpenError::at(&idx_path))?;
+            keep_damaged_index(trash, &self.name, self.idx.clone(), now_ns);
+        }
         if !is_in_memory {
             replace_file(&*self.disk, &new_path, &idx_path).map_err(OpenError::at(&new_path))?;
         }
@@ -267,6 +281,42 @@ impl Files {
         // The newest timestamp may be that of a record which a compaction dropped.
         recovered.last_ts = recovered.last_ts.max(subject.covered().max_ts);
         Ok(recovered)
+    }
+
+    /// Fails if the scan of a rebuild has not reached the last durable record.
+    fn require_whole_file(&self, subject: &Subject<'_>, walked: &Walked) -> Result<(), OpenError> {
+        // For a foreign file, the old index may be the only record of what follows a corrupt
+        // record.
+        let indexed_end = match subject.facts {
+            Some(facts) => facts.checkpoint.dat_len,
+            None => self.indexed_end().map_err(OpenError::at(&self.name.idx(&self.dir)))?,
+        };
+        if walked.end >= indexed_end {
+            return self.require_end_of_log(subject, walked);
+        }
+        let reason = format!(
+            "cannot rebuild the index past the corrupt record at offset {}: restore the volume, \
+             or salvage the remaining needles with `dulse export`",
+            walked.end
+        );
+        Err(OpenError::at(&self.name.dat(&self.dir))(reason).with_damage(true))
+    }
+
+    /// Logs which of another program's `bodiless` records, given by offset, have lost their rows.
+    /// They count as tombstones now, but may have been empty needles.
+    fn name_doubtful_tombstones(&self, mut bodiless: BTreeMap<u64, NeedleKey>) -> io::Result<()> {
+        surviving_rows(&*self.idx, self.width, 0..self.idx.len()?, |row| {
+            bodiless.remove(&row.offset.as_bytes());
+        })?;
+        for key in bodiless.values().take(MAX_NAMED) {
+            tracing::warn!(
+                volume = %self.name.id,
+                "needle {key} was imported as an empty file or as a delete, and its index row is \
+                 lost: it counts as deleted (one of {})",
+                bodiless.len()
+            );
+        }
+        Ok(())
     }
 
     /// Syncs the file and evicts it from the page cache from `offset` on, so that recovery sees
@@ -286,63 +336,24 @@ impl Files {
         let start = offset / CACHED_AS_ONE_BYTES * CACHED_AS_ONE_BYTES;
         self.dat.forget_cached(start..self.dat_len)
     }
+}
 
-    /// Truncates the file after the last record. Zeros are dropped, and a torn tail in our own log
-    /// is first saved to the trash. A read-only file keeps both. Returns the reason if the volume
-    /// is too damaged to append to.
-    fn truncate_tail(
-        &self,
-        subject: &Subject<'_>,
-        walked: &Walked,
-        trash: &Trash,
-        now_ns: u64,
-    ) -> Result<Option<String>, OpenError> {
-        let dat_path = self.name.dat(&self.dir);
-        if walked.has_lost_its_end {
-            return Ok(Some(format!(
-                "the volume file is truncated at offset {}, and later acknowledged writes are \
-                 lost: restore it from a replica or backup",
-                walked.end
-            )));
-        }
-        if walked.end >= self.dat_len {
-            return Ok(None);
-        }
-        let data_end =
-            end_of_data(&*self.dat, walked.end, self.dat_len).map_err(OpenError::at(&dat_path))?;
-        let torn = walked.end..data_end;
-        let is_read_only = self.write_denial.is_some();
-        let kept = match subject.facts {
-            _ if torn.is_empty() => Ok(()),
-            Some(facts) if facts.own_from <= walked.end && is_read_only => Ok(()),
-            Some(facts) if facts.own_from <= walked.end => {
-                self.save_torn_tail(torn.clone(), trash, now_ns)
-            }
-            _ => Err("another program wrote them; `dulse export` reads the rest".to_owned()),
-        };
-        if let Err(reason) = kept {
-            let len = torn.end - torn.start;
-            return Ok(Some(format!("cannot truncate {len} invalid trailing bytes: {reason}")));
-        }
-        if is_read_only {
-            return Ok(None);
-        }
-        let truncated = self.dat.truncate(walked.end).and_then(|()| self.dat.sync_data());
-        truncated.map(|()| None).map_err(OpenError::at(&dat_path))
+/// Copies a damaged index to the trash before it is replaced. A failure only costs that copy.
+pub(in crate::engine) fn keep_damaged_index(
+    trash: &Trash,
+    name: &VolumeName,
+    idx: Arc<dyn VolumeFile>,
+    now_ns: u64,
+) {
+    let idx = ZeroFilled::new(idx);
+    let len = idx.len().unwrap_or(0);
+    if len == 0 {
+        return;
     }
-
-    fn save_torn_tail(&self, torn: Range<u64>, trash: &Trash, now_ns: u64) -> Result<(), String> {
-        let len = torn.end - torn.start;
-        let mut bytes = FileRange::new(&*self.dat, torn);
-        let kept = trash.keep_torn(&self.name.stem(), now_ns, &mut bytes).map_err(|error| {
-            format!("cannot save them to the trash ({error}); free disk space and restart")
-        })?;
-        tracing::warn!(
-            volume = %self.name.id,
-            "truncating a torn tail (incomplete write) of {len} bytes; saved as {}",
-            kept.display(),
-        );
-        Ok(())
+    let file = name.with_suffix("idx");
+    match trash.keep_torn(&file, now_ns, &mut FileRange::new(&idx, 0..len)) {
+        Ok(path) => tracing::info!("saved the damaged {file} as {}", path.display()),
+        Err(error) => tracing::warn!("cannot save the damaged {file} to the trash: {error}"),
     }
 }
 

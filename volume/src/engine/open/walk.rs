@@ -74,7 +74,7 @@ impl Subject<'_> {
         self.facts.map_or_else(Checkpoint::default, |facts| facts.checkpoint)
     }
 
-    fn own_from(&self) -> u64 {
+    pub(super) fn own_from(&self) -> u64 {
         self.facts.map_or(u64::MAX, |facts| facts.own_from)
     }
 }
@@ -172,7 +172,11 @@ fn durable_record(
     let header = head.header();
     let offset = Offset::from_bytes(position).unwrap_or_default();
     let row = IndexRow { key: header.key, offset, size: RowSize::of_log(header.size) };
-    Ok(leads_on.then_some(row))
+    if leads_on {
+        return Ok(Some(row));
+    }
+    // A head that leads nowhere may be garbage, which does not refute the row of a durable record.
+    Ok(named.filter(|row| end_of(row) <= subject.covered().dat_len))
 }
 
 /// The offsets of records without a body that the index lists as live. Only the index can tell

@@ -8,7 +8,10 @@ use std::ops::Range;
 
 use dulse_shared::id::NeedleKey;
 
-use crate::{engine::volume::Volume, format::RowSize};
+use crate::{
+    engine::volume::Volume,
+    format::{RowSize, record_len},
+};
 
 /// The maximum number of entries that one pass over the map returns. At times twice as many are in
 /// memory, at 24 bytes each.
@@ -30,6 +33,31 @@ pub(in crate::engine) fn live_entries(
     range: Range<u64>,
 ) -> Option<(Vec<LiveEntry>, u64)> {
     let mut picked = LowestOffsets { entries: Vec::new(), range, limit: MAX_ENTRIES };
+    visit_live(volume, revision, |entry| picked.push(entry))?;
+    Some(picked.finish())
+}
+
+/// Lists the live needles whose records overlap one of the ordered `ranges`, in file order. `None`
+/// if a compaction has replaced the file of `revision`.
+pub(in crate::engine) fn live_entries_touching(
+    volume: &Volume,
+    revision: u16,
+    ranges: &[Range<u64>],
+) -> Option<Vec<LiveEntry>> {
+    let mut entries = Vec::new();
+    visit_live(volume, revision, |entry| {
+        let end = entry.offset + record_len(entry.size, volume.version());
+        let next = ranges.get(ranges.partition_point(|range| range.end <= entry.offset));
+        if next.is_some_and(|range| range.start < end) {
+            entries.push(entry);
+        }
+    })?;
+    entries.sort_unstable_by_key(|entry| entry.offset);
+    Some(entries)
+}
+
+/// Makes one pass over the map. `None` if a compaction has replaced the file of `revision`.
+fn visit_live(volume: &Volume, revision: u16, mut visit: impl FnMut(LiveEntry)) -> Option<()> {
     let mut next = NeedleKey::new(1);
     while let Some(first) = next {
         let piece = volume.published().piece(first);
@@ -38,12 +66,12 @@ pub(in crate::engine) fn live_entries(
         }
         for (key, entry) in piece.entries {
             if let RowSize::Live(size) = entry.size {
-                picked.push(LiveEntry { offset: entry.offset.as_bytes(), key, size });
+                visit(LiveEntry { offset: entry.offset.as_bytes(), key, size });
             }
         }
         next = piece.next;
     }
-    Some(picked.finish())
+    Some(())
 }
 
 /// Selects the entries with the lowest offsets in a range, from entries in any order.

@@ -3,5 +3,6 @@
 mod live;
 mod scan;
 
-pub(in crate::engine) use live::{LiveEntry, live_entries};
+pub(in crate::engine) use live::{LiveEntry, live_entries, live_entries_touching};
+pub(in crate::engine) use scan::ON_BAD_SECTOR;
 pub use scan::{Scanned, Scanner};

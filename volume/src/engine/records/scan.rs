@@ -4,14 +4,14 @@
 //! records, the checksums in the padding. A record on a bad sector counts as corrupt. Memory is
 //! bounded whatever sizes the file claims.
 
-use std::io;
+use std::{io, ops::Range};
 
 use bytes::Bytes;
 use dulse_shared::id::{Cookie, NeedleKey, Ts};
 
 use crate::{
     disk::{CACHED_AS_ONE_BYTES, VolumeFile, is_bad_sector, read_exact_at, read_until_error},
-    format::{DecodeError, HEAD_LEN, Head, NeedleHeader, Tail, Version, append_crc},
+    format::{DecodeError, HEAD_LEN, Head, IndexRow, NeedleHeader, Tail, Version, append_crc},
 };
 
 /// The size of a scan's reads. With the read-ahead, it is enough for a disk to stream.
@@ -70,7 +70,8 @@ impl Scanned {
 
 const PAST_END: DecodeError = DecodeError("the record extends past the end of the volume file");
 
-const ON_BAD_SECTOR: DecodeError = DecodeError("the record lies on a bad sector of the disk");
+pub(in crate::engine) const ON_BAD_SECTOR: DecodeError =
+    DecodeError("the record lies on a bad sector of the disk");
 
 /// Converts the error of a bad sector to the result for a corrupt record.
 fn corrupt_if_bad_sector<T>(error: io::Error) -> io::Result<Result<T, DecodeError>> {
@@ -184,6 +185,13 @@ impl<'a> Scanner<'a> {
         self.record_of(offset, &head, order)
     }
 
+    /// Whether `row` names an intact record.
+    pub(crate) fn has_record_of(&mut self, row: &IndexRow) -> io::Result<bool> {
+        let size = row.size.body_len();
+        let record = self.indexed_record_at(row.offset.as_bytes(), size)?;
+        Ok(record.is_ok_and(|record| (record.key, record.size) == (row.key, size)))
+    }
+
     /// Parses the bytes at `offset` as the head of a record.
     pub fn head_at(&mut self, offset: u64) -> io::Result<Result<Head, DecodeError>> {
         // A record without a body has no data length, but is still longer than a head.
@@ -201,7 +209,12 @@ impl<'a> Scanner<'a> {
     /// Searches for the first valid record at or after the aligned `offset`. The result may be part
     /// of a damaged needle's data, because a needle can contain a volume file.
     pub(crate) fn search_from(&mut self, offset: u64) -> io::Result<Option<Scanned>> {
-        for offset in (offset..self.end).step_by(ALIGNMENT_BYTES) {
+        self.search_in(offset..self.end)
+    }
+
+    /// Like [`Self::search_from`], for a record that begins in `range`.
+    pub(crate) fn search_in(&mut self, range: Range<u64>) -> io::Result<Option<Scanned>> {
+        for offset in range.step_by(ALIGNMENT_BYTES) {
             // Without a checksum in its padding, almost any header passes for a tombstone.
             if let Ok(record) = self.record_at(offset)?
                 && (record.size > 0 || offset >= self.own_from)

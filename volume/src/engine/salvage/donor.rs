@@ -11,14 +11,16 @@ use std::{
 
 use dulse_shared::id::{NeedleKey, VolumeId};
 
+use super::successor::Successor;
 use crate::{
-    disk::{DataDir, OpenMode, Stub, TrashedVolume, VolumeFile, read_small_file},
+    disk::{DataDir, OpenMode, Stub, TrashedVolume, VolumeFile, stub::is_damaged_header},
     engine::{
-        log::{BadRecord, Records, surviving_rows},
+        log::{BadRecord, Records, load_rows, surviving_rows},
+        open::width_in_vif,
         records::{Scanned, Scanner},
         volume::Volume,
     },
-    format::{CURRENT_VERSION, IndexRow, OffsetWidth, Version, vif},
+    format::{CURRENT_VERSION, IndexRow, OffsetWidth, Version},
 };
 
 /// A local volume file from which intact records are taken for a repair, with the locations of the
@@ -27,15 +29,21 @@ pub(super) struct Donor {
     pub(super) dat: Arc<dyn VolumeFile>,
     /// The body length of each version, by key and offset.
     versions: BTreeMap<(NeedleKey, u64), u32>,
+    /// Whether rows are missing, so that a version may be too.
+    has_gaps: bool,
 }
 
 impl Donor {
+    fn new(dat: Arc<dyn VolumeFile>, has_gaps: bool) -> Self {
+        Self { dat, versions: BTreeMap::new(), has_gaps }
+    }
+
     /// Uses an open replica as the source for the needles `keys`. Its uncommitted records count,
     /// because the primary may have acknowledged them.
     pub(super) fn of_replica(volume: &Volume, keys: &HashSet<NeedleKey>) -> Self {
         let log = volume.log();
         let published = volume.published();
-        let mut donor = Self { dat: published.dat.clone(), versions: BTreeMap::new() };
+        let mut donor = Self::new(published.dat.clone(), volume.has_gaps);
         for key in keys {
             let entry = published.map.lookup(*key);
             let row = entry.map(|e| IndexRow { key: *key, offset: e.offset, size: e.size });
@@ -48,6 +56,7 @@ impl Donor {
         drop(log);
         if let Err(error) = idx.and_then(|idx| donor.read_index(&*idx, volume.width, keys)) {
             tracing::warn!(volume = %volume.id(), "cannot read the index for a repair: {error}");
+            donor.has_gaps = true;
         }
         donor
     }
@@ -72,9 +81,13 @@ impl Donor {
         keys: &HashSet<NeedleKey>,
     ) -> io::Result<Self> {
         let disk = dir.files();
-        let width = read_small_file(&**disk, &files.vif)?.and_then(|text| vif::offset_width(&text));
-        let dat = Stub::wrap(disk.open(&files.dat, OpenMode::Read)?)?;
-        let mut donor = Self { dat, versions: BTreeMap::new() };
+        let width = width_in_vif(&**disk, &files.vif)?;
+        let file = disk.open(&files.dat, OpenMode::Read)?;
+        let dat = match Stub::wrap(file.clone()) {
+            Err(error) if is_damaged_header(&error) => file,
+            dat => dat?,
+        };
+        let mut donor = Self::new(dat, false);
         let idx = disk.open(&files.idx, OpenMode::Read)?;
         donor.read_index(&*idx, width.unwrap_or_default(), keys)?;
         Ok(donor)
@@ -86,7 +99,10 @@ impl Donor {
         width: OffsetWidth,
         keys: &HashSet<NeedleKey>,
     ) -> io::Result<()> {
-        surviving_rows(idx, width, 0..idx.len()?, |row| self.enter(row, keys))
+        let len = idx.len()?;
+        let (valid_len, _) = load_rows(idx, width, 0..len, |row| self.enter(row, keys))?;
+        self.has_gaps |= valid_len < len;
+        surviving_rows(idx, width, valid_len..len, |row| self.enter(row, keys))
     }
 
     fn enter(&mut self, row: IndexRow, keys: &HashSet<NeedleKey>) {
@@ -99,6 +115,43 @@ impl Donor {
     pub(super) fn versions(&self, key: NeedleKey) -> impl Iterator<Item = (u64, u32)> {
         let versions = self.versions.range((key, 0)..=(key, u64::MAX)).rev();
         versions.map(|((_, offset), size)| (*offset, *size))
+    }
+
+    /// The offset of a needle's last version before offset `end`. With rows missing, the records in
+    /// between must show that there is no later one.
+    pub(super) fn last_version_before(&self, key: NeedleKey, end: u64) -> Option<u64> {
+        let (offset, _) = self.versions(key).find(|(offset, _)| *offset < end)?;
+        if !self.has_gaps {
+            return Some(offset);
+        }
+        let mut scanner =
+            Scanner::new(&*self.dat, CURRENT_VERSION, 0, offset, end).in_small_steps();
+        while let Some(record) = scanner.advance().ok()? {
+            let record = record.ok()?;
+            if record.key == key && record.offset > offset {
+                return None;
+            }
+        }
+        Some(offset)
+    }
+
+    /// The donor's intact copy of the record `bad`.
+    fn copy_of(&self, bad: &BadRecord, successor: Option<Successor>) -> Option<Records> {
+        let intact = |offset| self.intact(offset, CURRENT_VERSION, true);
+        let with_stamp = |key, ts| {
+            let mut records = self.versions(key).filter_map(|(offset, _)| intact(offset));
+            records.find(|record| (record.key, record.ts) == (key, ts))
+        };
+        let record = match bad.ts {
+            Some(ts) => with_stamp(bad.key, ts)?,
+            None => {
+                let Successor { key, ts } = successor?;
+                intact(self.last_version_before(bad.key, with_stamp(key, ts)?.offset)?)?
+            }
+        };
+        let range = record.offset..record.offset + record.len;
+        ((record.key, record.len) == (bad.key, bad.len))
+            .then(|| Records { dat: self.dat.clone(), range })
     }
 
     /// The record at `offset`, if it is readable and verifies. With `is_own`, the checksums in its
@@ -130,13 +183,23 @@ pub(super) fn trashed_replicas(
 /// Searches the trash of `dirs` for an intact copy of another replica's corrupt record. `bad` must
 /// have a timestamp, because nothing else identifies a version there.
 pub fn trashed_record(dirs: &[Arc<DataDir>], id: VolumeId, bad: &BadRecord) -> Option<Records> {
-    let wanted = (bad.key, bad.len, bad.ts?);
-    let keys = HashSet::from([bad.key]);
-    Donor::in_trash(dirs, id, &keys).find_map(|donor| {
-        let record = donor
-            .versions(bad.key)
-            .filter_map(|(offset, _)| donor.intact(offset, CURRENT_VERSION, true))
-            .find(|record| (record.key, record.len, record.ts) == wanted)?;
-        Some(Records { dat: donor.dat, range: record.offset..record.offset + record.len })
-    })
+    former_record(None, dirs, id, bad, None)
+}
+
+/// Searches replicas that may be out of date for an intact copy of another replica's corrupt
+/// record: `open`, and those in the trash of `dirs`.
+pub(crate) fn former_record(
+    open: Option<&Volume>,
+    dirs: &[Arc<DataDir>],
+    id: VolumeId,
+    bad: &BadRecord,
+    successor: Option<Successor>,
+) -> Option<Records> {
+    if bad.ts.is_none() && successor.is_none() {
+        return None;
+    }
+    let keys = successor.iter().map(|next| next.key).chain([bad.key]).collect();
+    let open = open.map(|volume| Donor::of_replica(volume, &keys));
+    let mut donors = open.into_iter().chain(Donor::in_trash(dirs, id, &keys));
+    donors.find_map(|donor| donor.copy_of(bad, successor))
 }

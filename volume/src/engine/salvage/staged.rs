@@ -54,8 +54,10 @@ pub fn repair_staged(old: &Volume, dirs: &[Arc<DataDir>], snapshot: &Snapshot) -
     let (sidecar, is_empty, shared) = {
         let mut log = old.log();
         let sidecar = Sidecar::new(log.cluster, (*log.config).clone(), snapshot.file);
-        let is_empty = log.end <= old.superblock.first_needle_offset().as_bytes();
-        (sidecar, is_empty, log.divergence_from(old, &snapshot.log))
+        let is_empty = !old.has_gaps && log.end <= old.superblock.first_needle_offset().as_bytes();
+        // A log with gaps has no known extent.
+        let shared = if old.has_gaps { None } else { log.divergence_from(old, &snapshot.log) };
+        (sidecar, is_empty, shared)
     };
     if is_empty && trashed_replicas(dirs, id).is_empty() {
         return Ok(());
@@ -208,8 +210,8 @@ impl ReceivedFiles<'_> {
         }
         let end = shared_end.filter(|_| record.is_shared);
         let end = end.or_else(|| self.find(donor, &record.successor?)).filter(|_| record.is_live);
-        let last = end.and_then(|end| donor.versions(record.key).find(|(at, _)| *at < end));
-        match last.and_then(|(at, _)| candidates.iter().find(|found| found.offset == at)) {
+        let last = end.and_then(|end| donor.last_version_before(record.key, end));
+        match last.and_then(|at| candidates.iter().find(|found| found.offset == at)) {
             Some(found) => Ok(Some(*found)),
             None => with_equal(0..trailer),
         }

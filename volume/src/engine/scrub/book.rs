@@ -97,6 +97,12 @@ impl ScrubBook {
         self.has_bad_needles() || self.has_overflowed.load(Ordering::Acquire)
     }
 
+    /// Whether a needle was unreadable for another cause than a bad sector, as on a failing disk.
+    pub(super) fn has_unreadable_needles(&self) -> bool {
+        let state = self.state.lock();
+        state.bad.values().any(|(_, defect)| matches!(defect, NeedleDefect::Unreadable(_)))
+    }
+
     /// Records that a scrub has read every live needle, and found `bad` of them corrupt or
     /// unreadable.
     pub(in crate::engine) fn note_all_read(&self, bad: u64) {

@@ -8,3 +8,4 @@ mod walk;
 pub use book::{ScrubBook, ScrubEnd, ScrubFindings, ScrubSummary};
 pub(crate) use coded::bytes_to_scrub;
 pub use cold_file::Pace;
+pub(crate) use walk::scrub_neighbours;

@@ -21,17 +21,21 @@ use crate::{
     disk::VolumeFile,
     engine::{
         map::Entry,
-        records::{LiveEntry, Scanner, live_entries},
+        records::{LiveEntry, Scanner, live_entries, live_entries_touching},
         verified::Place,
         volume::Volume,
+        wear::{scrub_metadata, stored_file},
     },
-    format::RowSize,
+    format::{RowSize, record_len},
 };
 
 /// How many findings of a scrub are logged individually. A dead disk has millions.
 const MAX_LOGGED: u64 = 20;
 /// The number of consecutive read errors that aborts a scrub. Each can take half a minute.
 const MAX_UNREADABLE: u32 = 100;
+
+/// How far around a corrupt record its neighbours are verified at once.
+const NEIGHBOURHOOD_BYTES: u64 = 1 << 20;
 
 /// Why a scrub ended early.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -44,13 +48,14 @@ enum ScrubHalt {
 impl Volume {
     /// Reads all live needles from the disk, and reports those that do not verify. No lock is held
     /// during a read. A corrupt needle then reads as an error until it is replaced or verifies
-    /// again.
+    /// again. A damaged header, index or sidecar is rewritten.
     ///
     /// `pace` is called with the number of bytes about to be read. It may sleep, or return `false`
     /// to stop.
     pub fn scrub(&self, pace: &Pace<'_>) -> ScrubEnd {
         let subject = ScrubbedFile::of(self);
         self.scrubbed.keep_revision(subject.revision);
+        stored_file(self).retry_bad_sectors(0..u64::MAX);
         let end = match subject.dat.stub() {
             Some(stub) => scrub_coded(self, stub, pace),
             None => subject.scrub(self, pace),
@@ -62,6 +67,13 @@ impl Volume {
         } else if !Arc::ptr_eq(&subject.dat, &self.published().dat) {
             // The scrub has read a file that was replaced meanwhile.
             return ScrubEnd::Replaced;
+        }
+        // A disk that fails as a whole would only add errors.
+        if !self.scrubbed.has_unreadable_needles() {
+            for reason in scrub_metadata(self, self.scrubbed.has_bad_needles()) {
+                tracing::error!(volume = %self.id(), "scrub: {reason}");
+                findings.push(ScrubFinding { offset: 0, key: None, fid: None, reason });
+            }
         }
         self.scrubbed.complete(findings.clone(), self.clock().wall_secs());
         ScrubEnd::Complete(findings)
@@ -75,11 +87,20 @@ impl Volume {
             let count = findings.len();
             tracing::error!(
                 volume = %self.id(),
-                "{count} corrupt needles found by an earlier scrub are still not repaired: list \
-                 them with `dulse volume scrub`"
+                "{count} corrupt needles are not repaired yet: list them with `dulse volume scrub`"
             );
         }
     }
+}
+
+/// Verifies the live needles near `key` from the disk, because damage seldom ends with a record.
+pub(crate) fn scrub_neighbours(volume: &Volume, key: NeedleKey) {
+    let Some(found) = volume.locate(key) else { return };
+    let end = found.offset + record_len(found.body_len(), volume.version());
+    let near = found.offset.saturating_sub(NEIGHBOURHOOD_BYTES)..end + NEIGHBOURHOOD_BYTES;
+    let entries = live_entries_touching(volume, found.revision, &[near]).unwrap_or_default();
+    let keys: Vec<NeedleKey> = entries.iter().map(|entry| entry.key).collect();
+    volume.scrub_needles(&keys, &|_| true);
 }
 
 /// The volume file that a scrub reads, as it was when the scrub began.

@@ -1,0 +1,112 @@
+//! `/replica/needle`: a server's request for an intact copy of a corrupt record, and its response.
+//!
+//! Only `not_found` says that a current replica has no intact copy. A move gives a record up on
+//! that response alone, so a replica that cannot tell yet responds with another code.
+
+use std::io;
+
+use axum::{
+    body::Body,
+    extract::{Query, State},
+};
+use dulse_shared::{
+    id::{NeedleKey, Ts, VolumeId},
+    net::peer::PeerError,
+    wire::{Code, Epoch, Neighbour, Problem},
+};
+use serde::Deserialize;
+
+use super::{frame::Frames, repair::examine, send::Replicator, transfer::stream_files};
+use crate::{
+    disk::DataDir,
+    engine::{
+        log::{BadRecord, RecordBytes, Records, intact_record, is_current_for},
+        salvage::{Successor, former_record},
+    },
+    io::blocking::on_blocking_pool,
+    store::Store,
+};
+
+pub(super) const ROUTE: &str = "/replica/needle";
+
+/// A request for a record that is corrupt on another replica; see [`BadRecord`].
+#[derive(Clone, Copy, Deserialize)]
+pub(super) struct RecordQuery {
+    volume: VolumeId,
+    key: NeedleKey,
+    len: u64,
+    ts: Option<Ts>,
+    epoch: Epoch,
+    /// The record's [`Successor`]. Earlier releases neither send nor read it.
+    next_key: Option<NeedleKey>,
+    next_ts: Option<Ts>,
+}
+
+/// Fetches the record `bad` of volume `id` from a server, into memory or a spool file of `dir`. The
+/// error's kind is `NotFound` if that server's replica is current and has no intact copy, and
+/// `WouldBlock` if it cannot tell yet.
+pub(super) async fn fetch_record(
+    replicator: &Replicator,
+    from: &Neighbour,
+    id: VolumeId,
+    dir: &DataDir,
+    bad: &BadRecord,
+    successor: Option<Successor>,
+) -> io::Result<RecordBytes> {
+    let BadRecord { key, len, ts, epoch } = *bad;
+    let version = match (ts, successor) {
+        (Some(ts), _) => format!("&ts={}", ts.0),
+        (None, Some(next)) => format!("&next_key={}&next_ts={}", next.key.as_u64(), next.ts.0),
+        (None, None) => String::new(),
+    };
+    let path =
+        format!("{ROUTE}?volume={id}&key={}&len={len}&epoch={}{version}", key.as_u64(), epoch.0);
+    let body = replicator.peers.download(&from.cluster_url, &path).await.map_err(|error| {
+        let kind = match error {
+            PeerError::Refused { code: Some(Code::NotFound), .. } => io::ErrorKind::NotFound,
+            PeerError::Refused { code: Some(Code::NotReady), .. } => io::ErrorKind::WouldBlock,
+            _ => io::ErrorKind::Other,
+        };
+        io::Error::new(kind, error)
+    })?;
+    // An error of the local disk must not pass for the other server's response.
+    Frames::new(body.into_data_stream()).records(dir, len).await.map_err(io::Error::other)
+}
+
+/// Sends an intact copy of the record, from the replica here or from a former one.
+pub(super) async fn send_record(
+    State(replicator): State<Replicator>,
+    Query(query): Query<RecordQuery>,
+) -> Result<Body, Problem> {
+    let store = replicator.store.clone();
+    let found = on_blocking_pool(move || Ok(find_record(&store, query))).await;
+    let record = found.map_err(|error| Problem::new(Code::Internal, error.to_string()))??;
+    Ok(stream_files(None, vec![(record.dat, record.range)], Some(replicator.rate)))
+}
+
+fn find_record(store: &Store, query: RecordQuery) -> Result<Records, Problem> {
+    let RecordQuery { volume: id, key, len, ts, epoch, next_key, next_ts } = query;
+    let bad = BadRecord { key, len, ts, epoch };
+    let open = store.open_volume(id);
+    let current = open.as_deref().filter(|volume| is_current_for(volume, key, epoch));
+    let own = open.as_deref().map_or(Ok(None), |volume| intact_record(volume, &bad));
+    if let Ok(Some(record)) = own {
+        return Ok(record);
+    }
+    // This replica's copy may be corrupt too, although no read has found that.
+    if let Some(volume) = current.filter(|volume| examine(volume, key)) {
+        volume.ask_to_mend(None);
+    }
+    let successor = next_key.zip(next_ts).map(|(key, ts)| Successor { key, ts });
+    let former = if current.is_some() { None } else { open.as_deref() };
+    if let Some(record) = former_record(former, store.data_dirs(), id, &bad, successor) {
+        return Ok(record);
+    }
+    own.map_err(|error| Problem::new(Code::Corrupt, error.to_string()))?;
+    // The epoch or the needle may have changed during the search.
+    let (code, reason) = match current.filter(|volume| is_current_for(volume, key, epoch)) {
+        Some(_) => (Code::NotFound, "this replica has no intact copy of it"),
+        None => (Code::NotReady, "this server has no current replica of it"),
+    };
+    Err(Problem::new(code, format!("cannot send the needle to repair another replica: {reason}")))
+}
