@@ -15,6 +15,7 @@ use crate::{
         base::{base_of, conversion_of, is_open_member, may_switch, stub_file},
         compact::{Output, convert},
         volume::Volume,
+        wear::repair_sectors,
     },
     erasure::{BaseReader, ShardAccess, confirm_shards, find_descriptor, spare_shards},
 };
@@ -94,5 +95,7 @@ fn decode(volume: &Arc<Volume>, progress: &Progress) -> io::Result<()> {
 fn repair_rows(volume: &Volume) -> io::Result<()> {
     let file = stub_file(volume);
     let stub = file.as_deref().and_then(VolumeFile::stub).filter(|stub| stub.has_corrupt_rows());
-    stub.map_or(Ok(()), Stub::repair_rows)
+    let Some(stub) = stub else { return Ok(()) };
+    repair_sectors(volume)?;
+    stub.repair_rows()
 }

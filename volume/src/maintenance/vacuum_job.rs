@@ -2,7 +2,7 @@
 //! records its outcome.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     io,
     sync::{Arc, atomic::Ordering},
     time::Duration,
@@ -11,7 +11,7 @@ use std::{
 use dulse_shared::{
     capacity::Work,
     clock::BootTime,
-    id::VolumeId,
+    id::{NeedleKey, VolumeId},
     wire::{CodingStage, JobKind, VacuumOutcome},
 };
 
@@ -24,6 +24,7 @@ use crate::{
     engine::{
         base::{base_of, stub_file},
         compact::{Compacted, CompactionError, compacted_bytes},
+        log::bad_record,
         moving::move_target,
         volume::Volume,
     },
@@ -39,6 +40,9 @@ const MAX_REST: Duration = Duration::from_millis(250);
 /// How long the vacuum of a coded volume waits while no encoding runs, before it reports a failure.
 /// It is shorter than the pause after a failed encoding, so that the wait ends.
 const REENCODING_WAIT: Duration = Duration::from_secs(45);
+
+/// How long a vacuum waits for the repair of a corrupt needle, before it reports a failure.
+const REPAIR_WAIT: Duration = Duration::from_secs(30);
 
 /// The vacuums of one directory's volumes in this run of the server.
 pub(super) type Vacuums = BTreeMap<VolumeId, VacuumHistory>;
@@ -148,21 +152,50 @@ impl Worker {
                 None => return,
             }
         };
+        let size_bytes = volume.report().size_bytes;
+        let mut repaired = BTreeSet::new();
+        let result = loop {
+            match self.compact(volume) {
+                Err(CompactionError::Damaged { key, .. })
+                    if repaired.insert(key) && self.await_repair(volume, key) => {}
+                result => break result,
+            }
+        };
+        if !matches!(result, Err(CompactionError::Stopped)) {
+            self.note_vacuum(volume, &result, size_bytes);
+        }
+    }
+
+    fn compact(&self, volume: &Arc<Volume>) -> Result<Compacted, CompactionError> {
         let report = volume.report();
         // The live needles are read a second time, to verify the copy.
         self.starts(report.size_bytes.saturating_add(report.live_bytes));
         let mut step_began = self.clock.boot();
-        let result = volume.compact(&mut |bytes| {
+        volume.compact(&mut |bytes| {
             // With little free space, clients are waiting for the vacuum, so it sleeps less.
             let factor = if self.dir.is_short() { 1 } else { REST_PER_STEP };
             let rest = (self.clock.since(step_began) * factor).min(MAX_REST);
             let goes_on = self.step(volume, bytes, || rest);
             step_began = self.clock.boot();
             goes_on
-        });
-        if !matches!(result, Err(CompactionError::Stopped)) {
-            self.note_vacuum(volume, &result, report.size_bytes);
+        })
+    }
+
+    /// Waits for the repair of a needle that has stopped a vacuum, and of its neighbours. Returns
+    /// whether that needle is intact now.
+    fn await_repair(&self, volume: &Arc<Volume>, key: NeedleKey) -> bool {
+        if volume.config().members.len() < 2 {
+            return false;
         }
+        for _ in 0..REPAIR_WAIT.as_millis() / MAX_REST.as_millis() {
+            if !self.step(volume, 0, || MAX_REST) {
+                return false;
+            }
+            if !volume.scrubbed().has_bad_needles() && bad_record(volume, key).is_none() {
+                return true;
+            }
+        }
+        bad_record(volume, key).is_none()
     }
 
     /// Requests the vacuum of a coded volume and waits for it. The masters perform it by encoding a
