@@ -6,11 +6,11 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
 from idle import IdleDulse, watch
-from loop_disks import plain_disk
 from results import Case
 from schedule import Schedule
 from store import Store
 
+from loop_disks import plain_disk
 from process import ScriptError
 from servers import get_json, request
 

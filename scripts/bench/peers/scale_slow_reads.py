@@ -9,7 +9,6 @@ from functools import partial
 from pathlib import Path
 
 from alternation import spread
-from loop_disks import LATENCY_MS, SlowDisk, slow_disk
 from measurement import Load, send
 from page_cache import evict, flush
 from scale_results import Table, verdict
@@ -18,6 +17,7 @@ from scale_stores import WAIT_LIMIT_S, LoadedStore, catalog_bytes, catalog_path,
 
 from background import Background
 from dulse_process import Dulse
+from loop_disks import LATENCY_MS, SlowDisk, slow_disk
 from process import ScriptError
 from servers import request, say
 

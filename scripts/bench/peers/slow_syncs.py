@@ -3,11 +3,12 @@
 from functools import partial
 
 from clients import LoneClient
-from loop_disks import LATENCY_MS, slow_disk
 from results import KIB, Case
 from schedule import Schedule
 from store import Store
 from systems import Dulse, Minio
+
+from loop_disks import LATENCY_MS, slow_disk
 
 SLOW_SYNC_CASE = Case("slow-sync", 3, "PUT", KIB)
 SLOW_JOURNAL_CASE = Case("slow-journal", 3, "PUT", KIB)

@@ -5,9 +5,10 @@ from collections.abc import Iterable, Iterator, Sequence
 from clients import MAX_READ_BYTES, fid_connections, s3_connections
 from cold_ranges import NEEDLE_BYTES, OBJECT_BYTES
 from large_object import PART_BYTES
-from loop_disks import LATENCY_MS
 from results import KIB, LABELS, MIB, Case, Figure, Metric, Results, servers_label, size_label
 from summary import Headline, all_headlines
+
+from loop_disks import LATENCY_MS
 
 FIGURE_COLUMNS = [
     "Request",

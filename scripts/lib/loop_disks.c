@@ -1,9 +1,9 @@
-/* A FUSE file system of one file, which passes requests to an image after a delay. Each request has its own thread,
- * so the delays overlap.
+/* A FUSE file system of one file, which passes requests to an image after a delay, and has bad sectors. Each request
+ * has its own thread, so the delays overlap.
  *
- *     slow_disk IMAGE DELAYS MOUNT_POINT
+ *     loop_disks IMAGE FAULTS MOUNT_POINT
  *
- * MOUNT_POINT is a regular file. DELAYS holds a `struct delays`, which may be overwritten at any time.
+ * MOUNT_POINT is a regular file. FAULTS holds a `struct faults`, which may be overwritten at any time.
  * The image is never synced, so that the speed of the disk below it does not count.
  */
 
@@ -13,6 +13,7 @@
 #include <fcntl.h>
 #include <fuse.h>
 #include <signal.h>
+#include <stdatomic.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <sys/mman.h>
@@ -23,14 +24,18 @@
 /* More than a loop device's queue of 128 requests. */
 #define MAX_REQUESTS 256
 #define THREAD_OPTIONS "-omax_threads=256,max_idle_threads=256"
+#define SECTOR_BYTES 4096
 
-struct delays {
+struct faults {
     uint32_t read_us;
     uint32_t flush_us;
+    atomic_uint failed_reads;
+    /* One for each sector of the image. */
+    uint8_t is_bad[];
 };
 
 static int image;
-static volatile const struct delays *delays;
+static volatile struct faults *faults;
 
 static void delay(uint32_t microseconds) {
     if (microseconds > 0) {
@@ -54,16 +59,28 @@ static int on_getattr(const char *path, struct stat *status, struct fuse_file_in
 }
 
 static int on_read(const char *path, char *data, size_t size, off_t offset, struct fuse_file_info *file) {
-    delay(delays->read_us);
+    delay(faults->read_us);
+    for (off_t sector = offset / SECTOR_BYTES; sector * SECTOR_BYTES < offset + (off_t)size; sector++) {
+        if (faults->is_bad[sector]) {
+            faults->failed_reads++;
+            return -EIO;
+        }
+    }
     return result_of(pread(image, data, size, offset));
 }
 
+/* Like a disk that remaps it, this heals a bad sector only if it is wholly written. */
 static int on_write(const char *path, const char *data, size_t size, off_t offset, struct fuse_file_info *file) {
-    return result_of(pwrite(image, data, size, offset));
+    int written = result_of(pwrite(image, data, size, offset));
+    off_t first = (offset + SECTOR_BYTES - 1) / SECTOR_BYTES;
+    for (off_t sector = first; (sector + 1) * SECTOR_BYTES <= offset + written; sector++) {
+        faults->is_bad[sector] = 0;
+    }
+    return written;
 }
 
 static int on_fsync(const char *path, int is_data_only, struct fuse_file_info *file) {
-    delay(delays->flush_us);
+    delay(faults->flush_us);
     return 0;
 }
 
@@ -72,15 +89,16 @@ int main(int count, char **arguments) {
         .init = on_init, .getattr = on_getattr, .read = on_read, .write = on_write, .fsync = on_fsync,
     };
     if (count != 4) {
-        fputs("usage: slow_disk IMAGE DELAYS MOUNT_POINT\n", stderr);
+        fputs("usage: loop_disks IMAGE FAULTS MOUNT_POINT\n", stderr);
         return 2;
     }
     /* Otherwise the mounts would outlive a check that was killed. */
     prctl(PR_SET_PDEATHSIG, SIGKILL);
     image = open(arguments[1], O_RDWR);
-    delays = mmap(NULL, sizeof *delays, PROT_READ, MAP_SHARED, open(arguments[2], O_RDONLY), 0);
-    if (image < 0 || delays == MAP_FAILED) {
-        perror("cannot open IMAGE or DELAYS");
+    int shared = open(arguments[2], O_RDWR);
+    faults = mmap(NULL, lseek(shared, 0, SEEK_END), PROT_READ | PROT_WRITE, MAP_SHARED, shared, 0);
+    if (image < 0 || faults == MAP_FAILED) {
+        perror("cannot open IMAGE or FAULTS");
         return 1;
     }
     char *options[] = {arguments[0], "-f", THREAD_OPTIONS, arguments[3]};

@@ -1,0 +1,178 @@
+"""File systems on loop devices, and slow or worn ones, whose device is a FUSE file. They need root.
+
+After `isolate`, not even a process that is killed leaves a mount or a loop device behind. To try a case by hand:
+
+    with worn_disk(Path("/tmp/disk")) as disk:
+        ...
+        disk.break_sector(Path("/tmp/disk/1.dat"), 8192)
+        print(disk.failed_reads())
+"""
+
+import contextlib
+import fcntl
+import os
+import struct
+import tempfile
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+from launcher import Process, attempt, run
+from process import ScriptError
+
+LATENCY_MS = 8
+SECTOR_BYTES = 4096
+# The layout of `struct faults` in loop_disks.c.
+DELAYS_OFFSET, FAILED_READS_OFFSET, IS_BAD_OFFSET = 0, 8, 12
+# linux/fs.h: finds the block of the device that holds a block of a file.
+FIBMAP = 1
+
+
+@dataclass(frozen=True)
+class FuseDisk:
+    device: str
+    image: Path
+    # The daemon has mapped this file, so it must not be truncated.
+    faults: Path
+
+
+class SlowDisk(FuseDisk):
+    """Has no delays at first, so that a store is set up quickly. Writes are never delayed, as if they were cached."""
+
+    def set_delays(self, read_ms: int = 0, flush_ms: int = 0) -> None:
+        _overwrite(self.faults, DELAYS_OFFSET, struct.pack("II", read_ms * 1000, flush_ms * 1000))
+
+    def reads(self) -> int:
+        """The read requests that the device has completed."""
+        return int(Path("/sys/block", Path(self.device).name, "stat").read_text().split()[0])
+
+
+class WornDisk(FuseDisk):
+    """Damages files below their file system, and evicts their cached pages so that the next read meets the damage."""
+
+    def break_sector(self, file: Path, offset: int) -> None:
+        """Every read that includes the sector with this byte fails with EIO, until the sector is wholly written."""
+        _overwrite(self.faults, IS_BAD_OFFSET + device_offset(file, offset) // SECTOR_BYTES, b"\1")
+        evict(file)
+
+    def rot(self, file: Path, offset: int, garbage: bytes) -> None:
+        """Replaces bytes of the file, which then read without an error."""
+        while garbage:
+            length = SECTOR_BYTES - offset % SECTOR_BYTES
+            _overwrite(self.image, device_offset(file, offset), garbage[:length])
+            offset, garbage = offset + length, garbage[length:]
+        evict(file)
+
+    def is_in_use(self) -> bool:
+        """Whether its file system is mounted, or has open files after a lazy unmount."""
+        backing_file = Path("/sys/block", Path(self.device).name, "loop/backing_file")
+        return backing_file.exists() and self.image.parent.name in backing_file.read_text()
+
+    def bad_sectors(self) -> int:
+        return self.faults.read_bytes().count(1, IS_BAD_OFFSET)
+
+    def failed_reads(self) -> int:
+        return int(struct.unpack_from("I", self.faults.read_bytes(), FAILED_READS_OFFSET)[0])
+
+
+def device_offset(file: Path, offset: int) -> int:
+    """Where a byte of a file on a worn disk is stored. Syncs the file, because ext4 allocates blocks late."""
+    with file.open("rb") as opened:
+        os.fsync(opened)
+        (block,) = struct.unpack("i", fcntl.ioctl(opened, FIBMAP, struct.pack("i", offset // SECTOR_BYTES)))
+    if not block:
+        raise ScriptError(f"{file} has no block at offset {offset}")
+    return int(block) * SECTOR_BYTES + offset % SECTOR_BYTES
+
+
+def evict(file: Path) -> None:
+    """Drops the file's pages from the page cache."""
+    with file.open("rb") as opened:
+        os.fsync(opened)
+        os.posix_fadvise(opened.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+
+
+@contextlib.contextmanager
+def plain_disk(mount_point: Path, size_bytes: int) -> Iterator[None]:
+    """An empty ext4, whose syncs do not reach the disk below it."""
+    with _image(size_bytes) as image, _mounted(image, mount_point, "loop,nobarrier"):
+        yield
+
+
+@contextlib.contextmanager
+def slow_disk(
+    mount_point: Path, size_bytes: int, has_journal: bool = True, content: Path | None = None
+) -> Iterator[SlowDisk]:
+    """An ext4 with a copy of the directory `content`.
+
+    Without a journal, every sync is one flush of the device. With one, a sync that changes metadata is two.
+    """
+    options = [*([] if has_journal else ["-O", "^has_journal"]), *(["-d", str(content)] if content else [])]
+    with _image(size_bytes, *options) as image, _served(image, mount_point) as (device, faults):
+        yield SlowDisk(device, image, faults)
+
+
+@contextlib.contextmanager
+def worn_disk(mount_point: Path, size_bytes: int = 1 << 30) -> Iterator[WornDisk]:
+    """An empty ext4 without damage so far, whose blocks are sectors."""
+    with _image(size_bytes, "-b", str(SECTOR_BYTES)) as image, _served(image, mount_point) as (device, faults):
+        yield WornDisk(device, image, faults)
+
+
+@contextlib.contextmanager
+def _served(image: Path, mount_point: Path) -> Iterator[tuple[str, Path]]:
+    """Mounts the image through the daemon. Yields the loop device, and the file that holds the faults."""
+    faults, file = image.with_name("faults"), image.with_name("file")
+    faults.write_bytes(bytes(IS_BAD_OFFSET + image.stat().st_size // SECTOR_BYTES + 1))
+    file.touch()
+    with contextlib.ExitStack() as stack:
+        daemon = Process(image.with_name("fuse.log"), [_compile_daemon(image.parent), image, faults, file])
+        # Ctrl-C must not stop it before the file system above it is unmounted.
+        daemon.options["start_new_session"] = True
+        daemon.launch()
+        stack.callback(daemon.kill9)
+        daemon.wait_until("it is mounted", lambda: file.stat().st_size)
+        stack.callback(run, "umount", "--lazy", file)
+        # Without direct I/O, the device would serve one request at a time, and the FUSE file would be cached.
+        device = run("losetup", "--find", "--show", "--direct-io=on", file)
+        try:
+            stack.enter_context(_mounted(Path(device), mount_point))
+        finally:
+            # The kernel defers this until the device is unmounted.
+            run("losetup", "--detach", device)
+        yield device, faults
+
+
+@contextlib.contextmanager
+def _image(size_bytes: int, *options: str) -> Iterator[Path]:
+    with tempfile.TemporaryDirectory(dir=os.environ.get("SCRATCH")) as directory:
+        image = Path(directory, "image")
+        with image.open("wb") as file:
+            file.truncate(size_bytes)
+        # A new sparse file reads as zeros, so the kernel need not clear the inode tables during a measurement.
+        run("mkfs.ext4", "-q", "-E", "assume_storage_prezeroed=1", *options, image)
+        yield image
+
+
+@contextlib.contextmanager
+def _mounted(source: Path, mount_point: Path, options: str = "defaults") -> Iterator[None]:
+    """On leaving, unmounts whatever is mounted there by then, even if a process still uses it."""
+    mount_point.mkdir(parents=True, exist_ok=True)
+    run("mount", "-t", "ext4", "-o", options, source, mount_point)
+    try:
+        yield
+    finally:
+        if attempt("umount", mount_point).returncode:
+            attempt("umount", "--lazy", mount_point)
+
+
+def _compile_daemon(directory: Path) -> Path:
+    program = directory / "loop_disks"
+    library = run("pkg-config", "--cflags", "--libs", "fuse3").split()
+    run("cc", "-O2", "-o", program, Path(__file__).with_suffix(".c"), *library)
+    return program
+
+
+def _overwrite(file: Path, offset: int, data: bytes) -> None:
+    with file.open("r+b") as opened:
+        os.pwrite(opened.fileno(), data, offset)
