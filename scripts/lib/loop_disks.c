@@ -92,8 +92,9 @@ int main(int count, char **arguments) {
         fputs("usage: loop_disks IMAGE FAULTS MOUNT_POINT\n", stderr);
         return 2;
     }
-    /* Otherwise the mounts would outlive a check that was killed. */
-    prctl(PR_SET_PDEATHSIG, SIGKILL);
+    /* Otherwise the mounts would outlive a check that was killed. SIGTERM lets libfuse close its connection first:
+     * the exit of a namespace's last process unmounts the ext4, whose writes would wait forever for that process. */
+    prctl(PR_SET_PDEATHSIG, SIGTERM);
     image = open(arguments[1], O_RDWR);
     int shared = open(arguments[2], O_RDWR);
     faults = mmap(NULL, lseek(shared, 0, SEEK_END), PROT_READ | PROT_WRITE, MAP_SHARED, shared, 0);
