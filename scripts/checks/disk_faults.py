@@ -1,4 +1,4 @@
-"""Kills one server, cuts its power, and fails or fills its disk, and compares what is left with its responses.
+"""Kills one server, cuts its power, and fails, fills or wears its disk, and compares what is left with its responses.
 
     scripts/check disk-faults [SCENARIO...] [--rounds N] [--minutes N] [--clients N] [--seed N]
 
@@ -7,14 +7,16 @@
     vacuum-kills   50      the server is killed during a vacuum
     errors         12      strace fails one sync or write with EIO or ENOSPC
     full           2       an ext4 is filled to its last block, in turn without and with a reserve
+    bad-sectors    5       one of four disks gets unreadable sectors, and is replaced by the guide under load
     s3-kills       100     the server is killed during S3 uploads, completions and deletes
     s3-power-cuts  20      the same with a power cut
 
 Without a name, all of them run. They share --minutes equally, and begin no round after their share. The seed is random
 by default.
 
-Exit 1 unless every acknowledged change is there, and every other one is whole or absent. `power-cuts`, `full` and
-`s3-power-cuts` need root, loop devices, e2fsprogs and iproute2.
+Exit 1 unless every acknowledged change is there, and every other one is whole or absent. Only unreplicated files on a
+bad sector may be lost. `power-cuts`, `full`, `bad-sectors` and `s3-power-cuts` need root, loop devices, e2fsprogs and
+iproute2. `bad-sectors` also needs /dev/fuse, a C compiler, pkg-config and libfuse3 with its headers.
 """
 
 import argparse
@@ -27,6 +29,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
 
+import bad_sectors
 import disk_errors
 import disk_full
 import power_cuts
@@ -54,6 +57,7 @@ SCENARIOS = {
     "vacuum-kills": Scenario(vacuum_kills.play, rounds=50, clients=16),
     "errors": Scenario(disk_errors.play, rounds=12, clients=16),
     "full": Scenario(disk_full.play, rounds=2, clients=16, mounts=True),
+    "bad-sectors": Scenario(bad_sectors.play, rounds=5, clients=4, mounts=True),
     "s3-kills": Scenario(s3_deaths.play_kills, rounds=100, clients=8),
     "s3-power-cuts": Scenario(s3_deaths.play_cuts, rounds=20, clients=8, mounts=True),
 }

@@ -11,7 +11,7 @@ ISOLATED = "namespaces ip"
 NETWORKS = "root namespaces ip"
 SLOW_LINKS = f"{NETWORKS} tc /dev/net/tun"
 LOOP_DEVICES = "root namespaces /dev/loop-control losetup mkfs.ext4"
-SLOW_DISKS = f"{LOOP_DEVICES} /dev/fuse cc pkg-config /usr/include/fuse3"
+FUSE_DISKS = f"{LOOP_DEVICES} /dev/fuse cc pkg-config /usr/include/fuse3"
 POSTGRES = "/usr/lib/postgresql/*/bin/initdb|initdb"
 WITH_MINIO = f"{ISOLATED} micromamba"
 WRK = f"{ISOLATED} wrk"
@@ -61,8 +61,9 @@ GROUPS = {
     "Storage engine": {
         "disk-faults": Check(
             "checks/disk_faults.py",
-            Small("power-cuts vacuum-kills errors s3-power-cuts --rounds 2 --clients 16"),
-            f"{LOOP_DEVICES} ip strace",
+            Small("power-cuts vacuum-kills errors bad-sectors s3-power-cuts --rounds 2 --clients 16"),
+            f"{FUSE_DISKS} ip strace",
+            reads="docs/guide/maintenance.md",
         ),
         "engine-deep": Check("checks/engine_deep.sh", CARGO_TEST, "cargo", needs_dulse=False),
         "mutations": Check("checks/mutations.py", Small("--patterns"), needs_dulse=False, reads="volume/*.rs"),
@@ -166,7 +167,7 @@ GROUPS = {
                 "--systems dulse --workloads submit,s3,fid,website,keys,versions,parts,slow-sync,idle-replicas"
                 " --servers 1 --sizes 1k --parts 12 --replicas 24 --idle-seconds 0.5 --seconds 0.2 --rounds 1"
             ),
-            f"{WRK} {SLOW_DISKS}",
+            f"{WRK} {FUSE_DISKS}",
             "micromamba openssl",
         ),
     },
@@ -183,7 +184,7 @@ GROUPS = {
                 " --deployments small --start-rows 50000 --cluster-rows 50000 --slow-rows 50000 --uploads 100"
                 " --missed-puts 100 --seconds 0.2 --rounds 1"
             ),
-            f"{WRK} {POSTGRES} {SLOW_DISKS}",
+            f"{WRK} {POSTGRES} {FUSE_DISKS}",
         ),
         "first-run": Check("bench/first_run.py", OWN_BUILD, f"{ISOLATED} cargo curl", needs_dulse=False),
         "full-scan": Check("checks/full_scan.py", OWN_BUILD, "root cargo", needs_dulse=False),
