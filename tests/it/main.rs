@@ -75,6 +75,7 @@ mod recovery;
 mod reference_tables;
 mod release_26a5cf9d;
 mod release_3f9cc79b;
+mod release_43702c69;
 mod release_6194be87;
 mod release_8950cd8d;
 mod release_d99a105;

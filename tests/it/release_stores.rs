@@ -78,7 +78,7 @@ pub struct Placement {
     pub replication: String,
     pub code: Option<String>,
     pub replicas: Vec<String>,
-    shards: Vec<String>,
+    pub shards: Vec<String>,
 }
 
 /// An unpacked copy of a store, which must outlive its servers.
@@ -325,6 +325,11 @@ impl Expected {
             let answer = send_to_fid(server, &Method::GET, fid);
             assert_eq!(&(answer.status != 404).then(|| answer.text()), content, "{fid}");
         }
+        self.verify_objects(server);
+    }
+
+    /// Repeats the recorded S3 requests at a server's gateway.
+    pub fn verify_objects(&self, server: &Server) {
         let s3_url = server.s3_url();
         self.exchanges.iter().for_each(|exchange| exchange.verify(&s3_url, &self.keys));
     }

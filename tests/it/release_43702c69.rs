@@ -1,0 +1,31 @@
+//! Data that the release 43702c69 wrote at feature level 7 opens without loss, and no upgrade step
+//! moves a volume.
+//!
+//! `tests/fixtures/write_clusters.py` packs each store with the responses of the release.
+
+mod master_dir;
+mod no_master;
+
+use crate::release_stores::{Unpacked, mirror::verify_upgrade_with_mirror};
+
+const RELEASE: &str = "43702c69";
+const RELEASE_LEVEL: u64 = 7;
+
+#[test]
+#[cfg(not(target_os = "macos"))] // It needs loopback addresses other than 127.0.0.1.
+#[ignore = "scenario"]
+fn scenario_a_server_with_several_disks_opens_whole_and_continues_its_mirror() {
+    verify_upgrade_with_mirror(&Unpacked::new(RELEASE, "several-disks"), RELEASE_LEVEL);
+}
+
+#[test]
+#[cfg_attr(target_os = "macos", ignore = "needs loopback addresses other than 127.0.0.1")]
+fn a_cluster_opens_whole_and_continues_its_mirror() {
+    verify_upgrade_with_mirror(&Unpacked::new(RELEASE, "cluster"), RELEASE_LEVEL);
+}
+
+#[test]
+#[ignore = "needs DULSE_TEST_POSTGRES"]
+fn an_s3_catalog_in_postgres_opens_whole_and_continues_its_mirror() {
+    verify_upgrade_with_mirror(&Unpacked::new(RELEASE, "postgres"), RELEASE_LEVEL);
+}
