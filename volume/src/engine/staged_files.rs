@@ -81,10 +81,7 @@ pub(crate) struct StagedFiles {
     round: Option<Round>,
     /// The primary's files in the last complete round, with a checkpoint over the staged ones.
     verified: Option<Snapshot>,
-    /// The live records that are corrupt, and have not been requested again yet.
     corrupt: BTreeMap<NeedleKey, CorruptRecord>,
-    /// Whether a corrupt record has no intact copy.
-    has_lost_records: bool,
 }
 
 /// A corrupt live record of a staged copy.
@@ -92,6 +89,8 @@ pub(crate) struct StagedFiles {
 struct CorruptRecord {
     place: Located,
     version: Version,
+    /// Whether every member has responded that it has no intact copy.
+    is_lost: bool,
 }
 
 /// A round that is being received.
@@ -113,7 +112,6 @@ impl StagedFiles {
             round: None,
             verified: None,
             corrupt: BTreeMap::new(),
-            has_lost_records: false,
         }
     }
 
@@ -204,16 +202,17 @@ impl StagedFiles {
 
     /// Adds the corrupt records that a round has `found`, and drops those that it has replaced.
     fn note_corrupt_records(&mut self, files: &Files, facts: FileFacts, found: &Recovered) {
+        self.corrupt.retain(|key, record| {
+            found.map.lookup(*key).is_some_and(|live| live.offset.as_bytes() == record.place.offset)
+        });
         for IndexRow { key, offset, size } in found.bad.iter().map(|bad| bad.row) {
             let offset = offset.as_bytes();
             let is_own = offset >= facts.own_from;
             let place =
                 Located { dat: files.dat.clone(), revision: facts.revision, offset, size, is_own };
-            self.corrupt.insert(key, CorruptRecord { place, version: files.superblock.version });
+            let version = files.superblock.version;
+            self.corrupt.entry(key).or_insert(CorruptRecord { place, version, is_lost: false });
         }
-        self.corrupt.retain(|key, record| {
-            found.map.lookup(*key).is_some_and(|live| live.offset.as_bytes() == record.place.offset)
-        });
     }
 
     /// The corrupt live records that are not settled, as the members of `epoch` identify them.
@@ -222,7 +221,7 @@ impl StagedFiles {
             let len = record_len(record.place.body_len(), record.version);
             BadRecord { key: *key, len, ts: None, epoch }
         };
-        self.corrupt.iter().map(describe).collect()
+        self.corrupt.iter().filter(|(_, record)| !record.is_lost).map(describe).collect()
     }
 
     /// Overwrites the corrupt record of `key` with its `intact` copy, and verifies that from the
@@ -234,11 +233,12 @@ impl StagedFiles {
     ) -> io::Result<()> {
         // The files may have become a replica meanwhile.
         self.verified.as_ref().ok_or_else(no_round)?;
-        let Some(CorruptRecord { place, version }) = self.corrupt.get(&key) else { return Ok(()) };
-        match intact {
-            Some(record) => overwrite_record(key, place, *version, record)?,
-            None => self.has_lost_records = true,
-        }
+        let Some(corrupt) = self.corrupt.get_mut(&key) else { return Ok(()) };
+        let Some(record) = intact else {
+            corrupt.is_lost = true;
+            return Ok(());
+        };
+        overwrite_record(key, &corrupt.place, corrupt.version, record)?;
         self.corrupt.remove(&key);
         Ok(())
     }
@@ -256,7 +256,7 @@ impl StagedFiles {
         require_absent(disk, self.dir.path(), &self.name).map_err(io::Error::other)?;
         self.move_to_data_directory(snapshot.file.checkpoint)
             .inspect_err(|_| remove_created(disk, self.dir.path(), &self.name))?;
-        if self.has_lost_records || !self.corrupt.is_empty() {
+        if !self.corrupt.is_empty() {
             // Every recovery must find those records again, until they are repaired.
             snapshot.file.checkpoint = Checkpoint::of_copy(snapshot.dat_len);
         }
