@@ -49,6 +49,9 @@ impl Snapshot {
     }
 
     pub(super) fn of(volume: &Volume, log: &Log) -> io::Result<(Self, [Arc<dyn VolumeFile>; 2])> {
+        if volume.has_gaps {
+            return Err(io::Error::other("this replica is damaged, and lacks part of its log"));
+        }
         let published = volume.published();
         // Corrupt records are transferred in place, so that all replicas have the same number of
         // records.

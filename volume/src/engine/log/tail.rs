@@ -143,8 +143,11 @@ impl Log {
 
     /// Whether the log ends inside a known bad sector, so that nothing can be appended.
     pub(super) fn ends_in_bad_sector(&self, volume: &Volume) -> bool {
+        if !has_bad_sectors(volume) {
+            return false;
+        }
         let dat = volume.published().dat.clone();
-        has_bad_sectors(volume) && matches!(bad_sector_across(&*dat, self.end), Ok(Some(_)))
+        matches!(bad_sector_across(&*dat, self.end), Ok(Some(_)))
     }
 
     /// Truncates a partial or failed append. If that succeeds, nothing was stored; otherwise the

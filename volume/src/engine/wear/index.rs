@@ -91,7 +91,7 @@ fn replace_index(volume: &Volume) -> io::Result<()> {
     if !rebuilt.install(volume, &mut log)? {
         return Err(io::Error::other(format!(
             "the index file and the volume file are both damaged: keep the server running, and \
-             rewrite them with `dulse volume vacuum {} --garbage-threshold 0`",
+             rewrite them with `dulse volume vacuum --volume {} --garbage-threshold 0`",
             volume.id()
         )));
     }
