@@ -47,7 +47,9 @@ async fn start(
     tasks: &Tasks,
 ) -> Result<Master, Exit> {
     let dir = config.dir.clone();
-    let master = start_master(config, options, &Metrics::default(), tasks).await?;
+    let bound = bind_master(config).await?;
+    let opened = bound.open(options, Clock::System, Metrics::default(), tasks).await;
+    let master = opened.map_err(failed)?;
     master.ready().await;
     let url = listening::url(listening, master.public_address());
     let mut ready = ReadyText::default();
@@ -107,16 +109,6 @@ pub(super) fn master_options(
 fn replication(args: &ClusterArgs) -> ReplicaPlacement {
     let others = u8::from(!args.peers.is_empty());
     args.default_replication.unwrap_or_else(|| ReplicaPlacement::from_byte(others))
-}
-
-pub(super) async fn start_master(
-    config: MasterConfig,
-    options: MasterOptions,
-    metrics: &Metrics,
-    tasks: &Tasks,
-) -> Result<Master, Exit> {
-    let bound = bind_master(config).await?;
-    bound.open(options, Clock::System, metrics.clone(), tasks).await.map_err(failed)
 }
 
 pub(super) async fn bind_master(config: MasterConfig) -> Result<BoundMaster, Exit> {

@@ -26,6 +26,7 @@ mod cluster_secret;
 mod commands;
 mod contradictions;
 mod copies;
+mod damaged_master;
 mod day;
 mod deaths;
 mod deployment;

@@ -34,6 +34,14 @@ pub fn with_slow_renames(server: ServerBuilder, file: &Path) -> ServerBuilder {
     server.run_by(&[&strace[..], &delay].concat())
 }
 
+/// Makes each positional read of these files fail with `EIO`.
+pub fn with_unreadable(server: ServerBuilder, files: &[PathBuf]) -> ServerBuilder {
+    let mut strace = vec!["strace", "-Dfqq", "-o", "/dev/null"];
+    strace.extend(files.iter().flat_map(|file| ["-P", file.to_str().unwrap()]));
+    strace.extend(["-e", "trace=pread64", "-e", "inject=pread64:error=EIO"]);
+    server.run_by(&strace)
+}
+
 /// Blocks each thread of a server that uses certain paths, until this is dropped. A held thread also
 /// keeps an ended process from being waited for.
 pub struct Hold {

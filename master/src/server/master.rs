@@ -16,7 +16,7 @@ use dulse_master_core::{
 };
 use dulse_master_raft::{
     config::{MasterConfig, MasterOptions},
-    raft::{Raft, RaftConfig},
+    raft::{DamagedMaster, Raft, RaftConfig},
 };
 use dulse_shared::{
     clock::Clock,
@@ -28,7 +28,7 @@ use dulse_shared::{
 };
 use futures_util::future::BoxFuture;
 
-use super::error::MasterStartError;
+use super::{damaged::await_leader, error::MasterStartError};
 
 /// How often a starting master checks for a leader.
 const READY_PAUSE: Duration = Duration::from_millis(20);
@@ -53,6 +53,8 @@ pub struct BoundMaster {
     address: ServerAddress,
     public: Port,
     cluster: Port,
+    /// Whether a master with a damaged database waits until it can rejoin its peers, or fails.
+    waits_if_damaged: bool,
 }
 
 impl BoundMaster {
@@ -63,7 +65,13 @@ impl BoundMaster {
         let cluster = Port::open_for_cluster(at, config.cluster_port, flag).await?;
         let address = advertised(&at.advertise, public.address, cluster.address)?;
         check_peers(&config.peers, &address)?;
-        Ok(Self { config, address, public, cluster })
+        Ok(Self { config, address, public, cluster, waits_if_damaged: true })
+    }
+
+    /// Makes [`Self::open`] fail if the database is damaged and the master cannot rejoin its peers
+    /// yet. This is for a caller that reports the failure, and tries again.
+    pub fn without_waiting(self) -> Self {
+        Self { waits_if_damaged: false, ..self }
     }
 
     pub fn public_address(&self) -> SocketAddr {
@@ -75,7 +83,7 @@ impl BoundMaster {
     }
 
     /// Opens the replicated state, and starts to serve. That takes minutes if a large catalog has
-    /// to be verified.
+    /// to be verified. With a damaged database, it lasts until the master can rejoin its peers.
     ///
     /// The future is boxed, because an `async fn` would be compiled again, with every task that it
     /// spawns, by the crate that awaits it.
@@ -87,6 +95,27 @@ impl BoundMaster {
         tasks: &Tasks,
     ) -> BoxFuture<'_, Result<Master, MasterStartError>> {
         Box::pin(Master::assemble(self, options, clock, metrics, tasks))
+    }
+
+    /// Starts the Raft node. If its database is damaged and it has peers, it starts as an empty one.
+    async fn start_raft(
+        mut self,
+        config: RaftConfig,
+        tasks: &Tasks,
+    ) -> Result<(Self, Raft), MasterStartError> {
+        let damaged = match Raft::start(config.clone(), tasks).await {
+            Ok(raft) => return Ok((self, raft)),
+            Err(error) => DamagedMaster::new(config.clone(), error)?,
+        };
+        if let Err(obstacle) = damaged.check_leader().await {
+            if !self.waits_if_damaged {
+                return Err(obstacle.into());
+            }
+            await_leader(&damaged, obstacle, (self.public, self.cluster), tasks).await?;
+            self = Self::bind(self.config).await?;
+        }
+        damaged.move_files_aside().await?;
+        Ok((self, Raft::start(config, tasks).await?))
     }
 }
 
@@ -113,25 +142,26 @@ impl Master {
     }
 
     async fn assemble(
-        BoundMaster { config, address, public, cluster }: BoundMaster,
+        bound: BoundMaster,
         options: MasterOptions,
         clock: Clock,
         metrics: Metrics,
         tasks: &Tasks,
     ) -> Result<Self, MasterStartError> {
-        let public_address = public.address;
-        let cluster_address = cluster.address;
-        let client = PeerClient::new(config.listening.identity.as_ref());
+        let client = PeerClient::new(bound.config.listening.identity.as_ref());
         let raft_config = RaftConfig {
-            dir: config.dir.clone(),
-            address,
-            peers: config.peers.clone(),
+            dir: bound.config.dir.clone(),
+            address: bound.address.clone(),
+            peers: bound.config.peers.clone(),
             client: client.clone(),
-            beside: config.beside.clone(),
+            beside: bound.config.beside.clone(),
             options,
         };
+        let (bound, raft) = bound.start_raft(raft_config, tasks).await?;
+        let BoundMaster { config, public, cluster, .. } = bound;
+        let public_address = public.address;
+        let cluster_address = cluster.address;
         let has_peers = config.peers.len() > 1;
-        let raft = Raft::start(raft_config, tasks).await?;
         raft.register_metrics(&metrics);
         let http = serving(config, options, &raft, client.clone(), clock, metrics, tasks);
         continuation::spawn(http.cluster.clone(), raft.clone(), client.clone(), tasks);

@@ -1,5 +1,6 @@
 //! A running master: opens the ports and Raft, assembles the layers below and starts their loops.
 
+mod damaged;
 mod error;
 mod master;
 mod several_disks;

@@ -42,7 +42,7 @@ pub(super) fn failed(error: impl Into<redb::Error>) -> io::Error {
 
 /// Runs `call`, and turns a panic into a corruption error, because redb trusts its pages and panics
 /// on an invalid one.
-pub(super) fn guarded<T>(call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+pub(crate) fn guarded<T>(call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
     catch_unwind(AssertUnwindSafe(call))
         .unwrap_or_else(|_| Err(corrupt("a database page is invalid")))
 }

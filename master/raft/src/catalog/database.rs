@@ -25,7 +25,7 @@ use crate::storage::full_disk::{Retries, RetryingFile};
 const SHADOW_CACHE_BYTES: usize = 1 << 20;
 
 /// The path of the stored page checksums of the catalog file at `path`.
-pub(super) fn checksums_path(path: &Path) -> PathBuf {
+pub(crate) fn checksums_path(path: &Path) -> PathBuf {
     path.with_extension("checksums")
 }
 

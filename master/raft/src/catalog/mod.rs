@@ -30,7 +30,9 @@ mod transfer;
 mod view;
 
 pub use commit_size::{json_bytes, json_text_bytes, text_bytes};
+pub(crate) use corruption::guarded;
 pub use corruption::is_corrupt;
+pub(crate) use database::checksums_path;
 pub use outdated::mark_outdated;
 pub(crate) use rows::{CATALOG_FILE, Catalog};
 pub(crate) use scrub::{Scrub, ScrubStep};

@@ -40,6 +40,7 @@ use crate::{
     catalog::{CATALOG_FILE, Catalog},
     cluster_state::Command,
     config::MasterOptions,
+    storage::bad_sector,
 };
 
 /// The maximum number of entries in one append request. The log store also bounds the request's
@@ -169,13 +170,28 @@ async fn open_files(dir: &Path) -> Result<(Database, Contents, Catalog), RaftSta
     };
     let dir = dir.to_owned();
     let opening = tokio::task::spawn_blocking(move || {
-        let mut database = Database::open(&dir)?;
-        divergence::require_no_marker(&dir)?;
-        let contents = database.load()?;
+        let (database, contents) = open_database(&dir)?;
         let catalog = open_catalog(&dir, &contents)?;
         Ok((database, contents, catalog))
     });
     opening.await.map_err(failed)?
+}
+
+/// Opens and reads the database in `dir`, and reports a bad sector in it as damage. Blocks on the
+/// disk.
+pub(super) fn open_database(dir: &Path) -> Result<(Database, Contents), RaftStartError> {
+    // A diverged master awaits an operator's choice, even if its database is damaged too.
+    divergence::require_no_marker(dir)?;
+    match Database::open(dir).and_then(Database::load_or_close) {
+        Err(RaftStartError::Unwritable { path, source }) if bad_sector::is_eio(&source) => {
+            let Some(offset) = bad_sector::find(&path) else {
+                return Err(RaftStartError::Unwritable { path, source });
+            };
+            let reason = format!("its disk has a bad sector near offset {offset}");
+            Err(RaftStartError::Damaged { path, reason })
+        }
+        opened => opened,
+    }
 }
 
 pub(super) fn open_catalog(dir: &Path, contents: &Contents) -> Result<Catalog, RaftStartError> {

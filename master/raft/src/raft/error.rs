@@ -3,12 +3,14 @@
 use std::{io, path::PathBuf};
 
 use dulse_shared::{
+    disk::parent,
     net::address::ServerAddress,
     wire::{Code, Problem},
 };
 use openraft::errors::{ClientWriteError, ForwardToLeader, LinearizableReadError, RaftError};
 
 use super::type_config::TypeConfig;
+use crate::storage::bad_sector::is_eio;
 
 /// Why a master cannot start its node. The message names the path and the remedy.
 #[derive(Debug, thiserror::Error)]
@@ -24,7 +26,24 @@ pub enum RaftStartError {
     /// Another process has the database open.
     #[error("{path} is in use by another dulse master: stop it, or choose another directory")]
     InUse { path: PathBuf },
-    /// The file is not a master's database, is damaged, or was written by a newer version.
+    /// The database is corrupt, or has a bad sector on a disk that otherwise works.
+    #[error(
+        "{path} is not a valid master database: {reason}; move it away if another program created \
+         it or this master's first start was interrupted. Otherwise it is damaged: start this \
+         master with --peers if there are others. If it is the only one, move the files in {} \
+         aside, start it again, and run `dulse cluster recover --from` with all volume servers \
+         (see docs/reference/recovery.md)",
+        parent(.path).display()
+    )]
+    Damaged { path: PathBuf, reason: String },
+    /// The database is damaged, and the master cannot rejoin its peers yet.
+    #[error(
+        "{path} is damaged ({reason}), and this master cannot rejoin the others yet: {obstacle}. If \
+         that lasts, or if this master's first start was interrupted, see \"A damaged database\" in \
+         docs/reference/masters.md"
+    )]
+    CannotRejoin { path: PathBuf, reason: String, obstacle: String },
+    /// The file is not a master's database, or was written by a newer version.
     #[error(
         "{path} is not a valid master database: {reason}; move it away if another program created \
          it or this master's first start was interrupted, otherwise restore it from a backup"
@@ -40,6 +59,7 @@ fn remedy(error: &io::Error) -> &'static str {
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
             "its disk is full, so free some space on it"
         }
+        _ if is_eio(error) => "check its disk and that disk's cable",
         _ => "make it writable for this user, or choose another directory",
     }
 }

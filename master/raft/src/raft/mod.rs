@@ -25,6 +25,7 @@ pub use error::{ProposeError, RaftStartError};
 pub use node::{Raft, RaftConfig};
 pub use persistence::database::DATABASE_FILE;
 pub use recovery::{
+    damage::DamagedMaster,
     survivor::{Survivor, SurvivorError},
     unused::UnusedCluster,
 };

@@ -11,7 +11,10 @@ use std::{collections::VecDeque, time::Duration};
 use dulse_shared::{
     clock::Clock,
     disk::parent,
-    net::{address::ServerAddress, peer::PeerError},
+    net::{
+        address::ServerAddress,
+        peer::{PeerClient, PeerError},
+    },
     wire::{FindingCode, bounded_sentence},
 };
 use futures_util::future::join_all;
@@ -98,20 +101,21 @@ async fn reports(
     is_asked: impl Fn(NodeId) -> bool,
 ) -> Vec<(NodeId, MasterHealthReport)> {
     let selected = raft.status.others().into_iter().filter(|(node, _)| is_asked(*node));
-    let asked = selected
-        .map(|(node, address)| async move { Some((node, ask(raft, node, &address).await.ok()?)) });
+    let asked = selected.map(|(node, address)| async move {
+        Some((node, ask(&raft.peers.client, node, &address).await.ok()?))
+    });
     join_all(asked).await.into_iter().flatten().collect()
 }
 
 /// Fetches another master's report on its catalog and disk. A master that is too old to detect
 /// damage counts as healthy.
 pub(super) async fn ask(
-    raft: &Raft,
+    client: &PeerClient,
     node: NodeId,
     address: &ServerAddress,
 ) -> Result<MasterHealthReport, PeerError> {
     let path = format!("{}?node={node}", rpc::CATALOG_REPORT);
-    match raft.peers.client.fetch(&address.cluster(), &path, REPORT_LIMIT).await {
+    match client.fetch(&address.cluster(), &path, REPORT_LIMIT).await {
         Err(PeerError::Refused { status: 404, .. }) => Ok(MasterHealthReport::default()),
         report => report,
     }

@@ -11,7 +11,7 @@ use std::{
 };
 
 use dulse_master::{Master, MasterConfig, VolumesBeside};
-use dulse_process::Exit;
+use dulse_process::{Exit, failed};
 use dulse_routing::disks::LiveVolume;
 use dulse_shared::{
     clock::Clock,
@@ -31,7 +31,7 @@ use super::{
     state::{MachineState, MountedDisk},
 };
 use crate::roles::{
-    master::start_master,
+    master::bind_master,
     server::{
         master_dirs::{MASTER_DIR, MasterDir, set_master_aside},
         plan,
@@ -301,7 +301,10 @@ async fn open_master(run: &RoleRun<'_>, index: usize, dir: PathBuf) -> Result<Ar
     let machine = run.machine;
     let beside = volumes_beside(machine);
     let config = MasterConfig { dir, beside, ..machine.masters[index].clone() };
-    start_master(config, machine.master_options, &run.metrics, &run.tasks).await.map(Arc::new)
+    // The status shows a failed start as the disk's trouble, but would not show a wait.
+    let bound = bind_master(config).await?.without_waiting();
+    let opened = bound.open(machine.master_options, Clock::System, run.metrics.clone(), &run.tasks);
+    opened.await.map(Arc::new).map_err(failed)
 }
 
 /// Routes requests to `master` until it is interrupted or `stay` ends, and then closes it.

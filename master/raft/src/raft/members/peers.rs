@@ -28,7 +28,8 @@ use crate::raft::{
     type_config::{Core, Peer},
 };
 
-const RESPONSE_LIMIT: Duration = Duration::from_secs(2);
+/// The timeout of an exchange of introductions.
+pub(in crate::raft) const RESPONSE_LIMIT: Duration = Duration::from_secs(2);
 /// The timeout of a reachability probe. It is short because status pages wait for the probes.
 const PROBE_LIMIT: Duration = Duration::from_secs(1);
 

@@ -5,6 +5,9 @@
 //! is unknown until the next start reads it. A commit also fails if the file is no longer at its
 //! path, because the next start would not find it.
 //!
+//! Opening the database verifies all its pages, which redb by default does only after a crash. What
+//! then cannot be decoded is therefore in a newer format, and is not damage.
+//!
 //! A redb commit takes one sync. Tests on a simulated disk check that the invariants survive power
 //! cuts and I/O errors. The storage thread orders the calls.
 
@@ -23,13 +26,14 @@ use redb::{
 };
 
 use super::{
-    database_file::open_file,
+    database_file::{newer_format, open_file},
     format::{
         EntryJson, FormatError, HeaderJson, LogIdJson, PositionJson, SnapshotJson, Version,
         VoteJson, decode, encode,
     },
 };
 use crate::{
+    catalog::guarded,
     cluster_state::desired::ReplicatedState,
     raft::{
         error::RaftStartError,
@@ -118,6 +122,13 @@ pub(in crate::raft) enum DatabaseError {
     /// The database's contents are invalid.
     #[error(transparent)]
     Format(#[from] FormatError),
+    #[error(
+        "the database was not created by a dulse master: it contains the unexpected tables {}",
+        .0.join(", ")
+    )]
+    OtherTables(Vec<String>),
+    #[error("the header is missing")]
+    NoHeader,
     /// The file is no longer at its path.
     #[error("{}", describe_loss(.0))]
     Displaced(io::Error),
@@ -138,7 +149,7 @@ impl Database {
         create_dir(dir).map_err(|source| unwritable(dir, source))?;
         let path = dir.join(DATABASE_FILE);
         let file = open_file(&path).map_err(|source| unwritable(&path, source))?;
-        let backend = FileBackend::new(file).map_err(|error| refused(&path, error))?;
+        let backend = FileBackend::new(file).map_err(|error| refused(&path, error.into()))?;
         let pinned = PinnedPath::new(&path).map_err(|source| unwritable(&path, source))?;
         Ok(Self { pinned: Some(pinned), ..Self::open_on(backend, path)? })
     }
@@ -148,13 +159,21 @@ impl Database {
         file: impl StorageBackend,
         path: PathBuf,
     ) -> Result<Self, RaftStartError> {
+        if let Some(version) = newer_format(&file) {
+            let reason = format!("unsupported file format {version}: install a newer dulse");
+            return Err(RaftStartError::NotOurs { path, reason });
+        }
         let retries = Retries::default();
-        let redb = redb::Builder::new()
-            .set_cache_size(CACHE_BYTES)
-            .create_with_backend(RetryingFile::new(file, retries.clone()))
-            .map_err(|error| refused(&path, error))?;
-        let not_ours = |reason: String| RaftStartError::NotOurs { path: path.clone(), reason };
-        let node = match read_header(&redb).map_err(not_ours)? {
+        let (redb, header) = read_at_start(&path, || {
+            let redb = redb::Builder::new()
+                .set_cache_size(CACHE_BYTES)
+                .set_check_integrity_on_open(true)
+                .create_with_backend(RetryingFile::new(file, retries.clone()))
+                .map_err(redb::Error::from)?;
+            let header = read_header(&redb)?;
+            Ok((redb, header))
+        })?;
+        let node = match header {
             Some(header) => header.node,
             None => make_tables(&redb).map_err(|error| RaftStartError::Failed {
                 path: path.clone(),
@@ -174,15 +193,28 @@ impl Database {
 
     /// Reads the database's whole contents. Call this first after opening it.
     pub(in crate::raft) fn load(&mut self) -> Result<Contents, RaftStartError> {
-        let loaded = self.load_contents();
-        let contents = loaded.map_err(|error| RaftStartError::NotOurs {
-            path: self.path.clone(),
-            reason: error.to_string(),
-        })?;
+        let contents = read_at_start(&self.path, || self.load_contents())?;
         let snapshot = contents.snapshot.as_ref();
         let at = snapshot.and_then(|(meta, _)| meta.last_log_id.as_ref());
         self.snapshot = at.map(LogIdJson::from);
         Ok(contents)
+    }
+
+    /// Like [`Self::load`], but closes the database if that fails. redb commits when it closes, and
+    /// can then panic on the same invalid page.
+    pub(in crate::raft) fn load_or_close(mut self) -> Result<(Self, Contents), RaftStartError> {
+        let error = match self.load() {
+            Ok(contents) => return Ok((self, contents)),
+            Err(error) => error,
+        };
+        let closed = guarded(|| {
+            drop(self);
+            Ok(())
+        });
+        if let Err(error) = closed {
+            tracing::warn!("the Raft database was not closed cleanly: {error}");
+        }
+        Err(error)
     }
 
     fn load_contents(&self) -> Result<Contents, DatabaseError> {
@@ -260,39 +292,54 @@ impl Database {
     }
 }
 
-/// Converts redb's failure to open the file into a startup error.
-fn refused(path: &Path, error: redb::DatabaseError) -> RaftStartError {
+/// Runs `read`, and converts its failure into a startup error. A panic in redb means damage.
+fn read_at_start<T>(
+    path: &Path,
+    read: impl FnOnce() -> Result<T, DatabaseError>,
+) -> Result<T, RaftStartError> {
     let path = path.to_owned();
+    match guarded(|| Ok(read())) {
+        Ok(Ok(value)) => Ok(value),
+        Ok(Err(DatabaseError::Redb(error))) => Err(refused(&path, error)),
+        Ok(Err(error)) => Err(RaftStartError::NotOurs { path, reason: error.to_string() }),
+        Err(panic) => Err(RaftStartError::Damaged { path, reason: panic.to_string() }),
+    }
+}
+
+/// Converts redb's failure to read the file into a startup error. `EIO` is not damage here, because
+/// the whole disk may have failed.
+fn refused(path: &Path, error: redb::Error) -> RaftStartError {
+    use io::ErrorKind::{InvalidData, UnexpectedEof};
+    let path = path.to_owned();
+    let reason = error.to_string();
     match error {
-        redb::DatabaseError::DatabaseAlreadyOpen | redb::DatabaseError::LockProtocolMismatch => {
+        redb::Error::DatabaseAlreadyOpen | redb::Error::LockProtocolMismatch => {
             RaftStartError::InUse { path }
         }
-        redb::DatabaseError::Storage(redb::StorageError::Io(source))
-            if source.kind() != io::ErrorKind::InvalidData =>
-        {
+        redb::Error::Io(source) if !matches!(source.kind(), InvalidData | UnexpectedEof) => {
             RaftStartError::Unwritable { path, source }
         }
-        other => RaftStartError::NotOurs { path, reason: other.to_string() },
+        // No release has written a format that needs an upgrade, so its version number is corrupt.
+        redb::Error::Io(_) | redb::Error::Corrupted(_) | redb::Error::UpgradeRequired(_) => {
+            RaftStartError::Damaged { path, reason }
+        }
+        _ => RaftStartError::NotOurs { path, reason },
     }
 }
 
 /// Reads the header. `None` if the database has no tables, because its creation was interrupted.
-fn read_header(redb: &redb::Database) -> Result<Option<HeaderJson>, String> {
-    let read = redb.begin_read().map_err(|error| error.to_string())?;
-    let tables = read.list_tables().map_err(|error| error.to_string())?;
+fn read_header(redb: &redb::Database) -> Result<Option<HeaderJson>, DatabaseError> {
+    let read = redb.begin_read().map_err(redb::Error::from)?;
+    let tables = read.list_tables().map_err(redb::Error::from)?;
     let names: Vec<String> = tables.map(|table| table.name().to_owned()).collect();
     if names.is_empty() {
         return Ok(None);
     }
     if !names.iter().any(|name| name == META.name()) {
-        return Err(format!(
-            "the database was not created by a dulse master: it contains the unexpected tables {}",
-            names.join(", ")
-        ));
+        return Err(DatabaseError::OtherTables(names));
     }
-    let meta = read.open_table(META).map_err(|error| error.to_string())?;
-    let header = read_value::<HeaderJson>(&meta, HEADER).map_err(|error| error.to_string())?;
-    header.map(Some).ok_or_else(|| "the header is missing".to_owned())
+    let meta = read.open_table(META).map_err(redb::Error::from)?;
+    read_value::<HeaderJson>(&meta, HEADER)?.map(Some).ok_or(DatabaseError::NoHeader)
 }
 
 fn make_tables(redb: &redb::Database) -> Result<NodeId, DatabaseError> {

@@ -1,4 +1,4 @@
-//! Opens the file of the Raft database.
+//! Opens the file of the Raft database, and recognizes a newer file format.
 //!
 //! Invariants: once the file is open, the directory entries that lead to it are durable, and reads
 //! return what is on the disk.
@@ -13,6 +13,14 @@ use dulse_shared::{
     disk::{fsync_dir, parent},
     platform,
 };
+use redb::StorageBackend;
+
+/// The first bytes of every redb file.
+const MAGIC: &[u8] = b"redb\x1a\n\xa9\r\n";
+/// The offsets of the format version in the two commit slots of redb's header.
+const VERSION_OFFSETS: [usize; 2] = [64, 192];
+/// The version of redb's file format that this build reads.
+const FORMAT_VERSION: u8 = 3;
 
 /// Opens or creates the file. Its directory must exist.
 pub(super) fn open_file(path: &Path) -> io::Result<File> {
@@ -31,4 +39,14 @@ pub(super) fn open_file(path: &Path) -> io::Result<File> {
     file.sync_data()?;
     platform::evict(&file, 0, None)?;
     Ok(file)
+}
+
+/// The version of redb's file format in `file`, if it is a newer one. redb reports such a file as
+/// corrupt, but corruption does not write one number into both commit slots.
+pub(super) fn newer_format(file: &impl StorageBackend) -> Option<u8> {
+    let mut header = [0; VERSION_OFFSETS[1] + 1];
+    // redb reads these bytes again, and reports the error.
+    file.read(0, &mut header).ok()?;
+    let [first, second] = VERSION_OFFSETS.map(|offset| header[offset]);
+    (header.starts_with(MAGIC) && first == second && first > FORMAT_VERSION).then_some(first)
 }

@@ -181,7 +181,7 @@ async fn require_all_damaged(raft: &Raft) -> Result<(), Problem> {
     let purged = raft.status.log_bounds().purged;
     for (node, address) in raft.status.others() {
         let is_voter = membership.voter_ids().any(|voter| voter == node);
-        let message = match monitor::ask(raft, node, &address).await {
+        let message = match monitor::ask(&raft.peers.client, node, &address).await {
             Ok(report) if report.damage.is_some() => continue,
             // This master needs purged entries, so it cannot catch up without a healthy catalog.
             Ok(report)

@@ -1,5 +1,7 @@
-//! Masters whose history is not the cluster's: how they are detected, and how one continues alone.
+//! Masters whose history is damaged or is not the cluster's: how they are detected, and how one
+//! rejoins the others or continues alone.
 
+pub(super) mod damage;
 pub(super) mod divergence;
 pub(super) mod sole_voter;
 pub(super) mod stray;

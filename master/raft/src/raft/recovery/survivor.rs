@@ -20,7 +20,6 @@ use dulse_shared::{
 use openraft::EntryPayload;
 use tokio_util::sync::CancellationToken;
 
-use super::divergence;
 use crate::{
     catalog::{CATALOG_FILE, Scrub},
     cluster_state::{
@@ -28,7 +27,7 @@ use crate::{
         desired::ReplicatedState,
     },
     raft::{
-        bootstrap::open_catalog,
+        bootstrap::{open_catalog, open_database},
         error::RaftStartError,
         persistence::{
             database::{Change, Contents, DATABASE_FILE, Database},
@@ -76,9 +75,7 @@ impl Survivor {
         let dir = candidates
             .find(|dir| dir.join(DATABASE_FILE).exists())
             .ok_or_else(|| refuse("this is not a master's directory: it has no raft.redb"))?;
-        let mut database = Database::open(&dir)?;
-        divergence::require_no_marker(&dir)?;
-        let mut contents = database.load()?;
+        let (database, mut contents) = open_database(&dir)?;
         drop_uncommitted_volume_changes(&mut contents);
         let (membership, state) = replay(&contents);
         let no_member = || refuse("this master is not a member of a cluster: choose another");

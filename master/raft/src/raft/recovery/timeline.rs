@@ -38,7 +38,7 @@ impl Raft {
     }
 }
 
-fn cluster_of(master: &Introduction) -> Option<ClusterId> {
+pub(super) fn cluster_of(master: &Introduction) -> Option<ClusterId> {
     match master.state {
         MasterState::Member { cluster, .. } => cluster,
         MasterState::New => None,

@@ -40,8 +40,7 @@ impl UnusedCluster {
         if !dir.join(DATABASE_FILE).exists() {
             return None;
         }
-        let mut database = Database::open(dir).ok()?;
-        let contents = database.load().ok()?;
+        let (database, contents) = Database::open(dir).and_then(Database::load_or_close).ok()?;
         let (membership, state) = replay(&contents);
         let is_alone = membership.nodes().map(|(node, _)| *node).eq([database.node()]);
         if !is_alone || !is_untouched(&state) {

@@ -3,6 +3,7 @@
 
 mod admission;
 mod cluster;
+mod damage;
 mod discovery;
 mod golden;
 mod partitions;

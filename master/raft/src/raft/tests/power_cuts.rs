@@ -91,7 +91,7 @@ impl Life {
             match open(&self.file) {
                 Ok(database) => return database,
                 // Its first creation was interrupted: operators remove the file.
-                Err(RaftStartError::NotOurs { .. }) if self.node.is_none() => {
+                Err(RaftStartError::Damaged { .. }) if self.node.is_none() => {
                     self.file = SimulatedFile::new(self.random.random());
                 }
                 Err(error) => {
