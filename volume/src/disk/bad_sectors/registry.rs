@@ -53,6 +53,11 @@ impl BadSectors {
         self.found.load(Ordering::Relaxed)
     }
 
+    /// The number of found sectors that no read has shown to be repaired.
+    pub(crate) fn unrepaired(&self) -> u64 {
+        self.files.read().values().map(|sectors| sectors.len() as u64).sum()
+    }
+
     pub(super) fn has_any(&self) -> bool {
         self.has_any.load(Ordering::Acquire)
     }
