@@ -93,8 +93,10 @@ fn find_record(store: &Store, query: RecordQuery) -> Result<Records, Problem> {
     if let Ok(Some(record)) = own {
         return Ok(record);
     }
-    // This replica's copy may be corrupt too, although no read has found that.
-    if let Some(volume) = current.filter(|volume| examine(volume, key)) {
+    // This replica's copy may be corrupt too, although no read has found that. A former member
+    // checks too, because its drain waits until it reports that it has no intact copy.
+    let is_news = open.as_deref().is_some_and(|volume| examine(volume, key));
+    if is_news && let Some(volume) = current {
         volume.ask_to_mend(None);
     }
     let successor = next_key.zip(next_ts).map(|(key, ts)| Successor { key, ts });
