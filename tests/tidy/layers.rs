@@ -236,6 +236,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "json_request",
             "legacy_heartbeat",
             "heartbeat",
+            "corruption",
             "replicas",
             "staging",
             "disk_progress",

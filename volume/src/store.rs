@@ -19,8 +19,11 @@ pub(crate) mod staged_copies;
 pub(crate) mod stalls;
 mod stored_lineage;
 mod stubs;
+#[cfg(test)]
+pub(crate) mod test_store;
 mod unserved;
 mod witness;
+mod worn_disks;
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
@@ -51,6 +54,7 @@ pub(crate) use self::{
     stored_lineage::StoredLineage,
     stubs::{connect_stubs, shared_neighbours},
     witness::StoredCatalogPosition,
+    worn_disks::WornDisks,
 };
 use crate::{
     disk::{DataDir, DataDirError, ProbeSchedule, VolumeName},
@@ -104,6 +108,7 @@ struct Inner {
     probes: Mutex<ProbeSchedule<VolumeId>>,
     /// Lock it before `volumes`, and before any lock of a volume.
     report_table: Mutex<ReportTable>,
+    worn_disks: WornDisks,
 }
 
 /// Why a volume cannot be created, or its configuration cannot be accepted.
@@ -171,6 +176,7 @@ impl Store {
             changed: watch::Sender::new(()),
             joining: Mutex::default(),
             report_table: Mutex::default(),
+            worn_disks: WornDisks::default(),
         }));
         let found = scan::find_volumes(&store.0.dirs, &store.0.unserved)?;
         let threads = std::thread::available_parallelism().map_or(1, usize::from);

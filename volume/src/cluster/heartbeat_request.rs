@@ -16,7 +16,7 @@ use dulse_shared::{
     wire::{Code, FeatureLevel, Heartbeat},
 };
 
-use super::report_context::ReportContext;
+use super::{corruption::corrupt_replicas, report_context::ReportContext};
 use crate::{
     engine::marks::{commit_report, stale_in},
     store::{ReportTable, StoredCatalogPosition, disposal::set_aside},
@@ -38,7 +38,7 @@ pub(super) fn facts(context: &ReportContext, heartbeat: &Heartbeat) -> ServerFac
         commits: changed.filter_map(|volume| commit_report(&volume)).collect(),
         stale: stopped.filter_map(|volume| Some((volume.id(), stale_in(&volume)?))).collect(),
         set_aside: set_aside(store),
-        corrupt: Vec::new(),
+        corrupt: corrupt_replicas(store),
         timeline: store.level().timeline(),
         generation: tokens.generation,
         tokens: tokens.values,

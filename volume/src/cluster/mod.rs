@@ -13,6 +13,7 @@
 //! - `admin`: the routes of the cluster port.
 
 pub mod admin;
+mod corruption;
 mod deltas;
 mod disk_work;
 pub mod heartbeat;
@@ -28,3 +29,5 @@ pub(crate) mod tokens;
 mod upkeep;
 mod warnings;
 mod watch;
+#[cfg(test)]
+mod worn_disk_tests;

@@ -1,9 +1,12 @@
 //! Early warnings about a server's clock and disks. Heartbeats carry them, and the masters show
 //! them.
 
-use dulse_shared::wire::{FindingCode, Warning};
+use dulse_shared::{
+    plural::counted,
+    wire::{FindingCode, Warning},
+};
 
-use crate::store::Store;
+use crate::store::{Store, WornDisks};
 
 /// The clock difference from a master above which the server warns. It is well below the one minute
 /// at which the deletion of expired data stops.
@@ -39,5 +42,17 @@ pub(crate) fn warnings(store: &Store) -> Vec<Warning> {
             );
         }
     }
+    // These come last, because masters show only the first few warnings.
+    warnings.extend(worn_disks(store));
     warnings
+}
+
+fn worn_disks(store: &Store) -> impl Iterator<Item = Warning> {
+    store.data_dirs().iter().filter(|dir| dir.failure().is_none()).filter_map(|dir| {
+        let sectors = counted(WornDisks::of(store).sectors_of(dir)?, "bad sector");
+        let path = dir.path().display();
+        let sentence =
+            format!("the disk of {path} has had at least {sectors}, and may fail: replace it");
+        Some(FindingCode::DiskWorn.warning(sentence))
+    })
 }

@@ -10,6 +10,8 @@ mod scrub_schedule;
 mod server;
 mod vacuum_job;
 mod vacuum_schedule;
+mod wear;
+mod wear_watch;
 mod worker;
 
 pub use server::Maintenance;

@@ -2,13 +2,15 @@
 //!
 //! Without this file, a server that restarts weekly would never finish scrubbing its volumes. The
 //! results are not in the sidecars, whose writes sync the index and block clients. Nothing depends
-//! on this file, and its loss only causes an early scrub. Only the directory's worker writes it.
+//! on this file: its loss causes an early scrub, and resets the count of bad sectors. Only the
+//! directory's worker writes it.
 
 use std::{collections::BTreeMap, io, path::Path};
 
 use dulse_shared::{id::VolumeId, wire::ScrubFinding};
 use serde::{Deserialize, Serialize};
 
+use super::wear::Wear;
 use crate::{
     disk::{Disk, durable_replace, read_small_file},
     engine::scrub::{ScrubBook, ScrubFindings},
@@ -23,6 +25,9 @@ const MAX_KEPT: usize = 100;
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(super) struct ScrubFile {
     volumes: BTreeMap<VolumeId, ScrubRecord>,
+    /// The wear of the directory's disk. Stored from feature level 8.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) wear: Option<Wear>,
 }
 
 /// What is known of a volume's last scrub.
@@ -152,6 +157,17 @@ mod tests {
         assert_eq!((record.seen_at_secs, read.oldest_secs()), (50, Some(50)));
         disk.put(&dir.join(FILE), b"{".to_vec());
         assert_eq!(ScrubFile::read(&disk, dir), ScrubFile::default());
+    }
+
+    #[test]
+    fn wear_keeps_its_encoding_and_a_file_without_it_keeps_the_released_one() {
+        let stored = include_str!("../../../tests/fixtures/scrub-wear-1.json").trim_end();
+        let mut file: ScrubFile = serde_json::from_str(stored).unwrap();
+        assert_eq!(serde_json::to_string(&file).unwrap(), stored);
+        assert_eq!(file.wear.take().map(|wear| wear.sectors), Some(3));
+        let released = format!("{}}}", stored.split_once(",\"wear\"").unwrap().0);
+        assert_eq!(serde_json::to_string(&file).unwrap(), released);
+        assert_eq!(serde_json::from_str::<ScrubFile>(&released).unwrap(), file);
     }
 
     #[test]

@@ -12,6 +12,7 @@ use dulse_shared::{
 use super::{
     scrub_file::{ScrubFile, ScrubRecord},
     scrub_schedule::{Candidate, due},
+    wear::WearCounter,
     worker::{Job, Worker},
 };
 use crate::engine::{
@@ -24,6 +25,7 @@ impl Worker {
     /// again, because the volume's file may have been restored meanwhile.
     pub(super) fn restore(&self) {
         *self.file.lock() = ScrubFile::read(&**self.dir.files(), self.dir.path());
+        *self.wear.lock() = WearCounter::resume(self.file.lock().wear);
         for volume in self.volumes() {
             let Some(record) = self.file.lock().record(volume.id()).cloned() else { continue };
             let ScrubRecord { completed_at_secs, findings, more_findings, .. } = record;
@@ -107,7 +109,7 @@ impl Worker {
         volume.ask_to_mend(None);
     }
 
-    fn save(&self) {
+    pub(super) fn save(&self) {
         let file = self.file.lock().clone();
         if let Err(error) = file.write(&**self.dir.files(), self.dir.path()) {
             let dir = self.dir.path().display();

@@ -17,12 +17,15 @@ use super::{
     metrics::{ScrubMetrics, VacuumMetrics},
     scrub_file::ScrubFile,
     vacuum_job::Vacuums,
+    wear::WearCounter,
 };
 use crate::{config::Routine, disk::DataDir, engine::volume::Volume, store::Store};
 
 /// How often the worker checks for automatic work, unless space is short.
 const TICK: Duration = Duration::from_secs(30);
 const TICK_WHEN_SHORT: Duration = Duration::from_secs(2);
+/// The longest time for which a waiting worker does not look for new bad sectors.
+pub(super) const WEAR_TICK: Duration = TICK_WHEN_SHORT;
 
 /// The kind of a job, and its volume.
 pub(super) type Job = (JobKind, VolumeId);
@@ -40,6 +43,9 @@ pub(super) struct Worker {
     pub(super) vacuums: Mutex<Vacuums>,
     /// The earliest time at which another volume may be vacuumed for garbage below the threshold.
     pub(super) next_trickle_at: Mutex<BootTime>,
+    pub(super) wear: Mutex<WearCounter>,
+    /// When the volumes of a worn disk are next checked for bad sectors.
+    pub(super) next_watch_at: Mutex<BootTime>,
     state: Mutex<State>,
     wake: Condvar,
 }
@@ -72,6 +78,8 @@ impl Worker {
             vacuum_metrics,
             vacuums: Mutex::default(),
             next_trickle_at: Mutex::default(),
+            wear: Mutex::default(),
+            next_watch_at: Mutex::default(),
             state: Mutex::default(),
             wake: Condvar::new(),
         }
@@ -122,6 +130,7 @@ impl Worker {
         self.restore();
         let quiet_until = self.clock.boot().plus(self.routine.quiet_after_start);
         while !self.state.lock().is_stopping {
+            self.watch_wear();
             self.see();
             let is_quiet = self.clock.boot() < quiet_until;
             if let Some(job) = self.take_requested() {
@@ -134,6 +143,7 @@ impl Worker {
             }
             self.save_bad_needles();
         }
+        self.watch_wear();
     }
 
     /// The automatic job that is due. Vacuums go first because they free space. If space is short,
@@ -227,9 +237,17 @@ impl Worker {
 
     /// Sleeps for `length`, or until the server stops. Returns `false` if it is stopping.
     pub(super) fn pause(&self, length: Duration) -> bool {
-        let mut state = self.state.lock();
-        self.wake.wait_while_for(&mut state, |state| !state.is_stopping, length);
-        !state.is_stopping
+        let mut left = length;
+        loop {
+            self.watch_wear();
+            let part = left.min(WEAR_TICK);
+            left -= part;
+            let mut state = self.state.lock();
+            self.wake.wait_while_for(&mut state, |state| !state.is_stopping, part);
+            if state.is_stopping || left.is_zero() {
+                return !state.is_stopping;
+            }
+        }
     }
 
     /// Sleeps until there is something to do.
@@ -240,6 +258,7 @@ impl Worker {
             if !slept.timed_out() || self.headroom().is_short() {
                 return;
             }
+            self.watch_wear();
         }
     }
 }

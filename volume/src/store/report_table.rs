@@ -45,6 +45,7 @@ pub(crate) struct ReportTable {
     size_bytes: u64,
     log_digest: u64,
     troubled: BTreeSet<VolumeId>,
+    corrupt: BTreeSet<VolumeId>,
     /// The volumes that will expire unless they are written, by that time in seconds since 1970.
     expiring: BTreeSet<(u64, VolumeId)>,
     subscribers: Vec<Weak<ChangedReports>>,
@@ -94,6 +95,11 @@ impl ReportTable {
     /// include those that are stale or have displaced files.
     pub(crate) fn troubled_volumes(store: &Store) -> Vec<Arc<Volume>> {
         Self::of(store).troubled.iter().filter_map(|id| store.volume(*id)).collect()
+    }
+
+    /// The served volumes that have corrupt needles.
+    pub(crate) fn corrupt_volumes(store: &Store) -> Vec<Arc<Volume>> {
+        Self::of(store).corrupt.iter().filter_map(|id| store.volume(*id)).collect()
     }
 
     pub(crate) fn usage(store: &Store, dir: &DataDir) -> DirUsage {
@@ -186,6 +192,9 @@ impl ReportTable {
         if report.condition == Condition::NoRoom || !report.condition.takes_deletes() {
             self.troubled.insert(id);
         }
+        if report.has_bad_needles {
+            self.corrupt.insert(id);
+        }
     }
 
     fn subtract(&mut self, id: VolumeId, row: &Row) {
@@ -198,6 +207,7 @@ impl ReportTable {
         self.size_bytes -= report.size_bytes;
         self.log_digest = self.log_digest.wrapping_sub(hash_log_end(report));
         self.troubled.remove(&id);
+        self.corrupt.remove(&id);
     }
 }
 
