@@ -10,18 +10,22 @@ use dulse_protocol::{
 };
 use dulse_shared::{
     id::VolumeId,
-    wire::{Code, Problem},
+    wire::{Code, Problem, VolumeScrub},
 };
 use tokio::time::timeout;
 
-use super::{send::Replicator, transfer::download};
+use super::{
+    member_scrub::{MemberScrub, MemberScrubs},
+    send::Replicator,
+    transfer::download,
+};
 use crate::{
     engine::log::Snapshot,
     io::blocking::on_blocking_pool,
     replica::{Disposal, LogExtent},
     store::{
         Store,
-        disposal::{self, Expendable},
+        disposal::{self, Expendable, MemberState},
     },
 };
 
@@ -35,34 +39,70 @@ pub(crate) fn remove_surplus(replicator: &Replicator, orders: &Orders) {
     let with_tail =
         orders.surplus_replicas.iter().map(|it| (it.clone(), Expendable::UncommittedTail));
     let contained = orders.surplus_if_contained.iter().map(|it| (it.clone(), Expendable::Nothing));
-    let orders: Vec<_> = with_tail.chain(contained).collect();
-    if orders.is_empty() {
+    let Ok(mut scrubs) = replicator.removing.clone().try_lock_owned() else { return };
+    let is_foreign = |id| replicator.store.open_volume(id).is_some_and(|it| it.is_foreign());
+    let (foreign, orders): (Vec<_>, Vec<_>) =
+        with_tail.chain(contained).partition(|(order, _)| is_foreign(order.mark.volume));
+    for (order, _) in foreign {
+        let id = order.mark.volume;
+        if scrubs.get(&id).is_none_or(|scrub| scrub.order.member != order.member) {
+            scrubs.insert(id, MemberScrub::new(order));
+        }
+    }
+    scrubs.retain(|id, _| is_foreign(*id));
+    if orders.is_empty() && scrubs.is_empty() {
         return;
     }
-    let Ok(turn) = replicator.removing.clone().try_lock_owned() else { return };
     let tasks = &replicator.tasks;
     let replicator = replicator.clone();
     tasks.spawn_in_background(async move {
-        for (order, expendable) in
-            orders.into_iter().take_while(|_| !replicator.tasks.is_stopping())
-        {
+        let is_running = || !replicator.tasks.is_stopping();
+        for (order, expendable) in orders.into_iter().take_while(|_| is_running()) {
             let id = order.mark.volume;
-            if let Err(error) = remove_one(&replicator, order, expendable).await {
-                tracing::warn!(
-                    "cannot remove the surplus replica of volume {id}, will retry: {error}"
-                );
-            }
+            log_failure(id, remove_one(&replicator, order, expendable, None).await);
         }
-        drop(turn);
+        let ids: Vec<VolumeId> = scrubs.keys().copied().collect();
+        for id in ids.into_iter().take_while(|_| is_running()) {
+            log_failure(id, remove_foreign(&replicator, &mut scrubs, id).await);
+        }
     });
+}
+
+fn log_failure(id: VolumeId, result: io::Result<()>) {
+    if let Err(error) = result {
+        tracing::warn!("cannot remove the surplus replica of volume {id}, will retry: {error}");
+    }
+}
+
+/// Advances the scrub that a foreign replica awaits, and removes the replica if it has ended.
+async fn remove_foreign(
+    replicator: &Replicator,
+    scrubs: &mut MemberScrubs,
+    id: VolumeId,
+) -> io::Result<()> {
+    let Some(awaited) = scrubs.get_mut(&id) else { return Ok(()) };
+    match awaited.advance(&replicator.peers, &replicator.store.shared().clock).await {
+        Ok(None) => Ok(()),
+        Ok(scrub) => {
+            remove_one(replicator, awaited.order.clone(), Expendable::Nothing, scrub).await
+        }
+        Err(error) => {
+            if error.kind() == io::ErrorKind::NotFound {
+                scrubs.remove(&id);
+            }
+            Err(error)
+        }
+    }
 }
 
 async fn remove_one(
     replicator: &Replicator,
     order: SurplusReplica,
     expendable: Expendable,
+    scrub: Option<VolumeScrub>,
 ) -> io::Result<()> {
-    let member = member_log(replicator, &order.member, order.mark.volume).await?;
+    let log = member_log(replicator, &order.member, order.mark.volume).await?;
+    let member = MemberState { log, scrub };
     let store = replicator.store.clone();
     on_blocking_pool(move || disposal::remove_surplus(&store, &order, expendable, &member)).await
 }

@@ -19,6 +19,7 @@ mod disposal;
 mod exhausted;
 mod frame;
 mod intact_records;
+mod member_scrub;
 mod receive;
 mod repair;
 mod restore;

@@ -18,6 +18,7 @@ use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
 use super::{
     ahead::{Buffers, Receipts},
     frame,
+    member_scrub::MemberScrubs,
     repair::{Repairs, repair_needles},
     transfer::{InProgress, transfer_volume},
 };
@@ -54,8 +55,8 @@ pub struct Replicator {
     pub(crate) tasks: Tasks,
     pub(super) transferring: Arc<InProgress>,
     pub(super) repairing: Arc<Repairs>,
-    /// Held while surplus replicas are removed.
-    pub(super) removing: Arc<tokio::sync::Mutex<()>>,
+    /// The scrubs that foreign replicas await. Held while surplus replicas are removed.
+    pub(super) removing: Arc<tokio::sync::Mutex<MemberScrubs>>,
     /// The rate limit for repair traffic.
     pub(crate) rate: Arc<Pacer>,
     pub(super) buffers: Buffers,

@@ -6,12 +6,20 @@ use std::{io, sync::Arc};
 use dulse_protocol::replicas::{
     ChosenReplica, Differences, NamedReplica, SetAsideReplica, SurplusReplica,
 };
-use dulse_shared::{id::VolumeId, wire::Epoch};
+use dulse_shared::{
+    id::VolumeId,
+    wire::{Epoch, VolumeScrub},
+};
 
 use super::Store;
 use crate::{
     disk::{DataDir, SetAside, SetAsideEntry},
-    engine::{expiry::give_up, log::close, marks, volume::Volume},
+    engine::{
+        expiry::give_up,
+        log::{bad_record, close},
+        marks,
+        volume::Volume,
+    },
     replica::{Disposal, LogExtent},
 };
 
@@ -41,22 +49,29 @@ pub(crate) enum Expendable {
     UncommittedTail,
 }
 
-/// Removes a surplus replica, unless it has accepted a newer epoch. `member` is a current member's
-/// log, which decides whether the replica is trashed or set aside.
+/// What a current member has reported about its replica.
+pub(crate) struct MemberState {
+    pub(crate) log: LogExtent,
+    /// The result of a scrub that has just ended. Only a foreign replica needs it.
+    pub(crate) scrub: Option<VolumeScrub>,
+}
+
+/// Removes a surplus replica, unless it has accepted a newer epoch. The state of a current member
+/// decides whether the replica is trashed or set aside.
 pub(crate) fn remove_surplus(
     store: &Store,
     order: &SurplusReplica,
     expendable: Expendable,
-    member: &LogExtent,
+    MemberState { log: member, scrub }: &MemberState,
 ) -> io::Result<()> {
     let _changing = store.0.changing.lock(order.mark.volume);
     let Some(volume) = store.open_volume(order.mark.volume) else { return Ok(()) };
     marks::learn_mark(&volume, order.mark)?;
     let disposal = match marks::disposal(&volume, member)? {
-        // A foreign replica has lost its history along with its sidecar, so only the digests can be
-        // compared.
-        _ if volume.is_foreign() && volume.report().digest == order.digest => Disposal::Trash,
-        _ if volume.is_foreign() => Disposal::SetAside,
+        _ if volume.is_foreign() => match scrub {
+            Some(scrub) => foreign_disposal(&volume, order.digest, scrub),
+            None => return Ok(()),
+        },
         _ if marks::is_other_import(&volume, member, order.digest)? => Disposal::SetAside,
         disposal if expendable == Expendable::UncommittedTail => disposal,
         disposal if marks::is_duplicate(&volume, member, order.digest)? => disposal,
@@ -67,6 +82,20 @@ pub(crate) fn remove_surplus(
         tracing::info!("removed the replica of volume {}: it is no longer needed", volume.id());
     }
     Ok(())
+}
+
+/// Where a foreign replica goes. It has lost its history along with its sidecar, so only its digest
+/// can be compared with the member's. It is also kept if it may have an intact copy of a record
+/// that the member's `scrub` found corrupt.
+fn foreign_disposal(volume: &Volume, digest: u64, scrub: &VolumeScrub) -> Disposal {
+    let is_intact = |key| volume.locate(key).is_some() && bad_record(volume, key).is_none();
+    let may_be_needed = scrub.more_findings > 0
+        || scrub.findings.iter().any(|finding| finding.key.is_none_or(is_intact));
+    if volume.report().digest == digest && !may_be_needed {
+        Disposal::Trash
+    } else {
+        Disposal::SetAside
+    }
 }
 
 /// Sets a second copy of an adopted volume aside, with its differences and their `list`. Does nothing
@@ -202,5 +231,55 @@ pub(crate) fn take_out(store: &Store, id: VolumeId, disposal: Disposal) -> io::R
         dispose(store, &volume, disposal)
     } else {
         Err(io::ErrorKind::TimedOut.into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use dulse_shared::{
+        clock::Clock,
+        id::NeedleKey,
+        wire::{JobPhase, ScrubFinding, VolumeJob},
+    };
+
+    use super::*;
+    use crate::{
+        disk::simulated::SimulatedDisk,
+        store::test_store::{create_volume, middle_of, open},
+    };
+
+    #[test]
+    fn a_foreign_replica_is_trashed_only_if_it_has_nothing_that_the_member_lacks() {
+        let disk = SimulatedDisk::new(1);
+        let (store, _) = open(&disk, &Clock::manual(1));
+        let volume = create_volume(&store);
+        let (path, offset) = middle_of(2);
+        disk.fill_with_zeros(&path, offset..offset + 8);
+        let digest = volume.report().digest;
+        let disposal = |digest, corrupt_keys: &[u64], more_findings| {
+            let finding = |key: &u64| ScrubFinding {
+                offset: 8,
+                key: NeedleKey::new(*key),
+                fid: None,
+                reason: String::new(),
+            };
+            let job = VolumeJob {
+                volume: volume.id(),
+                collection: volume.collection().clone(),
+                phase: JobPhase::Idle,
+                done_bytes: 0,
+                total_bytes: 0,
+                completed: 1,
+            };
+            let findings = corrupt_keys.iter().map(finding).collect();
+            let scrub = VolumeScrub { job, completed_at_secs: 1, findings, more_findings };
+            foreign_disposal(&volume, digest, &scrub)
+        };
+        assert_eq!(disposal(digest, &[], 0), Disposal::Trash);
+        assert_eq!(disposal(digest, &[2], 0), Disposal::Trash);
+        assert_eq!(disposal(digest, &[2, 3], 0), Disposal::SetAside);
+        assert_eq!(disposal(digest, &[2], 1), Disposal::SetAside);
+        assert_eq!(disposal(digest, &[0], 0), Disposal::SetAside, "an aborted scrub has no key");
+        assert_eq!(disposal(digest ^ 1, &[], 0), Disposal::SetAside);
     }
 }
