@@ -308,7 +308,7 @@ impl<'a> Copier<'a> {
         };
         let message = format!(
             "{damage}; {kept}; list the corrupt needles with `dulse volume scrub --volume {id}`, \
-             then upload them again or delete them"
+             which repairs them from other replicas; `dulse status` names those that are lost"
         );
         Err(io::Error::new(io::ErrorKind::InvalidData, message))
     }

@@ -3,11 +3,11 @@
 //!
 //! A volume's status shows that something is wrong. These messages give the cause.
 
-use dulse_master_raft::finding::{Finding, Verdict};
+use dulse_master_raft::finding::{Finding, Verdict, shell_word};
 use dulse_protocol::{disk_progress::SLOW_SYNC, replicas::UnservedCause};
 use dulse_shared::{
     id::VolumeId,
-    wire::{Condition, FindingCode, UnservedVolume, VolumeConfig, bounded_sentence},
+    wire::{Condition, FindingCode, UnservedVolume, VolumeConfig, Warning, bounded_sentence},
 };
 
 use crate::topology::{Topology, VolumeServer};
@@ -34,17 +34,7 @@ pub(crate) fn findings(
     let mut findings = Vec::new();
     for server in topology.alive() {
         findings.extend(of_dirs(server));
-        findings.extend(server.warnings.iter().take(MAX_NAMED).map(|warning| {
-            let sentence = match FindingCode::parse(&warning.code) {
-                // A working disk's server reports this on behalf of another disk, which the message
-                // names.
-                Some(FindingCode::DiskFailed) => bounded_sentence(&warning.sentence),
-                _ => format!("on {}, {}", server.url, bounded_sentence(&warning.sentence)),
-            };
-            let is_slow =
-                warning.code == FindingCode::DiskStalled.as_str() && server.hung_disks() == 0;
-            Finding { in_progress: is_slow, ..Finding::reported(&warning.code, sentence) }
-        }));
+        findings.extend(server.warnings.iter().take(MAX_NAMED).map(|it| of_warning(server, it)));
         findings.extend(of_slow_disks(server));
         findings.extend(of_troubled_volumes(server));
         findings.extend(of_unserved_volumes(server, &need));
@@ -61,6 +51,23 @@ pub(crate) fn reason_of(config: &VolumeConfig, topology: &Topology) -> Option<St
         let reason = reported.or_else(|| server.unserved_reason(config.id))?;
         Some(format!("{} reports: {reason}", server.url))
     })
+}
+
+fn of_warning(server: &VolumeServer, warning: &Warning) -> Finding {
+    let reported = bounded_sentence(&warning.sentence);
+    let sentence = format!("on {}, {reported}", server.url);
+    match FindingCode::parse(&warning.code) {
+        // A working disk's server reports this on behalf of another disk, which the message names.
+        Some(code @ FindingCode::DiskFailed) => Finding::new(code, reported),
+        Some(code @ FindingCode::DiskStalled) => {
+            Finding { in_progress: server.hung_disks() == 0, ..Finding::new(code, sentence) }
+        }
+        Some(code @ FindingCode::DiskWorn) => {
+            let drain = format!("dulse cluster drain {}", shell_word(&server.url));
+            Finding::new(code, format!("{sentence}, after `{drain}`")).with_commands([drain])
+        }
+        _ => Finding { in_progress: false, ..Finding::reported(&warning.code, sentence) },
+    }
 }
 
 fn of_dirs(server: &VolumeServer) -> impl Iterator<Item = Finding> {

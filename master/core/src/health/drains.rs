@@ -17,8 +17,11 @@ use crate::{
     cluster::boards::CodingSurvey,
     coding::{ClusterView, drain_obstacle},
     placement::TargetFinder,
-    topology::{Topology, VolumeServer},
+    topology::{Topology, VolumeServer, failed_copies::failed_copy},
 };
+
+const ADD_CAPACITY: &str = "add a volume server or delete files";
+const READ_LOGS: &str = "see the cause in those servers' logs";
 
 /// How far the drain of a server has come.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -84,19 +87,22 @@ pub(super) fn examine(
         let blocked = held.iter().filter(|config| config.state == VolumeState::Writable);
         let blocked = blocked.filter_map(|config| {
             let obstacle = if config.has_shard_on(server.id) {
-                drain_obstacle(cluster_view, survey, config, server.id)
+                (drain_obstacle(cluster_view, survey, config, server.id)?, ADD_CAPACITY)
+            } else if !needs_target(cluster_view, config) || finder.has_target(config) {
+                return None;
+            } else if let Some(failure) = failed_copy(topology, config) {
+                (failure, READ_LOGS)
             } else {
-                (needs_target(cluster_view, config) && !finder.has_target(config))
-                    .then(|| "no other server can take a replica".to_owned())
+                ("no other server can take a replica".to_owned(), ADD_CAPACITY)
             };
-            Some((config.id, obstacle?))
+            Some((config.id, obstacle))
         });
-        let (ids, obstacles): (Vec<VolumeId>, Vec<String>) = blocked.unzip();
+        let (ids, obstacles): (Vec<VolumeId>, Vec<(String, &str)>) = blocked.unzip();
         all_blocked.extend(&ids);
         let url = &server.url;
-        if let Some(obstacle) = obstacles.first() {
+        if let Some((obstacle, remedy)) = obstacles.first() {
             let sentence = format!(
-                "the drain of {url} is blocked for {} ({obstacle}): add a volume server or delete files, or cancel \
+                "the drain of {url} is blocked for {} ({obstacle}): {remedy}, or cancel \
                  it with `dulse cluster drain --cancel {url}`",
                 named(ids)
             );

@@ -5,7 +5,7 @@
 //! names a cause and a remedy.
 //!
 //! - `masters`, `servers`, `outages`, `disks`, `s3_status`, `volumes`, `uploads`, `progress`,
-//!   `machines`, `tolerance`, `processes`, `replicas`, `racks`, `backups`: the checks.
+//!   `machines`, `tolerance`, `processes`, `replicas`, `racks`, `backups`, `corruption`: the checks.
 //! - `drains`, `moves`: the checks of planned work, and the words that pages show for it.
 //! - `starting`: holds back the findings that are premature on a master that has just started.
 //! - `report`: their findings. `assessment`: runs them all. `assessor`: how any master obtains the
@@ -21,6 +21,7 @@ mod assessment;
 mod assessor;
 pub mod backups;
 mod copies;
+mod corruption;
 pub(crate) mod disks;
 pub mod drains;
 mod event_targets;
@@ -50,6 +51,8 @@ mod tests;
 mod tolerance;
 mod uploads;
 mod volumes;
+#[cfg(test)]
+mod worn_disk_tests;
 
 pub(crate) use assessment::Assessment;
 #[cfg(test)]

@@ -15,14 +15,14 @@ use dulse_shared::{
     wire::{CodingStatus, Condition, FeatureLevel, FindingCode, VolumeConfig, VolumeState},
 };
 
-use super::{Report, finding_code, moves::is_moving};
+use super::{Report, corruption, finding_code, moves::is_moving};
 use crate::{
     cluster::Cluster,
     coding::ClusterView,
     control::replication::is_being_created,
     placement::TargetFinder,
     plan::new_volumes::listed,
-    topology::has_healthy_replica,
+    topology::{failed_copies::failed_copy, has_healthy_replica},
     volume_layout::{Layouts, PlacedVolume, RepairProgressTotals, VolumeStatus},
 };
 
@@ -66,6 +66,8 @@ enum VolumeProblem {
     UnderReplicated {
         has_target: bool,
     },
+    /// A replica is missing, and copying it has failed on every server that could take it.
+    CopyFailed,
     /// All replicas are present, but the volume is read-only for a step of a move.
     Moving {
         is_overdue: bool,
@@ -75,8 +77,9 @@ enum VolumeProblem {
         is_overdue: bool,
     },
     OldFormat,
-    /// The volume's files have a problem, such as corruption or diverged replicas.
+    /// The volume's files have a problem, such as diverged replicas.
     Reported(VolumeStatus),
+    Corrupt,
 }
 
 /// Adds the findings about volumes, and counts the unavailable and under-replicated ones.
@@ -121,7 +124,9 @@ pub(super) fn examine(
                 counts.unavailable += 1
             }
             _ if lacks_shards() => counts.unavailable += 1,
-            Some(VolumeProblem::UnderReplicated { .. }) => counts.under_replicated += 1,
+            Some(VolumeProblem::UnderReplicated { .. } | VolumeProblem::CopyFailed) => {
+                counts.under_replicated += 1
+            }
             _ => {}
         }
         counts.with_one_replica += usize::from(config.placement.copies() == 1);
@@ -164,6 +169,9 @@ fn availability(
     let is_copied = matches!(config.state, VolumeState::Repairing { .. });
     if config.log_copies() > 1 && sound.count() < config.log_copies() {
         let has_target = is_copied || finder.has_target(config);
+        if !has_target && failed_copy(topology, config).is_some() {
+            return Some(VolumeProblem::CopyFailed);
+        }
         return Some(VolumeProblem::UnderReplicated { has_target });
     }
     let is_waiting = topology.reports_of(config).any(|(_, report)| {
@@ -198,11 +206,8 @@ fn condition(
         VolumeStatus::OnServer(Condition::OldFormat) => Some(VolumeProblem::OldFormat),
         _ => {
             let mut reports = cluster_view.topology.reports_of(config);
-            let is_corrupt = reports.any(|(_, report)| {
-                report.has_bad_needles || report.condition == Condition::Corrupt
-            });
-            is_corrupt
-                .then_some(VolumeProblem::Reported(VolumeStatus::OnServer(Condition::Corrupt)))
+            let is_corrupt = reports.any(|(_, report)| corruption::is_corrupt(report));
+            is_corrupt.then_some(VolumeProblem::Corrupt)
         }
     }
 }
@@ -236,11 +241,11 @@ fn describe(
                 .to_owned(),
         ),
         VolumeProblem::UnderReplicated { has_target } => {
-            let remedy = if has_target { format!("the missing replicas are restored automatically{}", progress(repairs)) } else { "no other server can take a replica, so restart the missing server, delete files \
-                          of other volumes, or add a volume server"
-                    .to_owned() };
-            (FindingCode::VolumeUnderReplicated, format!("under-replicated and read-only, also for deletes: {remedy}"))
+            let automatic = format!("the missing replicas are restored automatically{}", progress(repairs));
+            under_replicated(if has_target { &automatic } else { ADD_CAPACITY })
         }
+        VolumeProblem::CopyFailed => under_replicated(&first_failed_copy(cluster_view, &ids)),
+        VolumeProblem::Corrupt => return report.extend(corruption::findings(cluster_view, &ids)),
         VolumeProblem::Moving { is_overdue } => {
             let fact = format!("read-only while a replica is moved{}", progress(repairs));
             let is_staged = cluster_view.state.feature_level >= FeatureLevel::STAGED_MOVES;
@@ -272,9 +277,21 @@ fn describe(
     report.add(Finding { in_progress, ..finding });
 }
 
+const ADD_CAPACITY: &str = "no other server can take a replica, so restart the missing server, \
+                            delete files of other volumes, or add a volume server";
 const READ_LOGS: &str = "check the volume servers' logs";
 const FINALIZE: &str =
     "after `dulse cluster finalize-upgrade`, volumes take writes while they move";
+
+fn under_replicated(remedy: &str) -> (FindingCode, String) {
+    let predicate = format!("under-replicated and read-only, also for deletes: {remedy}");
+    (FindingCode::VolumeUnderReplicated, predicate)
+}
+
+fn first_failed_copy(ClusterView { state, topology }: ClusterView<'_>, ids: &[VolumeId]) -> String {
+    let failure = ids.iter().find_map(|id| failed_copy(topology, state.volume(*id)?));
+    format!("{}, so {READ_LOGS}", failure.unwrap_or_default())
+}
 
 fn with_remedy_if(is_overdue: bool, fact: &str, remedy: &str) -> String {
     if is_overdue {

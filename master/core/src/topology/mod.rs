@@ -12,6 +12,8 @@ pub mod addresses;
 mod change;
 pub(crate) mod contradiction;
 mod copies;
+pub mod corruption;
+pub mod failed_copies;
 pub mod replicas;
 mod server;
 mod servers;

@@ -10,7 +10,7 @@ use std::{
 };
 
 use dulse_master_raft::cluster_state::roster::{RosterEntry, TokenClaim};
-use dulse_protocol::{heartbeat::DiskState, replicas::SetAsideReplica};
+use dulse_protocol::{corruption::CorruptReplica, heartbeat::DiskState, replicas::SetAsideReplica};
 use dulse_shared::{
     capacity::Work,
     clock::BootTime,
@@ -102,6 +102,8 @@ pub struct VolumeServer {
     /// was found.
     pub(super) stale: BTreeMap<VolumeId, Epoch>,
     pub set_aside: Vec<SetAsideReplica>,
+    /// The corrupt needles of the server's replicas. Earlier releases do not report them.
+    pub(crate) corrupt: BTreeMap<VolumeId, CorruptReplica>,
     /// Volume files that belong to no cluster.
     pub foreign: Vec<ForeignVolume>,
     /// The volumes whose files the server has but cannot serve.
@@ -159,6 +161,7 @@ impl VolumeServer {
             volumes: BTreeMap::new(),
             stale: BTreeMap::new(),
             set_aside: Vec::new(),
+            corrupt: BTreeMap::new(),
             foreign: Vec::new(),
             unserved: Vec::new(),
             warnings: Vec::new(),

@@ -222,14 +222,11 @@ impl Topology {
         change
     }
 
-    /// Records which of a server's replicas are stale or set aside.
-    pub(crate) fn note_replicas(
-        &mut self,
-        server: ServerId,
-        facts: &ServerFacts,
-    ) -> TopologyChange {
+    /// Records which of a server's replicas are stale, corrupt or set aside.
+    pub fn note_replicas(&mut self, server: ServerId, facts: &ServerFacts) -> TopologyChange {
         let Some(server) = self.servers.get_mut(&server) else { return TopologyChange::None };
         server.set_aside.clone_from(&facts.set_aside);
+        server.corrupt = facts.corrupt.iter().map(|it| (it.volume, it.clone())).collect();
         let before = std::mem::replace(&mut server.stale, facts.stale.iter().copied().collect());
         if before == server.stale { TopologyChange::None } else { TopologyChange::Layout }
     }

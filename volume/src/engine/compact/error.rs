@@ -34,8 +34,9 @@ pub enum CompactionError {
     Stopped,
     /// A needle's record is corrupt or unreadable.
     #[error(
-        "cannot copy needle {key} at offset {offset}: {reason}; find its fid with `dulse volume \
-         scrub`, upload it again or delete it, then retry the vacuum"
+        "cannot copy needle {key} at offset {offset}: {reason}; retry the vacuum once another \
+         replica has repaired it; if `dulse status` says that it has no intact copy, find its fid \
+         with `dulse volume scrub`, and upload it again or delete it"
     )]
     Damaged { key: NeedleKey, offset: u64, reason: String },
     /// Expired needles could not be deleted.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use dulse_master_core::{
     placement::{ServerCapacity, TargetFinder, capacities, place_replica},
-    topology::{Topology, VolumeServer, has_healthy_replica},
+    topology::{Topology, VolumeServer, failed_copies::failed_copy, has_healthy_replica},
 };
 use dulse_master_raft::{cluster_state::ClusterState, finding::named};
 use dulse_shared::{
@@ -63,6 +63,9 @@ fn needs_target(state: &ClusterState, topology: &Topology, config: &VolumeConfig
 /// Explains why no server can take a replica of the volume, by relaxing one placement constraint
 /// after another.
 fn why_no_target(state: &ClusterState, topology: &Topology, config: &VolumeConfig) -> String {
+    if let Some(failure) = failed_copy(topology, config) {
+        return format!("{failure}: see the cause in those servers' logs");
+    }
     let mut targets = capacities(topology, state, &config.disk).unwrap_or_default();
     targets.retain(|capacity| config.holders().all(|holder| holder.server != capacity.server));
     if targets.is_empty() {
