@@ -5,6 +5,7 @@ use dulse_client_core::{
     error::ClientError,
     files::client::Client,
 };
+use dulse_protocol::corruption::fid_without_cookie;
 use dulse_shared::{
     id::VolumeId,
     plural::counted,
@@ -58,7 +59,9 @@ fn line(
     let ScrubFinding { offset, key, fid, reason } = finding;
     let what = match (fid, key) {
         (Some(fid), _) => format!("needle {fid} cannot be read"),
-        (None, Some(key)) => format!("the needle with key {key} cannot be read"),
+        (None, Some(key)) => {
+            format!("needle {} cannot be read", fid_without_cookie(scrub.job.volume, *key))
+        }
         // No record starts at offset 0, so this finding is about a shard or a stub.
         (None, None) if *offset == 0 => return format!("volume {}: {reason}", scrub.job.volume),
         (None, None) => "corruption in garbage, no live needle is affected".to_owned(),
@@ -114,7 +117,7 @@ mod tests {
             lines,
             [
                 "volume 3 on a:8080, offset 8: needle 3,01637037d6 cannot be read: why",
-                "volume 3 on a:8080, offset 8: the needle with key 1 cannot be read: why",
+                "volume 3 on a:8080, offset 8: needle 3,01???????? cannot be read: why",
                 "volume 3 on a:8080, offset 8: corruption in garbage, no live needle is affected: why",
                 "volume 3 on a:8080: 4 more",
                 "1 volume, 2KB read: 7 corrupt records",

@@ -98,9 +98,11 @@ impl Site {
         assert_eq!(answer.status, 200, "{}", answer.text());
     }
 
-    fn command(&self, args: &[&str]) {
+    /// Runs a command that must succeed, and returns its output.
+    fn command(&self, args: &[&str]) -> String {
         let output = run(dulse().args(args).env("DULSE_MASTER", self.master().master_address()));
         assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap()
     }
 
     /// Moves the primary's replica to the server that has none, and waits until the old one is gone.
@@ -336,6 +338,27 @@ fn scenario_a_copy_that_fails_blocks_the_drain_and_leaves_the_volume_open() {
     await_finding(site.master(), "DRAIN_BLOCKED");
     site.delete(0, 1);
     assert_eq!(site.epoch(), epoch);
+}
+
+#[test]
+#[ignore = "scenario"]
+fn scenario_a_drain_ends_and_names_a_file_that_has_no_intact_copy() {
+    for replication in ["000", "001"] {
+        let site = Site::new(replication, "100MB", 3, 1);
+        let holders = site.holders();
+        for holder in &holders {
+            crate::scrubs::damage(&site.servers[*holder], &body(1, FILE_BYTES));
+        }
+        let drained = site.address(holders[0]);
+        let output = site.command(&["cluster", "drain", &drained]);
+        let name = format!("{}????????", &site.fids[1][..site.fids[1].len() - 8]);
+        assert!(output.contains("Keep its disk") && output.contains(&name), "{output}");
+        eventually("the status names the file", LIMIT, || {
+            let health = get(&format!("{}/cluster/health", site.master().master_url())).text();
+            (health.contains(&name) && health.contains("ddrescue")).then_some(())
+        });
+        assert!(site.servers[holders[0]].dir().join("1.dat").exists());
+    }
 }
 
 #[test]

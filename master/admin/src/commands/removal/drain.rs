@@ -8,7 +8,14 @@ use dulse_master_core::{
     coding::needs_narrower_code,
     health::drains::left_behind,
     placement::{has_left, is_forgotten},
-    topology::{Topology, addresses::find_servers, replicas::has_current_replica},
+    topology::{
+        Topology,
+        addresses::find_servers,
+        corruption::{
+            corrupt_on_all_members, has_unlisted_needles, may_repair_members, named_files,
+        },
+        replicas::has_current_replica,
+    },
 };
 use dulse_master_raft::{
     cluster_state::{ClusterState, Command},
@@ -105,7 +112,13 @@ async fn report(
         (state.configs().filter(is_there).count(), obstacles)
     });
     if left == 0 {
-        return conclude(cluster, peers, servers, address).await;
+        let mut result = conclude(cluster, peers, servers, address).await?;
+        let warning =
+            cluster.read(|state, topology| corrupt_files_warning(state, topology, servers));
+        if let Some(warning) = warning {
+            result.done += &format!(". {warning}");
+        }
+        return Ok(result);
     }
     let mut summary = format!("draining {address}: {} remaining", counted(left, "volume"));
     for obstacle in obstacles {
@@ -215,13 +228,37 @@ fn may_have_last_intact_records(
     config: &VolumeConfig,
     server: ServerId,
 ) -> bool {
-    let Some((_, own)) = topology.live_report(server, config.id) else { return false };
+    let Some((former, own)) = topology.live_report(server, config.id) else { return false };
     let is_origin = own.has_bad_needles && config.placement.copies() == 1;
     let opened = config.last_writable.as_ref().map(|last| last.epoch).unwrap_or_default();
     let mut members = topology.reports_of(config).map(|(_, report)| report);
     !config.has_member(server)
-        && !is_origin
-        && members.any(|member| member.has_bad_needles || member.epoch < opened)
+        && (members.any(|member| member.epoch < opened)
+            || (!is_origin && may_repair_members(topology, config, former)))
+}
+
+/// Names the files that the drain has copied although they are corrupt, if there are any.
+fn corrupt_files_warning(
+    state: &ClusterState,
+    topology: &Topology,
+    servers: &[ServerId],
+) -> Option<String> {
+    let mut files = Vec::new();
+    let mut may_be_more = false;
+    for config in state.configs() {
+        if servers.iter().any(|server| topology.live_report(*server, config.id).is_some()) {
+            let keys = corrupt_on_all_members(topology, config);
+            may_be_more |= !keys.is_empty() && has_unlisted_needles(topology, config);
+            files.extend(keys.into_iter().map(|key| (config.id, key)));
+        }
+    }
+    (!files.is_empty()).then(|| {
+        format!(
+            "Keep its disk: these files were copied although they are corrupt, with zeros for bad \
+             sectors, and ddrescue may still read them: {}. `dulse volume scrub` lists them all",
+            named_files(&files, may_be_more)
+        )
+    })
 }
 
 /// Fails if the server has out-of-service files that await an operator's decision, because a drain
@@ -304,4 +341,68 @@ fn is_narrowing(cluster: &Cluster, servers: &[ServerId]) -> bool {
             coded.any(|config| needs_narrower_code(state, topology, config, server))
         })
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use dulse_master_core::testing::{heartbeat, plain_layout, report_of, server, volume};
+    use dulse_protocol::{corruption::CorruptReplica, heartbeat::ServerFacts};
+    use dulse_shared::{
+        clock::BootTime,
+        id::NeedleKey,
+        wire::{Incarnation, VolumeReport},
+    };
+
+    use super::*;
+
+    /// Volume 1 has left server 1 for the next servers. `corrupt` has each server's corrupt keys.
+    /// Returns whether the drain waits, and its warning.
+    fn outcome(corrupt: &[&[u64]]) -> (bool, Option<String>) {
+        let mut state = ClusterState::default();
+        let layout = plain_layout();
+        let members = (2..=corrupt.len() as u128).map(|n| (server(n), Incarnation(1)));
+        state.apply(&Command::CreateVolumes {
+            collection: layout.collection,
+            placement: format!("00{}", corrupt.len() - 2).parse().unwrap(),
+            ttl: layout.ttl,
+            disk: layout.disk,
+            members: vec![members.collect()],
+        });
+        let config = state.volume(volume(1)).unwrap();
+        let mut topology = Topology::default();
+        for (n, keys) in (1..).zip(corrupt) {
+            let report = VolumeReport { has_bad_needles: !keys.is_empty(), ..report_of(config) };
+            topology.receive(heartbeat(n, vec![report]), BootTime::default()).unwrap();
+            let keys: Vec<_> = keys.iter().filter_map(|key| NeedleKey::new(*key)).collect();
+            let count = keys.len();
+            let replica = CorruptReplica { volume: volume(1), dir: "/data".into(), count, keys };
+            let corrupt = if count > 0 { vec![replica] } else { Vec::new() };
+            topology.note_replicas(server(n), &ServerFacts { corrupt, ..ServerFacts::default() });
+        }
+        (
+            depends_on(&state, &topology, config, server(1)),
+            corrupt_files_warning(&state, &topology, &[server(1)]),
+        )
+    }
+
+    #[test]
+    fn a_drain_ends_and_names_the_files_that_have_no_intact_copy() {
+        let lost: &[u64] = &[1, 0x1a2];
+        for corrupt in [&[lost, lost][..], &[lost, lost, lost], &[lost, lost, &[1, 2, 0x1a2]]] {
+            let (waits, warning) = outcome(corrupt);
+            assert!(!waits, "{corrupt:?}");
+            let warning = warning.unwrap();
+            assert!(warning.starts_with("Keep its disk"), "{warning}");
+            assert!(warning.contains(": 1,01????????, 1,01a2????????. "), "{warning}");
+        }
+    }
+
+    #[test]
+    fn a_drain_waits_only_for_files_that_the_drained_server_may_have_intact() {
+        assert!(outcome(&[&[], &[1], &[]]).0);
+        assert!(outcome(&[&[2], &[1], &[]]).0);
+        assert!(outcome(&[&[1], &[1, 2], &[1, 2]]).0);
+        assert_eq!(outcome(&[&[1], &[1], &[]]), (false, None));
+        assert_eq!(outcome(&[&[1], &[], &[]]), (false, None));
+    }
 }
