@@ -114,7 +114,7 @@ fn remedy(error: &io::Error) -> &'static str {
 #[derive(Debug)]
 pub struct DataDir {
     files: Arc<dyn Disk>,
-    bad_sectors: Arc<BadSectors>,
+    pub(crate) bad_sectors: Arc<BadSectors>,
     path: PathBuf,
     disk: DiskType,
     /// The contents of the identity file. Heartbeats read them, so this lock is never held during
@@ -207,10 +207,6 @@ impl DataDir {
     /// The file system that the directory is on.
     pub fn files(&self) -> &Arc<dyn Disk> {
         &self.files
-    }
-
-    pub(crate) fn bad_sectors(&self) -> &BadSectors {
-        &self.bad_sectors
     }
 
     pub fn trash(&self) -> Trash {

@@ -108,6 +108,17 @@ impl Published {
         self.map.len()
     }
 
+    /// The volume's local `.dat` file. For a stub, that is the underlying file without the
+    /// erasure-coded needles.
+    pub(crate) fn stored_file(&self) -> Arc<dyn VolumeFile> {
+        self.dat.stub().map_or(&self.dat, |stub| stub.stored_file()).clone()
+    }
+
+    /// Whether the local file has a known bad sector.
+    pub(crate) fn has_bad_sectors(&self) -> bool {
+        !self.stored_file().bad_sectors().is_empty()
+    }
+
     /// The highest key below `bound`; 0 if there is none.
     pub fn max_key_below(&self, bound: u64) -> u64 {
         self.map.max_key_below(bound)

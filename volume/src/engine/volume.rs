@@ -35,7 +35,6 @@ use super::{
     scrub::ScrubBook,
     tracked::Tracked,
     verified::VerifiedLately,
-    wear::needs_repair,
 };
 use crate::{
     config::check_volume_size_limit,
@@ -334,6 +333,11 @@ impl Volume {
         let limit = if self.dir.liveness().hangs() { Duration::ZERO } else { LOG_LOCK_TIMEOUT };
         self.log.try_lock_for(limit).ok_or_else(|| io::ErrorKind::TimedOut.into())
     }
+}
+
+/// Whether the volume has known corrupt needles or bad sectors.
+pub(crate) fn needs_repair(volume: &Volume) -> bool {
+    volume.scrubbed.has_bad_needles() || volume.published().has_bad_sectors()
 }
 
 /// Builds the report from `surroundings` and from fields that make the volume dirty when they

@@ -7,13 +7,13 @@ use super::{
     wear::Observation,
     worker::{WEAR_TICK, Worker},
 };
-use crate::{engine::wear::has_bad_sectors, store::WornDisks};
+use crate::store::WornDisks;
 
 impl Worker {
     /// Acts on the disk's bad sectors. Every pause calls it, so it costs a healthy disk almost
     /// nothing.
     pub(super) fn watch_wear(&self) {
-        let sectors = self.dir.bad_sectors();
+        let sectors = &self.dir.bad_sectors;
         let found = sectors.found();
         let has_discovery = self.wear.lock().is_behind(found);
         let is_due =
@@ -23,7 +23,7 @@ impl Worker {
         }
         *self.next_watch_at.lock() = self.clock.boot().plus(WEAR_TICK);
         let mut affected = self.volumes();
-        affected.retain(|volume| has_bad_sectors(volume));
+        affected.retain(|volume| volume.published().has_bad_sectors());
         if has_discovery {
             affected.iter().for_each(|volume| volume.ask_to_mend(None));
         }

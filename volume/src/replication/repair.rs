@@ -12,8 +12,8 @@ use crate::{
         log::{bad_record, repair_record},
         salvage::successor_of,
         scrub::scrub_neighbours,
-        volume::Volume,
-        wear::{has_bad_sectors, needs_repair, repair_sectors, repair_unwritable_index},
+        volume::{Volume, needs_repair},
+        wear::{repair_sectors, repair_unwritable_index},
     },
     io::blocking::on_blocking_pool,
 };
@@ -118,7 +118,7 @@ async fn repair_once(replicator: &Replicator, volume: &Arc<Volume>) -> io::Resul
     }
     let here = volume.clone();
     let finished = on_blocking_pool(move || {
-        let had_bad_sectors = has_bad_sectors(&here);
+        let had_bad_sectors = here.published().has_bad_sectors();
         let repaired = repair_sectors(&here);
         if had_bad_sectors {
             here.scrub_needles(&here.scrubbed().bad_keys(), &|_| true);

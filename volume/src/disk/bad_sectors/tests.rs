@@ -1,3 +1,5 @@
+//! Reads and writes of a file with bad sectors, on the simulated disk.
+
 use std::{io::IoSlice, path::Path, sync::Arc};
 
 use super::*;

@@ -18,7 +18,7 @@ use crate::{
         DirtyFlag,
         presence::{self, RESTORE_DELAY, RESTORE_RETRY},
     },
-    engine::{log::Log, tracked::Tracked, volume::Volume, wear::stored_file},
+    engine::{log::Log, tracked::Tracked, volume::Volume},
 };
 
 /// How often a volume that is being written checks that its files are still in place.
@@ -101,7 +101,8 @@ pub(crate) fn probe_unless_busy(volume: &Volume) -> bool {
 pub(super) fn is_dat_displaced(volume: &Volume) -> bool {
     let disk = &**volume.dir.files();
     let path = volume.name.dat(volume.dir.path());
-    presence::is_displaced(disk, &path, &*stored_file(volume))
+    let stored = volume.published().stored_file();
+    presence::is_displaced(disk, &path, &*stored)
 }
 
 /// Whether the volume has expired or was deleted, so that its files no longer matter.

@@ -14,7 +14,7 @@ use crate::{
     engine::{
         log::Log,
         volume::Volume,
-        wear::{RebuiltIndex, rebuild_index, stored_file},
+        wear::{RebuiltIndex, rebuild_index},
     },
     format::vif,
 };
@@ -113,7 +113,7 @@ fn claim(volume: &Volume, bytes: u64) -> io::Result<Claim> {
 }
 
 fn copy_dat(volume: &Volume) -> io::Result<Arc<dyn VolumeFile>> {
-    let old = stored_file(volume);
+    let old = volume.published().stored_file();
     let path = volume.name.compacted_dat(volume.dir.path());
     let claim = claim(volume, old.len()?)?;
     let new = volume.dir.files().open(&path, OpenMode::WriteOrCreate)?;
@@ -127,7 +127,8 @@ fn install_dat(volume: &Volume, new: Arc<dyn VolumeFile>) -> io::Result<()> {
     let name = &volume.name;
     let dir = volume.dir.path();
     // The preallocated zeros may have been trimmed since they were copied.
-    new.truncate(stored_file(volume).len()?)?;
+    let old = volume.published().stored_file();
+    new.truncate(old.len()?)?;
     new.sync_data()?;
     let now_ns = volume.clock().wall_ns();
     volume.dir.space().move_to_trash(|trash| trash.take_volume_file(name, now_ns))?;

@@ -71,7 +71,7 @@ impl Volume {
         };
         let failure = match read_ends(self, key, &record) {
             Ok(existing) => return Ok(Some(existing)),
-            Err(RecordError::Disk(error)) if !self.is_lost(&record, &error) => {
+            Err(RecordError::Disk(error)) if !is_lost(self, &record, &error) => {
                 return Err(error);
             }
             Err(failure) => failure,
@@ -93,13 +93,13 @@ impl Volume {
             is_committed: true,
         }))
     }
+}
 
-    /// Whether `error`, from a read of `record`, is known to last. The cookies of erasure-coded
-    /// records are not lost, because the shards have them too.
-    fn is_lost(&self, record: &Located, error: &io::Error) -> bool {
-        let is_local = record.dat.stub().is_none_or(|stub| !stub.is_in_base(record.offset));
-        (is_local && is_bad_sector(error)) || self.scrubbed.has_bad_needle_at(record.place())
-    }
+/// Whether `error`, from a read of `record`, is known to last. The cookies of erasure-coded records
+/// are not lost, because the shards have them too.
+fn is_lost(volume: &Volume, record: &Located, error: &io::Error) -> bool {
+    let is_local = record.dat.stub().is_none_or(|stub| !stub.is_in_base(record.offset));
+    (is_local && is_bad_sector(error)) || volume.scrubbed.has_bad_needle_at(record.place())
 }
 
 /// Reads and verifies a record's head and tail, but not its data.

@@ -23,7 +23,7 @@ use crate::{
     disk::{FileRange, VolumeFile, ZeroFilled, bad_sector_across},
     engine::{
         map::Entry, published::UncommittedVersion, records::Scanner, verified::Place,
-        volume::Volume, wear::has_bad_sectors,
+        volume::Volume,
     },
     format::{CURRENT_VERSION, IndexRow, Offset, RowSize},
     replica::{Message, MessageBody, Segment},
@@ -143,7 +143,7 @@ impl Log {
 
     /// Whether the log ends inside a known bad sector, so that nothing can be appended.
     pub(super) fn ends_in_bad_sector(&self, volume: &Volume) -> bool {
-        if !has_bad_sectors(volume) {
+        if !volume.published().has_bad_sectors() {
             return false;
         }
         let dat = volume.published().dat.clone();

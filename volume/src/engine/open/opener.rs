@@ -92,7 +92,7 @@ impl Opener {
         if sidecar.is_none() {
             set_unreadable_sidecar_aside(&**dir.files(), &name.sidecar(dir.path()))?;
         }
-        let Opened { files, facts, recovered, has_gaps } = self
+        let Opened { files, facts, mut recovered, has_gaps } = self
             .recover(dir, name, sidecar.as_ref())
             .or_else(|error| self.open_to_copy_again(dir, name, sidecar.as_ref(), error))?;
         let sidecar = sidecar.unwrap_or_else(|| {
@@ -109,7 +109,12 @@ impl Opener {
         if let Some(stub) = files.dat.stub() {
             stub.follow(&sidecar.config);
         }
+        let has_expired = sidecar.has_expired;
+        let damage = recovered.damage.take();
+        let bad = std::mem::take(&mut recovered.bad);
         let volume = self.assemble(dir, &files, sidecar, facts, recovered, has_gaps);
+        note_stored_state(&volume, has_expired, damage, bad);
+        note_write_denial(&volume, &files);
         let stored = read_standing(&**dir.files(), dir.path(), name);
         let stored = stored.map_err(OpenError::at(&name.sidecar(dir.path())))?;
         // A directory with a new identity does not know the feature level yet, so a stored standing
@@ -268,7 +273,7 @@ impl Opener {
         has_gaps: bool,
     ) -> Arc<Volume> {
         let Sidecar { cluster, config, history, has_expired, .. } = sidecar;
-        let Recovered { map, counters, idx, end, next_index, last_ts, bad, damage } = recovered;
+        let Recovered { map, counters, idx, end, next_index, last_ts, .. } = recovered;
         let me = Member { server: dir.identity().server, run: self.shared.run };
         let log = LogExtent { history, begin: facts.log.index, end: next_index };
         let replica = Replica::recovered(me, &config, log);
@@ -278,7 +283,7 @@ impl Opener {
             Published::opened(dat, files.superblock, end, next_index, own_from, map, counters);
         let served = ServingState::new(config.clone().into(), &replica, next_index);
         let dirty = &dir.dirty().flag_of(files.name.id);
-        let volume = Volume {
+        Arc::new(Volume {
             name: files.name.clone(),
             dir: dir.clone(),
             superblock: files.superblock,
@@ -326,10 +331,7 @@ impl Opener {
             uploads_paused_until: Mutex::default(),
             move_order: MoveOrder::default(),
             has_gaps,
-        };
-        note_stored_state(&volume, has_expired, damage, bad);
-        note_write_denial(&volume, files);
-        Arc::new(volume)
+        })
     }
 }
 

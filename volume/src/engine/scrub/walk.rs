@@ -24,7 +24,7 @@ use crate::{
         records::{LiveEntry, Scanner, live_entries, live_entries_touching},
         verified::Place,
         volume::Volume,
-        wear::{scrub_metadata, stored_file},
+        wear::scrub_metadata,
     },
     format::{RowSize, record_len},
 };
@@ -55,7 +55,7 @@ impl Volume {
     pub fn scrub(&self, pace: &Pace<'_>) -> ScrubEnd {
         let subject = ScrubbedFile::of(self);
         self.scrubbed.keep_revision(subject.revision);
-        stored_file(self).retry_bad_sectors(0..u64::MAX);
+        self.published().stored_file().retry_bad_sectors(0..u64::MAX);
         let end = match subject.dat.stub() {
             Some(stub) => scrub_coded(self, stub, pace),
             None => subject.scrub(self, pace),

@@ -4,7 +4,7 @@
 
 use std::{io, path::Path, sync::Arc};
 
-use super::{files::stored_file, index::verify_index};
+use super::index::verify_index;
 use crate::{
     disk::{
         CACHED_AS_ONE_BYTES, OpenMode, durable_replace, is_bad_sector, read_exact_at,
@@ -68,7 +68,7 @@ fn scrub_header(volume: &Volume, has_corrupt_records: bool) -> io::Result<()> {
         ));
     }
     let mut log = volume.log();
-    if !Arc::ptr_eq(&file, &stored_file(volume)) {
+    if !Arc::ptr_eq(&file, &volume.published().stored_file()) {
         return Ok(());
     }
     tracing::warn!(volume = %volume.id(), "the volume file's header is corrupt: rewriting it");

@@ -12,7 +12,6 @@ use std::{
     sync::Arc,
 };
 
-use super::files::stored_file;
 use crate::{
     disk::{VolumeFile, is_bad_sector, write_all_at},
     engine::{
@@ -68,7 +67,7 @@ impl<'a> WornFile<'a> {
     fn of(volume: &'a Volume) -> Self {
         let published = volume.published();
         let dat = published.dat.clone();
-        let stored = dat.stub().map_or(&dat, |stub| stub.stored_file()).clone();
+        let stored = published.stored_file();
         Self { volume, dat, stored, superblock: published.superblock, end: published.end }
     }
 
@@ -145,7 +144,7 @@ impl<'a> WornFile<'a> {
         let is_in_service = volume.obstacle.condition().is_none()
             && !is_displaced(volume)
             && !volume.is_foreign()
-            && Arc::ptr_eq(&self.stored, &stored_file(volume));
+            && Arc::ptr_eq(&self.stored, &volume.published().stored_file());
         // A record that a truncation could revive is not dead.
         let is_committed = log.replica.committed() >= log.indexed;
         let has_no_new_record = self.stored_offset(self.end) >= sector.end || log.end == self.end;

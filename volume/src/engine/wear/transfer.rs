@@ -1,4 +1,4 @@
-//! A replica's volume file as its disk stores it, and as it is sent despite bad sectors.
+//! A replica's volume file as it is sent despite bad sectors.
 
 use std::sync::Arc;
 
@@ -7,23 +7,6 @@ use crate::{
     engine::volume::Volume,
     format::Superblock,
 };
-
-/// The volume's local `.dat` file. For a stub, that is the underlying file without the
-/// erasure-coded needles.
-pub(crate) fn stored_file(volume: &Volume) -> Arc<dyn VolumeFile> {
-    let dat = &volume.published().dat;
-    dat.stub().map_or(dat, |stub| stub.stored_file()).clone()
-}
-
-/// Whether the volume file has a known bad sector.
-pub(crate) fn has_bad_sectors(volume: &Volume) -> bool {
-    !stored_file(volume).bad_sectors().is_empty()
-}
-
-/// Whether the volume has known corrupt needles or bad sectors.
-pub(crate) fn needs_repair(volume: &Volume) -> bool {
-    volume.scrubbed.has_bad_needles() || has_bad_sectors(volume)
-}
 
 /// The volume's file `dat` of this compaction `revision`, with zeros for its bad sectors and with
 /// its superblock from memory. The receiver needs an intact index to get past the zeros.
