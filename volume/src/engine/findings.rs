@@ -32,6 +32,11 @@ impl<T> Findings<T> {
         }
     }
 
+    pub(crate) fn append(&mut self, other: Self) {
+        other.kept.into_iter().for_each(|finding| self.push(finding));
+        self.more += other.more;
+    }
+
     /// The findings within the limit, in order of discovery.
     pub fn as_slice(&self) -> &[T] {
         &self.kept
