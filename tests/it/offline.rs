@@ -191,7 +191,7 @@ fn what_was_stored_is_exported_and_damage_is_named() {
     let damaged = run(dulse().arg("export").arg(server.dir()).arg("--to").arg(&partial));
     assert_eq!(damaged.status.code(), Some(1));
     assert!(
-        String::from_utf8_lossy(&damaged.stderr).contains("skipped invalid data"),
+        String::from_utf8_lossy(&damaged.stderr).contains("cannot export needle"),
         "{damaged:?}"
     );
     assert!(files(&partial).len() < 3);

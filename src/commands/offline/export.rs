@@ -58,7 +58,7 @@ impl ExportArgs {
         let disk: Arc<dyn Disk> = Arc::new(RealDisk);
         dulse_volume::offline::seaweedfs_ec::warn_about_shards(&*disk, &self.dir);
         let bytes = bytes_to_check(&*disk, &self.dir).map_err(failed)?;
-        // Every byte is read twice: once to verify it, and once to export it.
+        // Every byte counts twice: once for the search, and once for the export.
         let bar = Bar::new("exporting", Some(bytes.saturating_mul(2)));
         let options = ExportOptions {
             collection: self.collection.clone(),

@@ -12,15 +12,15 @@ use dulse_shared::id::VolumeId;
 use super::{
     directory::{Directory, OfflineError},
     shards::{check_shards, list_shards},
+    volume_files::VolumeFiles,
 };
 use crate::{
-    disk::{Disk, OpenMode, VolumeName},
+    disk::{Disk, OpenMode, SectorDisk, VolumeName},
     engine::{
         check::{Finding, check_files},
         findings::Findings,
-        open::{Files, OpenError, read_sidecar},
+        open::{OpenError, read_sidecar},
     },
-    format::OffsetWidth,
 };
 
 /// The result of checking one data directory.
@@ -70,13 +70,22 @@ pub fn check_dir(
     dir: &Path,
     progress: &mut dyn FnMut(u64),
 ) -> Result<DirReport, OfflineError> {
+    let sector_disk = Arc::new(SectorDisk::new(disk.clone(), None));
+    let disk: &Arc<dyn Disk> = &(sector_disk.clone() as _);
     let directory = Directory::read(&**disk, dir)?;
     let _lock = disk.lock(dir).map_err(OfflineError::at(dir))?;
     let volumes = directory.volumes.iter().map(|name| check_volume(disk, dir, name, progress));
     let volumes = volumes.collect();
     let mut findings = directory.findings;
     findings.extend(check_shards(&**disk, dir, progress)?);
+    findings.extend(wear_of(&sector_disk));
     Ok(DirReport { dir: dir.to_owned(), volumes, findings })
+}
+
+/// The finding for a disk on which reads have met bad sectors, if only in deleted data.
+pub(super) fn wear_of(disk: &SectorDisk) -> Option<Finding> {
+    let text = "the disk has bad sectors: move its volumes to other disks, and replace it";
+    (disk.sectors().found() > 0).then(|| Finding::Unreadable(text.to_owned()))
 }
 
 /// The volumes of which a directory has a shard, but no volume file.
@@ -124,19 +133,22 @@ fn look_at(
     let name = report.name.clone();
     let sidecar = read_sidecar(&**disk, dir, &name)?;
     report.is_own = sidecar.is_some();
-    let files = Files::open(disk, dir, &name, OffsetWidth::default(), OpenMode::Read)?;
-    report.bytes = files.dat_len;
-    let facts = sidecar.as_ref().map(|sidecar| files.check_superblock(sidecar)).transpose()?;
+    let files = VolumeFiles::open(disk, dir, &name, sidecar.as_ref())?;
+    if let Some(damage) = &files.damage {
+        report.findings.push(Finding::Unreadable(damage.to_string()));
+    }
+    let subject = files.subject();
+    report.bytes = subject.dat_len;
     let mut done = 0;
     let mut advance = |position: u64| {
         let position = files.dat.stub().map_or(position, |stub| stub.stored_offset(position));
         progress(position.saturating_sub(done));
         done = position;
     };
-    let checked = check_files(&files.subject(facts), &mut advance);
+    let checked = check_files(&subject, &mut advance);
     let checked = checked.map_err(OpenError::at(&name.dat(dir)))?;
     report.records = checked.records;
     report.live_needles = checked.counters.live_needles;
-    report.findings = checked.findings;
+    report.findings.append(checked.findings);
     Ok(())
 }

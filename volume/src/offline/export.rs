@@ -6,7 +6,6 @@
 
 use std::{
     io::{self, IoSlice},
-    ops::Range,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -22,21 +21,19 @@ use super::{
     directory::{Directory, OfflineError},
     export_coded::{base_needles, connect, temporary_stub},
     export_name::{distinct_name, safe_name},
+    export_search::find_needles,
     shards::LocalShards,
+    volume_files::VolumeFiles,
 };
 use crate::{
-    disk::{Disk, OpenMode, VolumeFile, VolumeName, read_exact_at, write_all_at},
+    disk::{Disk, OpenMode, SectorDisk, VolumeFile, VolumeName, read_exact_at, write_all_at},
     engine::{
         findings::Findings,
-        log::{end_of_data, sidecar::FileFacts},
-        map::{Entry, NeedleMap},
-        open::{Files, OpenError, Subject, empty_needles, read_sidecar},
-        records::Scanner,
+        map::NeedleMap,
+        open::{OpenError, Subject, read_sidecar},
     },
     erasure::BaseReader,
-    format::{
-        CURRENT_VERSION, DecodeError, Needle, Offset, OffsetWidth, RowSize, Version, record_len,
-    },
+    format::{CURRENT_VERSION, Needle, RowSize, Version, record_len},
     io::gunzip,
 };
 
@@ -85,7 +82,7 @@ impl ExportOptions {
 }
 
 /// Writes the live needles of the directory `dir` into `out`. `progress` is called with the number
-/// of additional bytes read: each volume file is verified first, and then read again.
+/// of additional bytes read: each volume file counts once for the search, and once for its needles.
 pub fn export_dir(
     disk: &Arc<dyn Disk>,
     dir: &Path,
@@ -107,6 +104,7 @@ pub fn export_with_shards(
     clock: &Clock,
     progress: &mut dyn FnMut(u64),
 ) -> Result<ExportReport, OfflineError> {
+    let disk: &Arc<dyn Disk> = &(Arc::new(SectorDisk::new(disk.clone(), None)) as _);
     let directory = Directory::read(&**disk, dir)?;
     let _lock = disk.lock(dir).map_err(OfflineError::at(dir))?;
     let mut report = ExportReport::default();
@@ -173,29 +171,16 @@ impl Export<'_> {
         name: &VolumeName,
         progress: &mut dyn FnMut(u64),
     ) -> Result<(), OfflineError> {
-        let dat_path = name.dat(self.dir);
-        let (files, facts) = match self.open(name) {
-            Ok(opened) => opened,
-            Err(reason) => {
-                self.report.problems.push(format!("{}: {reason}", dat_path.display()));
+        let (files, found) = match self.search(name, progress) {
+            Ok(searched) => searched,
+            Err(error) => {
+                self.report.problems.push(format!("cannot export volume {}: {error}", name.id));
                 return Ok(());
             }
         };
+        let Subject { dat, dat_len, superblock, facts, .. } = files.subject();
         let own_from = facts.map_or(u64::MAX, |facts| facts.own_from);
-        let found =
-            match (self.search(&files.subject(facts), &dat_path, progress), files.dat.stub()) {
-                (Err(error), Some(_)) => {
-                    self.report.problems.push(format!("{}: {error}", dat_path.display()));
-                    return Ok(());
-                }
-                (found, _) => found.map_err(OfflineError::at(&dat_path))?,
-            };
-        let source = Source {
-            dat: &*files.dat,
-            dat_len: files.dat_len,
-            version: files.superblock.version,
-            own_from,
-        };
+        let source = Source { dat, dat_len, version: superblock.version, own_from };
         self.needles(name, source, &found, progress)
     }
 
@@ -256,68 +241,24 @@ impl Export<'_> {
         Ok(())
     }
 
-    /// Builds a needle map from every record that verifies, at any aligned offset. The search is
-    /// exhaustive however long it takes, because this may be the only copy. If a needle has several
-    /// records, the last one counts.
+    /// Opens a volume, and finds its live needles.
     fn search(
         &mut self,
-        subject: &Subject<'_>,
-        path: &Path,
+        name: &VolumeName,
         progress: &mut dyn FnMut(u64),
-    ) -> io::Result<NeedleMap> {
-        let mut map = NeedleMap::default();
-        let empties = empty_needles(subject)?;
-        let mut position = subject.first();
-        let version = subject.superblock.version;
-        if let Some(stub) = subject.dat.stub() {
-            connect(stub, &self.shards)?;
-            (map, position) = (base_needles(stub)?, stub.descriptor().records_end);
-        }
-        let end = end_of_data(subject.dat, position, subject.dat_len)?;
-        let own_from = subject.facts.map_or(u64::MAX, |facts| facts.own_from);
-        let mut scanner =
-            Scanner::new(subject.dat, version, own_from, position, subject.dat_len).forgetting();
-        let mut bad = None;
-        while position < end {
-            let before = position;
-            match scanner.record_at(position)? {
-                Ok(record) => {
-                    if let Some((from, reason)) = bad.take() {
-                        self.skipped(path, from..position, reason);
-                    }
-                    let is_live = record.size != 0 || empties.contains(&position);
-                    let size =
-                        if is_live { RowSize::Live(record.size) } else { RowSize::Tombstone };
-                    let offset = Offset::from_bytes(position).unwrap_or_default();
-                    map.insert(record.key, Entry { offset, size });
-                    position += record.len;
-                }
-                Err(reason) => {
-                    bad.get_or_insert((position, reason));
-                    position += 8;
-                }
-            }
-            progress(position - before);
-        }
-        if let Some((from, reason)) = bad {
-            self.skipped(path, from..end, reason);
-        }
-        Ok(map)
-    }
-
-    fn skipped(&mut self, path: &Path, range: Range<u64>, reason: DecodeError) {
-        let path = path.display();
-        let Range { start, end } = range;
-        self.report
-            .problems
-            .push(format!("{path}: skipped invalid data from offset {start} to {end}: {reason}"));
-    }
-
-    fn open(&self, name: &VolumeName) -> Result<(Files, Option<FileFacts>), OpenError> {
+    ) -> Result<(VolumeFiles, NeedleMap), OpenError> {
+        let path = name.dat(self.dir);
         let sidecar = read_sidecar(&**self.disk, self.dir, name)?;
-        let files = Files::open(self.disk, self.dir, name, OffsetWidth::default(), OpenMode::Read)?;
-        let facts = sidecar.as_ref().map(|sidecar| files.check_superblock(sidecar)).transpose()?;
-        Ok((files, facts))
+        let files = VolumeFiles::open(self.disk, self.dir, name, sidecar.as_ref())?;
+        if let Some(damage) = &files.damage {
+            tracing::warn!("exporting volume {} despite this damage: {damage}", name.id);
+        }
+        if let Some(stub) = files.dat.stub() {
+            connect(stub, &self.shards).map_err(OpenError::at(&path))?;
+        }
+        let mut on_gap = |gap| self.report.problems.push(format!("{}: {gap}", path.display()));
+        let found = find_needles(&files.subject(), &mut on_gap, progress);
+        Ok((files, found.map_err(OpenError::at(&path))?))
     }
 
     fn lost(&mut self, name: &VolumeName, key: NeedleKey, reason: &str) {

@@ -9,12 +9,12 @@ use std::{path::Path, sync::Arc};
 use dulse_shared::clock::Clock;
 
 use super::{
-    check::{DirReport, VolumeReport, check_volume},
+    check::{DirReport, VolumeReport, check_volume, wear_of},
     directory::{Directory, OfflineError},
     shards::check_shards,
 };
 use crate::{
-    disk::{Disk, OpenMode, Trash},
+    disk::{Disk, IDENTITY_FILE, OpenMode, SectorDisk, Trash},
     engine::{
         check::Finding,
         compact::finish_swap,
@@ -32,13 +32,19 @@ pub fn repair_dir(
     clock: &Clock,
     progress: &mut dyn FnMut(u64),
 ) -> Result<DirReport, OfflineError> {
+    // Before a file is changed because of a bad sector, a read of another file must show that the
+    // disk still works. A check changes nothing, and needs no such file.
+    let probed: Arc<dyn Disk> =
+        Arc::new(SectorDisk::new(disk.clone(), Some(dir.join(IDENTITY_FILE))));
+    let sector_disk = Arc::new(SectorDisk::new(disk.clone(), None));
+    let disk: &Arc<dyn Disk> = &(sector_disk.clone() as _);
     let _lock = disk.lock(dir).map_err(OfflineError::at(dir))?;
     let directory = Directory::read(&**disk, dir)?;
     let mut volumes = Vec::new();
     for name in &directory.volumes {
-        let swapped = finish_swap(&**disk, dir, name);
+        let swapped = finish_swap(&*probed, dir, name);
         let mut report = check_volume(disk, dir, name, progress);
-        if let Err(error) = swapped.and_then(|_| repair_volume(disk, dir, clock, &mut report)) {
+        if let Err(error) = swapped.and_then(|_| repair_volume(&probed, dir, clock, &mut report)) {
             report.findings.push(Finding::Unreadable(format!("repair failed: {error}")));
         }
         volumes.push(report);
@@ -53,6 +59,7 @@ pub fn repair_dir(
     remove_leftovers(&**disk, dir, &strays).map_err(OfflineError::at(dir))?;
     let mut findings = Directory::read(&**disk, dir)?.findings;
     findings.extend(check_shards(&**disk, dir, progress)?);
+    findings.extend(wear_of(&sector_disk));
     Ok(DirReport { dir: dir.to_owned(), volumes, findings })
 }
 

@@ -15,6 +15,7 @@ mod mending;
 mod missing;
 mod model;
 mod offline;
+mod offline_damage;
 mod old_formats;
 mod recovery;
 mod reference;

@@ -11,7 +11,7 @@ use crate::{
         findings::Findings,
         log::{end_of_data, load_rows},
         map::{Entry, Loader, NeedleMap},
-        open::{IndexRows, Subject, Walked, walk},
+        open::{IndexRows, Subject, Walked, continues_after, walk},
     },
     format::RowSize,
 };
@@ -56,7 +56,8 @@ pub fn check_files(subject: &Subject<'_>, progress: &mut dyn FnMut(u64)) -> io::
         && by_index.iter().any(|(_, entry)| {
             entry.size != RowSize::Tombstone && entry.offset.as_bytes() >= subject.dat_len
         });
-    let has_lost_its_end = walked.has_lost_its_end || end < covered || is_truncated;
+    let has_lost_its_end =
+        walked.has_lost_its_end || end < covered || is_truncated || continues_after(subject, end)?;
     let (map, counters, bad) = walked.into_map(subject.superblock.version);
     for bad in bad {
         let key = bad.row.key;

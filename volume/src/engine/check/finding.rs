@@ -30,8 +30,8 @@ pub enum Finding {
     TornTail { offset: u64, len: u64 },
     /// The index disagrees with the volume file about a needle.
     #[error(
-        "the index entry for needle {key} does not match the volume file: delete the .idx file, \
-         and the server rebuilds it at the next start"
+        "the index entry for needle {key} does not match the volume file: rebuild the index with \
+         `dulse check --repair`, and do not delete it"
     )]
     Index { key: NeedleKey },
     /// The index does not match the checkpoint.
