@@ -5,7 +5,10 @@
 
 use std::{io, sync::Arc, time::Duration};
 
-use axum::{body::Body, extract::State};
+use axum::{
+    body::Body,
+    extract::{Query, State},
+};
 use dulse_protocol::json_request::JsonRequest;
 use dulse_shared::wire::{Code, Problem, mirror::TailRequest};
 
@@ -15,7 +18,11 @@ use super::{
     transfer::{length_prefixed, stream_files},
 };
 use crate::{
-    engine::{log::Committed, volume::Volume},
+    engine::{
+        log::{Committed, Increment, Tolerance},
+        volume::Volume,
+        wear::verify_index,
+    },
     io::blocking::on_blocking_pool,
     replica::Reads,
 };
@@ -27,6 +34,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 pub(super) async fn send_tail(
     State(replicator): State<Replicator>,
+    Query(tolerance): Query<Tolerance>,
     JsonRequest(request): JsonRequest<TailRequest>,
 ) -> Result<Body, Problem> {
     if replicator.store.cluster() != Some(request.cluster) {
@@ -34,8 +42,7 @@ pub(super) async fn send_tail(
     }
     let volume = find(&replicator.store, request.volume)?;
     let unavailable = |error: io::Error| Problem::new(Code::VolumeUnavailable, error.to_string());
-    let committed = await_current(&replicator, &volume).await.map_err(unavailable)?;
-    let increment = on_blocking_pool(move || committed.increment(&request)).await;
+    let increment = increment(&replicator, &volume, request, tolerance).await;
     let increment = increment.map_err(unavailable)?;
     let header = length_prefixed(&increment.header).map_err(unavailable)?;
     Ok(stream_files(
@@ -43,6 +50,33 @@ pub(super) async fn send_tail(
         increment.ranges.into_iter().rev().collect(),
         Some(replicator.rate),
     ))
+}
+
+/// Works out what a backup lacks. The whole index is verified only if it is sent or is in doubt,
+/// because a mirror asks for every volume in each round.
+async fn increment(
+    replicator: &Replicator,
+    volume: &Arc<Volume>,
+    request: TailRequest,
+    tolerance: Tolerance,
+) -> io::Result<Increment> {
+    if !request.whole && !tolerance.rows {
+        let committed = await_current(replicator, volume).await?;
+        let increment = on_blocking_pool(move || committed.increment(&request, tolerance)).await?;
+        if !increment.doubts_index {
+            return Ok(increment);
+        }
+    }
+    let unverified = volume.clone();
+    let verified = on_blocking_pool(move || verify_index(&unverified)).await;
+    let mut committed = await_current(replicator, volume).await?;
+    if let Err(error) = verified {
+        tracing::warn!(volume = %volume.id(), "a backup gets what is left of the index: {error}");
+        if request.whole {
+            committed.distrust_index();
+        }
+    }
+    on_blocking_pool(move || committed.increment(&request, tolerance)).await
 }
 
 /// Waits until this replica has committed every acknowledged write, and returns its committed log.

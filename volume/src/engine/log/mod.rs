@@ -56,8 +56,12 @@ pub(in crate::engine) use self::{
     repair::overwrite_record, thread::enqueue_all, volume_log::Log,
 };
 pub(crate) use self::{
-    increment::Committed, index_file::surviving_rows, progress::report_receiving,
-    repair::is_current_for, thread::enqueue_restore, write::RestoreCondition,
+    increment::{Committed, Increment, Tolerance},
+    index_file::surviving_rows,
+    progress::report_receiving,
+    repair::is_current_for,
+    thread::enqueue_restore,
+    write::RestoreCondition,
 };
 
 // Former names, kept because they were released.
