@@ -28,6 +28,7 @@ mod serving;
 mod stalled;
 mod traced_disk;
 mod verification;
+mod worn_source;
 
 use std::{path::Path, process::Output};
 
@@ -116,14 +117,17 @@ fn scenario_a_copy_that_is_sound_is_not_replaced_by_one_that_has_rotted() {
     let newer = body(2, 5000);
     assert_eq!(send(Method::PUT, &rotten.url, &[], newer.clone()).status, 201);
     damage(&server, &newer);
-    for (dir, kept) in [(&older, "an older copy stays"), (&new, "it is kept despite the damage")] {
+    for (dir, has_first_version) in [(&older, true), (&new, false)] {
         let done = back_up_to(&server, dir.path());
         let words = String::from_utf8(done.stderr).unwrap();
         assert_eq!(done.status.code(), Some(1), "{words}");
-        assert!(words.contains(&format!("volume {volume} ")) && words.contains(kept), "{words}");
+        assert!(
+            words.contains(&format!("volume {volume} ")) && words.contains(&rotten.fid),
+            "{words}"
+        );
         let copy = std::fs::read(dir.path().join(format!("{volume}.dat"))).unwrap();
         let is_sound = copy.windows(data.len()).any(|window| window == data);
-        assert_eq!(is_sound, kept == "an older copy stays");
+        assert_eq!(is_sound, has_first_version);
     }
     assert_eq!(send(Method::PUT, &rotten.url, &[], data).status, 201);
     for dir in [older, new] {

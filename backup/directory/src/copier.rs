@@ -2,10 +2,12 @@
 //! then downloads in full those that cannot be appended to.
 //!
 //! If a volume has lost records that its copy has, the copy stays unchanged unless the operator
-//! accepts the loss.
+//! accepts the loss. A corrupt live record is kept only if `repair` finds no intact copy of it.
+
+mod repair;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     fs, io,
     path::Path,
     sync::Arc,
@@ -26,8 +28,14 @@ use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
 
 use super::{
-    VolumeEntry, append::IndexTail, download::Download, files::remove, progress,
-    snapshot_header::SnapshotHeader, volume_set::VolumeSet,
+    VolumeEntry,
+    append::IndexTail,
+    corrupt_records::{RecordEngine, Scan},
+    download::{Download, Tolerance},
+    files::remove,
+    progress,
+    snapshot_header::SnapshotHeader,
+    volume_set::VolumeSet,
 };
 
 pub(crate) type VerifyEntry = Arc<dyn Fn(&VolumeEntry, &Path) -> Result<(), String> + Send + Sync>;
@@ -42,7 +50,7 @@ const MAX_BLOAT: u64 = 2;
 const CORRUPT_BACKOFF: u32 = 10;
 
 /// Options for how a backup run copies volumes. A mirror uses clones of one value for all its
-/// rounds, because clones share the backoff of corrupt volumes.
+/// rounds, because clones share what is known of corrupt volumes.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct CopyOptions {
@@ -53,11 +61,17 @@ pub struct CopyOptions {
     /// map of all needles.
     #[doc(hidden)]
     pub is_digest_relative: bool,
+    /// The functions that get past corrupt records. They need `is_digest_relative`. If `None`, a
+    /// corrupt record fails its volume.
+    #[doc(hidden)]
+    pub engine: Option<RecordEngine>,
     /// Volumes that are copied in full, even if they have lost records.
     pub accept: BTreeSet<VolumeId>,
     /// Whether to drop the volumes that the cluster no longer has.
     pub prune: bool,
     corrupt: Arc<Mutex<BTreeMap<VolumeId, Backoff>>>,
+    /// What the last pass knew of each copy's corrupt records.
+    scans: Arc<Mutex<BTreeMap<VolumeId, Scan>>>,
 }
 
 #[derive(Debug)]
@@ -72,9 +86,25 @@ pub(crate) type Transferred = io::Result<u64>;
 
 /// The result of asking for a volume's new records.
 enum TailOutcome {
-    Current { entry: VolumeEntry, cursor: TailCursor, bytes: u64, volume_bytes: u64 },
+    /// The records were appended. Unless `is_verified`, some may be corrupt.
+    Current {
+        entry: VolumeEntry,
+        cursor: TailCursor,
+        bytes: u64,
+        volume_bytes: u64,
+        is_verified: bool,
+    },
+    /// The records did not verify.
+    Corrupt,
     NeedsWhole,
     Diverged,
+}
+
+/// What to do about a volume whose snapshot is the one that the backup has.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Unchanged {
+    Skip,
+    Download,
 }
 
 pub(crate) struct Copier<'a> {
@@ -88,6 +118,7 @@ pub(crate) struct Copier<'a> {
 
 impl<'a> Copier<'a> {
     pub(crate) async fn update(mut self, specs: &[VolumeSpec]) -> BTreeMap<VolumeId, Transferred> {
+        self.resume_scans();
         let this = &self;
         let follow = |spec: VolumeSpec| async move { (this.follow_any(&spec).await, spec) };
         // Each append checks the free space only for itself, so concurrent appends could use up the
@@ -111,6 +142,7 @@ impl<'a> Copier<'a> {
             let appended = results.remove(&spec.id).and_then(Result::ok).unwrap_or_default();
             results.insert(spec.id, shed.map(|whole| appended + whole));
         }
+        self.repair_copies(specs, &mut results).await;
         for spec in specs {
             if let Some((entry, _)) = self.set.copies.get_mut(&spec.id) {
                 (entry.placement, entry.disk) = (Some(spec.placement), spec.disk.clone());
@@ -122,9 +154,16 @@ impl<'a> Copier<'a> {
     async fn complete(&mut self, spec: &VolumeSpec, tail: io::Result<TailOutcome>) -> Transferred {
         match tail? {
             TailOutcome::Diverged => Err(diverged(spec.id)),
-            TailOutcome::NeedsWhole => self.replace_from_any(spec).await,
-            TailOutcome::Current { entry, cursor, bytes, .. } => {
-                self.set.copies.entry(spec.id).and_modify(|(known, _)| *known = entry);
+            TailOutcome::Corrupt | TailOutcome::NeedsWhole => {
+                self.replace_from_any(spec, Unchanged::Skip).await
+            }
+            TailOutcome::Current { entry, cursor, bytes, is_verified, .. } => {
+                if let Some((known, _)) = self.set.copies.get_mut(&spec.id) {
+                    if !is_verified {
+                        self.set.scans.entry(spec.id).or_insert_with(|| Scan::of_intact(known));
+                    }
+                    *known = entry;
+                }
                 self.set.cursors.insert(spec.id, cursor);
                 Ok(bytes)
             }
@@ -136,7 +175,7 @@ impl<'a> Copier<'a> {
     /// much space free as it takes.
     async fn shed_garbage(&mut self, spec: &VolumeSpec, volume_bytes: u64) -> Transferred {
         let replaced = match self.set.require_space(volume_bytes.saturating_mul(2)) {
-            Ok(()) => self.replace_from_any(spec).await,
+            Ok(()) => self.replace_from_any(spec, Unchanged::Skip).await,
             Err(error) => Err(error),
         };
         match replaced {
@@ -161,8 +200,13 @@ impl<'a> Copier<'a> {
         TailRequest { cluster: self.cluster, volume, copy, whole }
     }
 
+    fn tolerance(&self) -> Tolerance {
+        if self.options.engine.is_some() { Tolerance::Zeros } else { Tolerance::None }
+    }
+
     /// Fetches a volume's new records, trying each replica in turn. Replicas are vacuumed and
-    /// corrupted independently, so one may have records that another lacks.
+    /// corrupted independently, so one may have records that another lacks. A replica whose records
+    /// are corrupt is asked again at the end, for their index rows too.
     async fn follow_any(&self, spec: &VolumeSpec) -> io::Result<TailOutcome> {
         let request = self.request(spec.id, false);
         let has_full_index = request.copy.is_some_and(|copy| copy.cursor.digest.is_some());
@@ -171,9 +215,18 @@ impl<'a> Copier<'a> {
             return Ok(TailOutcome::NeedsWhole);
         };
         let mut verdict = Err(unreachable());
-        for server in self.holders(spec.id).await? {
-            let tail = self.follow(&server.cluster_url, &request, entry).await;
+        let holders = self.holders(spec.id).await?.into_iter();
+        let mut attempts: VecDeque<_> = holders.map(|server| (server, self.tolerance())).collect();
+        while let Some((server, tolerance)) = attempts.pop_front() {
+            if tolerance == Tolerance::ZerosAndRows && matches!(verdict, Ok(TailOutcome::Diverged))
+            {
+                break;
+            }
+            let tail = self.follow(&server.cluster_url, &request, entry, tolerance).await;
             progress::advance();
+            if tolerance == Tolerance::Zeros && matches!(tail, Ok(TailOutcome::Corrupt)) {
+                attempts.push_back((server, Tolerance::ZerosAndRows));
+            }
             verdict = match (verdict, tail.map_err(from(server))) {
                 (_, current @ Ok(TailOutcome::Current { .. })) => return current,
                 (earlier @ Ok(TailOutcome::Diverged), _) | (earlier @ Ok(_), Err(_)) => earlier,
@@ -189,8 +242,10 @@ impl<'a> Copier<'a> {
         url: &str,
         request: &TailRequest,
         entry: &VolumeEntry,
+        tolerance: Tolerance,
     ) -> io::Result<TailOutcome> {
-        let Some((header, download)) = Download::tail(self.client, url, request).await? else {
+        let Some((header, download)) = Download::tail(self.client, url, request, tolerance).await?
+        else {
             return Ok(TailOutcome::NeedsWhole);
         };
         let TailHeader::Records { bytes, cursor, volume_bytes } = header else {
@@ -200,9 +255,10 @@ impl<'a> Copier<'a> {
                 TailOutcome::NeedsWhole
             });
         };
+        let is_verified = !download.has_rows();
         let current = |entry, digest| {
             if digest == cursor.digest {
-                TailOutcome::Current { entry, cursor, bytes, volume_bytes }
+                TailOutcome::Current { entry, cursor, bytes, volume_bytes, is_verified }
             } else {
                 TailOutcome::Diverged
             }
@@ -214,21 +270,20 @@ impl<'a> Copier<'a> {
         let appender = self.options.index_tail.and_then(|index| self.set.appender(entry.id, index));
         let Some(appender) = appender else { return Ok(TailOutcome::NeedsWhole) };
         self.set.require_space(bytes)?;
-        match appender.append(download, bytes).await {
+        match appender.append(download, bytes, self.options.engine).await {
             Ok((longer, change)) if self.options.is_digest_relative => {
                 Ok(current(longer, digest_before.map(|digest| digest.wrapping_add(change))))
             }
             Ok((longer, digest)) => Ok(current(longer, Some(digest))),
-            // Corrupt garbage is never repaired, but does no harm in a whole copy.
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {
                 eprintln!("cannot append to volume {} from {url}: {error}", entry.id);
-                Ok(TailOutcome::NeedsWhole)
+                Ok(TailOutcome::Corrupt)
             }
             Err(error) => Err(error),
         }
     }
 
-    async fn replace_from_any(&mut self, spec: &VolumeSpec) -> Transferred {
+    async fn replace_from_any(&mut self, spec: &VolumeSpec, unchanged: Unchanged) -> Transferred {
         if let Some(Backoff { since, pause, cause }) = self.options.corrupt.lock().get(&spec.id)
             && Clock::System.since(*since) < *pause
         {
@@ -237,7 +292,7 @@ impl<'a> Copier<'a> {
         let begun = Clock::System.boot();
         let mut last = unreachable();
         for server in self.holders(spec.id).await? {
-            let replaced = self.replace(&server.cluster_url, spec).await;
+            let replaced = self.replace(&server.cluster_url, spec, unchanged).await;
             remove(&self.set.part())?;
             match replaced.map_err(from(server)) {
                 Ok(bytes) => return Ok(bytes),
@@ -252,11 +307,11 @@ impl<'a> Copier<'a> {
         Err(last)
     }
 
-    async fn replace(&mut self, url: &str, spec: &VolumeSpec) -> Transferred {
+    async fn replace(&mut self, url: &str, spec: &VolumeSpec, unchanged: Unchanged) -> Transferred {
         let id = spec.id;
         let request = self.request(spec.id, true);
         let ((snapshot, download), cursor) =
-            match Download::tail(self.client, url, &request).await? {
+            match Download::tail(self.client, url, &request, self.tolerance()).await? {
                 Some((TailHeader::Whole { snapshot, cursor }, body)) => {
                     ((snapshot, body), Some(cursor))
                 }
@@ -266,7 +321,10 @@ impl<'a> Copier<'a> {
         let header: SnapshotHeader = serde_json::from_str(&snapshot)?;
         let mut entry = VolumeEntry::new(id, spec.collection.clone());
         entry.snapshot = Some(snapshot);
-        if request.copy.is_some() && self.has_same_snapshot(&entry, &header) {
+        if unchanged == Unchanged::Skip
+            && request.copy.is_some()
+            && self.has_same_snapshot(&entry, &header)
+        {
             self.set.cursors.extend(cursor.map(|cursor| (id, cursor)));
             return Ok(0);
         }
@@ -290,7 +348,7 @@ impl<'a> Copier<'a> {
 
     async fn stage_verified(
         &mut self,
-        entry: VolumeEntry,
+        mut entry: VolumeEntry,
         cursor: Option<TailCursor>,
     ) -> io::Result<()> {
         let id = entry.id;
@@ -298,12 +356,17 @@ impl<'a> Copier<'a> {
         let saved = entry.clone();
         let part = self.set.part();
         let Err(damage) = spawn_blocking(move || verify(&saved, &part)).await? else {
-            return self.set.stage(entry, cursor);
+            return self.set.stage(entry, cursor, Vec::new());
         };
+        if let Some(engine) = self.options.engine
+            && let Some(corrupt) = self.repair_download(engine, &mut entry, cursor).await?
+        {
+            return self.set.stage(entry, cursor, corrupt);
+        }
         let kept = if self.set.intact(id).is_some() {
             "an older copy stays"
         } else {
-            self.set.stage(VolumeEntry { snapshot: None, ..entry }, cursor)?;
+            self.set.stage(VolumeEntry { snapshot: None, ..entry }, cursor, Vec::new())?;
             "it is kept despite the damage"
         };
         let message = format!(

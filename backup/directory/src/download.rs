@@ -2,7 +2,11 @@
 //!
 //! A volume file only grows, or is replaced by a compacted one, so clients may write meanwhile.
 
-use std::{io, path::Path, time::Duration};
+use std::{
+    io::{self, SeekFrom},
+    path::Path,
+    time::Duration,
+};
 
 use axum::{
     body::Body,
@@ -14,20 +18,22 @@ use dulse_shared::{
     id::VolumeId,
     net::peer::PeerError,
     wire::{
-        Code, FileDigest,
+        Code, Epoch, FileDigest,
         mirror::{TailHeader, TailRequest},
         route,
     },
 };
 use futures_util::TryStreamExt;
+use serde::Deserialize;
 use tokio::{
-    io::{AsyncRead, AsyncReadExt, AsyncWriteExt},
+    io::{AsyncRead, AsyncReadExt, AsyncSeekExt, AsyncWriteExt},
     time::timeout,
 };
 use tokio_util::io::StreamReader;
 
 use super::{
     FileEntry, VolumeEntry,
+    corrupt_records::{CorruptRecord, ServerRows},
     digest::{self, BUFFER_BYTES},
     files::at,
     snapshot_header::SnapshotHeader,
@@ -42,8 +48,43 @@ const SYNC_INTERVAL_BYTES: u64 = 256 << 20;
 /// KB.
 const MAX_HEADER_BYTES: u32 = 1 << 20;
 
+/// What a request accepts besides intact bytes. Servers of earlier releases ignore it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Tolerance {
+    None,
+    /// Zeros in place of bad sectors.
+    Zeros,
+    /// Zeros, and after new records their index rows, which lead past the corrupt ones.
+    ZerosAndRows,
+}
+
+/// The fields of a response's header that the released [`TailHeader`] has no place for.
+#[derive(Deserialize)]
+struct HeaderExtension {
+    rows: Option<RowsHeader>,
+}
+
+#[derive(Clone, Copy, Deserialize)]
+struct RowsHeader {
+    bytes: u64,
+    is_large: bool,
+}
+
 /// The rest of a download's response body, after its header has been read.
-pub(crate) struct Download(Box<dyn AsyncRead + Send + Unpin>);
+pub(crate) struct Download {
+    body: Box<dyn AsyncRead + Send + Unpin>,
+    /// The index rows that follow the records, if the server sends any.
+    rows: Option<RowsHeader>,
+}
+
+/// The newest epoch that a server's replica has accepted.
+pub(crate) async fn replica_epoch(
+    client: &Client,
+    cluster_url: &str,
+    id: VolumeId,
+) -> Result<Epoch, PeerError> {
+    client.peers().fetch(cluster_url, &format!("/replica/epoch?volume={id}"), IDLE_LIMIT).await
+}
 
 impl Download {
     /// Requests a volume's new records or its whole file, and reads the response's header. Returns
@@ -52,8 +93,15 @@ impl Download {
         client: &Client,
         cluster_url: &str,
         request: &TailRequest,
+        tolerance: Tolerance,
     ) -> io::Result<Option<(TailHeader, Self)>> {
-        let post = Request::post(route::REPLICA_TAIL).header(CONTENT_TYPE, "application/json");
+        let query = match tolerance {
+            Tolerance::None => "",
+            Tolerance::Zeros => "?zeros=true",
+            Tolerance::ZerosAndRows => "?zeros=true&rows=true",
+        };
+        let post = Request::post(format!("{}{query}", route::REPLICA_TAIL))
+            .header(CONTENT_TYPE, "application/json");
         let post = post.body(serde_json::to_vec(request)?.into());
         let body = match client.peers().send(cluster_url, post, IDLE_LIMIT).await {
             Err(PeerError::Refused { status: 404, code, .. })
@@ -64,7 +112,30 @@ impl Download {
             response => response.map_err(io::Error::other)?.into_body(),
         };
         let (header, download) = Self::begin(body).await?;
-        Ok(Some((serde_json::from_str(&header)?, download)))
+        let HeaderExtension { rows } = serde_json::from_str(&header)?;
+        Ok(Some((serde_json::from_str(&header)?, Self { rows, ..download })))
+    }
+
+    /// Requests an intact copy of a record from a replica that is in `epoch`. Without a timestamp,
+    /// that is the needle's current version. Returns `None` if the replica has none.
+    pub(crate) async fn record(
+        client: &Client,
+        cluster_url: &str,
+        volume: VolumeId,
+        epoch: Epoch,
+        record: &CorruptRecord,
+    ) -> Result<Option<Self>, PeerError> {
+        let path = format!(
+            "/replica/needle?volume={volume}&key={}&len={}&epoch={}{}",
+            record.key.as_u64(),
+            record.len,
+            epoch.0,
+            record.ts.map_or_else(String::new, |ts| format!("&ts={}", ts.0))
+        );
+        match client.peers().download(cluster_url, &path).await {
+            Err(PeerError::Refused { .. }) => Ok(None),
+            body => body.map(|body| Some(Self::of(body))),
+        }
     }
 
     /// Requests a whole volume, by a route that servers of all versions have. Returns the snapshot
@@ -79,12 +150,42 @@ impl Download {
         Self::begin(body.map_err(io::Error::other)?).await
     }
 
+    fn of(body: Body) -> Self {
+        let body = StreamReader::new(body.into_data_stream().map_err(io::Error::other));
+        Self { body: Box::new(body), rows: None }
+    }
+
     async fn begin(body: Body) -> io::Result<(String, Self)> {
-        let mut body = StreamReader::new(body.into_data_stream().map_err(io::Error::other));
+        let mut download = Self::of(body);
+        let body = &mut download.body;
         let len = timeout(IDLE_LIMIT, body.read_u32()).await??.min(MAX_HEADER_BYTES);
         let mut header = String::new();
-        timeout(IDLE_LIMIT, (&mut body).take(len.into()).read_to_string(&mut header)).await??;
-        Ok((header, Self(Box::new(body))))
+        timeout(IDLE_LIMIT, body.take(len.into()).read_to_string(&mut header)).await??;
+        Ok((header, download))
+    }
+
+    pub(crate) fn has_rows(&self) -> bool {
+        self.rows.is_some()
+    }
+
+    /// Reads the index rows that follow `record_bytes` of records, if the server sends any.
+    pub(crate) async fn rows(&mut self, record_bytes: u64) -> io::Result<Option<ServerRows>> {
+        let Some(RowsHeader { bytes: len, is_large }) = self.rows else { return Ok(None) };
+        // A row is shorter than any record.
+        let mut body = (&mut self.body).take(len.min(record_bytes));
+        let mut bytes = Vec::new();
+        while timeout(IDLE_LIMIT, body.read_buf(&mut bytes)).await?? > 0 {}
+        if bytes.len() as u64 != len {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        Ok(Some(ServerRows { bytes, is_large }))
+    }
+
+    /// Writes the next `len` bytes at `offset` of a file, and syncs it.
+    pub(crate) async fn write_at(&mut self, path: &Path, offset: u64, len: u64) -> io::Result<()> {
+        let mut file = tokio::fs::File::options().write(true).open(path).await?;
+        file.seek(SeekFrom::Start(offset)).await?;
+        self.write_to(file, path, FileDigest::default(), len, drop).await.map(drop)
     }
 
     /// Writes and syncs a whole volume's files in an empty directory.
@@ -113,13 +214,24 @@ impl Download {
     pub(crate) async fn append_to(
         &mut self,
         path: &Path,
+        written: FileDigest,
+        len: u64,
+        progress: impl Fn(u64),
+    ) -> io::Result<FileDigest> {
+        let file = tokio::fs::File::options().append(true).create(true).open(path).await?;
+        self.write_to(file, path, written, len, progress).await
+    }
+
+    async fn write_to(
+        &mut self,
+        mut file: tokio::fs::File,
+        path: &Path,
         mut written: FileDigest,
         len: u64,
         progress: impl Fn(u64),
     ) -> io::Result<FileDigest> {
-        let mut file = tokio::fs::File::options().append(true).create(true).open(path).await?;
         let mut buffer = vec![0; BUFFER_BYTES];
-        let mut body = (&mut self.0).take(len);
+        let mut body = (&mut self.body).take(len);
         let mut synced_bytes = written.bytes;
         let received = async {
             while body.limit() > 0 {

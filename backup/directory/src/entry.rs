@@ -28,7 +28,7 @@ pub struct VolumeEntry {
     /// The volume's disk type.
     pub disk: DiskType,
     /// The snapshot header that the server sent with the last full copy. `None` if that copy failed
-    /// verification.
+    /// verification, unless it only has corrupt records that the index leads past.
     pub snapshot: Option<String>,
     /// The entries of the volume's `.dat`, `.idx` and `.vif` files, in that order.
     pub files: [FileEntry; 3],

@@ -11,6 +11,7 @@ mod catalog_state;
 mod checksums;
 mod cluster_calls;
 mod copier;
+mod corrupt_records;
 mod damage;
 mod digest;
 mod directory;
@@ -44,6 +45,7 @@ pub use cluster_calls::{
     assign_volume, inventory, record_backup, report_mirror, reserve_ids, restore_settings,
 };
 pub use copier::CopyOptions;
+pub use corrupt_records::{CorruptRecord, OlderCopy, RecordEngine, Scan, ServerRows};
 pub use damage::Damage;
 pub use directory::BackupDir;
 pub use entry::{FileEntry, VolumeEntry};

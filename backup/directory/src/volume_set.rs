@@ -24,6 +24,7 @@ use tokio::task::spawn_blocking;
 use super::{
     BackupDir, FileEntry, Manifest, VolumeEntry,
     append::{Appender, IndexTail},
+    corrupt_records::{CorruptRecord, Scan},
     files::remove,
     manifest::Cursors,
     snapshot_header::SnapshotHeader,
@@ -57,6 +58,8 @@ pub(crate) struct VolumeSet {
     pub(crate) damaged: BTreeSet<VolumeId>,
     /// The published volumes whose files are missing or truncated.
     pub(crate) unusable: BTreeSet<VolumeId>,
+    /// The scans of the copies that may have corrupt live records.
+    pub(crate) scans: BTreeMap<VolumeId, Scan>,
     /// The free space that the backup must leave for other users of the disk.
     pub(crate) left_free_bytes: u64,
     /// The free space that downloads must leave, so that the run can still be published.
@@ -82,12 +85,15 @@ impl VolumeSet {
             pruned: BTreeSet::new(),
             damaged,
             unusable: BTreeSet::new(),
+            scans: BTreeMap::new(),
             left_free_bytes: 0,
             reserve_bytes: catalog_bytes.saturating_mul(2).max(MIN_RESERVE_BYTES),
         };
         for entry in previous.iter().flat_map(|previous| &previous.volumes) {
             set.carry_over(entry).await?;
         }
+        let failed = previous.iter().flat_map(|previous| &previous.failed_volumes);
+        set.scans.extend(failed.map(|id| (*id, Scan::default())));
         for file in fs::read_dir(set.dir.staging())? {
             let path = file?.path();
             if path.extension().is_some_and(|extension| extension == RECEIPT)
@@ -128,6 +134,7 @@ impl VolumeSet {
 
     fn insert_staged(&mut self, entry: VolumeEntry, cursor: Option<TailCursor>) {
         self.damaged.remove(&entry.id);
+        self.scans.remove(&entry.id);
         self.cursors.remove(&entry.id);
         self.cursors.extend(cursor.map(|cursor| (entry.id, cursor)));
         self.copies.insert(entry.id, (entry, self.dir.staging()));
@@ -137,11 +144,13 @@ impl VolumeSet {
         self.dir.staging().join(PART)
     }
 
-    /// Makes the files in [`Self::part`] the volume's copy.
+    /// Makes the files in [`Self::part`] the volume's copy. One with `corrupt` live records gets no
+    /// receipt, because the next run would take it for intact.
     pub(crate) fn stage(
         &mut self,
         entry: VolumeEntry,
         cursor: Option<TailCursor>,
+        corrupt: Vec<CorruptRecord>,
     ) -> io::Result<()> {
         let staging = self.dir.staging();
         let receipt = staging.join(format!("{}.{RECEIPT}", entry.id));
@@ -156,12 +165,19 @@ impl VolumeSet {
             fs::rename(from, to)?;
         }
         disk::fsync_dir(&staging)?;
-        replace_file(&receipt, &serde_json::to_vec(&(&self.cluster, &entry, cursor))?)?;
-        self.insert_staged(entry, cursor);
+        if corrupt.is_empty() {
+            replace_file(&receipt, &serde_json::to_vec(&(&self.cluster, &entry, cursor))?)?;
+            self.insert_staged(entry, cursor);
+        } else {
+            let VolumeEntry { id, files, .. } = entry;
+            self.insert_staged(entry, cursor);
+            self.scans.insert(id, Scan { files, corrupt });
+        }
         Ok(())
     }
 
-    /// Returns a volume's copy if it passed verification when it was downloaded.
+    /// Returns a volume's copy if it passed verification when it was downloaded, except for the
+    /// records that its scan finds.
     pub(crate) fn intact(&self, id: VolumeId) -> Option<&(VolumeEntry, PathBuf)> {
         self.copies.get(&id).filter(|(entry, _)| entry.snapshot.is_some())
     }
@@ -222,6 +238,7 @@ impl VolumeSet {
         };
         for (id, (entry, _)) in self.copies.extract_if(.., is_dropped) {
             self.pruned.insert(id);
+            self.scans.remove(&id);
             self.damaged.remove(&id);
             remove(&staging.join(format!("{id}.{RECEIPT}")))?;
             entry.paths(&staging).iter().try_for_each(|path| remove(path))?;

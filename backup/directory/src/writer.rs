@@ -23,7 +23,7 @@ use super::{
     BackupDir, CatalogEntry, Decisions, Manifest, NeedleSet, Series, VolumeEntry, catalog_file,
     catalog_state::CatalogState,
     cluster_calls::{intent, inventory, volumes_of_servers},
-    copier::{Copier, CopyOptions},
+    copier::{Copier, CopyOptions, Transferred},
     damage::Damage,
     manifest::{Increments, ManifestExtras, MasterKeyEntry},
     preparation::prepare,
@@ -203,6 +203,21 @@ impl BackupWriter {
         self.errors.iter().map(|(id, error)| (*id, error))
     }
 
+    /// The live needles whose records are corrupt in the backup.
+    #[doc(hidden)]
+    pub fn corrupt_needles(&self) -> NeedleSet {
+        let scans = self.set.scans.iter().filter(|(_, scan)| !scan.corrupt.is_empty());
+        scans
+            .map(|(id, scan)| (*id, scan.corrupt.iter().map(|it| it.key.as_u64()).collect()))
+            .collect()
+    }
+
+    /// The backup's directory.
+    #[doc(hidden)]
+    pub fn path(&self) -> &Path {
+        self.dir.path()
+    }
+
     /// Removes the volumes that this run will drop from the previous backup right away, to free
     /// their space for the run.
     ///
@@ -312,15 +327,7 @@ impl BackupWriter {
             verify: Arc::new(verify),
         };
         for (id, transferred) in copier.update(&specs).await {
-            match transferred {
-                Ok(0) => {}
-                Ok(bytes) => *self.received.entry(id).or_default() += bytes,
-                Err(error) => {
-                    eprintln!("volume {id} is not backed up: {error}");
-                    self.next.failed_volumes.push(id);
-                    self.errors.insert(id, error);
-                }
-            }
+            self.record_transfer(id, transferred);
         }
         self.fail_damaged_without_source(&specs);
         if !has_cursors {
@@ -341,6 +348,28 @@ impl BackupWriter {
         let copied = self.received.len();
         let bytes = self.received.values().sum();
         Ok(CopySummary { total, copied, retained: total - current, failed, bytes })
+    }
+
+    /// Counts a volume's download, and marks the volume as failed unless its copy is complete.
+    fn record_transfer(&mut self, id: VolumeId, transferred: Transferred) {
+        let (verdict, error) = match transferred {
+            Ok(bytes) => {
+                if bytes > 0 {
+                    *self.received.entry(id).or_default() += bytes;
+                }
+                let Some(error) = self.set.scans.get(&id).and_then(|scan| scan.shortfall(id))
+                else {
+                    return;
+                };
+                ("is incomplete", error)
+            }
+            Err(error) => ("is not backed up", error),
+        };
+        eprintln!("volume {id} {verdict}: {error}");
+        if !self.next.failed_volumes.contains(&id) {
+            self.next.failed_volumes.push(id);
+        }
+        self.errors.insert(id, error);
     }
 
     /// Marks as failed each damaged volume that only the backup has, because it cannot be copied
@@ -418,8 +447,12 @@ impl BackupWriter {
         for entry in self.previous().iter().flat_map(|previous| &previous.volumes) {
             let [dat, ..] = entry.paths(self.dir.path());
             let next = self.set.copies.get(&entry.id);
-            let is_kept =
-                next.is_some_and(|(next, _)| next.snapshot.is_some() || entry.snapshot.is_none());
+            // No intact record was taken from an unusable copy.
+            let may_lack_records = self.set.unusable.contains(&entry.id)
+                && self.set.scans.get(&entry.id).is_some_and(|scan| !scan.corrupt.is_empty());
+            let is_kept = next.is_some_and(|(next, _)| {
+                (next.snapshot.is_some() && !may_lack_records) || entry.snapshot.is_none()
+            });
             if !is_kept && !self.set.pruned.contains(&entry.id) && dat.try_exists()? {
                 return Err(io::Error::other(format!(
                     "volume {} is damaged in the previous backup, and the cluster has no intact replica: \

@@ -31,6 +31,8 @@ pub struct ReferenceReport {
     pub missing: u64,
     /// The number of missing needles whose loss had not been accepted before.
     pub newly_missing: u64,
+    /// How many of the newly missing needles were copied, but are corrupt.
+    pub(crate) newly_corrupt: u64,
     /// The missing needles whose loss is accepted from now on.
     pub(crate) accepted: NeedleSet,
     pub(crate) master_keys: Vec<KeyVersion>,
@@ -65,17 +67,23 @@ impl ReferenceCheck {
         self.accepts_more = true;
     }
 
-    /// Checks the references to one volume. Its index suffices if the copy passed verification and
-    /// the index has every referenced needle. Otherwise the whole volume is scanned.
-    pub(crate) fn check_copied(&mut self, volume: &VolumeEntry, dir: &Path) -> io::Result<()> {
+    /// Checks the references to one volume, whose needles with the keys `corrupt` count as missing.
+    /// Its index suffices if the copy was verified and the index has every referenced needle.
+    /// Otherwise the whole volume is scanned.
+    pub(crate) fn check_copied(
+        &mut self,
+        volume: &VolumeEntry,
+        dir: &Path,
+        corrupt: &BTreeSet<u64>,
+    ) -> io::Result<()> {
         if !self.unchecked.contains(&volume.id) {
             return Ok(());
         }
         if volume.snapshot.is_some() && self.is_indexed(volume, dir)? {
-            return self.check(volume.id, |_| Ok(true));
+            return self.check_with(volume.id, corrupt, |_| Ok(true));
         }
         let needles = ScannedNeedles::read(volume, open_files(volume, dir)?)?;
-        self.check(volume.id, |fid| needles.contains(fid))
+        self.check_with(volume.id, corrupt, |fid| needles.contains(fid))
     }
 
     fn is_indexed(&self, volume: &VolumeEntry, dir: &Path) -> io::Result<bool> {
@@ -94,6 +102,15 @@ impl ReferenceCheck {
         volume: VolumeId,
         contains: impl Fn(Fid) -> io::Result<bool>,
     ) -> io::Result<()> {
+        self.check_with(volume, &BTreeSet::new(), contains)
+    }
+
+    fn check_with(
+        &mut self,
+        volume: VolumeId,
+        corrupt: &BTreeSet<u64>,
+        contains: impl Fn(Fid) -> io::Result<bool>,
+    ) -> io::Result<()> {
         self.unchecked.remove(&volume);
         for fids in self.spool.batches(volume) {
             let mut fids = fids?;
@@ -101,8 +118,9 @@ impl ReferenceCheck {
             fids.sort_unstable_by_key(|fid| fid.key);
             for fid in fids {
                 self.report.references += 1;
-                if !contains(fid)? {
-                    let key = fid.key.as_u64();
+                let key = fid.key.as_u64();
+                let is_corrupt = corrupt.contains(&key);
+                if is_corrupt || !contains(fid)? {
                     let is_known =
                         self.accepted.get(&volume).is_some_and(|keys| keys.contains(&key));
                     if is_known || (self.accepts_more && self.report.missing < MAX_ACCEPTED) {
@@ -111,6 +129,7 @@ impl ReferenceCheck {
                     self.report.missing += 1;
                     if !is_known {
                         self.report.add_newly_missing(fid);
+                        self.report.newly_corrupt += u64::from(is_corrupt);
                     }
                 }
             }

@@ -26,8 +26,10 @@ use super::{
     catalog_copy::CatalogCopy,
     catalog_export::{self, is_out_of_space},
     catalog_import::refuse_unfinished_restore,
+    corrupt_records::ENGINE,
     hold::{release_abandoned, while_held},
     needles::verify_volume,
+    overwritten::drops_overwritten_object,
     references::ReferenceReport,
     retention_args::{NAMED_DEFAULT, RetentionArgs},
     suspects::CopiedVolumes,
@@ -77,6 +79,7 @@ impl LossArgs {
         let mut options = CopyOptions::default();
         options.index_tail = Some(index_tail);
         options.is_digest_relative = true;
+        options.engine = Some(ENGINE);
         options.accept.extend(self.accept.iter().filter_map(|accepted| match accepted {
             Accepted::Volume(id) => Some(*id),
             Accepted::Catalog => None,
@@ -182,6 +185,7 @@ impl Rounds {
         let is_outdated = check_current(&writer, catalog).await?;
         let (mut report, copy) =
             check_references(&writer, copy, self.allow_missing && self.is_attended).await?;
+        let (loses_objects, copy) = would_lose_objects(&writer, &report, copy).await?;
         let position = copy.summary.position;
         let has_increments = copy.has_increments();
         let (export, state) = copy.finish().map_err(failed)?;
@@ -190,7 +194,7 @@ impl Rounds {
         }
         writer.accept_missing(std::mem::take(&mut report.accepted));
         if report.newly_missing > 0 {
-            if writer.previous().is_some() {
+            if loses_objects {
                 self.check_may_replace(&writer, &report)?;
             }
             eprintln!("{report}");
@@ -330,7 +334,7 @@ impl Published {
         if let Some(first) = self.manifest.failed_volumes.first() {
             let volumes = counted(self.summary.failed, "volume");
             Some(format!(
-                "{volumes} could not be copied, such as volume {first}: see the command's output"
+                "{volumes} could not be copied in full, such as volume {first}: see the command's output"
             ))
         } else if self.report.newly_missing > 0 {
             Some(self.report.to_string())
@@ -371,6 +375,31 @@ async fn stage(
 ) -> Result<(CatalogCopy, CopySummary), Exit> {
     let copy = catalog_export::stage(writer, reader).await?;
     Ok((copy, writer.copy_volumes_with(verify_volume).await.map_err(failed)?))
+}
+
+/// Whether publishing would give up S3 data that the previous backup may have. An object that is
+/// corrupt on every replica does not hold up the others, unless it has overwritten one that no
+/// generation would keep.
+async fn would_lose_objects(
+    writer: &BackupWriter,
+    report: &ReferenceReport,
+    copy: CatalogCopy,
+) -> Result<(bool, CatalogCopy), Exit> {
+    if writer.previous().is_none() || report.newly_missing == 0 {
+        return Ok((false, copy));
+    }
+    if report.newly_missing > report.newly_corrupt {
+        return Ok((true, copy));
+    }
+    if writer.retention().is_some() {
+        return Ok((false, copy));
+    }
+    let dir = writer.path().to_owned();
+    let corrupt = writer.corrupt_needles();
+    let checked = spawn_blocking(move || {
+        drops_overwritten_object(&dir, &copy.state.catalog, &corrupt).map(|drops| (drops, copy))
+    });
+    checked.await.map_err(failed)?.map_err(failed)
 }
 
 async fn check_references(

@@ -2,7 +2,7 @@
 //!
 //! If the previous backup had all its needles, only three kinds can be missing now: needles of
 //! changed rows, needles deleted since then, and needles in volumes that were replaced or dropped.
-//! If any of these suspects is missing, every row is checked.
+//! If any of these suspects is missing, or a copy has corrupt records, every row is checked.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -28,11 +28,17 @@ pub(crate) struct CopiedVolumes {
     /// Each volume's entry, with the directory that has its files.
     volumes: BTreeMap<VolumeId, (VolumeEntry, PathBuf)>,
     accepted: NeedleSet,
+    /// The live needles of S3 volumes whose copies are corrupt.
+    corrupt: NeedleSet,
 }
 
 impl CopiedVolumes {
     pub(crate) fn of(writer: &BackupWriter) -> Self {
+        let mut corrupt = writer.corrupt_needles();
+        corrupt
+            .retain(|id, _| writer.volumes().any(|(it, _)| it.id == *id && it.collection.is_s3()));
         Self {
+            corrupt,
             staging: writer.staging(),
             previous: writer.previous().cloned().unwrap_or_default(),
             volumes: writer.volumes().map(|volume| (volume.0.id, volume.clone())).collect(),
@@ -46,7 +52,11 @@ impl CopiedVolumes {
         accepts_missing: bool,
     ) -> io::Result<ReferenceReport> {
         match self.check_suspects(copy) {
-            Ok(report) if report.newly_missing == 0 && !copy.summary.lacks_needles => {
+            Ok(report)
+                if report.newly_missing == 0
+                    && !copy.summary.lacks_needles
+                    && self.corrupt.is_empty() =>
+            {
                 return Ok(report);
             }
             Ok(_) => {}
@@ -67,7 +77,11 @@ impl CopiedVolumes {
 
     fn run(&self, mut check: ReferenceCheck) -> io::Result<ReferenceReport> {
         for (volume, dir) in self.volumes.values() {
-            check.check_copied(volume, dir)?;
+            check.check_copied(
+                volume,
+                dir,
+                self.corrupt.get(&volume.id).unwrap_or(&BTreeSet::new()),
+            )?;
         }
         check.finish()
     }

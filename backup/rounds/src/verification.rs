@@ -79,7 +79,9 @@ impl Verification {
         let mut corrupt = Vec::new();
         for volume in &latest.manifest.volumes {
             if let Some(needles) = self.scan(latest, volume) {
-                if volume.snapshot.is_some() && !needles.damage.is_empty() {
+                let was_intact = volume.snapshot.is_some()
+                    && !latest.manifest.failed_volumes.contains(&volume.id);
+                if was_intact && !needles.damage.is_empty() {
                     corrupt.push(volume.id);
                 }
                 if let Some(check) = &mut check {

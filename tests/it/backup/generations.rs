@@ -127,7 +127,7 @@ fn scenario_an_incomplete_run_expires_nothing_and_is_no_finding_once_it_is_older
     succeeds(&server, "cluster backup", dir.path());
     let corrupt = files.put(&server, b"corrupt on its only replica");
     damage(&server, b"corrupt on its only replica");
-    fails(&server, "cluster backup", dir.path(), "an older copy stays");
+    fails(&server, "cluster backup", dir.path(), &corrupt.fid);
     assert_eq!(states(dir.path()), "1 complete, 2 complete, 3 incomplete");
 
     assert_eq!(send(Method::PUT, &corrupt.url, &[], "intact".into()).status, 201);

@@ -63,7 +63,8 @@ fn corrupt_metadata_does_not_replace_its_intact_backup() {
     let dir = back_up(&server);
     Needles::default().put(&server, b"changes the volume");
     damage(&server, headers[0].1.as_bytes());
-    fails(&server, "cluster backup --accept 1", dir.path(), "an older copy stays");
+    let output = succeeds(&server, "cluster backup --accept 1", dir.path());
+    assert!(output.contains("the backup keeps its own copy"), "{output}");
     assert_eq!(volume_with(dir.path(), headers[0].1.as_bytes()).to_string(), "1");
 }
 
