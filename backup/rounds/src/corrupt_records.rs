@@ -1,7 +1,7 @@
 //! Finds the corrupt live records of a volume's copy, and takes intact ones from an older copy.
 
 use std::{
-    collections::HashMap,
+    collections::{HashMap, HashSet},
     fs::File,
     io::{self, Seek, SeekFrom},
     path::Path,
@@ -94,8 +94,8 @@ fn verified_timestamp(files: &Files, offset: u64) -> io::Result<Option<Ts>> {
 }
 
 /// A record is taken unless the corrupt one is known to be a later version: by its length, its
-/// timestamp or its place in the log. If a vacuum and the damage have removed that evidence, the
-/// backup keeps the version that it has.
+/// timestamp, that of a record before it, or its place in the log. If a vacuum and the damage have
+/// removed all that evidence, the backup keeps the version that it has.
 fn take_from_older(
     volume: &VolumeEntry,
     dir: &Path,
@@ -114,6 +114,8 @@ fn take_from_older(
     let (map, _) = walk_from(&older.entry, &donor, &Scan::default(), |_| {}).map_err(unreadable)?;
     let files = open_files(volume, dir)?;
     let later_from = first_later_offset(volume, &files, older.later_records)?;
+    let own_from = facts_of(volume).map_or(u64::MAX, |facts| facts.own_from);
+    let preceding = preceding_timestamps(&files, own_from, corrupt)?;
     let [path, ..] = volume.paths(dir);
     let mut dat = File::options().write(true).open(path)?;
     for record in corrupt.iter().filter(|record| record.offset < later_from) {
@@ -126,6 +128,7 @@ fn take_from_older(
         let is_same = scanner.record_at(start)?.is_ok_and(|found| {
             (found.key, found.size) == (record.key, record.size)
                 && record.ts.is_none_or(|ts| ts == found.ts)
+                && preceding.get(&record.offset).is_none_or(|earlier| *earlier <= found.ts)
         });
         if is_same {
             dat.seek(SeekFrom::Start(record.offset))?;
@@ -137,6 +140,35 @@ fn take_from_older(
         }
     }
     Ok(())
+}
+
+/// The timestamp of the nearest intact record before each `corrupt` one, by the latter's offset.
+/// Timestamps never decrease from `own_from` on.
+fn preceding_timestamps(
+    files: &Files,
+    own_from: u64,
+    corrupt: &[CorruptRecord],
+) -> io::Result<HashMap<u64, Ts>> {
+    let offsets: HashSet<u64> = corrupt.iter().map(|record| record.offset).collect();
+    let mut predecessors = Vec::new();
+    let mut last = None;
+    load_rows(&*files.idx, files.width, 0..files.idx.len()?, |row| {
+        let offset = row.offset.as_bytes();
+        if offsets.contains(&offset) {
+            predecessors.extend(last.filter(|last| *last < offset).map(|last| (offset, last)));
+        } else if offset >= own_from {
+            last = Some(offset);
+        }
+    })?;
+    let version = files.superblock.version;
+    let mut scanner = Scanner::new(&*files.dat, version, own_from, 0, files.dat_len);
+    let mut timestamps = HashMap::new();
+    for (offset, predecessor) in predecessors {
+        if let Ok(record) = scanner.record_at(predecessor)? {
+            timestamps.insert(offset, record.ts);
+        }
+    }
+    Ok(timestamps)
 }
 
 /// The offset of the first of the last `count` records, or of the log if that has fewer.

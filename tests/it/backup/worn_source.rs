@@ -205,6 +205,25 @@ fn scenario_a_download_keeps_the_intact_records_of_the_copy_that_it_replaces() {
 
 #[test]
 #[ignore = "scenario"]
+fn scenario_an_older_version_does_not_pass_for_a_corrupt_one_after_a_vacuum() {
+    let server = Server::builder().start();
+    let mut files = Needles::default();
+    let overwritten = files.put(&server, b"version 1");
+    files.put(&server, b"stored between the versions");
+    let dir = back_up(&server);
+    assert_eq!(send(Method::PUT, &overwritten.url, &[], "version 2".into()).status, 201);
+    administer(&server, VACUUM);
+    // The next run must download the volume, because the log no longer has the overwrite.
+    let rot = Rot::of_record(&server, b"version 2");
+    fails(&server, ROUND, dir.path(), "intact copy of 1 file");
+    rot.undo();
+    succeeds(&server, ROUND, dir.path());
+    files.note(&overwritten.fid, b"version 2");
+    assert_has(dir.path(), &files);
+}
+
+#[test]
+#[ignore = "scenario"]
 fn scenario_a_corrupt_new_object_does_not_keep_the_others_out_of_the_backup() {
     let server = Server::builder().start();
     let root = store_cat(&server, b"meow");
