@@ -8,11 +8,13 @@ use std::{
     time::Duration,
 };
 
+use reqwest::Method;
+
 use crate::{
     deaths::uploads::{grow, submit_and_read},
     harness::{Role, Server, eventually},
     health::{await_finding, await_healthy, health},
-    http::get,
+    http::{get, send},
     masters::{Addresses, ready, submit},
     needles::{Needles, body},
     several_disks::{LIMIT, admin},
@@ -125,6 +127,40 @@ fn scenario_a_slow_follower_serves_an_acknowledged_needle_while_it_syncs_the_nex
         scope.spawn(upload_and_read);
         thread::sleep(Duration::from_secs(1));
         upload_and_read();
+    });
+}
+
+/// After the first commit of an epoch, the primary tells its follower and then syncs its sidecar.
+#[test]
+#[ignore = "scenario"]
+fn scenario_a_slow_primary_serves_a_needle_once_its_follower_has() {
+    if !can_trace() {
+        return;
+    }
+    let master = Server::builder().role(Role::Master).flag("--default-replication=001").start();
+    let members = [(); 2].map(|()| master.volume_server().start());
+    grow(&master, "", &members[0]);
+    let assigned = get(&format!("{}/dir/assign", master.master_url())).json();
+    let is_primary =
+        |member: &&Server| member.volume_url().ends_with(assigned["url"].as_str().unwrap());
+    let primary = members.iter().find(is_primary).unwrap();
+    let follower = members.iter().find(|member| !is_primary(member)).unwrap();
+    let url =
+        |member: &Server| format!("{}/{}", member.volume_url(), assigned["fid"].as_str().unwrap());
+    let [at_primary, at_follower] = [primary, follower].map(url);
+    let scratch = tempfile::tempdir().unwrap();
+    let _slow_syncs = SlowSyncs::of(primary, 1, &scratch.path().join("trace"));
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            eventually("the upload is acknowledged", LIMIT, || {
+                let status = send(Method::PUT, &at_primary, &[], "new".into()).status;
+                matches!(status, 201 | 204).then_some(())
+            })
+        });
+        eventually("the follower serves it", LIMIT, || {
+            (get(&at_follower).status == 200).then_some(())
+        });
+        assert_ne!(get(&at_primary).status, 404);
     });
 }
 

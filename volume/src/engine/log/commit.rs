@@ -197,9 +197,10 @@ impl Log {
                 self.is_sync_due = true;
                 Ok(())
             }
-            // The records are published below, up to the commit index.
-            Action::Commit(_) => {
+            // A later action tells the other members, which then serve these records.
+            Action::Commit(end) => {
                 has_committed = true;
+                self.publish(volume, end);
                 Ok(())
             }
             Action::Send { to, message } => {
