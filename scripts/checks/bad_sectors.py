@@ -213,10 +213,8 @@ class Round:
         volumes = {volume for volume, _ in expected}
         wait_until(f"VOLUME_CORRUPT names {volumes}", lambda: self.corrupt_volumes() == volumes, STATUS_LIMIT_S)
         printed = self.follow_guide("dulse volume scrub").stdout
-        named = {volume_and_key(fid) for fid in re.findall(r"needle (\d+,\w+) cannot", printed)}
-        # Without its header, a record's cookie is unknown.
-        keys = re.findall(r"volume (\d+) on .* the needle with key (\w+) cannot", printed)
-        named |= {(int(volume), int(key, 16)) for volume, key in keys}
+        # Question marks stand for a cookie that was lost with its record's header.
+        named = {volume_and_key(fid) for fid in re.findall(r"needle (\d+,[\w?]+) cannot", printed)}
         if named != expected:
             self.tally.find(f"the scrub must name {[file.name for file in lost]}:\n{printed}")
 

@@ -117,7 +117,7 @@ impl NeedleHeader {
         Ok(Self {
             cookie: Cookie(u32::from_be_bytes([c0, c1, c2, c3])),
             key: NeedleKey::new(key)
-                .ok_or(DecodeError("the record has the invalid needle key 0"))?,
+                .ok_or(DecodeError("the record's header is erased: its key is 0"))?,
             size,
         })
     }
