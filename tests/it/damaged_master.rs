@@ -133,6 +133,15 @@ fn scenario_a_damaged_master_of_a_server_with_three_disks_rejoins_on_its_disk() 
     await_one_new_node(&server, &old_nodes);
     assert!(dir.join("damaged-1").join(DATABASE).exists());
     stored.assert_kept(&server);
+
+    let worn_disk = || {
+        let findings = health(&server)["findings"].as_array().unwrap().clone();
+        findings.into_iter().find(|finding| finding["code"] == "DISK_WORN")
+    };
+    let notice = eventually("the disk is named", LIMIT, worn_disk).to_string();
+    assert!(notice.contains(&format!("the disk of {} had", dir.display())), "{notice}");
+    fs::remove_dir_all(dir.join("damaged-1")).unwrap();
+    eventually("the notice ends", LIMIT, || worn_disk().is_none().then_some(()));
 }
 
 #[test]

@@ -118,6 +118,7 @@ pub(super) async fn open(config: RaftConfig) -> Result<Raft, RaftStartError> {
         retention,
         resync: Default::default(),
         observations: Mutex::default(),
+        damaged_files: Mutex::default(),
         counters: Default::default(),
         obstacle: Mutex::default(),
         recovery_obstacle: Mutex::default(),

@@ -27,7 +27,7 @@ use tokio::{
 use super::{
     members::{joining, naming},
     node::Raft,
-    recovery::stray,
+    recovery::{damaged_files, stray},
     transport::rpc,
     type_config::NodeId,
 };
@@ -53,6 +53,9 @@ pub(super) struct MasterHealthReport {
     /// A message that names the master's disk, if the disk has stalled.
     #[serde(default)]
     pub(super) disk_stall: Option<String>,
+    /// A message that names the master's disk, if its database was damaged there.
+    #[serde(default)]
+    pub(super) disk_wear: Option<String>,
 }
 
 /// The results of the latest monitoring rounds.
@@ -156,7 +159,7 @@ pub(super) async fn watch_own_disk(raft: &Raft) {
         }
     };
     let watch = disk.clone().watch(parent(&raft.path).to_owned(), || changed.notify_one());
-    tokio::join!(watch, resign);
+    tokio::join!(watch, resign, damaged_files::watch(raft));
 }
 
 /// Whether the other masters commit a test entry in time, although this master cannot store it.
@@ -186,11 +189,15 @@ impl Raft {
             // A stray's other findings would ask for changes to the real cluster.
             return vec![stray.clone()];
         }
-        let stalled = stalled_masters(self).into_iter().map(|(master, stall)| {
-            Finding::new(FindingCode::DiskStalled, format!("on master {master}, {stall}"))
-        });
+        let about = |code| {
+            move |(master, message)| Finding::new(code, format!("on master {master}, {message}"))
+        };
+        let stalled = stalled_masters(self).into_iter().map(about(FindingCode::DiskStalled));
+        let worn = disk_messages(self, damaged_files::warning(self), |report| &report.disk_wear);
+        let worn = worn.into_iter().map(about(FindingCode::DiskWorn));
         let all = own.into_iter().chain(full).chain(stalled).chain(joining::finding(self));
-        all.chain(stray::findings(self))
+        all.chain(worn)
+            .chain(stray::findings(self))
             .chain(naming::finding(self))
             .chain(follower_findings(self))
             .collect()
@@ -199,13 +206,22 @@ impl Raft {
 
 /// The masters whose disks are known to have stalled, each with its own message.
 fn stalled_masters(raft: &Raft) -> Vec<(ServerAddress, String)> {
+    disk_messages(raft, raft.disk_stall(), |report| &report.disk_stall)
+}
+
+/// This master's `own` message and those in the other masters' reports, each with its master.
+fn disk_messages(
+    raft: &Raft,
+    own: Option<String>,
+    message_of: fn(&MasterHealthReport) -> &Option<String>,
+) -> Vec<(ServerAddress, String)> {
     let status = &raft.status;
     let observations = raft.observations.lock();
     let others = observations.reports.iter().filter_map(|(node, report)| {
-        let stall = bounded_sentence(report.disk_stall.as_ref()?);
-        Some((status.address_of(*node)?, stall))
+        let message = bounded_sentence(message_of(report).as_ref()?);
+        Some((status.address_of(*node)?, message))
     });
-    let own = raft.disk_stall().map(|stall| (status.address.clone(), stall));
+    let own = own.map(|message| (status.address.clone(), message));
     own.into_iter().chain(others).collect()
 }
 

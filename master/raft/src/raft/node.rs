@@ -102,6 +102,8 @@ pub struct Node {
     pub(super) retention: LogRetention,
     pub(super) resync: Resync,
     pub(super) observations: Mutex<Observations>,
+    /// The subdirectory with the files that this master gave up because they were damaged.
+    pub(super) damaged_files: Mutex<Option<PathBuf>>,
     pub(super) counters: Counters,
     /// A message that says what prevents the founding of a cluster, or this master's admission to
     /// one.

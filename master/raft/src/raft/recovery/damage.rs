@@ -24,7 +24,7 @@ use dulse_shared::{
 use futures_util::future::join_all;
 use tokio::task::spawn_blocking;
 
-use super::timeline;
+use super::{damaged_files::ASIDE_PREFIX, timeline};
 use crate::{
     catalog::{CATALOG_FILE, checksums_path},
     raft::{
@@ -42,9 +42,6 @@ use crate::{
     },
     storage::presence::describe_loss,
 };
-
-/// The name prefix of the subdirectory that receives the files. A number follows it.
-const ASIDE_PREFIX: &str = "damaged-";
 
 /// A master that has peers, and did not start because its database is damaged.
 pub struct DamagedMaster {

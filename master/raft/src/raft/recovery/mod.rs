@@ -2,6 +2,7 @@
 //! rejoins the others or continues alone.
 
 pub(super) mod damage;
+pub(super) mod damaged_files;
 pub(super) mod divergence;
 pub(super) mod sole_voter;
 pub(super) mod stray;

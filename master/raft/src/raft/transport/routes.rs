@@ -46,7 +46,7 @@ use crate::{
             format::{FormatError, Version, decode, encode},
             resync,
         },
-        recovery::{divergence, sole_voter, stray, timeline},
+        recovery::{damaged_files, divergence, sole_voter, stray, timeline},
         type_config::{NodeId, TypeConfig, Vote},
     },
 };
@@ -289,6 +289,7 @@ async fn catalog_report(
         transfer_failure,
         is_disk_full,
         disk_stall: raft.disk_stall(),
+        disk_wear: damaged_files::warning(&raft),
     }))
 }
 
