@@ -90,11 +90,12 @@ impl Contents {
     /// Returns a message for each part of the cluster's data that this backup cannot restore.
     pub fn gaps(&self) -> Vec<String> {
         let manifest = &self.manifest;
-        let not_copied = |id| format!("volume {id} is absent, older or corrupt in this backup");
+        let not_copied =
+            |id| format!("volume {id} is absent, older or has corrupt files in this backup");
         let mut gaps: Vec<String> = manifest.failed_volumes.iter().map(not_copied).collect();
         if let Some(missing @ 1..) = manifest.catalog.map(|catalog| catalog.missing) {
             gaps.push(format!(
-                "the backup lacks {missing} needles: `dulse s3 check` names their objects"
+                "the backup lacks {missing} needles of S3 objects: `dulse s3 check` names those"
             ));
         }
         if manifest.lacks_catalog() {

@@ -38,8 +38,11 @@ impl Verification {
     pub fn run(dir: &Path) -> io::Result<(Self, Damage)> {
         let all = AllGenerations::open(dir)?;
         let manifest = &all.latest.manifest;
-        let not_copied =
-            |id| format!("volume {id} could not be copied: it is absent, older or corrupt");
+        let not_copied = |id| {
+            format!(
+                "volume {id} could not be copied in full: it is absent, older or has corrupt files"
+            )
+        };
         let incomplete = all.older.iter().filter(|it| it.state == GenerationState::Incomplete);
         let mut report = Self {
             cluster: manifest.cluster.clone(),

@@ -94,7 +94,8 @@ fn basic_credential(request: &Request) -> Option<Vec<u8>> {
 
 fn gaps(generation: &Generation) -> Vec<String> {
     let manifest = &generation.manifest;
-    let not_copied = |id| format!("volume {id} is absent, older or corrupt in this generation");
+    let not_copied =
+        |id| format!("volume {id} is absent, older or has corrupt files in this generation");
     let mut gaps: Vec<String> = manifest.failed_volumes.iter().map(not_copied).collect();
     if let Some(missing @ 1..) = manifest.catalog.map(|catalog| catalog.missing) {
         gaps.push(format!("this generation lacks {missing} needles: reads of their objects fail"));

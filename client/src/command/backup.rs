@@ -43,8 +43,9 @@ pub fn report_backup(
     }
     if failed > 0 {
         eprintln!(
-            "the backup is incomplete: {failed} volumes are missing, damaged or out of date; see \
-             `dulse status`, then try again"
+            "the backup is incomplete for {}: see the messages above and `dulse status`, then try \
+             again",
+            counted(failed, "volume")
         );
     }
     if manifest.lacks_catalog() {

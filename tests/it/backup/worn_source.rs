@@ -84,7 +84,7 @@ fn assert_has(dir: &Path, files: &Needles) {
 #[track_caller]
 fn restore_incomplete(dir: &Path) -> Server {
     let target = Server::builder().start();
-    fails(&target, "cluster restore", dir, "is absent, older or corrupt");
+    fails(&target, "cluster restore", dir, "is absent, older or has corrupt files");
     target
 }
 
