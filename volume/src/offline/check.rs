@@ -84,7 +84,7 @@ pub fn check_dir(
 
 /// The finding for a disk on which reads have met bad sectors, if only in deleted data.
 pub(super) fn wear_of(disk: &SectorDisk) -> Option<Finding> {
-    let text = "the disk has bad sectors: move its volumes to other disks, and replace it";
+    let text = "the disk has bad sectors: drain it with `dulse cluster drain`, and replace it";
     (disk.sectors().found() > 0).then(|| Finding::Unreadable(text.to_owned()))
 }
 

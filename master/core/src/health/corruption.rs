@@ -94,8 +94,8 @@ impl Losses {
         if !self.files.is_empty() {
             sentence += &format!(" ({})", named_files(&self.files, self.may_be_more));
         }
-        sentence += ": list them with `dulse volume scrub`, then restore them from a backup, \
-                     upload them again or delete them";
+        sentence += ": list them with `dulse volume scrub`, or S3 objects with `dulse s3 check`, \
+                     then restore them from a backup, upload them again or delete them";
         if !self.former_disks.is_empty() {
             sentence += &format!(
                 "; they were copied from {}, so keep that disk, which ddrescue may still read",

@@ -113,8 +113,8 @@ pub enum WriteError {
     Mangled(VolumeId),
     /// The disk write failed and was rolled back.
     #[error(
-        "the write to volume {0} failed with a disk error; nothing was stored: try again and \
-         check the disk"
+        "the write to volume {0} failed with a disk error; nothing was stored: try again, and if \
+         that fails too, drain the disk and replace it"
     )]
     NotStored(VolumeId),
     /// The write queue is full.

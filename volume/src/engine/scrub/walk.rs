@@ -272,7 +272,7 @@ impl ScrubPass<'_> {
     fn found(&mut self, finding: ScrubFinding) {
         let volume = self.volume.id();
         let ScrubFinding { offset, key, reason, .. } = &finding;
-        let key = key.map_or(0, |key| key.as_u64());
+        let key = key.map(tracing::field::display);
         match self.findings.len() {
             0..MAX_LOGGED => {
                 tracing::error!(
