@@ -139,22 +139,29 @@ impl VolumeServer {
         metrics: Metrics,
         tasks: &Tasks,
     ) -> Result<Self, VolumeStartError> {
-        Self::start_boxed(config, options, clock, metrics, tasks).await
+        Self::start_on(Arc::new(MountGuard::default()), config, options, clock, metrics, tasks)
+            .await
     }
 
-    /// Starts the server as a boxed future. This is not an `async fn`, because the crate that
-    /// awaits one would compile it, along with every task that it spawns.
-    fn start_boxed(
+    /// Like [`VolumeServer::start_with`], with the data directories on `disk`. The servers of a
+    /// process share the space and the progress of disks that report the same device number.
+    ///
+    /// This is not an `async fn`, because the crate that awaits one would compile it, along with
+    /// every task that it spawns.
+    #[doc(hidden)]
+    pub fn start_on(
+        disk: Arc<dyn Disk>,
         config: VolumeServerConfig,
         options: VolumeOptions,
         clock: Clock,
         metrics: Metrics,
         tasks: &Tasks,
     ) -> BoxFuture<'_, Result<Self, VolumeStartError>> {
-        Box::pin(Self::assemble(config, options, clock, metrics, tasks))
+        Box::pin(Self::assemble(disk, config, options, clock, metrics, tasks))
     }
 
     async fn assemble(
+        disk: Arc<dyn Disk>,
         config: VolumeServerConfig,
         options: VolumeOptions,
         clock: Clock,
@@ -166,7 +173,7 @@ impl VolumeServer {
         let flag = "--volume-cluster-port";
         let cluster = Port::open_for_cluster(at, config.cluster_port, flag).await?;
         let run = Incarnation(clock.wall_ns());
-        let (store, jobs) = open_store(&config, run, &clock, &metrics).await?;
+        let (store, jobs) = open_store(disk, &config, run, &clock, &metrics).await?;
         gauges::register(&metrics, store.clone());
         watch_disks(&store, tasks);
         let peers = PeerClient::new(at.identity.as_ref());
@@ -213,8 +220,7 @@ impl VolumeServer {
         });
         let requests = RequestMetrics::register(&metrics, "volume");
         tasks.spawn_loop("server directory", port.clone().follow_directory());
-        let gateway_port = port.for_gateways();
-        server.gateway_port = Some(gateway_port.clone());
+        let gateway_port = server.gateway_port.insert(port.for_gateways()).clone();
         let port = server.routes.insert(port.with_access(options.s3_only, options.feed_token));
         server.metered_routes = Some(Metered::new(port.clone(), requests.clone(), clock.clone()));
         public.serve(port.clone(), requests, clock.clone(), tasks);
@@ -383,6 +389,7 @@ impl VolumeServer {
 
 /// Opens the store. Also returns the receiver of its outbox.
 async fn open_store(
+    disk: Arc<dyn Disk>,
     config: &VolumeServerConfig,
     run: Incarnation,
     clock: &Clock,
@@ -403,7 +410,6 @@ async fn open_store(
         Opener { shared: Arc::new(shared), default_width: offset_width(config.large_volumes) };
     let configs = config.dirs.clone();
     let opened = on_blocking_pool(move || {
-        let disk: Arc<dyn Disk> = Arc::new(MountGuard::default());
         let dirs = open_data_dirs_on(&FILE_SYSTEMS, &disk, &configs);
         Ok(dirs.and_then(|dirs| Store::open(dirs, opener)))
     });

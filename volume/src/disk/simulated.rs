@@ -59,6 +59,15 @@ impl SimulatedDisk {
         self.0.lock().crash();
     }
 
+    /// Simulates the death of the process that uses the disk. Returns the disk, with its page cache,
+    /// for the next process. This handle, its clones and their files fail from now on, so that the
+    /// threads of the dead process change nothing.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn kill_process(&self) -> Self {
+        Self(Arc::new(Mutex::new(self.0.lock().hand_over())))
+    }
+
     /// The modifying operations performed so far, in order.
     pub fn operations(&self) -> Vec<Operation> {
         self.0.lock().operations.clone()
@@ -314,7 +323,9 @@ impl VolumeFile for SimulatedFile {
     }
 
     fn read_cached_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<Option<usize>> {
-        let is_worn = !self.disk.0.lock().inodes[self.inode].bad_sectors.is_empty();
+        let state = self.disk.0.lock();
+        let is_worn = state.inodes.get(self.inode).is_some_and(|it| !it.bad_sectors.is_empty());
+        drop(state);
         if is_worn { Ok(None) } else { self.read_at(buffer, offset).map(Some) }
     }
 

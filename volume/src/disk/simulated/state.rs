@@ -143,6 +143,17 @@ impl State {
         self.boot += 1;
     }
 
+    /// Takes the state without the locks and spool files of its process, and leaves a stopped disk.
+    pub(super) fn hand_over(&mut self) -> Self {
+        let stopped = Self { boot: self.boot + 1, is_stopped: true, ..Self::new(0) };
+        let mut state = std::mem::replace(self, stopped);
+        state.locks.clear();
+        for inode in std::mem::take(&mut state.spools) {
+            state.inodes[inode] = Inode::default();
+        }
+        state
+    }
+
     pub(super) fn open(&mut self, path: &Path, mode: OpenMode) -> io::Result<usize> {
         self.alive()?;
         match (self.entries.get(path), mode) {
