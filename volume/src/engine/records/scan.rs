@@ -10,7 +10,10 @@ use bytes::Bytes;
 use dulse_shared::id::{Cookie, NeedleKey, Ts};
 
 use crate::{
-    disk::{CACHED_AS_ONE_BYTES, VolumeFile, is_bad_sector, read_exact_at, read_until_error},
+    disk::{
+        CACHED_AS_ONE_BYTES, VolumeFile, end_of_bad_sector, is_bad_sector, read_exact_at,
+        read_until_error,
+    },
     format::{DecodeError, HEAD_LEN, Head, IndexRow, NeedleHeader, Tail, Version, append_crc},
 };
 
@@ -24,7 +27,7 @@ const WINDOWS_AHEAD: u64 = 4;
 const SMALL_WINDOW_BYTES: usize = 256 << 10;
 
 /// The alignment of records in a volume file.
-const ALIGNMENT_BYTES: usize = 8;
+const ALIGNMENT_BYTES: u64 = 8;
 
 /// A record that a scan has read and verified.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -214,13 +217,21 @@ impl<'a> Scanner<'a> {
 
     /// Like [`Self::search_from`], for a record that begins in `range`.
     pub(crate) fn search_in(&mut self, range: Range<u64>) -> io::Result<Option<Scanned>> {
-        for offset in range.step_by(ALIGNMENT_BYTES) {
+        let mut offset = range.start;
+        while offset < range.end.min(self.end) {
+            // Each offset in a bad sector would clear a whole window for a read that fails.
+            if let Err(error) = self.bytes(offset, 1) {
+                let end = end_of_bad_sector(self.file, error, offset)?;
+                offset += (end - offset).max(1).next_multiple_of(ALIGNMENT_BYTES);
+                continue;
+            }
             // Without a checksum in its padding, almost any header passes for a tombstone.
             if let Ok(record) = self.record_at(offset)?
                 && (record.size > 0 || offset >= self.own_from)
             {
                 return Ok(Some(record));
             }
+            offset += ALIGNMENT_BYTES;
         }
         Ok(None)
     }
