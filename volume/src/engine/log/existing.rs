@@ -128,8 +128,8 @@ pub(super) fn read_ends(
     Ok(ExistingVersion { size: record.size, cookie, ts: tail.ts, is_committed: true })
 }
 
-/// Recovers the cookie of a corrupt record. Returns `claimed` if that differs from the stored
-/// cookie in one bit and the record verifies with it, and otherwise the stored cookie.
+/// Recovers the cookie of a corrupt record. Returns `claimed` if the stored cookie is zeros, or if
+/// it differs in one bit and the record verifies with `claimed`. Otherwise returns the stored cookie.
 fn cookie_of(
     volume: &Volume,
     mut head: [u8; HEAD_LEN],
@@ -138,6 +138,10 @@ fn cookie_of(
 ) -> Cookie {
     let [c0, c1, c2, c3, ..] = head;
     let stored = Cookie(u32::from_be_bytes([c0, c1, c2, c3]));
+    // Zeros can cover the cookie and leave the key, whose first bytes are zeros anyway.
+    if stored == Cookie(0) {
+        return claimed;
+    }
     if (stored.0 ^ claimed.0).count_ones() != 1 {
         return stored;
     }
