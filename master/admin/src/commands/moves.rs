@@ -15,13 +15,14 @@ use dulse_master_core::{
     topology::{
         Topology, VolumeServer,
         addresses::{find_holder, find_servers, no_such_volume},
+        corruption::{corrupt_on_all_members, may_repair_members},
     },
 };
 use dulse_master_raft::cluster_state::{ClusterState, Command, Move, desired::DesiredChange};
 use dulse_shared::{
     id::{ServerId, VolumeId},
     plural::counted,
-    wire::{Code, CopiesChanged, Problem, ShardId, VolumeState},
+    wire::{Code, CopiesChanged, Problem, ShardId, VolumeConfig, VolumeState},
 };
 
 use super::response::completed;
@@ -62,6 +63,13 @@ pub(crate) fn move_progress(
         let config = state.volume(id).ok_or_else(|| no_such_volume(id))?;
         let target = find_target(state, topology, id, to)?;
         let cause = match state.moves.get(&id).filter(|moved| moved.to == target) {
+            Some(moved) if keeps_source_for_lost_files(topology, config, moved) => {
+                return Ok(completed(format!(
+                    "{to} has a replica of volume {id}. {} keeps its old one, because some files \
+                     have no intact copy: see `dulse status`",
+                    topology.name_of(moved.from)
+                )));
+            }
             Some(moved) if topology.live_report(moved.from, id).is_some() => {
                 return Ok(describe_move(id, to, true));
             }
@@ -74,6 +82,16 @@ pub(crate) fn move_progress(
         );
         Err(Problem::new(Code::Conflict, message))
     })
+}
+
+/// Whether a move has ended, except that its source keeps its replica. That lasts while a member has
+/// corrupt needles, so it needs an operator if the source cannot repair them.
+fn keeps_source_for_lost_files(topology: &Topology, config: &VolumeConfig, moved: &Move) -> bool {
+    let Some((source, _)) = topology.live_report(moved.from, config.id) else { return false };
+    config.state == VolumeState::Writable
+        && !config.has_member(moved.from)
+        && !corrupt_on_all_members(topology, config).is_empty()
+        && !may_repair_members(topology, config, source)
 }
 
 fn describe_move(id: VolumeId, to: &str, is_under_way: bool) -> CopiesChanged {
@@ -146,15 +164,8 @@ fn choose(
             "cannot move volume {id} while it is under-replicated: wait until it is writable again"
         ));
     }
-    let is_left_over = |old: &&Move| {
-        !config.has_member(old.from) && !is_move_complete(old, config, state, topology)
-    };
-    if let Some(old) = state.moves.get(&id).filter(is_left_over) {
-        return refused(format!(
-            "cannot move volume {id}: {} has not yet deleted its replica from an earlier move; \
-             start that server, or remove it with `dulse cluster forget`",
-            topology.name_of(old.from)
-        ));
+    if let Some(reason) = unfinished_move(state, topology, config) {
+        return refused(format!("cannot move volume {id}: {reason}"));
     }
     let moved = Move { from, to: target };
     let mut finder = TargetFinder::new(state, topology, std::iter::empty());
@@ -166,6 +177,31 @@ fn choose(
         ));
     }
     Ok(Some(moved))
+}
+
+/// Why the volume's last move stands in the way of another, if it does. Only the record of that move
+/// keeps its source's replica from becoming a member again.
+fn unfinished_move(
+    state: &ClusterState,
+    topology: &Topology,
+    config: &VolumeConfig,
+) -> Option<String> {
+    let old = state.moves.get(&config.id)?;
+    if config.has_member(old.from) || is_move_complete(old, config, state, topology) {
+        return None;
+    }
+    let source = topology.name_of(old.from);
+    Some(if keeps_source_for_lost_files(topology, config, old) {
+        format!(
+            "{source} keeps its replica from an earlier move, because some files have no intact \
+             copy; upload those again or delete them, or drain that server and stop it"
+        )
+    } else {
+        format!(
+            "{source} has not yet deleted its replica from an earlier move; start that server, or \
+             remove it with `dulse cluster forget`"
+        )
+    })
 }
 
 /// Starts to balance the servers. That may take several rounds of moves, and [`continue_balance`]
