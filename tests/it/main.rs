@@ -124,3 +124,4 @@ mod tls;
 mod under_load;
 mod unmount;
 mod watching;
+mod worn_disks;

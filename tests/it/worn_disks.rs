@@ -1,0 +1,14 @@
+//! Clusters whose disks have bad sectors and rotten blocks.
+//!
+//! The volume servers run in this process, on simulated disks. The master and the commands are the
+//! real program. With `RUST_LOG` set, the volume servers log to the standard error.
+
+mod cases;
+mod cluster;
+mod commands;
+mod damage;
+mod histories;
+mod records;
+mod server;
+mod verification;
+mod volume;
