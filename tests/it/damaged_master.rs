@@ -135,7 +135,7 @@ fn scenario_a_damaged_master_of_a_server_with_three_disks_rejoins_on_its_disk() 
     stored.assert_kept(&server);
 
     let worn_disk = || {
-        let findings = health(&server)["findings"].as_array().unwrap().clone();
+        let findings = health(&server)["notices"].as_array().unwrap().clone();
         findings.into_iter().find(|finding| finding["code"] == "DISK_WORN")
     };
     let notice = eventually("the disk is named", LIMIT, worn_disk).to_string();
