@@ -47,8 +47,8 @@ pub struct Scan {
 pub struct OlderCopy {
     pub entry: VolumeEntry,
     pub dir: PathBuf,
-    /// The number of records that the volume's log has gained since this copy. 0 if unknown.
-    pub later_records: u64,
+    /// The number of records that the volume's log has gained since this copy, if that is known.
+    pub later_records: Option<u64>,
 }
 
 /// The index rows that a server has sent with new records, with the offsets of its own file.

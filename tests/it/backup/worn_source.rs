@@ -224,6 +224,26 @@ fn scenario_an_older_version_does_not_pass_for_a_corrupt_one_after_a_vacuum() {
 
 #[test]
 #[ignore = "scenario"]
+fn scenario_a_backup_neither_trusts_nor_drops_a_version_that_may_be_the_last() {
+    let server = Server::builder().start();
+    let mut files = Needles::default();
+    let overwritten = files.put(&server, b"version 1");
+    let dir = back_up(&server);
+    assert_eq!(send(Method::PUT, &overwritten.url, &[], "version 2".into()).status, 201);
+    files.put(&server, b"stored after both versions");
+    administer(&server, VACUUM);
+    let rot = Rot::of_record(&server, b"version 2");
+    let before = inode(dir.path());
+    fails(&server, ROUND, dir.path(), &format!("{} is corrupt in the cluster", overwritten.fid));
+    assert_eq!(inode(dir.path()), before);
+    rot.undo();
+    succeeds(&server, ROUND, dir.path());
+    files.note(&overwritten.fid, b"version 2");
+    assert_has(dir.path(), &files);
+}
+
+#[test]
+#[ignore = "scenario"]
 fn scenario_a_corrupt_new_object_does_not_keep_the_others_out_of_the_backup() {
     let server = Server::builder().start();
     let root = store_cat(&server, b"meow");

@@ -112,7 +112,7 @@ impl Copier<'_> {
         let (entry, dir) = self.set.copies.get(&id)?.clone();
         let cursors = self.request(id, true).copy.zip(cursor);
         let later_records =
-            cursors.map_or(0, |(older, cursor)| cursor.next.0.saturating_sub(older.cursor.next.0));
+            cursors.and_then(|(older, cursor)| cursor.next.0.checked_sub(older.cursor.next.0));
         Some(OlderCopy { entry, dir, later_records })
     }
 
