@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 use dulse_master_raft::cluster_state::{ClusterState, Move};
 use dulse_shared::{
     id::{ReplicaPlacement, ServerId},
-    wire::{DiskType, VolumeConfig, VolumeState},
+    wire::{Condition, DiskType, VolumeConfig, VolumeState},
 };
 
 use super::{ServerCapacity, capacities, choose_server, place_moved_replica, place_replica};
@@ -127,31 +127,51 @@ impl<'a> TargetFinder<'a> {
     }
 
     /// Finds a server for one more replica, among those that have not recently refused it. For a
-    /// move, only its destination qualifies.
+    /// move, only its destination qualifies. A repair that has no other target replaces a damaged
+    /// replica in place.
     pub fn find(
         &mut self,
         config: &VolumeConfig,
         moved: Option<&Move>,
         has_refused: impl Fn(ServerId) -> bool,
     ) -> ReplicaTarget {
+        let id = config.id;
+        // Files that are already there may be the last remains of some data.
+        let has_no_files = |server: &VolumeServer| {
+            !has_refused(server.id)
+                && !server.volumes.contains_key(&id)
+                && !server.has_unusable_files(id)
+        };
+        // The transfer takes intact records from such a replica, and moves it to the trash.
+        let is_damaged = |server: &VolumeServer| {
+            !has_refused(server.id)
+                && server.volumes.get(&id).is_some_and(|it| it.condition == Condition::Damaged)
+        };
+        match self.find_among(config, moved, &has_no_files) {
+            ReplicaTarget::Nowhere if moved.is_none() && config.state != VolumeState::Writable => {
+                self.find_among(config, moved, &is_damaged)
+            }
+            target => target,
+        }
+    }
+
+    fn find_among(
+        &mut self,
+        config: &VolumeConfig,
+        moved: Option<&Move>,
+        is_candidate: &dyn Fn(&VolumeServer) -> bool,
+    ) -> ReplicaTarget {
         let Self { state, topology, by_disk, transfers, staged } = self;
         let find = || capacities(topology, state, &config.disk).unwrap_or_default();
         let capacities = by_disk.entry(config.disk.clone()).or_insert_with(find);
         let holders: Vec<ServerId> = config.holders().map(|member| member.server).collect();
         let can_take = |capacity: &ServerCapacity| {
-            // Files that are already there may be the last remains of some data.
-            let has_files = || {
-                topology.server(capacity.server).is_none_or(|server| {
-                    server.volumes.contains_key(&config.id) || server.has_unusable_files(config.id)
-                })
-            };
             // The source of a move that has not ended yet could never join.
             let is_meant = moved.is_none_or(|moved| moved.to == capacity.server)
                 && !state.is_leaving(config.id, capacity.server);
             is_meant
                 && !holders.contains(&capacity.server)
-                && !has_refused(capacity.server)
-                && !has_files()
+                && topology.server(capacity.server).is_some_and(is_candidate)
         };
         let mut servers: Vec<&VolumeServer> =
             topology.reports_of(config).map(|(server, _)| server).collect();
