@@ -183,10 +183,28 @@ pub(crate) async fn read_located(
     let needle = Needle::decode(record, volume.version(), located.is_own)
         .map_err(|error| context.corrupt(&error))?;
     context.check(needle.key, needle.size, &located)?;
-    if needle.cookie != cookie || is_expired(context.volume, &needle.meta, needle.ts) {
+    check_cookie(context, &located, needle.cookie, cookie)?;
+    if is_expired(context.volume, &needle.meta, needle.ts) {
         return Err(ReadError::NotFound);
     }
     Ok(Found::Whole(needle))
+}
+
+/// Fails unless a record's `stored` cookie is the `claimed` one. Zeros can end just after the cookie,
+/// and no checksum shows that in an imported or restored record.
+fn check_cookie(
+    context: ReadContext<'_>,
+    located: &Located,
+    stored: Cookie,
+    claimed: Cookie,
+) -> Result<(), ReadError> {
+    if stored == claimed {
+        Ok(())
+    } else if stored == Cookie(0) && !located.is_own {
+        Err(context.corrupt(&"the record's cookie is erased"))
+    } else {
+        Err(ReadError::NotFound)
+    }
 }
 
 /// Locates the committed version, if this replica may serve it. Waits while an uncommitted version
@@ -275,9 +293,12 @@ async fn read_large(
     located: Located,
     cookie: Option<Cookie>,
 ) -> Result<LargeNeedle, ReadError> {
-    let (head, tail) = read_frame(ReadContext { volume: &*volume, key }, &located).await?;
-    let is_other = cookie.is_some_and(|cookie| cookie != head.header().cookie);
-    if is_other || is_expired(&*volume, &tail.meta, tail.ts) {
+    let context = ReadContext { volume: &*volume, key };
+    let (head, tail) = read_frame(context, &located).await?;
+    if let Some(cookie) = cookie {
+        check_cookie(context, &located, head.header().cookie, cookie)?;
+    }
+    if is_expired(&*volume, &tail.meta, tail.ts) {
         return Err(ReadError::NotFound);
     }
     Ok(LargeNeedle::new(volume, located, &head, tail))
