@@ -124,11 +124,13 @@ struct ScrubPass<'a> {
 impl ScrubbedFile {
     fn of(volume: &Volume) -> Self {
         let published = volume.published();
+        // The log of a replica with gaps counts as empty, but its records may be the last copies.
+        let searched_end = volume.has_gaps.then(|| published.dat.len().ok()).flatten();
         Self {
             dat: published.dat.clone(),
             revision: published.revision,
             own_from: published.own_from,
-            end: published.end,
+            end: searched_end.unwrap_or(published.end),
         }
     }
 
