@@ -15,10 +15,15 @@ use std::{
     sync::Arc,
 };
 
+use dulse_shared::id::VolumeId;
+
 pub(super) use self::deleted_volume::COMPANIONS;
 pub use self::deleted_volume::TrashedVolume;
 pub(super) use self::ledger::{TrashLedger, purge_oldest};
-use super::file::{Disk, OpenMode, VolumeFile, write_all_at};
+use super::{
+    VolumeName,
+    file::{Disk, OpenMode, VolumeFile, write_all_at},
+};
 
 const TRASH: &str = "trash";
 /// The buffer size for copying a torn tail into the trash.
@@ -60,6 +65,16 @@ impl Trash {
             drop(self.disk.remove(&path));
         }
         kept.map(|()| path)
+    }
+
+    /// The truncated tails of volume `id` that are in the trash.
+    pub(crate) fn tails_of(&self, id: VolumeId) -> io::Result<Vec<PathBuf>> {
+        let is_tail = |name: &String| {
+            let kept = TrashFileName::parse(name).filter(|kept| kept.kind == TORN);
+            let volume = kept.and_then(|kept| VolumeName::parse_dat(&format!("{}.dat", kept.what)));
+            volume.is_some_and(|volume| volume.id == id)
+        };
+        Ok(self.names()?.into_iter().filter(is_tail).map(|name| self.path.join(name)).collect())
     }
 
     /// The name that the shard file `name` gets in the trash.

@@ -10,7 +10,7 @@ use axum::{
     extract::{Query, State},
 };
 use dulse_shared::{
-    id::{NeedleKey, Ts, VolumeId},
+    id::{LogIndex, NeedleKey, Ts, VolumeId},
     net::peer::PeerError,
     wire::{Code, Epoch, Neighbour, Problem},
 };
@@ -21,7 +21,7 @@ use crate::{
     disk::DataDir,
     engine::{
         log::{BadRecord, RecordBytes, Records, intact_record, is_current_for},
-        salvage::{Successor, former_record},
+        salvage::{Landmarks, Successor, former_record},
     },
     io::blocking::on_blocking_pool,
     store::Store,
@@ -37,9 +37,10 @@ pub(super) struct RecordQuery {
     len: u64,
     ts: Option<Ts>,
     epoch: Epoch,
-    /// The record's [`Successor`]. Earlier releases neither send nor read it.
+    /// The record's [`Landmarks`]. Earlier releases neither send nor read them.
     next_key: Option<NeedleKey>,
     next_ts: Option<Ts>,
+    shared_end: Option<LogIndex>,
 }
 
 /// Fetches the record `bad` of volume `id` from a server, into memory or a spool file of `dir`. The
@@ -51,14 +52,16 @@ pub(super) async fn fetch_record(
     id: VolumeId,
     dir: &DataDir,
     bad: &BadRecord,
-    successor: Option<Successor>,
+    landmarks: Landmarks,
 ) -> io::Result<RecordBytes> {
     let BadRecord { key, len, ts, epoch } = *bad;
-    let version = match (ts, successor) {
-        (Some(ts), _) => format!("&ts={}", ts.0),
-        (None, Some(next)) => format!("&next_key={}&next_ts={}", next.key.as_u64(), next.ts.0),
-        (None, None) => String::new(),
-    };
+    let Landmarks { successor, shared_end } = landmarks;
+    let version = [
+        ts.map(|ts| format!("&ts={}", ts.0)),
+        successor.map(|next| format!("&next_key={}&next_ts={}", next.key.as_u64(), next.ts.0)),
+        shared_end.map(|index| format!("&shared_end={}", index.0)),
+    ];
+    let version: String = version.into_iter().flatten().collect();
     let path =
         format!("{ROUTE}?volume={id}&key={}&len={len}&epoch={}{version}", key.as_u64(), epoch.0);
     let body = replicator.peers.download(&from.cluster_url, &path).await.map_err(|error| {
@@ -85,7 +88,7 @@ pub(super) async fn send_record(
 }
 
 fn find_record(store: &Store, query: RecordQuery) -> Result<Records, Problem> {
-    let RecordQuery { volume: id, key, len, ts, epoch, next_key, next_ts } = query;
+    let RecordQuery { volume: id, key, len, ts, epoch, next_key, next_ts, shared_end } = query;
     let bad = BadRecord { key, len, ts, epoch };
     let open = store.open_volume(id);
     let current = open.as_deref().filter(|volume| is_current_for(volume, key, epoch));
@@ -101,7 +104,8 @@ fn find_record(store: &Store, query: RecordQuery) -> Result<Records, Problem> {
     }
     let successor = next_key.zip(next_ts).map(|(key, ts)| Successor { key, ts });
     let former = if current.is_some() { None } else { open.as_deref() };
-    if let Some(record) = former_record(former, store.data_dirs(), id, &bad, successor) {
+    let landmarks = Landmarks { successor, shared_end };
+    if let Some(record) = former_record(former, store.data_dirs(), id, &bad, landmarks) {
         return Ok(record);
     }
     own.map_err(|error| Problem::new(Code::Corrupt, error.to_string()))?;

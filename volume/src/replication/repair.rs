@@ -2,15 +2,18 @@
 
 use std::{collections::HashMap, io, sync::Arc, time::Duration};
 
-use dulse_shared::id::{NeedleKey, VolumeId};
+use dulse_shared::{
+    id::{NeedleKey, VolumeId},
+    wire::Neighbour,
+};
 use parking_lot::Mutex;
 use tokio::{sync::Notify, time::sleep};
 
-use super::{intact_records::fetch_record, send::Replicator};
+use super::{disposal::member_log, intact_records::fetch_record, send::Replicator};
 use crate::{
     engine::{
-        log::{bad_record, repair_record},
-        salvage::successor_of,
+        log::{BadRecord, RecordBytes, bad_record, repair_record},
+        salvage::{Landmarks, Successor, shared_end_after, successor_of},
         scrub::scrub_neighbours,
         volume::{Volume, needs_repair},
         wear::{repair_sectors, repair_unwritable_index},
@@ -147,9 +150,7 @@ async fn repair_needle(
     let Some((bad, successor)) = described.await? else { return Ok(()) };
     for other in others {
         let repaired = async {
-            let record =
-                fetch_record(replicator, &other, volume.id(), volume.dir(), &bad, successor)
-                    .await?;
+            let record = fetch_from(replicator, &other, volume, bad, successor).await?;
             let here = volume.clone();
             on_blocking_pool(move || repair_record(&here, &bad, &record)).await
         };
@@ -167,4 +168,27 @@ async fn repair_needle(
         }
     }
     Ok(())
+}
+
+/// Fetches an intact copy of `bad`. A former member may have left before the record's successor was
+/// written, so it is asked again with the end of the log that it shares.
+async fn fetch_from(
+    replicator: &Replicator,
+    other: &Neighbour,
+    volume: &Arc<Volume>,
+    bad: BadRecord,
+    successor: Option<Successor>,
+) -> io::Result<RecordBytes> {
+    let fetch = async |shared_end| {
+        let landmarks = Landmarks { successor, shared_end };
+        fetch_record(replicator, other, volume.id(), volume.dir(), &bad, landmarks).await
+    };
+    let error = match fetch(None).await {
+        Err(error) if bad.ts.is_none() && error.kind() == io::ErrorKind::WouldBlock => error,
+        fetched => return fetched,
+    };
+    let log = member_log(replicator, &other.cluster_url, volume.id()).await?;
+    let here = volume.clone();
+    let shared_end = on_blocking_pool(move || Ok(shared_end_after(&here, bad.key, &log))).await?;
+    if shared_end.is_none() { Err(error) } else { fetch(shared_end).await }
 }

@@ -36,6 +36,7 @@ use crate::{
     engine::{
         log::{BadRecord, RecordBytes},
         moving::{note_move_target, source_files},
+        salvage::Landmarks,
         staged_files::{Offsets, SourceFiles, StagedFiles},
         wear::{verify_index, zero_filled},
     },
@@ -235,7 +236,8 @@ impl StagingTask {
         for member in &config.members {
             let fetched = match self.replicator.store.neighbours().find(member.server) {
                 Some(from) => {
-                    fetch_record(&self.replicator, &from, self.id, &self.copy.dir, bad, None).await
+                    let (dir, landmarks) = (&self.copy.dir, Landmarks::default());
+                    fetch_record(&self.replicator, &from, self.id, dir, bad, landmarks).await
                 }
                 None => Err(io::Error::other("a member's address is unknown")),
             };

@@ -327,7 +327,11 @@ impl Log {
     }
 
     /// The file offset of the record with this log index. Index rows are in log order.
-    pub(super) fn offset_of(&mut self, volume: &Volume, index: LogIndex) -> io::Result<u64> {
+    pub(in crate::engine) fn offset_of(
+        &mut self,
+        volume: &Volume,
+        index: LogIndex,
+    ) -> io::Result<u64> {
         if index >= self.indexed {
             let number = usize::try_from(index.0 - self.indexed.0).unwrap_or(usize::MAX);
             let record = self.pending.records().nth(number);

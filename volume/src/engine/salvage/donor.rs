@@ -6,12 +6,13 @@
 use std::{
     collections::{BTreeMap, HashSet},
     io,
+    path::{Path, PathBuf},
     sync::Arc,
 };
 
-use dulse_shared::id::{NeedleKey, VolumeId};
+use dulse_shared::id::{LogIndex, NeedleKey, VolumeId};
 
-use super::successor::Successor;
+use super::landmarks::{Landmarks, Successor};
 use crate::{
     disk::{DataDir, OpenMode, Stub, TrashedVolume, VolumeFile, stub::is_damaged_header},
     engine::{
@@ -61,18 +62,39 @@ impl Donor {
         donor
     }
 
-    /// The readable replicas of a volume in the trash of `dirs`, opened one at a time.
+    /// The readable replicas and truncated tails of a volume in the trash of `dirs`, opened one at a
+    /// time.
     pub(super) fn in_trash(
         dirs: &[Arc<DataDir>],
         id: VolumeId,
         keys: &HashSet<NeedleKey>,
     ) -> impl Iterator<Item = Self> {
-        trashed_replicas(dirs, id).into_iter().filter_map(move |(dir, files)| {
-            let opened = Self::of_trashed(&dir, &files, keys).inspect_err(|error| {
-                tracing::warn!("cannot read {} for a repair: {error}", files.dat.display());
-            });
-            opened.ok()
+        trashed_files(dirs, id).into_iter().filter_map(move |(dir, trashed)| {
+            let (opened, path) = match &trashed {
+                Trashed::Replica(files) => (Self::of_trashed(&dir, files, keys), &files.dat),
+                Trashed::Tail(path) => (Self::of_tail(&dir, path, keys), path),
+            };
+            let warn = |error: &io::Error| {
+                tracing::warn!("cannot read {} for a repair: {error}", path.display());
+            };
+            opened.inspect_err(warn).ok()
         })
+    }
+
+    /// Searches a truncated tail for the needles `keys`. After a power cut, rot beyond the last
+    /// checkpoint looks like a torn write, so acknowledged records can lie there.
+    fn of_tail(dir: &DataDir, path: &Path, keys: &HashSet<NeedleKey>) -> io::Result<Self> {
+        let dat = dir.files().open(path, OpenMode::Read)?;
+        let mut donor = Self::new(dat.clone(), true);
+        let mut scanner = Scanner::new(&*dat, CURRENT_VERSION, 0, 0, dat.len()?).forgetting();
+        let mut position = 0;
+        while let Some(record) = scanner.search_from(position)? {
+            if keys.contains(&record.key) {
+                donor.versions.insert((record.key, record.offset), record.size);
+            }
+            position = record.offset + record.len;
+        }
+        Ok(donor)
     }
 
     fn of_trashed(
@@ -135,8 +157,24 @@ impl Donor {
         Some(offset)
     }
 
-    /// The donor's intact copy of the record `bad`.
-    fn copy_of(&self, bad: &BadRecord, successor: Option<Successor>) -> Option<Records> {
+    /// The offset of the record with log index `index` in the donor, which was made from `volume`.
+    fn offset_of(&self, volume: &Volume, index: LogIndex) -> Option<u64> {
+        let mut log = volume.log();
+        let extent = log.replica.log();
+        let is_known = (extent.begin..=extent.end).contains(&index)
+            && !self.has_gaps
+            && Arc::ptr_eq(&self.dat, &volume.published().dat);
+        is_known.then(|| log.offset_of(volume, index).ok()).flatten()
+    }
+
+    /// The donor's intact copy of the record `bad`. Without a timestamp, that is the needle's last
+    /// version before `successor`, or before the offset `shared_end`.
+    fn copy_of(
+        &self,
+        bad: &BadRecord,
+        successor: Option<Successor>,
+        shared_end: Option<u64>,
+    ) -> Option<Records> {
         let intact = |offset| self.intact(offset, CURRENT_VERSION, true);
         let with_stamp = |key, ts| {
             let mut records = self.versions(key).filter_map(|(offset, _)| intact(offset));
@@ -145,8 +183,9 @@ impl Donor {
         let record = match bad.ts {
             Some(ts) => with_stamp(bad.key, ts)?,
             None => {
-                let Successor { key, ts } = successor?;
-                intact(self.last_version_before(bad.key, with_stamp(key, ts)?.offset)?)?
+                let next = successor.and_then(|Successor { key, ts }| with_stamp(key, ts));
+                let end = next.map(|next| next.offset).or(shared_end)?;
+                intact(self.last_version_before(bad.key, end)?)?
             }
         };
         let range = record.offset..record.offset + record.len;
@@ -163,15 +202,23 @@ impl Donor {
     }
 }
 
-/// The replicas of a volume in the trash of `dirs`.
-pub(super) fn trashed_replicas(
-    dirs: &[Arc<DataDir>],
-    id: VolumeId,
-) -> Vec<(Arc<DataDir>, TrashedVolume)> {
+/// Files in the trash that hold records.
+pub(super) enum Trashed {
+    Replica(TrashedVolume),
+    Tail(PathBuf),
+}
+
+/// The files of a volume in the trash of `dirs`.
+pub(super) fn trashed_files(dirs: &[Arc<DataDir>], id: VolumeId) -> Vec<(Arc<DataDir>, Trashed)> {
     let mut found = Vec::new();
     for dir in dirs.iter().filter(|dir| dir.failure().is_none()) {
-        match dir.trash().replicas_of(id) {
-            Ok(replicas) => found.extend(replicas.into_iter().map(|files| (dir.clone(), files))),
+        let trash = dir.trash();
+        match trash.replicas_of(id).and_then(|replicas| Ok((replicas, trash.tails_of(id)?))) {
+            Ok((replicas, tails)) => {
+                let replicas = replicas.into_iter().map(Trashed::Replica);
+                let all = replicas.chain(tails.into_iter().map(Trashed::Tail));
+                found.extend(all.map(|trashed| (dir.clone(), trashed)));
+            }
             Err(error) => {
                 tracing::warn!("cannot list the trash of {}: {error}", dir.path().display());
             }
@@ -183,7 +230,7 @@ pub(super) fn trashed_replicas(
 /// Searches the trash of `dirs` for an intact copy of another replica's corrupt record. `bad` must
 /// have a timestamp, because nothing else identifies a version there.
 pub fn trashed_record(dirs: &[Arc<DataDir>], id: VolumeId, bad: &BadRecord) -> Option<Records> {
-    former_record(None, dirs, id, bad, None)
+    former_record(None, dirs, id, bad, Landmarks::default())
 }
 
 /// Searches replicas that may be out of date for an intact copy of another replica's corrupt
@@ -193,13 +240,18 @@ pub(crate) fn former_record(
     dirs: &[Arc<DataDir>],
     id: VolumeId,
     bad: &BadRecord,
-    successor: Option<Successor>,
+    landmarks: Landmarks,
 ) -> Option<Records> {
-    if bad.ts.is_none() && successor.is_none() {
+    if bad.ts.is_none() && landmarks == Landmarks::default() {
         return None;
     }
+    let Landmarks { successor, shared_end } = landmarks;
     let keys = successor.iter().map(|next| next.key).chain([bad.key]).collect();
-    let open = open.map(|volume| Donor::of_replica(volume, &keys));
-    let mut donors = open.into_iter().chain(Donor::in_trash(dirs, id, &keys));
-    donors.find_map(|donor| donor.copy_of(bad, successor))
+    let from_open = open.and_then(|volume| {
+        let donor = Donor::of_replica(volume, &keys);
+        donor.copy_of(bad, successor, shared_end.and_then(|index| donor.offset_of(volume, index)))
+    });
+    from_open.or_else(|| {
+        Donor::in_trash(dirs, id, &keys).find_map(|donor| donor.copy_of(bad, successor, None))
+    })
 }

@@ -3,13 +3,13 @@
 //!
 //! - `staged`: verifies and repairs a received file before it is installed.
 //! - `donor`: a replica that records are taken from.
-//! - `successor`: identifies a record that has lost its timestamp.
+//! - `landmarks`: identifies a record that has lost its timestamp.
 
 mod donor;
+mod landmarks;
 mod staged;
-mod successor;
 
 pub(crate) use donor::former_record;
 pub use donor::trashed_record;
+pub(crate) use landmarks::{Landmarks, Successor, shared_end_after, successor_of};
 pub use staged::repair_staged;
-pub(crate) use successor::{Successor, successor_of};

@@ -16,7 +16,7 @@ use std::{
 
 use dulse_shared::id::{LogIndex, NeedleKey};
 
-use super::donor::{Donor, trashed_replicas};
+use super::donor::{Donor, trashed_files};
 use crate::{
     disk::{DataDir, VolumeFile, read_exact_at, write_all_at},
     engine::{
@@ -59,7 +59,7 @@ pub fn repair_staged(old: &Volume, dirs: &[Arc<DataDir>], snapshot: &Snapshot) -
         let shared = if old.has_gaps { None } else { log.divergence_from(old, &snapshot.log) };
         (sidecar, is_empty, shared)
     };
-    if is_empty && trashed_replicas(dirs, id).is_empty() {
+    if is_empty && trashed_files(dirs, id).is_empty() {
         return Ok(());
     }
     let files = Files::staged(old.dir.files(), old.dir.path(), &old.name, snapshot.width());

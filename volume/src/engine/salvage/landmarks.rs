@@ -1,17 +1,27 @@
 //! Identifies the version of a corrupt record whose own timestamp is destroyed.
 //!
 //! Records keep their order in every replica. So a replica that has the record's successor has also
-//! had the record, as the needle's last version before that successor.
+//! had the record, as the needle's last version before that successor. So has a replica whose log
+//! agrees with this one's up to a later position.
 
-use dulse_shared::id::{NeedleKey, Ts};
+use dulse_shared::id::{LogIndex, NeedleKey, Ts};
 
 use crate::{
     engine::{records::Scanner, volume::Volume},
     format::record_len,
+    replica::LogExtent,
 };
 
 /// How far a successor is searched for, because the search tries every offset.
 const MAX_DISTANCE_BYTES: u64 = 8 << 20;
+
+/// Places in another replica before which a corrupt record is its needle's last version.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Landmarks {
+    pub(crate) successor: Option<Successor>,
+    /// The log index up to which that replica's log is the same.
+    pub(crate) shared_end: Option<LogIndex>,
+}
 
 /// The next intact record after a corrupt one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -30,4 +40,16 @@ pub(crate) fn successor_of(volume: &Volume, key: NeedleKey) -> Option<Successor>
     let mut scanner = Scanner::new(&*found.dat, volume.version(), 0, from, end).in_small_steps();
     let record = scanner.search_in(from..end.min(from + MAX_DISTANCE_BYTES)).ok()??;
     Some(Successor { key: record.key, ts: record.ts })
+}
+
+/// The index up to which the log `other` is the same as this replica's, if that part has the live
+/// needle `key`. Blocks on the disk.
+pub(crate) fn shared_end_after(
+    volume: &Volume,
+    key: NeedleKey,
+    other: &LogExtent,
+) -> Option<LogIndex> {
+    let mut log = volume.log();
+    let (index, end) = log.divergence_from(volume, other)?;
+    (volume.locate(key)?.offset < end.offset).then_some(index)
 }
