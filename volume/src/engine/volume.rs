@@ -6,7 +6,7 @@ use std::{
     io,
     sync::{
         Arc, OnceLock,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::{Duration, UNIX_EPOCH},
 };
@@ -125,6 +125,9 @@ pub struct Volume {
     /// Whether recovery could not follow the log past damage. The map then comes from a search for
     /// records, and serves only repairs.
     pub(super) has_gaps: bool,
+    /// Whether the index file is damaged and cannot be rebuilt, so that only the map in memory leads
+    /// to the needles. A compaction ends that.
+    pub(crate) has_lost_index: AtomicBool,
 }
 
 /// The volume's current configuration and what it allows, readable without the log's lock.

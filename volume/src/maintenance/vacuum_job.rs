@@ -43,6 +43,8 @@ const REENCODING_WAIT: Duration = Duration::from_secs(45);
 
 /// How long a vacuum waits for the repair of a corrupt needle, before it reports a failure.
 const REPAIR_WAIT: Duration = Duration::from_secs(30);
+/// The pause after a failed vacuum of a replica that has lost its index.
+const REWRITE_PAUSE: Duration = Duration::from_secs(30);
 
 /// The vacuums of one directory's volumes in this run of the server.
 pub(super) type Vacuums = BTreeMap<VolumeId, VacuumHistory>;
@@ -57,6 +59,23 @@ pub(super) struct VacuumHistory {
 }
 
 impl Worker {
+    /// The vacuum of a replica that has lost its index. It is due whatever the garbage, because the
+    /// replica can be neither copied nor opened again.
+    pub(super) fn due_rewrite(&self) -> Option<Job> {
+        let has_rested = |volume: &Volume| {
+            let vacuums = self.vacuums.lock();
+            let failed = vacuums.get(&volume.id()).filter(|history| history.last.error.is_some());
+            failed.is_none_or(|failed| self.clock.since(failed.ended_at) >= REWRITE_PAUSE)
+        };
+        let is_due = |volume: &Arc<Volume>| {
+            volume.has_lost_index.load(Ordering::Relaxed)
+                && stub_file(volume).is_none()
+                && !volume.scrubbed().has_bad_needles()
+                && has_rested(volume)
+        };
+        Some((JobKind::Vacuum, self.volumes().into_iter().find(is_due)?.id()))
+    }
+
     /// The automatic vacuum that is due, if any. For a coded volume, requests a vacuum from the
     /// masters instead.
     pub(super) fn due_vacuum(&self) -> Option<Job> {

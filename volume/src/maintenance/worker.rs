@@ -149,7 +149,9 @@ impl Worker {
     /// The automatic job that is due. Vacuums go first because they free space. If space is short,
     /// they also ignore the quiet period after the start.
     fn due(&self, is_quiet: bool) -> Option<Job> {
-        if is_quiet {
+        if let Some(rewrite) = self.due_rewrite() {
+            Some(rewrite)
+        } else if is_quiet {
             self.due_vacuum().filter(|_| self.headroom().is_short())
         } else {
             self.due_vacuum().or_else(|| self.due_scrub())

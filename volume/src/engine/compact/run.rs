@@ -3,11 +3,15 @@
 //! It copies, syncs, reads back and compares the live needles. Only then does it swap the files,
 //! and only after that release the old one. A failure before the swap leaves the volume unchanged.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{
+    io,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use dulse_shared::{
     capacity::Work,
-    wire::{Condition, Conversion, VolumeConfig},
+    wire::{Condition, Conversion},
 };
 
 use super::{copy::Copy, error::CompactionError};
@@ -16,6 +20,7 @@ use crate::{
     engine::{
         base::{base_of, may_switch},
         displaced::is_displaced,
+        log::Log,
         volume::Volume,
     },
     erasure::{BaseReader, ROW_BYTES},
@@ -67,13 +72,19 @@ pub(crate) enum Output<'a> {
 }
 
 impl Output<'_> {
-    /// Checks that `config` still calls for this kind of output. The masters retire a shard
+    /// Checks that the configuration still calls for this kind of output. The masters retire a shard
     /// generation once the members have accepted an epoch without it, so the check is repeated
     /// under the log's lock before the swap.
-    fn check(self, volume: &Volume, config: &VolumeConfig) -> Result<(), CompactionError> {
-        if !(matches!(self, Self::Stub(_)) && may_switch(volume)) {
+    fn check(self, volume: &Volume, log: &Log) -> Result<(), CompactionError> {
+        let may_be_sealed = match self {
+            Self::Compacted => awaits_rewrite(volume, log),
+            Self::Decoded => false,
+            Self::Stub(_) => may_switch(volume),
+        };
+        if !may_be_sealed {
             volume.check_takes_deletes()?;
         }
+        let config = &log.config;
         let base = base_of(volume);
         let conversion = Conversion::of(config.coding.as_deref(), base);
         match self {
@@ -88,6 +99,14 @@ impl Output<'_> {
             }
         }
     }
+}
+
+/// Whether a sealed replica has lost its index. It cannot be copied, and so stays sealed, until it
+/// is compacted. All of its indexed records must be committed, because a compaction is final.
+fn awaits_rewrite(volume: &Volume, log: &Log) -> bool {
+    volume.has_lost_index.load(Ordering::Relaxed)
+        && volume.condition() == Condition::Sealed
+        && log.replica.committed() >= log.indexed
 }
 
 /// Replaces a full replica by a stub, or a stub by a full replica, as a compaction.
@@ -105,7 +124,7 @@ fn rewrite(
     pace: &mut dyn FnMut(u64) -> bool,
 ) -> Result<Compacted, CompactionError> {
     let _alone = volume.compaction.try_lock().ok_or(CompactionError::Busy)?;
-    output.check(volume, &volume.config())?;
+    output.check(volume, &volume.log())?;
     let claim = claim_space(volume, output)?;
     // Stop if the files are displaced, because their restore waits for the compaction lock.
     let pace = &mut |bytes| !is_displaced(volume) && pace(bytes);
@@ -176,7 +195,7 @@ fn copy_and_swap(
             break (log, volume.clock().boot());
         }
     };
-    output.check(volume, &log.config)?;
+    output.check(volume, &log)?;
     copy.copy_log(&mut |_| true)?;
     let after_bytes = copy.len;
     let expired = copy.expired;

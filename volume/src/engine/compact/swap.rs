@@ -8,7 +8,7 @@
 //!
 //! Writes are blocked from the last round on, so no acknowledged write exists only in the old file.
 
-use std::{io, path::Path};
+use std::{io, path::Path, sync::atomic::Ordering};
 
 use super::{
     copy::Copy,
@@ -71,6 +71,7 @@ impl Copy<'_> {
         // Every live needle of the new file was verified.
         self.volume.scrubbed.note_all_read(0);
         log.idx_is_broken = false;
+        self.volume.has_lost_index.store(false, Ordering::Relaxed);
         log.sector_copies.clear();
         (log.end, log.fill) = (end, FillAhead::at_rest(end));
         log.pending.moved(self.copied_to, self.len);

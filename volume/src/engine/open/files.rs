@@ -232,7 +232,7 @@ impl Files {
         width.map_err(OpenError::at(&idx_path))?.ok_or_else(|| {
             OpenError::at(&idx_path)(
                 "cannot determine whether the index uses 4-byte or 5-byte offsets: restore the \
-                 .vif file, or delete the .idx file to rebuild the index",
+                 .vif file, or move the .idx file aside to rebuild the index",
             )
         })
     }

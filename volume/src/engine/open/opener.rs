@@ -331,6 +331,7 @@ impl Opener {
             uploads_paused_until: Mutex::default(),
             move_order: MoveOrder::default(),
             has_gaps,
+            has_lost_index: false.into(),
         })
     }
 }

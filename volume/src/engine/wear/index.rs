@@ -4,7 +4,10 @@
 //! before it is sent. Writes continue during the scan, except for its last megabyte. The new index
 //! is built under a compaction's name, which startup removes.
 
-use std::{io, sync::Arc};
+use std::{
+    io,
+    sync::{Arc, atomic::Ordering},
+};
 
 use dulse_shared::{capacity::Work, id::NeedleKey};
 
@@ -33,6 +36,7 @@ const MAX_ROUNDS: usize = 16;
 /// Rebuilds the index file if it is damaged. Blocks, and must be called without the log's lock.
 pub(crate) fn verify_index(volume: &Volume) -> io::Result<()> {
     if !is_damaged(volume)? {
+        volume.has_lost_index.store(false, Ordering::Relaxed);
         return Ok(());
     }
     let _alone = volume.compaction.lock();
@@ -88,12 +92,13 @@ fn replace_index(volume: &Volume) -> io::Result<()> {
     if volume.obstacle.condition().is_some() || is_displaced(volume) {
         return Err(io::Error::other("the replica left service while its index was rebuilt"));
     }
-    if !rebuilt.install(volume, &mut log)? {
-        return Err(io::Error::other(format!(
-            "the index file and the volume file are both damaged: keep the server running, and \
-             rewrite them with `dulse volume vacuum --volume {} --garbage-threshold 0`",
-            volume.id()
-        )));
+    let is_installed = rebuilt.install(volume, &mut log)?;
+    volume.has_lost_index.store(!is_installed, Ordering::Relaxed);
+    if !is_installed {
+        return Err(io::Error::other(
+            "the index file and the volume file are both damaged: keep the server running until a \
+             vacuum has rewritten them, which first needs every corrupt file repaired or deleted",
+        ));
     }
     log.write_sidecar(volume)
 }

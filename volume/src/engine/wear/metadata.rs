@@ -79,7 +79,7 @@ fn scrub_header(volume: &Volume, has_corrupt_records: bool) -> io::Result<()> {
     })
 }
 
-fn scrub_index(volume: &Volume) -> io::Result<()> {
+pub(super) fn scrub_index(volume: &Volume) -> io::Result<()> {
     let path = volume.name.idx(volume.dir.path());
     evict(volume, &path)?;
     verify_index(volume)?;

@@ -3,8 +3,8 @@
 //! The kernel reads a sector before it writes part of it, so only a write of the whole sector heals
 //! it. That write destroys what `ddrescue` might still read. It therefore needs a verified copy of
 //! every live record on the sector, and no uncommitted record may lie there. Dead records and
-//! tombstones become zeros. Their index rows stand for them, and a checkpoint makes those durable
-//! first.
+//! tombstones become zeros. Their index rows stand for them, so those are first made durable, and
+//! read back from the disk.
 
 use std::{
     io::{self, IoSlice},
@@ -12,6 +12,7 @@ use std::{
     sync::Arc,
 };
 
+use super::metadata::scrub_index;
 use crate::{
     disk::{VolumeFile, is_bad_sector, write_all_at},
     engine::{
@@ -55,12 +56,19 @@ pub fn repair_sectors(volume: &Volume) -> io::Result<()> {
     for entry in &live {
         file.mark_corrupt(entry);
     }
-    for sector in &sectors {
+    let with_records = sectors.iter().map(|sector| {
         let first = live.partition_point(|entry| file.range_of(entry).end <= sector.start);
         let end = live.partition_point(|entry| entry.offset < sector.end);
-        file.repair(sector, live.get(first..end).unwrap_or_default())?;
+        (sector, live.get(first..end).unwrap_or_default())
+    });
+    let repairable: Vec<_> = with_records
+        .filter(|(sector, live)| file.copies(&volume.log(), sector, live).is_some())
+        .collect();
+    if !repairable.is_empty() {
+        volume.checkpoint()?;
+        scrub_index(volume)?;
     }
-    Ok(())
+    repairable.into_iter().try_for_each(|(sector, live)| file.repair(sector, live))
 }
 
 impl<'a> WornFile<'a> {
@@ -106,9 +114,6 @@ impl<'a> WornFile<'a> {
     /// Overwrites `sector`, on which the records `live` lie, unless a condition does not hold.
     fn repair(&self, sector: &Range<u64>, live: &[LiveEntry]) -> io::Result<()> {
         let volume = self.volume;
-        if self.copies(&volume.log(), sector, live).is_none() {
-            return Ok(());
-        }
         volume.checkpoint()?;
         // Neither of these reads may hold the log's lock: both can take seconds.
         self.stored.retry_bad_sectors(sector.clone());
