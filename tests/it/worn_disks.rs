@@ -7,6 +7,7 @@ mod cases;
 mod cluster;
 mod commands;
 mod damage;
+mod double_faults;
 mod histories;
 mod records;
 mod server;
