@@ -25,7 +25,7 @@ use crate::{
         map::Entry, published::UncommittedVersion, records::Scanner, verified::Place,
         volume::Volume,
     },
-    format::{CURRENT_VERSION, IndexRow, Offset, RowSize},
+    format::{CURRENT_VERSION, IndexRow, Offset, RowSize, record_len},
     replica::{Message, MessageBody, Segment},
 };
 
@@ -338,8 +338,18 @@ impl Log {
             return Ok(record.map_or(self.end, |record| record.row.offset.as_bytes()));
         }
         self.idx.reopen(volume)?;
-        let row = self.idx.row_before_end(self.indexed.0 - index.0)?;
-        Ok(row.offset.as_bytes())
+        let count = self.indexed.0 - index.0;
+        let row = self.idx.row_before_end(count)?;
+        let next = match count {
+            1 => self.offset_of(volume, self.indexed)?,
+            _ => self.idx.row_before_end(count - 1)?.offset.as_bytes(),
+        };
+        // Rows have no checksums, but the records of the log adjoin.
+        let offset = row.offset.as_bytes();
+        if offset + record_len(row.size.body_len(), volume.version()) != next {
+            return Err(io::Error::other("the index file is corrupt"));
+        }
+        Ok(offset)
     }
 
     /// Truncates the log at `end` to match the epoch's first member. That member lacks the later

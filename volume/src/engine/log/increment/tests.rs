@@ -191,6 +191,17 @@ fn another_ending_of_an_intact_record_is_another_history() {
 }
 
 #[test]
+fn a_rotten_row_gives_no_offset_at_which_to_truncate_the_log() {
+    for row in [4, 9] {
+        let source = Source::new();
+        let offset = || source.volume.log().offset_of(&source.volume, LogIndex(row));
+        offset().unwrap();
+        source.disk.flip(&source.idx(), (row * ROW_BYTES + 11) as usize * 8);
+        offset().unwrap_err();
+    }
+}
+
+#[test]
 fn a_rotten_row_gives_no_wrong_range_and_no_divergence() {
     let first_new_row = 10 * ROW_BYTES;
     let harms: [&dyn Fn(&Source); 4] = [
