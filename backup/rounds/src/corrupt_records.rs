@@ -148,7 +148,11 @@ fn take_from_older(
             Some(next) => older_record(next.key, true)?.is_some_and(|it| it.ts == next.ts),
             None => false,
         };
-        if !(record.ts.is_some() || !record.is_own || are_all_earlier || has_successor) {
+        let is_proven = !record.is_own
+            || are_all_earlier
+            || has_successor
+            || stored_timestamp(&files, record)? == found.ts;
+        if !is_proven {
             return Err(io::Error::other(format!(
                 "{} is corrupt in the cluster, and the backup's copy may be its last version, so the \
                  volume's previous copy stays; get the file back with `dulse restore`, or delete it",
@@ -164,6 +168,14 @@ fn take_from_older(
         );
     }
     Ok(())
+}
+
+/// What is left of a corrupt record's timestamp. Damage does not produce another version's.
+fn stored_timestamp(files: &Files, record: &CorruptRecord) -> io::Result<Ts> {
+    let checksum_offset = record.offset + HEADER_LEN as u64 + u64::from(record.size);
+    let mut bytes = [0; size_of::<Ts>()];
+    read_exact_at(&*files.dat, &mut bytes, checksum_offset + size_of::<u32>() as u64)?;
+    Ok(Ts(u64::from_be_bytes(bytes)))
 }
 
 /// The nearest records around a corrupt one, if they are intact.
