@@ -212,10 +212,9 @@ fn a_volume_that_cannot_be_opened_takes_only_itself() {
     let kept = site.scratch.path().join("lost.dat");
     site.restart_after(|site| {
         let damaged = site.dat("a", damaged);
-        let mut bytes = fs::read(&damaged).unwrap();
-        // A version that does not exist.
-        bytes[0] = 0x7F;
-        fs::write(&damaged, bytes).unwrap();
+        let len = fs::read(&damaged).unwrap().len();
+        // A version that does not exist, and no record that could vouch for the sidecar's.
+        fs::write(&damaged, vec![0x7F; len]).unwrap();
         fs::rename(&dat, &kept).unwrap();
     });
     let unserved = site.unserved();
