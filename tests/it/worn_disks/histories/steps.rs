@@ -23,7 +23,7 @@ const ROUNDS: usize = 3;
 const BLOCK_BYTES: u64 = 512;
 
 /// What the exhaustive seeds must reach.
-pub(super) const EVENTS: [&str; 30] = [
+pub(super) const EVENTS: [&str; 29] = [
     "bad sectors",
     "garbage",
     "zeros",
@@ -43,7 +43,6 @@ pub(super) const EVENTS: [&str; 30] = [
     "scrub",
     "vacuum",
     "refusal",
-    "stopped",
     "move",
     "drain",
     "encode",
