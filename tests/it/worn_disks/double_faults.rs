@@ -94,7 +94,8 @@ fn scenario_records_that_a_power_cut_sends_to_the_trash_repair_the_other_replica
     let (mut cluster, mut volume) = pair("torn tail");
     cluster.restart(0, Ending::Stop);
     let keys = [(); 4].map(|()| {
-        let (key, data) = (volume.new_key(), volume.new_content(300));
+        let key = volume.new_key();
+        let data = volume.new_content(300);
         volume.write(&cluster, key, Some(data)).unwrap();
         key
     });

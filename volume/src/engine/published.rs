@@ -12,6 +12,7 @@ use super::{
     counters::Counters,
     log::ExistingVersion,
     map::{Entry, NeedleMap},
+    open::Files,
     verified::Place,
 };
 use crate::{
@@ -89,14 +90,15 @@ impl Located {
 impl Published {
     /// The state of a volume that was just opened, which has no uncommitted records.
     pub(super) fn opened(
-        dat: Arc<dyn VolumeFile>,
-        superblock: Superblock,
+        files: &Files,
         end: u64,
         log_end: LogIndex,
         own_from: u64,
         map: NeedleMap,
         counters: Counters,
     ) -> Self {
+        let dat = files.dat.clone();
+        let superblock = files.superblock;
         let revision = superblock.compaction_revision;
         let repair_end = 0;
         let newer = HashMap::new();

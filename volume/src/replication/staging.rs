@@ -236,7 +236,8 @@ impl StagingTask {
         for member in &config.members {
             let fetched = match self.replicator.store.neighbours().find(member.server) {
                 Some(from) => {
-                    let (dir, landmarks) = (&self.copy.dir, Landmarks::default());
+                    let dir = &self.copy.dir;
+                    let landmarks = Landmarks::default();
                     fetch_record(&self.replicator, &from, self.id, dir, bad, landmarks).await
                 }
                 None => Err(io::Error::other("a member's address is unknown")),

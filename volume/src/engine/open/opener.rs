@@ -277,10 +277,7 @@ impl Opener {
         let me = Member { server: dir.identity().server, run: self.shared.run };
         let log = LogExtent { history, begin: facts.log.index, end: next_index };
         let replica = Replica::recovered(me, &config, log);
-        let dat = files.dat.clone();
-        let own_from = facts.own_from;
-        let published =
-            Published::opened(dat, files.superblock, end, next_index, own_from, map, counters);
+        let published = Published::opened(files, end, next_index, facts.own_from, map, counters);
         let served = ServingState::new(config.clone().into(), &replica, next_index);
         let dirty = &dir.dirty().flag_of(files.name.id);
         Arc::new(Volume {
