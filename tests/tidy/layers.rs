@@ -85,6 +85,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "reference_index",
             "references",
             "overwritten",
+            "older_copy",
             "corrupt_records",
             "tail",
             "needles",

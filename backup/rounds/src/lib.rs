@@ -13,6 +13,7 @@ mod generation_args;
 mod hold;
 mod lifecycle_rules;
 mod needles;
+mod older_copy;
 mod overwritten;
 mod reference_index;
 mod references;

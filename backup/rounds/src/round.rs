@@ -8,8 +8,8 @@ use std::{str::FromStr, sync::Arc, time::Duration};
 
 use clap::Args;
 use dulse_backup_directory::{
-    BackupWriter, CatalogEntry, CopyOptions, CopySummary, Manifest, Retention, RetentionOutcome,
-    Series, time_text,
+    BackupWriter, CatalogEntry, CopyOptions, CopySummary, Manifest, RecordEngine, Retention,
+    RetentionOutcome, Series, time_text,
 };
 use dulse_catalog::Catalog;
 use dulse_catalog_changes::{Reader, trim};
@@ -26,14 +26,15 @@ use super::{
     catalog_copy::CatalogCopy,
     catalog_export::{self, is_out_of_space},
     catalog_import::refuse_unfinished_restore,
-    corrupt_records::ENGINE,
+    corrupt_records::scan,
     hold::{release_abandoned, while_held},
     needles::verify_volume,
+    older_copy::take_from_older,
     overwritten::drops_overwritten_object,
     references::ReferenceReport,
     retention_args::{NAMED_DEFAULT, RetentionArgs},
     suspects::CopiedVolumes,
-    tail::index_tail,
+    tail::{append_rows, index_tail},
 };
 
 pub const OUTDATED: &str =
@@ -79,7 +80,7 @@ impl LossArgs {
         let mut options = CopyOptions::default();
         options.index_tail = Some(index_tail);
         options.is_digest_relative = true;
-        options.engine = Some(ENGINE);
+        options.engine = Some(RecordEngine { scan, append_rows, take_from_older });
         options.accept.extend(self.accept.iter().filter_map(|accepted| match accepted {
             Accepted::Volume(id) => Some(*id),
             Accepted::Catalog => None,
