@@ -39,7 +39,7 @@ pub(in crate::raft) fn min_kept_entries(options: &MasterOptions) -> u64 {
 }
 
 /// The size up to which the log is kept for other masters, beside a catalog file of `catalog_bytes`.
-/// It stays short, because the log is in memory, and each start verifies all of `raft.redb`.
+/// The log stays short, because it is in memory, and each start verifies all of `raft.redb`.
 pub(super) fn kept_log_bytes(catalog_bytes: u64) -> usize {
     if catalog_bytes < SMALL_CATALOG_BYTES {
         return 0;

@@ -146,7 +146,7 @@ impl DamagedMaster {
     }
 }
 
-/// Finds the leader that the damaged master at `here` may rejoin, or says why there is none.
+/// Finds the leader that the damaged master at `here` may rejoin, or returns the obstacle.
 ///
 /// `ours` is the cluster of the volumes in the master's process. Without volumes only the damaged
 /// database had that id, and the cluster is known by having a member at `here`.
@@ -225,7 +225,7 @@ fn move_files(dir: &Path) -> io::Result<PathBuf> {
     Ok(aside)
 }
 
-/// Those of `names` that exist in `dir`.
+/// Returns the file names among `names` that exist in `dir`.
 fn existing(dir: &Path, names: &[PathBuf]) -> io::Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     for name in names {
