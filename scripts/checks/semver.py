@@ -63,7 +63,7 @@ def find_tool(cache: Path, scratch: Path) -> str | Path:
 def document(source: Path, build: Path, output: Path) -> None:
     """Writes the rustdoc JSON of the library crates in `source` to the new directory `output`.
 
-    The tool could do that itself, but would ignore Cargo.lock and [patch], and build each crate separately.
+    The tool could do that itself, but would ignore Cargo.lock, and build each crate separately.
     """
     # Only rustdoc gets the variable that unlocks its JSON: build scripts watch it, so cargo would rebuild everything.
     rustdoc = Path(os.environ["SCRATCH"], "rustdoc")

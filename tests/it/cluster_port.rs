@@ -10,6 +10,7 @@ use std::{
 };
 
 use dulse_master::{Master, MasterConfig};
+use dulse_shared::net::server_verifier::crypto_provider;
 use dulse_shared::{
     clock::Clock,
     id::ReplicaPlacement,
@@ -27,7 +28,6 @@ use reqwest::Method;
 use rustls::{
     ClientConfig, ClientConnection, DigitallySignedStruct, SignatureScheme, StreamOwned,
     client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-    crypto::ring::default_provider,
     pki_types::{CertificateDer, ServerName, UnixTime},
 };
 use serde_json::{Value, json};
@@ -173,7 +173,7 @@ impl ServerCertVerifier for TakesAnything {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        default_provider().signature_verification_algorithms.supported_schemes()
+        crypto_provider().signature_verification_algorithms.supported_schemes()
     }
 }
 
@@ -199,7 +199,7 @@ fn connect(address: SocketAddr) -> TcpStream {
 }
 
 fn without_certificate(address: SocketAddr, route: &Route) -> String {
-    let builder = ClientConfig::builder_with_provider(Arc::new(default_provider()));
+    let builder = ClientConfig::builder_with_provider(Arc::new(crypto_provider()));
     let builder = builder.with_safe_default_protocol_versions().unwrap().dangerous();
     let config = builder.with_custom_certificate_verifier(Arc::new(TakesAnything));
     let config = Arc::new(config.with_no_client_auth());

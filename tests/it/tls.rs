@@ -12,6 +12,7 @@ use std::{
 
 use axum::{body::Body, http::Request};
 use base64::{Engine, engine::general_purpose::STANDARD};
+use dulse_shared::net::server_verifier::crypto_provider;
 use dulse_shared::{
     clock::Clock,
     net::{
@@ -219,7 +220,8 @@ fn every_client_port_accepts_tls_1_2() {
     let server = start(Role::Server, &files, None);
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(&files.authority).unwrap()).unwrap();
-    let config = ClientConfig::builder_with_protocol_versions(&[&TLS12]);
+    let config = ClientConfig::builder_with_provider(crypto_provider().into());
+    let config = config.with_protocol_versions(&[&TLS12]).unwrap();
     let config = Arc::new(config.with_root_certificates(roots).with_no_client_auth());
     for url in [server.master_url(), server.volume_url(), server.s3_url()] {
         let socket = TcpStream::connect(url.trim_start_matches("https://")).unwrap();

@@ -236,6 +236,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "body_custody",
             "coding_poll",
             "call",
+            "dedicated_runtime",
             "wrong_port",
             "json_request",
             "legacy_heartbeat",

@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeSet, fmt};
 
-use chrono::{DateTime, Datelike, NaiveDate, Utc};
 use serde::{Deserialize, Serialize};
+use time::{UtcDateTime, format_description::well_known::Rfc3339};
 
 /// The number of most recent generations that an incomplete run keeps. Older incomplete ones may
 /// expire, so that a failing mirror cannot add generations without limit.
@@ -83,13 +83,15 @@ impl fmt::Display for GenerationState {
     }
 }
 
-fn time_of(wall_ms: u64) -> DateTime<Utc> {
-    i64::try_from(wall_ms).ok().and_then(DateTime::from_timestamp_millis).unwrap_or_default()
+/// Converts a time to whole seconds. One after the year 9999 becomes the start of 1970.
+fn time_of(wall_ms: u64) -> UtcDateTime {
+    let secs = (wall_ms / 1_000).cast_signed();
+    UtcDateTime::from_unix_timestamp(secs).unwrap_or(UtcDateTime::UNIX_EPOCH)
 }
 
 /// Formats a time in RFC 3339, to the second, as `--at` accepts it.
 pub fn time_text(wall_ms: u64) -> String {
-    time_of(wall_ms).to_rfc3339_opts(chrono::SecondsFormat::Secs, true)
+    time_of(wall_ms).format(&Rfc3339).unwrap_or_default()
 }
 
 impl GenerationInfo {
@@ -99,7 +101,7 @@ impl GenerationInfo {
         self.ended_ms.unwrap_or(self.started_ms)
     }
 
-    pub(crate) fn date(&self) -> DateTime<Utc> {
+    pub(crate) fn date(&self) -> UtcDateTime {
         time_of(self.date_ms())
     }
 
@@ -152,11 +154,11 @@ impl Retention {
         let mut selected = Vec::new();
         let mut oldest = None;
         for (newer, generation) in oldest_first.rev().enumerate() {
-            let day: NaiveDate = generation.date().date_naive();
+            let day = generation.date().date();
             let is_last = newer < self.keep_last as usize;
             let is_daily = days.len() < self.keep_daily as usize && days.insert(day);
             let is_monthly = months.len() < self.keep_monthly as usize
-                && months.insert((day.year(), day.month()));
+                && months.insert((day.year(), u8::from(day.month())));
             if is_last || is_daily || is_monthly {
                 selected.push(generation.number);
             }

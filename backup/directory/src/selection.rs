@@ -2,7 +2,7 @@
 
 use std::{io, path::Path, str::FromStr};
 
-use chrono::{DateTime, NaiveDate};
+use time::{Date, Month, OffsetDateTime, format_description::well_known::Rfc3339};
 
 use super::retention::GenerationInfo;
 
@@ -18,18 +18,26 @@ impl FromStr for At {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let end_of_day = || NaiveDate::from_str(text).ok()?.and_hms_opt(23, 59, 59);
         if let Ok(number) = text.parse() {
             Ok(Self::Number(number))
-        } else if let Ok(time) = DateTime::parse_from_rfc3339(text) {
-            Ok(Self::Time(time.timestamp()))
-        } else if let Some(time) = end_of_day() {
-            Ok(Self::Time(time.and_utc().timestamp()))
+        } else if let Ok(time) = OffsetDateTime::parse(text, &Rfc3339) {
+            Ok(Self::Time(time.unix_timestamp()))
+        } else if let Some(secs) = end_of_day(text) {
+            Ok(Self::Time(secs))
         } else {
             Err("expected a generation's number, a date such as 2026-12-31, or a time such as \
                  2026-12-31T18:00:00Z")
         }
     }
+}
+
+/// The last second of a date such as `2026-12-31` or `2027-1-5`, in Unix time.
+fn end_of_day(text: &str) -> Option<i64> {
+    let parts: Vec<&str> = text.trim().split('-').collect();
+    let [year, month, day] = parts[..] else { return None };
+    let month = Month::try_from(month.parse::<u8>().ok()?).ok()?;
+    let date = Date::from_calendar_date(year.parse().ok()?, month, day.parse().ok()?).ok()?;
+    Some(date.with_hms(23, 59, 59).ok()?.as_utc().unix_timestamp())
 }
 
 impl At {
@@ -41,7 +49,7 @@ impl At {
     ) -> io::Result<GenerationInfo> {
         let found = generations.iter().rfind(|generation| match self {
             Self::Number(number) => generation.number == number,
-            Self::Time(secs) => generation.date().timestamp() <= secs,
+            Self::Time(secs) => generation.date().unix_timestamp() <= secs,
         });
         found.copied().ok_or_else(|| {
             let wanted = match self {
@@ -68,7 +76,8 @@ mod tests {
             .zip(starts)
             .map(|(number, time)| GenerationInfo {
                 number,
-                started_ms: DateTime::parse_from_rfc3339(time).unwrap().timestamp_millis() as u64,
+                started_ms: OffsetDateTime::parse(time, &Rfc3339).unwrap().unix_timestamp() as u64
+                    * 1_000,
                 ended_ms: None,
                 state: GenerationState::Complete,
             })

@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use chrono::DateTime;
 use dulse_client_core::{error::ClientError, files::client::Client};
 use serde::{Deserialize, Serialize};
 
-use super::{Outcome, say};
+use super::{Outcome, say, utc::to_second};
 
 /// The polling interval when following events.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -69,7 +68,6 @@ async fn next(client: &Client, seen_ms: u64) -> EventList {
 }
 
 fn print(event: &NumberedEvent, json: bool) -> Result<(), ClientError> {
-    let at = i64::try_from(event.at_ms).ok().and_then(DateTime::from_timestamp_millis);
-    let at = at.unwrap_or_default().format("%F %T");
+    let at = to_second(event.at_ms / 1_000).unwrap_or_default();
     say::result(json, event, &format!("{at}  {:<15}  {}", event.kind.replace('_', " "), event.text))
 }

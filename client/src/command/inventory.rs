@@ -1,11 +1,10 @@
 //! The disk usage, gateways and versions in `dulse status`.
 
-use chrono::DateTime;
 use dulse_client_core::admin::inventory::Inventory;
 use dulse_protocol::inventory::{DiskUsage, GatewayStatus, Process, ServerUsage, Usage};
 use dulse_shared::size::ByteSize;
 
-use super::table::add_table;
+use super::{table::add_table, utc::to_minute};
 
 pub(super) fn usage_line(usage: &DiskUsage) -> String {
     let [live, garbage, trash, free] = sizes(&usage.total);
@@ -44,12 +43,11 @@ fn gateway_row(gateway: &GatewayStatus) -> [String; 5] {
 }
 
 fn version_row(process: &Process) -> [String; 4] {
-    let expiry = process.info.certificate_expires_at_secs;
-    let expiry = expiry.and_then(|secs| DateTime::from_timestamp(secs.try_into().ok()?, 0));
+    let expiry = process.info.certificate_expires_at_secs.and_then(to_minute);
     [
         process.role.clone(),
         process.address.clone(),
         process.info.version.as_deref().unwrap_or("unknown").to_owned(),
-        expiry.map_or_else(|| "-".to_owned(), |at| at.format("%F %R UTC").to_string()),
+        expiry.map_or_else(|| "-".to_owned(), |at| format!("{at} UTC")),
     ]
 }

@@ -28,6 +28,7 @@ mod scrub;
 mod status;
 mod status_check;
 mod table;
+mod utc;
 mod vacuum;
 mod volume_detail;
 mod work;

@@ -6,9 +6,12 @@ use std::{
 };
 
 pub(super) use dulse_shared::net::server_verifier::Verification;
-use dulse_shared::{net::server_verifier::ServerVerifier, text_file};
+use dulse_shared::{
+    net::server_verifier::{ServerVerifier, crypto_provider},
+    text_file,
+};
 use rustls::{
-    ClientConfig, crypto,
+    ClientConfig,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
 };
 use tokio_postgres::config::SslMode;
@@ -52,7 +55,7 @@ impl TlsSettings {
     /// Builds a TLS connector. Each call reads the files again, so that a new connection uses
     /// renewed certificates.
     pub(super) fn connector(&self) -> Result<MakeRustlsConnect, String> {
-        let provider = Arc::new(crypto::ring::default_provider());
+        let provider = Arc::new(crypto_provider());
         let trusted = match (&self.root_certificates, self.verification) {
             (_, Verification::None) => Vec::new(),
             (Some(path), _) => read_certificates("sslrootcert", path)?,

@@ -1,5 +1,5 @@
 //! The private messages between servers, the framing of their calls, and the disk stall detection
-//! that all roles share.
+//! and runtimes that several crates share.
 //!
 //! This crate is internal: its Rust API may change in any release. Its JSON must stay readable
 //! during a rolling upgrade, so a new field needs a default, and a new variant needs a feature
@@ -10,6 +10,7 @@ pub mod body_custody;
 pub mod call;
 pub mod coding_poll;
 pub mod corruption;
+pub mod dedicated_runtime;
 pub mod disk_progress;
 pub mod heartbeat;
 pub mod inventory;

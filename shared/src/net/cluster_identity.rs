@@ -14,7 +14,7 @@ use rcgen::{
 use rustls::{
     CipherSuite, ClientConfig, RootCertStore, ServerConfig,
     client::Resumption,
-    crypto::{CryptoProvider, ring::default_provider},
+    crypto::CryptoProvider,
     pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, ServerName, UnixTime},
     server::WebPkiClientVerifier,
     time_provider::TimeProvider,
@@ -218,7 +218,7 @@ fn with_unlimited_validity(mut params: CertificateParams) -> CertificateParams {
 /// Returns the TLS crypto provider. It prefers AES-128, which takes less CPU time than AES-256 and
 /// is as strong as the key exchange.
 pub(super) fn provider() -> Arc<CryptoProvider> {
-    let mut provider = default_provider();
+    let mut provider = super::server_verifier::crypto_provider();
     provider.cipher_suites.sort_by_key(|it| it.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
     Arc::new(provider)
 }

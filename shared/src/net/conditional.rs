@@ -4,8 +4,8 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use chrono::{DateTime, NaiveDateTime};
 use http::{HeaderMap, HeaderName, header};
+use time::{OffsetDateTime, format_description::well_known::Rfc2822};
 
 /// The ETag and modification time that preconditions are evaluated against.
 #[derive(Clone, Copy, Debug)]
@@ -98,13 +98,30 @@ fn date(request: &HeaderMap, name: &HeaderName) -> Option<u64> {
 /// Parses an HTTP date into Unix time, with 0 for dates before 1970. Accepts the three HTTP formats
 /// and the variants that clients send: one-digit days, `UTC`, and numeric zones.
 pub fn parse_http_date(text: &str) -> Option<u64> {
-    const FORMATS: [&str; 4] =
-        ["%d %b %Y %T UTC", "%d-%b-%y %T GMT", "%d-%b-%Y %T GMT", "%b %d %T %Y"];
     let date = text.trim().trim_start_matches(char::is_alphabetic).trim_start_matches([',', ' ']);
-    let other = || FORMATS.iter().find_map(|form| NaiveDateTime::parse_from_str(date, form).ok());
-    let time =
-        DateTime::parse_from_rfc2822(date).ok().map(|time| time.naive_utc()).or_else(other)?;
-    Some(u64::try_from(time.and_utc().timestamp()).unwrap_or(0))
+    let time = OffsetDateTime::parse(&as_rfc2822(date)?, &Rfc2822).ok()?;
+    Some(u64::try_from(time.unix_timestamp()).unwrap_or(0))
+}
+
+/// A leap year before 1970. It replaces earlier years, because RFC 2822 has none before 1900.
+const EARLIEST_YEAR: u16 = 1968;
+
+/// Rewrites an HTTP date without its weekday in the format of RFC 2822.
+fn as_rfc2822(date: &str) -> Option<String> {
+    let mut words: Vec<&str> = date.split_whitespace().collect();
+    match words[..] {
+        [day, time, "GMT"] => words = day.split('-').chain([time, "GMT"]).collect(),
+        [month, day, time, year] => words = vec![day, month, year, time, "GMT"],
+        [_, _, _, _, "UTC"] => words[4] = "GMT",
+        _ => {}
+    }
+    let [day, month, year, time_and_zone @ ..] = &words[..] else { return None };
+    let year = match (year.len(), year.parse::<u16>().ok()?) {
+        (2, year @ ..70) => year + 2000,
+        (2, year) => year + 1900,
+        (_, year) => year.max(EARLIEST_YEAR),
+    };
+    Some(format!("{day} {month} {year} {}", time_and_zone.join(" ")))
 }
 
 /// The start of the year 10000. HTTP dates have four-digit years.
@@ -167,6 +184,8 @@ mod tests {
             assert_eq!(parse_http_date(text), Some(1_893_456_000), "{text}");
         }
         assert_eq!(parse_http_date("Tue, 32 Jan 2030 00:00:00 GMT"), None);
+        assert_eq!(parse_http_date("Sunday, 06-Nov-94 08:49:37 GMT"), Some(784_111_777));
+        assert_eq!(parse_http_date("Mon, 01 Jan 0001 00:00:00 GMT"), Some(0));
     }
 
     #[test]

@@ -132,7 +132,7 @@ fn first_expiry(chain: &[CertificateDer<'_>]) -> Option<u64> {
             .ok()
     });
     let ends =
-        parsed.map(|one| one.tbs_certificate.validity.not_after.to_unix_duration().as_secs());
+        parsed.map(|one| one.tbs_certificate().validity().not_after.to_unix_duration().as_secs());
     let is_needed =
         |(index, secs): &(usize, u64)| *index == 0 || *secs >= UnixTime::now().as_secs();
     ends.enumerate().filter(is_needed).map(|(_, secs)| secs).min()

@@ -6,13 +6,23 @@ use rustls::{
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
         verify_server_cert_signed_by_trust_anchor, verify_server_name,
     },
-    crypto::{self, WebPkiSupportedAlgorithms},
+    crypto::{self, CryptoProvider, WebPkiSupportedAlgorithms},
     pki_types::{CertificateDer, ServerName, UnixTime},
     server::ParsedCertificate,
 };
 
 const EMPTY_TRUST_STORE: &str = "this machine's trust store is empty: install the package ca-certificates, \
     or name a file of CA certificates in SSL_CERT_FILE";
+
+/// The cryptography of all TLS connections.
+#[doc(hidden)]
+pub fn crypto_provider() -> CryptoProvider {
+    #[expect(
+        deprecated,
+        reason = "aws-lc-rs, its successor, would be a second cryptography library"
+    )]
+    crypto::ring::default_provider()
+}
 
 /// How strictly a server's certificate is verified.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -40,7 +50,7 @@ impl ServerVerifier {
     /// Creates a verifier that trusts the certificates in `trusted`. Those that cannot be parsed
     /// are not used as roots.
     pub fn new(verification: Verification, trusted: Vec<CertificateDer<'static>>) -> Self {
-        let algorithms = crypto::ring::default_provider().signature_verification_algorithms;
+        let algorithms = crypto_provider().signature_verification_algorithms;
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(trusted.iter().cloned());
         Self { verification, trusted, roots, algorithms }

@@ -46,7 +46,7 @@ fn drive() -> TempDir {
 }
 
 pub(super) fn md5(bytes: &[u8]) -> String {
-    format!("{:x}", Md5::digest(bytes))
+    crate::s3_client::hex(&Md5::digest(bytes))
 }
 
 /// The checksum of each file, except dulse's.

@@ -124,7 +124,10 @@ async fn check_reads(width: &str, store: &Store, is_expected: impl Fn(&str) -> b
                 // What was stored gzipped is expected as what it holds.
                 if !needle.meta.is_gzipped {
                     assert_eq!(needle.data.len() as u64, read["len"].as_u64().unwrap(), "{fid}");
-                    let sum = format!("{:x}", Sha256::digest(&needle.data));
+                    let sum = hex_simd::encode_to_string(
+                        Sha256::digest(&needle.data),
+                        hex_simd::AsciiCase::Lower,
+                    );
                     assert_eq!(sum, read["sha256"].as_str().unwrap(), "{fid}");
                 }
             }

@@ -66,7 +66,8 @@ async fn check(server: &Server, fid: &str, expected: &Value) {
         return;
     }
     assert_eq!(answer.body.len() as u64, expected["len"], "{fid}");
-    assert_eq!(format!("{:x}", Sha256::digest(&answer.body)), expected["sha256"], "{fid}");
+    let sum = hex_simd::encode_to_string(Sha256::digest(&answer.body), hex_simd::AsciiCase::Lower);
+    assert_eq!(sum, expected["sha256"], "{fid}");
     for (name, value) in expected["headers"].as_object().unwrap() {
         // Pairs keep the first word that they were stored with.
         let pair =

@@ -112,10 +112,8 @@ impl CatalogService {
 
     async fn confirm(&self) -> Result<(), Problem> {
         self.require_election()?;
-        if self.0.raft.status.has_read_lease() {
-            return Ok(());
-        }
-        Ok(self.0.raft.confirm_leadership().await?)
+        // Boxed, or the future of every S3 request would be as large.
+        Ok(Box::pin(self.0.raft.confirm_leadership()).await?)
     }
 
     pub(super) async fn rows_here(&self, keys: &[String]) -> Result<Vec<Option<Row>>, Problem> {

@@ -11,6 +11,7 @@ use std::{
     time::Duration,
 };
 
+use dulse_protocol::dedicated_runtime::DedicatedRuntime;
 use dulse_shared::{id::ClusterId, net::address::ServerAddress, wire::FeatureLevel};
 use openraft::{Config, SnapshotPolicy, errors::Fatal};
 use parking_lot::Mutex;
@@ -18,7 +19,7 @@ use tokio::task::JoinError;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    election::timing::{Timing, VOTE_DELAY},
+    election::{suspend::SuspendDetector, timing::Timing},
     error::{ProposeError, RaftStartError},
     members::{membership::Members, naming::ClusterIdGuard, peers::Peers},
     node::{Node, Raft, RaftConfig},
@@ -31,7 +32,6 @@ use super::{
     },
     proposals::Proposals,
     recovery::{divergence, sole_voter::SoleVoterGuard},
-    runtime::RaftRuntime,
     status::Status,
     transport::{address_book::AddressBook, network::Network},
     type_config::{Core, NodeId, Peer, TypeConfig},
@@ -43,6 +43,9 @@ use crate::{
     storage::bad_sector,
 };
 
+/// The number of threads that Raft has to itself, so that neither an upload nor a report of 100,000
+/// volumes delays a heartbeat: one for the core, and one to encode and decode large messages.
+const THREADS: usize = 2;
 /// The maximum number of entries in one append request. The log store also bounds the request's
 /// size.
 const ENTRIES_PER_REQUEST: u64 = 1_024;
@@ -60,12 +63,13 @@ const LEAD_LIMIT: Duration = Duration::from_secs(30);
 /// elected yet.
 pub(super) async fn open(config: RaftConfig) -> Result<Raft, RaftStartError> {
     let (database, contents, catalog) = open_files(&config.dir).await?;
-    let timing = prepare_timing(&config, contents.voters()).await?;
+    let timing = choose_timing(&config, contents.voters()).await?;
     let RaftConfig { dir, address, peers: given, client, beside, options } = config;
     let naming = ClusterIdGuard::new(dir, beside, !given.is_empty());
     let path = database.path().to_owned();
     let failed = |reason: String| RaftStartError::Failed { path: path.clone(), reason };
-    let runtime = RaftRuntime::start().map_err(|error| failed(error.to_string()))?;
+    let runtime = DedicatedRuntime::start("raft", THREADS);
+    let runtime = runtime.map_err(|error| failed(error.to_string()))?;
     let address_book = AddressBook::default();
     let retention = LogRetention::default();
     let network = Network {
@@ -86,6 +90,7 @@ pub(super) async fn open(config: RaftConfig) -> Result<Raft, RaftStartError> {
         address_book,
         applied: applied.clone(),
         timing,
+        suspends: SuspendDetector::new(),
         metrics: core.metrics(),
         heard_leader: Mutex::default(),
         full_disk: storage.full_disk.clone(),
@@ -209,18 +214,14 @@ pub(super) fn open_catalog(dir: &Path, contents: &Contents) -> Result<Catalog, R
     })
 }
 
-/// Chooses the Raft timeouts, and waits until this master may vote.
-async fn prepare_timing(config: &RaftConfig, voters: usize) -> Result<Timing, RaftStartError> {
+/// Chooses the Raft timeouts. A single master measures nothing.
+async fn choose_timing(config: &RaftConfig, voters: usize) -> Result<Timing, RaftStartError> {
     let RaftConfig { dir, address, peers, options, .. } = config;
     if peers.is_empty() && voters <= 1 {
         return Ok(Timing::new(options, Duration::ZERO, Duration::ZERO));
     }
-    // Before this master stopped, it may have promised a leader not to vote for another for this
-    // long.
-    let promise = tokio::time::sleep(if voters > 1 { VOTE_DELAY } else { Duration::ZERO });
     let others: Vec<_> = peers.iter().filter(|peer| *peer != address).cloned().collect();
     let timing = Timing::measure(options, dir, &others).await;
-    promise.await;
     timing.map_err(|source| RaftStartError::Unwritable { path: dir.clone(), source })
 }
 
@@ -307,6 +308,7 @@ fn core_config(timing: Timing, options: MasterOptions) -> Result<Config, String>
         heartbeat_interval: timeout_ms - 2,
         election_timeout_min: timeout_ms - 1,
         election_timeout_max: timeout_ms,
+        enable_tick: false,
         enable_heartbeat: false,
         enable_elect: false,
         // A leader without a quorum falls silent for this long at a time, so that its heartbeats cannot
@@ -315,6 +317,9 @@ fn core_config(timing: Timing, options: MasterOptions) -> Result<Config, String>
         // A follower that starts on an older directory is sent the entries again.
         allow_log_reversion: Some(true),
         enable_pre_vote: Some(true),
+        enable_local_lease_read: Some(true),
+        // A read need not wait for entries that are committed, but not yet applied or acknowledged.
+        enable_relaxed_read: Some(true),
         enable_leader_restore: Some(false),
         snapshot_policy: SnapshotPolicy::LogsSinceLast(snapshot_entries),
         // The log is purged by its size, in `maintenance::purge_log`.
@@ -324,7 +329,7 @@ fn core_config(timing: Timing, options: MasterOptions) -> Result<Config, String>
         install_snapshot_timeout: milliseconds(SNAPSHOT_LIMIT),
         api_channel_size: Some(CORE_QUEUE),
         notification_channel_size: Some(CORE_QUEUE),
-        backoff: BACKOFF.to_owned(),
+        backoff: Some(BACKOFF.to_owned()),
         ..Config::default()
     };
     config.validate().map_err(|error| error.to_string())

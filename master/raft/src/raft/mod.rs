@@ -13,7 +13,6 @@ mod node;
 mod persistence;
 mod proposals;
 mod recovery;
-mod runtime;
 mod status;
 mod transport;
 mod type_config;

@@ -8,7 +8,7 @@ use std::{
 };
 
 use axum::Router;
-use dulse_protocol::disk_progress::DiskProgress;
+use dulse_protocol::{dedicated_runtime::DedicatedRuntime, disk_progress::DiskProgress};
 use dulse_shared::{
     clock::Clock,
     disk::parent,
@@ -40,7 +40,6 @@ use super::{
     },
     proposals::Proposals,
     recovery::{sole_voter::SoleVoterGuard, stray::StrayDetector},
-    runtime::RaftRuntime,
     status::Status,
     transport::routes,
     type_config::Core,
@@ -98,7 +97,7 @@ pub struct Node {
     /// A number that distinguishes the database file at `path` from every copy of it.
     pub(super) file_identity: Option<u64>,
     pub(super) storage: Storage,
-    pub(super) runtime: RaftRuntime,
+    pub(super) runtime: DedicatedRuntime,
     pub(super) retention: LogRetention,
     pub(super) resync: Resync,
     pub(super) observations: Mutex<Observations>,
@@ -152,8 +151,10 @@ impl Raft {
     /// linearizable read.
     pub async fn confirm_leadership(&self) -> Result<(), ProposeError> {
         // The followers are contacted only if no quorum has responded within the lease.
-        let heard_lately = LinearizerOption::new(Some(LEASE), true);
-        Box::pin(self.core.ensure_linearizable(heard_lately)).await?;
+        let lease = self.status.suspends.limit(LEASE);
+        let option = LinearizerOption::new(Some(lease), true).with_relaxed(true);
+        let linearizer = self.core.get_local_read_linearizer(option).await?;
+        linearizer.await_ready(&self.core).await.map_err(|_| ProposeError::Stopped)?;
         Ok(())
     }
 
@@ -280,8 +281,6 @@ impl Raft {
                     "{path}: the Raft node stopped unexpectedly; see the preceding log messages"
                 );
             }
-            // A lone master needs no timer wake-ups.
-            self.core.runtime_config().tick(!self.status.is_lone_leader());
             if self.status.is_elected()
                 && let Err(error) = bootstrap::assign_cluster_id(self).await
             {

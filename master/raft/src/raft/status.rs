@@ -25,7 +25,10 @@ use openraft::{Instant, ServerState, alias::WatchReceiverOf, async_runtime::watc
 use parking_lot::Mutex;
 
 use super::{
-    election::timing::{LEASE, MIN_ELECTION_TIMEOUT, Timing},
+    election::{
+        suspend::SuspendDetector,
+        timing::{MIN_ELECTION_TIMEOUT, Timing},
+    },
     persistence::state_machine::AppliedState,
     transport::address_book::AddressBook,
     type_config::{LeaderId, Membership, Metrics, NodeId, Peer, TypeConfig},
@@ -60,6 +63,7 @@ pub struct Status {
     pub(super) address_book: AddressBook,
     pub(super) applied: AppliedState,
     pub(super) timing: Timing,
+    pub(super) suspends: SuspendDetector,
     pub(super) metrics: WatchReceiverOf<TypeConfig, Metrics>,
     /// When the last message from a leader arrived.
     pub(super) heard_leader: Mutex<Option<BootTime>>,
@@ -69,8 +73,7 @@ pub struct Status {
     pub(super) refused_leader: Mutex<Option<LeaderId>>,
     /// Whether this master is shutting down. Set before it closes its ports.
     pub(super) is_leaving: AtomicBool,
-    /// The last term in which this master began a transfer of leadership. The successor does not
-    /// wait for this master's read lease to end.
+    /// The last term in which this master began a transfer of leadership.
     pub(super) transferred_term: AtomicU64,
     /// The finding that this master is a stray, which founded its own cluster although another
     /// cluster expects it. Never cleared once set.
@@ -231,22 +234,11 @@ impl Status {
     /// last `span`.
     pub fn was_confirmed_within(&self, span: Duration) -> bool {
         let metrics = self.metrics.borrow_watched();
-        self.is_confirmed(&metrics) && has_quorum_within(&metrics, span)
+        self.is_confirmed(&metrics) && self.has_quorum_within(&metrics, span)
     }
 
-    /// Whether the applied state may be read without asking the core: no other master can lead yet, and every
-    /// acknowledged entry is applied.
-    pub fn has_read_lease(&self) -> bool {
-        let metrics = self.metrics.borrow_watched();
-        let is_own_quorum = metrics.membership_config.membership().voter_ids().eq([self.id]);
-        self.is_elected_by(&metrics)
-            && (is_own_quorum || metrics.last_quorum_acked.is_some_and(|it| it.elapsed() < LEASE))
-            && self.transferred_term.load(Ordering::SeqCst) < metrics.current_term
-    }
-
-    /// Stops serving reads under the lease for this term. Call this before a transfer of
-    /// leadership. A leader whose disk is blocked then resigns.
-    pub(super) fn give_up_read_lease(&self) {
+    /// Records that a transfer of leadership begins. A leader whose disk is blocked then resigns.
+    pub(super) fn note_transfer(&self) {
         let term = self.metrics.borrow_watched().current_term;
         self.transferred_term.fetch_max(term, Ordering::SeqCst);
     }
@@ -280,7 +272,12 @@ impl Status {
         if applied_term != Some(metrics.current_term) {
             return false;
         }
-        has_quorum_within(metrics, self.timing.election_timeout)
+        self.has_quorum_within(metrics, self.timing.election_timeout)
+    }
+
+    fn has_quorum_within(&self, metrics: &Metrics, span: Duration) -> bool {
+        let acked = metrics.last_quorum_acked;
+        has_one_voter(metrics) || acked.is_some_and(|it| self.suspends.limit(span) > it.elapsed())
     }
 
     /// Waits until `is_so` holds, checking after every change. Returns `false` if the node has
@@ -347,10 +344,6 @@ impl Status {
 fn replicated(metrics: &Metrics, node: NodeId) -> Option<u64> {
     let replicated = metrics.replication.as_ref()?.get(&node)?;
     Some(replicated.map_or(0, |log_id| log_id.index))
-}
-
-fn has_quorum_within(metrics: &Metrics, limit: Duration) -> bool {
-    has_one_voter(metrics) || metrics.last_quorum_acked.is_some_and(|acked| acked.elapsed() < limit)
 }
 
 fn has_one_voter(metrics: &Metrics) -> bool {

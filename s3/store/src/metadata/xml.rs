@@ -45,7 +45,7 @@ impl Element {
             // Clients often declare another encoding for ASCII, which reads the same.
             Event::Decl(declaration) if !document.is_ascii() => check_encoding(declaration),
             // An inline document type definition can give attributes to elements.
-            Event::DocType(definition) if definition.contains(&b'[') => {
+            Event::DocType(definition) if definition.contains('[') => {
                 Err("a document type definition is not supported".to_owned())
             }
             _ => Ok(()),
@@ -73,7 +73,7 @@ impl Element {
                              {MAX_ELEMENTS} elements"
                         ));
                     }
-                    let name = utf8(start.name().as_ref())?.to_owned();
+                    let name = start.name().0.to_owned();
                     if name.len() > MAX_NAME_BYTES {
                         return Err(format!("an XML element name exceeds {MAX_NAME_BYTES} bytes"));
                     }
@@ -85,8 +85,8 @@ impl Element {
                     let child = std::mem::replace(&mut current, parent);
                     current.children.push(child);
                 }
-                Event::Text(text) => current.text += utf8(&text)?,
-                Event::CData(text) => current.text += utf8(&text)?,
+                Event::Text(text) => current.text += &text,
+                Event::CData(text) => current.text += &text,
                 Event::GeneralRef(reference) => current.text += &resolve(&reference)?,
                 Event::Eof if ancestors.is_empty() => {
                     let has_text = !current.text.trim().is_empty();
@@ -167,7 +167,7 @@ pub fn fits_xml(text: &str) -> bool {
 
 fn check_encoding(declaration: &BytesDecl<'_>) -> Result<(), String> {
     let is_utf8 =
-        |name: &[u8]| name.eq_ignore_ascii_case(b"UTF-8") || name.eq_ignore_ascii_case(b"UTF8");
+        |name: &str| name.eq_ignore_ascii_case("UTF-8") || name.eq_ignore_ascii_case("UTF8");
     match declaration.encoding().transpose().map_err(|error| error.to_string())? {
         Some(name) if !is_utf8(&name) => {
             Err("the declared encoding is not supported: send UTF-8".to_owned())
@@ -184,16 +184,16 @@ fn check_attributes(start: &BytesStart<'_>) -> Result<(), String> {
     for attribute in start.attributes().with_checks(false) {
         let key = attribute.map_err(|error| error.to_string())?.key;
         let is_descriptive = key.as_namespace_binding().is_some()
-            || key.0 == b"xml:space"
+            || key.0 == "xml:space"
             || matches!(
                 (start.local_name().as_ref(), key.local_name().as_ref()),
-                (b"Grantee", b"type" | b"xsi")
-                    | (b"Quiet" | b"VersionId", b"nil")
-                    | (_, b"schemaLocation")
+                ("Grantee", "type" | "xsi")
+                    | ("Quiet" | "VersionId", "nil")
+                    | (_, "schemaLocation")
             );
         if !is_descriptive {
-            let element = utf8(start.name().0)?;
-            let attribute = utf8(key.0)?;
+            let element = start.name().0;
+            let attribute = key.0;
             return Err(format!("{element} cannot have the attribute {attribute}: use an element"));
         }
     }
@@ -204,11 +204,7 @@ fn resolve(reference: &BytesRef<'_>) -> Result<String, String> {
     if let Some(char) = reference.resolve_char_ref().map_err(|error| error.to_string())? {
         return Ok(char.into());
     }
-    Ok(resolve_xml_entity(utf8(reference)?).ok_or("unknown entity")?.to_owned())
-}
-
-fn utf8(bytes: &[u8]) -> Result<&str, String> {
-    std::str::from_utf8(bytes).map_err(|error| error.to_string())
+    Ok(resolve_xml_entity(reference).ok_or("unknown entity")?.to_owned())
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@
 use std::{error::Error, sync::Arc, time::Duration};
 
 use axum::body::HttpBody;
-use dulse_shared::net::server_verifier::{ServerVerifier, Verification};
+use dulse_shared::net::server_verifier::{ServerVerifier, Verification, crypto_provider};
 use hyper_rustls::HttpsConnector;
 use hyper_util::{
     client::legacy::{Client, connect::HttpConnector},
@@ -50,8 +50,7 @@ pub fn tls_config(certificates: Option<&str>, needs_roots: bool) -> Result<Clien
         None => Vec::new(),
     };
     let verifier = Arc::new(ServerVerifier::new(Verification::ChainAndName, trusted));
-    let builder =
-        ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+    let builder = ClientConfig::builder_with_provider(Arc::new(crypto_provider()));
     let builder =
         builder.with_safe_default_protocol_versions().map_err(|error| describe(&error))?;
     Ok(builder.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth())

@@ -41,6 +41,19 @@ impl Upload {
     }
 }
 
+struct Md5Writer<'a>(&'a mut Md5);
+
+impl io::Write for Md5Writer<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.update(bytes);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
 /// Returns the data's uncompressed length, after checking the MD5 of the uncompressed data against
 /// `expected`.
 fn inspect(data: &NeedleData, is_gzipped: bool, expected: Option<&str>) -> Result<u64, Problem> {
@@ -60,7 +73,8 @@ fn inspect(data: &NeedleData, is_gzipped: bool, expected: Option<&str>) -> Resul
             Problem::new(Code::BadRequest, text)
         })?
     } else {
-        io::copy(&mut data.reader(), &mut hasher).map_err(|error| unreadable(&error))?
+        let mut writer = Md5Writer(&mut hasher);
+        io::copy(&mut data.reader(), &mut writer).map_err(|error| unreadable(&error))?
     };
     let Some(expected) = expected else {
         return Ok(len);

@@ -1,9 +1,8 @@
 //! Decides when to send heartbeats and when to call an election.
 //!
-//! openraft abandons a heartbeat after one heartbeat interval and a vote after its shortest election
-//! timeout, so its own timers give either fast failover or tolerance of latency. They are all set to
-//! the election timeout and serve as deadlines. Whether a vote is granted remains its decision.
-//! [`early_votes`] helps disks that miss the deadline of a vote.
+//! openraft's own election begins only after a leader's lease and a further election timeout, which
+//! would double the time of a failover. So its timers are all set to the election timeout, and serve
+//! only as leases and deadlines. Whether a vote is granted remains its decision.
 
 use std::time::Duration;
 
@@ -11,7 +10,6 @@ use dulse_shared::clock::Clock;
 use openraft::{ServerState, async_runtime::watch::WatchReceiver, errors::Fatal};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::early_votes;
 use crate::raft::{node::Raft, type_config::TypeConfig};
 
 /// Sends heartbeats while this node leads, and otherwise calls elections when they are due. Runs
@@ -71,22 +69,12 @@ async fn follow(raft: &Raft) -> Result<(), Fatal<TypeConfig>> {
 
 /// Calls an election, unless this master may not lead or an earlier election still needs time.
 async fn call_election(raft: &Raft) -> Result<(), Fatal<TypeConfig>> {
-    if !raft.sole_voter.allows_election() || raft.status.is_sidelined() {
+    let is_vote_held = raft.log.vote_hold.candidate().is_some();
+    if !raft.sole_voter.allows_election() || raft.status.is_sidelined() || is_vote_held {
         return Ok(());
     }
-    let mut role = raft.core.server_metrics();
-    let vote = role.borrow_watched().vote;
-    let is_due = tokio::select! {
-        biased;
-        // Another election has begun or ended. If this master has won it, heartbeats are due.
-        _ = role.wait_until(|role| role.vote != vote || role.state == ServerState::Leader) => false,
-        is_due = early_votes::collect(raft) => is_due?,
-    };
-    if is_due {
-        // The pre-vote also keeps this master from voting for itself during a leader's lease.
-        raft.core.trigger().elect(true).await?;
-    }
-    Ok(())
+    // The pre-vote also keeps this master from voting for itself during a leader's lease.
+    raft.core.trigger().elect(true).await
 }
 
 /// The tolerance for comparing times from two clocks that were read one after the other.

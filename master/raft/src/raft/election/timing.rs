@@ -17,11 +17,9 @@ use tokio::net::{TcpStream, lookup_host};
 
 use crate::config::MasterOptions;
 
-/// The time after hearing from a leader, or after starting, during which no master of any version
-/// votes for another candidate.
-pub(in crate::raft) const VOTE_DELAY: Duration = Duration::from_millis(300);
-/// The read lease: how long a leader serves reads after a quorum acknowledged it. It is shorter
-/// than `VOTE_DELAY`, because clocks may run at different rates.
+/// The read lease: how long a leader serves reads after a quorum acknowledged it. No master votes
+/// for another candidate within 300 ms of hearing from a leader, which is the wait of release 0.3.0
+/// after a restart. The lease is shorter, because clocks may run at different rates.
 pub(in crate::raft) const LEASE: Duration = Duration::from_millis(250);
 /// The election timeout on a LAN, and the shortest that can be set.
 pub(in crate::raft) const MIN_ELECTION_TIMEOUT: Duration =

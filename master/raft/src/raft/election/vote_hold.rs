@@ -17,7 +17,7 @@ use crate::raft::type_config::LeaderId;
 /// and a margin.
 const HOLD_FACTOR: u32 = 3;
 /// The longest hold. It covers two syncs on the slowest disk that does not count as stalled.
-pub(super) const MAX_HOLD: Duration = Duration::from_secs(6);
+pub(in crate::raft) const MAX_HOLD: Duration = Duration::from_secs(6);
 
 /// The candidate that this master waits for. Clones share the hold.
 #[derive(Clone, Default)]
@@ -30,7 +30,7 @@ struct Held {
 }
 
 impl VoteHold {
-    /// Begins to hold a vote for `candidate`, while it is stored or collected.
+    /// Begins to hold a vote for `candidate`, while it is stored.
     pub(in crate::raft) fn begin(&self, candidate: LeaderId) -> PendingVote<'_> {
         let began = Instant::now();
         *self.0.lock() = Some(Held { candidate, until: began + MAX_HOLD });
@@ -43,7 +43,7 @@ impl VoteHold {
     }
 }
 
-/// A vote that is being stored or collected. Dropping it unfinished ends the hold.
+/// A vote that is being stored. Dropping it unfinished ends the hold.
 pub(in crate::raft) struct PendingVote<'a> {
     hold: &'a VoteHold,
     candidate: LeaderId,

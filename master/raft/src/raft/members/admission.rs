@@ -120,7 +120,7 @@ pub(in crate::raft) fn plan(
         .filter(|introduction| !voters.contains(&introduction.node))
         .map(|introduction| (introduction.node, introduction.address.clone()))
         .collect();
-    let learners: BTreeSet<NodeId> = current.membership.learner_ids().collect();
+    let learners: BTreeSet<NodeId> = current.membership.non_write_voter_ids().collect();
     if learners.iter().eq(newcomers.keys()) {
         AdmissionPlan::Promote
     } else {

@@ -136,7 +136,7 @@ impl Members {
         }
         let Some(old) = old else {
             // A learner that replaces nobody is left from an unfinished addition.
-            if !membership.learner_ids().any(|learner| learner == node) {
+            if !membership.non_write_voter_ids().any(|learner| learner == node) {
                 return Err(not_a_member(&membership, address));
             }
             let message = "new masters get their votes together, and one is still catching up";
@@ -172,7 +172,7 @@ impl Members {
         if self.status.membership() != decided_on {
             return Err(busy());
         }
-        let stale = decided_on.learner_ids().filter(|learner| !new.contains_key(learner));
+        let stale = decided_on.non_write_voter_ids().filter(|learner| !new.contains_key(learner));
         self.change(ChangeMembers::Batch(vec![
             ChangeMembers::RemoveNodes(stale.collect()),
             ChangeMembers::AddNodes(new.clone()),
@@ -191,7 +191,7 @@ impl Members {
         let membership = self.status.membership();
         // Skip a learner at a voter's address, which replaces that voter instead.
         let (learners, addresses): (Vec<NodeId>, Vec<String>) = membership
-            .learner_ids()
+            .non_write_voter_ids()
             .filter_map(|node| Some((node, &membership.get_node(&node)?.address)))
             .filter(|(_, address)| voter_at(&membership, address).is_none())
             .map(|(node, address)| (node, address.to_string()))
@@ -250,7 +250,8 @@ impl Members {
             !heard.contains_key(learner)
                 && addresses.any(|it| membership.get_node(learner) == Some(it))
         };
-        let displaced: BTreeSet<NodeId> = membership.learner_ids().filter(is_displaced).collect();
+        let displaced: BTreeSet<NodeId> =
+            membership.non_write_voter_ids().filter(is_displaced).collect();
         if displaced.is_empty() {
             return Ok(());
         }
@@ -270,7 +271,7 @@ impl Members {
         let Some(successor) = self.successor(successor) else {
             return false;
         };
-        self.status.give_up_read_lease();
+        self.status.note_transfer();
         if self.core.trigger().transfer_leader(successor).await.is_err() {
             return false;
         }
@@ -376,7 +377,8 @@ impl Members {
         let peer = Peer { address: address.clone() };
         let membership = self.status.membership();
         let is_replaced = |id: &NodeId| *id != node && membership.get_node(id) == Some(&peer);
-        let replaced: BTreeSet<NodeId> = membership.learner_ids().filter(is_replaced).collect();
+        let replaced: BTreeSet<NodeId> =
+            membership.non_write_voter_ids().filter(is_replaced).collect();
         if !replaced.is_empty() {
             self.change(ChangeMembers::RemoveNodes(replaced)).await?;
         }

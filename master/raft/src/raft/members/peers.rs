@@ -67,7 +67,11 @@ impl Peers {
             state,
             supported: FeatureLevel::HIGHEST,
             membership_index: self.status.applied.membership().log_id().map(|log_id| log_id.index),
-            is_learner: self.status.membership().learner_ids().any(|node| node == self.status.id),
+            is_learner: self
+                .status
+                .membership()
+                .non_write_voter_ids()
+                .any(|node| node == self.status.id),
             timeline: self.status.applied.desired().timeline,
             stray: self.status.stray.get().cloned().or_else(|| self.status.removal.lock().clone()),
         })

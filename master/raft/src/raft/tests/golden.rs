@@ -10,7 +10,10 @@ use dulse_shared::{
 use openraft::{
     EntryPayload,
     entry::RaftEntry,
-    raft::{AppendEntriesRequest, VoteRequest},
+    raft::{
+        AppendEntriesRequest, SnapshotResponse, TransferLeaderError, TransferLeaderRequest,
+        TransferLeaderResponse, VoteRequest, VoteResponse,
+    },
 };
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -21,7 +24,7 @@ use crate::{
         persistence::format::{
             EntryJson, HeaderJson, PositionJson, SnapshotJson, Version, VoteJson, decode, encode,
         },
-        transport::rpc::Addressed,
+        transport::rpc::{Addressed, AppendResponseJson, VoteRequestJson},
         type_config::{
             Entry, LeaderId, LogId, Membership, NodeId, Payload, Peer, SnapshotMeta,
             StoredMembership, TypeConfig, Vote,
@@ -360,7 +363,7 @@ fn a_snapshot_with_deleted_volumes_is_written_and_read_as_it_ever_was() {
 /// The message format is the consensus library's. An update that changes it cannot be rolled out
 /// one master at a time.
 #[test]
-fn masters_ask_each_other_as_they_ever_did() {
+fn raft_requests_keep_their_released_encoding() {
     let addressed = Addressed {
         version: Version,
         from: NodeId::from(10),
@@ -380,12 +383,60 @@ fn masters_ask_each_other_as_they_ever_did() {
     );
     assert_eq!(String::from_utf8(encode(&addressed).unwrap()).unwrap(), text);
     golden(
-        &VoteRequest::<TypeConfig>::new(vote(), Some(log_id(3, 4))),
+        &VoteRequestJson::from(VoteRequest::new(vote(), Some(log_id(3, 4)))),
         concat!(
             r#"{"vote":{"leader_id":{"term":7,"voted_for":"000000000000000a"},"committed":true},"#,
             r#""last_log_id":{"leader_id":3,"index":4},"leadership_transfer":false}"#,
         ),
     );
+    golden(
+        &TransferLeaderRequest::<TypeConfig>::new(vote(), NodeId::from(11), None),
+        &format!(
+            r#"{{"from_leader":{SENT_VOTE},"to_node_id":"000000000000000b","last_log_id":null}}"#
+        ),
+    );
+    let nodes = BTreeMap::from([(NodeId::from(10), Peer { address: "a:9333".parse().unwrap() })]);
+    let membership = Membership::new(vec![BTreeSet::from([NodeId::from(10)])], nodes).unwrap();
+    golden(
+        &Payload::Membership(membership),
+        r#"{"Membership":{"configs":[["000000000000000a"]],"nodes":{"000000000000000a":"a:9333"}}}"#,
+    );
+}
+
+const SENT_VOTE: &str =
+    r#"{"leader_id":{"term":7,"voted_for":"000000000000000a"},"committed":true}"#;
+
+#[test]
+fn raft_responses_keep_their_released_encoding() {
+    golden(&AppendResponseJson::Success, r#""Success""#);
+    golden(&AppendResponseJson::Conflict, r#""Conflict""#);
+    golden(&AppendResponseJson::HigherVote(vote()), &format!(r#"{{"HigherVote":{SENT_VOTE}}}"#));
+    golden(
+        &VoteResponse::<TypeConfig>::new(vote(), None, true),
+        &format!(r#"{{"vote":{SENT_VOTE},"vote_granted":true,"last_log_id":null}}"#),
+    );
+    golden(&SnapshotResponse::<TypeConfig>::new(vote()), &format!(r#"{{"vote":{SENT_VOTE}}}"#));
+    golden::<TransferLeaderResponse<TypeConfig>>(&Ok(()), r#"{"Ok":null}"#);
+    golden::<TransferLeaderResponse<TypeConfig>>(
+        &Err(TransferLeaderError::LogNotFlushed { expected: None, actual: None }),
+        r#"{"Err":{"LogNotFlushed":{"expected":null,"actual":null}}}"#,
+    );
+}
+
+#[test]
+fn a_transfer_overrides_only_the_lease_of_the_previous_terms_leader() {
+    let authorized_by = |term, is_transfer: bool, current: Vote| {
+        let request = VoteRequestJson::from(VoteRequest {
+            vote: Vote::new(term, NodeId::from(11)),
+            last_log_id: None,
+            leadership_transfer_from: is_transfer.then(vote),
+        });
+        request.into_request(current).leadership_transfer_from
+    };
+    assert_eq!(authorized_by(8, true, vote()), Some(vote()));
+    assert_eq!(authorized_by(8, false, vote()), None);
+    assert_eq!(authorized_by(9, true, vote()), None);
+    assert_eq!(authorized_by(8, true, Vote::new(7, NodeId::from(12))), None);
 }
 
 #[test]

@@ -212,7 +212,7 @@ impl Schedule {
                 if wants_joint {
                     membership.get_joint_config().len() > 1
                 } else {
-                    membership.learner_ids().next().is_some()
+                    membership.non_write_voter_ids().next().is_some()
                 }
             });
             if is_changing || Instant::now() >= deadline {

@@ -1,7 +1,6 @@
 //! Masters whose disks are slow, simulated by delaying the requests that need a sync.
 
 use std::{
-    collections::HashMap,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -17,16 +16,17 @@ use axum::{
 };
 use dulse_shared::net::tasks::Tasks;
 use openraft::raft::VoteRequest;
-use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::{
     net::TcpListener,
-    time::{Instant, sleep, sleep_until},
+    time::{sleep, timeout},
 };
 
 use super::{config, eventually, free_port, grant, without_calls};
 use crate::raft::{
-    Raft, bootstrap, proposals,
+    Raft, bootstrap,
+    election::timing::LEASE,
+    proposals,
     transport::rpc,
     type_config::{LogId, Vote},
 };
@@ -39,28 +39,26 @@ const VOTE_SYNC: Duration = Duration::from_millis(800);
 struct Disks {
     has_slow_votes: AtomicBool,
     holds_entries: AtomicBool,
-    /// When each vote becomes durable, by the voter and the vote.
-    durable_at: Mutex<HashMap<String, Instant>>,
+    holds_heartbeats: AtomicBool,
 }
 
 impl Disks {
-    async fn delay(self: Arc<Self>, request: Request, next: Next) -> Response {
+    async fn delay(self: Arc<Self>, raft: Raft, request: Request, next: Next) -> Response {
         let (head, body) = request.into_parts();
         let body = to_bytes(body, 64 << 20).await.unwrap();
         let json: Value = serde_json::from_slice(&body).unwrap_or_default();
         let is_vote = head.uri.path() == rpc::VOTE;
         let has_entries = json["request"]["entries"].as_array().is_some_and(|it| !it.is_empty());
-        while has_entries && self.holds_entries.load(Ordering::SeqCst) {
+        let is_held = if has_entries { &self.holds_entries } else { &self.holds_heartbeats };
+        while is_held.load(Ordering::SeqCst) {
             sleep(Duration::from_millis(10)).await;
         }
-        let durable_at = (is_vote && self.has_slow_votes.load(Ordering::SeqCst)).then(|| {
-            let vote = format!("{} {}", json["to"], json["request"]["vote"]);
-            let synced_at = Instant::now() + VOTE_SYNC;
-            *self.durable_at.lock().entry(vote).or_insert(synced_at)
-        });
         let response = next.run(Request::from_parts(head, Body::from(body))).await;
-        if let Some(durable_at) = durable_at {
-            sleep_until(durable_at).await;
+        if is_vote && self.has_slow_votes.load(Ordering::SeqCst) {
+            let vote: Vote = serde_json::from_value(json["request"]["vote"].clone()).unwrap();
+            let pending = raft.log.vote_hold.begin(vote.leader_id);
+            sleep(VOTE_SYNC).await;
+            pending.finish();
         }
         response
     }
@@ -86,7 +84,9 @@ impl Masters {
             let raft = bootstrap::open(config).await.unwrap();
             raft.spawn_watch(&tasks);
             let disks = disks.clone();
-            let delay = move |request: Request, next: Next| disks.clone().delay(request, next);
+            let own = raft.clone();
+            let delay =
+                move |request: Request, next: Next| disks.clone().delay(own.clone(), request, next);
             let router = without_calls(raft.routes(&tasks).layer(from_fn(delay)));
             let listener = TcpListener::bind(("127.0.0.1", port)).await.unwrap();
             let stop = tasks.clone();
@@ -135,18 +135,18 @@ async fn a_leader_is_elected_although_each_vote_takes_longer_than_the_election_t
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_is_elected_again_after_a_voter_has_stored_its_early_vote_for_the_next_term() {
+async fn a_leader_steps_down_when_a_voter_has_its_vote_for_a_later_term() {
     let masters = Masters::start(&Arc::default(), Duration::from_millis(500)).await;
     let leader = masters.leader().await;
     let voter = masters.rafts.iter().find(|raft| raft.status.id != leader.status.id).unwrap();
     let term = leader.status.leadership().term;
-    // The voter takes this request whatever its log and its lease, as it would before the first append.
-    let early = VoteRequest {
+    // A voter can have this vote if the leader was restored from an older copy of its directory.
+    let later = VoteRequest {
         vote: Vote::new(term + 1, leader.status.id),
         last_log_id: Some(LogId::new_term_index(term, u64::MAX)),
-        leadership_transfer: true,
+        leadership_transfer_from: None,
     };
-    voter.core.vote(early).await.unwrap();
+    assert!(voter.core.vote(later).await.unwrap().vote_granted);
     let leads_later = |raft: &&Raft| {
         let leadership = raft.status.leadership();
         leadership.is_leader && leadership.term > term
@@ -167,5 +167,25 @@ async fn a_commit_waits_for_the_disk_of_a_follower_that_confirms_the_leader() {
     };
     let (outcome, ()) = tokio::join!(leader.proposals.propose(grant(1)), resume);
     outcome.unwrap();
+    masters.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_was_suspended_serves_no_read_until_a_quorum_confirms_it() {
+    let disks = Arc::new(Disks::default());
+    let masters = Masters::start(&disks, Duration::from_secs(3)).await;
+    let leader = masters.leader().await;
+    leader.confirm_leadership().await.unwrap();
+    disks.holds_entries.store(true, Ordering::SeqCst);
+    disks.holds_heartbeats.store(true, Ordering::SeqCst);
+    // A request that has passed the hold is answered meanwhile.
+    sleep(LEASE / 5).await;
+    leader.status.suspends.simulate_suspend(Duration::from_secs(1));
+    assert!(!matches!(timeout(LEASE, leader.confirm_leadership()).await, Ok(Ok(()))));
+    assert!(!leader.status.is_elected() && !leader.status.may_grant_leases());
+
+    disks.holds_entries.store(false, Ordering::SeqCst);
+    disks.holds_heartbeats.store(false, Ordering::SeqCst);
+    masters.leader().await.confirm_leadership().await.unwrap();
     masters.stop().await;
 }

@@ -19,8 +19,8 @@ use openraft::{
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable},
     network::{RPCOption, stream_append_sequential},
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-        TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
+        TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
 use serde::{Serialize, de::DeserializeOwned};
@@ -28,14 +28,14 @@ use serde::{Serialize, de::DeserializeOwned};
 use super::{
     address_book::AddressBook,
     commit_index::defer_commit_index,
-    rpc::{self, Addressed, SnapshotRequest},
+    rpc::{self, Addressed, AppendResponseJson, SnapshotRequest, VoteRequestJson},
 };
 use crate::{
     cluster_state::desired::ReplicatedState,
     raft::{
-        election::{early_votes::disown, timing::Timing},
+        election::{timing::Timing, vote_hold::MAX_HOLD},
         persistence::{
-            format::{FormatError, SnapshotJson, Version, decode, encode},
+            format::{SnapshotJson, Version, decode, encode},
             log_store::entry_bytes,
             retention::LogRetention,
         },
@@ -104,36 +104,25 @@ impl Connection {
         self.network.client.post(&self.address(), path, &self.addressed(request), limit).await
     }
 
-    async fn request_vote(
-        &self,
-        path: &str,
-        request: VoteRequest<TypeConfig>,
-        limit: Duration,
-    ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        let mut response: VoteResponse<_> = self.call(path, RPCTypes::Vote, request, limit).await?;
-        if !response.vote_granted {
-            disown(&mut response.vote, self.network.from, self.to);
-        }
-        Ok(response)
-    }
-
     /// Sends an append request as a framed call, or over HTTP as a fallback. The bodies are JSON,
     /// the only encoding that log entries have.
     async fn append(
         &self,
         request: &AppendEntriesRequest<TypeConfig>,
         limit: Duration,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, PeerError> {
+    ) -> Result<AppendResult<TypeConfig>, PeerError> {
         let address = self.address();
-        let invalid = |error: FormatError| PeerError::Unreadable {
+        let invalid = |reason: &dyn ToString| PeerError::Unreadable {
             url: address.clone(),
-            reason: error.to_string(),
+            reason: reason.to_string(),
         };
-        let body = encode(&self.addressed(request)).map_err(invalid)?;
-        match self.appends.call(&address, body.into(), limit).await? {
-            Some(body) => decode("the response", &body).map_err(invalid),
-            None => self.post(rpc::APPEND, request, limit).await,
-        }
+        let body = encode(&self.addressed(request)).map_err(|error| invalid(&error))?;
+        let response: AppendResponseJson =
+            match self.appends.call(&address, body.into(), limit).await? {
+                Some(body) => decode("the response", &body).map_err(|error| invalid(&error))?,
+                None => self.post(rpc::APPEND, request, limit).await?,
+            };
+        response.into_result(request).ok_or_else(|| invalid(&"it reports an impossible conflict"))
     }
 
     fn address(&self) -> String {
@@ -198,12 +187,9 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         _option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
+    ) -> Result<AppendResult<TypeConfig>, RpcError> {
         let limit = self.network.timing.append_limit(rpc.entries.iter().map(entry_bytes).sum());
-        let mut response = self.append(&rpc, limit).await;
-        if let Ok(AppendEntriesResponse::HigherVote(vote)) = &mut response {
-            disown(vote, self.network.from, self.to);
-        }
+        let response = self.append(&rpc, limit).await;
         response.map_err(|error| self.classify(error, RPCTypes::AppendEntries, limit))
     }
 
@@ -211,10 +197,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         &'s mut self,
         requests: S,
         option: RPCOption,
-    ) -> BoxFuture<
-        's,
-        Result<BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RpcError>>, RpcError>,
-    >
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult<TypeConfig>, RpcError>>, RpcError>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
@@ -226,8 +209,9 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        // A vote waits for the voter's disk, so it gets all the time that openraft allows.
-        self.request_vote(rpc::VOTE, rpc, option.hard_ttl()).await
+        // A vote waits for the voter's disk. openraft counts it even after its own deadline.
+        let limit = option.hard_ttl().max(MAX_HOLD);
+        self.call(rpc::VOTE, RPCTypes::Vote, VoteRequestJson::from(rpc), limit).await
     }
 
     async fn pre_vote(
@@ -235,7 +219,8 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        self.request_vote(rpc::PRE_VOTE, rpc, option.soft_ttl()).await
+        self.call(rpc::PRE_VOTE, RPCTypes::Vote, VoteRequestJson::from(rpc), option.soft_ttl())
+            .await
     }
 
     async fn full_snapshot(
@@ -247,12 +232,10 @@ impl RaftNetworkV2<TypeConfig> for Connection {
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let snapshot = SnapshotJson::new(&snapshot.meta, snapshot.snapshot);
         let request = SnapshotRequest { vote, snapshot };
-        let mut response = tokio::select! {
-            response = self.offer(request, option.soft_ttl()) => response?,
-            closed = cancel => return Err(closed.into()),
-        };
-        disown(&mut response.vote, self.network.from, self.to);
-        Ok(response)
+        tokio::select! {
+            response = self.offer(request, option.soft_ttl()) => Ok(response?),
+            closed = cancel => Err(closed.into()),
+        }
     }
 
     async fn transfer_leader(

@@ -3,7 +3,7 @@
 //! A handler decodes the request, checks that it is addressed to this node, and passes it to the
 //! core. Bodies are bounded before they are read.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use axum::{
     Json, Router,
@@ -25,14 +25,12 @@ use openraft::{
     async_runtime::watch::WatchReceiver,
     errors::{Fatal, RaftError},
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderResponse,
-        VoteRequest, VoteResponse,
+        AppendEntriesRequest, SnapshotResponse, TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
 use serde::{Deserialize, de::DeserializeOwned};
-use tokio::sync::oneshot;
 
-use super::rpc::{self, Addressed, SnapshotRequest};
+use super::rpc::{self, Addressed, AppendResponseJson, SnapshotRequest, VoteRequestJson};
 use crate::{
     cluster_state::desired::ReplicatedState,
     raft::{
@@ -63,10 +61,6 @@ const MAX_SNAPSHOT_BYTES: usize = 256 << 20;
 /// The furthest that a request's term may be ahead of the current one: more elections than an
 /// absent master can have missed.
 const MAX_LEAP: u64 = 1 << 32;
-
-/// How long the Raft core may take to acknowledge a heartbeat before it is assumed to be waiting
-/// for the disk.
-const HEARTBEAT_WAIT: Duration = Duration::from_millis(10);
 
 type JsonResult<T> = Result<Json<T>, Problem>;
 
@@ -153,10 +147,7 @@ fn append_calls(raft: Raft, request: Request, tasks: &Tasks) -> Response {
     serve_calls(request, MAX_APPEND_BYTES, tasks, Arc::new(handler))
 }
 
-async fn append(
-    State(raft): State<Raft>,
-    body: Bytes,
-) -> JsonResult<AppendEntriesResponse<TypeConfig>> {
+async fn append(State(raft): State<Raft>, body: Bytes) -> JsonResult<AppendResponseJson> {
     let entries: AppendEntriesRequest<TypeConfig> = addressed_here(&raft, &body)?;
     check_term(&raft, &entries.vote)?;
     let status = &raft.status;
@@ -170,13 +161,8 @@ async fn append(
     }
     let named = entries.entries.iter().map(|entry| entry.log_id).chain(entries.prev_log_id);
     divergence::check(&raft, &entries.vote, named.chain(entries.leader_commit))?;
-    let vote = entries.vote;
-    let response = tokio::select! {
-        biased;
-        response = raft.core.append_entries(entries) => response.map_err(stopped)?,
-        () = has_heard(&raft, vote), if needs_no_disk => AppendEntriesResponse::Success,
-    };
-    if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
+    let response = raft.core.append_entries(entries).await.map_err(stopped)?.into();
+    if !matches!(response, AppendResponseJson::HigherVote(_)) {
         raft.status.hear_leader();
     }
     Ok(Json(response))
@@ -196,30 +182,19 @@ fn is_stored(raft: &Raft, request: &AppendEntriesRequest<TypeConfig>) -> bool {
             .is_some_and(|flushed| flushed.vote == *vote && flushed.last_log_id >= *prev_log_id)
 }
 
-/// Resolves once the core has handled a heartbeat of `vote`, and so refuses other candidates for a while.
-///
-/// The core's own response would wait until all earlier entries are durable. A blocked disk under most masters
-/// would then cost the leader its quorum, and stop all reads.
-async fn has_heard(raft: &Raft, vote: Vote) {
-    // The core usually responds at once. A timer that is set meanwhile would wake another thread.
-    tokio::task::yield_now().await;
-    tokio::time::sleep(HEARTBEAT_WAIT).await;
-    // The core takes its messages in order. `with_raft_state` would log an error whenever this is cancelled.
-    let (sender, follows) = oneshot::channel();
-    let asked = raft.core.external_request(move |state| _ = sender.send(*state.vote_ref() == vote));
-    if asked.await.is_err() || follows.await != Ok(true) {
-        std::future::pending().await
-    }
+fn vote_request(raft: &Raft, body: &Bytes) -> Result<VoteRequest<TypeConfig>, Problem> {
+    let asked: VoteRequestJson = request(raft, body)?;
+    Ok(asked.into_request(raft.status.metrics.borrow_watched().vote))
 }
 
 async fn vote(State(raft): State<Raft>, body: Bytes) -> JsonResult<VoteResponse<TypeConfig>> {
-    let asked: VoteRequest<TypeConfig> = request(&raft, &body)?;
+    let asked = vote_request(&raft, &body)?;
     check_term(&raft, &asked.vote)?;
     raft.core.vote(asked).await.map(Json).map_err(stopped)
 }
 
 async fn pre_vote(State(raft): State<Raft>, body: Bytes) -> JsonResult<VoteResponse<TypeConfig>> {
-    let asked: VoteRequest<TypeConfig> = request(&raft, &body)?;
+    let asked = vote_request(&raft, &body)?;
     if raft.log.vote_hold.candidate().is_some_and(|held| held != asked.vote.leader_id) {
         let vote = raft.status.metrics.borrow_watched().vote;
         return Ok(Json(VoteResponse::new(vote, None, false)));
