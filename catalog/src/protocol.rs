@@ -35,6 +35,10 @@ pub const CLUSTER: &str = "/leader/catalog/cluster";
 /// `null` if the catalog is healthy.
 pub const SALVAGE: &str = "/leader/catalog/salvage";
 
+/// The maximum size of a request. The leader closes the connection of a larger framed call.
+#[doc(hidden)]
+pub const MAX_REQUEST_BYTES: usize = 512 << 10;
+
 /// The message with which a leader that supports only feature level 1 reports an unknown outcome,
 /// under the code `no_leader`.
 const LEVEL_1_UNKNOWN: &str = "the change may or may not have been made";

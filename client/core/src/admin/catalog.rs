@@ -1,20 +1,22 @@
 //! Remote access to the embedded S3 catalog, through the masters' cluster ports.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use dulse_catalog::{
     Catalog, CommitOutcome, Export,
-    protocol::{self, Salvage, may_be_applied},
+    protocol::{self, MAX_REQUEST_BYTES, Salvage, may_be_applied},
     row_stream::read_export,
 };
+use dulse_protocol::call::CallClient;
 use dulse_shared::{
     id::{ClusterId, Collection, NeedleKey, VolumeId},
-    net::peer::PeerError,
+    net::peer::{CallError, PeerError},
     wire::{
         Code, Commit, DescribedNeedles, FeatureLevel, HeldVolumes, Page, Problem, Row, Scan, route,
     },
 };
 use futures_util::future::BoxFuture;
+use serde::{Serialize, de::DeserializeOwned};
 
 use super::{
     complete_replicas::{Replica, complete_replicas},
@@ -38,41 +40,71 @@ pub type VolumeHolders = (VolumeId, Vec<String>);
 
 /// A client for the S3 catalog that the masters store.
 #[derive(Clone, Debug)]
-pub struct S3Catalog(Client);
+pub struct S3Catalog {
+    client: Client,
+    reads: Arc<CallClient>,
+    scans: Arc<CallClient>,
+    commits: Arc<CallClient>,
+}
 
 impl From<Client> for S3Catalog {
     fn from(client: Client) -> Self {
-        Self(client)
+        let calls = |route| Arc::new(CallClient::new(client.peers().clone(), route));
+        Self {
+            reads: calls(protocol::ROWS),
+            scans: calls(protocol::SCAN),
+            commits: calls(protocol::COMMIT),
+            client,
+        }
     }
 }
 
 impl S3Catalog {
     /// Reads the rows with these keys from one snapshot, in the order of `keys`.
     pub async fn rows(&self, keys: &[String]) -> Result<Vec<Option<Row>>, ClientError> {
-        self.0.post_to_the_leader(protocol::ROWS, &keys, READ_LIMIT).await
+        self.read(&self.reads, &keys).await
     }
 
     /// Reads one page of rows in key order.
     pub async fn scan(&self, scan: &Scan) -> Result<Page, ClientError> {
-        self.0.post_to_the_leader(protocol::SCAN, scan, READ_LIMIT).await
+        self.read(&self.scans, scan).await
+    }
+
+    /// Sends a read to the leader. It is repeated if its connection breaks, which a commit is not.
+    async fn read<A: DeserializeOwned>(
+        &self,
+        calls: &CallClient,
+        request: &(impl Serialize + Sync),
+    ) -> Result<A, ClientError> {
+        let call = |address: String| async move {
+            calls.call_or_post(&address, request, request, MAX_REQUEST_BYTES, READ_LIMIT).await
+        };
+        let is_retryable = |error: &PeerError| {
+            missed_leader(error)
+                || matches!(error, PeerError::Unreachable { source: CallError::Broken(_), .. })
+        };
+        self.client.call_leader(call, is_retryable).await
     }
 
     /// Applies a commit if its conditions hold, and returns whether they did. The request is never
     /// resent once it may have arrived. Use [`Catalog::commit`] to learn whether a commit that
     /// returned an error may still be applied.
     pub async fn commit(&self, commit: &Commit) -> Result<bool, ClientError> {
-        let peers = self.0.peers();
-        let path = protocol::COMMIT;
-        let post =
-            |address: String| async move { peers.post(&address, path, commit, COMMIT_LIMIT).await };
-        self.0.call_leader(post, |error| missed_leader(error) && !may_be_applied(error)).await
+        let message = &(&commit.expect, &commit.expect_none, &commit.rows);
+        let call = |address: String| async move {
+            let calls = &self.commits;
+            calls.call_or_post(&address, message, commit, MAX_REQUEST_BYTES, COMMIT_LIMIT).await
+        };
+        self.client.call_leader(call, |error| missed_leader(error) && !may_be_applied(error)).await
     }
 
     /// Puts a corrupt catalog back into service with the rows that pass verification, if no master
     /// has a healthy copy. Returns `None` if the catalog is healthy, or the leader is too old to
     /// detect corruption.
     pub async fn salvage(&self) -> Result<Option<Salvage>, ClientError> {
-        default_if_no_route(self.0.post_to_the_leader(protocol::SALVAGE, &(), SALVAGE_LIMIT).await)
+        default_if_no_route(
+            self.client.post_to_the_leader(protocol::SALVAGE, &(), SALVAGE_LIMIT).await,
+        )
     }
 
     /// Lists the volumes of a collection, each with the running servers that have a complete
@@ -82,13 +114,14 @@ impl S3Catalog {
         collection: &Collection,
     ) -> Result<Vec<VolumeHolders>, ClientError> {
         let mut held: BTreeMap<VolumeId, Vec<Replica>> = BTreeMap::new();
-        for server in self.0.health().await?.servers {
+        for server in self.client.health().await?.servers {
             if !server.is_alive() {
                 continue;
             }
             let address = server.cluster_url;
             let path = route::VOLUMES;
-            let volumes: HeldVolumes = self.0.peers().fetch(&address, path, LIST_LIMIT).await?;
+            let volumes: HeldVolumes =
+                self.client.peers().fetch(&address, path, LIST_LIMIT).await?;
             for config in volumes.volumes.into_iter().filter(|c| c.collection == *collection) {
                 let replica = Replica { address: address.clone(), server: volumes.server, config };
                 held.entry(replica.config.id).or_default().push(replica);
@@ -109,7 +142,7 @@ impl S3Catalog {
         let path = format!("/replica/described?volume={volume}{first}");
         let mut last = ClientError::NoMasters;
         for address in servers {
-            match self.0.peers().fetch(address, &path, LIST_LIMIT).await {
+            match self.client.peers().fetch(address, &path, LIST_LIMIT).await {
                 Ok(needles) => return Ok(needles),
                 Err(error) => last = error.into(),
             }
@@ -153,10 +186,10 @@ impl Catalog for S3Catalog {
     fn export_changes(&self, since: Option<u64>) -> BoxFuture<'_, Result<Export, Problem>> {
         Box::pin(async move {
             let changes = since.map(|segment| format!("{}/{segment}", protocol::CHANGES));
-            let peers = self.0.peers();
+            let peers = self.client.peers();
             let path = changes.as_deref().unwrap_or(protocol::EXPORT);
             let download = |address: String| async move { peers.download(&address, path).await };
-            let body = self.0.call_leader(download, missed_leader).await.map_err(|error| {
+            let body = self.client.call_leader(download, missed_leader).await.map_err(|error| {
                 let outdated = "the leader is too old to export the catalog: upgrade the masters";
                 if is_no_route(&error) {
                     Problem::new(Code::NoRoute, outdated)
@@ -170,14 +203,17 @@ impl Catalog for S3Catalog {
 
     fn feature_level(&self) -> BoxFuture<'_, Result<FeatureLevel, Problem>> {
         Box::pin(async {
-            let level = self.0.post_to_the_leader(protocol::LEVEL, &(), READ_LIMIT).await;
+            let level = self.client.post_to_the_leader(protocol::LEVEL, &(), READ_LIMIT).await;
             default_if_no_route(level).map_err(problem)
         })
     }
 
     fn cluster_id(&self) -> BoxFuture<'_, Result<ClusterId, Problem>> {
         Box::pin(async {
-            self.0.post_to_the_leader(protocol::CLUSTER, &(), READ_LIMIT).await.map_err(problem)
+            self.client
+                .post_to_the_leader(protocol::CLUSTER, &(), READ_LIMIT)
+                .await
+                .map_err(problem)
         })
     }
 }

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use dulse_catalog::protocol::unknown_outcome;
+use dulse_catalog::protocol::{MAX_REQUEST_BYTES, unknown_outcome};
 use dulse_master_raft::{
     catalog::{json_bytes, text_bytes},
     cluster_state::{Command, Outcome},
@@ -21,9 +21,7 @@ use dulse_shared::{
 };
 
 /// The maximum total size of the keys and values in one commit.
-const MAX_COMMIT_BYTES: usize = 128 << 10;
-/// The maximum size of a request to the leader, which closes the connection if a request is larger.
-pub(super) const MAX_REQUEST_BYTES: usize = 4 * MAX_COMMIT_BYTES;
+const MAX_COMMIT_BYTES: usize = MAX_REQUEST_BYTES / 4;
 /// The batching limits. A commit's weight is its size as JSON, and a full batch fits easily in a
 /// log entry and a request body.
 const LIMITS: Limits = Limits {

@@ -5,21 +5,22 @@
 
 use std::{sync::Arc, time::Duration};
 
-use dulse_catalog::protocol::{self, COMMIT, ROWS, unknown_outcome};
+use dulse_catalog::protocol::{self, COMMIT, MAX_REQUEST_BYTES, ROWS, SCAN, unknown_outcome};
 use dulse_protocol::call::{CallClient, decode, encode};
 use dulse_shared::{
     net::{address::ServerAddress, peer::PeerClient},
-    wire::{Code, Commit, Problem, Row},
+    wire::{Code, Commit, Page, Problem, Row, Scan},
 };
+use serde::{Serialize, de::DeserializeOwned};
 
-use super::commit_queue::{CommitApplied, MAX_REQUEST_BYTES, checked_weight};
+use super::commit_queue::{CommitApplied, checked_weight};
 use crate::cluster::{
     Cluster,
-    forward::{ask_leader, forwarding_error, successor_leads, while_leading},
+    forward::{forwarding_error, successor_leads, while_leading},
 };
 
 /// The timeout for a read that is forwarded to the leader.
-pub(super) const READ_LIMIT: Duration = Duration::from_secs(5);
+const READ_LIMIT: Duration = Duration::from_secs(5);
 /// The timeout for a commit that is forwarded to the leader, where it may queue behind others.
 /// That commit and this one may each wait for a busy disk.
 const COMMIT_LIMIT: Duration = Duration::from_secs(20);
@@ -27,13 +28,15 @@ const COMMIT_LIMIT: Duration = Duration::from_secs(20);
 pub(super) struct Forwarder {
     cluster: Arc<Cluster>,
     reads: CallClient,
+    scans: CallClient,
     commits: CallClient,
 }
 
 impl Forwarder {
     pub(super) fn new(cluster: Arc<Cluster>, peers: PeerClient) -> Self {
         let reads = CallClient::new(peers.clone(), ROWS);
-        Self { cluster, reads, commits: CallClient::new(peers, COMMIT) }
+        let scans = CallClient::new(peers.clone(), SCAN);
+        Self { cluster, reads, scans, commits: CallClient::new(peers, COMMIT) }
     }
 
     pub(super) async fn rows(
@@ -41,21 +44,7 @@ impl Forwarder {
         leader: ServerAddress,
         keys: &[String],
     ) -> Result<Vec<Option<Row>>, Problem> {
-        let cluster = &*self.cluster;
-        let address = leader.cluster();
-        let body = encode(keys)?;
-        // The leader would close the connection, which other reads share.
-        if body.len() > MAX_REQUEST_BYTES {
-            return Err(Problem::new(Code::TooLarge, "the S3 catalog read has too many keys"));
-        }
-        let call = self.reads.call(&address, body, READ_LIMIT);
-        let rows: Vec<_> = match while_leading(cluster, &leader, call).await? {
-            Some(body) => decode(&body)?,
-            None => {
-                Box::pin(ask_leader(cluster, self.reads.peers(), leader, ROWS, &keys, READ_LIMIT))
-                    .await?
-            }
-        };
+        let rows: Vec<_> = self.read(&self.reads, &leader, &keys).await?;
         if rows.len() != keys.len() {
             return Err(Problem::new(
                 Code::Internal,
@@ -63,6 +52,21 @@ impl Forwarder {
             ));
         }
         Ok(rows)
+    }
+
+    pub(super) async fn scan(&self, leader: ServerAddress, scan: &Scan) -> Result<Page, Problem> {
+        self.read(&self.scans, &leader, scan).await
+    }
+
+    async fn read<A: DeserializeOwned>(
+        &self,
+        calls: &CallClient,
+        leader: &ServerAddress,
+        request: &(impl Serialize + Sync),
+    ) -> Result<A, Problem> {
+        let address = leader.cluster();
+        let call = calls.call_or_post(&address, request, request, MAX_REQUEST_BYTES, READ_LIMIT);
+        while_leading(&self.cluster, leader, call).await
     }
 
     pub(super) async fn commit(&self, leader: ServerAddress, commit: &Commit) -> CommitApplied {

@@ -6,6 +6,7 @@
 //! - `commit_queue`: batches commits into log entries. `renewal_queue`: collects renewals first.
 //! - `lineage`: detects a catalog that was rolled back or cloned.
 
+mod call_threads;
 mod commit_queue;
 mod forwarder;
 mod lineage;

@@ -1,7 +1,5 @@
 //! The catalog's routes on the cluster port. Only the leader serves them; nothing is forwarded.
 
-use std::sync::Arc;
-
 use axum::{
     Json, Router,
     body::{Body, Bytes},
@@ -11,10 +9,11 @@ use axum::{
     routing::{get, post},
 };
 use dulse_catalog::protocol::{
-    CHANGES, CLUSTER, COMMIT, COMMITS, CommitResult, EXPORT, LEVEL, ROWS, SALVAGE, SCAN, Salvage,
+    CHANGES, CLUSTER, COMMIT, COMMITS, CommitResult, EXPORT, LEVEL, MAX_REQUEST_BYTES, ROWS,
+    SALVAGE, SCAN, Salvage,
 };
 use dulse_protocol::{
-    call::{decode, encode, serve_calls},
+    call::{decode, encode},
     json_request::JsonRequest,
 };
 use dulse_shared::{
@@ -22,9 +21,12 @@ use dulse_shared::{
     net::feature_level::caller_level,
     wire::{Commit, FeatureLevel, Page, Problem, ProblemBody, Row, Scan},
 };
-use futures_util::{FutureExt, future::join_all};
+use futures_util::{
+    FutureExt,
+    future::{join_all, ready},
+};
 
-use super::{commit_queue::MAX_REQUEST_BYTES, service::CatalogService};
+use super::service::CatalogService;
 
 type Answer<T> = Result<Json<T>, Problem>;
 
@@ -34,7 +36,7 @@ impl CatalogService {
     pub fn routes(&self) -> Router {
         Router::new()
             .route(ROWS, post(rows).get(rows_calls))
-            .route(SCAN, post(scan))
+            .route(SCAN, post(scan).get(scan_calls))
             .route(COMMIT, post(commit).get(commit_calls))
             .route(COMMITS, post(commits))
             .route(EXPORT, get(export))
@@ -63,33 +65,37 @@ fn admit(service: &CatalogService, supported: FeatureLevel) -> Result<(), Proble
     service.raft().applied.feature_level().admit("this S3 gateway", supported)
 }
 
-async fn rows_calls(State(service): State<CatalogService>, request: Request) -> Response {
-    let tasks = service.tasks().clone();
+/// Serves the framed calls on the connection of `request` with `execute`.
+fn serve_calls<F: Future<Output = Result<Bytes, Problem>> + Send + 'static>(
+    service: &CatalogService,
+    request: Request,
+    execute: fn(CatalogService, Bytes) -> F,
+) -> Response {
     let supported = caller_level(request.headers());
-    let handler = move |body: Bytes| {
-        let service = service.clone();
-        let call = async move {
-            admit(&service, supported)?;
-            encode(&service.rows_here(&decode::<Vec<String>>(&body)?).await?)
-        };
-        call.boxed()
-    };
-    serve_calls(request, MAX_REQUEST_BYTES, &tasks, Arc::new(handler))
+    let served = service.clone();
+    service.call_threads().serve(request, move |body| match admit(&served, supported) {
+        Ok(()) => execute(served.clone(), body).boxed(),
+        Err(problem) => ready(Err(problem)).boxed(),
+    })
+}
+
+async fn rows_calls(State(service): State<CatalogService>, request: Request) -> Response {
+    serve_calls(&service, request, |service, body| async move {
+        encode(&service.rows_here(&decode::<Vec<String>>(&body)?).await?)
+    })
+}
+
+async fn scan_calls(State(service): State<CatalogService>, request: Request) -> Response {
+    serve_calls(&service, request, |service, body| async move {
+        encode(&service.scan_here(decode(&body)?).await?)
+    })
 }
 
 async fn commit_calls(State(service): State<CatalogService>, request: Request) -> Response {
-    let tasks = service.tasks().clone();
-    let supported = caller_level(request.headers());
-    let handler = move |body: Bytes| {
-        let service = service.clone();
-        let call = async move {
-            admit(&service, supported)?;
-            let (expect, expect_none, rows) = decode(&body)?;
-            encode(&service.commit_here(Commit { expect, expect_none, rows }).await?)
-        };
-        call.boxed()
-    };
-    serve_calls(request, MAX_REQUEST_BYTES, &tasks, Arc::new(handler))
+    serve_calls(&service, request, |service, body| async move {
+        let (expect, expect_none, rows) = decode(&body)?;
+        encode(&service.commit_here(Commit { expect, expect_none, rows }).await?)
+    })
 }
 
 async fn rows(

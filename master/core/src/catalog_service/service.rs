@@ -9,7 +9,7 @@ use axum::body::Body;
 use dulse_catalog::{
     CommitOutcome, Export,
     lineage::is_renewal,
-    protocol::{self, EXPORT, SCAN},
+    protocol::{self, EXPORT},
     row_stream::read_export,
 };
 use dulse_master_raft::{catalog::is_corrupt, raft::Raft};
@@ -21,14 +21,15 @@ use dulse_shared::{
 use futures_util::future::BoxFuture;
 
 use super::{
+    call_threads::CallThreads,
     commit_queue::CommitQueue,
-    forwarder::{Forwarder, READ_LIMIT},
+    forwarder::Forwarder,
     lineage::LineageKeeper,
     renewal_queue::{RENEWAL_WINDOW, RenewalQueue},
 };
 use crate::cluster::{
     Cluster,
-    forward::{at_leader, forwarding_error, route_to_leader},
+    forward::{forwarding_error, route_to_leader},
     rollback,
 };
 
@@ -43,7 +44,7 @@ struct Parts {
     peers: PeerClient,
     queue: Arc<CommitQueue>,
     renewals: RenewalQueue,
-    tasks: Tasks,
+    call_threads: CallThreads,
     forwarder: Forwarder,
     lineage: Arc<LineageKeeper>,
 }
@@ -61,8 +62,17 @@ impl CatalogService {
         let renewals = RenewalQueue::new(queue.clone(), RENEWAL_WINDOW, tasks);
         let forwarder = Forwarder::new(cluster.clone(), peers.clone());
         let lineage = LineageKeeper::start(raft.clone(), cluster.clone(), peers.clone(), tasks);
-        let tasks = tasks.clone();
-        Self(Arc::new(Parts { raft, cluster, peers, queue, renewals, tasks, forwarder, lineage }))
+        let call_threads = CallThreads::new(tasks);
+        Self(Arc::new(Parts {
+            raft,
+            cluster,
+            peers,
+            queue,
+            renewals,
+            call_threads,
+            forwarder,
+            lineage,
+        }))
     }
 
     /// Reads the rows with these keys from one consistent state, and returns them in the order of
@@ -76,7 +86,8 @@ impl CatalogService {
     /// Returns one page of a range of rows, in key order.
     pub async fn scan(&self, scan: &Scan) -> Result<Page, Problem> {
         let here = || self.scan_here(scan.clone());
-        at_leader(&self.0.cluster, &self.0.peers, SCAN, || scan, READ_LIMIT, here).await
+        let there = |leader| Box::pin(self.0.forwarder.scan(leader, scan));
+        route_to_leader(&self.0.cluster, here, there).await
     }
 
     /// Applies a commit if its conditions hold, and returns whether they did. After
@@ -92,8 +103,8 @@ impl CatalogService {
         body.map_err(|error| forwarding_error(&leader, error))
     }
 
-    pub(super) fn tasks(&self) -> &Tasks {
-        &self.0.tasks
+    pub(super) fn call_threads(&self) -> &CallThreads {
+        &self.0.call_threads
     }
 
     pub(super) fn raft(&self) -> &Raft {

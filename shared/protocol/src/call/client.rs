@@ -20,13 +20,14 @@ use futures_util::{
 };
 use hyper::upgrade::{self, Upgraded};
 use parking_lot::{Mutex, RwLock};
+use serde::{Serialize, de::DeserializeOwned};
 use tokio::{
     runtime::{self, Handle},
     sync::{mpsc, oneshot},
     time::timeout,
 };
 
-use super::frame::{Frame, FrameCodec, Head, MAX_RESPONSE_BYTES, PROTOCOL, Reader};
+use super::frame::{Frame, FrameCodec, Head, MAX_RESPONSE_BYTES, PROTOCOL, Reader, decode, encode};
 
 /// The maximum number of calls that wait to be written to a connection. Further callers wait for a
 /// free slot.
@@ -101,6 +102,29 @@ impl CallClient {
         limit: Duration,
     ) -> BoxFuture<'a, CallResult> {
         self.call_until(address, body, limit, pending())
+    }
+
+    /// Sends `message` as a call, and decodes the response. Posts `json` to the route instead if
+    /// the server has no framed calls, or if the call exceeds `max_bytes`: the server would close
+    /// the connection, which other calls share.
+    pub async fn call_or_post<A: DeserializeOwned>(
+        &self,
+        address: &str,
+        message: &(impl Serialize + Sync),
+        json: &(impl Serialize + Sync),
+        max_bytes: usize,
+        limit: Duration,
+    ) -> Result<A, PeerError> {
+        if let Ok(body) = encode(message)
+            && body.len() <= max_bytes
+            && let Some(response) = self.call(address, body, limit).await?
+        {
+            return decode(&response).map_err(|problem| PeerError::Unreadable {
+                url: self.peers.url(address, self.path),
+                reason: problem.message,
+            });
+        }
+        Box::pin(self.peers.post(address, self.path, json, limit)).await
     }
 
     /// Like [`Self::call`], but abandons the call when `interruption` yields a reason. The error is
