@@ -2,8 +2,9 @@
 //! is blocking.
 //!
 //! A mount point without its disk looks like a new directory, and a server that initialized it
-//! would start a second cluster on the root file system. Only a record outside the disk can tell
-//! the two apart. The record is optional: without one, or without a place to store it, an empty
+//! would start a second cluster on the root file system. It may also hold the outdated files that
+//! were once copied to the disk. Only a record outside the disk can tell these from the disk
+//! itself. The record is optional: without one, or without a place to store it, an empty
 //! directory counts as new.
 //!
 //! A backup's disk is recorded in the same way, so that a run does not fill the file system beneath
@@ -27,6 +28,10 @@ use serde::{Deserialize, Serialize};
 /// The file that an operator creates in an empty directory to have it used, even though its disk
 /// seems not to be mounted.
 pub(super) const REPLACEMENT_FILE: &str = "replacement";
+/// The file that an operator creates in a directory with data, to say that the data was moved there
+/// from the disk that is not mounted. It is removed once that is recorded, or it would also vouch for
+/// the copy that a later move leaves behind.
+const MOVED_FILE: &str = "moved";
 /// The master's database file, which exists in every directory that a master has used.
 pub(crate) const MASTER_DATABASE: &str = "raft.redb";
 const FSTAB: &str = "/etc/fstab";
@@ -42,19 +47,20 @@ struct MountRecord {
     mount_point: PathBuf,
 }
 
-/// Blocks while no directory has data and at least one seems to lack its disk, then records the
-/// mount points.
+/// Blocks while a directory seems to lack its disk, then records the mount points.
 ///
-/// One directory with data is enough to start, because it lists the others.
+/// An empty one is not awaited if another has data, because that one lists it. One with data always
+/// is, because a role would open its outdated files.
 pub(super) fn await_disks(dirs: &[PathBuf]) {
     let missing = || {
-        let missing = dirs.iter().find_map(|dir| Some((dir, check(dir, None).err()?)));
-        missing.filter(|_| !dirs.iter().any(|dir| is_initialized(dir)))
+        let has_data = dirs.iter().any(|dir| is_initialized(dir));
+        let mut awaited = dirs.iter().filter(|dir| !has_data || is_initialized(dir));
+        awaited.find_map(|dir| Some((dir, check(dir, None).err()?)))
     };
     if let Some((dir, _)) = missing() {
         await_disk(dir, || missing().map_or(Ok(()), |(_, why)| Err(why)));
     }
-    for dir in dirs.iter().filter(|dir| is_initialized(dir) || check(dir, None).is_ok()) {
+    for dir in dirs.iter().filter(|dir| check(dir, None).is_ok()) {
         record(dir);
     }
 }
@@ -99,16 +105,24 @@ pub(crate) fn is_unmounted(dir: &Path) -> bool {
     check(dir, None).is_err()
 }
 
-/// Fails if the disk of the empty directory `dir` is not mounted where it was before. `known` is
+/// Fails if the disk of the directory `dir` is not mounted where it was before. `known` is
 /// another record of its mount point, such as the roster's.
 pub(super) fn check(dir: &Path, known: Option<&Path>) -> Result<(), String> {
     let recorded = record_path(dir).and_then(|path| load(&path)).map(|record| record.mount_point);
     let mut expected = known.into_iter().chain(recorded.as_deref()).peekable();
-    if expected.peek().is_none() || dir.join(REPLACEMENT_FILE).exists() {
+    let has_data = is_initialized(dir);
+    let confirmation = dir.join(if has_data { MOVED_FILE } else { REPLACEMENT_FILE });
+    if expected.peek().is_none() || confirmation.exists() {
         return Ok(());
     }
     let Some(present) = mount_point(dir) else { return Ok(()) };
     match expected.find(|expected| *expected != present && expected.starts_with(&present)) {
+        Some(absent) if has_data => Err(format!(
+            "nothing is mounted at {} as it was before, so its files may be an outdated copy; mount \
+             the disk, or create the file {} if they are the latest",
+            absent.display(),
+            confirmation.display()
+        )),
         Some(absent) => Err(format!(
             "it holds no data, and nothing is mounted at {} as it was before; {}",
             absent.display(),
@@ -196,11 +210,25 @@ pub(super) fn mount_point(path: &Path) -> Option<PathBuf> {
 
 /// Records where a directory's disk is mounted now. A failure is only logged.
 pub(super) fn record(dir: &Path) {
+    complete_move(dir);
     if let Err(error) = try_record(dir) {
         tracing::warn!(
             "{error}; start this server only after its disks are mounted, or set XDG_STATE_HOME to a \
              writable directory"
         );
+    }
+}
+
+/// Forgets the former disk of a directory whose data an operator has declared as moved. A failure is
+/// only logged.
+pub(super) fn complete_move(dir: &Path) {
+    let confirmation = dir.join(MOVED_FILE);
+    if !confirmation.exists() {
+        return;
+    }
+    let mut files = record_path(dir).filter(|path| path.exists()).into_iter().chain([confirmation]);
+    if let Err(error) = files.try_for_each(fs::remove_file) {
+        tracing::warn!("cannot record that {} has left its former disk: {error}", dir.display());
     }
 }
 
@@ -300,6 +328,21 @@ mod tests {
         fs::create_dir(&dir).unwrap();
         fs::write(dir.join(REPLACEMENT_FILE), "").unwrap();
         assert_eq!(check(&dir, Some(&disk)), Ok(()));
+    }
+
+    #[test]
+    fn data_beneath_an_absent_mount_is_used_only_after_a_declaration_that_counts_once() {
+        let scratch = tempfile::tempdir().unwrap();
+        let dir = scratch.path().canonicalize().unwrap();
+        let is_refused = || check(&dir, Some(&dir)).is_err_and(|why| why.contains("outdated copy"));
+        for name in [MASTER_DATABASE, REPLACEMENT_FILE] {
+            fs::write(dir.join(name), "").unwrap();
+            assert!(is_refused(), "{name}");
+        }
+        fs::write(dir.join(MOVED_FILE), "").unwrap();
+        assert_eq!(check(&dir, Some(&dir)), Ok(()));
+        complete_move(&dir);
+        assert!(is_refused());
     }
 
     #[test]

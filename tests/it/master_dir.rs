@@ -3,6 +3,7 @@
 use std::{
     fs,
     path::{Path, PathBuf},
+    process::Command,
 };
 
 use crate::{
@@ -133,6 +134,60 @@ fn an_unmounted_ssd_is_awaited() {
     assert!(!state(&disks, 1).exists());
     mount.attach();
     server.await_ready();
+    stored.assert_kept(&server);
+}
+
+/// Copies the files of `dir` to a new disk, and mounts that over them at `mount_point`.
+fn copy_to_new_disk(mount_point: &Path, dir: &Path) -> Option<Mount> {
+    let aside = mount_point.with_extension("copy");
+    assert!(run(Command::new("cp").arg("-a").arg(dir).arg(&aside)).status.success());
+    let mount = Mount::new(mount_point)?;
+    assert!(run(Command::new("cp").arg("-aT").arg(&aside).arg(dir)).status.success());
+    Some(mount)
+}
+
+#[test]
+fn an_outdated_copy_beneath_an_unmounted_disk_is_not_used() {
+    for is_master_dir in [true, false] {
+        let disks = Disks::choose();
+        let home = tempfile::tempdir().unwrap();
+        let builder = with_ssds(&disks, &[1], if is_master_dir { &[1] } else { &[] });
+        let mut server = builder.env("XDG_STATE_HOME", home.path().to_str().unwrap()).start();
+        assert!(server.terminate().success());
+        let mount_point = if is_master_dir { ssd(&disks, 1) } else { disks.dir(1) };
+        let dir = if is_master_dir { state(&disks, 1) } else { disks.dir(1) };
+        let Some(mount) = copy_to_new_disk(&mount_point, &dir) else { return };
+        server.restart();
+        let stored = Stored::on(&server);
+        assert!(server.terminate().success());
+
+        mount.detach();
+        server.spawn();
+        await_log(&server, "may be an outdated copy");
+        mount.attach();
+        server.await_ready();
+        stored.assert_kept(&server);
+    }
+}
+
+#[test]
+fn state_that_was_moved_off_its_disk_is_used_once_that_is_declared() {
+    let disks = Disks::choose();
+    let Some(mount) = Mount::new(&ssd(&disks, 1)) else { return };
+    let mut server = with_ssds(&disks, &[1], &[1]).start();
+    let stored = Stored::on(&server);
+    assert!(server.terminate().success());
+    move_dir(&state(&disks, 1), &state(&disks, 2));
+    mount.detach();
+    move_dir(&state(&disks, 2), &state(&disks, 1));
+    server.spawn();
+    await_log(&server, "may be an outdated copy");
+    let declaration = state(&disks, 1).join("moved");
+    fs::write(&declaration, "").unwrap();
+    server.await_ready();
+    assert!(!declaration.exists());
+    assert!(server.terminate().success());
+    server.restart();
     stored.assert_kept(&server);
 }
 

@@ -106,7 +106,7 @@ fn examine(machine: &Machine, disk: usize, is_probed: bool) -> Result<Mount, Str
 fn identify(machine: &Machine, disk: usize) -> Result<DiskIdentity, String> {
     let dir = &machine.dirs[disk];
     if let Some(contents) = directory::read(dir)? {
-        return Ok(contents);
+        return mounts::check(dir, None).map(|()| contents);
     }
     let state = machine.state.lock();
     if state.is_in_use(disk) {

@@ -94,9 +94,15 @@ impl MasterDirs {
     /// Durably records these directories in `data_dir`. What a former master has left there is moved
     /// aside.
     pub(in crate::roles::server) fn record_in(&self, data_dir: &Path) -> io::Result<()> {
-        if Self::recorded_in(data_dir).is_ok_and(|stored| stored.as_ref() == Some(self)) {
-            return Ok(());
+        if !Self::recorded_in(data_dir).is_ok_and(|stored| stored.as_ref() == Some(self)) {
+            self.store(data_dir)?;
         }
+        let is_recorded = |it: &&MasterDir| it.mount_point == mounts::mount_point(&it.dir);
+        self.masters.iter().filter(is_recorded).for_each(|it| mounts::complete_move(&it.dir));
+        Ok(())
+    }
+
+    fn store(&self, data_dir: &Path) -> io::Result<()> {
         create_dir(data_dir)?;
         let path = data_dir.join(MASTER_DIR);
         if path.is_dir() && fs::remove_dir(&path).is_err() {
@@ -115,11 +121,8 @@ impl MasterDirs {
 }
 
 impl MasterDir {
-    /// Fails if the directory has no state, and its disk is not mounted where it was before.
+    /// Fails if the directory's disk is not mounted where it was before.
     pub(in crate::roles::server) fn check_mounted(&self) -> Result<(), String> {
-        if has_state(&self.dir) {
-            return Ok(());
-        }
         mounts::check(&self.dir, self.mount_point.as_deref())
     }
 
