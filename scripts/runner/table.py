@@ -69,7 +69,7 @@ GROUPS = {
         "mutations": Check("checks/mutations.py", Small("--patterns"), needs_dulse=False, reads="volume/*.rs"),
     },
     "Cluster faults": {
-        "chaos": Check("checks/chaos.sh", CARGO_TEST, f"{NETWORKS} cargo", needs_dulse=False),
+        "chaos": Check("checks/chaos.sh", CARGO_TEST, f"{NETWORKS} cargo strace", needs_dulse=False),
         "erasure-chaos": Check("checks/erasure_chaos.sh", CARGO_TEST, f"{LOOP_DEVICES} ip cargo strace"),
         "life-cycle-simulation": Check("checks/life_cycle_simulation.sh", CARGO_TEST, "cargo", needs_dulse=False),
         "model-deep": Check("checks/model_deep.sh", CARGO_TEST, "cargo", needs_dulse=False),

@@ -1,6 +1,6 @@
 //! Chaos tests of the fid API. Clients send requests continuously while servers are killed, paused
-//! and partitioned. No acknowledged write may be lost, no fid assigned twice, and no outage last
-//! long.
+//! and partitioned. Each needle's history must be linearizable, no fid may be assigned twice, and no
+//! outage may last long.
 //!
 //! A seed and a schedule define a run. Each run prints the command that repeats it.
 
@@ -17,12 +17,12 @@ use crate::{
     checks::{Limits, findings, longest_gap},
     client::{Client, Clients},
     cluster::{Cluster, Layout},
-    disk::can_fail,
     fault::Schedule,
     history::{Event, History, Outcome, Stopwatch},
     nemesis::Nemesis,
     process::eventually,
     require,
+    sync_fault::can_inject,
 };
 
 /// The longest time without a fid under random faults. Half a second is usual, and two faults at once
@@ -35,6 +35,8 @@ const RECOVERY_LIMIT: Duration = Duration::from_secs(20);
 /// How long clients run without faults, before and after the schedule.
 const QUIET: Duration = Duration::from_millis(500);
 const USERS: u64 = 3;
+/// The number of faults in a run with slow syncs, which then takes about two minutes.
+const SLOW_ROUNDS: usize = 14;
 /// The number of replicas that each volume must have at the end.
 const COPIES: usize = 2;
 /// The minimum number of acknowledged writes for the checks to be meaningful. Even the shortest run
@@ -124,10 +126,38 @@ fn read_back(cluster: &Cluster, stopwatch: &Stopwatch, history: &mut History) {
 fn exhaustive_a_cluster_survives_random_faults() {
     let layout = Layout { masters: 3, volume_servers: 3, ..Layout::default() };
     let is_repeated = setting::<u64>("DULSE_RIG_SEED").is_some();
-    let schedule = |seed, servers: &[String]| Schedule::random(seed, servers, can_fail());
+    let schedule = |seed, servers: &[String]| Schedule::random(seed, servers, can_inject());
     for _ in 0..if is_repeated { 1 } else { 3 } {
         run("a_cluster_survives_random_faults", layout, GAP, schedule);
     }
+}
+
+#[test]
+#[ignore = "exhaustive"]
+fn exhaustive_a_cluster_with_slow_syncs_survives_random_faults() {
+    if !require::strace() {
+        return;
+    }
+    let layout = Layout { masters: 3, volume_servers: 3, ..Layout::default() };
+    let schedule = |seed, servers: &[String]| {
+        let servers = [servers, &["m1", "m2", "m3"].map(str::to_owned)].concat();
+        Schedule::random_beside_slow_syncs(seed, &servers, SLOW_ROUNDS)
+    };
+    run("with_slow_syncs_survives_random_faults", layout, RECOVERY_LIMIT, schedule);
+}
+
+/// The first commit of an epoch makes the primary sync its sidecar, after it has told its follower.
+#[test]
+#[ignore = "scenario"]
+fn scenario_needles_are_linearizable_while_a_slow_primary_begins_an_epoch() {
+    if !require::strace() {
+        return;
+    }
+    let layout = Layout { masters: 1, volume_servers: 2, ..Layout::default() };
+    let schedule = "slow v1, kill v2 1s, wait 5s, heal, slow v2, kill v1 1s, wait 5s, heal";
+    run("while_a_slow_primary_begins_an_epoch", layout, RECOVERY_LIMIT, |_, _| {
+        schedule.parse().unwrap()
+    });
 }
 
 #[test]

@@ -79,7 +79,7 @@ mod tests {
             "a deposed leader handed out",
             "m1 was cut off at 2.0000 and still",
             "nobody got a fid for",
-            "is what nobody had written",
+            "impossible: ",
             "never read after",
         ] {
             let with_it = found.iter().filter(|sentence| sentence.contains(part)).count();

@@ -22,10 +22,13 @@ use crate::{
     cluster::Cluster,
     history::{Content, Event, Operation, Outcome, Stopwatch, Version},
     http::{Answer, Http, Reply},
+    race::Race,
 };
 
 /// Long enough to leave CPU time to the servers, and short compared with an election.
 const PAUSE: Duration = Duration::from_millis(5);
+/// The pause of a racing client. It is short compared with a slow sync.
+const RACE_PAUSE: Duration = Duration::from_millis(20);
 /// Small bodies are batched by a volume server; the large ones are written alone and streamed.
 const LARGE: usize = (3 << 20) / 2;
 const FULL_LOAD: Load =
@@ -60,7 +63,7 @@ pub struct Client {
 }
 
 impl Clients {
-    /// Starts one asker for each master, and `users` users.
+    /// Starts one asker for each master, `users` users, and the clients of a [`Race`].
     pub fn start(cluster: &Cluster, stopwatch: &Stopwatch, seed: u64, users: u64) -> Self {
         let mut clients = Self::users(cluster, stopwatch, seed, users, FULL_LOAD);
         for master in cluster.masters() {
@@ -69,6 +72,13 @@ impl Clients {
             clients.spawn(client, PAUSE, move |client| {
                 client.assign(&master);
             });
+        }
+        let race = Arc::new(Race::default());
+        let turns = [Race::write, Race::write, Race::read, Race::read];
+        for (n, turn) in turns.into_iter().enumerate() {
+            let client = Client::new(format!("racer {n}"), cluster, stopwatch);
+            let race = race.clone();
+            clients.spawn(client, RACE_PAUSE, move |client| turn(&race, client));
         }
         clients
     }
@@ -122,10 +132,10 @@ struct User {
     needles: Vec<Needle>,
 }
 
-struct Needle {
-    fid: Fid,
-    url: String,
-    version: Version,
+pub struct Needle {
+    pub fid: Fid,
+    pub url: String,
+    pub version: Version,
 }
 
 impl User {
@@ -137,7 +147,7 @@ impl User {
         {
             let needle = Needle { fid, url, version: Version(1) };
             client.put(&needle, self.len());
-            client.get(&needle);
+            client.get(needle.fid, &needle.url);
             self.needles.push(needle);
         }
         if self.needles.is_empty() {
@@ -160,9 +170,9 @@ impl User {
             1 => {
                 let needle = self.needles.swap_remove(n);
                 client.delete(&needle);
-                client.get(&needle);
+                client.get(needle.fid, &needle.url);
             }
-            _ => client.get(&self.needles[n]),
+            _ => client.get(self.needles[n].fid, &self.needles[n].url),
         }
     }
 
@@ -187,8 +197,15 @@ impl Client {
     pub fn upload_to(&mut self, volume: VolumeId, len: usize) -> Option<Fid> {
         let master = self.masters[0].clone();
         let (fid, url) = self.assign(&master).filter(|(fid, _)| fid.volume == volume)?;
-        self.put(&Needle { fid, url, version: Version(1) }, len);
-        matches!(self.done.last()?.event, Event::Put(_, _, Outcome::Ok(()))).then_some(fid)
+        (self.put(&Needle { fid, url, version: Version(1) }, len) == Outcome::Ok(())).then_some(fid)
+    }
+
+    /// Requests a fid from any master, and returns it with its URL at each replica.
+    pub fn assign_with_replicas(&mut self) -> Option<(Fid, Vec<String>)> {
+        let master = self.masters.choose(&mut rand::rng())?.clone();
+        let (fid, _) = self.assign(&master)?;
+        let urls = self.replicas(&master, fid);
+        (!urls.is_empty()).then_some((fid, urls))
     }
 
     /// Whether every master assigns a fid at the first attempt.
@@ -218,13 +235,15 @@ impl Client {
         place
     }
 
-    fn put(&mut self, needle: &Needle, len: usize) {
+    pub fn put(&mut self, needle: &Needle, len: usize) -> Outcome<()> {
         let Needle { fid, url, version } = needle;
         let bytes = body(*fid, *version, len);
+        let mut result = Outcome::Ok(());
         self.note(url, |http| {
-            let reply = http.send(Method::PUT, url, bytes);
-            Event::Put(*fid, *version, outcome(reply).map(|_| ()))
+            result = outcome(http.send(Method::PUT, url, bytes)).map(|_| ());
+            Event::Put(*fid, *version, result.clone())
         });
+        result
     }
 
     fn delete(&mut self, needle: &Needle) {
@@ -234,8 +253,17 @@ impl Client {
         });
     }
 
-    fn get(&mut self, needle: &Needle) {
-        self.note(&needle.url, |http| Event::Get(needle.fid, read(http, needle.fid, &needle.url)));
+    pub fn get(&mut self, fid: Fid, url: &str) {
+        self.note(url, |http| Event::Get(fid, read(http, fid, url)));
+    }
+
+    /// A needle's URL at each of its replicas, according to the given master.
+    fn replicas(&self, (_, url): &(String, String), fid: Fid) -> Vec<String> {
+        let lookup = format!("{url}/dir/lookup?volumeId={}", fid.volume);
+        let locations = self.http.json(&lookup).unwrap_or_default()["locations"].take();
+        let servers = locations.as_array().into_iter().flatten();
+        let servers = servers.filter_map(|location| location["publicUrl"].as_str());
+        servers.map(|server| format!("http://{server}/{fid}")).collect()
     }
 
     /// The URL of one of a needle's replicas, according to the given master.
@@ -248,15 +276,8 @@ impl Client {
 
     /// Reads a needle from every replica that the master lists. Returns whether there are `copies`
     /// replicas and each gave a definite response.
-    pub fn get_each_copy(&mut self, (_, url): &(String, String), fid: Fid, copies: usize) -> bool {
-        let lookup = format!("{url}/dir/lookup?volumeId={}", fid.volume);
-        let locations = self.http.json(&lookup).unwrap_or_default()["locations"].take();
-        let urls = locations.as_array().into_iter().flatten();
-        let urls: Vec<String> = urls
-            .filter_map(|location| {
-                Some(format!("http://{}/{fid}", location["publicUrl"].as_str()?))
-            })
-            .collect();
+    pub fn get_each_copy(&mut self, master: &(String, String), fid: Fid, copies: usize) -> bool {
+        let urls = self.replicas(master, fid);
         let mut known = 0;
         for url in &urls {
             self.note(url, |http| {

@@ -21,6 +21,7 @@ use crate::{
     http::{Http, Reply},
     network::{Network, Way},
     process::{Process, dulse, eventually, run},
+    sync_fault::SyncFault,
 };
 
 const CLIENT: &str = "client";
@@ -82,6 +83,7 @@ struct Node {
     role: Role,
     address: String,
     dir: std::path::PathBuf,
+    sync_fault: Option<SyncFault>,
     process: Process,
     /// Declared after the process, which must close its files before the disk is unmounted.
     disk: Option<SmallDisk>,
@@ -192,7 +194,15 @@ impl Cluster {
             } else {
                 (*role == Role::Volume).then(|| SmallDisk::mount(&dir))
             };
-            Node { name: name.clone(), role: *role, address: address.clone(), dir, process, disk }
+            Node {
+                name: name.clone(),
+                role: *role,
+                address: address.clone(),
+                dir,
+                sync_fault: None,
+                process,
+                disk,
+            }
         };
         let nodes = members.iter().map(node).collect();
         let http = Http::inside(network.namespace_file(CLIENT));
@@ -378,14 +388,24 @@ impl Cluster {
     /// Makes every sync of a volume server fail.
     pub fn fail_disk(&mut self, name: &str) {
         let node = self.node_mut(name);
-        node.disk.as_mut().expect("it has a disk of its own").fail(node.process.pid());
+        node.sync_fault = Some(SyncFault::fail(node.process.pid()));
+    }
+
+    /// Makes every sync of a server slow.
+    pub fn slow_down(&mut self, name: &str) {
+        let node = self.node_mut(name);
+        node.sync_fault = Some(SyncFault::slow_down(node.process.pid()));
+    }
+
+    pub fn speed_up(&mut self, name: &str) {
+        self.node_mut(name).sync_fault = None;
     }
 
     /// Lets syncs succeed again, and restarts the server, which recovers from a failed sync only at
     /// startup.
     pub fn mend_disk(&mut self, name: &str) {
         let node = self.node_mut(name);
-        node.disk.as_mut().expect("it has a disk of its own").mend();
+        node.sync_fault = None;
         node.process.kill9();
         node.process.spawn();
     }

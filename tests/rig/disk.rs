@@ -1,4 +1,4 @@
-//! A small file system for one server, which can fill up, fail, corrupt data, lose power and be
+//! A small file system for one server, which can fill up, corrupt data, lose power and be
 //! rolled back.
 //!
 //! A power cut works as in `scripts/lib/cut_disk.py`: ext4 is shut down without flushing its
@@ -9,8 +9,7 @@ use std::{
     io::{ErrorKind, Seek, SeekFrom, Write},
     os::unix::fs::{FileExt, MetadataExt},
     path::{Path, PathBuf},
-    process::{Child, Command, Stdio},
-    thread::sleep,
+    process::Command,
     time::Duration,
 };
 
@@ -25,8 +24,6 @@ const SIZE: &str = "size=1g";
 const BALLAST: &str = "ballast";
 /// The number of bits that one fault flips.
 const SPOILED: usize = 20;
-/// The time that `strace` needs to attach to all threads.
-const ATTACHING: Duration = Duration::from_millis(300);
 const UNMOUNT_LIMIT: Duration = Duration::from_secs(30);
 /// The size of the sparse ext4 image.
 const IMAGE_BYTES: u64 = 512 << 20;
@@ -38,8 +35,6 @@ for path in sys.argv[1:]: fcntl.ioctl(os.open(path, os.O_RDONLY), 0x8004587D, st
 /// A file system that is unmounted on drop.
 pub struct SmallDisk {
     dir: PathBuf,
-    /// The `strace` process that makes every sync fail.
-    failing: Option<Child>,
     /// The tmpfs that holds the image, if this disk is an ext4.
     device: Option<Box<SmallDisk>>,
 }
@@ -49,7 +44,7 @@ impl SmallDisk {
     pub fn mount(dir: &Path) -> Self {
         fs::create_dir_all(dir).unwrap();
         must(Command::new("mount").args(["-t", "tmpfs", "-o", SIZE, "dulse-rig"]).arg(dir));
-        Self { dir: dir.to_owned(), failing: None, device: None }
+        Self { dir: dir.to_owned(), device: None }
     }
 
     /// Mounts an ext4 on a loop device, whose power can be cut. `None` if this machine cannot.
@@ -62,7 +57,7 @@ impl SmallDisk {
         if !succeeds(&mut mkfs) || !succeeds(&mut device.mount_image(dir)) {
             return None;
         }
-        let disk = Self { dir: dir.to_owned(), failing: None, device: Some(Box::new(device)) };
+        let disk = Self { dir: dir.to_owned(), device: Some(Box::new(device)) };
         disk.clear();
         Some(disk)
     }
@@ -162,37 +157,14 @@ impl SmallDisk {
         copy(aside, &self.dir);
         fs::remove_dir_all(aside).unwrap();
     }
-
-    /// Makes every `fdatasync` of the process fail with `EIO`.
-    pub fn fail(&mut self, pid: u32) {
-        let mut strace = Command::new("strace");
-        strace.args(["-f", "-qq", "-e", "trace=fdatasync", "-e", "inject=fdatasync:error=EIO"]);
-        strace.args(["-o", "/dev/null", "-p", &pid.to_string()]).stderr(Stdio::null());
-        self.failing = Some(strace.spawn().unwrap());
-        sleep(ATTACHING);
-    }
-
-    /// Stops injecting sync failures.
-    pub fn mend(&mut self) {
-        if let Some(mut strace) = self.failing.take() {
-            strace.kill().unwrap();
-            strace.wait().unwrap();
-        }
-    }
 }
 
 impl Drop for SmallDisk {
     fn drop(&mut self) {
-        self.mend();
         let unmounted = Command::new("umount").arg("--lazy").arg(&self.dir).status();
         // Ignore a failure, so that the other disks are still unmounted.
         drop(unmounted);
     }
-}
-
-/// Whether sync failures can be injected on this machine.
-pub fn can_fail() -> bool {
-    Command::new("strace").arg("--version").stdout(Stdio::null()).status().is_ok()
 }
 
 /// Discards all further writes to the disks, and returns whether that worked. Their servers must be

@@ -5,8 +5,8 @@
 //! and the next follows once the cluster is healthy. A fault without one lasts until `heal`, so
 //! several can overlap. This module does no I/O: [`crate::nemesis`] executes the schedule.
 //!
-//! A target is `leader`, `follower`, or a name such as `m1`, `v1`, `s1` or `g1`. The fault `fail`
-//! needs strace.
+//! A target is `leader`, `follower`, or a name such as `m1`, `v1`, `s1` or `g1`. The faults `fail`
+//! and `slow` need strace.
 
 use std::{fmt, str::FromStr, time::Duration};
 
@@ -18,6 +18,9 @@ use rand::{
 
 /// A longer duration is rejected as a mistake in the schedule.
 const LONGEST: Duration = Duration::from_secs(600);
+
+/// The time in which a cluster with a slow disk usually recovers from a fault.
+const RECOVERY: Duration = Duration::from_secs(4);
 
 /// The server that a fault hits.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -66,6 +69,8 @@ pub enum Fault {
     Fill(Target),
     /// Makes every sync of the server's disk fail.
     Fail(Target),
+    /// Makes every sync of the server take 200 ms.
+    Slow(Target),
     /// Pauses the schedule.
     Wait(Duration),
     /// Undoes all active faults.
@@ -85,6 +90,8 @@ pub enum Undo {
     Free,
     /// Lets syncs succeed again, then kills and restarts the process.
     Mend,
+    /// Makes syncs fast again.
+    SpeedUp,
 }
 
 /// A fault and its duration.
@@ -108,6 +115,7 @@ impl Fault {
             Self::Cut(_, ways) => Some(Undo::Reconnect(*ways)),
             Self::Fill(_) => Some(Undo::Free),
             Self::Fail(_) => Some(Undo::Mend),
+            Self::Slow(_) => Some(Undo::SpeedUp),
             Self::Restart(_)
             | Self::Wipe(_)
             | Self::Rewind(_)
@@ -131,7 +139,8 @@ impl Fault {
             | Self::Flip(target)
             | Self::Rot(target)
             | Self::Fill(target)
-            | Self::Fail(target) => Some(target),
+            | Self::Fail(target)
+            | Self::Slow(target) => Some(target),
             Self::Wait(_) | Self::Heal => None,
         }
     }
@@ -176,6 +185,26 @@ impl Schedule {
         Self(faults.into_iter().map(&mut step).collect())
     }
 
+    /// `rounds` of a kill, a pause or a partition of one of `servers`, while the syncs of another are
+    /// slow. They stay slow during the recovery.
+    pub fn random_beside_slow_syncs(seed: u64, servers: &[String], rounds: usize) -> Self {
+        let mut rng = StdRng::seed_from_u64(seed);
+        let round = |_| {
+            let [slow, other] = servers.sample_array(&mut rng).unwrap().map(Target::Named);
+            let ways = *[Ways::Both, Ways::Outbound, Ways::Inbound].choose(&mut rng).unwrap();
+            let faults =
+                [Fault::Kill(other.clone()), Fault::Stop(other.clone()), Fault::Cut(other, ways)];
+            let lasts = Duration::from_millis(100 * rng.random_range(5..=40));
+            [
+                Step { fault: Fault::Slow(slow), lasts: None },
+                Step { fault: faults.choose(&mut rng).unwrap().clone(), lasts: Some(lasts) },
+                Step { fault: Fault::Wait(RECOVERY), lasts: None },
+                Step { fault: Fault::Heal, lasts: None },
+            ]
+        };
+        Self((0..rounds).flat_map(round).collect())
+    }
+
     /// `count` short faults of masters and of `others`, in shuffled rounds of one of each kind.
     pub fn random_for_s3(seed: u64, others: &[String], count: usize) -> Self {
         let mut rng = StdRng::seed_from_u64(seed);
@@ -201,6 +230,8 @@ impl Schedule {
                 Fault::Kill(other()),
                 Fault::Cut(other(), Ways::Inbound),
                 Fault::Cut(other(), Ways::Outbound),
+                Fault::Slow(Target::Leader),
+                Fault::Slow(other()),
             ]
             .to_vec();
             round.truncate(count - faults.len());
@@ -250,6 +281,7 @@ impl fmt::Display for Fault {
             Self::Rot(target) => write!(f, "rot {target}"),
             Self::Fill(target) => write!(f, "fill {target}"),
             Self::Fail(target) => write!(f, "fail {target}"),
+            Self::Slow(target) => write!(f, "slow {target}"),
             Self::Wait(time) => write!(f, "wait {}", time_text(*time)),
             Self::Heal => f.write_str("heal"),
         }
@@ -303,6 +335,7 @@ impl FromStr for Step {
             ["rot", target] => Fault::Rot(read_target(target)),
             ["fill", target] => Fault::Fill(read_target(target)),
             ["fail", target] => Fault::Fail(read_target(target)),
+            ["slow", target] => Fault::Slow(read_target(target)),
             ["heal"] => Fault::Heal,
             _ => return Err(format!("{text:?} is no fault")),
         };
@@ -369,7 +402,7 @@ mod tests {
             "stop leader 5s, cut m1 outbound 300ms, cut v2 inbound, wait 1s",
             "restart m2, wipe m1, kill v3 1500ms",
             "flip leader, rot m2",
-            "rewind v1, spoil v2, fill v3 2s, fail v1 300ms",
+            "rewind v1, spoil v2, fill v3 2s, fail v1 300ms, slow leader",
         ] {
             let schedule: Schedule = text.parse().unwrap();
             assert_eq!(schedule.to_string(), text);

@@ -26,13 +26,16 @@ mod erasure;
 mod fault;
 mod history;
 mod http;
+mod linearizability;
 mod nemesis;
 mod network;
 #[path = "../it/prerequisites.rs"]
 mod prerequisites;
 #[path = "../it/process.rs"]
 mod process;
+mod race;
 mod require;
 mod s3;
 #[path = "../it/s3_client/sigv4.rs"]
 mod sigv4;
+mod sync_fault;

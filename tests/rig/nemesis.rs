@@ -71,6 +71,7 @@ impl<'a> Nemesis<'a> {
             Fault::Rot(_) => self.cluster.rot(server),
             Fault::Fill(_) => self.cluster.disk(server).fill(),
             Fault::Fail(_) => self.cluster.fail_disk(server),
+            Fault::Slow(_) => self.cluster.slow_down(server),
             Fault::Wait(time) => sleep(*time),
             Fault::Heal => self.heal(),
         }
@@ -90,6 +91,7 @@ impl<'a> Nemesis<'a> {
             Undo::Continue => self.cluster.signal(&server, Signal::CONT),
             Undo::Free => self.cluster.disk(&server).free(),
             Undo::Mend => self.cluster.mend_disk(&server),
+            Undo::SpeedUp => self.cluster.speed_up(&server),
             Undo::Reconnect(ways) => {
                 if self.cluster.needs_agreement(&server) {
                     let until = self.stopwatch.now();

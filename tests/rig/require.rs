@@ -3,7 +3,7 @@
 
 use std::sync::OnceLock;
 
-use crate::{network::unavailable, prerequisites::skip};
+use crate::{network::unavailable, prerequisites::skip, sync_fault::can_inject};
 
 /// Whether namespaces can be created on this machine. If not, reports a skip, and the test must
 /// return.
@@ -15,4 +15,14 @@ pub fn namespaces() -> bool {
     };
     skip(&format!("root, iproute2 and util-linux ({reason})"));
     false
+}
+
+/// Like [`namespaces`], for a test that injects faults into syncs.
+#[must_use]
+pub fn strace() -> bool {
+    let is_present = can_inject();
+    if !is_present {
+        skip("strace");
+    }
+    is_present
 }

@@ -1,164 +1,87 @@
-//! Checks reads: acknowledged writes are visible, deleted needles stay deleted, and no other data
-//! is returned.
-//!
-//! A read may return any write that was not definitely replaced before the read began. A write
-//! takes effect between its start and its end. A write without a response may take effect at any
-//! later time, until a read observes it. This is weaker than linearizability, and has no false
-//! positives.
+//! Checks that each needle's history is linearizable, and that it ends with a read.
 
 use std::collections::BTreeMap;
 
-use dulse_shared::id::Fid;
+use crate::{
+    history::{Content, Event, History, Moment, Operation, Outcome, Version},
+    linearizability::{Request, first_impossible},
+};
 
-use crate::history::{Content, Event, History, Moment, Operation, Outcome};
+/// The number of requests that are shown with an impossible read.
+const SHOWN_BEFORE: usize = 8;
 
-/// The history of one needle.
-#[derive(Default)]
-struct Needle<'a> {
-    writes: Vec<Write>,
-    reads: Vec<(&'a Operation, &'a Content)>,
-    refused: Vec<Content>,
-    /// When the last put or delete ended.
-    last_change: Moment,
-    fid: String,
-}
+impl Request for &Operation {
+    /// The needle's version, or `None` while it is absent.
+    type State = Option<Version>;
 
-/// A put or delete that may have taken effect, or the initial absence of the needle.
-struct Write {
-    content: Content,
-    start: Moment,
-    /// The latest time at which the write took effect, if that is known.
-    end: Option<Moment>,
-    is_acknowledged: bool,
-}
+    fn start(&self) -> Moment {
+        self.start
+    }
 
-/// Finds reads whose result no write explains.
-pub fn wrong_reads(history: &History) -> Vec<String> {
-    let mut found = Vec::new();
-    for mut needle in needles(history).into_values() {
-        needle.settle();
-        for (operation, content) in &needle.reads {
-            if let Some(what) = needle.fault(operation, content) {
-                found.push(format!("{what}: {operation}"));
+    fn end(&self) -> Option<Moment> {
+        let is_unknown = matches!(
+            self.event,
+            Event::Put(_, _, Outcome::Unknown(_)) | Event::Delete(_, Outcome::Unknown(_))
+        );
+        (!is_unknown).then_some(self.end)
+    }
+
+    fn apply(&self, before: &Option<Version>) -> Option<Option<Version>> {
+        match &self.event {
+            Event::Put(_, version, Outcome::Ok(()) | Outcome::Unknown(_)) => Some(Some(*version)),
+            Event::Delete(_, Outcome::Ok(()) | Outcome::Unknown(_)) => Some(None),
+            Event::Get(_, Outcome::Ok(content)) => {
+                (*content == before.map_or(Content::Absent, Content::Version)).then_some(*before)
             }
+            // The request was refused, or it is a read without a result.
+            _ => Some(*before),
         }
     }
-    found
+}
+
+/// The first impossible read of each needle, followed by the requests that began last before its end.
+pub fn wrong_reads(history: &History) -> Vec<String> {
+    let check = |operations: Vec<&Operation>| {
+        let impossible = first_impossible(&operations)?;
+        let before = &operations[..operations.partition_point(|it| it.start <= impossible.end)];
+        let shown = &before[before.len().saturating_sub(SHOWN_BEFORE)..];
+        let lines: Vec<String> = shown.iter().map(ToString::to_string).collect();
+        Some(format!("impossible: {impossible}\n    {}", lines.join("\n    ")))
+    };
+    needles(history).into_values().filter_map(check).collect()
 }
 
 /// Finds needles with an acknowledged put that were not read after their last change. The history
 /// cannot show whether they survived.
 pub fn not_read_back(history: &History) -> Vec<String> {
-    let mut found = Vec::new();
-    for needle in needles(history).into_values() {
-        let last = needle.last_change;
-        let is_read = needle.reads.iter().any(|(operation, _)| operation.start >= last);
+    let check = |(fid, operations): (String, Vec<&Operation>)| {
+        let changes = operations.iter().filter(|it| !matches!(it.event, Event::Get(..)));
+        let last = changes.map(|change| change.end).max()?;
         let is_stored =
-            needle.writes.iter().any(|w| w.is_acknowledged && w.content != Content::Absent);
-        if is_stored && !is_read {
-            found.push(format!("{} was acknowledged and never read after {last}", needle.fid));
-        }
-    }
-    found
+            operations.iter().any(|it| matches!(it.event, Event::Put(_, _, Outcome::Ok(()))));
+        let mut later = operations.iter().filter(|it| it.start >= last);
+        let is_read = later.any(|it| matches!(it.event, Event::Get(_, Outcome::Ok(_))));
+        (is_stored && !is_read)
+            .then(|| format!("{fid} was acknowledged and never read after {last}"))
+    };
+    needles(history).into_iter().filter_map(check).collect()
 }
 
-fn needles(history: &History) -> BTreeMap<String, Needle<'_>> {
-    let mut needles: BTreeMap<String, Needle<'_>> = BTreeMap::new();
+/// The requests on each fid, in the order of their starts.
+fn needles(history: &History) -> BTreeMap<String, Vec<&Operation>> {
+    let mut needles: BTreeMap<String, Vec<&Operation>> = BTreeMap::new();
     for operation in &history.operations {
         let Some(fid) = operation.event.fid() else { continue };
-        let needle = needles.entry(fid.to_string()).or_insert_with(|| Needle::new(fid));
-        needle.add(operation);
+        needles.entry(fid.to_string()).or_default().push(operation);
     }
+    needles.values_mut().for_each(|operations| operations.sort_by_key(|it| it.start));
     needles
-}
-
-impl<'a> Needle<'a> {
-    fn new(fid: Fid) -> Self {
-        let start = Moment::default();
-        let end = Some(Moment::default());
-        let absent = Write { content: Content::Absent, start, end, is_acknowledged: false };
-        Self { writes: vec![absent], fid: fid.to_string(), ..Self::default() }
-    }
-
-    fn add(&mut self, operation: &'a Operation) {
-        match &operation.event {
-            Event::Assign(_) | Event::Get(_, Outcome::Failed(_) | Outcome::Unknown(_)) => {}
-            Event::Get(_, Outcome::Ok(content)) => self.reads.push((operation, content)),
-            Event::Put(_, version, outcome) => {
-                self.write(operation, Content::Version(*version), outcome);
-            }
-            Event::Delete(_, outcome) => self.write(operation, Content::Absent, outcome),
-        }
-    }
-
-    fn write(&mut self, operation: &Operation, content: Content, outcome: &Outcome<()>) {
-        self.last_change = self.last_change.max(operation.end);
-        let is_acknowledged = match outcome {
-            Outcome::Ok(()) => true,
-            Outcome::Unknown(_) => false,
-            Outcome::Failed(_) => return self.refused.push(content),
-        };
-        let end = is_acknowledged.then_some(operation.end);
-        self.writes.push(Write { content, start: operation.start, end, is_acknowledged });
-    }
-
-    /// Gives each write with an unknown outcome an end: that of the first read that only this write
-    /// explains.
-    fn settle(&mut self) {
-        for n in 0..self.writes.len() {
-            if self.writes[n].end.is_none() {
-                let explained = self
-                    .reads
-                    .iter()
-                    .filter(|(operation, content)| self.sources(operation, content) == [n]);
-                self.writes[n].end = explained.map(|(operation, _)| operation.end).min();
-            }
-        }
-    }
-
-    /// The writes that a read may have observed.
-    fn sources(&self, read: &Operation, content: &Content) -> Vec<usize> {
-        let can_be = |write: &Write| {
-            write.content == *content
-                && write.start < read.end
-                && self.replaced(write, read).is_none()
-        };
-        (0..self.writes.len()).filter(|n| can_be(&self.writes[*n])).collect()
-    }
-
-    /// A write that definitely took effect after `write` and before `read` began.
-    fn replaced(&self, write: &Write, read: &Operation) -> Option<&Write> {
-        let end = write.end?;
-        self.writes
-            .iter()
-            .find(|later| end < later.start && later.end.is_some_and(|done| done < read.start))
-    }
-
-    /// Describes the violation, if the read is one.
-    fn fault(&self, read: &Operation, content: &Content) -> Option<String> {
-        if let Content::Wrong(what) = content {
-            return Some(format!("wrong bytes of {}: {what}", self.fid));
-        }
-        if !self.sources(read, content).is_empty() {
-            return None;
-        }
-        let fid = &self.fid;
-        let written = self.writes.iter().find(|w| w.content == *content && w.start < read.end);
-        let replaced = written.and_then(|write| self.replaced(write, read));
-        Some(match (content, replaced.map(|write| &write.content)) {
-            (Content::Absent, _) => format!("{fid} was acknowledged and is lost"),
-            (_, Some(Content::Absent)) => format!("{fid} was deleted and is there again"),
-            (_, Some(newer)) => format!("{fid} is what it was before {newer:?} was acknowledged"),
-            (_, None) if self.refused.contains(content) => {
-                format!("{fid} is what a server said it had not stored")
-            }
-            (_, None) => format!("{fid} is what nobody had written"),
-        })
-    }
 }
 
 #[cfg(test)]
 mod tests {
+    use rand::{RngExt, SeedableRng, rngs::StdRng};
+
     use super::*;
     use crate::checks::made_up::{Ending, delete, get, get_absent, get_wrong, history, put};
 
@@ -166,10 +89,14 @@ mod tests {
     const UNKNOWN: Ending = Ending::Unknown;
     const FAILED: Ending = Ending::Failed;
 
+    /// Asserts that the last read is the first impossible one.
     #[track_caller]
-    fn finds(operations: impl IntoIterator<Item = Operation>, part: &str) {
-        let found = wrong_reads(&history(operations));
-        assert!(found.len() == 1 && found[0].contains(part), "{part} in {found:?}");
+    fn finds(operations: impl IntoIterator<Item = Operation>) {
+        let history = history(operations);
+        let read = history.operations.iter().rfind(|it| is_read(it));
+        let found = wrong_reads(&history);
+        let expected = format!("impossible: {}", read.unwrap());
+        assert!(found.len() == 1 && found[0].starts_with(&expected), "{found:?}");
     }
 
     #[track_caller]
@@ -179,49 +106,89 @@ mod tests {
 
     #[test]
     fn a_lost_needle_is_found() {
-        finds([put(1, 10, 20, OK), get_absent(30, 40)], "is lost");
+        finds([put(1, 10, 20, OK), get_absent(30, 40)]);
         fine([put(1, 10, 20, OK), get_absent(15, 40)]);
         fine([put(1, 10, 20, UNKNOWN), get_absent(30, 40)]);
         fine([put(1, 10, 20, FAILED), get_absent(30, 40)]);
         // A delete that was refused is no reason for a needle to be gone.
-        finds([put(1, 10, 20, OK), delete(21, 25, FAILED), get_absent(30, 40)], "is lost");
+        finds([put(1, 10, 20, OK), delete(21, 25, FAILED), get_absent(30, 40)]);
         fine([put(1, 10, 20, OK), delete(21, 25, UNKNOWN), get_absent(30, 40)]);
     }
 
     #[test]
     fn a_needle_that_was_there_and_is_lost_is_found_though_its_put_was_not_answered() {
         let bad = [put(1, 10, 20, UNKNOWN), get(1, 30, 40), get_absent(50, 60)];
-        finds(bad, "is lost");
+        finds(bad);
         fine([put(1, 10, 20, UNKNOWN), get_absent(30, 40), get(1, 50, 60)]);
     }
 
     #[test]
     fn a_resurrected_needle_is_found() {
-        finds([put(1, 10, 20, OK), delete(21, 25, OK), get(1, 30, 40)], "is there again");
+        finds([put(1, 10, 20, OK), delete(21, 25, OK), get(1, 30, 40)]);
         fine([put(1, 10, 20, OK), delete(21, 35, OK), get(1, 30, 40)]);
         fine([put(1, 10, 20, OK), delete(21, 25, UNKNOWN), get(1, 30, 40)]);
         // Nobody answered the delete, but it was seen.
         let seen = [put(1, 10, 20, OK), delete(21, 25, UNKNOWN), get_absent(30, 40)];
-        finds(seen.into_iter().chain([get(1, 50, 60)]), "is there again");
+        finds(seen.into_iter().chain([get(1, 50, 60)]));
     }
 
     #[test]
     fn an_old_version_is_found_and_one_that_may_still_hold_is_not() {
-        finds([put(1, 10, 20, OK), put(2, 21, 25, OK), get(1, 30, 40)], "before Version");
+        finds([put(1, 10, 20, OK), put(2, 21, 25, OK), get(1, 30, 40)]);
         fine([put(1, 10, 20, OK), put(2, 21, 25, OK), get(1, 22, 40)]);
         fine([put(1, 10, 20, OK), put(2, 21, 25, UNKNOWN), get(1, 30, 40), get(2, 50, 60)]);
         let back = [put(1, 10, 20, OK), put(2, 21, 25, UNKNOWN), get(2, 30, 40), get(1, 50, 60)];
-        finds(back, "before Version");
+        finds(back);
         // The first was not answered, and may come after the second.
         fine([put(1, 10, 20, UNKNOWN), put(2, 21, 25, OK), get(1, 30, 40)]);
     }
 
     #[test]
+    fn an_old_version_is_found_after_the_new_one_was_read_during_its_put() {
+        let overwritten = [put(1, 10, 20, OK), put(2, 21, 90, OK)];
+        finds(overwritten.iter().cloned().chain([get(2, 30, 40), get(1, 50, 60)]));
+        fine(overwritten.iter().cloned().chain([get(2, 30, 55), get(1, 50, 60)]));
+    }
+
+    /// The history of one needle, in which each request overlaps its neighbors. Returns the
+    /// requests in the order in which they took effect.
+    fn overlapping_history(rng: &mut StdRng) -> Vec<Operation> {
+        let mut current = 0;
+        let request = |n: u32| {
+            let effect = 100 + 10 * u64::from(n);
+            let start = effect - rng.random_range(0..25);
+            let end = effect + rng.random_range(0..25);
+            if n > 1 && rng.random() {
+                return get(current, start, end);
+            }
+            current = n;
+            put(n, start, end, if n.is_multiple_of(30) { UNKNOWN } else { OK })
+        };
+        (1..=100).map(request).collect()
+    }
+
+    #[test]
+    fn a_seeded_history_passes_until_one_read_returns_a_replaced_version() {
+        for seed in 0..20 {
+            let mut operations = overlapping_history(&mut StdRng::seed_from_u64(seed));
+            fine(operations.clone());
+            let early = operations.iter().position(is_read).unwrap();
+            let late = operations.iter().rposition(is_read).unwrap();
+            operations[late].event = operations[early].event.clone();
+            finds(operations);
+        }
+    }
+
+    fn is_read(operation: &Operation) -> bool {
+        matches!(operation.event, Event::Get(..))
+    }
+
+    #[test]
     fn bytes_from_nowhere_are_found() {
-        finds([put(1, 10, 20, OK), get_wrong(30, 40)], "wrong bytes");
-        finds([put(1, 10, 20, OK), get(2, 30, 40)], "nobody had written");
-        finds([put(1, 10, 20, OK), put(2, 21, 22, FAILED), get(2, 30, 40)], "had not stored");
-        finds([get(1, 5, 9), put(1, 10, 20, OK)], "nobody had written");
+        finds([put(1, 10, 20, OK), get_wrong(30, 40)]);
+        finds([put(1, 10, 20, OK), get(2, 30, 40)]);
+        finds([put(1, 10, 20, OK), put(2, 21, 22, FAILED), get(2, 30, 40)]);
+        finds([get(1, 5, 9), put(1, 10, 20, OK)]);
     }
 
     #[test]

@@ -17,9 +17,10 @@ use crate::{
     checks::{first_ones, needle_findings},
     client::{Clients, Load},
     cluster::{Cluster, Layout},
-    disk::{can_cut_power, can_fail},
+    disk::can_cut_power,
     history::{History, Stopwatch},
     require,
+    sync_fault::can_inject,
 };
 
 /// One fault in each stage.
@@ -50,7 +51,7 @@ fn start(has_ext4: bool) -> Cluster {
 /// as the others.
 fn kinds(has_ext4: bool) -> Vec<Kind> {
     let mut kinds = vec![Kind::Kill, Kind::Stop, Kind::Cut, Kind::Wipe, Kind::Spoil, Kind::Fill];
-    kinds.extend(can_fail().then_some(Kind::Fail));
+    kinds.extend(can_inject().then_some(Kind::Fail));
     if has_ext4 {
         kinds.extend([Kind::Power, Kind::Power, Kind::Blackout]);
     }
@@ -75,7 +76,7 @@ fn exhaustive_erasure_coding_survives_aimed_faults() {
     let mut rng = StdRng::seed_from_u64(seed);
     println!("kinds: {:?}", kinds(has_ext4));
     assert!(
-        asked.is_none() || (has_ext4 && can_fail()),
+        asked.is_none() || (has_ext4 && can_inject()),
         "a long run needs all kinds of faults, and so strace, python3, mkfs.ext4 and loop devices"
     );
     let aims = plan::aims(&mut rng, kinds(has_ext4), faults);

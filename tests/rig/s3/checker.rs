@@ -1,26 +1,12 @@
 //! Checks that each key's history is linearizable against the model.
 //!
-//! The checker walks the starts and ends of requests in time order, and keeps every state that some
-//! order of them could have reached. A response that leaves no state is a violation: a lost write,
-//! a resurrected or stale object, a write applied twice, or two winners of one precondition.
+//! A violation is a lost write, a resurrected or stale object, a write applied twice, or two winners
+//! of one precondition.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use super::model::{Operation, Version};
-
-/// One possible state of a key.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Default)]
-struct Candidate {
-    versions: Vec<Version>,
-    /// The open requests that have taken effect already.
-    applied: BTreeSet<usize>,
-}
-
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Edge {
-    Start,
-    End,
-}
+use super::model::Operation;
+use crate::linearizability::first_impossible;
 
 /// The first impossible response of each key, followed by that key's history.
 pub fn violations(history: &[Operation]) -> Vec<String> {
@@ -30,59 +16,11 @@ pub fn violations(history: &[Operation]) -> Vec<String> {
     }
     let check = |mut operations: Vec<&Operation>| {
         operations.sort_by_key(|operation| operation.start);
-        let impossible = operations[first_impossible(&operations)?];
+        let impossible = first_impossible(&operations)?;
         let lines: Vec<String> = operations.iter().map(ToString::to_string).collect();
         Some(format!("impossible: {impossible}\n    {}", lines.join("\n    ")))
     };
     by_path.into_values().filter_map(check).collect()
-}
-
-fn first_impossible(operations: &[&Operation]) -> Option<usize> {
-    let mut edges = Vec::new();
-    for (index, operation) in operations.iter().enumerate() {
-        edges.push((operation.start, Edge::Start, index));
-        edges.extend(operation.end.map(|end| (end, Edge::End, index)));
-    }
-    edges.sort();
-    let mut open = BTreeMap::new();
-    let mut candidates = BTreeSet::from([Candidate::default()]);
-    for (_, edge, index) in edges {
-        if edge == Edge::Start {
-            open.insert(index, operations[index]);
-            continue;
-        }
-        candidates = advance(candidates, &open, index);
-        open.remove(&index);
-        if candidates.is_empty() {
-            return Some(index);
-        }
-    }
-    None
-}
-
-/// Applies open requests in every order until the one that has `ended` has taken effect.
-fn advance(
-    mut seen: BTreeSet<Candidate>,
-    open: &BTreeMap<usize, &Operation>,
-    ended: usize,
-) -> BTreeSet<Candidate> {
-    let mut pending: Vec<Candidate> = seen.iter().cloned().collect();
-    let mut reached = BTreeSet::new();
-    while let Some(mut candidate) = pending.pop() {
-        if candidate.applied.remove(&ended) {
-            reached.insert(candidate);
-            continue;
-        }
-        for (index, operation) in open.iter().filter(|(n, _)| !candidate.applied.contains(n)) {
-            let Some(versions) = operation.apply(&candidate.versions) else { continue };
-            let mut next = Candidate { versions, applied: candidate.applied.clone() };
-            next.applied.insert(*index);
-            if seen.insert(next.clone()) {
-                pending.push(next);
-            }
-        }
-    }
-    reached
 }
 
 #[cfg(test)]
@@ -92,7 +30,7 @@ mod tests {
     use super::*;
     use crate::{
         history::Moment,
-        s3::model::{Condition, Event, PLAIN, VERSIONED},
+        s3::model::{Condition, Event, PLAIN, VERSIONED, Version},
     };
 
     /// Parses a history of sequential requests. `&` overlaps one with its predecessor, and `?`

@@ -4,7 +4,7 @@
 
 use std::fmt;
 
-use crate::history::Moment;
+use crate::{history::Moment, linearizability::Request};
 
 /// The bucket without versioning.
 pub const PLAIN: &str = "plain";
@@ -12,7 +12,7 @@ pub const PLAIN: &str = "plain";
 pub const VERSIONED: &str = "versioned";
 
 /// An object version or a delete marker.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Version {
     /// The ETag, or `None` for a delete marker.
     pub etag: Option<String>,
@@ -72,12 +72,21 @@ impl Condition {
     }
 }
 
-impl Operation {
-    /// Returns the key's versions after the operation, oldest first. `None` if the operation is
-    /// impossible in the state `before`.
-    pub fn apply(&self, before: &[Version]) -> Option<Vec<Version>> {
+impl Request for &Operation {
+    /// The key's versions, oldest first.
+    type State = Vec<Version>;
+
+    fn start(&self) -> Moment {
+        self.start
+    }
+
+    fn end(&self) -> Option<Moment> {
+        self.end
+    }
+
+    fn apply(&self, before: &Vec<Version>) -> Option<Vec<Version>> {
         let current = before.last().and_then(|version| version.etag.as_ref());
-        let mut after = before.to_vec();
+        let mut after = before.clone();
         let is_possible = match &self.event {
             Event::Write(condition, version) => {
                 if !self.path.starts_with(VERSIONED) {
