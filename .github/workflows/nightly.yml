@@ -1,4 +1,5 @@
-# Runs the soak with new seeds. The checks with long builds have jobs of their own, so that they run every night.
+# Looks for advisories against the dependencies, and runs the soak with new seeds. The checks with long builds have jobs of
+# their own, so that they run every night.
 name: nightly
 
 on:
@@ -10,6 +11,16 @@ permissions:
   contents: read
 
 jobs:
+  advisories:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install
+      - run: bash .ci/deny advisories
+
   soak:
     strategy:
       fail-fast: false

@@ -19,7 +19,6 @@ mod cycles;
 mod documents;
 mod layers;
 mod layout;
-mod licences;
 mod methods;
 mod modules;
 mod paths;
