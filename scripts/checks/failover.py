@@ -1,11 +1,13 @@
 """Measures the failover after the leader of three masters is killed, paused, stopped or partitioned.
 
-    scripts/check failover [--kills 100] [--pauses 20] [--restarts 6] [--transfers 20] [--partitions 5] [--dir DIR]
+    scripts/check failover [--kills 100] [--pauses 20] [--restarts 6] [--transfers 20] [--partitions 5]
+                           [--slow-kills 0] [--dir DIR]
 
 Under clients that ask for fids, the leader is killed with -9, paused for five seconds, stopped in an orderly way, told
 to hand over, or partitioned in each direction. Prints the time to the next fid. Exit 1 if a fid was handed out twice,
 a deposed leader handed one out, a client got none, or healing a partition changed the leader. Partitions need root and
-iproute2; --partitions 0 leaves them out.
+iproute2; --partitions 0 leaves them out. With --slow-kills, the leader is killed while every sync of the other masters
+takes 600 ms, which is more than their election timeout. That needs strace.
 
 Keys grow from leader to leader, because every leader hands out what was granted to it alone. So a fid
 with a lower key than the successor's first tells that the deposed leader handed it out.
@@ -34,6 +36,7 @@ from servers import ScriptError, get_json, say  # noqa: E402
 
 CLIENTS = 6
 PAUSE_S = 5
+SLOW_SYNC_MS = 600
 MASTERS = ["m1", "m2", "m3"]
 VOLUME_SERVERS = ["v1", "v2", "v3"]
 CLIENT = "client"
@@ -62,9 +65,25 @@ def parse():
     parser.add_argument("--restarts", type=int, default=6)
     parser.add_argument("--transfers", type=int, default=20)
     parser.add_argument("--partitions", type=int, default=5)
+    parser.add_argument("--slow-kills", type=int, default=0)
     parser.add_argument("--seed", type=int, default=random.randrange(2**32))
     parser.add_argument("--dir", default=os.environ.get("SCRATCH", "."))
     return parser.parse_args()
+
+
+@contextlib.contextmanager
+def slow_syncs(nodes):
+    command = ["strace", "--follow-forks", "--output=/dev/null", "--trace=fsync,fdatasync"]
+    command += [f"--inject=fsync,fdatasync:delay_exit={SLOW_SYNC_MS}ms"]
+    command += [f"--attach={node.process.pid}" for node in nodes]
+    with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as strace:
+        try:
+            for _ in nodes:
+                if "attached" not in (line := strace.stderr.readline()):
+                    raise ScriptError(f"cannot slow down the syncs: {line}")
+            yield
+        finally:
+            strace.kill()
 
 
 class Run:
@@ -127,6 +146,7 @@ class ProcessFaults(Run):
         self.pauses(options.pauses)
         self.restarts(options.restarts)
         self.transfers(options.transfers)
+        self.slow_kills(options.slow_kills)
 
     def assigned_after(self, moment):
         """The first fid that a client had asked for after `moment`, once there is one."""
@@ -147,6 +167,18 @@ class ProcessFaults(Run):
             times.append(1000 * (self.assigned_after(moment).got - moment))
             leader.start()
         self.judge("kill -9 of the leader", times)
+
+    def slow_kills(self, count):
+        times = []
+        for _ in range(count):
+            self.settle()
+            leader = self.cluster.wait_for_leader()
+            with slow_syncs([master for master in self.cluster.masters if master is not leader]):
+                moment = time.monotonic()
+                leader.kill9()
+                times.append(1000 * (self.assigned_after(moment).got - moment))
+            leader.start()
+        self.judge(f"kill -9 of the leader, with syncs of {SLOW_SYNC_MS} ms", times)
 
     def spread_clients(self):
         """Clients leave each paused master. If all were on the next one, a pause would measure their own timeout."""

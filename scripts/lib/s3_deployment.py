@@ -3,6 +3,7 @@
 import contextlib
 import os
 import random
+import signal
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -109,6 +110,17 @@ class Deployment(contextlib.ExitStack):
             return self._find_leader() is server
 
         wait_until(f"{server.name} leads", transfer)
+
+    def force_election(self) -> None:
+        """Pauses the leader's process until the other two servers have elected one of them."""
+        leader = self.leader()
+        others = [server for server in self.servers if server is not leader]
+        os.kill(leader.pid, signal.SIGSTOP)
+        try:
+            wait_until("another server leads", lambda: any(_status(server)["IsLeader"] for server in others))
+        finally:
+            os.kill(leader.pid, signal.SIGCONT)
+        self.wait_until_whole()
 
     def wait_until_whole(self, limit_s: float = 60) -> None:
         """Waits until all three masters vote and have caught up, and every volume has its replicas."""

@@ -19,6 +19,7 @@ from results import KIB, MIB, Case
 from schedule import Schedule
 from scrub_reads import SCRUB_CASE, Scrubs
 from slow_syncs import SLOW_JOURNAL_CASE, SLOW_SYNC_CASE, compare_slow_syncs
+from standalone_gateways import compare_gateways
 from store import Store
 from systems import STORES
 from tls_stores import TLS_STORES
@@ -127,6 +128,11 @@ def _website(selection: Selection, _workload: str) -> None:
         compare_pages(selection.schedule)
 
 
+def _gateways(selection: Selection, _workload: str) -> None:
+    if "GET" in selection.schedule.operations:
+        compare_gateways(selection.schedule)
+
+
 def _keys(selection: Selection, _workload: str) -> None:
     schedule = selection.schedule
     with schedule.deployed(S3_STORES, [LIST_CASE, HEAD_CASE, DELETE_CASE]) as stores:
@@ -190,6 +196,7 @@ WORKLOADS: dict[str, Callable[[Selection, str], None]] = {
     "slow-journal": partial(_slow_syncs, SLOW_JOURNAL_CASE),
     "tls": _tls,
     "website": _website,
+    "gateways": _gateways,
     "keys": _keys,
     "versions": _versions,
     "parts": _parts,

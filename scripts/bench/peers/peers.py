@@ -33,6 +33,8 @@
     slow-journal     the same with ext4's journal, so that a sync which changes metadata takes twice as long
     tls              PUT of 16 MiB with TLS for clients and between three servers, on dulse and MinIO
     website          warm GET of a page of 16 KiB on the website ports of dulse and Garage, and anonymously through S3
+    gateways         the Raft leader's CPU for a GET of 1 KiB at gateways without a master, on dulse; then rounds of 20
+                     times --seconds with 1,000 connections, in which an election invalidates the figure
     keys             listings, HEAD and bulk deletes on one connection, with 10,000 objects for each of --seconds
     versions         the Raft entries of a bulk delete of 1,000 versions, on dulse
     parts            GET with partNumber in an object of --parts parts, and in one of 10, on dulse

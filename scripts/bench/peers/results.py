@@ -45,6 +45,9 @@ CONDITIONS = {
     "tls": "three servers, TLS",
     "website": "website port",
     "anonymous": "anonymous",
+    "gateways": "standalone gateways, the leader's CPU",
+    "gateways-raft": "standalone gateways, the CPU of the leader's Raft threads",
+    "gateways-overload": "overloaded standalone gateways, the leader's CPU",
     "versions": "five of each key, with a lifecycle rule",
 }
 IDLE_SUBJECTS = {

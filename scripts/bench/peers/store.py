@@ -23,6 +23,12 @@ ACCESS_KEY, SECRET_KEY = f"GK{secrets.token_hex(12)}", secrets.token_hex(32)
 READY_LIMIT_S = 60
 
 
+def process_cpu_seconds(pid: int) -> float:
+    """A process's user and system time. /proc/PID/stat has it only in ticks of 10 ms."""
+    # The clock id is that of clock_getcpuclockid(3), which Python lacks.
+    return time.clock_gettime(~pid << 3 | 2)
+
+
 class Store(ABC):
     """One system on one or three servers. Without `s3`, it serves only the fid API."""
 
@@ -120,10 +126,9 @@ class Store(ABC):
         shutil.rmtree(self.directory, ignore_errors=True)
 
     def cpu_seconds(self) -> float:
-        """User and system time of all servers. /proc/PID/stat has it only in ticks of 10 ms."""
+        """User and system time of all servers."""
         self.require_running()
-        # The clock id is that of clock_getcpuclockid(3), which Python lacks.
-        return sum(time.clock_gettime(~process.pid << 3 | 2) for process in self.processes)
+        return sum(process_cpu_seconds(process.pid) for process in self.processes)
 
     def io_bytes(self) -> tuple[int, int]:
         """What the servers have read from disk, with readahead, and what they have written directly or dirtied."""

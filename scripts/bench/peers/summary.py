@@ -11,6 +11,7 @@ from part_reads import FEW_PARTS, POSITIONS, parts_case
 from results import KIB, MIB, Case, Metric, Results
 from scrub_reads import SCRUB_CASE
 from slow_syncs import SLOW_JOURNAL_CASE, SLOW_SYNC_CASE
+from standalone_gateways import LEADER_CASE, RAFT_CASE
 from website_pages import ANONYMOUS_CASE, PAGE_CASE
 
 UNITS: dict[Metric, str] = {
@@ -83,6 +84,7 @@ HEADLINES = [
     Headline(PAGE_CASE, "cpu_us"),
     Headline(PAGE_CASE, "cpu_us", over=(ANONYMOUS_CASE, "an anonymous S3 GET")),
     *(Headline(case, "cpu_us") for case in (LIST_CASE, HEAD_CASE, DELETE_CASE)),
+    *(Headline(case, "cpu_us") for case in (LEADER_CASE, RAFT_CASE)),
     Headline(VERSIONS_CASE, "raft_entries"),
     Headline(SCRUB_CASE, "read_per_byte"),
     Headline(IDLE_WRITES, "mb_per_day"),

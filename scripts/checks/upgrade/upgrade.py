@@ -9,7 +9,8 @@ made once. The first two scenarios are the default:
     spread          Three servers and a volume server, each on its own machine.
     mixed           Three servers, three volume servers and two standalone gateways, with --objects and a sample of all
                     S3 features. Some volumes have a single replica, some a narrower erasure code than six servers
-                    allow, and one server is empty. Before finalizing, one server is rolled back and upgraded again.
+                    allow, and one server is empty. Masters of both versions hand over to each other and elect each
+                    other. Before finalizing, one server is rolled back and upgraded again.
                     Afterwards, an old binary of a lower feature level must be refused, and one of the same level must
                     still work as a gateway.
     shared-machine  The old binary has put both replicas of some volumes on the first machine. The final verdict and

@@ -173,10 +173,13 @@ class MixedUpgrade(Upgrade):
             require_finalize_refused(cluster)
         host.settings["DULSE_S3_GC_GRACE"] = f"{GC_GRACE_S}s"
         super().upgrade(host)
-        # Old and new masters both lead while versions are mixed.
+        # While versions are mixed, old and new masters both lead, hand over to each other and elect each other.
         for leader in (cluster.servers[-1], cluster.servers[0]):
             cluster.make_leader(leader)
             self.wait_for_progress()
+            if host in cluster.servers[:-1]:
+                cluster.force_election()
+                self.wait_for_progress()
         compare(self.gateway if host.role == "volume" else host, self.sample, self.expected)
 
     def finalize(self) -> None:
