@@ -19,7 +19,7 @@ use openraft::{
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable},
     network::{RPCOption, stream_append_sequential},
     raft::{
-        AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
+        AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
         TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
@@ -125,6 +125,15 @@ impl Connection {
         response.into_result(request).ok_or_else(|| invalid(&"it reports an impossible conflict"))
     }
 
+    /// Turns a follower's later vote for this leader into one for the follower. A leader that runs on
+    /// an older copy of its directory can meet such a vote. openraft would adopt it without stepping
+    /// down, and remain a leader that nobody follows.
+    fn disown(&self, vote: &mut Vote) {
+        if !vote.committed && vote.leader_id.voted_for == self.network.from {
+            vote.leader_id.voted_for = self.to;
+        }
+    }
+
     fn address(&self) -> String {
         let address = self.network.address_book.address(self.to);
         address.as_ref().unwrap_or(&self.member_address).cluster()
@@ -189,7 +198,10 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         _option: RPCOption,
     ) -> Result<AppendResult<TypeConfig>, RpcError> {
         let limit = self.network.timing.append_limit(rpc.entries.iter().map(entry_bytes).sum());
-        let response = self.append(&rpc, limit).await;
+        let mut response = self.append(&rpc, limit).await;
+        if let Ok(Err(AppendError::HigherVote(vote))) = &mut response {
+            self.disown(vote);
+        }
         response.map_err(|error| self.classify(error, RPCTypes::AppendEntries, limit))
     }
 
@@ -232,10 +244,12 @@ impl RaftNetworkV2<TypeConfig> for Connection {
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let snapshot = SnapshotJson::new(&snapshot.meta, snapshot.snapshot);
         let request = SnapshotRequest { vote, snapshot };
-        tokio::select! {
-            response = self.offer(request, option.soft_ttl()) => Ok(response?),
-            closed = cancel => Err(closed.into()),
-        }
+        let mut response = tokio::select! {
+            response = self.offer(request, option.soft_ttl()) => response?,
+            closed = cancel => return Err(closed.into()),
+        };
+        self.disown(&mut response.vote);
+        Ok(response)
     }
 
     async fn transfer_leader(
