@@ -77,7 +77,7 @@ const HEADINGS: [(&str, &[&str]); 5] = [
             "catalog",
         ],
     ),
-    ("Storage", &["volume", "free-space", "garbage", "scrub"]),
+    ("Storage", &["volume", "free-space", "garbage", "scrub", "compression"]),
 ];
 
 const FIRST_FLAGS: [&str; 9] = [

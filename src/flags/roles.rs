@@ -236,6 +236,17 @@ pub(crate) struct StoreArgs {
     /// How to serve reads of volumes on other servers: proxy, redirect, or local to refuse them.
     #[arg(long, value_name = "MODE", env = "DULSE_READ_MODE", default_value = "proxy")]
     pub(crate) read_mode: ReadMode,
+    /// Whether new files are compressed if that saves space: on or off. Clients see no difference.
+    #[arg(
+        long,
+        value_name = "on|off",
+        env = "DULSE_COMPRESSION",
+        default_value = "on",
+        hide_possible_values = true,
+        value_parser = clap::builder::BoolishValueParser::new(),
+        action = clap::ArgAction::Set
+    )]
+    pub(crate) compression: bool,
     /// Interval at which every volume is scrubbed; 0 disables scrubbing.
     #[arg(
         long,

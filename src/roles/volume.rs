@@ -126,6 +126,7 @@ pub(super) fn volume_config(
 pub(super) fn volume_options(fid_api: FidApiArgs, args: &StoreArgs) -> Result<VolumeOptions, Exit> {
     let mut options = VolumeOptions::default();
     options.s3_only = fid_api.s3_only;
+    options.is_compression_off = !args.compression;
     if let Some(token) = args.changes_token.read()? {
         options.enable_change_feed(&token);
     }

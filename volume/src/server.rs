@@ -87,6 +87,8 @@ pub struct VolumeOptions {
     /// Whether a master in this process keeps its files in a data directory. If so, no remedy may
     /// advise moving that directory.
     pub is_beside_master: bool,
+    /// Whether new files are stored as they are, even if they could be compressed.
+    pub is_compression_off: bool,
     /// Whether `/startupz` fails until [`VolumeServer::note_own_master`] is called.
     #[doc(hidden)]
     pub awaits_own_master: bool,
@@ -217,7 +219,8 @@ impl VolumeServer {
             authorities: config.listening.tls.map(|tls| tls.authorities),
             read_mode: config.read_mode,
             max_needle_bytes: config.max_needle_bytes,
-        });
+        })
+        .with_compression(!options.is_compression_off);
         let requests = RequestMetrics::register(&metrics, "volume");
         tasks.spawn_loop("server directory", port.clone().follow_directory());
         let gateway_port = server.gateway_port.insert(port.for_gateways()).clone();

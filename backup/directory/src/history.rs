@@ -1,4 +1,4 @@
-//! The generations of a directory, and which of them use each file. Format 6 stores this in `backup.json`.
+//! The generations of a directory, and which of them use each file. Formats from 6 store this in `backup.json`.
 //!
 //! A file's id is its name and the generation that created it. Every generation uses the file from then on, until a
 //! run replaces or prunes it. The file then *retires*, and stays while a generation in that range is listed.

@@ -1,6 +1,6 @@
 //! The manifest, `backup.json`: every file of a backup, and the cluster settings that go with them.
 //!
-//! The file is `{"format": 6, "crc32c": N, "backup": {…}}`, and the checksum covers the text of `backup`.
+//! The file is `{"format": 7, "crc32c": N, "backup": {…}}`, and the checksum covers the text of `backup`.
 
 mod legacy;
 
@@ -12,7 +12,7 @@ use std::{
 
 use dulse_shared::{
     id::VolumeId,
-    wire::{ClusterIntent, ClusterSettings, mirror::TailCursor},
+    wire::{ClusterIntent, ClusterSettings, FeatureLevel, mirror::TailCursor},
 };
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -24,7 +24,10 @@ use super::{
     retention::{GenerationInfo, GenerationState},
 };
 
-const FORMAT: u32 = 6;
+/// The format whose volumes may have compressed needles, which earlier releases would misread.
+const FORMAT: u32 = 7;
+/// The newest format that the release before feature level 8 can read.
+const FORMAT_WITHOUT_COMPRESSION: u32 = 6;
 /// The newest format that the release before feature level 6 can read.
 const FORMAT_WITHOUT_HISTORY: u32 = 5;
 /// The newest format that the release before feature level 5 can read.
@@ -180,8 +183,10 @@ impl Manifest {
     pub(crate) fn encode(&self, extras: &ManifestExtras) -> io::Result<String> {
         let backup = serde_json::to_string_pretty(&Written { manifest: self, extras })?;
         let checksum = crc32c::crc32c(backup.as_bytes());
+        let level = self.settings.as_ref().map(|settings| settings.feature_level);
         let format = match extras.decisions {
-            _ if extras.history.is_some() => FORMAT,
+            _ if level >= Some(FeatureLevel::COMPRESSION) => FORMAT,
+            _ if extras.history.is_some() => FORMAT_WITHOUT_COMPRESSION,
             _ if extras.increments.as_ref().is_some_and(|it| !it.catalog.is_empty()) => {
                 FORMAT_WITHOUT_HISTORY
             }

@@ -306,7 +306,7 @@ impl Failure {
     }
 }
 
-/// Whether the response's ETag, which is the CRC-32C of the stored bytes, matches the backup's
+/// Whether the response's ETag, which is the CRC-32C of the uploaded bytes, matches the backup's
 /// needle.
 fn has_content_of(response: &Response, needle: &Found) -> bool {
     let etag = response.headers().get(header::ETAG).and_then(|etag| etag.to_str().ok());

@@ -1,4 +1,4 @@
-//! The PUT that stores a backup's needle again: its stored bytes, and its metadata as headers and parameters.
+//! The PUT that stores a backup's needle again: its uploaded bytes, and its metadata as headers and parameters.
 
 use std::collections::BTreeMap;
 

@@ -65,6 +65,8 @@ impl FeatureLevel {
     pub const DATED_GENERATIONS: Self = Self(7);
     /// The level from which volume servers count bad sectors, and masters report a worn disk.
     pub const WORN_DISKS: Self = Self(8);
+    /// The level from which volume servers compress files, and backups have format 7.
+    pub const COMPRESSION: Self = Self(8);
     /// The highest level that this build supports.
     pub const HIGHEST: Self = Self::WORN_DISKS;
 

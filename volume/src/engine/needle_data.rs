@@ -5,6 +5,7 @@
 //! last handle. `io::collector` decides when to spool.
 
 use std::{
+    borrow::Cow,
     io::{self, Read},
     sync::Arc,
 };
@@ -77,19 +78,26 @@ impl NeedleData {
         }
     }
 
-    /// Whether the data at `position` equals `bytes`. May block on the disk.
-    pub fn has_at(&self, position: u64, bytes: &[u8]) -> io::Result<bool> {
+    /// The `len` bytes at `position`. May block on the disk.
+    pub(crate) fn read_at(&self, position: u64, len: usize) -> io::Result<Cow<'_, [u8]>> {
         match self {
             Self::Memory(data) => {
                 let from = usize::try_from(position).map_err(io::Error::other)?;
-                Ok(data.get(from..from.saturating_add(bytes.len())) == Some(bytes))
+                let bytes = data.get(from..from.saturating_add(len));
+                bytes.map(Cow::Borrowed).ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
             }
             Self::Spooled(spool) => {
-                let mut own = vec![0; bytes.len()];
-                spool.read_exact_at(&mut own, position)?;
-                Ok(own == bytes)
+                let mut bytes = vec![0; len];
+                spool.read_exact_at(&mut bytes, position)?;
+                Ok(Cow::Owned(bytes))
             }
         }
+    }
+
+    /// Whether the data at `position` equals `bytes`. May block on the disk.
+    pub fn has_at(&self, position: u64, bytes: &[u8]) -> io::Result<bool> {
+        let is_within = position.saturating_add(bytes.len() as u64) <= self.data_len();
+        Ok(is_within && self.read_at(position, bytes.len())? == bytes)
     }
 }
 

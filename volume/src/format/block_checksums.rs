@@ -10,7 +10,7 @@ use std::ops::Range;
 use base64::{Engine, engine::general_purpose::STANDARD_NO_PAD as BASE64};
 use bytes::Bytes;
 
-use super::{MAX_PAIRS_LEN, append_crc};
+use super::{append_crc, own_pairs::OwnPair};
 
 /// The minimum needle size for which block checksums are stored. A shorter needle is read whole.
 const STORED_FROM_BYTES: u64 = 1 << 20;
@@ -18,9 +18,6 @@ const MIN_BLOCK_BYTES: u64 = 32 << 10;
 /// The maximum number of blocks in a needle; the block size doubles until this many suffice. Their
 /// checksums take 22 KB, which every read of the needle loads.
 const MAX_BLOCKS: u64 = 4_096;
-/// The start of a needle's pairs if they hold block checksums. The name is not a valid header name,
-/// so an upload cannot set it, and other programs do not send it.
-const PREFIX: &[u8] = br#"{"dulse:blocks":""#;
 
 /// The running CRC-32C of a needle's data at the end of each block, with which a range is verified
 /// alone.
@@ -79,27 +76,12 @@ impl BlockChecksums {
             return;
         }
         let bytes: Vec<u8> = self.inner.iter().flat_map(|crc| crc.to_be_bytes()).collect();
-        let text = BASE64.encode(bytes);
-        let joined = match pairs.strip_prefix(b"{") {
-            Some(others) => [PREFIX, text.as_bytes(), b"\",", others].concat(),
-            None => [PREFIX, text.as_bytes(), b"\"}"].concat(),
-        };
-        if joined.len() <= MAX_PAIRS_LEN {
-            *pairs = joined.into();
-        }
+        OwnPair::BLOCKS.add_to(pairs, &BASE64.encode(bytes));
     }
 
     /// Undoes [`Self::add_to`], and returns the text for [`Self::decode`].
     pub(crate) fn remove_from(pairs: &mut Bytes) -> Option<Bytes> {
-        let rest = pairs.strip_prefix(PREFIX)?;
-        let (text, rest) = rest.split_at(memchr::memchr(b'"', rest)?);
-        let others = match rest {
-            b"\"}" => Bytes::new(),
-            _ => [b"{", rest.strip_prefix(b"\",")?].concat().into(),
-        };
-        let text = pairs.slice_ref(text);
-        *pairs = others;
-        Some(text)
+        OwnPair::BLOCKS.remove_from(pairs)
     }
 
     /// Parses the stored block checksums of `len` bytes of data whose CRC-32C is `whole`. `None`
@@ -148,6 +130,7 @@ impl BlockHasher {
 #[expect(clippy::indexing_slicing, reason = "a panic in a test is a failed test")]
 mod tests {
     use super::*;
+    use crate::format::MAX_PAIRS_LEN;
 
     fn hash(data: &[u8]) -> BlockChecksums {
         let mut hasher = BlockHasher::default();

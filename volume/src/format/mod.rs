@@ -16,14 +16,17 @@ mod data_checksum;
     reason = "a panic in a test is a failed test"
 )]
 mod golden_tests;
+mod gzip_table;
 mod index_entry;
 mod needle;
 mod offset;
+mod own_pairs;
 mod superblock;
 pub mod vif;
 
 pub(crate) use block_checksums::{BlockChecksums, BlockHasher};
 pub(crate) use data_checksum::append_crc;
+pub(crate) use gzip_table::{GZIP_BLOCK_BYTES, GZIP_HEADER, GzipTable};
 pub use index_entry::{IndexRow, RowSize};
 pub use needle::{
     CURRENT_VERSION, DataLen, DecodeError, EncodeError, HEAD_LEN, HEADER_LEN, Head, MAX_BODY_LEN,

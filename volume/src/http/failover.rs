@@ -12,7 +12,7 @@ use futures_util::{Stream, StreamExt, TryStreamExt, stream, stream::BoxStream};
 use super::{content_headers::etag, error::read_problem, forward, manifest, state::PublicPort};
 use crate::io::large_needle::LargeNeedle;
 
-/// Streams a large needle's stored bytes in `range`, or all of them. If a verified stream fails
+/// Streams a large needle's data in `range`, or all of them. If a verified stream fails
 /// midway, another replica supplies the rest.
 pub(super) async fn stream_needle(
     port: &PublicPort,
@@ -21,7 +21,7 @@ pub(super) async fn stream_needle(
     range: Option<Range<u64>>,
 ) -> Result<BoxStream<'static, io::Result<Bytes>>, Problem> {
     // A needle without block checksums would have to be read twice to verify it in advance.
-    if range.is_none() && !needle.has_block_checksums() {
+    if range.is_none() && !needle.is_verified_in_blocks() {
         return Ok(needle.stream().boxed());
     }
     let range = range.unwrap_or(0..needle.data_len());
@@ -73,7 +73,7 @@ impl UnsentRange {
         let mut request = manifest::request(Method::GET, *fid, key, port).ok()?;
         let range = format!("bytes={}-{}", range.start, range.end - 1);
         request.headers.insert(header::RANGE, range.try_into().ok()?);
-        // Ask for the bytes as stored, without decompression.
+        // Ask for a client's gzip as it was uploaded, without decompression.
         request.headers.insert(header::ACCEPT_ENCODING, HeaderValue::from_static("gzip"));
         let response = forward::read_around_corruption(port, &request).await?;
         let is_rest = response.status() == StatusCode::PARTIAL_CONTENT

@@ -31,11 +31,8 @@ use crate::{
     config::ReadMode,
     format::{MAX_NAME_LEN, NeedleMeta},
     io::{
-        gunzip,
-        large_needle::{LargeNeedle, VersionId},
-        reader::Found,
-        recent::FifoCache,
-        response_memory::ResponseMemory,
+        gunzip, large_needle::LargeNeedle, reader::Found, recent::FifoCache,
+        response_memory::ResponseMemory, stored_needle::VersionId,
     },
 };
 

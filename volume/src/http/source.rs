@@ -20,7 +20,7 @@ use crate::io::large_needle::LargeNeedle;
 pub(super) type DataStream = BoxStream<'static, io::Result<Bytes>>;
 
 pub(super) trait NeedleSource: Clone + Send + Sync + 'static {
-    /// Streams the stored bytes of a large needle in `range`, or all of them.
+    /// Streams the data of a large needle in `range`, or all of it.
     fn stream(
         &self,
         fid: Fid,

@@ -17,6 +17,7 @@ use dulse_shared::{
         token::TokenKeys,
     },
     traffic::TrafficCounter,
+    wire::FeatureLevel,
 };
 
 use super::{
@@ -24,8 +25,8 @@ use super::{
     startup::Startup, upload::UploadBudget,
 };
 use crate::{
-    cluster::masters::Masters, config::ReadMode, maintenance::Maintenance, replication::Replicator,
-    store::Store,
+    cluster::masters::Masters, config::ReadMode, io::upload_metrics::UploadMetrics,
+    maintenance::Maintenance, replication::Replicator, store::Store,
 };
 
 /// The dependencies of the public port.
@@ -67,6 +68,9 @@ pub struct HttpSettings {
 pub struct PublicPort {
     pub(super) settings: HttpSettings,
     pub(super) uploads: Arc<UploadBudget>,
+    pub(super) upload_metrics: Arc<UploadMetrics>,
+    /// Whether the operator lets this server compress new files.
+    compresses: bool,
     pub(super) started: BootTime,
     /// The client for calls to other servers' public ports.
     pub(super) http: PeerClient,
@@ -89,6 +93,7 @@ impl PublicPort {
     /// Creates the state for serving the public port.
     pub fn new(settings: HttpSettings) -> Self {
         let uploads = Arc::new(UploadBudget::new(settings.max_needle_bytes));
+        let upload_metrics = Arc::new(UploadMetrics::register(&settings.metrics));
         let started = settings.clock.boot();
         let http = PeerClient::for_public_ports(settings.authorities.as_ref());
         let gateway = Arc::new(GatewayClient::new(http.clone(), settings.links.peers.clone()));
@@ -100,6 +105,8 @@ impl PublicPort {
         Self {
             settings,
             uploads,
+            upload_metrics,
+            compresses: true,
             started,
             http,
             gateway,
@@ -111,6 +118,16 @@ impl PublicPort {
             s3_only: false,
             feed_token: None,
         }
+    }
+
+    pub(crate) fn with_compression(self, compresses: bool) -> Self {
+        Self { compresses, ..self }
+    }
+
+    /// Whether new files may be compressed. A server of an earlier level would take them for a
+    /// client's gzip.
+    pub(super) fn may_compress(&self) -> bool {
+        self.compresses && self.settings.store.level().active() >= FeatureLevel::COMPRESSION
     }
 
     pub(crate) fn with_access(self, s3_only: bool, feed_token: Option<FeedToken>) -> Self {

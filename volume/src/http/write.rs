@@ -33,7 +33,7 @@ use super::{
 use crate::{
     engine::{log::WriteError, needle_data::NeedleData, space::is_within_margin, volume::Volume},
     format::{DataLen, NeedleMeta, NewNeedle},
-    io::writer::{self, PutMode, PutOutcome},
+    io::writer::{self, Put, PutMode, PutOutcome},
     replication::SendAhead,
 };
 
@@ -64,7 +64,9 @@ async fn store(
     let (path, volume, options) = target(state, request, &path)?;
     guard_s3(state, &volume, path.fid, request).await?;
     let mode = options.put_mode(&volume, path.fid).await?;
-    let mut ahead = SendAhead::new(&state.settings.links, &volume, body.announced_len());
+    let may_compress = state.may_compress();
+    let mut ahead =
+        SendAhead::new(&state.settings.links, &volume, body.announced_len(), may_compress);
     let (mut upload, reservation) =
         upload::receive(&state.uploads, request, body, path.base, volume.dir(), &mut ahead).await?;
     let file_len = upload.inspect().await?;
@@ -93,11 +95,14 @@ async fn store(
         checksum: upload.checksums.whole(),
         meta,
     };
+    // The other members already have the plain data of an upload that was sent ahead.
+    let may_compress = may_compress && !ahead.was_received();
+    let put = Put { mode, may_compress, metrics: Some(state.upload_metrics.clone()) };
     let outcome = if needle.data.data_len() <= ATTACHED_BYTES {
         let data = needle.data.clone();
-        mode.put(&volume, needle).await.map_err(|error| (error, Some(data)))
+        put.store(&volume, needle).await.map_err(|error| (error, Some(data)))
     } else {
-        put_detached(state, volume.clone(), needle, mode, reservation.into_charge(), ahead).await
+        put_detached(state, volume.clone(), needle, put, reservation.into_charge(), ahead).await
     };
     match outcome.map_err(|(error, data)| failed(put_problem(path.fid, &error), data))? {
         PutOutcome::Stored => Ok(stored(upload, file_len)?),
@@ -137,7 +142,7 @@ async fn put_detached(
     state: &PublicPort,
     volume: Arc<Volume>,
     needle: NewNeedle<NeedleData>,
-    mode: PutMode,
+    put: Put,
     charge: Charge,
     ahead: SendAhead,
 ) -> Result<PutOutcome, (WriteError, Option<NeedleData>)> {
@@ -152,7 +157,7 @@ async fn put_detached(
             tasks.stopped().await;
         };
         let outcome = tokio::select! {
-            outcome = mode.put(&volume, needle) => outcome,
+            outcome = put.store(&volume, needle) => outcome,
             () = abandoned_at_stop => Err(WriteError::Unknown(id)),
         };
         // The client may be gone.

@@ -78,6 +78,12 @@ impl<'a> Collector<'a> {
         Self { sender: SpoolSource::Client(large_uploads), ..Self::new(dir, expected) }
     }
 
+    /// Creates a collector for the compressed form of an upload of `plain_len` bytes. It fails
+    /// instead of waiting for disk space.
+    pub(super) fn for_compression(dir: &'a DataDir, plain_len: u64) -> Self {
+        Self { sender: SpoolSource::Compression, ..Self::new(dir, Some(plain_len)) }
+    }
+
     /// Takes custody of the body for its sender, if it gets a large buffer. The chunks that are
     /// pushed must then be the whole body, unchanged.
     pub(crate) fn with_custody(self, custody: Option<&'a BodyCustody>) -> Self {

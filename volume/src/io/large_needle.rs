@@ -1,71 +1,32 @@
-//! Streams the data of a large needle in bounded memory.
+//! A large needle as its readers see it: with the data that was uploaded, however it is stored.
 //!
-//! If the needle has block checksums, each chunk is verified before it is sent. If it has none, a
-//! range request first reads the whole needle to compute them. A stream of a whole needle without
-//! them withholds only its last chunk until the checksum matches, and ends with an error if it does
-//! not.
+//! `stored_needle` reads and verifies the record, and `decompression` restores the plain data of one
+//! that dulse has compressed.
 
-use std::{
-    io,
-    ops::Range,
-    sync::{Arc, LazyLock},
-};
+use std::{io, ops::Range, pin::pin, sync::Arc};
 
 use bytes::Bytes;
-use dulse_shared::id::{Cookie, NeedleKey, Ts, VolumeId};
-use futures_util::{Stream, StreamExt, stream};
-use tokio::task::JoinHandle;
+use dulse_shared::id::Cookie;
+use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 
 use super::{
     blocking::on_blocking_pool,
-    file_read::{Cached, FileRead},
-    reader::{ReadContext, ReadError, ReadableVolume},
-    recent::FifoCache,
-    response_memory::{self, ResponseMemory},
+    decompression::PlainChunks,
+    reader::{ReadError, ReadableVolume},
+    stored_needle::{StoredChunks, StoredNeedle, VersionId},
 };
 use crate::{
     engine::{needle_data::NeedleData, volume::Located},
-    format::{BlockChecksums, BlockHasher, DataLen, Head, NeedleMeta, Tail, append_crc},
+    format::{DataLen, GzipTable, Head, NeedleMeta, Tail},
 };
-
-/// The chunk size for reads from the disk. A stream holds two chunks: one being sent, and one being
-/// read.
-const CHUNK_BYTES: usize = 512 << 10;
-/// The chunk size for reads from the page cache, small enough to stay in the CPU cache until it is
-/// sent.
-const CACHED_CHUNK_BYTES: usize = 256 << 10;
-/// The maximum length of a range that is prefetched explicitly. For a longer range, the kernel's
-/// read-ahead wastes little, and needs less CPU time.
-const MAX_PREFETCH_BYTES: u64 = 4 << 20;
-
-/// A cache of the block checksums that were computed for needles that store none. One MiB of it
-/// covers 6 GiB of S3's needles.
-static COMPUTED: LazyLock<FifoCache<VersionId, BlockChecksums>> =
-    LazyLock::new(FifoCache::in_half_of_pool);
-
-/// Identifies the data of one version of a needle, wherever a compaction moves it.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) struct VersionId {
-    pub(crate) volume: VolumeId,
-    pub(crate) key: NeedleKey,
-    pub(crate) ts: Ts,
-    pub(crate) len: u64,
-    pub(crate) checksum: u32,
-}
 
 /// A large needle whose head and tail have been read and verified, but whose data has not.
 #[derive(Clone, Debug)]
 pub struct LargeNeedle {
-    volume: Arc<dyn ReadableVolume>,
-    key: NeedleKey,
+    stored: StoredNeedle,
     cookie: Cookie,
-    located: Located,
-    data_start: u64,
-    data_len: u64,
-    tail: Tail,
-    /// The needle's encoded block checksums, if it stores any. They have been removed from the
-    /// pairs in `tail`.
-    stored_blocks: Option<Bytes>,
+    /// The table of the stored data, if dulse has compressed it.
+    table: Option<Arc<GzipTable>>,
 }
 
 impl LargeNeedle {
@@ -73,18 +34,12 @@ impl LargeNeedle {
         volume: Arc<dyn ReadableVolume>,
         located: Located,
         head: &Head,
-        mut tail: Tail,
-    ) -> Self {
-        Self {
-            stored_blocks: BlockChecksums::remove_from(&mut tail.meta.pairs),
-            volume,
-            key: head.header().key,
-            cookie: head.header().cookie,
-            data_start: located.offset + head.data_start(),
-            data_len: u64::from(head.data_len()),
-            located,
-            tail,
-        }
+        tail: Tail,
+    ) -> Result<Self, ReadError> {
+        let mut stored = StoredNeedle::new(volume, located, head, tail);
+        let table = GzipTable::remove_from(&mut stored.tail.meta, stored.data_len);
+        let table = table.map_err(|error| stored.context().corrupt(&error))?.map(Arc::new);
+        Ok(Self { stored, cookie: head.header().cookie, table })
     }
 
     pub(crate) fn cookie(&self) -> Cookie {
@@ -93,29 +48,36 @@ impl LargeNeedle {
 
     /// The needle's name, MIME type and other metadata.
     pub fn meta(&self) -> &NeedleMeta {
-        &self.tail.meta
+        &self.stored.tail.meta
     }
 
     /// Length of the data in bytes.
     pub fn data_len(&self) -> u64 {
-        self.data_len
+        self.table.as_ref().map_or(self.stored.data_len, |table| table.plain_len())
     }
 
-    /// The raw CRC-32C of the data as stored.
+    /// The raw CRC-32C of the data as it was uploaded.
     pub fn checksum(&self) -> u32 {
-        self.tail.stored_checksum
+        self.table.as_ref().map_or(self.stored.tail.stored_checksum, |it| it.plain_checksum())
     }
 
-    /// Reads up to `len` bytes from the start of the data, without verifying them.
+    /// Reads up to `len` bytes from the start of the data. They may not have been verified.
     pub async fn start(&self, len: u64) -> Result<Bytes, ReadError> {
-        self.chunk(0, len.min(self.data_len)).await.map_err(|error| self.context().io(error))
+        match self.table {
+            Some(_) => Ok(self.clone().verified(0..len).await?.next().await?.unwrap_or_default()),
+            None => self.stored.start(len).await,
+        }
     }
 
     /// Streams all of the needle's data. The stream ends with an error if the data is corrupt.
     pub fn stream(self) -> impl Stream<Item = io::Result<Bytes>> + Send + 'static {
-        let blocks = self.known_blocks();
-        let range = 0..self.data_len;
-        RangeStream::new(self, blocks, range).into_stream()
+        if self.table.is_none() {
+            return Chunks::Stored(self.stored.all_chunks()).into_stream().left_stream();
+        }
+        let all = 0..self.data_len();
+        let chunks =
+            async { self.verified(all).await.map(Chunks::into_stream).map_err(broken_off) };
+        stream::once(Box::pin(chunks)).try_flatten().right_stream()
     }
 
     /// Streams a range of the data, of which every byte is verified before it is sent. The first
@@ -124,72 +86,43 @@ impl LargeNeedle {
         self,
         range: Range<u64>,
     ) -> Result<impl Stream<Item = io::Result<Bytes>> + Send + 'static, ReadError> {
-        let blocks = match self.known_blocks() {
-            Some(blocks) => blocks,
-            None => self.compute_blocks(None).await?,
-        };
-        let range = range.start..range.end.min(self.data_len);
-        let mut walk = RangeStream::new(self, Some(blocks), range);
-        let first = walk.next().await?;
-        Ok(stream::iter(first.map(Ok)).chain(walk.into_stream()))
+        let mut chunks = self.verified(range).await?;
+        let first = chunks.next().await?;
+        Ok(stream::iter(first.map(Ok)).chain(chunks.into_stream()))
+    }
+
+    async fn verified(self, range: Range<u64>) -> Result<Chunks, ReadError> {
+        Ok(match self.table {
+            Some(table) => Chunks::Plain(PlainChunks::new(self.stored, table, range).await?),
+            None => Chunks::Stored(self.stored.verified_chunks(range).await?),
+        })
     }
 
     pub(crate) fn version(&self) -> VersionId {
-        let volume = self.volume.id();
-        let checksum = self.checksum();
-        VersionId { volume, key: self.key, ts: self.tail.ts, len: self.data_len, checksum }
+        self.stored.version()
     }
 
     pub(super) fn has_checksum(&self, crc: u32) -> bool {
-        self.tail.checksum_matches(crc)
-    }
-
-    pub(crate) fn has_block_checksums(&self) -> bool {
-        self.stored_blocks.is_some()
-    }
-
-    fn known_blocks(&self) -> Option<Arc<BlockChecksums>> {
-        let decode = |text| BlockChecksums::decode(text, self.data_len, self.checksum());
-        let stored = self.stored_blocks.as_deref().and_then(decode);
-        stored.map(Arc::new).or_else(|| COMPUTED.find(&self.version()))
-    }
-
-    /// Verifies the whole needle and returns its block checksums, unless another reader has just
-    /// computed some that are not the `mismatched` ones.
-    async fn compute_blocks(
-        &self,
-        mismatched: Option<&BlockChecksums>,
-    ) -> Result<Arc<BlockChecksums>, ReadError> {
-        let _turn = self.volume.verified().turn(self.located.place()).await;
-        let known = COMPUTED.find(&self.version());
-        if let Some(blocks) = known.filter(|blocks| Some(&**blocks) != mismatched) {
-            return Ok(blocks);
+        match &self.table {
+            Some(table) => table.plain_checksum() == crc,
+            None => self.stored.tail.checksum_matches(crc),
         }
-        let mut position = 0;
-        let mut hasher = BlockHasher::default();
-        while position < self.data_len {
-            let chunk = self.chunk(position, self.data_len).await;
-            let chunk = chunk.map_err(|error| self.context().io(error))?;
-            hasher.update(&chunk);
-            position += chunk.len() as u64;
-        }
-        let blocks = Arc::new(hasher.finish());
-        self.check_whole(blocks.whole())?;
-        COMPUTED.insert(self.version(), blocks.clone(), blocks.memory_bytes());
-        Ok(blocks)
     }
 
-    /// Whether the stored data equals `data`, whose checksum is `checksum`. It is read only if
+    /// Whether [`Self::stream_range`] costs little more than [`Self::stream`] for all of the data.
+    pub(crate) fn is_verified_in_blocks(&self) -> bool {
+        self.table.is_some() || self.stored.has_block_checksums()
+    }
+
+    /// Whether the needle's data equals `data`, whose checksum is `checksum`. It is read only if
     /// length and checksum match.
     pub(crate) async fn has_data(self, data: &NeedleData, checksum: u32) -> bool {
-        if self.data_len != data.data_len() || !self.tail.checksum_matches(checksum) {
+        if self.data_len() != data.data_len() || !self.has_checksum(checksum) {
             return false;
         }
+        let mut chunks = pin!(self.stream());
         let mut position = 0;
-        while position < self.data_len {
-            let Ok(chunk) = self.chunk(position, self.data_len).await else {
-                return false;
-            };
+        while let Ok(Some(chunk)) = chunks.try_next().await {
             let data = data.clone();
             let from = position;
             position += chunk.len() as u64;
@@ -197,141 +130,39 @@ impl LargeNeedle {
                 return false;
             }
         }
-        true
+        position == data.data_len()
     }
+}
 
-    async fn chunk(&self, position: u64, end: u64) -> io::Result<Bytes> {
-        let len = response_memory::share(CHUNK_BYTES) as u64;
-        self.read(position..end.min(position + len)).finish().await
-    }
+/// A range of a needle's data, which is read in chunks.
+enum Chunks {
+    Stored(StoredChunks),
+    Plain(PlainChunks),
+}
 
-    /// Prepares the read of a range of the data.
-    fn read(&self, range: Range<u64>) -> FileRead {
-        let offset = self.data_start + range.start;
-        let len = (range.end - range.start) as usize;
-        FileRead::new(self.located.dat.clone(), offset, ResponseMemory::piece(len), len)
-    }
-
-    fn context(&self) -> ReadContext<'_> {
-        ReadContext { volume: &*self.volume, key: self.key }
-    }
-
-    fn check_whole(&self, crc: u32) -> Result<(), ReadError> {
-        if self.tail.checksum_matches(crc) {
-            return Ok(());
+impl Chunks {
+    async fn next(&mut self) -> Result<Option<Bytes>, ReadError> {
+        match self {
+            Self::Stored(chunks) => chunks.next().await,
+            Self::Plain(chunks) => chunks.next().await,
         }
-        let expected = self.checksum();
-        Err(self.context().corrupt(&format!(
-            "data checksum mismatch: expected {expected:08x}, computed {crc:08x}"
-        )))
-    }
-}
-
-/// The state of a stream over a range of a large needle's data.
-struct RangeStream {
-    needle: LargeNeedle,
-    /// The needle's block checksums. If `None`, the stream covers the whole needle, and is verified
-    /// at its end.
-    blocks: Option<Arc<BlockChecksums>>,
-    /// The byte range that has not been sent yet.
-    left: Range<u64>,
-    /// The checksum of the bytes sent, if there are no `blocks`.
-    crc: u32,
-    /// The read-ahead of the next chunk. It runs while the previous chunk is sent, if chunks come
-    /// from the disk and memory is not short.
-    reading: Option<JoinHandle<io::Result<Bytes>>>,
-}
-
-impl RangeStream {
-    fn new(needle: LargeNeedle, blocks: Option<Arc<BlockChecksums>>, range: Range<u64>) -> Self {
-        Self { needle, blocks, left: range, crc: 0, reading: None }
     }
 
     fn into_stream(self) -> impl Stream<Item = io::Result<Bytes>> + Send + 'static {
-        stream::try_unfold(Box::new(self), async |mut walk| match walk.next().await {
-            Ok(chunk) => Ok(chunk.map(|chunk| (chunk, walk))),
-            Err(ReadError::Io { source, .. }) => Err(source),
-            Err(error) => {
-                tracing::error!("cannot complete a download from this replica: {error}");
-                Err(io::Error::new(io::ErrorKind::InvalidData, error))
-            }
+        stream::try_unfold(Box::new(self), async |mut chunks| {
+            let chunk = chunks.next().await.map_err(broken_off)?;
+            Ok(chunk.map(|chunk| (chunk, chunks)))
         })
     }
+}
 
-    async fn next(&mut self) -> Result<Option<Bytes>, ReadError> {
-        if self.left.is_empty() {
-            return Ok(None);
+/// The error with which a stream ends.
+fn broken_off(error: ReadError) -> io::Error {
+    match error {
+        ReadError::Io { source, .. } => source,
+        error => {
+            tracing::error!("cannot complete a download from this replica: {error}");
+            io::Error::new(io::ErrorKind::InvalidData, error)
         }
-        let start = self.cover(self.left.clone()).start;
-        let chunk = self.take_chunk(start).await;
-        let chunk = chunk.map_err(|error| self.needle.context().io(error))?;
-        self.verify(start, &chunk).await?;
-        let end = self.left.end.min(start + chunk.len() as u64);
-        let wanted = (self.left.start - start) as usize..(end - start) as usize;
-        self.left.start = end;
-        Ok(Some(chunk.slice(wanted)))
-    }
-
-    async fn verify(&mut self, start: u64, chunk: &[u8]) -> Result<(), ReadError> {
-        let end = start + chunk.len() as u64;
-        let Some(blocks) = &mut self.blocks else {
-            self.crc = append_crc(self.crc, chunk);
-            let is_last = end == self.needle.data_len;
-            return if is_last { self.needle.check_whole(self.crc) } else { Ok(()) };
-        };
-        if blocks.verify(start, chunk) {
-            return Ok(());
-        }
-        // The fault may lie in the block checksums, so the needle's own checksum decides.
-        *blocks = Box::pin(self.needle.compute_blocks(Some(blocks))).await?;
-        if blocks.verify(start, chunk) {
-            Ok(())
-        } else {
-            Err(self
-                .needle
-                .context()
-                .corrupt(&format!("checksum mismatch in bytes {start} to {end}")))
-        }
-    }
-
-    /// Widens `range` to the blocks that must be read to verify it.
-    fn cover(&self, range: Range<u64>) -> Range<u64> {
-        match &self.blocks {
-            Some(blocks) => blocks.cover(range),
-            None => range,
-        }
-    }
-
-    /// Prepares the read of the chunk at `start`, which has at most about `longest` bytes.
-    fn read(&self, start: u64, longest: usize) -> FileRead {
-        let end = self.left.end.min(start + response_memory::share(longest) as u64);
-        self.needle.read(self.cover(start..end))
-    }
-
-    /// The number of bytes to prefetch: all of a short range, and otherwise 0. The kernel would
-    /// take a short range's chunks for a sequential scan, and read far past its end.
-    fn prefetch_bytes(&self) -> u64 {
-        let Range { start, end } = self.cover(self.left.clone());
-        let is_short = end - start <= MAX_PREFETCH_BYTES && end - start < self.needle.data_len;
-        if is_short { end - start } else { 0 }
-    }
-
-    async fn take_chunk(&mut self, start: u64) -> io::Result<Bytes> {
-        let reading = match self.reading.take() {
-            Some(reading) => reading,
-            None => match self.read(start, CACHED_CHUNK_BYTES).try_cached()? {
-                Cached::Hit(chunk) => {
-                    tokio::task::coop::consume_budget().await;
-                    return Ok(chunk);
-                }
-                Cached::Miss(read) => read.prefetching(self.prefetch_bytes()).spawn(),
-            },
-        };
-        let chunk = reading.await.map_err(io::Error::other)??;
-        let next = start + chunk.len() as u64;
-        if next < self.left.end && !response_memory::is_short() {
-            self.reading = Some(self.read(next, CHUNK_BYTES).spawn());
-        }
-        Ok(chunk)
     }
 }

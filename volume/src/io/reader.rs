@@ -1,6 +1,7 @@
 //! Reads a needle: locates it, reads it without a lock, and verifies it before returning it.
 //!
-//! A needle above one megabyte is streamed, and verified by `large_needle`.
+//! A needle above one megabyte is streamed, and verified by `large_needle`. One that dulse has
+//! compressed is returned as it was uploaded, and its plain length counts.
 
 use std::{fmt::Debug, io, ops::Range, sync::Arc, time::Duration};
 
@@ -8,9 +9,11 @@ use bytes::Bytes;
 use dulse_shared::id::{Cookie, NeedleKey, Ts, VolumeId};
 
 use super::{
+    decompression::decompress_whole,
     file_read::FileRead,
-    large_needle::{LargeNeedle, VersionId},
+    large_needle::LargeNeedle,
     response_memory::{self, ResponseMemory},
+    stored_needle::VersionId,
 };
 use crate::{
     disk::is_bad_sector,
@@ -21,7 +24,8 @@ use crate::{
     },
     erasure::LOST,
     format::{
-        BlockChecksums, HEAD_LEN, Head, Needle, NeedleMeta, NewNeedle, Tail, Version, record_len,
+        BlockChecksums, GzipTable, HEAD_LEN, Head, Needle, NeedleMeta, NewNeedle, Tail, Version,
+        record_len,
     },
     replica::Reads,
 };
@@ -89,7 +93,7 @@ impl Found {
         }
     }
 
-    /// Whether `crc` is the CRC-32C of the needle's stored data.
+    /// Whether `crc` is the CRC-32C of the needle's data.
     #[doc(hidden)]
     pub fn has_checksum(&self, crc: u32) -> bool {
         match self {
@@ -173,21 +177,36 @@ pub(crate) async fn read_located(
     located: Located,
 ) -> Result<Found, ReadError> {
     let context = ReadContext { volume: &**volume, key };
-    let is_small = located.body_len() <= response_memory::SMALL_BYTES;
-    if located.body_len() > WHOLE_BODY_BYTES || (!is_small && response_memory::is_short()) {
-        let needle = Box::pin(read_large(volume.clone(), key, located, Some(cookie))).await;
-        return needle.map(Found::Large);
+    let stream = async |located| {
+        Box::pin(read_large(volume.clone(), key, located, Some(cookie))).await.map(Found::Large)
+    };
+    if is_streamed(located.body_len().into()) {
+        return stream(located).await;
     }
     let len = record_len(located.body_len(), volume.version());
     let record = read_record(&located, 0..len).await.map_err(|error| context.io(error))?;
-    let needle = Needle::decode(record, volume.version(), located.is_own)
+    let mut needle = Needle::decode(record, volume.version(), located.is_own)
         .map_err(|error| context.corrupt(&error))?;
     context.check(needle.key, needle.size, &located)?;
     check_cookie(context, &located, needle.cookie, cookie)?;
     if is_expired(context.volume, &needle.meta, needle.ts) {
         return Err(ReadError::NotFound);
     }
+    let table = GzipTable::remove_from(&mut needle.meta, needle.data.len() as u64);
+    if let Some(table) = table.map_err(|error| context.corrupt(&error))? {
+        if is_streamed(needle.meta.body_len(table.plain_len())) {
+            return stream(located).await;
+        }
+        needle.data = Box::pin(decompress_whole(context, &table, &needle.data)).await?;
+        needle.checksum = table.plain_checksum();
+    }
     Ok(Found::Whole(needle))
+}
+
+/// Whether a needle with a body of `len` bytes is streamed, instead of being read whole.
+fn is_streamed(len: u64) -> bool {
+    let is_small = len <= response_memory::SMALL_BYTES.into();
+    len > WHOLE_BODY_BYTES.into() || (!is_small && response_memory::is_short())
 }
 
 /// Fails unless a record's `stored` cookie is the `claimed` one. Zeros can end just after the cookie,
@@ -301,7 +320,7 @@ async fn read_large(
     if is_expired(&*volume, &tail.meta, tail.ts) {
         return Err(ReadError::NotFound);
     }
-    Ok(LargeNeedle::new(volume, located, &head, tail))
+    LargeNeedle::new(volume, located, &head, tail)
 }
 
 /// Reads and verifies a record's head and tail, without its data.

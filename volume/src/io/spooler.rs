@@ -55,6 +55,8 @@ pub(crate) enum SpoolSource<'a> {
     Client(&'a BodyBudget),
     /// Another replica, whose records cannot be refused.
     Replica,
+    /// The compression of an upload, which claims space as it grows, and gives up if there is none.
+    Compression,
 }
 
 /// A spool file, and the chunks that are not written yet.
@@ -82,6 +84,7 @@ impl Spooler {
         match sender {
             SpoolSource::Client(others) => claim = wait_for_space(claim, expected, others).await?,
             SpoolSource::Replica => claim.force(expected),
+            SpoolSource::Compression => {}
         }
         let files = dir.files().clone();
         let created = spawn_blocking(move || match files.spool(claim.dir()) {
@@ -90,7 +93,7 @@ impl Spooler {
         });
         Ok(Self {
             file: Arc::new(created.await.map_err(aborted)??),
-            is_refusable: matches!(sender, SpoolSource::Client(_)),
+            is_refusable: !matches!(sender, SpoolSource::Replica),
             pending: Vec::new(),
             pending_bytes: 0,
             handed_over: 0,

@@ -4,14 +4,18 @@ use std::sync::Arc;
 
 use dulse_shared::id::{Cookie, NeedleKey};
 
-use super::reader::{self, ReadError};
+use super::{
+    compression::compress,
+    reader::{self, ReadError},
+    upload_metrics::UploadMetrics,
+};
 use crate::{
     engine::{
         log::{RestoreCondition, Write, WriteError, Written, enqueue, enqueue_restore},
         needle_data::NeedleData,
         volume::Volume,
     },
-    format::NewNeedle,
+    format::{DataLen, NewNeedle},
 };
 
 /// The result of a successful put.
@@ -30,42 +34,61 @@ pub async fn put(
     needle: NewNeedle<NeedleData>,
     is_time_given: bool,
 ) -> Result<PutOutcome, WriteError> {
-    let is_known = volume.locate(needle.key).is_some();
-    if is_known && Box::pin(reader::is_unchanged(volume, &needle, is_time_given)).await {
-        return Ok(PutOutcome::Unchanged);
-    }
-    needle.body_size()?;
-    let condition = volume.condition();
-    if !condition.takes_begun_uploads() {
-        return Err(volume.refusal(condition).into());
-    }
-    enqueue(volume, Write::Put(needle)).await?;
-    Ok(PutOutcome::Stored)
+    let mode = PutMode::Upload { is_time_given };
+    Put { mode, may_compress: false, metrics: None }.store(volume, needle).await
 }
 
 /// How an upload is stored.
 #[derive(Clone, Copy)]
 pub(crate) enum PutMode {
-    /// As a client's upload, by [`put`].
+    /// As a client's upload, which is skipped if an identical needle exists.
     Upload { is_time_given: bool },
     /// As a needle from a backup, which a full volume accepts too.
     Restore(RestoreCondition),
 }
 
-impl PutMode {
-    pub(crate) async fn put(
+/// The settings of one put.
+pub(crate) struct Put {
+    pub(crate) mode: PutMode,
+    pub(crate) may_compress: bool,
+    pub(crate) metrics: Option<Arc<UploadMetrics>>,
+}
+
+impl Put {
+    pub(crate) async fn store(
         self,
         volume: &Arc<Volume>,
-        needle: NewNeedle<NeedleData>,
+        mut needle: NewNeedle<NeedleData>,
     ) -> Result<PutOutcome, WriteError> {
-        match self {
-            Self::Upload { is_time_given } => put(volume, needle, is_time_given).await,
-            Self::Restore(condition) => {
-                needle.body_size()?;
-                Box::pin(enqueue_restore(volume, Write::Put(needle), condition)).await?;
-                Ok(PutOutcome::Stored)
-            }
+        if let PutMode::Upload { is_time_given } = self.mode
+            && volume.locate(needle.key).is_some()
+            && Box::pin(reader::is_unchanged(volume, &needle, is_time_given)).await
+        {
+            return Ok(PutOutcome::Unchanged);
         }
+        needle.body_size()?;
+        let condition = volume.condition();
+        if matches!(self.mode, PutMode::Upload { .. }) && !condition.takes_begun_uploads() {
+            return Err(volume.refusal(condition).into());
+        }
+        let received_bytes = needle.data.data_len();
+        if self.may_compress
+            && let Some(compressed) = compress(&needle, volume.dir()).await
+        {
+            needle = compressed;
+        }
+        let stored_bytes = needle.data.data_len();
+        match self.mode {
+            PutMode::Upload { .. } => enqueue(volume, Write::Put(needle)).await?,
+            PutMode::Restore(condition) => {
+                Box::pin(enqueue_restore(volume, Write::Put(needle), condition)).await?
+            }
+        };
+        if let Some(metrics) = &self.metrics {
+            metrics.received_bytes.inc_by(received_bytes);
+            metrics.stored_bytes.inc_by(stored_bytes);
+        }
+        Ok(PutOutcome::Stored)
     }
 }
 

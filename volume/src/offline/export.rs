@@ -33,7 +33,7 @@ use crate::{
         open::{OpenError, Subject, read_sidecar},
     },
     erasure::BaseReader,
-    format::{CURRENT_VERSION, Needle, RowSize, Version, record_len},
+    format::{CURRENT_VERSION, GzipTable, Needle, RowSize, Version, record_len},
     io::gunzip,
 };
 
@@ -285,7 +285,9 @@ impl Export<'_> {
             file_name.push_str(".chunks.json");
         }
         let is_packed = needle.meta.is_gzipped && gunzip::is_gzip(&needle.data);
-        let unpacked = is_packed && !self.options.is_raw && self.can_unpack(&fid, &needle.data);
+        // A raw export has the bytes that were uploaded, so dulse's own compression is always undone.
+        let keeps_gzip = self.options.is_raw && !GzipTable::is_in(&needle.meta);
+        let unpacked = is_packed && !keeps_gzip && self.can_unpack(&fid, &needle.data);
         if is_packed && !unpacked {
             file_name.push_str(".gz");
         }

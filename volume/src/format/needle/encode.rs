@@ -59,8 +59,7 @@ impl<D: DataLen + Clone> NewNeedle<D> {
     /// empty needle has flags.
     pub fn body_size(&self) -> Result<u32, EncodeError> {
         self.meta.check()?;
-        let around = 4_u64.saturating_add(self.meta.encoded_len() as u64);
-        let size = around.saturating_add(self.data.data_len());
+        let size = self.meta.body_len(self.data.data_len());
         check_len("the length of data and metadata", size, u64::from(MAX_BODY_LEN))?;
         Ok(size as u32)
     }

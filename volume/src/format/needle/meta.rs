@@ -56,6 +56,11 @@ impl NeedleMeta {
         written_secs.map(|written| written.saturating_add(ttl.as_secs()))
     }
 
+    /// The length of the body of a record with this metadata and `data_len` bytes of data.
+    pub(crate) fn body_len(&self, data_len: u64) -> u64 {
+        4_u64.saturating_add(self.encoded_len() as u64).saturating_add(data_len)
+    }
+
     /// The encoded length of the flags and fields, in bytes.
     pub(super) fn encoded_len(&self) -> usize {
         let short = |field: &Option<Bytes>| match field {

@@ -17,7 +17,7 @@ use tokio::{
 use super::{buffers::ROUTE, receipts::ReceiptGuard};
 use crate::{
     engine::{needle_data::NeedleData, volume::Volume},
-    io::collector::SPOOLED_ABOVE_BYTES,
+    io::{collector::SPOOLED_ABOVE_BYTES, randomness::looks_random},
     replication::Replicator,
 };
 
@@ -45,6 +45,8 @@ struct Upload {
     volume: Arc<Volume>,
     epoch: Epoch,
     max_len: u64,
+    /// Whether the upload is compressed unless it is random. The members would then get it twice.
+    may_compress: bool,
     /// The upload's first bytes, which are held back until the streams begin.
     first: Option<Vec<u8>>,
     streams: Vec<Stream>,
@@ -61,11 +63,12 @@ struct Stream {
 
 impl SendAhead {
     /// Prepares to send ahead an upload to `volume` whose body has the `announced` length. Only a
-    /// large upload to a replicated volume is sent.
+    /// large upload to a replicated volume is sent, and with `may_compress` only a random one.
     pub(crate) fn new(
         replicator: &Replicator,
         volume: &Arc<Volume>,
         announced: Option<u64>,
+        may_compress: bool,
     ) -> Self {
         if let Some(max_len) = announced.filter(|len| *len > SPOOLED_ABOVE_BYTES)
             && volume.config().members.len() > 1
@@ -77,6 +80,7 @@ impl SendAhead {
                 volume: volume.clone(),
                 epoch: volume.config().epoch,
                 max_len,
+                may_compress,
                 first: None,
                 streams: Vec::new(),
                 receipts: Vec::new(),
@@ -107,6 +111,11 @@ impl SendAhead {
             Box::pin(upload.finish(data)).await;
         }
     }
+
+    /// Whether a member has the upload's data, once the upload is finished.
+    pub(crate) fn was_received(&self) -> bool {
+        self.0.as_ref().is_some_and(|upload| !upload.receipts.is_empty())
+    }
 }
 
 impl Upload {
@@ -117,6 +126,9 @@ impl Upload {
                 return;
             };
             chunk = first.into();
+            if self.may_compress && !looks_random(&chunk.clone().into()).unwrap_or(true) {
+                return;
+            }
             let config = self.volume.config();
             let neighbours = self.replicator.store.neighbours();
             let others = config.members.iter().skip(1).filter_map(|it| neighbours.find(it.server));
