@@ -8,6 +8,8 @@ For both offset widths: what dulse answers to a GET before it stops is what Seaw
 from the copy, in body, name, type, ETag, time and pairs; what is deleted has to stay so. The large
 files are served once as they are and once with their `.idx` rebuilt by `weed fix`. SeaweedFS's
 program has 5-byte offsets, so of the small ones it gets the `.dat` files only and rebuilds the rest.
+A needle that dulse has compressed is compared without gzip and without its ETag, which SeaweedFS takes
+from the stored bytes.
 """
 
 import argparse
@@ -138,6 +140,8 @@ def write_needles(writer):
     for size in (MIB - 1, MIB, MIB + 1, 5 * MIB + 123, 33 * MIB + 7):
         writer.put("large", data(size))
     writer.put("large and paired", data(3 * MIB + 1), {"Seaweed-X-Color": "blue", "Seaweed-X-Note": '"quoted"'})
+    for size in (2048, 65_536, 65_537, MIB + 1, 9 * MIB):
+        writer.put("compressed", data(size).hex()[:size].encode(), {"Content-Type": "text/plain", "Seaweed-X-Color": "red"})
     writer.put("largest", data(MIB - 1) * 256)
     writer.put("in a collection", data(2000), collection="things")
     writer.put("with ttl", data(2000), ttl="3d", query="?ttl=3d")
@@ -227,8 +231,16 @@ def serve_with_weed(copy, expected, volumes):
         server.wait_until("it lists the copied volumes", lambda: len(listed()) >= volumes)
         read_only = [volume["Id"] for volume in listed() if volume["ReadOnly"]]
         differences = [f"volume {volume} is read-only" for volume in read_only]
+        compressed = {
+            fid for (fid, accept), ours in expected.items()
+            if accept == "gzip" and "Content-Encoding" not in ours and "Content-Encoding" in answer(server, fid, accept)
+        }
+        if not compressed:
+            differences.append("no needle is compressed")
         for (fid, accept), ours in expected.items():
-            theirs = answer(server, fid, accept)
+            theirs = answer(server, fid, "identity" if fid in compressed else accept)
+            if fid in compressed:
+                theirs["ETag"] = ours["ETag"]
             if ours.get("Content-Type") == UNTYPED:
                 theirs["Content-Type"] = UNTYPED
             parts = [f"{part}: {ours.get(part)} became {theirs.get(part)}" for part in sorted(ours | theirs)

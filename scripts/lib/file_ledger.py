@@ -181,6 +181,9 @@ class Ledger:
 
     def upload(self, api: Api, size_bytes: int) -> File:
         body = random.randbytes(size_bytes)
+        if size_bytes <= 64 << 10 and random.random() < 0.5:
+            # These are compressed. Larger files are not, because some checks fill disks with them.
+            body = body.hex()[:size_bytes].encode()
         file = File(api, api.upload(body), size_bytes, hashlib.sha256(body).digest())
         self.files.append(file)
         return file

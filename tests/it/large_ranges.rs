@@ -8,7 +8,7 @@ use reqwest::Method;
 use crate::{
     harness::{Role, Server},
     http::{self, Answer, send},
-    needles::{Assigned, assign, body},
+    needles::{Assigned, assign, body, text},
 };
 
 const LEN: usize = (3 << 20) + 5;
@@ -81,6 +81,14 @@ fn corrupt_replica(
 fn a_download_continues_from_another_replica_where_its_own_is_corrupt() {
     let data = body(1, LEN);
     let (_servers, url) = corrupt_replica("", &[], &data, 2_000_000);
+    assert!(http::get(&url).body == data);
+}
+
+#[test]
+fn the_download_of_a_compressed_file_continues_from_another_replica() {
+    // It is stored in more than a megabyte, so the first blocks are sent before the corrupt one is read.
+    let data = text(1, 12 << 20);
+    let (_servers, url) = corrupt_replica("", &[], &data, 1_500_000);
     assert!(http::get(&url).body == data);
 }
 

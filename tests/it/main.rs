@@ -24,6 +24,7 @@ mod cluster_commands;
 mod cluster_port;
 mod cluster_secret;
 mod commands;
+mod compression;
 mod contradictions;
 mod copies;
 mod damaged_master;

@@ -114,6 +114,27 @@ pub(crate) fn body(seed: u64, length: usize) -> Vec<u8> {
     std::iter::repeat_with(step).take(length).collect()
 }
 
+/// Words that depend on `seed`, which compress well.
+pub(crate) fn text(seed: u64, length: usize) -> Vec<u8> {
+    const WORDS: [&str; 8] =
+        ["needle ", "volume ", "replica\n", "of ", "the ", "checksum, ", "žluťoučký ", "42 "];
+    let choices = body(seed, length / 2 + 1);
+    let mut text = Vec::with_capacity(length + 16);
+    for choice in choices {
+        if text.len() >= length {
+            break;
+        }
+        text.extend_from_slice(WORDS[usize::from(choice % 8)].as_bytes());
+    }
+    text.truncate(length);
+    text
+}
+
+/// [`text`] for an even `seed`, and otherwise the incompressible [`body`].
+pub(crate) fn any_content(seed: u64, length: usize) -> Vec<u8> {
+    if seed.is_multiple_of(2) { text(seed, length) } else { body(seed, length) }
+}
+
 /// A stopped server with three needles.
 pub(crate) fn stopped_server() -> (Server, Needles) {
     let mut server = Server::builder().start();

@@ -55,7 +55,7 @@ fn upgrade(name: &str) {
 
     unpacked.finalize(&servers[0]);
     expected.write(&servers[0], "after");
-    assert_eq!(backup_format(), 4);
+    assert_eq!(backup_format(), 7);
     eventually("the action is accepted", LIMIT, || {
         (try_new_action(&root).status == 204).then_some(())
     });

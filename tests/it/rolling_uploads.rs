@@ -13,7 +13,7 @@ use crate::{
     harness::{Server, dulse, run},
     http::send,
     masters::{Addresses, ready},
-    needles::{Needles, body},
+    needles::{Needles, any_content, body},
     s3_client::Caller,
 };
 
@@ -35,7 +35,7 @@ fn upload_until(is_done: impl Fn() -> bool, master_url: &str, size_bytes: usize)
     let url = format!("{master_url}/submit");
     let mut needles = Needles::default();
     while !is_done() {
-        let data = body(needles.len() as u64, size_bytes);
+        let data = any_content(needles.len() as u64, size_bytes);
         let response = send(Method::POST, &url, &[("content-type", "image/png")], data.clone());
         assert_eq!(response.status, 201, "{size_bytes} bytes: {}", response.text());
         needles.note(response.json()["fid"].as_str().unwrap(), &data);

@@ -7,7 +7,7 @@ use reqwest::Method;
 use crate::{
     harness::{Server, eventually, run},
     http::get,
-    needles::body,
+    needles::any_content,
     s3_client::{Caller, s3},
 };
 
@@ -26,7 +26,7 @@ fn start() -> (Server, Caller) {
 }
 
 fn put(caller: &Caller, keys: Range<u64>) {
-    keys.for_each(|key| drop(caller.put(&format!("/bucket/{key}"), body(key, 100))));
+    keys.for_each(|key| drop(caller.put(&format!("/bucket/{key}"), any_content(key, 5_000))));
 }
 
 #[track_caller]
@@ -41,7 +41,7 @@ fn assert_present(server: &Server, keys: Range<u64>) {
     thread::sleep(Duration::from_secs(3));
     let caller = Caller::of(server);
     for key in keys {
-        assert_eq!(caller.get(&format!("/bucket/{key}")).body, body(key, 100), "{key}");
+        assert_eq!(caller.get(&format!("/bucket/{key}")).body, any_content(key, 5_000), "{key}");
     }
     succeeds(server, &["check"]);
 }

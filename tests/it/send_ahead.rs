@@ -8,7 +8,7 @@ use crate::{
     copies::{LIMIT, cluster, copies, wait_until_whole},
     harness::{Server, eventually},
     http::{get, raw, send},
-    needles::assign,
+    needles::{assign, body, text},
 };
 
 const LEN: usize = 4 << 20;
@@ -34,13 +34,13 @@ impl Pair {
         counters.lines().find_map(|line| line.strip_prefix("wchar: ")).unwrap().parse().unwrap()
     }
 
-    /// A PUT of `byte`s, without the second half of its body.
-    fn first_half(&self, byte: u8) -> Vec<u8> {
+    /// A PUT of random bytes, without the second half of its body.
+    fn first_half(&self, seed: u64) -> Vec<u8> {
         let head = format!(
             "PUT /{} HTTP/1.1\r\nConnection: close\r\nContent-Length: {LEN}\r\n\r\n",
             self.fid
         );
-        [head.into_bytes(), vec![byte; LEN / 2]].concat()
+        [head.into_bytes(), body(seed, LEN / 2)].concat()
     }
 
     fn await_half_sent(&self, before: usize) {
@@ -50,18 +50,18 @@ impl Pair {
     }
 
     /// Calls `meanwhile` once the first half has gone to the other replica.
-    fn upload(&mut self, byte: u8, meanwhile: impl FnOnce(&mut Self)) {
+    fn upload(&mut self, seed: u64, meanwhile: impl FnOnce(&mut Self)) {
         let url = self.servers[0].volume_url();
-        let first = self.first_half(byte);
+        let first = self.first_half(seed);
         let before = self.written_by_primary();
         let second = std::iter::once_with(|| {
             self.await_half_sent(before);
             meanwhile(self);
-            vec![byte; LEN / 2]
+            body(seed, LEN).split_off(LEN / 2)
         });
         let response = raw(&url, [first].into_iter().chain(second));
         assert!(response.starts_with("HTTP/1.1 201"), "{response}");
-        self.assert_stored(&vec![byte; LEN]);
+        self.assert_stored(&body(seed, LEN));
     }
 
     fn assert_stored(&self, data: &[u8]) {
@@ -97,16 +97,24 @@ fn a_replica_that_restarts_during_an_upload_gets_the_whole_record() {
 #[test]
 fn a_large_field_before_the_file_of_a_form_does_not_take_its_place() {
     let pair = Pair::start();
-    let part = |parameters: &str, text: &str| {
-        format!(
-            "--b\r\nContent-Disposition: form-data; {parameters}\r\n\r\n{}\r\n",
-            text.repeat(LEN)
-        )
+    let part = |parameters: &str, seed| {
+        let head = format!("--b\r\nContent-Disposition: form-data; {parameters}\r\n\r\n");
+        [head.into_bytes(), body(seed, LEN), b"\r\n".to_vec()].concat()
     };
-    let form = part("name=note", "n") + &part("name=file; filename=f", "f") + "--b--\r\n";
+    let form = [part("name=note", 1), part("name=file; filename=f", 2), b"--b--\r\n".to_vec()];
     let url = format!("{}/{}", pair.servers[0].volume_url(), pair.fid);
     let headers = [("content-type", "multipart/form-data; boundary=b")];
-    assert_eq!(send(Method::POST, &url, &headers, form.into()).status, 201);
-    pair.assert_stored(&vec![b'f'; LEN]);
+    assert_eq!(send(Method::POST, &url, &headers, form.concat()).status, 201);
+    pair.assert_stored(&body(2, LEN));
     assert!(!pair.servers[1].stderr().contains("invalid replicated records"));
+}
+
+#[test]
+fn a_file_that_may_be_compressed_reaches_the_replica_only_in_its_stored_form() {
+    let pair = Pair::start();
+    let before = pair.written_by_primary();
+    let url = format!("{}/{}", pair.servers[0].volume_url(), pair.fid);
+    assert_eq!(send(Method::PUT, &url, &[], text(1, LEN)).status, 201);
+    assert!(pair.written_by_primary() - before < LEN);
+    pair.assert_stored(&text(1, LEN));
 }

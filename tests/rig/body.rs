@@ -34,17 +34,19 @@ pub fn content_of(fid: Fid, bytes: &[u8]) -> Content {
     ))
 }
 
-/// Pseudorandom bytes that differ for each needle and version.
+/// Pseudorandom bytes that differ for each needle and version. Every other version's are compressible.
 fn filler(fid: Fid, version: Version) -> impl Iterator<Item = [u8; 8]> {
     let mut state =
         fid.key.as_u64() ^ (u64::from(version.0) << 32) ^ u64::from(fid.volume.as_u32()) << 48;
+    let is_text = (fid.key.as_u64() + u64::from(version.0)).is_multiple_of(2);
+    let mask = if is_text { 0x0303_0303_0303_0303 } else { u64::MAX };
     std::iter::from_fn(move || {
         // splitmix64: Steele, Lea, Flood, "Fast splittable pseudorandom number generators", 2014.
         state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = state;
         mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        Some((mixed ^ (mixed >> 31)).to_le_bytes())
+        Some(((mixed ^ (mixed >> 31)) & mask).to_le_bytes())
     })
 }
 

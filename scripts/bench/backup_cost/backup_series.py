@@ -73,7 +73,7 @@ class Series:
         if not backup_catalog.increments(self.directory):
             raise ScriptError(f"{when}, the backup has no increments")
         version = json.loads((self.directory / "backup.json").read_text())["format"]
-        if version != FORMAT_WITH_INCREMENTS:
+        if version < FORMAT_WITH_INCREMENTS:
             raise ScriptError(f"{when}, the backup has increments and format {version}")
 
     def require_restored(self, s3: S3) -> None:

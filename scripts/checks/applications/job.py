@@ -116,7 +116,9 @@ class Job:
             self.expect.fail(f"{name} stopped early: {traceback.format_exc(limit=5)}")
 
     def content(self, size: int) -> bytes:
-        return self._random.randbytes(size)
+        """Random bytes, or as often hexadecimal digits, which the server compresses."""
+        data = self._random.randbytes(size)
+        return data if self._random.random() < 0.5 else data.hex()[:size].encode()
 
     def put(self, key: str, content: bytes) -> None:
         self.s3.put_object(Bucket=self.bucket, Key=key, Body=content)

@@ -46,7 +46,7 @@ fn increments_restore_and_leave_the_base_alone() {
     assert_eq!(root.send(Method::DELETE, "/photos/dog", &[], Vec::new()).status, 204);
     assert!(!copies_everything(&server, dir.path()));
     let manifest: Value = serde_json::from_slice(&read("backup.json")).unwrap();
-    assert!(read("catalog.jsonl") == base && manifest["format"] == 5);
+    assert!(read("catalog.jsonl") == base && manifest["format"] == 7);
     assert_eq!(manifest["backup"]["catalog"]["references"], 21);
 
     let restored = Server::builder().start();

@@ -4,6 +4,7 @@
 //! Format 1 was written by dfcfa25. Format 3 ends with the unpublished records of a killed run. Format 4 has
 //! a collection that was deleted. Format 5 has that change of the ACL in an increment. Format 6 is that change too, after
 //! a generation with the public ACL and a collection that was then pruned, and one that was forgotten.
+//! Format 7 has the compressed object `/photos/lines` too.
 
 use std::{fs, path::Path};
 
@@ -94,6 +95,17 @@ fn a_backup_of_format_6_restores_once_and_has_its_older_generation() {
 }
 
 #[test]
+fn a_backup_of_format_7_restores_once_with_its_compressed_object() {
+    restores_once(7);
+    let dir = fixture(7);
+    let server = Server::builder().start();
+    succeeds(&server, "restore s3://photos --from", dir.path());
+    let lines = Caller::of(&server).get("/photos/lines");
+    assert!(lines.body == b"eleven byte".repeat(100_000));
+    assert_eq!(lines.header("content-encoding"), None);
+}
+
+#[test]
 fn a_backup_of_format_2_gets_cursors_without_being_copied_again() {
     let server = Server::builder().start();
     let root = store_cat(&server, b"meow");
@@ -118,7 +130,7 @@ fn a_backup_of_format_2_gets_cursors_without_being_copied_again() {
 fn restores_once(format: u32) {
     assert_intact(fixture(format).path());
     let dir = fixture(format);
-    if format >= 6 {
+    if format == 6 {
         give_up_history(dir.path());
     }
     let mut server = Server::builder().dir(dir.path()).start();
@@ -144,7 +156,7 @@ fn a_backup_of_a_higher_feature_level_or_format_is_refused() {
         manifest["crc32c"] = json!(crc32c::crc32c(manifest["backup"].to_string().as_bytes()));
     });
     fails(&Server::builder().start(), "cluster restore", dir.path(), "needs feature level 99");
-    edit_manifest(dir.path(), |manifest| manifest["format"] = json!(7));
-    assert_failure(verify(dir.path()), "format 7 is unknown");
-    assert_failure(Server::builder().dir(dir.path()).run_to_exit(), "format 7 is unknown");
+    edit_manifest(dir.path(), |manifest| manifest["format"] = json!(8));
+    assert_failure(verify(dir.path()), "format 8 is unknown");
+    assert_failure(Server::builder().dir(dir.path()).run_to_exit(), "format 8 is unknown");
 }

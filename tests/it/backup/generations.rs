@@ -37,9 +37,10 @@ pub(super) fn states(dir: &Path) -> String {
     listing["generations"].as_array().unwrap().iter().map(describe).collect::<Vec<_>>().join(", ")
 }
 
-fn format_of(dir: &Path) -> Value {
-    serde_json::from_slice::<Value>(&fs::read(dir.join("backup.json")).unwrap()).unwrap()["format"]
-        .take()
+fn has_history(dir: &Path) -> bool {
+    let manifest: Value =
+        serde_json::from_slice(&fs::read(dir.join("backup.json")).unwrap()).unwrap();
+    manifest["backup"].get("history").is_some()
 }
 
 #[test]
@@ -93,14 +94,14 @@ fn a_directory_keeps_one_generation_until_it_is_given_flags_and_then_remembers_t
     let dir = back_up(&server);
     assert!(succeeds(&server, "cluster backup", dir.path()).contains("--keep-"));
     assert_eq!(listing(dir.path())["retention"], Value::Null);
-    assert!(format_of(dir.path()).as_u64() < Some(6));
+    assert!(!has_history(dir.path()));
 
     for flags in ["--keep-last=0", "--keep-daily=1001", "--keep-monthly=-1"] {
         let refused = run(command(&server, &format!("cluster backup {flags}")).arg(dir.path()));
         assert_eq!(refused.status.code(), Some(2), "{refused:?}");
     }
     succeeds(&server, "cluster backup --keep-last=2", dir.path());
-    assert_eq!(format_of(dir.path()), 6);
+    assert!(has_history(dir.path()));
     assert_eq!(states(dir.path()), "1 complete, 2 complete");
     root.put("/photos/cat", "purr".into());
     assert!(succeeds(&server, "cluster backup --name=nightly", dir.path()).contains("expired: 1"));

@@ -18,7 +18,7 @@ use crate::{
     health::{await_finding, health},
     http::{get, send},
     masters::{Addresses, ready},
-    needles::{Needles, body, grow},
+    needles::{Needles, body, grow, text},
 };
 
 const LIMIT: Duration = Duration::from_secs(90);
@@ -281,6 +281,31 @@ fn scenario_an_upload_that_outlasts_a_move_is_stored_by_the_new_primary() {
     assert_eq!(answer.text(), "picture");
     assert_eq!(answer.header("content-type").as_deref(), Some("image/png"));
     assert!(answer.header("content-disposition").unwrap().contains("cat.png"));
+}
+
+#[test]
+#[ignore = "scenario"]
+fn scenario_a_file_that_is_being_compressed_when_the_primary_moves_is_stored_as_uploaded() {
+    let site = Site::new("001", "100MB", 3, 1);
+    let has_moved = AtomicBool::new(false);
+    // Compression takes most of an upload's time, so the change of epoch meets one in that stage.
+    let overwrite = |file: usize| {
+        let versions = [1, 2].map(|seed| text(seed, 6 << 20));
+        let url = site.url(file, &site.fids[file]);
+        for data in versions.iter().cycle().take_while(|_| !has_moved.load(Ordering::Relaxed)) {
+            let stored = send(Method::PUT, &url, &[], data.clone());
+            assert_eq!(stored.status, 201, "{}", stored.text());
+            assert_eq!(stored.json()["size"], data.len());
+            let read = send(Method::GET, &url, &[("range", "bytes=-100")], Vec::new());
+            assert_eq!(read.body, data[data.len() - 100..]);
+        }
+    };
+    std::thread::scope(|scope| {
+        (0..3).for_each(|file| drop(scope.spawn(move || overwrite(file))));
+        let moved = scope.spawn(|| (0..2).for_each(|_| site.move_primary())).join();
+        has_moved.store(true, Ordering::Relaxed);
+        moved.unwrap();
+    });
 }
 
 #[test]

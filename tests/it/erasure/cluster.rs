@@ -13,7 +13,7 @@ use serde_json::Value;
 use crate::{
     harness::{Role, Server, dulse, eventually, run},
     http,
-    needles::{Assigned, body, grow, try_assign},
+    needles::{Assigned, any_content, grow, try_assign},
 };
 
 pub(super) const LIMIT: Duration = Duration::from_secs(60);
@@ -55,7 +55,7 @@ impl Cluster {
     pub(super) fn put(&mut self, sizes: impl IntoIterator<Item = usize>) -> Vec<String> {
         let put = |size| {
             let assigned = self.assign();
-            let data = body(self.files.len() as u64, size);
+            let data = any_content(self.files.len() as u64, size);
             let answer = http::send(Method::PUT, &assigned.url, &[], data.clone());
             assert_eq!(answer.status, 201, "{}", answer.text());
             self.files.insert(assigned.fid.clone(), Some(data));

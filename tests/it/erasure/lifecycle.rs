@@ -6,7 +6,7 @@ use super::cluster::{Cluster, LIMIT, files_in};
 use crate::{
     harness::eventually,
     http,
-    needles::{assign, body},
+    needles::{assign, text},
 };
 
 #[test]
@@ -22,7 +22,7 @@ fn a_coded_volume_serves_ranges_and_deletes_refuses_uploads_and_is_decoded_again
     for url in cluster.replica_urls() {
         let range = [("range", "bytes=1047000-2100000")];
         let part = http::send(Method::GET, &format!("{url}/{}", fids[4]), &range, Vec::new());
-        assert!(part.status == 206 && part.body == body(4, 3 << 20)[1_047_000..=2_100_000]);
+        assert!(part.status == 206 && part.body == text(4, 3 << 20)[1_047_000..=2_100_000]);
         for fid in [&unwritten, &fids[2]] {
             let upload = http::send(Method::PUT, &format!("{url}/{fid}"), &[], b"late".to_vec());
             upload.error(507, "volume_full");

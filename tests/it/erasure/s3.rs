@@ -6,7 +6,7 @@ use super::cluster::LIMIT;
 use crate::{
     harness::{Server, dulse, eventually, run},
     http::get,
-    needles::body,
+    needles::text,
     s3_client::{Caller, s3},
     s3_garbage::await_deleted,
 };
@@ -19,7 +19,7 @@ fn scenario_objects_in_coded_volumes_are_read_checked_and_collected_without_one_
         flags.into_iter().fold(Server::builder(), |server, flag| server.flag(flag)).start();
     let mut others: Vec<Server> = (0..3).map(|_| server.volume_server().start()).collect();
     let caller = Caller::of(&server);
-    let large = body(1, 2 << 20);
+    let large = text(1, 2 << 20);
     caller.put("/bucket", Vec::new());
     caller.put("/bucket/large", large.clone());
     caller.put("/bucket/small", b"small".to_vec());

@@ -4,6 +4,7 @@
 
 mod compaction;
 mod complaints;
+mod compressed;
 mod deletion;
 mod expiry;
 mod export;

@@ -14,7 +14,7 @@ use crate::{
     copies::{LIMIT, copies, lose},
     harness::{Server, ServerBuilder, eventually},
     http::attempt,
-    needles::{Needles, body, try_assign},
+    needles::{Needles, any_content, try_assign},
     s3_client::{Caller, elements},
 };
 
@@ -175,5 +175,5 @@ impl Store {
 }
 
 fn data(random: &mut StdRng) -> Vec<u8> {
-    body(random.random(), random.random_range(1..3_000))
+    any_content(random.random(), random.random_range(1..6_000))
 }

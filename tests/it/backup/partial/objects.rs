@@ -195,7 +195,7 @@ fn an_object_returns_from_a_backup_of_every_format_that_has_a_catalog() {
         1,
         &["no S3 catalog", "dulse s3 rebuild"],
     );
-    for format in 2..=6 {
+    for format in 2..=7 {
         let words = format!("s3://photos/cat --to=format-{format}");
         restore(&server, fixture(format).path(), &words, 0, &["1 restored"]);
         assert_eq!(root.get(&format!("/format-{format}/cat")).text(), "meow");
