@@ -94,8 +94,12 @@ async fn scrub_report(
 async fn start_vacuum(
     State(maintenance): State<Maintenance>,
     JsonRequest(request): JsonRequest<StartVacuum>,
-) -> Json<VacuumReport> {
-    Json(maintenance.start_vacuum(request))
+) -> Result<Json<VacuumReport>, Problem> {
+    // It reads the disk to estimate the expired data.
+    let report = on_blocking_pool(move || Ok(maintenance.start_vacuum(request))).await;
+    report
+        .map(Json)
+        .map_err(|error| Problem::new(Code::Internal, format!("internal error: {error}")))
 }
 
 async fn vacuum_report(

@@ -1,6 +1,7 @@
 //! Background work on a server's volumes: scrubs and vacuums, one job at a time per disk,
 //! purges of the trash, and restoring removed files.
 
+mod expired_garbage;
 mod metrics;
 pub(crate) mod presence;
 pub(crate) mod purge;

@@ -88,23 +88,18 @@ impl Maintenance {
 
     /// Queues a vacuum, ahead of automatic work, of one volume or of all that have enough garbage.
     /// The returned report lists the queued volumes, with the results of their previous vacuums.
+    /// Blocks.
     pub fn start_vacuum(&self, request: StartVacuum) -> VacuumReport {
         let mut report = VacuumReport { volumes: Vec::new() };
         for volume in self.which(request.volume) {
             let Some(worker) = self.worker_of(volume.id()) else { continue };
             let threshold = request.garbage_threshold.or(worker.routine.garbage_threshold);
             let threshold = threshold.unwrap_or(DEFAULT_THRESHOLD);
-            let sizes = volume.report();
-            let has_garbage = is_above(sizes.garbage_bytes, sizes.logical_bytes(), threshold);
+            let size_bytes = volume.report().logical_bytes();
             // Only the first member vacuums a coded volume, because one request re-encodes it for
             // all.
-            let is_first = volume
-                .config()
-                .members
-                .first()
-                .is_some_and(|first| first.server == self.store.server());
-            if has_garbage
-                && (is_first || base_of(&volume).is_none())
+            if is_above(worker.garbage_bytes(&volume), size_bytes, threshold)
+                && (worker.is_first_member(&volume) || base_of(&volume).is_none())
                 && volume.condition().takes_deletes()
             {
                 let mut vacuum = self.vacuum_of(&volume);

@@ -82,6 +82,7 @@ impl Worker {
         let threshold = self.routine.garbage_threshold?;
         let now = self.clock.boot();
         self.dir.measure(&self.clock);
+        self.forget_outdated_estimates();
         let mut replicated = Vec::new();
         let mut coded = Vec::new();
         let headroom = self.headroom();
@@ -145,12 +146,13 @@ impl Worker {
 
     fn candidate(&self, volume: &Volume, headroom: Headroom) -> Candidate {
         let report = volume.report();
+        let garbage_bytes = self.garbage_bytes(volume);
         let vacuums = self.vacuums.lock();
         let last = vacuums.get(&report.id);
         Candidate {
             volume: report.id,
             size_bytes: report.logical_bytes(),
-            garbage_bytes: report.garbage_bytes,
+            garbage_bytes,
             headroom,
             fits: compacted_bytes(volume) <= self.dir.space().rewritable_bytes(),
             vacuumed_at: last.map(|vacuumed| vacuumed.ended_at),

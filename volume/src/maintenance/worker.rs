@@ -14,6 +14,7 @@ use dulse_shared::{
 use parking_lot::{Condvar, Mutex};
 
 use super::{
+    expired_garbage::Estimates,
     metrics::{ScrubMetrics, VacuumMetrics},
     scrub_file::ScrubFile,
     vacuum_job::Vacuums,
@@ -41,6 +42,7 @@ pub(super) struct Worker {
     pub(super) file: Mutex<ScrubFile>,
     pub(super) vacuum_metrics: VacuumMetrics,
     pub(super) vacuums: Mutex<Vacuums>,
+    pub(super) estimates: Mutex<Estimates>,
     /// The earliest time at which another volume may be vacuumed for garbage below the threshold.
     pub(super) next_trickle_at: Mutex<BootTime>,
     pub(super) wear: Mutex<WearCounter>,
@@ -77,6 +79,7 @@ impl Worker {
             file: Mutex::default(),
             vacuum_metrics,
             vacuums: Mutex::default(),
+            estimates: Mutex::default(),
             next_trickle_at: Mutex::default(),
             wear: Mutex::default(),
             next_watch_at: Mutex::default(),

@@ -56,11 +56,18 @@ pub(crate) fn open(disk: &SimulatedDisk, clock: &Clock) -> (Store, UnboundedRece
 
 /// Creates volume 1, with the needles 1 to 3.
 pub(crate) fn create_volume(store: &Store) -> Arc<Volume> {
+    let volume = create_empty(store, Ttl::NONE);
+    (1..=3).for_each(|key| put(&volume, key, NEEDLE_BYTES));
+    volume
+}
+
+/// Creates volume 1, without needles.
+pub(crate) fn create_empty(store: &Store, ttl: Ttl) -> Arc<Volume> {
     let config = VolumeConfig {
         id: VolumeId::new(1).unwrap(),
         collection: Collection::default(),
         placement: ReplicaPlacement::default(),
-        ttl: Ttl::NONE,
+        ttl,
         disk: DiskType::default(),
         closed: false,
         epoch: Epoch(1),
@@ -69,19 +76,20 @@ pub(crate) fn create_volume(store: &Store) -> Arc<Volume> {
         last_writable: None,
         coding: None,
     };
-    let volume = store.create(ClusterId::from(1), config).unwrap();
-    for key in 1..=3 {
-        let data = Bytes::from(vec![7; NEEDLE_BYTES]);
-        let needle = NewNeedle {
-            key: NeedleKey::new(key).unwrap(),
-            cookie: Cookie(1),
-            checksum: crc32c::crc32c(&data),
-            data: data.into(),
-            meta: NeedleMeta::default(),
-        };
-        volume.commit(vec![Write::Put(needle)]).remove(0).unwrap();
-    }
-    volume
+    store.create(ClusterId::from(1), config).unwrap()
+}
+
+/// Stores a needle with the volume's TTL.
+pub(crate) fn put(volume: &Arc<Volume>, key: u64, len: usize) {
+    let data = Bytes::from(vec![7; len]);
+    let needle = NewNeedle {
+        key: NeedleKey::new(key).unwrap(),
+        cookie: Cookie(1),
+        checksum: crc32c::crc32c(&data),
+        data: data.into(),
+        meta: NeedleMeta { ttl: volume.ttl(), ..NeedleMeta::default() },
+    };
+    volume.commit(vec![Write::Put(needle)]).remove(0).unwrap();
 }
 
 /// The file of [`create_volume`], and an offset in it whose sector has only data of needle `key`.

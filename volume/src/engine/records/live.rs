@@ -57,7 +57,11 @@ pub(in crate::engine) fn live_entries_touching(
 }
 
 /// Makes one pass over the map. `None` if a compaction has replaced the file of `revision`.
-fn visit_live(volume: &Volume, revision: u16, mut visit: impl FnMut(LiveEntry)) -> Option<()> {
+pub(super) fn visit_live(
+    volume: &Volume,
+    revision: u16,
+    mut visit: impl FnMut(LiveEntry),
+) -> Option<()> {
     let mut next = NeedleKey::new(1);
     while let Some(first) = next {
         let piece = volume.published().piece(first);
