@@ -14,8 +14,9 @@ use tempfile::TempDir;
 
 use crate::{
     harness::{Role, Server, ServerBuilder, dulse, eventually, run},
+    health::{await_finding, health},
     http,
-    needles::{Needles, assign, body, grow, try_assign},
+    needles::{Needles, assign, body, grow, stopped_server, try_assign},
     prerequisites::skip,
     s3_client::Caller,
 };
@@ -346,4 +347,20 @@ fn a_recovery_says_that_coding_is_off_if_no_server_stored_the_default() {
     });
     assert_eq!(policy, "off");
     assert!(printed.contains("start the masters with --erasure-coding auto"), "{printed}");
+}
+
+#[test]
+fn a_file_system_that_reports_a_size_of_0_serves_reads_and_is_named() {
+    let Some(mount_point) = mount_point() else { return };
+    let (stopped, needles) = stopped_server();
+    let script =
+        "mount -t ramfs dulse-test \"$0\" && cp -a \"$1\"/. \"$0\" && shift && exec \"$@\"";
+    let [dir, original] = [mount_point.path(), stopped.dir()].map(|dir| dir.to_str().unwrap());
+    let prefix = ["unshare", "--mount", "sh", "-c", script, dir, original];
+    let server = Server::builder().dir(dir).run_by(&prefix).start();
+    needles.assert_kept(&server);
+    await_finding(&server, "SIZE_UNKNOWN");
+    let health = health(&server).to_string();
+    assert!(health.contains(&format!("{dir} reports a size of 0")), "{health}");
+    assert!(!health.contains("LOW_SPACE") && !health.contains("delete files"), "{health}");
 }

@@ -283,4 +283,9 @@ finding_codes! {
     // Worn disks
     DiskWorn = "DISK_WORN", Notice,
         "Replace the disk, after `dulse cluster drain HOST:PORT`";
+    // Capacity
+    ExpiryWaits = "EXPIRY_WAITS", Notice,
+        "Wait";
+    SizeUnknown = "SIZE_UNKNOWN", AtRisk,
+        "Move the data directory to a file system that reports its size";
 }

@@ -6,7 +6,7 @@ use dulse_shared::{
     wire::{FindingCode, Warning},
 };
 
-use crate::store::{Store, WornDisks};
+use crate::store::{ReportTable, Store, WornDisks};
 
 /// The clock difference from a master above which the server warns. It is well below the one minute
 /// at which the deletion of expired data stops.
@@ -31,6 +31,13 @@ pub(crate) fn warnings(store: &Store) -> Vec<Warning> {
             warn(FindingCode::DiskStalled, stall);
         }
         let path = dir.path().display();
+        if dir.has_unknown_size() {
+            let sentence = format!(
+                "the file system of {path} reports a size of 0, so it serves reads but takes no \
+                 uploads: move the directory to a file system that reports its free space"
+            );
+            warn(FindingCode::SizeUnknown, sentence);
+        }
         let left = dir.free_files();
         if left < FEW_FILES {
             warn(
@@ -43,8 +50,22 @@ pub(crate) fn warnings(store: &Store) -> Vec<Warning> {
         }
     }
     // These come last, because masters show only the first few warnings.
+    warnings.extend(waiting_expiry(store));
     warnings.extend(worn_disks(store));
     warnings
+}
+
+/// Says that expired volumes are kept until the clock is trusted, if there are any.
+fn waiting_expiry(store: &Store) -> Option<Warning> {
+    let shared = store.shared();
+    let minutes = shared.clock_trust.remaining_wait().as_secs().div_ceil(60);
+    let is_waiting = minutes > 0 && ReportTable::of(store).has_expired_by(shared.clock.wall_secs());
+    is_waiting.then(|| {
+        FindingCode::ExpiryWaits.warning(format!(
+            "expired files are deleted in {}: after a start, the clock may not be set yet",
+            counted(minutes, "minute")
+        ))
+    })
 }
 
 fn worn_disks(store: &Store) -> impl Iterator<Item = Warning> {
@@ -55,4 +76,32 @@ fn worn_disks(store: &Store) -> impl Iterator<Item = Warning> {
             format!("the disk of {path} has had at least {sectors}, and may fail: replace it");
         Some(FindingCode::DiskWorn.warning(sentence))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use dulse_shared::clock::Clock;
+
+    use super::*;
+    use crate::{
+        disk::simulated::SimulatedDisk,
+        store::test_store::{create_empty, open, put},
+    };
+
+    #[test]
+    fn the_wait_after_a_boot_is_named_while_it_keeps_expired_files() {
+        let clock = Clock::manual(1_795_305_600 * 1_000_000_000);
+        let (store, _) = open(&SimulatedDisk::new(1), &clock);
+        put(&create_empty(&store, "10m".parse().unwrap()), 1, 10);
+        let after_minutes = |minutes| {
+            clock.advance(Duration::from_mins(minutes));
+            warnings(&store).pop().map(|warning| format!("{}: {}", warning.code, warning.sentence))
+        };
+        assert_eq!(after_minutes(5), None);
+        let warning = after_minutes(15).unwrap();
+        assert!(warning.starts_with("EXPIRY_WAITS: expired files are deleted in 40 minutes"));
+        assert_eq!(after_minutes(40), None);
+    }
 }

@@ -370,6 +370,13 @@ impl DataDir {
         self.space.counts().measured.total_bytes
     }
 
+    /// Whether the file system reports neither a size nor free space, as ramfs and some FUSE file
+    /// systems do.
+    pub(crate) fn has_unknown_size(&self) -> bool {
+        let measured = self.space.counts().measured;
+        (measured.total_bytes, measured.free_bytes) == (0, 0)
+    }
+
     /// A lower bound on the free bytes.
     pub fn free_bytes(&self) -> u64 {
         self.space.counts().free_bytes()
@@ -397,7 +404,9 @@ impl DataDir {
     /// Whether less than the reserve is available, or the directory has failed. No volume is then
     /// created here, and no fid is assigned.
     pub fn is_low(&self) -> bool {
-        !self.space.admits(Work::Placement, 0) || self.failure().is_some()
+        !self.space.admits(Work::Placement, 0)
+            || self.has_unknown_size()
+            || self.failure().is_some()
     }
 
     /// Whether less than twice the reserve is available. Vacuums then run more eagerly.

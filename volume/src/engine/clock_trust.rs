@@ -1,7 +1,7 @@
 //! Decides whether this server's clock is reliable enough to delete expired data.
 //!
 //! A wrong clock that hides needles does no lasting harm, but a deletion is permanent. So nothing
-//! is deleted in the first hour after the start, while the machine's clock may still be set, nor
+//! is deleted in the first hour after the machine's boot, while its clock may still be set, nor
 //! unless every master that has responded agrees with it within a minute.
 //!
 //! A clock that is behind would shorten the life of the needles that it stamps, for good. So a
@@ -12,8 +12,12 @@ use std::{collections::BTreeMap, time::Duration};
 use dulse_shared::clock::{BootTime, Clock, Reading};
 use parking_lot::Mutex;
 
-/// How long after startup no expired data is deleted, because the clock may not be set yet.
-const WAIT_AFTER_START: Duration = Duration::from_secs(3600);
+/// How long after the machine's boot no expired data is deleted, because the clock may not be set
+/// yet.
+const WAIT_AFTER_BOOT: Duration = Duration::from_secs(3600);
+/// How long after the process's start no expired data is deleted, so that every master can give its
+/// time first.
+const WAIT_AFTER_START: Duration = Duration::from_secs(120);
 /// The maximum difference between this server's clock and a master's at which expired data is still
 /// deleted.
 const TOLERANCE: Duration = Duration::from_secs(60);
@@ -26,7 +30,8 @@ const MAX_ROUND_TRIP: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub struct ClockTrust {
     clock: Clock,
-    started: BootTime,
+    /// When the waits after the boot and after the start are over.
+    waits_until: BootTime,
     /// Each master's wall time minus this machine's boot time, in nanoseconds. A jump of our wall
     /// clock thus shows before the master's next response.
     masters: Mutex<BTreeMap<String, i128>>,
@@ -35,8 +40,14 @@ pub struct ClockTrust {
 impl ClockTrust {
     /// Creates the state for a server that starts now, and has heard from no master.
     pub fn new(clock: Clock) -> Self {
-        let started = clock.boot();
-        Self { clock, started, masters: Mutex::default() }
+        let waits_until =
+            clock.boot().plus(WAIT_AFTER_START).max(BootTime::default().plus(WAIT_AFTER_BOOT));
+        Self { clock, waits_until, masters: Mutex::default() }
+    }
+
+    /// How much longer expired data is kept because the machine or the process has just started.
+    pub(crate) fn remaining_wait(&self) -> Duration {
+        self.waits_until.since(self.clock.boot())
     }
 
     /// The current time in seconds since 1970. `None` if the clock is not reliable enough to delete
@@ -44,7 +55,7 @@ impl ClockTrust {
     pub fn secs_to_delete_by(&self) -> Option<u64> {
         let now = self.clock.read();
         let masters = self.masters.lock();
-        let has_run = now.boot.since(self.started) >= WAIT_AFTER_START;
+        let has_run = now.boot >= self.waits_until;
         let agree = masters.values().all(|master| is_close(master - ahead_ns(now)));
         (has_run && agree && !masters.is_empty()).then_some(now.wall_ns / 1_000_000_000)
     }
@@ -150,6 +161,18 @@ mod tests {
     }
 
     #[test]
+    fn a_process_that_starts_long_after_the_boot_waits_two_minutes() {
+        let clock = Clock::manual(NOW_SECS * 1_000_000_000);
+        clock.advance(WAIT_AFTER_BOOT - 60 * SECOND);
+        let trust = ClockTrust::new(clock.clone());
+        trust.heard("one", clock.wall_ns());
+        clock.advance(119 * SECOND);
+        assert_eq!((trust.secs_to_delete_by(), trust.remaining_wait()), (None, SECOND));
+        clock.advance(SECOND);
+        assert_eq!(trust.secs_to_delete_by(), Some(clock.wall_secs()));
+    }
+
+    #[test]
     fn nothing_is_deleted_in_the_first_hour_nor_while_a_clock_is_off_by_over_a_minute() {
         let clock = Clock::manual(NOW_SECS * 1_000_000_000);
         let trust = ClockTrust::new(clock.clone());
@@ -158,7 +181,7 @@ mod tests {
             trust.heard(master, wall_ns);
             trust.secs_to_delete_by()
         };
-        clock.advance(WAIT_AFTER_START - SECOND);
+        clock.advance(WAIT_AFTER_BOOT - SECOND);
         assert_eq!(hear("one", 0), None, "within the first hour");
         clock.advance(SECOND);
         let now = Some(NOW_SECS + 3600);

@@ -143,6 +143,11 @@ impl ReportTable {
         due.map(|(_, id)| *id).collect()
     }
 
+    /// Whether the TTL of a volume has passed at `now_secs`. Unused volumes do not count.
+    pub(crate) fn has_expired_by(&self, now_secs: u64) -> bool {
+        self.expiring.iter().find(|(at_secs, _)| *at_secs > 0).is_some_and(|it| it.0 <= now_secs)
+    }
+
     fn update(&mut self, store: &Store) {
         let dirs = store.data_dirs();
         let mut outdated: BTreeSet<_> = dirs.iter().flat_map(|dir| dir.dirty().take()).collect();

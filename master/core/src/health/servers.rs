@@ -102,8 +102,9 @@ pub(super) fn examine_space(
     takes_uploads: bool,
 ) {
     let servers_with = |is_meant: &dyn Fn(&DirReport) -> bool| {
-        let has_one =
-            |dirs: &[DirReport]| dirs.iter().any(|dir| dir.trouble.is_none() && is_meant(dir));
+        // A failed directory, and one of unknown size, have findings of their own.
+        let is_measured = |dir: &&DirReport| dir.trouble.is_none() && dir.total_bytes > 0;
+        let has_one = |dirs: &[DirReport]| dirs.iter().filter(is_measured).any(is_meant);
         let urls: Vec<String> = topology
             .alive()
             .filter(|server| has_one(&server.dirs))
