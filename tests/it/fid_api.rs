@@ -3,6 +3,7 @@
 mod conditions;
 mod forms;
 mod inputs;
+mod large_uploads;
 mod pairs;
 mod ranges;
 mod status;

@@ -198,9 +198,8 @@ impl VolumeServer {
             metered_routes: None,
             traffic: Arc::default(),
         };
-        let history = server.keep_history(&clock, tasks);
-        server.report(&config, options, &replicator, tasks, acknowledge);
         let maintenance = Maintenance::new(server.store.clone(), config.routine, &clock, &metrics);
+        server.report(&config, options, &replicator, &maintenance, tasks, acknowledge);
         maintenance.spawn(tasks);
         tasks.spawn("trash", purge::run(server.store.clone(), tasks.clone()));
         let port = PublicPort::new(HttpSettings {
@@ -210,7 +209,7 @@ impl VolumeServer {
             clock: clock.clone(),
             metrics: metrics.clone(),
             traffic: server.traffic.clone(),
-            history,
+            history: server.keep_history(&clock, tasks),
             tasks: tasks.clone(),
             public_url: server.public_url(&config),
             url: server.url(&config),
@@ -240,6 +239,7 @@ impl VolumeServer {
         config: &VolumeServerConfig,
         options: VolumeOptions,
         replicator: &Replicator,
+        maintenance: &Maintenance,
         tasks: &Tasks,
         acknowledge: watch::Sender<bool>,
     ) {
@@ -258,6 +258,7 @@ impl VolumeServer {
         let reports = ReportContext {
             store: self.store.clone(),
             replicator: replicator.clone(),
+            maintenance: maintenance.clone(),
             introduction,
             tls: config.listening.tls.clone(),
             peers: PeerClient::new(config.listening.identity.as_ref()),

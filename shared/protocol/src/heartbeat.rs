@@ -42,6 +42,9 @@ pub struct ServerFacts {
     /// The server's replicas that have corrupt needles. Releases up to 0.3.0 do not send them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub corrupt: Vec<CorruptReplica>,
+    /// The volumes that the server is vacuuming. Releases up to 0.3.0 do not send them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub vacuumed: Vec<VolumeId>,
     /// The highest timeline (branch of the masters' history) that the server has stored.
     pub timeline: Timeline,
     /// The roster generation of the latest token that the server knows the masters to have recorded

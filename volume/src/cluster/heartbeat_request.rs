@@ -13,7 +13,7 @@ use dulse_shared::{
         public_url::HOST_PLACEHOLDER,
     },
     platform,
-    wire::{Code, FeatureLevel, Heartbeat},
+    wire::{Code, FeatureLevel, Heartbeat, JobKind},
 };
 
 use super::{corruption::corrupt_replicas, report_context::ReportContext};
@@ -34,11 +34,14 @@ pub(super) fn facts(context: &ReportContext, heartbeat: &Heartbeat) -> ServerFac
     let changed = heartbeat.volumes.iter().filter_map(|report| store.volume(report.id));
     let troubled = ReportTable::troubled_volumes(store).into_iter();
     let stopped = troubled.filter(|volume| !volume.condition().takes_deletes());
+    let jobs = context.maintenance.running().into_iter();
+    let vacuums = jobs.filter(|job| job.kind == JobKind::Vacuum);
     ServerFacts {
         commits: changed.filter_map(|volume| commit_report(&volume)).collect(),
         stale: stopped.filter_map(|volume| Some((volume.id(), stale_in(&volume)?))).collect(),
         set_aside: set_aside(store),
         corrupt: corrupt_replicas(store),
+        vacuumed: vacuums.map(|job| job.volume).collect(),
         timeline: store.level().timeline(),
         generation: tokens.generation,
         tokens: tokens.values,

@@ -13,7 +13,7 @@ use super::{
     masters::Masters, redundancy::RedundancyCheck, report_numbers::ReportNumbers,
     tokens::TokenKeeper, upkeep::Upkeep,
 };
-use crate::{replication::Replicator, store::Store};
+use crate::{maintenance::Maintenance, replication::Replicator, store::Store};
 
 /// The fixed properties of a server, which every heartbeat repeats.
 #[derive(Clone, Debug)]
@@ -41,6 +41,7 @@ pub struct Introduction {
 pub(crate) struct ReportContext {
     pub(crate) store: Store,
     pub(crate) replicator: Replicator,
+    pub(crate) maintenance: Maintenance,
     pub(crate) introduction: Introduction,
     pub(crate) peers: PeerClient,
     pub(crate) tls: Option<PublicTls>,

@@ -2,7 +2,8 @@
 //!
 //! An assignment normally needs no Raft round trip, no disk access and no long-held lock. It waits
 //! only when the key range is exhausted, when the layout has no writable volume and must grow, for
-//! a volume's first fid, or for a volume on a new server or in place of second choices.
+//! a volume's first fid, or for a volume on a new server, in place of second choices or for large
+//! uploads.
 
 use std::{borrow::Cow, sync::Arc, time::Duration};
 
@@ -25,6 +26,7 @@ use tokio::{
 
 use super::{
     fair_share::FairShares,
+    large_uploads::LargeUploads,
     newcomers::{self, Newcomers},
     request::AssignRequest,
     stalls::{self, is_any_disk_stalled},
@@ -80,6 +82,7 @@ pub struct Assigner {
     shares: parking_lot::Mutex<FairShares>,
     newcomers: Newcomers,
     substitutes: Substitutes,
+    large_uploads: LargeUploads,
     /// Held while a creation is recorded, so that concurrent assignments share one Raft commit.
     recording: Mutex<()>,
 }
@@ -95,6 +98,7 @@ impl Assigner {
             shares: parking_lot::Mutex::default(),
             newcomers: Newcomers::default(),
             substitutes: Substitutes::default(),
+            large_uploads: LargeUploads::default(),
             recording: Mutex::default(),
         }
     }
@@ -140,7 +144,7 @@ impl Assigner {
                 newcomers.iter().find_map(|at| self.pick_at(request, at, avoid, Spared::of(&[])))
             })
             .or_else(|| self.pick(request, avoid));
-        let (volume, place) = match picked {
+        let (mut volume, mut place) = match picked {
             Some(picked) => picked,
             None => {
                 let anywhere = Box::pin(self.wait_for_writable(request, avoid)).await;
@@ -148,6 +152,10 @@ impl Assigner {
                 self.pick_near(&self.with_current_default(request), &[], avoid).unwrap_or(anywhere)
             }
         };
+        if request.is_large() && self.large_uploads.needs_volume(&self.cluster, request, volume) {
+            let beside = Box::pin(self.grow_beside(request, &place, avoid)).await;
+            (volume, place) = beside.unwrap_or((volume, place));
+        }
         self.record_creation(volume).await?;
         let key = NeedleKey::new(self.keys.take(request.count).await?).ok_or_else(|| {
             Problem::new(
@@ -158,6 +166,19 @@ impl Assigner {
         })?;
         let fid = Fid { volume, key, cookie: Cookie::random() };
         Ok(Assignment { fid, count: request.count, place })
+    }
+
+    /// Creates another volume whose primary is at `place`, and picks again there.
+    async fn grow_beside(
+        &self,
+        request: &AssignRequest,
+        place: &ServerLocation,
+        avoid: &[VolumeId],
+    ) -> Option<(VolumeId, Arc<ServerLocation>)> {
+        let there =
+            LocationFilter { data_node: Some(place.url.clone()), ..request.location.clone() };
+        newcomers::create_volumes(&self.provisioner, request, std::slice::from_ref(&there)).await;
+        self.pick_at(request, &there, avoid, Spared::of(&[]))
     }
 
     /// Commits that a writable volume exists, before its first fid is assigned. Until then the masters
@@ -323,14 +344,25 @@ impl Assigner {
         };
         let spares_second =
             spared.second_choices && layout.second_choices < layout.writable.ids().len();
+        let spares_reserved = spared.second_choices && !request.is_large();
         let is_allowed = |id| {
             layouts.volumes.get(&id).is_none_or(|volume| {
                 let is_spared = (spares_second && volume.is_second_choice)
+                    || (spares_reserved && self.large_uploads.is_reserved(id, now))
                     || volume.holders.iter().any(|it| spared.servers.contains(&it.server));
                 !volume.is_stalled && !is_spared
             })
         };
-        let (volume, place) = layout.writable.pick_if(&wanted, &is_allowed, &mut rand::rng())?;
+        let (mut volume, place) =
+            layout.writable.pick_if(&wanted, &is_allowed, &mut rand::rng())?;
+        if request.is_large() {
+            let is_usable = |it: &WritableVolume| {
+                !avoid.contains(&it.id)
+                    && is_allowed(it.id)
+                    && expected_bytes(it.id) < it.remaining_bytes
+            };
+            volume = self.large_uploads.choose(&layout.writable, (volume, place), &is_usable, now);
+        }
         self.expect(request, layout, volume, now);
         if rand::rng().random_ratio(1, SPREAD_EVERY) {
             self.spread(request, layout);

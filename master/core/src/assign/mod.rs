@@ -4,6 +4,7 @@
 mod assigner;
 mod fair_share;
 pub mod forward;
+mod large_uploads;
 mod newcomers;
 mod request;
 mod stalls;

@@ -1,5 +1,5 @@
-//! Keeps new files out of *second choices*: volumes that are being moved, or whose replicas are too
-//! close together.
+//! Keeps new files out of *second choices*: volumes that are being moved or vacuumed, or whose
+//! replicas are too close together.
 //!
 //! An assignment prefers any other volume. If there is none it creates one, provided that the new
 //! volume would be no second choice itself. Otherwise it takes a second choice, and is never
@@ -21,7 +21,8 @@ use crate::{
 pub(super) struct Spared<'a> {
     /// The servers on which the volume must have no replica.
     pub(super) servers: &'a [ServerId],
-    /// Whether second choices are left out, unless the layout has nothing else.
+    /// Whether second choices are left out, unless the layout has nothing else. For a small upload,
+    /// so are the volumes that are reserved for large ones.
     pub(super) second_choices: bool,
 }
 
@@ -69,6 +70,7 @@ mod tests {
     use std::{collections::BTreeSet, sync::Arc};
 
     use dulse_master_raft::cluster_state::{Command, Move};
+    use dulse_protocol::heartbeat::ServerFacts;
     use dulse_shared::{
         clock::Clock,
         net::{peer::PeerClient, tasks::Tasks},
@@ -174,6 +176,20 @@ mod tests {
         rig.commit(&Command::MoveCopies { volumes: vec![(volume(1), Some(moved))] });
         assert_eq!(rig.assigned(&[]).await, [2]);
         rig.commit(&drain(2));
+        assert_eq!(rig.assigned(&[]).await, [1, 2]);
+    }
+
+    #[tokio::test]
+    async fn a_volume_gets_no_files_while_any_of_its_replicas_is_vacuumed() {
+        let rig = Rig::new(FeatureLevel::HIGHEST, &["a", "b", "c"], &[[1, 2], [3, 2]], 0);
+        let vacuum = |vacuumed| {
+            let facts = ServerFacts { vacuumed, ..ServerFacts::default() };
+            rig.cluster.update_topology(|it, _| ((), it.note_replicas(server(2), &facts)));
+        };
+        vacuum(vec![volume(1)]);
+        assert_eq!(rig.assigned(&[]).await, [2]);
+        assert_eq!(rig.assigned(&[2]).await, [1]);
+        vacuum(Vec::new());
         assert_eq!(rig.assigned(&[]).await, [1, 2]);
     }
 

@@ -212,7 +212,7 @@ pub(crate) fn check_unused(layouts: &Layouts, key: &LayoutKey) -> Result<(), Pro
         return Ok(());
     }
     let message = format!(
-        "no writable volumes: the limit on empty volumes is reached ({} in other collections); \
+        "no writable volumes: the limit on empty volumes is reached ({} in unused collections); \
          write to them, or wait until they are deleted after one day",
         layouts.unused
     );

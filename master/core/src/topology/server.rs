@@ -104,6 +104,8 @@ pub struct VolumeServer {
     pub set_aside: Vec<SetAsideReplica>,
     /// The corrupt needles of the server's replicas. Earlier releases do not report them.
     pub(crate) corrupt: BTreeMap<VolumeId, CorruptReplica>,
+    /// The volumes whose replica here is being vacuumed. Earlier releases do not report them.
+    pub(crate) vacuumed: Vec<VolumeId>,
     /// Volume files that belong to no cluster.
     pub foreign: Vec<ForeignVolume>,
     /// The volumes whose files the server has but cannot serve.
@@ -162,6 +164,7 @@ impl VolumeServer {
             stale: BTreeMap::new(),
             set_aside: Vec::new(),
             corrupt: BTreeMap::new(),
+            vacuumed: Vec::new(),
             foreign: Vec::new(),
             unserved: Vec::new(),
             warnings: Vec::new(),

@@ -222,13 +222,16 @@ impl Topology {
         change
     }
 
-    /// Records which of a server's replicas are stale, corrupt or set aside.
+    /// Records which of a server's replicas are stale, corrupt, set aside or being vacuumed.
     pub fn note_replicas(&mut self, server: ServerId, facts: &ServerFacts) -> TopologyChange {
         let Some(server) = self.servers.get_mut(&server) else { return TopologyChange::None };
         server.set_aside.clone_from(&facts.set_aside);
         server.corrupt = facts.corrupt.iter().map(|it| (it.volume, it.clone())).collect();
-        let before = std::mem::replace(&mut server.stale, facts.stale.iter().copied().collect());
-        if before == server.stale { TopologyChange::None } else { TopologyChange::Layout }
+        let stale = facts.stale.iter().copied().collect();
+        let is_same = server.stale == stale && server.vacuumed == facts.vacuumed;
+        server.stale = stale;
+        server.vacuumed.clone_from(&facts.vacuumed);
+        if is_same { TopologyChange::None } else { TopologyChange::Layout }
     }
 
     pub(crate) fn note_disks(

@@ -99,6 +99,9 @@ type BorrowedKey<'a> = (&'a Collection, ReplicaPlacement, Ttl, &'a DiskType);
 struct LayoutDraft {
     writable: WritableBuilder,
     second_choices: usize,
+    unused: usize,
+    /// Whether any volume of the layout was ever written.
+    is_written: bool,
     unreported: usize,
     returning: usize,
     needles: u64,
@@ -190,6 +193,7 @@ impl<'a> Builder<'a> {
             is_stalled: members.iter().any(|member| member.disk > DiskStatus::Working),
             is_second_choice: status == VolumeStatus::Writable
                 && (is_moving(state, config)
+                    || is_vacuumed(config, &members)
                     || is_too_close(state, config, &members, self.machines)),
         };
         let is_heard =
@@ -202,11 +206,12 @@ impl<'a> Builder<'a> {
             Some(report) => report.was_never_written(),
             None => state.unmade.contains(&config.id),
         };
-        self.built.unused += usize::from(is_unused);
         self.built.repairs.add(config, longest, &self.servers);
         let seen_needles = longest.map_or((0, 0), needles_in);
         let key = (&config.collection, config.placement, config.ttl, &config.disk);
         let draft = self.layouts.entry(key).or_default();
+        draft.unused += usize::from(is_unused);
+        draft.is_written |= !is_unused;
         draft.unreported += usize::from(is_unreported);
         draft.returning += usize::from(is_returning(config, &members, status));
         draft.needles += seen_needles.0;
@@ -222,6 +227,7 @@ impl<'a> Builder<'a> {
 
     fn finish(self, topology: &Topology) -> Layouts {
         let Self { mut built, layouts, limit_bytes, .. } = self;
+        built.unused = layouts.values().filter(|it| !it.is_written).map(|it| it.unused).sum();
         let finished = layouts.into_iter().map(|((collection, placement, ttl, disk), draft)| {
             let collection = collection.clone();
             let disk = disk.clone();
@@ -252,6 +258,11 @@ impl LayoutDraft {
 fn is_moving(state: &ClusterState, config: &VolumeConfig) -> bool {
     state.feature_level >= FeatureLevel::STAGED_MOVES
         && config.members.iter().any(|member| state.is_leaving(config.id, member.server))
+}
+
+/// Whether a replica is being vacuumed. The vacuum would have to copy new files too.
+fn is_vacuumed(config: &VolumeConfig, members: &[MemberView<'_>]) -> bool {
+    members.iter().filter_map(|it| it.seen).any(|seen| seen.server.vacuumed.contains(&config.id))
 }
 
 /// Whether replicas share a rack or data center against their placement, or share one of several

@@ -126,8 +126,8 @@ pub struct PlacedVolume {
     pub is_in_sync: bool,
     /// Whether a member's disk is stalled. Assignments then pick the volume only as a last resort.
     pub(crate) is_stalled: bool,
-    /// Whether a replica is being moved, or the replicas are too close together. The volume then
-    /// gets no new files while another can take them.
+    /// Whether a replica is being moved or vacuumed, or the replicas are too close together. The
+    /// volume then gets no new files while another can take them.
     pub(crate) is_second_choice: bool,
 }
 
@@ -151,7 +151,8 @@ pub struct Layouts {
     pub contradictions: Vec<Contradiction>,
     /// The number of volumes with each status.
     pub(super) status_counts: BTreeMap<VolumeStatus, usize>,
-    /// The number of volumes that were never written.
+    /// The number of volumes in layouts that were never written. The spare volumes of other layouts
+    /// do not count.
     pub(crate) unused: usize,
     pub repairs: RepairProgressTotals,
     /// The replica placement of collections that have one of their own.

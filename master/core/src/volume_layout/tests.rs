@@ -218,3 +218,16 @@ fn exactly_the_volumes_that_take_writes_are_picked() {
     }
     assert!(picked_any > 1000 && passed_over > 1000, "the drawn clusters are varied");
 }
+
+#[test]
+fn the_spare_volumes_of_a_written_layout_are_not_counted_as_unused() {
+    let mut state = ClusterState::default();
+    created(&mut state, &[1, 1, 1]);
+    let unused = |live_needles| {
+        let reports = vec![VolumeReport { live_needles, ..report(1) }, report(2), report(3)];
+        let mut topology = Topology::default();
+        topology.receive(heartbeat(1, reports), BootTime::default()).unwrap();
+        Layouts::build(&state, &topology, LIMIT).unused
+    };
+    assert_eq!((unused(0), unused(1)), (3, 0));
+}

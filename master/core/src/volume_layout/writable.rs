@@ -3,8 +3,6 @@
 //! Writes to one volume share a sync, while writes to two volumes on one disk need two syncs that
 //! wait for each other. So within one [`Turn`], all of a layout's assignments on a disk go to the
 //! same volume. Volumes get turns in proportion to their remaining space, so they fill up together.
-//! A large upload takes longer than a turn to arrive, so it is rarely written to the volume that
-//! small ones are using at that moment.
 //!
 //! The disk is picked at random, weighted by its remaining space. A disk is a file system: two data
 //! directories on one count as one.
@@ -25,7 +23,7 @@ use super::ServerLocation;
 use crate::placement::LocationFilter;
 
 /// How long all of a layout's assignments on one disk go to the same volume. It is much longer than
-/// it takes to use a fid, and short compared with a large upload.
+/// it takes to use a fid.
 const TURN: Duration = Duration::from_millis(20);
 /// The maximum number of volumes that a pick examines in search of one that is not expected to be
 /// full. If all are, the layout is already growing for a burst, and the next heartbeats bring the
@@ -161,6 +159,18 @@ impl Writable {
 
     pub(crate) fn volumes(&self) -> impl Iterator<Item = &WritableVolume> {
         self.disks.iter().flat_map(|disk| &disk.volumes)
+    }
+
+    /// The volumes whose primary is on the same disk as that of volume `id`, including it.
+    pub(crate) fn on_disk_of(&self, id: VolumeId) -> &[WritableVolume] {
+        let disk = self.disks.iter().find(|disk| disk.volumes.iter().any(|it| it.id == id));
+        disk.map_or(&[], |disk| &disk.volumes)
+    }
+
+    /// The volumes whose primary is `server`.
+    pub(crate) fn on_server(&self, server: ServerId) -> impl Iterator<Item = &WritableVolume> {
+        let disks = self.disks.iter().filter(move |disk| disk.place.server == server);
+        disks.flat_map(|disk| &disk.volumes)
     }
 
     /// Counts the volumes whose primary matches `location`. Without a filter the counts are
