@@ -26,6 +26,9 @@ const MAX_BLOCKING_THREADS: usize = 512;
 /// The minimum number of blocking threads per connection thread, even if the total then exceeds
 /// `MAX_BLOCKING_THREADS`.
 const MIN_BLOCKING_THREADS: usize = 8;
+/// How many tasks a thread runs before it looks at its sockets and at wakeups from other threads.
+/// With tokio's 61, a fast upload could receive and hash megabytes while a small request waits.
+const TASKS_BETWEEN_POLLS: u32 = 3;
 /// How long a stopping thread waits for its blocking tasks.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -116,6 +119,8 @@ impl ConnectionThreads {
         for number in 0..count {
             let runtime = Builder::new_current_thread()
                 .enable_all()
+                .event_interval(TASKS_BETWEEN_POLLS)
+                .global_queue_interval(TASKS_BETWEEN_POLLS)
                 .max_blocking_threads((MAX_BLOCKING_THREADS / count).max(MIN_BLOCKING_THREADS))
                 .build()?;
             let handle = runtime.handle().clone();
@@ -209,6 +214,28 @@ mod tests {
         for id in &seen {
             assert_eq!(seen.iter().filter(|other| *other == id).count(), 3, "{seen:?}");
         }
+    }
+
+    #[tokio::test]
+    async fn a_busy_connection_does_not_keep_its_thread_from_the_other_sockets() {
+        let threads = ConnectionThreads::start(1).unwrap();
+        let tracker = TaskTracker::new();
+        let (turns_sender, turns) = tokio::sync::oneshot::channel();
+        threads.spawn(&tracker, async move {
+            let (mut client, socket) = std::os::unix::net::UnixStream::pair().unwrap();
+            socket.set_nonblocking(true).unwrap();
+            let socket = tokio::net::UnixStream::from_std(socket).unwrap();
+            std::io::Write::write_all(&mut client, b"GET").unwrap();
+            let mut turns = 0;
+            let busy = std::future::poll_fn(|context| {
+                turns += 1;
+                context.waker().wake_by_ref();
+                socket.poll_read_ready(context)
+            });
+            busy.await.unwrap();
+            turns_sender.send(turns).unwrap();
+        });
+        assert!(turns.await.unwrap() <= 5);
     }
 
     #[test]
