@@ -5,6 +5,7 @@
     files       upload with progress, reload, find, preview and delete; over TLS in dark
     one-origin  behind a proxy that gives master and volume server one origin, stored HTML and SVG never run
     proxy-path  with the pages under a path, and downloads at a location that refuses deletes
+    other-site  a page of another origin shows a picture and then fetches it, and UTF-8 text is readable
     answers     the four answers fit the first screen while the cluster is healthy, at risk and full
 
 axe-core audits every view. Exit 1 on a violation. Needs chromium, chromedriver, npm and openssl.
@@ -12,6 +13,7 @@ axe-core audits every view. Exit 1 on a violation. Needs chromium, chromedriver,
 
 import argparse
 import contextlib
+import json
 import os
 import re
 import struct
@@ -45,6 +47,14 @@ ACTIVE = {
 LISTED = """
 const rows = [...document.querySelectorAll('#uploaded li:not([hidden])')];
 return Object.fromEntries(rows.map(row => [row.firstChild.textContent, row.querySelector('.file-url').href]));
+"""
+NOTES = "Žluťoučký kůň, 文件"
+SHOW_AND_FETCH = """
+const picture = Object.assign(new Image(), {src: arguments[0]});
+return picture.decode().then(async () => [
+    (await fetch(picture.src)).headers.get('ETag'),
+    (await fetch(picture.src, {headers: {Range: 'bytes=0-9'}})).headers.get('Content-Range'),
+]);
 """
 BELOW_FIRST_SCREEN = """
 const isBelow = tile => tile.getBoundingClientRect().bottom > innerHeight || tile.scrollWidth > tile.clientWidth;
@@ -289,6 +299,24 @@ def proxy_path(visitor: Visitor, looks: list[str]) -> None:
     say("under a proxy's path, a file was uploaded, previewed and deleted")
 
 
+def other_site(visitor: Visitor, _looks: list[str]) -> None:
+    browser = visitor.browser
+    with Dulse(visitor.scratch / "other-site") as server:
+
+        def submit(content: bytes, content_type: str) -> str:
+            # An old file stays fresh in the browser's cache.
+            _, _, stored = request(server.master, "POST", "/submit?ts=1", content, {"Content-Type": content_type})
+            return f"http://{json.loads(stored)['fileUrl']}"
+
+        browser.open(submit(NOTES.encode(), "text/plain"))
+        require(visitor.text("body") == NOTES, f"UTF-8 text is readable: {visitor.text('body')!r}")
+        browser.open(f"http://{server.master}/cluster/status")
+        etag, content_range = browser.run(SHOW_AND_FETCH, submit(gradient_png(64, 40), "image/png"))
+        require(etag and content_range, f"a script reads the headers of a cached picture: {etag}, {content_range}")
+        visitor.leave()
+    say("another site fetched a picture that it had shown, and UTF-8 text was readable")
+
+
 def read_answers(visitor: Visitor, looks: list[str], state: str, *expected: str) -> None:
     visitor.await_text("#overview", *expected)
     for look in looks:
@@ -346,6 +374,7 @@ def main() -> None:
         "files": files,
         "one-origin": active_content,
         "proxy-path": proxy_path,
+        "other-site": other_site,
         "one-copy": one_copy,
         "answers": answers,
     }

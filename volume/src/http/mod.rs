@@ -8,6 +8,7 @@
 pub mod archive;
 mod byte_ranges;
 mod changes;
+mod charset;
 mod content_headers;
 mod delete;
 mod directory;

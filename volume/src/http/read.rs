@@ -22,7 +22,7 @@ use dulse_shared::{
 use futures_util::{StreamExt, stream};
 
 use super::{
-    byte_ranges,
+    byte_ranges, charset,
     content_headers::{self, HeaderInputs, etag},
     error::{read_problem, require_current, volume_not_here},
     forward::read_from_other_replica,
@@ -95,7 +95,11 @@ pub(super) async fn read(state: &PublicPort, request: &Parts) -> Result<Response
     if let Some(guard) = S3Guard::of(state, &volume, path.fid) {
         guard.check_stored(found.meta())?;
     }
-    serve_found(state, request, path, found, wants_raw_manifest).await
+    let response = serve_found(state, request, path, found, wants_raw_manifest).await?;
+    if charset::is_missing(request, &response) {
+        return Ok(Box::pin(charset::add_if_utf8(response)).await);
+    }
+    Ok(response)
 }
 
 /// Serves a needle that the caller may read. If `wants_raw_manifest` is set, a chunk manifest is served as

@@ -49,20 +49,27 @@ impl Answer for PublicPort {
 impl PublicPort {
     async fn respond(&self, request: Request) -> Response {
         let (parts, body) = request.into_parts();
-        let has_origin = parts.headers.contains_key(header::ORIGIN);
         let routed = route(self, &parts, body).await;
         let mut response = if is_misdirected_s3(&parts, &routed) {
             refuse_s3("volume server", None)
         } else {
             routed.unwrap_or_else(Problem::into_response)
         };
-        if has_origin {
-            let headers = response.headers_mut();
-            headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, HeaderValue::from_static("*"));
-            let credentials = HeaderValue::from_static("true");
-            headers.insert(header::ACCESS_CONTROL_ALLOW_CREDENTIALS, credentials);
+        if self.caller == Caller::Public {
+            allow_every_origin(&parts.headers, response.headers_mut());
         }
         response
+    }
+}
+
+/// Lets the scripts of any page read a response. A request without `Origin` gets these headers too,
+/// because a browser caches the response to an `<img>`, and gives it to a later `fetch`.
+fn allow_every_origin(request: &HeaderMap, response: &mut HeaderMap) {
+    const ANY: HeaderValue = HeaderValue::from_static("*");
+    response.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, ANY);
+    response.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, ANY);
+    if request.contains_key(header::ORIGIN) {
+        response.insert(header::ACCESS_CONTROL_ALLOW_CREDENTIALS, HeaderValue::from_static("true"));
     }
 }
 

@@ -200,7 +200,9 @@ async fn browsers_of_other_origins_are_told_what_they_may_do() {
     assert_eq!(answer.header("access-control-allow-origin"), "*");
     let answer = server.read_with(FID, "origin", "http://a.example").await;
     assert_eq!(answer.header("access-control-allow-credentials"), "true");
-    assert_eq!(server.get(FID).await.header("access-control-allow-origin"), "");
+    let without_origin = server.get(FID).await;
+    assert_eq!(without_origin.header("access-control-allow-origin"), "*");
+    assert_eq!(without_origin.header("access-control-expose-headers"), "*");
 }
 
 /// More than is kept in memory, and not one piece of what is written at once.
