@@ -1,12 +1,13 @@
 //! The defaults that a package, such as a container image or a systemd unit, supplies for settings
 //! that the user omits.
 //!
-//! A package lists them in `DULSE_DEFAULTS`, as in `dir=/data bind=0.0.0.0`. An ordinary variable
+//! A package lists them in `DULSE_DEFAULTS`, as in `dir=/data bind=::`. An ordinary variable
 //! would override the user's configuration file.
 
 use std::{env, ffi::OsStr, path::Path};
 
 use clap::Command;
+use dulse_shared::net::wildcard::is_dual_stack;
 use dulse_volume::disk::IDENTITY_FILE;
 
 use super::settings::{SET_BY_IP, Settings, find_flag};
@@ -33,6 +34,8 @@ pub(super) fn add(settings: &mut Settings<'_>, server: &Command) -> Result<(), S
         if key == "dir" {
             refuse_to_leave_data(settings, Path::new(value))?;
         }
+        // A package's `::` means every address, also on a machine without IPv6.
+        let value = if entry == "bind=::" && !is_dual_stack() { "0.0.0.0" } else { value };
         let has_ip =
             SET_BY_IP.contains(&key) && settings.values("ip").iter().any(|ip| !ip.is_empty());
         let is_implied = has_ip || (key == "advertise" && has_own_address(settings));

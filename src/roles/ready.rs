@@ -1,9 +1,15 @@
 //! What a server prints on stdout when it is ready: its addresses, data directories and free
 //! space, and a command to try. The last line is `ready`, for programs that wait.
 
-use std::{fmt::Write, net::SocketAddr, path::Path};
+use std::{
+    fmt::Write,
+    net::{IpAddr, SocketAddr},
+    path::Path,
+};
 
-use dulse_shared::{id::ReplicaPlacement, size::ByteSize, wire::DirReport};
+use dulse_shared::{
+    id::ReplicaPlacement, net::wildcard::reachable_ip, size::ByteSize, wire::DirReport,
+};
 
 use super::s3_listener::GatewayPorts;
 
@@ -100,12 +106,8 @@ fn describe_space(dir: &DirReport) -> String {
 /// The host by which this machine reaches a bound address, formatted for a URL. A wildcard address
 /// becomes loopback.
 pub(crate) fn reachable_host(public: SocketAddr) -> String {
-    match public {
-        address if !address.ip().is_unspecified() => match address {
-            SocketAddr::V4(v4) => v4.ip().to_string(),
-            SocketAddr::V6(v6) => format!("[{}]", v6.ip()),
-        },
-        SocketAddr::V4(_) => "127.0.0.1".to_owned(),
-        SocketAddr::V6(_) => "[::1]".to_owned(),
+    match reachable_ip(public.ip()) {
+        IpAddr::V4(ip) => ip.to_string(),
+        IpAddr::V6(ip) => format!("[{ip}]"),
     }
 }

@@ -37,4 +37,6 @@ pub mod table;
 pub mod tasks;
 pub mod telemetry;
 pub mod token;
+#[doc(hidden)]
+pub mod wildcard;
 mod write_limit;

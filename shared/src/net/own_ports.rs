@@ -4,12 +4,12 @@
 
 use std::{
     collections::BTreeMap,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    net::{IpAddr, SocketAddr},
 };
 
 use parking_lot::RwLock;
 
-use super::address::bare;
+use super::{address::bare, wildcard::reachable_ip};
 
 /// The socket addresses of this process's listeners, by advertised `name:port`.
 static OWN_PORTS: RwLock<BTreeMap<String, SocketAddr>> = RwLock::new(BTreeMap::new());
@@ -20,11 +20,7 @@ pub(super) fn register(advertised: &str, mut bound: SocketAddr) {
     if bare(advertised).parse::<IpAddr>().is_ok() {
         return;
     }
-    match bound.ip() {
-        IpAddr::V4(Ipv4Addr::UNSPECIFIED) => bound.set_ip(Ipv4Addr::LOCALHOST.into()),
-        IpAddr::V6(Ipv6Addr::UNSPECIFIED) => bound.set_ip(Ipv6Addr::LOCALHOST.into()),
-        _ => {}
-    }
+    bound.set_ip(reachable_ip(bound.ip()));
     OWN_PORTS.write().insert(format!("{advertised}:{}", bound.port()), bound);
 }
 

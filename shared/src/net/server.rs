@@ -224,6 +224,8 @@ async fn serve_connection(
         }
     };
     let peer = shared.settings.needs_request_info.then(|| stream.peer_addr().ok()).flatten();
+    // A listener on `::` shows an IPv4 client as an IPv6 address.
+    let peer = peer.map(|peer| SocketAddr::new(peer.ip().to_canonical(), peer.port()));
     // A child token, because polling the shared one would contend on its lock.
     let stopping = tasks.stopping();
     match &shared.secure {

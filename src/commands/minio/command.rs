@@ -23,7 +23,7 @@ use crate::flags::{
 
 /// The default settings of `dulse minio`. Like MinIO, the server listens on every address, and
 /// stores nothing without an access key.
-const DEFAULTS: &str = "bind=0.0.0.0 advertise=127.0.0.1 s3-port=9000 s3-only=true";
+const DEFAULTS: &str = "bind=:: advertise=127.0.0.1 s3-port=9000 s3-only=true";
 
 /// Run a server from MinIO's command line and environment variables.
 #[derive(Debug, Args)]

@@ -1,13 +1,16 @@
 //! The order of a package's defaults, the configuration file, variables and flags.
 
-use std::fs;
+use std::{fs, net::TcpListener, process::Command};
+
+use reqwest::Method;
 
 use crate::{
-    harness::{Role, Server, ServerBuilder, free_port},
-    http::get,
+    harness::{Role, Server, ServerBuilder, dulse, free_port, run},
+    http::{self, get},
+    prerequisites::skip,
 };
 
-const IMAGE: &str = "bind=0.0.0.0 advertise=127.0.0.1";
+const IMAGE: &str = "bind=:: advertise=127.0.0.1";
 
 fn advertises(server: &Server, host: &str) -> bool {
     let status = get(&format!("{}/dir/status", server.master_url())).text();
@@ -104,4 +107,41 @@ fn a_misspelled_default_is_refused() {
     assert!(
         output.status.code() == Some(2) && String::from_utf8_lossy(&output.stderr).contains("dri=")
     );
+}
+
+#[test]
+fn the_image_listens_on_both_protocols_unless_ipv4_is_asked_for() {
+    let is_reached = |server: &Server, host: &str| {
+        let url = server.master_url().replace("127.0.0.1", host);
+        http::attempt(Method::GET, &format!("{url}/cluster/status"), &[], Vec::new()).is_ok()
+    };
+    let has_ipv6 = TcpListener::bind("[::1]:0").is_ok();
+    let builder = || Server::builder().env("DULSE_DEFAULTS", IMAGE);
+    let server = builder().start();
+    assert_eq!((is_reached(&server, "127.0.0.1"), is_reached(&server, "[::1]")), (true, has_ipv6));
+    assert!(!is_reached(&builder().flag("--bind=0.0.0.0").start(), "[::1]"));
+}
+
+#[test]
+#[ignore = "scenario"]
+fn scenario_the_image_serves_ipv4_where_ipv6_is_disabled_or_exclusive() {
+    if !Command::new("unshare").args(["--net", "true"]).status().is_ok_and(|it| it.success()) {
+        return skip("root, to create a network namespace");
+    }
+    for setting in ["conf/all/disable_ipv6", "bindv6only"] {
+        let script =
+            format!("echo 1 >/proc/sys/net/ipv6/{setting}; ip link set lo up && exec \"$@\"");
+        let builder = Server::builder().run_by(&["unshare", "--net", "sh", "-c", &script, "sh"]);
+        let server = builder.env("DULSE_DEFAULTS", IMAGE).flag("--advertise=localhost").start();
+        let mut put = Command::new("nsenter");
+        put.arg(format!("--net=/proc/{}/ns/net", server.pid())).arg(dulse().get_program());
+        put.args([
+            "put",
+            "--master",
+            &server.master_address(),
+            concat!(env!("CARGO_MANIFEST_DIR"), "/README.md"),
+        ]);
+        let output = run(&mut put);
+        assert!(output.status.success(), "{setting}: {output:?}");
+    }
 }
