@@ -121,9 +121,9 @@ impl Cli {
         let Rewritten { args, mut warnings } =
             seaweedfs_flags::rewrite(typed.clone()).map_err(Exit::Usage)?;
         let mut parser = new_parser();
-        let matches = Self::merge(&mut parser, args).map_err(|exit| match &exit {
+        let matches = Self::merge(&mut parser, args.clone()).map_err(|exit| match &exit {
             Exit::Clap(error) => {
-                seaweedfs_flags::name_unknown(error, &typed).map_or(exit, Exit::Usage)
+                seaweedfs_flags::name_unknown(error, &typed, &args).map_or(exit, Exit::Usage)
             }
             _ => exit,
         })?;

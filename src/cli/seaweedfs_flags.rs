@@ -119,14 +119,24 @@ pub(super) fn rewrite(args: impl IntoIterator<Item = OsString>) -> Result<Rewrit
 }
 
 /// Describes an error about a flag with one dash by the name that the user `typed`. clap reads such
-/// a flag as a series of letters, and names only one of them, or prints the help for an `h`.
-pub(super) fn name_unknown(error: &clap::Error, typed: &[OsString]) -> Option<String> {
+/// a flag as a series of letters, and names only one of them, or prints the help for an `h`. That
+/// concerns only the flags which are still in the `rewritten` arguments.
+pub(super) fn name_unknown(
+    error: &clap::Error,
+    typed: &[OsString],
+    rewritten: &[OsString],
+) -> Option<String> {
+    let is_untranslated =
+        |name: &str| rewritten.iter().any(|arg| arg.to_str().map(name_of) == Some(name));
     let unexpected = error.get(ContextKind::InvalidArg).map(ToString::to_string);
     let is_cause = |name: &&str| match (error.kind(), unexpected.as_deref()) {
         (ErrorKind::DisplayHelp, _) => name.starts_with("-h") && *name != "-help",
         (ErrorKind::UnknownArgument, Some(unexpected)) => match unexpected.strip_prefix("--") {
             Some(long) => parse(name).is_some_and(|(flag, ..)| flag == long),
-            None => unexpected.strip_prefix('-').is_some_and(|letter| name.contains(letter)),
+            None => {
+                is_untranslated(name)
+                    && unexpected.strip_prefix('-').is_some_and(|letter| name.contains(letter))
+            }
         },
         _ => false,
     };

@@ -87,6 +87,9 @@ fn an_unknown_flag_with_one_dash_is_named_in_full_without_its_value() {
         assert!(!error.contains("hidden"), "{error}");
         assert_eq!(output.status.code(), Some(2));
     }
+    let output = run(dulse().args(["volume", "-dir=data", "-index=leveldb"]));
+    let error = String::from_utf8(output.stderr).unwrap();
+    assert!(error.contains("unexpected argument '-index'"), "{error}");
     for flag in ["-h", "-help"] {
         assert!(run(dulse().args(["server", flag])).status.success(), "{flag}");
     }
