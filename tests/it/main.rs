@@ -43,6 +43,7 @@ mod feature_levels;
 mod fid_api;
 mod fixtures;
 #[cfg(target_os = "linux")]
+mod foreign_files;
 mod full_master;
 mod full_volumes;
 mod golden;

@@ -88,7 +88,9 @@ impl Disk for RealDisk {
         let mut entries = Vec::new();
         for entry in fs::read_dir(dir)? {
             let entry = entry?;
-            if let Some(name) = entry.file_name().to_str() {
+            if let Some(name) = entry.file_name().to_str()
+                && !(name.starts_with("._") && is_apple_double(&entry.path()))
+            {
                 entries.push(DirEntry { name: name.to_owned(), is_dir: entry.path().is_dir() });
             }
         }
@@ -128,6 +130,16 @@ impl Disk for RealDisk {
         let since = modified.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
         since.map_or(0, |since| since.as_secs())
     }
+}
+
+/// Whether this is a file in which macOS keeps another's attributes. The name does not tell, because
+/// `._1.dat` may be volume 1 of the collection `.`.
+fn is_apple_double(path: &Path) -> bool {
+    const MAGIC_AND_VERSION: [u8; 8] = [0, 5, 0x16, 7, 0, 2, 0, 0];
+    let mut start = [0; 8];
+    path.is_file()
+        && File::open(path).and_then(|file| file.read_exact_at(&mut start, 0)).is_ok()
+        && start == MAGIC_AND_VERSION
 }
 
 #[derive(Debug)]
