@@ -1,5 +1,5 @@
 /* A FUSE file system of one file, which passes requests to an image after a delay, and has bad sectors. Each request
- * has its own thread, so the delays overlap.
+ * has its own thread, so the delays overlap. Seeks and transfers do not: they queue, as on a hard disk.
  *
  *     loop_disks IMAGE FAULTS MOUNT_POINT
  *
@@ -12,24 +12,32 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <fuse.h>
+#include <pthread.h>
 #include <signal.h>
 #include <stdatomic.h>
 #include <stdint.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/stat.h>
+#include <time.h>
 #include <unistd.h>
 
 /* More than a loop device's queue of 128 requests. */
 #define MAX_REQUESTS 256
 #define THREAD_OPTIONS "-omax_threads=256,max_idle_threads=256"
 #define SECTOR_BYTES 4096
+/* Requests this close to the last need no seek, because a disk reorders them, and threads here swap them. */
+#define NEAR_BYTES (16 << 20)
 
 struct faults {
     uint32_t read_us;
     uint32_t flush_us;
     atomic_uint failed_reads;
+    uint32_t seek_us;
+    /* 0 if seeks and transfers take no time. */
+    uint32_t bytes_per_us;
     /* One for each sector of the image. */
     uint8_t is_bad[];
 };
@@ -41,6 +49,28 @@ static void delay(uint32_t microseconds) {
     if (microseconds > 0) {
         usleep(microseconds);
     }
+}
+
+/* Waits for the earlier requests, for a seek unless this one continues the last, and for the transfer. */
+static void move_head(size_t size, off_t offset) {
+    static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+    static int64_t busy_until_us;
+    static off_t position;
+    uint32_t bytes_per_us = faults->bytes_per_us;
+    if (bytes_per_us == 0) {
+        return;
+    }
+    struct timespec now;
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    int64_t now_us = now.tv_sec * 1000000LL + now.tv_nsec / 1000;
+    pthread_mutex_lock(&lock);
+    int64_t start_us = busy_until_us > now_us ? busy_until_us : now_us;
+    int is_near = llabs(offset - position) <= NEAR_BYTES;
+    int64_t end_us = start_us + (is_near ? 0 : faults->seek_us) + size / bytes_per_us;
+    busy_until_us = end_us;
+    position = offset + size;
+    pthread_mutex_unlock(&lock);
+    delay(end_us - now_us);
 }
 
 static int result_of(ssize_t returned) {
@@ -60,6 +90,7 @@ static int on_getattr(const char *path, struct stat *status, struct fuse_file_in
 
 static int on_read(const char *path, char *data, size_t size, off_t offset, struct fuse_file_info *file) {
     delay(faults->read_us);
+    move_head(size, offset);
     for (off_t sector = offset / SECTOR_BYTES; sector * SECTOR_BYTES < offset + (off_t)size; sector++) {
         if (faults->is_bad[sector]) {
             faults->failed_reads++;
@@ -71,6 +102,7 @@ static int on_read(const char *path, char *data, size_t size, off_t offset, stru
 
 /* Like a disk that remaps it, this heals a bad sector only if it is wholly written. */
 static int on_write(const char *path, const char *data, size_t size, off_t offset, struct fuse_file_info *file) {
+    move_head(size, offset);
     int written = result_of(pwrite(image, data, size, offset));
     off_t first = (offset + SECTOR_BYTES - 1) / SECTOR_BYTES;
     for (off_t sector = first; (sector + 1) * SECTOR_BYTES <= offset + written; sector++) {

@@ -21,9 +21,10 @@ from launcher import Process, attempt, run
 from process import ScriptError
 
 LATENCY_MS = 8
+HARD_DISK_MB_PER_S = 150
 SECTOR_BYTES = 4096
 # The layout of `struct faults` in loop_disks.c.
-DELAYS_OFFSET, FAILED_READS_OFFSET, IS_BAD_OFFSET = 0, 8, 12
+DELAYS_OFFSET, FAILED_READS_OFFSET, SEEKS_OFFSET, IS_BAD_OFFSET = 0, 8, 12, 20
 # linux/fs.h: finds the block of the device that holds a block of a file.
 FIBMAP = 1
 
@@ -37,10 +38,15 @@ class FuseDisk:
 
 
 class SlowDisk(FuseDisk):
-    """Has no delays at first, so that a store is set up quickly. Writes are never delayed, as if they were cached."""
+    """Has no delays at first, so that a store is set up quickly."""
 
     def set_delays(self, read_ms: int = 0, flush_ms: int = 0) -> None:
+        """Writes are not delayed, as if they were cached."""
         _overwrite(self.faults, DELAYS_OFFSET, struct.pack("II", read_ms * 1000, flush_ms * 1000))
+
+    def simulate_hard_disk(self) -> None:
+        """Reads and writes wait for each other, for a seek, and for their transfer."""
+        _overwrite(self.faults, SEEKS_OFFSET, struct.pack("II", LATENCY_MS * 1000, HARD_DISK_MB_PER_S))
 
     def reads(self) -> int:
         """The read requests that the device has completed."""

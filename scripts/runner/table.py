@@ -164,8 +164,9 @@ GROUPS = {
         "peers": Check(
             "bench/peers/peers.py",
             Small(
-                "--systems dulse --workloads submit,s3,fid,website,keys,versions,parts,slow-sync,idle-replicas"
-                " --servers 1 --sizes 1k --parts 12 --replicas 24 --idle-seconds 0.5 --seconds 0.2 --rounds 1"
+                "--systems dulse --workloads submit,s3,fid,website,files,beside-large,keys,versions,parts,slow-sync"
+                ",idle-replicas --servers 1 --sizes 1k --parts 12 --replicas 24 --idle-seconds 0.5 --seconds 0.2"
+                " --rounds 1"
             ),
             f"{WRK} {FUSE_DISKS}",
             "micromamba openssl",

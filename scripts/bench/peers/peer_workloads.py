@@ -5,6 +5,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
 
+from beside_large import compare_fetches, compare_submits
 from clients import FidClient, LoneClient, S3Client, SubmitClient
 from cold_ranges import RANGE_BYTES, ColdRanges
 from cold_reads import read_cold
@@ -15,6 +16,7 @@ from idle_replicas import compare_idle_replicas
 from large_object import Location, put_in_parts, put_needle, put_whole
 from metadata_requests import DELETE_CASE, HEAD_CASE, LIST_CASE, VERSIONS_CASE, Keys, delete_versions
 from part_reads import FEW_PARTS, POSITIONS, PartReads, parts_case
+from real_files import compare_real_files
 from results import KIB, MIB, Case
 from schedule import Schedule
 from scrub_reads import SCRUB_CASE, Scrubs
@@ -133,6 +135,20 @@ def _gateways(selection: Selection, _workload: str) -> None:
         compare_gateways(selection.schedule)
 
 
+def _files(selection: Selection, _workload: str) -> None:
+    compare_real_files(selection.schedule, FID_STORES)
+
+
+def _beside_large(selection: Selection, _workload: str) -> None:
+    if "GET" in selection.schedule.operations:
+        compare_fetches(selection.schedule, DULSE_STORES)
+
+
+def _hard_disk(selection: Selection, _workload: str) -> None:
+    if "PUT" in selection.schedule.operations:
+        compare_submits(selection.schedule, DULSE_STORES)
+
+
 def _keys(selection: Selection, _workload: str) -> None:
     schedule = selection.schedule
     with schedule.deployed(S3_STORES, [LIST_CASE, HEAD_CASE, DELETE_CASE]) as stores:
@@ -197,6 +213,9 @@ WORKLOADS: dict[str, Callable[[Selection, str], None]] = {
     "tls": _tls,
     "website": _website,
     "gateways": _gateways,
+    "files": _files,
+    "beside-large": _beside_large,
+    "hard-disk": _hard_disk,
     "keys": _keys,
     "versions": _versions,
     "parts": _parts,

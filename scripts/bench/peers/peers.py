@@ -35,6 +35,10 @@
     website          warm GET of a page of 16 KiB on the website ports of dulse and Garage, and anonymously through S3
     gateways         the Raft leader's CPU for a GET of 1 KiB at gateways without a master, on dulse; then rounds of 20
                      times --seconds with 1,000 connections, in which an election invalidates the figure
+    files            this machine's source text, tables, programs and pictures, by /submit and by S3, on dulse and
+                     SeaweedFS: their bytes on disk, and the CPU to upload and to fetch them without gzip
+    beside-large     the latency of GETs of 1 KiB beside a PUT of 200 MiB, on dulse
+    hard-disk        the same for /submit, on a simulated hard disk
     keys             listings, HEAD and bulk deletes on one connection, with 10,000 objects for each of --seconds
     versions         the Raft entries of a bulk delete of 1,000 versions, on dulse
     parts            GET with partNumber in an object of --parts parts, and in one of 10, on dulse

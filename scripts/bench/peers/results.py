@@ -30,7 +30,9 @@ Metric = Literal[
     "core_percent",
     "mb_per_day",
     "raft_entries",
+    "stored_per_byte",
 ]
+FILE_KINDS = {"text": "source text", "tables": "tables and logs", "programs": "programs", "pictures": "pictures"}
 # What sets a workload's requests apart from others of their operation and size.
 CONDITIONS = {
     "single": "one connection",
@@ -49,6 +51,9 @@ CONDITIONS = {
     "gateways-raft": "standalone gateways, the CPU of the leader's Raft threads",
     "gateways-overload": "overloaded standalone gateways, the leader's CPU",
     "versions": "five of each key, with a lifecycle rule",
+    "beside-large": "beside a PUT of 200 MiB",
+    "submit-hard-disk": "/submit beside one of 200 MiB, on a hard disk",
+    **{f"{api}-{kind}": label for api in ("submit", "s3") for kind, label in FILE_KINDS.items()},
 }
 IDLE_SUBJECTS = {
     "idle": "three servers",
@@ -114,6 +119,8 @@ class Round:
     disk_read_bytes: int = 0
     disk_written_bytes: int = 0
     raft_entries: int = 0
+    # How much the data directory grew.
+    stored_bytes: int = 0
 
     def value(self, metric: Metric) -> float:
         # An idle round has no requests, and may use no CPU.
@@ -132,6 +139,7 @@ class Round:
             # On one connection, this is the mean latency.
             "serial_ms": self.seconds / self.requests * 1e3,
             "read_per_byte": self.disk_read_bytes / max(self.payload_bytes, 1),
+            "stored_per_byte": self.stored_bytes / max(self.payload_bytes, 1),
             "raft_entries": self.raft_entries / self.requests,
         }[metric]
 

@@ -2,13 +2,15 @@
 
 from dataclasses import dataclass
 
+from beside_large import FETCH_CASE, SUBMIT_CASE
 from cold_ranges import RANGE_BYTES
 from counted_uploads import TLS_CASE
 from idle import IDLE_CPU, IDLE_DISKS, IDLE_WRITES
 from idle_replicas import IDLE_EMPTY, IDLE_REPLICAS
 from metadata_requests import DELETE_CASE, HEAD_CASE, LIST_CASE, VERSIONS_CASE
 from part_reads import FEW_PARTS, POSITIONS, parts_case
-from results import KIB, MIB, Case, Metric, Results
+from real_files import files_case
+from results import FILE_KINDS, KIB, MIB, Case, Metric, Results
 from scrub_reads import SCRUB_CASE
 from slow_syncs import SLOW_JOURNAL_CASE, SLOW_SYNC_CASE
 from standalone_gateways import LEADER_CASE, RAFT_CASE
@@ -24,6 +26,8 @@ UNITS: dict[Metric, str] = {
     "core_percent": "CPU (% of a core)",
     "mb_per_day": "MB written per day",
     "raft_entries": "Raft entries",
+    "stored_per_byte": "Bytes on disk per byte",
+    "p99_ms": "p99 latency (ms)",
 }
 
 
@@ -51,6 +55,7 @@ def _of(workload: str, operation: str, size_bytes: int, *metrics: Metric) -> lis
     return [Headline(Case(workload, 1, operation, size_bytes), metric) for metric in metrics]
 
 
+FILE_FIGURES: list[tuple[str, Metric]] = [("PUT", "stored_per_byte"), ("PUT", "cpu_us"), ("GET", "cpu_us")]
 HEADLINES = [
     *(
         Headline(Case("submit", servers, operation, size), "efficiency")
@@ -85,6 +90,13 @@ HEADLINES = [
     Headline(PAGE_CASE, "cpu_us", over=(ANONYMOUS_CASE, "an anonymous S3 GET")),
     *(Headline(case, "cpu_us") for case in (LIST_CASE, HEAD_CASE, DELETE_CASE)),
     *(Headline(case, "cpu_us") for case in (LEADER_CASE, RAFT_CASE)),
+    *(
+        Headline(files_case(api, kind, operation), metric)
+        for api in ("submit", "s3")
+        for operation, metric in FILE_FIGURES
+        for kind in FILE_KINDS
+    ),
+    *(Headline(case, "p99_ms") for case in (FETCH_CASE, SUBMIT_CASE)),
     Headline(VERSIONS_CASE, "raft_entries"),
     Headline(SCRUB_CASE, "read_per_byte"),
     Headline(IDLE_WRITES, "mb_per_day"),

@@ -5,10 +5,10 @@ from collections.abc import Iterable, Iterator, Sequence
 from clients import MAX_READ_BYTES, fid_connections, s3_connections
 from cold_ranges import NEEDLE_BYTES, OBJECT_BYTES
 from large_object import PART_BYTES
-from results import KIB, LABELS, MIB, Case, Figure, Metric, Results, servers_label, size_label
+from results import FILE_KINDS, KIB, LABELS, MIB, Case, Figure, Metric, Results, servers_label, size_label
 from summary import Headline, all_headlines
 
-from loop_disks import LATENCY_MS
+from loop_disks import HARD_DISK_MB_PER_S, LATENCY_MS
 
 FIGURE_COLUMNS = [
     "Request",
@@ -130,6 +130,13 @@ def _title(workload: str, servers: int) -> str:
         "gateways": "S3 at standalone gateways, with the CPU of the Raft leader alone",
         "gateways-raft": "The same, with the CPU of the leader's Raft threads alone",
         "gateways-overload": "The same in an overload, with the CPU of the Raft leader alone",
+        **{f"submit-{kind}": f"/submit and fileUrl, one connection, {label}" for kind, label in FILE_KINDS.items()},
+        **{f"s3-{kind}": f"S3, one connection, {label}" for kind, label in FILE_KINDS.items()},
+        "beside-large": "S3, 200 requests per second, beside a PUT of 200 MiB whose CPU counts too",
+        "submit-hard-disk": (
+            "/submit, 20 requests per second, beside one of 200 MiB whose CPU counts too,"
+            f" on a disk with seeks of {LATENCY_MS} ms and {HARD_DISK_MB_PER_S} MB/s"
+        ),
         "keys": "S3, one connection, metadata of small objects",
         "versions": "S3, a bulk delete of five versions of each key, in a bucket with a lifecycle rule",
         "parts": "S3, one connection, GET with partNumber",
