@@ -6,64 +6,68 @@
 use std::collections::BTreeMap;
 
 use dulse_shared::{clock::BootTime, id::VolumeId, wire::Condition};
+use parking_lot::Mutex;
 
-use super::worker::Worker;
-use crate::engine::{records::expired_bytes, volume::Volume};
+use crate::{
+    engine::{records::expired_bytes, volume::Volume},
+    store::Store,
+};
 
-/// How many times per TTL a volume's expired data is estimated for automatic vacuums.
+/// How many times per TTL a volume's expired data is estimated.
 const ESTIMATES_PER_TTL: u32 = 16;
 
 /// The last estimate for each of a directory's volumes that may have expired needles.
-pub(super) type Estimates = BTreeMap<VolumeId, Estimate>;
+#[derive(Debug, Default)]
+pub(super) struct Estimates(Mutex<BTreeMap<VolumeId, Estimate>>);
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Estimate {
+struct Estimate {
     expired_bytes: u64,
     revision: u16,
     valid_until: BootTime,
 }
 
-impl Worker {
-    /// The volume's garbage, including a recent estimate of its expired needles.
-    pub(super) fn garbage_bytes(&self, volume: &Volume) -> u64 {
+impl Estimates {
+    /// The volume's garbage, including a recent estimate of its expired needles. Blocks.
+    pub(super) fn garbage_bytes(&self, store: &Store, volume: &Volume) -> u64 {
         let report = volume.report();
-        let (Some(ttl), Some(now_secs)) = (report.ttl.duration(), self.expiry_time_secs(volume))
+        let (Some(ttl), Some(now_secs)) = (report.ttl.duration(), expiry_time_secs(store, volume))
         else {
             return report.garbage_bytes;
         };
-        let now = self.clock.boot();
+        let now = volume.clock().boot();
         let revision = report.compaction_revision;
-        let known = self.estimates.lock().get(&report.id).copied();
+        let known = self.0.lock().get(&report.id).copied();
         let known = known.filter(|known| known.revision == revision && now < known.valid_until);
         let estimate = known.unwrap_or_else(|| Estimate {
             expired_bytes: expired_bytes(volume, now_secs),
             revision,
             valid_until: now.plus(ttl / ESTIMATES_PER_TTL),
         });
-        self.estimates.lock().insert(report.id, estimate);
+        self.0.lock().insert(report.id, estimate);
         report.garbage_bytes + estimate.expired_bytes.min(report.live_bytes)
     }
 
-    pub(super) fn forget_outdated_estimates(&self) {
-        let now = self.clock.boot();
-        self.estimates.lock().retain(|_, estimate| now < estimate.valid_until);
+    pub(super) fn forget_outdated(&self, now: BootTime) {
+        self.0.lock().retain(|_, estimate| now < estimate.valid_until);
     }
+}
 
-    /// The time by which a vacuum here would delete the volume's expired needles. `None` if it would
-    /// delete none, or if the whole volume expires soon enough.
-    fn expiry_time_secs(&self, volume: &Volume) -> Option<u64> {
-        let ttl = volume.ttl().duration()?;
-        let now_secs = self.store.shared().clock_trust.secs_to_delete_by()?;
-        let report = volume.report();
-        let takes_writes = matches!(report.condition, Condition::Writable | Condition::NoRoom);
-        let is_recently_written = now_secs < report.modified_at_secs.saturating_add(ttl.as_secs());
-        // The primary deletes them through the log, which makes them garbage on the other replicas.
-        (takes_writes && is_recently_written && self.is_first_member(volume)).then_some(now_secs)
-    }
+/// The time by which a vacuum here would delete the volume's expired needles. `None` if it would
+/// delete none, or if the whole volume expires soon enough.
+fn expiry_time_secs(store: &Store, volume: &Volume) -> Option<u64> {
+    let ttl = volume.ttl().duration()?;
+    let now_secs = store.shared().clock_trust.secs_to_delete_by()?;
+    let report = volume.report();
+    let takes_writes =
+        matches!(report.condition, Condition::Writable | Condition::LowSpace | Condition::NoRoom);
+    let is_recently_written = now_secs < report.modified_at_secs.saturating_add(ttl.as_secs());
+    // The primary deletes them through the log, which makes them garbage on the other replicas.
+    (takes_writes && is_recently_written && is_first_member(store, volume)).then_some(now_secs)
+}
 
-    pub(super) fn is_first_member(&self, volume: &Volume) -> bool {
-        volume.config().members.first().is_some_and(|first| first.server == self.store.server())
-    }
+pub(super) fn is_first_member(store: &Store, volume: &Volume) -> bool {
+    volume.config().members.first().is_some_and(|first| first.server == store.server())
 }
 
 #[cfg(test)]
@@ -76,7 +80,10 @@ mod tests {
     use crate::{
         config::Routine,
         disk::simulated::SimulatedDisk,
-        maintenance::metrics::{ScrubMetrics, VacuumMetrics},
+        maintenance::{
+            metrics::{ScrubMetrics, VacuumMetrics},
+            worker::Worker,
+        },
         store::test_store::{create_empty, open, put},
     };
 

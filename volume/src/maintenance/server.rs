@@ -15,6 +15,7 @@ use dulse_shared::{
 use tokio::task::spawn_blocking;
 
 use super::{
+    expired_garbage::{Estimates, is_first_member},
     metrics::{ScrubMetrics, VacuumMetrics},
     presence,
     vacuum_schedule::{DEFAULT_THRESHOLD, is_above},
@@ -96,10 +97,12 @@ impl Maintenance {
             let threshold = request.garbage_threshold.or(worker.routine.garbage_threshold);
             let threshold = threshold.unwrap_or(DEFAULT_THRESHOLD);
             let size_bytes = volume.report().logical_bytes();
+            // An operator gets a new estimate of the expired needles.
+            let garbage_bytes = Estimates::default().garbage_bytes(&self.store, &volume);
             // Only the first member vacuums a coded volume, because one request re-encodes it for
             // all.
-            if is_above(worker.garbage_bytes(&volume), size_bytes, threshold)
-                && (worker.is_first_member(&volume) || base_of(&volume).is_none())
+            if is_above(garbage_bytes, size_bytes, threshold)
+                && (is_first_member(&self.store, &volume) || base_of(&volume).is_none())
                 && volume.condition().takes_deletes()
             {
                 let mut vacuum = self.vacuum_of(&volume);

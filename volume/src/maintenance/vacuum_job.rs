@@ -82,7 +82,7 @@ impl Worker {
         let threshold = self.routine.garbage_threshold?;
         let now = self.clock.boot();
         self.dir.measure(&self.clock);
-        self.forget_outdated_estimates();
+        self.estimates.forget_outdated(now);
         let mut replicated = Vec::new();
         let mut coded = Vec::new();
         let headroom = self.headroom();
@@ -146,7 +146,7 @@ impl Worker {
 
     fn candidate(&self, volume: &Volume, headroom: Headroom) -> Candidate {
         let report = volume.report();
-        let garbage_bytes = self.garbage_bytes(volume);
+        let garbage_bytes = self.estimates.garbage_bytes(&self.store, volume);
         let vacuums = self.vacuums.lock();
         let last = vacuums.get(&report.id);
         Candidate {

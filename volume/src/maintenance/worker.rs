@@ -42,7 +42,7 @@ pub(super) struct Worker {
     pub(super) file: Mutex<ScrubFile>,
     pub(super) vacuum_metrics: VacuumMetrics,
     pub(super) vacuums: Mutex<Vacuums>,
-    pub(super) estimates: Mutex<Estimates>,
+    pub(super) estimates: Estimates,
     /// The earliest time at which another volume may be vacuumed for garbage below the threshold.
     pub(super) next_trickle_at: Mutex<BootTime>,
     pub(super) wear: Mutex<WearCounter>,
@@ -79,7 +79,7 @@ impl Worker {
             file: Mutex::default(),
             vacuum_metrics,
             vacuums: Mutex::default(),
-            estimates: Mutex::default(),
+            estimates: Estimates::default(),
             next_trickle_at: Mutex::default(),
             wear: Mutex::default(),
             next_watch_at: Mutex::default(),
