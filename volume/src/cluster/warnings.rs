@@ -31,7 +31,7 @@ pub(crate) fn warnings(store: &Store) -> Vec<Warning> {
             warn(FindingCode::DiskStalled, stall);
         }
         let path = dir.path().display();
-        if dir.has_unknown_size() {
+        if dir.space().has_unknown_size() {
             let sentence = format!(
                 "the file system of {path} reports a size of 0, so it serves reads but takes no \
                  uploads: move the directory to a file system that reports its free space"

@@ -370,13 +370,6 @@ impl DataDir {
         self.space.counts().measured.total_bytes
     }
 
-    /// Whether the file system reports neither a size nor free space, as ramfs and some FUSE file
-    /// systems do.
-    pub(crate) fn has_unknown_size(&self) -> bool {
-        let measured = self.space.counts().measured;
-        (measured.total_bytes, measured.free_bytes) == (0, 0)
-    }
-
     /// A lower bound on the free bytes.
     pub fn free_bytes(&self) -> u64 {
         self.space.counts().free_bytes()
@@ -405,7 +398,7 @@ impl DataDir {
     /// created here, and no fid is assigned.
     pub fn is_low(&self) -> bool {
         !self.space.admits(Work::Placement, 0)
-            || self.has_unknown_size()
+            || self.space.has_unknown_size()
             || self.failure().is_some()
     }
 

@@ -93,6 +93,13 @@ impl DirSpace {
         self.file_system.measure(self.device, || self.files.room(&self.path))
     }
 
+    /// Whether the file system reports neither a size nor free space, as ramfs and some FUSE file
+    /// systems do.
+    pub(crate) fn has_unknown_size(&self) -> bool {
+        let measured = self.counts().measured;
+        (measured.total_bytes, measured.free_bytes) == (0, 0)
+    }
+
     pub(crate) fn reserve_bytes(&self) -> u64 {
         self.reserve.bytes(self.counts().measured.total_bytes)
     }

@@ -32,6 +32,8 @@ pub(crate) enum GrowthError {
     NoSpace(PlacementError),
     /// Enough servers have disk space, but too few have a free volume slot.
     NoSlots(String),
+    /// The file system of every data directory reports a size of 0.
+    UnknownSizes,
     /// Enough servers have space and slots, but too many of them recently failed to create a
     /// volume.
     CreationFails { failing: usize, all: usize },
@@ -42,7 +44,9 @@ impl GrowthError {
     fn prefix(&self) -> &'static str {
         match self {
             Self::NoServers(error) | Self::NoSpace(error) => error.prefix(),
-            Self::NoSlots(_) | Self::CreationFails { .. } => NO_WRITABLE_VOLUMES,
+            Self::NoSlots(_) | Self::UnknownSizes | Self::CreationFails { .. } => {
+                NO_WRITABLE_VOLUMES
+            }
         }
     }
 
@@ -54,6 +58,9 @@ impl GrowthError {
                 "{}; after a server was added, see `dulse status`: data may have to move first",
                 error.cause()
             ),
+            Self::UnknownSizes => "the file system of every data directory reports a size of 0; \
+                                   use one that reports its free space"
+                .to_owned(),
             Self::NoSlots(servers) => format!(
                 "the volume limit is reached on {servers}, where disk space is free; raise \
                  --max-volumes there, or add a volume server"
@@ -99,7 +106,12 @@ impl GrowthRequest<'_> {
             1
         };
         let members = place_volumes(key.placement, location, working, count(servers), rng)
-            .map_err(|error| self.diagnose(error, all))?;
+            .map_err(|error| match self.diagnose(error, all) {
+                GrowthError::NoSpace(_) if has_only_unknown_sizes(topology) => {
+                    GrowthError::UnknownSizes
+                }
+                error => error,
+            })?;
         Ok(Command::CreateVolumes {
             collection: key.collection.clone(),
             placement: key.placement,
@@ -203,6 +215,11 @@ impl GrowthRequest<'_> {
             GrowthError::NoServers(error)
         }
     }
+}
+
+fn has_only_unknown_sizes(topology: &Topology) -> bool {
+    let mut dirs = topology.alive().flat_map(|server| &server.dirs);
+    dirs.all(|dir| dir.trouble.is_none() && dir.total_bytes == 0)
 }
 
 /// Refuses a new layout while the cluster has too many empty volumes. Any client that may assign
