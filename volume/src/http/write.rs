@@ -18,6 +18,7 @@ use dulse_shared::{
     wire::{Code, Condition, FeatureLevel, Problem, UploadResponse},
 };
 use tokio::sync::oneshot;
+use tokio_util::sync::CancellationToken;
 
 use super::{
     content_headers,
@@ -97,7 +98,8 @@ async fn store(
     };
     // The other members already have the plain data of an upload that was sent ahead.
     let may_compress = may_compress && !ahead.was_received();
-    let put = Put { mode, may_compress, metrics: Some(state.upload_metrics.clone()) };
+    let metrics = Some(state.upload_metrics.clone());
+    let put = Put { mode, may_compress, metrics, abandoned: None };
     let outcome = if needle.data.data_len() <= ATTACHED_BYTES {
         let data = needle.data.clone();
         put.store(&volume, needle).await.map_err(|error| (error, Some(data)))
@@ -147,6 +149,9 @@ async fn put_detached(
     ahead: SendAhead,
 ) -> Result<PutOutcome, (WriteError, Option<NeedleData>)> {
     let (mut sender, receiver) = oneshot::channel();
+    let abandoned = CancellationToken::new();
+    let _waiting = abandoned.clone().drop_guard();
+    let put = Put { abandoned: Some(abandoned), ..put };
     let id = volume.id();
     let tasks = state.settings.tasks.clone();
     state.settings.tasks.spawn_contained(async move {

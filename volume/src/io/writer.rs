@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use dulse_shared::id::{Cookie, NeedleKey};
+use futures_util::future::OptionFuture;
+use tokio_util::sync::CancellationToken;
 
 use super::{
     compression::compress,
@@ -35,7 +37,7 @@ pub async fn put(
     is_time_given: bool,
 ) -> Result<PutOutcome, WriteError> {
     let mode = PutMode::Upload { is_time_given };
-    Put { mode, may_compress: false, metrics: None }.store(volume, needle).await
+    Put { mode, may_compress: false, metrics: None, abandoned: None }.store(volume, needle).await
 }
 
 /// How an upload is stored.
@@ -52,6 +54,9 @@ pub(crate) struct Put {
     pub(crate) mode: PutMode,
     pub(crate) may_compress: bool,
     pub(crate) metrics: Option<Arc<UploadMetrics>>,
+    /// For a put that outlives its request: cancelled when the client has gone. The put then ends
+    /// instead of compressing, because it could later undo that client's next write or delete.
+    pub(crate) abandoned: Option<CancellationToken>,
 }
 
 impl Put {
@@ -72,10 +77,14 @@ impl Put {
             return Err(volume.refusal(condition).into());
         }
         let received_bytes = needle.data.data_len();
-        if self.may_compress
-            && let Some(compressed) = compress(&needle, volume.dir()).await
-        {
-            needle = compressed;
+        if self.may_compress {
+            let abandoned = OptionFuture::from(self.abandoned.as_ref().map(|it| it.cancelled()));
+            let compressed = tokio::select! {
+                biased;
+                compressed = compress(&needle, volume.dir()) => compressed,
+                Some(()) = abandoned => return Err(WriteError::Unknown(volume.id())),
+            };
+            needle = compressed.unwrap_or(needle);
         }
         let stored_bytes = needle.data.data_len();
         match self.mode {
@@ -117,5 +126,30 @@ pub async fn delete(
     match enqueue(volume, Write::Delete { key, cookie }).await? {
         Written::Deleted { body_bytes } => Ok(body_bytes),
         Written::Stored => Err(WriteError::Unknown(volume.id())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use dulse_shared::{clock::Clock, id::Ttl};
+
+    use super::*;
+    use crate::{
+        disk::simulated::SimulatedDisk,
+        store::test_store::{create_empty, needle, open},
+    };
+
+    #[tokio::test]
+    async fn an_upload_whose_client_has_gone_is_not_stored_after_its_compression() {
+        let (store, _jobs) = open(&SimulatedDisk::new(1), &Clock::System);
+        let volume = create_empty(&store, Ttl::NONE);
+        let abandoned = CancellationToken::new();
+        abandoned.cancel();
+        let mode = PutMode::Upload { is_time_given: false };
+        let put = Put { mode, may_compress: true, metrics: None, abandoned: Some(abandoned) };
+        let needle = needle(&volume, 1, 16 << 20);
+        let key = needle.key;
+        assert!(put.store(&volume, needle).await.is_err());
+        assert!(volume.locate(key).is_none());
     }
 }

@@ -23,6 +23,7 @@ use crate::{
         lease::Lease,
         log::{Job, Outbox, Write},
         metrics::EngineMetrics,
+        needle_data::NeedleData,
         open::Opener,
         volume::{Shared, Volume},
     },
@@ -79,17 +80,20 @@ pub(crate) fn create_empty(store: &Store, ttl: Ttl) -> Arc<Volume> {
     store.create(ClusterId::from(1), config).unwrap()
 }
 
-/// Stores a needle with the volume's TTL.
-pub(crate) fn put(volume: &Arc<Volume>, key: u64, len: usize) {
+/// A needle with the volume's TTL.
+pub(crate) fn needle(volume: &Volume, key: u64, len: usize) -> NewNeedle<NeedleData> {
     let data = Bytes::from(vec![7; len]);
-    let needle = NewNeedle {
+    NewNeedle {
         key: NeedleKey::new(key).unwrap(),
         cookie: Cookie(1),
         checksum: crc32c::crc32c(&data),
         data: data.into(),
         meta: NeedleMeta { ttl: volume.ttl(), ..NeedleMeta::default() },
-    };
-    volume.commit(vec![Write::Put(needle)]).remove(0).unwrap();
+    }
+}
+
+pub(crate) fn put(volume: &Arc<Volume>, key: u64, len: usize) {
+    volume.commit(vec![Write::Put(needle(volume, key, len))]).remove(0).unwrap();
 }
 
 /// The file of [`create_volume`], and an offset in it whose sector has only data of needle `key`.
