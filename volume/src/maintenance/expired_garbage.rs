@@ -9,7 +9,7 @@ use dulse_shared::{clock::BootTime, id::VolumeId, wire::Condition};
 use parking_lot::Mutex;
 
 use crate::{
-    engine::{records::expired_bytes, volume::Volume},
+    engine::{compact::expired_bytes, volume::Volume},
     store::Store,
 };
 
@@ -55,7 +55,7 @@ impl Estimates {
 
 /// The time by which a vacuum here would delete the volume's expired needles. `None` if it would
 /// delete none, or if the whole volume expires soon enough.
-fn expiry_time_secs(store: &Store, volume: &Volume) -> Option<u64> {
+pub(super) fn expiry_time_secs(store: &Store, volume: &Volume) -> Option<u64> {
     let ttl = volume.ttl().duration()?;
     let now_secs = store.shared().clock_trust.secs_to_delete_by()?;
     let report = volume.report();
@@ -91,8 +91,12 @@ mod tests {
 
     /// The worker of a store with one volume, whose TTL is two hours.
     fn start() -> (Worker, Arc<Volume>) {
+        start_on(&SimulatedDisk::new(1))
+    }
+
+    fn start_on(disk: &SimulatedDisk) -> (Worker, Arc<Volume>) {
         let clock = Clock::manual(1_795_305_600 * 1_000_000_000);
-        let (store, _) = open(&SimulatedDisk::new(1), &clock);
+        let (store, _) = open(disk, &clock);
         store.shared().clock_trust.heard("master", clock.wall_ns());
         let volume = create_empty(&store, "2h".parse().unwrap());
         let routine = Routine {
@@ -121,6 +125,20 @@ mod tests {
         assert!(pass(&worker, &volume, HOUR));
         let report = volume.report();
         assert!(report.size_bytes < 1_000 && report.live_needles == 1, "{report:?}");
+    }
+
+    #[test]
+    fn a_vacuum_needs_no_space_for_the_expired_needles() {
+        let disk = SimulatedDisk::new(1);
+        let (worker, volume) = start_on(&disk);
+        (1..=10).for_each(|key| put(&volume, key, 1 << 20));
+        worker.clock.advance(HOUR);
+        put(&volume, 11, 10);
+        disk.limit_free_bytes(4 << 20);
+        assert!(pass(&worker, &volume, HOUR));
+        let outcome = worker.vacuums.lock()[&volume.id()].last.clone();
+        assert!(outcome.after_bytes < 1_000 && outcome.expired == 10, "{outcome:?}");
+        assert_eq!(volume.report().live_needles, 1);
     }
 
     #[test]

@@ -16,6 +16,7 @@ use dulse_shared::{
 };
 
 use super::{
+    expired_garbage::expiry_time_secs,
     vacuum_schedule::{Candidate, Headroom, due, trickle},
     worker::{Job, Worker},
 };
@@ -23,7 +24,7 @@ use crate::{
     disk::{Stub, VolumeFile},
     engine::{
         base::{base_of, stub_file},
-        compact::{Compacted, CompactionError, compacted_bytes},
+        compact::{Compacted, CompactionError, compacted_bytes, delete_expired},
         log::bad_record,
         moving::move_target,
         volume::Volume,
@@ -147,6 +148,7 @@ impl Worker {
     fn candidate(&self, volume: &Volume, headroom: Headroom) -> Candidate {
         let report = volume.report();
         let garbage_bytes = self.estimates.garbage_bytes(&self.store, volume);
+        let expired_bytes = garbage_bytes.saturating_sub(report.garbage_bytes);
         let vacuums = self.vacuums.lock();
         let last = vacuums.get(&report.id);
         Candidate {
@@ -154,7 +156,8 @@ impl Worker {
             size_bytes: report.logical_bytes(),
             garbage_bytes,
             headroom,
-            fits: compacted_bytes(volume) <= self.dir.space().rewritable_bytes(),
+            fits: compacted_bytes(volume).saturating_sub(expired_bytes)
+                <= self.dir.space().rewritable_bytes(),
             vacuumed_at: last.map(|vacuumed| vacuumed.ended_at),
             has_failed: last.is_some_and(|vacuumed| vacuumed.last.error.is_some()),
         }
@@ -174,12 +177,17 @@ impl Worker {
             }
         };
         let size_bytes = volume.report().size_bytes;
+        // A vacuum claims space for all live needles, and the expired ones would count.
+        let lacks_space = compacted_bytes(volume) > self.dir.space().rewritable_bytes();
+        let now_secs = expiry_time_secs(&self.store, volume).filter(|_| lacks_space);
+        let goes_on = || self.step(volume, 0, || Duration::ZERO);
+        let expired = now_secs.map_or(0, |now_secs| delete_expired(volume, now_secs, &goes_on));
         let mut repaired = BTreeSet::new();
         let result = loop {
             match self.compact(volume) {
                 Err(CompactionError::Damaged { key, .. })
                     if repaired.insert(key) && self.await_repair(volume, key) => {}
-                result => break result,
+                result => break result.map(|it| Compacted { expired: it.expired + expired, ..it }),
             }
         };
         if !matches!(result, Err(CompactionError::Stopped)) {

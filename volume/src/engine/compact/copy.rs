@@ -13,7 +13,7 @@ use std::{
 
 use dulse_shared::id::LogIndex;
 
-use super::{error::CompactionError, marker::remove_marker};
+use super::{error::CompactionError, expired::EXPIRED_AT_ONCE, marker::remove_marker};
 use crate::{
     disk::{
         CACHED_AS_ONE_BYTES, Claim, OpenMode, VolumeFile, ZeroFilled, read_exact_at, write_all_at,
@@ -37,8 +37,6 @@ const STEP_BYTES: u64 = 256 << 10;
 /// The maximum bytes that a compaction writes between syncs. A larger sync would delay the syncs of
 /// client writes.
 const UNSYNCED_BYTES: u64 = 1 << 20;
-/// The maximum number of expired needles that are deleted in one batch.
-const EXPIRED_AT_ONCE: usize = 1024;
 
 /// A compaction in progress: the new files, and how much of the old file they cover.
 #[derive(Debug)]

@@ -9,12 +9,14 @@
 
 mod copy;
 mod error;
+mod expired;
 mod marker;
 mod run;
 mod swap;
 mod switch;
 
 pub use error::CompactionError;
+pub(crate) use expired::{delete_expired, expired_bytes};
 pub use run::Compacted;
 pub(crate) use run::{Output, compacted_bytes, convert};
 pub use swap::finish_swap;

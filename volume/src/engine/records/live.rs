@@ -57,7 +57,7 @@ pub(in crate::engine) fn live_entries_touching(
 }
 
 /// Makes one pass over the map. `None` if a compaction has replaced the file of `revision`.
-pub(super) fn visit_live(
+pub(in crate::engine) fn visit_live(
     volume: &Volume,
     revision: u16,
     mut visit: impl FnMut(LiveEntry),
