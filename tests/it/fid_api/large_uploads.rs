@@ -36,3 +36,12 @@ fn the_last_volume_slots_are_not_used_for_that() {
     assert_eq!(volumes(&server, LARGE_BYTES), volumes(&server, 1_000));
     assert!(!server.dir().join("2.dat").exists());
 }
+
+#[test]
+fn every_slot_of_a_small_server_is_left_for_a_collection_of_its_own() {
+    let server = Server::builder().flag("--max-volumes=8").start();
+    for collection in 0..8 {
+        let query = format!("collection=c{collection}&dataSize={LARGE_BYTES}");
+        assert!(try_assign(&server, &query).is_ok(), "{query}");
+    }
+}

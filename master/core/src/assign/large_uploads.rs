@@ -12,6 +12,7 @@ use parking_lot::RwLock;
 use super::request::AssignRequest;
 use crate::{
     cluster::Cluster,
+    plan::growth::is_built_in,
     volume_layout::{ServerLocation, Writable, WritableVolume},
 };
 
@@ -22,6 +23,8 @@ const RESERVED_FOR: Duration = Duration::from_secs(600);
 /// The empty volume slots that the servers need before a volume is created for large uploads. The
 /// last ones are kept for new collections and repairs.
 const SPARE_SLOTS: u64 = 4;
+/// The same for the collections that clients name, which may be numerous.
+const SPARE_SLOTS_FOR_NAMED: u64 = 32;
 
 /// The volumes that are reserved for large uploads, each with the end of its reservation.
 #[derive(Default)]
@@ -73,12 +76,12 @@ impl LargeUploads {
         let layouts = cluster.layouts();
         let layout = layouts.layouts.get(key);
         let Some(volume) = layouts.volumes.get(&picked) else { return false };
+        let spare = if is_built_in(&key.collection) { SPARE_SLOTS } else { SPARE_SLOTS_FOR_NAMED };
         !self.is_reserved(picked, cluster.clock.boot())
             && layout.is_some_and(|layout| layout.writable.on_disk_of(picked).len() == 1)
             && cluster.read(|_, topology| {
                 let mut holders = volume.holders.iter().map(|it| topology.server(it.server));
-                holders
-                    .all(|it| it.is_some_and(|it| it.empty_slots(Some(&key.disk)) >= SPARE_SLOTS))
+                holders.all(|it| it.is_some_and(|it| it.empty_slots(Some(&key.disk)) >= spare))
             })
     }
 }
