@@ -2,7 +2,10 @@
 
 use std::{num::NonZeroU64, path::PathBuf, time::Duration};
 
-use clap::Args;
+use clap::{
+    Args,
+    builder::{PossibleValue, PossibleValuesParser, TypedValueParser},
+};
 use dulse_shared::{
     id::ReplicaPlacement,
     net::address::{ServerAddress, master_address},
@@ -243,7 +246,11 @@ pub(crate) struct StoreArgs {
         env = "DULSE_COMPRESSION",
         default_value = "on",
         hide_possible_values = true,
-        value_parser = clap::builder::BoolishValueParser::new(),
+        value_parser = PossibleValuesParser::new([
+            PossibleValue::new("on").alias("true"),
+            PossibleValue::new("off").alias("false"),
+        ])
+        .map(|word| word == "on" || word == "true"),
         action = clap::ArgAction::Set
     )]
     pub(crate) compression: bool,

@@ -119,7 +119,7 @@ pub(super) fn check(dir: &Path, known: Option<&Path>) -> Result<(), String> {
     match expected.find(|expected| *expected != present && expected.starts_with(&present)) {
         Some(absent) if has_data => Err(format!(
             "nothing is mounted at {} as it was before, so its files may be an outdated copy; mount \
-             the disk, or create the file {} if they are the latest",
+             the disk. If it is lost, move those files away. If they are the latest, create the file {}",
             absent.display(),
             confirmation.display()
         )),

@@ -41,7 +41,7 @@ pub(crate) struct ExportArgs {
     /// Export only this volume.
     #[arg(long, value_name = "ID")]
     volume: Option<VolumeId>,
-    /// Do not decompress gzipped needles.
+    /// Do not decompress needles that were uploaded as gzip.
     #[arg(long)]
     raw: bool,
     /// Another data directory with shards of erasure-coded volumes; repeat for each.
