@@ -171,6 +171,31 @@ fn an_outdated_copy_beneath_an_unmounted_disk_is_not_used() {
 }
 
 #[test]
+#[ignore = "scenario"]
+fn scenario_a_server_runs_on_its_other_disks_beside_an_outdated_copy() {
+    let disks = Disks::choose();
+    let home = tempfile::tempdir().unwrap();
+    let builder = disks.server(&[1, 2, 3]).env("XDG_STATE_HOME", home.path().to_str().unwrap());
+    let mut server = builder.start();
+    assert!(server.terminate().success());
+    let Some(mount) = copy_to_new_disk(&disks.dir(3), &disks.dir(3)) else { return };
+    server.restart();
+    let stored = Stored::on(&server);
+    assert!(server.terminate().success());
+    mount.detach();
+    for has_state_dir in [true, false] {
+        if !has_state_dir {
+            fs::remove_dir_all(home.path().join("dulse")).unwrap();
+        }
+        server.restart();
+        let finding = await_finding(&server, "DISK_FAILED").to_string();
+        assert!(finding.contains("may be an outdated copy"), "{finding}");
+        stored.assert_kept(&server);
+        assert!(server.terminate().success());
+    }
+}
+
+#[test]
 fn state_that_was_moved_off_its_disk_is_used_once_that_is_declared() {
     let disks = Disks::choose();
     let Some(mount) = Mount::new(&ssd(&disks, 1)) else { return };

@@ -11,7 +11,7 @@ use dulse_shared::net::{
 use dulse_volume::config::check_volume_size_limit;
 
 use super::{
-    disks::{DiskPlan, SeveralDisks, refuse_one_of_several},
+    disks::{DiskPlan, SeveralDisks, is_listed_on, refuse_one_of_several},
     master_dirs::{self, MasterDirs},
     membership::{omits_this_machine, refuse_master_state},
     no_master::NoMaster,
@@ -97,7 +97,13 @@ fn await_data_dirs(args: &ServerArgs) -> Result<Vec<PathBuf>, Exit> {
     if dirs.is_empty() {
         dirs.push(default_dir()?);
     }
-    mounts::await_disks(&dirs);
+    // A server with a roster runs on its other disks, and reports this one as failed.
+    let is_dispensable = |dir: &PathBuf| {
+        mounts::is_unmounted(dir)
+            && dirs.iter().any(|other| !mounts::is_unmounted(other) && is_listed_on(other, dir))
+    };
+    let awaited: Vec<PathBuf> = dirs.iter().filter(|dir| !is_dispensable(dir)).cloned().collect();
+    mounts::await_disks(&awaited);
     Ok(dirs)
 }
 

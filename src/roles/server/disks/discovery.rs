@@ -35,12 +35,18 @@ pub(super) fn discover(dirs: &[PathBuf], masters: usize) -> Result<MachineState,
     for dir in dirs {
         refuse_backup(dir)?;
         match directory::read(dir) {
+            Ok(Some(_)) if mounts::is_unmounted(dir) => {
+                absent.push((dir, mounts::check(dir, None).err()));
+            }
             Ok(Some(contents)) => found.push((dir, contents)),
             other => absent.push((dir, other.err())),
         }
     }
     refuse_mixture(&found)?;
     let stored = stored_roster(&found)?;
+    if let Some(roster) = &stored {
+        found.retain(|(dir, contents)| check_mounted(dir, contents, roster).is_ok());
+    }
     check_masters(stored.as_ref(), &found, masters)?;
     absent.retain(|(dir, _)| !stored.as_ref().is_some_and(|roster| roster.knows(&name_of(dir))));
     let failed = |dir: &Path, why| Exit::Failed(format!("cannot use {}: {why}", dir.display()));
@@ -125,6 +131,18 @@ fn check_added(dir: &Path, all: &[PathBuf], found: &ReadableDirs<'_>) -> Result<
     } else {
         directory::check_own_file_system(dir, all)
     }
+}
+
+/// Fails if the files in `dir` may be an outdated copy beneath the mount point of its disk. Such a
+/// copy does not know the mount point that the `newest` roster has.
+pub(super) fn check_mounted(
+    dir: &Path,
+    contents: &DiskIdentity,
+    newest: &DiskRoster,
+) -> Result<(), String> {
+    let name = name_of(dir);
+    let own = contents.roster.as_ref().and_then(|roster| roster.mount_point(&name));
+    mounts::check(dir, newest.mount_point(&name).filter(|known| Some(*known) != own))
 }
 
 /// The string by which the roster identifies a directory.

@@ -11,7 +11,7 @@ use tokio::{task::spawn_blocking, time::timeout};
 
 use super::{
     directory::{self, DiskIdentity},
-    discovery::name_of,
+    discovery::{check_mounted, name_of},
     machine::Machine,
     roster::DiskRoster,
     state::{DiskCondition, Mount},
@@ -106,7 +106,8 @@ fn examine(machine: &Machine, disk: usize, is_probed: bool) -> Result<Mount, Str
 fn identify(machine: &Machine, disk: usize) -> Result<DiskIdentity, String> {
     let dir = &machine.dirs[disk];
     if let Some(contents) = directory::read(dir)? {
-        return mounts::check(dir, None).map(|()| contents);
+        let roster = machine.state.lock().roster.clone();
+        return check_mounted(dir, &contents, &roster).map(|()| contents);
     }
     let state = machine.state.lock();
     if state.is_in_use(disk) {
