@@ -152,6 +152,8 @@ impl Raft {
     pub async fn confirm_leadership(&self) -> Result<(), ProposeError> {
         // The followers are contacted only if no quorum has responded within the lease.
         let lease = self.status.suspends.limit(LEASE);
+        // A relaxed read is safe beside masters of earlier releases too: their followers may apply
+        // entries before the leader does, but no follower serves a linearizable read.
         let option = LinearizerOption::new(Some(lease), true).with_relaxed(true);
         let linearizer = self.core.get_local_read_linearizer(option).await?;
         linearizer.await_ready(&self.core).await.map_err(|_| ProposeError::Stopped)?;
