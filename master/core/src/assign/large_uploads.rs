@@ -26,6 +26,10 @@ const SPARE_SLOTS: u64 = 4;
 /// The same for the collections that clients name, which may be numerous.
 const SPARE_SLOTS_FOR_NAMED: u64 = 32;
 
+/// The writable volumes on a disk from which none is added. Assigned fids may never be used, so they
+/// must not create volumes without end.
+const MAX_PER_DISK: usize = 4;
+
 /// The volumes that are reserved for large uploads, each with the end of its reservation.
 #[derive(Default)]
 pub(super) struct LargeUploads(RwLock<HashMap<VolumeId, BootTime>>);
@@ -65,8 +69,8 @@ impl LargeUploads {
         volume
     }
 
-    /// Whether a large upload has got the only writable volume of a disk, which small uploads need,
-    /// and there is space for another.
+    /// Whether a large upload has got the volume that small uploads need, and there is space for
+    /// another.
     pub(super) fn needs_volume(
         &self,
         cluster: &Cluster,
@@ -78,7 +82,7 @@ impl LargeUploads {
         let Some(volume) = layouts.volumes.get(&picked) else { return false };
         let spare = if is_built_in(&key.collection) { SPARE_SLOTS } else { SPARE_SLOTS_FOR_NAMED };
         !self.is_reserved(picked, cluster.clock.boot())
-            && layout.is_some_and(|layout| layout.writable.on_disk_of(picked).len() == 1)
+            && layout.is_some_and(|layout| layout.writable.on_disk_of(picked).len() < MAX_PER_DISK)
             && cluster.read(|_, topology| {
                 let mut holders = volume.holders.iter().map(|it| topology.server(it.server));
                 holders.all(|it| it.is_some_and(|it| it.empty_slots(Some(&key.disk)) >= spare))
