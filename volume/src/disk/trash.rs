@@ -158,6 +158,23 @@ impl<'a> TrashFileName<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::disk::{VolumeName, simulated::SimulatedDisk};
+
+    #[test]
+    fn a_volume_leaves_no_file_behind_although_the_clock_was_ahead_when_it_last_left() {
+        let disk = SimulatedDisk::new(1);
+        let dir = Path::new("/data");
+        disk.create_dir(dir).unwrap();
+        let name = VolumeName::parse_dat("1.dat").unwrap();
+        let trash = Trash::of(Arc::new(disk.clone()), dir);
+        for now_ns in [2_000, 1_000] {
+            for suffix in ["dat", "idx", "dulse"] {
+                disk.put(&dir.join(name.with_suffix(suffix)), vec![1]);
+            }
+            trash.take_volume(&name, now_ns).unwrap();
+            assert!(disk.list(dir).unwrap().iter().all(|entry| entry.is_dir), "at {now_ns}");
+        }
+    }
 
     #[test]
     fn a_name_says_what_it_was_and_since_when_it_is_there() {

@@ -37,10 +37,9 @@ impl Trash {
         let files = self.names_in_data_dir()?;
         let dat = name.with_suffix(VOLUME_FILE);
         if files.contains(&dat) {
-            let kept = self.names()?;
-            let is_taken =
-                |at_ns: &u64| kept.contains(&kept_name(&name.stem(), *at_ns, VOLUME_FILE));
-            let at_ns = (now_ns..).find(|at_ns| !is_taken(at_ns)).unwrap_or(now_ns);
+            // The companions follow the latest `.dat`, which must be this one, whatever the clock did.
+            let last_ns = time_of(&self.names()?, name);
+            let at_ns = last_ns.map_or(now_ns, |last_ns| now_ns.max(last_ns.saturating_add(1)));
             let to = self.path.join(kept_name(&name.stem(), at_ns, VOLUME_FILE));
             self.disk.rename(&self.dir.join(&dat), &to)?;
         }
