@@ -16,9 +16,7 @@ use dulse_shared::{
 use crate::{
     cluster::boards::CodingSurvey,
     coding::{ClusterView, movable_shards, shard_targets},
-    placement::{
-        MIN_VOLUME_SPACE_BYTES, ReplicaTarget, ServerCapacity, TargetFinder, can_place, capacities,
-    },
+    placement::{MIN_VOLUME_SPACE_BYTES, ServerCapacity, TargetFinder, can_place, capacities},
     topology::{VolumeServer, has_healthy_replica},
     volume_layout::LayoutKey,
 };
@@ -212,10 +210,7 @@ impl Search<'_> {
                 (lacks_only_slot || !frees_nothing)
                     && self.is_enough(self.balances[*at].after(item, bytes, 1))
                     && allowed.as_ref().map_or_else(
-                        || {
-                            finder.find(config, Some(&Move { from: from.id, to }), |_| false)
-                                != ReplicaTarget::Nowhere
-                        },
+                        || finder.allows_automatic(config, &Move { from: from.id, to }),
                         |allowed| allowed.contains(&to),
                     )
             });

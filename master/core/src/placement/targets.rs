@@ -8,7 +8,10 @@ use dulse_shared::{
     wire::{Condition, DiskType, VolumeConfig, VolumeState},
 };
 
-use super::{ServerCapacity, capacities, choose_server, place_moved_replica, place_replica};
+use super::{
+    ServerCapacity, Shortfall, capacities, choose_server, machine_count, place_moved_replica,
+    place_replica, sites_of,
+};
 use crate::topology::{Topology, VolumeServer};
 
 /// The maximum number of concurrent replica transfers to one server. A low limit lets each finish
@@ -124,6 +127,20 @@ impl<'a> TargetFinder<'a> {
         let has_failed = |server| staged.failures.contains(&(config.id, server));
         staged.volumes.contains(&config.id)
             || self.find(config, None, has_failed) != ReplicaTarget::Nowhere
+    }
+
+    /// Whether a move that nobody has asked for by name has a target, and leaves the replicas no closer
+    /// together than they are.
+    pub(crate) fn allows_automatic(&mut self, config: &VolumeConfig, moved: &Move) -> bool {
+        let machines = machine_count(self.state, self.topology);
+        let shortfall = |ids: &mut dyn Iterator<Item = ServerId>| {
+            let servers: Vec<_> = ids.filter_map(|id| self.topology.server(id)).collect();
+            Shortfall::of(config.placement, &sites_of(&servers), machines)
+        };
+        let members = || config.members.iter().map(|member| member.server);
+        let mut after = members().map(|id| if id == moved.from { moved.to } else { id });
+        shortfall(&mut after) <= shortfall(&mut members())
+            && self.find(config, Some(moved), |_| false) != ReplicaTarget::Nowhere
     }
 
     /// Finds a server for one more replica, among those that have not recently refused it. For a

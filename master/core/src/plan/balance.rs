@@ -10,7 +10,7 @@ use dulse_shared::{
 };
 
 use crate::{
-    placement::{ReplicaTarget, TargetFinder, takes_volumes},
+    placement::{TargetFinder, takes_volumes},
     topology::{Topology, has_healthy_replica},
 };
 
@@ -131,9 +131,7 @@ fn move_one(
         let is_fuller =
             to.part(to.used_bytes + bytes) > from.part(from.used_bytes.saturating_sub(*bytes));
         let config = state.volume(*id).filter(|_| !is_fuller && *bytes > 0);
-        config.is_some_and(|config| {
-            finder.find(config, Some(&moved), |_| false) != ReplicaTarget::Nowhere
-        })
+        config.is_some_and(|config| finder.allows_automatic(config, &moved))
     };
     let at = from.replicas.iter().position(fits)?;
     let (id, bytes) = from.replicas.remove(at);
@@ -214,6 +212,35 @@ mod tests {
         let planned = plan_moves(&state, &topology, &BTreeMap::new());
         let volumes: Vec<u32> = planned.iter().map(|(id, _)| id.as_u32()).collect();
         assert_eq!(volumes, [1, 2]);
+    }
+
+    #[test]
+    fn no_move_brings_the_replicas_of_a_volume_onto_fewer_machines() {
+        let mut state = ClusterState::default();
+        let key = plain_layout();
+        let placement = "002".parse().unwrap();
+        state.apply(&Command::CreateVolumes {
+            collection: key.collection,
+            placement,
+            ttl: key.ttl,
+            disk: key.disk,
+            members: vec![[1, 2, 3].map(|n| (server(n), Incarnation(1))).into(); 4],
+        });
+        let mut topology = Topology::default();
+        // The only server of the first machine is the fullest.
+        for (n, machine, count, total_gb) in
+            [(1, 1, 4, 50), (2, 2, 4, 100), (3, 2, 4, 100), (4, 2, 0, 100)]
+        {
+            let replica = |id| VolumeReport { size_bytes: 10 * GB, placement, ..report(id) };
+            let mut last_seen = heartbeat(n, (1..=count).map(replica).collect());
+            last_seen.url = format!("10.0.0.{machine}:808{n}");
+            last_seen.dirs = vec![dir(100, 0)];
+            last_seen.dirs[0].total_bytes = total_gb * GB;
+            topology.receive(last_seen, BootTime::default()).unwrap();
+        }
+        let planned = plan_moves(&state, &topology, &BTreeMap::new());
+        assert!(!planned.is_empty());
+        assert!(planned.iter().all(|(_, moved)| moved.from != server(1)), "{planned:?}");
     }
 
     #[test]
