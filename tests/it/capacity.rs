@@ -14,7 +14,7 @@ use tempfile::TempDir;
 
 use crate::{
     harness::{Role, Server, ServerBuilder, dulse, eventually, run},
-    health::{await_finding, health},
+    health::health,
     http,
     needles::{Needles, assign, body, grow, stopped_server, try_assign},
     prerequisites::skip,
@@ -359,8 +359,9 @@ fn a_file_system_that_reports_a_size_of_0_serves_reads_and_is_named() {
     let prefix = ["unshare", "--mount", "sh", "-c", script, dir, original];
     let server = Server::builder().dir(dir).run_by(&prefix).start();
     needles.assert_kept(&server);
-    await_finding(&server, "SIZE_UNKNOWN");
-    let health = health(&server).to_string();
-    assert!(health.contains(&format!("{dir} reports a size of 0")), "{health}");
+    let health = eventually("the directory is named", LIMIT, || {
+        Some(health(&server).to_string())
+            .filter(|it| it.contains(&format!("{dir} reports a size of 0")))
+    });
     assert!(!health.contains("LOW_SPACE") && !health.contains("delete files"), "{health}");
 }

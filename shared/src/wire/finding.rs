@@ -286,6 +286,6 @@ finding_codes! {
     // Capacity
     ExpiryWaits = "EXPIRY_WAITS", Notice,
         "Wait";
-    SizeUnknown = "SIZE_UNKNOWN", AtRisk,
+    SizeUnknown = "SIZE_UNKNOWN", Unavailable,
         "Move the data directory to a file system that reports its size";
 }

@@ -62,6 +62,10 @@ fn of_warning(server: &VolumeServer, warning: &Warning) -> Finding {
         Some(code @ FindingCode::DiskStalled) => {
             Finding { in_progress: server.hung_disks() == 0, ..Finding::new(code, sentence) }
         }
+        // Other directories may take the uploads.
+        Some(code @ FindingCode::SizeUnknown) => {
+            Finding::new(code, sentence).at_most(Verdict::AtRisk)
+        }
         Some(code @ FindingCode::DiskWorn) => {
             let drain = format!("dulse cluster drain {}", shell_word(&server.url));
             Finding::new(code, format!("{sentence}, after `{drain}`")).with_commands([drain])

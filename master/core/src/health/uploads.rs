@@ -62,7 +62,8 @@ pub(super) fn examine(
         let (code, remedy) = match error {
             GrowthError::NoServers(_) => (FindingCode::TooFewServers, error.cause()),
             GrowthError::CreationFails { .. } => (FindingCode::VolumeCreationFailed, error.cause()),
-            GrowthError::NoSpace(_) | GrowthError::NoSlots(_) | GrowthError::UnknownSizes => {
+            GrowthError::UnknownSizes => (FindingCode::SizeUnknown, error.cause()),
+            GrowthError::NoSpace(_) | GrowthError::NoSlots(_) => {
                 (FindingCode::Full, when_full(cluster, cluster_view, keys[0], error))
             }
         };
@@ -200,7 +201,7 @@ fn when_full(
         };
         return format!("too few volume servers have capacity for a new volume; {next}");
     }
-    if matches!(error, GrowthError::NoSlots(_) | GrowthError::UnknownSizes) {
+    if matches!(error, GrowthError::NoSlots(_)) {
         return error.cause();
     }
     let capacities = capacities(topology, state, &key.disk).unwrap_or_default();
