@@ -111,6 +111,7 @@ fn a_misspelled_default_is_refused() {
 
 #[test]
 fn the_image_listens_on_both_protocols_unless_ipv4_is_asked_for() {
+    assert_eq!(include_str!("../../../scripts/deploy/Containerfile").matches(IMAGE).count(), 2);
     let is_reached = |server: &Server, host: &str| {
         let url = server.master_url().replace("127.0.0.1", host);
         http::attempt(Method::GET, &format!("{url}/cluster/status"), &[], Vec::new()).is_ok()

@@ -1,6 +1,6 @@
 //! `dulse minio`, with the command lines and variables of MinIO's users.
 
-use std::{fs, path::Path, process::Command};
+use std::{fs, net::TcpListener, path::Path, process::Command};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
@@ -13,6 +13,9 @@ use crate::{
     s3_client::{Caller, elements},
 };
 
+/// The variable with which [`minio`] listens as by default, and not on loopback alone.
+const DEFAULT_BIND: (&str, &str) = ("DULSE_BIND", "");
+
 /// Starts `dulse minio` on free ports. `words` may set the S3 port.
 pub(super) fn minio(words: &[&str], variables: &[(&str, &str)]) -> Process {
     let scratch = tempfile::tempdir().unwrap();
@@ -22,6 +25,9 @@ pub(super) fn minio(words: &[&str], variables: &[(&str, &str)]) -> Process {
     envs.push(("DULSE_BIND".to_owned(), "127.0.0.1".to_owned()));
     envs.push(("HOME".to_owned(), scratch.path().display().to_string()));
     envs.extend(variables.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())));
+    if variables.contains(&DEFAULT_BIND) {
+        envs.retain(|(name, _)| name != DEFAULT_BIND.0);
+    }
     let args = ["minio"].iter().chain(words).map(ToString::to_string).collect();
     let mut minio = process(scratch, args, envs);
     minio.spawn();
@@ -92,6 +98,20 @@ fn minios_command_line_gives_its_ports_its_buckets_and_its_key() {
     assert_eq!(loki.get("/logs/a").body, b"kept");
     let listing = String::from_utf8(loki.get("/").body).unwrap();
     assert_eq!(elements(&listing, "Name"), ["listed", "logs", "seeded"]);
+}
+
+#[test]
+fn it_listens_on_ipv6_too_as_minio_does() {
+    if TcpListener::bind("[::1]:0").is_err() {
+        return println!("skipped: this machine has no IPv6");
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let minio = started(&["server", text(dir.path())], &[DEFAULT_BIND]);
+    let root = caller(&minio, "minioadmin", "minioadmin");
+    assert_eq!(root.get("/").status, 200);
+    let host = root.host.replace("127.0.0.1", "[::1]");
+    assert!(host != root.host);
+    assert_eq!(Caller { host, ..root }.get("/").status, 200);
 }
 
 #[test]
