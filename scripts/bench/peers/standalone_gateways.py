@@ -33,8 +33,9 @@ class SeparateRoles(Dulse):
         self.secret_flag = f"--cluster-secret-file={secret}"
         self.masters = [f"{LOOPBACK}:{reserve_port()}" for _ in range(self.servers)]
         self.master = self.masters[0]
+        flags = [f"--peers={','.join(self.masters)}", "--default-replication=000"]
         for number, master in enumerate(self.masters):
-            self._spawn("master", master, f"--dir={self.directory}/{number}", f"--peers={','.join(self.masters)}")
+            self._spawn("master", master, f"--dir={self.directory}/{number}", *flags)
         self.volume = f"{LOOPBACK}:{reserve_port()}"
         self.volumes = [self.volume]
         self._spawn("volume", self.volume, f"--dir={self.directory}/volumes", self._master_flag(), *self.FLAGS)
