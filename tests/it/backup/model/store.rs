@@ -149,8 +149,12 @@ impl Store {
     }
 
     pub(super) fn encode(&mut self) {
-        let volume = volume_of(&self.special["collection=coded"]).to_owned();
-        self.put_file("collection=coded", b"not yet in the backup".to_vec());
+        // A new fid might lie in another volume. This one would then be decoded at once, if it is empty.
+        let fid = self.special["collection=coded"].clone();
+        let volume = volume_of(&fid).to_owned();
+        let data = b"not yet in the backup".to_vec();
+        self.send(Method::PUT, &fid, &data);
+        self.contents.files.insert(fid, Some(data));
         administer(&self.server, &format!("volume encode {volume} --code=2+1"));
         administer(&self.server, HEALTHY);
     }
