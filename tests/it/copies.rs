@@ -12,7 +12,7 @@ use rustix::process::Signal;
 use crate::{
     harness::{Role, Server, dulse, eventually, run},
     http::{attempt, get, send},
-    needles::{Needles, assign, try_assign},
+    needles::{Needles, assign, body, try_assign},
 };
 
 pub const LIMIT: Duration = Duration::from_secs(30);
@@ -169,7 +169,7 @@ fn exhaustive_a_repair_that_takes_long_is_finished_though_a_write_was_under_way(
     };
     let mut servers = [volume(), volume()];
     let mut needles = Needles::default();
-    let fids: Vec<String> = (0..10).map(|n| needles.put(&master, &vec![n; 4 << 20]).fid).collect();
+    let fids: Vec<String> = (0..10).map(|n| needles.put(&master, &body(n, 4 << 20)).fid).collect();
     assert_eq!(send(Method::DELETE, &copies(&master, &fids[0])[0], &[], Vec::new()).status, 202);
     needles.note_deleted(&fids[0]);
     // A compacted volume is copied as a whole.

@@ -185,11 +185,10 @@ fn assert_same_effects(cases: &[Case]) {
     let mut by_variable: BTreeMap<_, Vec<&Case>> = BTreeMap::new();
     for case in cases {
         let Case { others, flag, expected, .. } = case;
+        let is_on_by_default = flag.get_default_values() == ["on"];
+        let is_default = case.value == if is_on_by_default { "true" } else { "false" };
         // The comparisons would prove nothing about a value that has no effect.
-        assert!(
-            case.value == "false" || effect(others).as_ref() != Ok(expected),
-            "{others} {flag}"
-        );
+        assert!(is_default || effect(others).as_ref() != Ok(expected), "{others} {flag}");
         let keys = flag.get_long().into_iter().chain(flag.get_all_aliases().unwrap_or_default());
         for key in keys {
             for text in toml_values(case).iter().map(|value| format!("{key} = {value}")) {

@@ -14,6 +14,7 @@ use crate::{
         promotion::submit_to,
     },
     harness::Server,
+    needles::body,
     process::{program, run},
     s3_client::Caller,
 };
@@ -70,7 +71,7 @@ fn scenario_pruning_frees_the_space_that_the_round_needs() {
     let root = store_cat(&server, b"meow");
     (0..4).for_each(|_| drop(submit_to(&server, "large")));
     let dir = back_up(&server);
-    root.put("/photos/dog", vec![7; 2 << 20]);
+    root.put("/photos/dog", body(7, 2 << 20));
     administer(&server, "collection delete large --yes");
     let script = r#"set -e
         mount -t tmpfs -o size=6m dulse-test "$2" && cp -r "$1"/. "$2"

@@ -15,7 +15,7 @@ use crate::{
     harness::{Server, dulse, eventually, free_port, run},
     health::safety::await_answer,
     http::get,
-    needles::Needles,
+    needles::{Needles, body},
     prerequisites::skip,
     release_stores::{Expected, Unpacked, ask},
     scrubs::damage,
@@ -173,7 +173,7 @@ fn scenario_a_damaged_backup_does_not_count_until_a_run_has_repaired_it() {
 fn scenario_a_named_run_that_is_killed_becomes_late() {
     let server = Server::builder().flag("--repair-rate=1MB").start();
     let dir = tempfile::tempdir().unwrap();
-    Needles::default().put(&server, &vec![7; 4 << 20]);
+    Needles::default().put(&server, &body(7, 4 << 20));
     let backup = Background::start(&server, &format!("{NIGHTLY} --max-age 1s"), dir.path());
     await_file(&dir.path().join("backup.next/.dulse-part-volume"));
     drop(backup);

@@ -14,7 +14,7 @@ use crate::{
     capacity::mount_point,
     harness::{Server, dulse, run},
     http::send,
-    needles::{Needles, try_assign},
+    needles::{Needles, body, try_assign},
     process::program,
     s3_client::elements,
     scrubs::damage,
@@ -146,11 +146,11 @@ fn scenario_a_pruned_volume_stays_for_older_generations_and_is_restored_from_the
     let server = Server::builder().start();
     let mut files = Needles::default();
     let file = try_assign(&server, "collection=old").ok().unwrap();
-    assert_eq!(send(Method::PUT, &file.url, &[], vec![7; 5_000]).status, 201);
-    files.note(&file.fid, &[7; 5_000]);
+    assert_eq!(send(Method::PUT, &file.url, &[], body(7, 5_000)).status, 201);
+    files.note(&file.fid, &body(7, 5_000));
     let dir = tempfile::tempdir().unwrap();
     succeeds(&server, "cluster backup --keep-last=2", dir.path());
-    let volume = volume_with(dir.path(), &[7; 5_000]);
+    let volume = volume_with(dir.path(), &body(7, 5_000));
     administer(&server, &format!("volume delete {volume} --yes"));
     succeeds(&server, "cluster backup --prune", dir.path());
     let exclusive = listing(dir.path())["generations"][0]["exclusive_bytes"].as_u64().unwrap();
@@ -172,13 +172,13 @@ fn scenario_pruning_frees_a_full_disk_once_the_older_generations_are_forgotten()
     let server = Server::builder().start();
     let root = store_cat(&server, b"meow");
     let file = try_assign(&server, "collection=old").ok().unwrap();
-    assert_eq!(send(Method::PUT, &file.url, &[], vec![7; 3 << 20]).status, 201);
+    assert_eq!(send(Method::PUT, &file.url, &[], body(7, 3 << 20)).status, 201);
     let dir = tempfile::tempdir().unwrap();
     for _ in 0..2 {
         succeeds(&server, "cluster backup --keep-last=3", dir.path());
     }
     administer(&server, &format!("volume delete {} --yes", volume_of(&file.fid)));
-    root.put("/photos/dog", vec![8; 2 << 20]);
+    root.put("/photos/dog", body(8, 2 << 20));
     let script = r#"set -e
         mount -t tmpfs -o size=4m dulse-test "$2" && cp -r "$1"/. "$2"
         if "$0" cluster backup --prune --may-lose "$2"; then exit 1; fi

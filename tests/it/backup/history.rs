@@ -244,7 +244,7 @@ fn scenario_a_time_during_a_run_does_not_select_its_generation() {
     let server = Server::builder().flag("--repair-rate=1MB").start();
     let dir = tempfile::tempdir().unwrap();
     succeeds(&server, NIGHTLY, dir.path());
-    Needles::default().put(&server, &vec![7; 4 << 20]);
+    Needles::default().put(&server, &body(7, 4 << 20));
     succeeds(&server, NIGHTLY, dir.path());
 
     let listing = super::generations::listing(dir.path());
@@ -263,7 +263,7 @@ fn scenario_a_time_during_a_run_does_not_select_its_generation() {
 #[ignore = "scenario"]
 fn scenario_a_first_backup_copies_the_volumes_before_it_pauses_garbage_collection() {
     let server = Server::builder().flag("--repair-rate=1MB").start();
-    Needles::default().put(&server, &vec![7; 4 << 20]);
+    Needles::default().put(&server, &body(7, 4 << 20));
     let dir = tempfile::tempdir().unwrap();
     drop(Background::copying(&server, dir.path()));
     let holds =

@@ -12,7 +12,7 @@ use crate::{
     },
     harness::Server,
     http::runtime,
-    needles::{Needles, try_assign},
+    needles::{Needles, body, try_assign},
     s3_client::Caller,
     test_database::{catalog_url, sql},
 };
@@ -23,7 +23,7 @@ fn slow_server() -> Server {
 
 /// Adds a volume that takes two seconds to copy.
 fn add_ballast(server: &Server) {
-    Needles::default().put(server, &vec![7; 2 << 20]);
+    Needles::default().put(server, &body(7, 2 << 20));
 }
 
 fn cat_in(backup: &Path, root: &Caller) -> String {

@@ -15,7 +15,7 @@ use crate::{
     copies::LIMIT,
     harness::{Server, dulse, eventually, run},
     http::get,
-    needles::{Needles, assign, try_assign},
+    needles::{Needles, assign, body, try_assign},
     s3_encryption::{KeyFile, SSE_KMS, start_with},
 };
 
@@ -134,7 +134,7 @@ fn scenario_a_round_ends_the_hold_of_one_that_was_killed() {
         let scan = json!({"from": "h", "to": "i", "limit": 9});
         call_master(&server, "/leader/catalog/scan", &scan)["items"].as_array().unwrap().len()
     };
-    Needles::default().put(&server, &vec![7; 2 << 20]);
+    Needles::default().put(&server, &body(7, 2 << 20));
     drop(Background::copying(&server, dir.path()));
     assert_eq!(holds(), 1);
     succeeds(&server, ROUND, dir.path());

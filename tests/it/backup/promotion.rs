@@ -13,7 +13,7 @@ use crate::{
     harness::{Role, Server, eventually},
     http::get,
     masters::submit,
-    needles::Needles,
+    needles::{Needles, body},
 };
 
 fn verdict(server: &Server) -> Value {
@@ -118,7 +118,7 @@ fn scenario_a_deleted_collection_stays_deleted_and_a_volume_that_was_given_up_re
 pub(super) fn submit_to(server: &Server, collection: &str) -> String {
     let url = format!("{}/submit?collection={collection}", server.master_url());
     let headers = [("content-type", "application/octet-stream")];
-    let response = crate::http::send(reqwest::Method::POST, &url, &headers, vec![7; 1 << 20]);
+    let response = crate::http::send(reqwest::Method::POST, &url, &headers, body(7, 1 << 20));
     response.json()["fid"].as_str().unwrap().to_owned()
 }
 

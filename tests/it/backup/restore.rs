@@ -70,7 +70,7 @@ fn exhaustive_a_backup_during_overwrites_that_outlasts_the_grace_period_restores
     let dir = back_up(&source);
     // This volume is copied first, for several grace periods.
     let mut files = Needles::default();
-    files.put(&source, &vec![7; 9 << 20]);
+    files.put(&source, &body(7, 9 << 20));
     let root = populate(&source);
     root.put("/busy", Vec::new());
     (0..BUSY_KEYS).for_each(|number| overwrite(&root, number));

@@ -7,7 +7,7 @@ use crate::{
     copies::LIMIT,
     disk_identity::mount::{Frozen, Mount},
     harness::{Server, eventually},
-    needles::Needles,
+    needles::{Needles, body},
     release_stores::ask,
     s3_garbage::await_deleted,
 };
@@ -22,7 +22,7 @@ fn scenario_garbage_that_a_hung_backup_holds_is_reported_and_the_run_survives_a_
     let dir = point.join("dulse");
     // A first run would copy the volume before it pauses garbage collection.
     succeeds(&server, "cluster backup", &dir);
-    Needles::default().put(&server, &vec![7; 6 << 20]);
+    Needles::default().put(&server, &body(7, 6 << 20));
     let backup = Background::copying(&server, &dir);
     eventually("the large volume is being written", LIMIT, || {
         let mut files = fs::read_dir(dir.join("backup.next/.dulse-part-volume")).ok()?.flatten();

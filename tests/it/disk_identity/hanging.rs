@@ -4,6 +4,7 @@ use super::mount::{Frozen, Mount};
 use crate::{
     harness::{Server, eventually},
     http::get,
+    needles::body,
     several_disks::{Disks, LIMIT, Stored, admin, await_finding, await_whole, health},
 };
 
@@ -44,7 +45,7 @@ fn exhaustive_uploads_avoid_the_hanging_disk_of_the_leader() {
     });
     // The S3 gateway still holds fids on the disk, in different batches for small and large objects.
     for number in 0..4 {
-        stored.s3.put(&format!("/bucket/large-{number}"), vec![1; 2 << 20]);
+        stored.s3.put(&format!("/bucket/large-{number}"), body(1, 2 << 20));
     }
     stored.add(&server);
     assert!(!server.stderr().contains("not every replica confirmed"), "an upload timed out");

@@ -13,7 +13,7 @@ use serde_json::Value;
 use crate::{
     harness::{Role, Server, dulse, eventually, run},
     http,
-    needles::{Assigned, any_content, grow, try_assign},
+    needles::{Assigned, body, grow, try_assign},
 };
 
 pub(super) const LIMIT: Duration = Duration::from_secs(60);
@@ -53,9 +53,18 @@ impl Cluster {
 
     /// Stores files of these sizes in volume 1, and returns their fids.
     pub(super) fn put(&mut self, sizes: impl IntoIterator<Item = usize>) -> Vec<String> {
+        self.put_of(body, sizes)
+    }
+
+    /// Like [`Self::put`], with the `content` for each seed and size.
+    pub(super) fn put_of(
+        &mut self,
+        content: fn(u64, usize) -> Vec<u8>,
+        sizes: impl IntoIterator<Item = usize>,
+    ) -> Vec<String> {
         let put = |size| {
             let assigned = self.assign();
-            let data = any_content(self.files.len() as u64, size);
+            let data = content(self.files.len() as u64, size);
             let answer = http::send(Method::PUT, &assigned.url, &[], data.clone());
             assert_eq!(answer.status, 201, "{}", answer.text());
             self.files.insert(assigned.fid.clone(), Some(data));

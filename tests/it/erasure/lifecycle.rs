@@ -12,7 +12,7 @@ use crate::{
 #[test]
 fn a_coded_volume_serves_ranges_and_deletes_refuses_uploads_and_is_decoded_again() {
     let mut cluster = Cluster::start(4, &["--erasure-after=0"]);
-    let fids = cluster.put([0, 1, 4_000, 70_000, 3 << 20, 500, 600]);
+    let fids = cluster.put_of(text, [0, 1, 4_000, 70_000, 3 << 20, 500, 600]);
     cluster.delete(&fids[5]);
     let unwritten = cluster.assign().fid;
     assert!(cluster.run(&["volume", "encode", "1"], 0).contains("erasure-coded as 2+2"));

@@ -7,7 +7,7 @@ use reqwest::Method;
 use crate::{
     harness::{Role, Server},
     http::send,
-    needles::Needles,
+    needles::{Needles, body},
     s3_client::Caller,
     s3_locality::{needles, standalone_gateway},
 };
@@ -30,7 +30,7 @@ fn a_new_server_gets_assigned_fids_and_large_uploads_of_any_collection() {
     let url = format!("{}/submit?collection=photos", master.master_url());
     let submit = |_| {
         assert_eq!(
-            send(Method::POST, &url, &[("content-type", "image/png")], vec![1; 2 << 20]).status,
+            send(Method::POST, &url, &[("content-type", "image/png")], body(1, 2 << 20)).status,
             201
         )
     };

@@ -104,7 +104,8 @@ impl Machines {
         let [.., port, cluster_port] = self.ports[n];
         let server = self.builder(n, machine).role(Role::Volume);
         let server = server.port("port", port).port("cluster-port", cluster_port);
-        server.flag(format!("--master={}", self.master(0)))
+        // The tests make copies slow with long, repetitive texts.
+        server.flag(format!("--master={}", self.master(0))).flag("--compression=off")
     }
 
     pub(super) fn status(&self, url: &str) -> Option<u16> {

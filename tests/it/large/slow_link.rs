@@ -22,7 +22,7 @@ use crate::{
     copies::{cluster, wait_until_whole},
     harness::{Role, Server},
     http::send,
-    needles::{Assigned, try_assign},
+    needles::{Assigned, body, try_assign},
 };
 
 const LINK_BYTES_PER_SEC: usize = 3 << 20;
@@ -52,7 +52,7 @@ impl SlowPair {
     /// Uploads the `n`-th needle of the volume.
     fn put(&self, n: usize, len: usize) {
         let url = format!("{}_{}", self.first.url, n + 1);
-        let answer = send(Method::PUT, &url, &[], vec![n as u8; len]);
+        let answer = send(Method::PUT, &url, &[], body(n as u64, len));
         assert_eq!(answer.status, 201, "upload {n}: {}", answer.text());
     }
 
@@ -166,7 +166,7 @@ fn scenario_all_writes_end_when_a_replica_is_frozen() {
         {
             let url = format!("{}_{}", first.url, n + 1);
             scope.spawn(move || {
-                let answer = send(Method::PUT, &url, &[], vec![1; len]);
+                let answer = send(Method::PUT, &url, &[], body(1, len));
                 let code = answer.json()["code"].clone();
                 assert!(code == "write_unknown" || code == "volume_read_only", "{}", answer.text());
             });

@@ -4,7 +4,7 @@ use super::{address, told};
 use crate::{
     copies::{LIMIT, copies},
     harness::{Role, Server, dulse, eventually},
-    needles::{Needles, try_assign},
+    needles::{Needles, body, try_assign},
 };
 
 /// A server with a file that takes minutes to copy, and an empty one.
@@ -20,7 +20,7 @@ impl SlowCluster {
         let master = Server::builder().role(Role::Master).start();
         let volume = || master.volume_server().flag("--repair-rate=16KiB");
         let source = volume().start();
-        let fid = Needles::default().put(&master, &vec![7; 8 << 20]).fid;
+        let fid = Needles::default().put(&master, &body(7, 8 << 20)).fid;
         let target = volume().start();
         Self { master, source, target, fid }
     }

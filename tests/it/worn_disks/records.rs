@@ -1,13 +1,15 @@
 //! Finds the intact records in the bytes of a `.dat` file. It follows `volume/FORMAT.md`, and shares
 //! no code with the product, whose judgement of damage is under test.
 
-use std::{ops::Range, path::Path};
+use std::{io::Read, ops::Range, path::Path};
 
 use dulse_volume::disk::simulated::{BAD_SECTOR_BYTES, SimulatedDisk};
+use flate2::read::GzDecoder;
 
 /// The cookie of every file, by which records are found past damage.
 pub(super) const COOKIE: u32 = 0xc00c_1e5a;
 pub(super) const SUPERBLOCK_BYTES: u64 = 8;
+const GZIP_FLAG: u8 = 1;
 const HEADER_BYTES: usize = 16;
 /// The length of a record's checksum and stamp.
 const TRAILER_BYTES: usize = 12;
@@ -81,11 +83,19 @@ fn record_at(file: &[u8], offset: usize) -> Option<Record> {
     if !sums.starts_with(padding) || u32_at(bytes, body_end)? != crc32c::crc32c(data) {
         return None;
     }
+    let is_compressed = size > 0 && unpadded[data_start + data_len] & GZIP_FLAG != 0;
+    let data = if is_compressed { gunzipped(data) } else { data.to_vec() };
     Some(Record {
         key: u64::from_be_bytes(bytes[4..12].try_into().unwrap()),
         range: offset as u64..(offset + padding_start + padding.len()) as u64,
-        data: (size > 0).then(|| data.to_vec()),
+        data: (size > 0).then_some(data),
     })
+}
+
+fn gunzipped(data: &[u8]) -> Vec<u8> {
+    let mut plain = Vec::new();
+    GzDecoder::new(data).read_to_end(&mut plain).unwrap();
+    plain
 }
 
 fn u32_at(bytes: &[u8], offset: usize) -> Option<u32> {
