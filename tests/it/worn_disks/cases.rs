@@ -51,10 +51,15 @@ impl Fixture {
         let create = |(case, id): (&Case, u32)| {
             Volume::create(&cluster, id, case.0, format!("volume {id} {case:?}"))
         };
-        let volumes: Vec<Volume> = cases.iter().zip(1..).map(create).collect();
+        let mut volumes: Vec<Volume> = cases.iter().zip(1..).map(create).collect();
         cluster.add_server();
         cluster.add_server();
-        for (volume, (_, place, _)) in volumes.iter().zip(cases) {
+        for (volume, (_, place, _)) in volumes.iter_mut().zip(cases) {
+            // The last sector might have only tombstones.
+            if *place == LastSector {
+                let data = volume.new_content(500);
+                volume.write(&cluster, volume.new_key(), Some(data)).unwrap();
+            }
             if *place == StubHeader {
                 volume.complete(&cluster, &volume.encode_words()).unwrap();
             }
