@@ -6,10 +6,13 @@ use std::io;
 
 use crate::{engine::needle_data::NeedleData, format::DataLen};
 
-/// The part at the start of the data that is sampled, in evenly spaced runs.
+/// The part at the start of the data that is sampled, in one run from each of [`RUNS`] equal parts.
 const SAMPLED_BYTES: u64 = 1 << 20;
 const RUNS: u64 = 16;
 const RUN_BYTES: usize = 32;
+/// A large odd number, whose multiples place each run within its part. At equal distances, all runs
+/// could hit the headers of a file's pages.
+const STAGGER: u64 = 0x9E37_79B9;
 /// The number of pairs of equal bytes from which a sample is not random. Random bytes have 511 on
 /// average, with a standard deviation of 23.
 const MAX_RANDOM_PAIRS: u32 = 1_022;
@@ -20,7 +23,8 @@ pub(crate) fn looks_random(data: &NeedleData) -> io::Result<bool> {
     let spacing = data.data_len().min(SAMPLED_BYTES) / RUNS;
     let mut counts = [0_u32; 256];
     let mut pairs = 0;
-    for position in (0..RUNS).map(|run| run * spacing) {
+    for run in 0..RUNS {
+        let position = run * spacing + (run + 1) * STAGGER % (spacing - RUN_BYTES as u64);
         for byte in data.read_at(position, RUN_BYTES)?.iter() {
             let count = &mut counts[usize::from(*byte)];
             pairs += *count;
@@ -47,5 +51,15 @@ mod tests {
             assert!(!looks_random(STANDARD.encode(&random).as_bytes()).unwrap(), "{seed}");
         }
         assert!(!looks_random(include_bytes!("reader.rs")).unwrap());
+    }
+
+    #[test]
+    fn random_pages_with_short_headers_look_random() {
+        for len in [128 << 10, 1 << 20] {
+            let mut data = vec![0; len];
+            let mut random = StdRng::seed_from_u64(1);
+            data.chunks_mut(4_096).for_each(|page| random.fill_bytes(&mut page[8..]));
+            assert!(looks_random(&NeedleData::Memory(data.into())).unwrap(), "{len}");
+        }
     }
 }
