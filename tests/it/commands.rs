@@ -73,8 +73,8 @@ impl Desk {
 }
 
 /// Pseudorandom bytes without runs of equal values.
-fn noise(len: u32) -> Vec<u8> {
-    (0..len).map(|n| (n.wrapping_mul(2_654_435_761) >> 13) as u8).collect()
+fn noise(len: usize) -> Vec<u8> {
+    crate::needles::body(1, len)
 }
 
 #[test]
