@@ -6,7 +6,7 @@
 use std::{io, net::SocketAddr};
 
 use axum::{Router, middleware::from_fn};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket, lookup_host};
 
 use super::{
     address::bare,
@@ -24,6 +24,9 @@ use crate::{
 };
 
 const LOOPBACK: &str = "127.0.0.1";
+/// The number of connections that may wait to be accepted, which is Linux's default maximum. The
+/// kernel drops further ones, and their clients try again only after a second.
+const BACKLOG: u32 = 4_096;
 
 #[derive(Debug, thiserror::Error)]
 pub enum BindError {
@@ -60,7 +63,7 @@ pub struct Port {
 impl Port {
     /// Listens on `host:port`; `flag` is what the user would pass to choose another port.
     pub async fn open(host: &str, port: u16, flag: &'static str) -> Result<Self, BindError> {
-        let bound = TcpListener::bind((bare(host), port)).await;
+        let bound = listen(bare(host), port).await;
         let bound = bound.and_then(|listener| Ok((listener.local_addr()?, listener)));
         let (address, listener) = bound.map_err(|source| {
             let address = format!("{host}:{port}");
@@ -128,5 +131,36 @@ impl Port {
             router = router.layer(from_fn(refuse_browsers));
         }
         self.serve(router, metrics, clock, tasks);
+    }
+}
+
+/// Listens on the first address of `host` that can be bound.
+async fn listen(host: &str, port: u16) -> io::Result<TcpListener> {
+    let mut bound = Err(io::Error::new(io::ErrorKind::InvalidInput, "the host has no address"));
+    for address in lookup_host((host, port)).await? {
+        bound = bound.or_else(|_| listen_at(address));
+    }
+    bound
+}
+
+fn listen_at(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    socket.listen(BACKLOG)
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use std::{net::TcpStream, time::Duration};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_burst_of_connections_waits_for_a_busy_server() {
+        let port = Port::open(LOOPBACK, 0, "--port").await.unwrap();
+        for _ in 0..300 {
+            TcpStream::connect_timeout(&port.address, Duration::from_secs(30)).unwrap();
+        }
     }
 }
