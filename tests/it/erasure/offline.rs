@@ -3,7 +3,10 @@
 use std::{fs, path::Path};
 
 use super::cluster::{Cluster, LIMIT, files_in, flip};
-use crate::harness::{dulse, eventually, run};
+use crate::{
+    harness::{Server, dulse, eventually, run},
+    http::get,
+};
 
 fn text(path: &Path) -> &str {
     path.to_str().unwrap()
@@ -14,6 +17,31 @@ fn exported(out: &Path) -> Vec<Vec<u8>> {
         files_in(&out.join("1"), "").iter().map(|file| fs::read(file).unwrap()).collect();
     files.sort();
     files
+}
+
+#[test]
+#[ignore = "scenario"]
+fn scenario_a_read_that_lacks_shards_fails_with_that_cause_through_any_server() {
+    let mut cluster = Cluster::start(6, &["--erasure-coding=2+2"]);
+    let fids = cluster.put([3_000_000]);
+    cluster.encode();
+    let member = cluster.members()[0];
+    (0..6).filter(|n| *n != member).for_each(|n| cluster.servers[n].kill9());
+    let other = cluster.master.volume_server().start();
+    let read = |server: &Server| get(&format!("{}/{}", server.volume_url(), fids[0]));
+    let direct = eventually("the loss", LIMIT, || {
+        Some(read(&cluster.servers[member])).filter(|answer| answer.text().contains("shard"))
+    });
+    let requests = || {
+        let metrics = get(&format!("{}/metrics", cluster.servers[member].volume_url())).text();
+        let refused =
+            metrics.lines().filter(|line| line.contains("requests_total") && line.contains("503"));
+        refused.map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()).sum::<u64>()
+    };
+    let before = requests();
+    let forwarded = read(&other);
+    assert_eq!(forwarded.error(503, "volume_unavailable"), direct.error(503, "volume_unavailable"));
+    assert_eq!(requests() - before, 1, "the other server has retried");
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! `dulse status --check` passes during planned work, and fails when an operator must act.
 
-use std::{collections::BTreeSet, thread};
+use std::{collections::BTreeSet, fs, iter, thread, time::Duration};
 
 use serde_json::Value;
 
@@ -8,6 +8,7 @@ use super::{LIMIT, await_finding, await_healthy, health};
 use crate::{
     backup::commands::{administer, command, succeeds},
     harness::{Role, Server, eventually, run},
+    http::{get, raw},
     masters::{Addresses, ready, submit},
     needles::{Needles, body, grow},
 };
@@ -111,4 +112,34 @@ fn scenario_the_check_fails_for_a_late_backup_and_for_a_lost_server() {
     await_finding(&server, "SERVER_GONE");
     let (passes, text) = check(&server);
     assert!(!passes && text.contains("SERVER_GONE"), "{text}");
+}
+
+#[test]
+#[ignore = "scenario"]
+fn scenario_an_upload_that_outlasts_its_token_follows_its_primary() {
+    const TOKEN_LIFETIME: Duration = Duration::from_secs(14);
+    let scratch = tempfile::tempdir().unwrap();
+    let key = scratch.path().join("key");
+    fs::write(&key, "secret").unwrap();
+    let key = format!("--jwt-signing-key-file={}", key.display());
+    let first = Server::builder().flag(&key).start();
+    let assigned = get(&format!("{}/dir/assign", first.master_url())).json();
+    let [fid, token] = ["fid", "auth"].map(|name| assigned[name].as_str().unwrap());
+    let second = first.volume_server().flag(&key).start();
+
+    let head = format!(
+        "PUT /{fid}?jwt={token} HTTP/1.1\r\nHost: a\r\nConnection: close\r\nContent-Length: 4\r\n\r\nsl"
+    );
+    let rest = iter::once_with(|| {
+        let target = second.volume_url().replace("http://", "");
+        administer(
+            &first,
+            &format!("volume move {} --to {target}", fid.split_once(',').unwrap().0),
+        );
+        thread::sleep(TOKEN_LIFETIME);
+        b"ow".to_vec()
+    });
+    let response = raw(&first.volume_url(), iter::once(head.into()).chain(rest));
+    assert!(response.starts_with("HTTP/1.1 201"), "{response}");
+    assert_eq!(get(&format!("{}/{fid}", second.volume_url())).text(), "slow");
 }

@@ -41,6 +41,7 @@ mod state;
 mod status;
 #[cfg(test)]
 mod tests;
+mod tokens;
 mod upload;
 mod write;
 

@@ -3,10 +3,13 @@
 use std::time::Duration;
 
 use axum::{
-    http::{StatusCode, request::Parts},
-    response::Response,
+    http::{HeaderName, StatusCode, request::Parts},
+    response::{IntoResponse, Response},
 };
-use dulse_shared::{net::gateway::Caller, wire::PeerLocation};
+use dulse_shared::{
+    net::gateway::Caller,
+    wire::{PeerLocation, Problem},
+};
 use tokio::time::{Instant, sleep};
 
 use super::{
@@ -24,6 +27,24 @@ const FAILOVER_LIMIT: Duration = Duration::from_secs(20);
 /// started counts as unreachable until its next heartbeat.
 const RECONNECT_LIMIT: Duration = Duration::from_secs(1);
 const FAILOVER_PAUSE: Duration = Duration::from_millis(100);
+/// The header by which a holder tells the server that has forwarded a read that too few shards are
+/// reachable. The response to a HEAD has no body that could say so.
+const LACKS_SHARDS: HeaderName = HeaderName::from_static("dulse-lacks-shards");
+
+/// Refuses a read whose data this server cannot reach. If the volume is erasure-coded, a server that
+/// has forwarded the read learns that no failover would help.
+pub(super) fn refuse_unavailable(
+    state: &PublicPort,
+    request: &Parts,
+    problem: Problem,
+) -> Result<Response, Problem> {
+    let volume = fid_of(request).and_then(|fid| state.settings.store.volume(fid.volume));
+    if forward_count(request) > 0 && volume.is_some_and(|it| it.config().has_stubs()) {
+        Ok(([(LACKS_SHARDS, "true")], problem).into_response())
+    } else {
+        Err(problem)
+    }
+}
 
 /// Serves a needle that this server's replica may not serve at the moment.
 pub(super) async fn read_around_failover(state: &PublicPort, request: &Parts) -> Option<Response> {
@@ -87,6 +108,10 @@ async fn final_response(
         match ask(state, request, &holder_ports(holder)).await {
             // The status of `corrupt` and of an I/O error. The response to a HEAD names no code.
             Some(response) if response.status() == StatusCode::INTERNAL_SERVER_ERROR => {
+                failure = Some(response);
+            }
+            Some(mut response) if response.headers().contains_key(LACKS_SHARDS) => {
+                response.headers_mut().remove(LACKS_SHARDS);
                 failure = Some(response);
             }
             Some(response) if !response.status().is_server_error() && !lacks_volume(&response) => {

@@ -18,7 +18,6 @@ use dulse_shared::{
         gateway::{Caller, fid_api_closed},
         incoming::Incoming,
         server::Answer,
-        token::Claim,
     },
     wire::{Code, Problem},
 };
@@ -27,13 +26,10 @@ use futures_util::FutureExt;
 use super::{
     changes, delete,
     epoch_change::{self, EpochWait, FailedWrite},
-    forward, hung_disk,
-    needle_path::{self, NeedlePath},
-    pages,
-    query::Query,
-    read,
-    read_retry::read_around_failover,
+    forward, hung_disk, pages, read,
+    read_retry::{self, read_around_failover},
     state::{HttpSettings, PublicPort},
+    tokens::{check_token, with_new_token},
     write,
 };
 
@@ -171,7 +167,10 @@ pub(super) async fn serve(
         }
         // Another member may reach more shards, or still be a full replica.
         Err(problem) if problem.code == Code::VolumeUnavailable => {
-            Box::pin(forward::read_from_other_replica(state, request)).await.ok_or(problem)
+            match Box::pin(forward::read_from_other_replica(state, request)).await {
+                Some(response) => Ok(response),
+                None => read_retry::refuse_unavailable(state, request, problem),
+            }
         }
         Err(problem) if problem.code == Code::NotReady => {
             Box::pin(read_around_failover(state, request)).await.ok_or(problem)
@@ -212,6 +211,8 @@ async fn change_at_primary(
         let changed = match forward::write_target(state, request).await {
             Ok(None) => change_here(state, request, body).await,
             Ok(Some(server)) => {
+                let renewed = with_new_token(state, request);
+                let request = renewed.as_deref().unwrap_or(request);
                 return Box::pin(forward::forward_write(state, request, body, &server)).await;
             }
             Err(problem) => return refuse(request, body, problem).await,
@@ -264,26 +265,6 @@ fn refuse_master_route(port: &PublicPort, request: &Parts) -> Result<(), Problem
         port.http.url(&master, path)
     );
     Err(Problem::new(Code::BadFid, text))
-}
-
-fn check_token(port: &PublicPort, request: &Parts) -> Result<(), Problem> {
-    let HttpSettings { tokens, clock, .. } = &port.settings;
-    let Some(key) = (if request.method.is_safe() { &tokens.read } else { &tokens.write }) else {
-        return Ok(());
-    };
-    let path = needle_path::decode(request.uri.path())?;
-    let fid = NeedlePath::parse(&path)?.fid;
-    let first = NeedlePath::parse(path.split('_').next().unwrap_or_default())?.fid;
-    let query = Query::new(request.uri.query());
-    let may_list = !request.method.is_safe() && query.is_true("cm");
-    let check = |fid, more| {
-        let jwt = query.value("jwt");
-        let wanted = Claim { fid, may_list, more };
-        key.check(jwt.as_deref(), &request.headers, wanted, clock.wall_secs())
-    };
-    // When several fids are assigned at once, their token names only the first.
-    let more = fid.key.as_u64().saturating_sub(first.key.as_u64());
-    check(fid, 0).or_else(|_| check(first, more))
 }
 
 fn options() -> Response {
