@@ -26,7 +26,7 @@ pub enum PeerError {
         distrust: Distrust,
     },
     /// The peer returned an error status.
-    #[error("{url} returned {status}: {message}")]
+    #[error("{}{message}", refusal_prefix(.url, *.status, *.code))]
     Refused {
         /// The request URL.
         url: String,
@@ -51,6 +51,16 @@ impl PeerError {
     /// Whether the connection was refused, which shows that the peer is down and not merely slow.
     pub fn is_refused_connection(&self) -> bool {
         matches!(self, Self::Unreachable { source: CallError::NobodyListens(_), .. })
+    }
+}
+
+/// What precedes a peer's error message. The leader's refusal of an operator's request needs nothing,
+/// because it is written for that operator.
+fn refusal_prefix(url: &str, status: u16, code: Option<Code>) -> String {
+    if url.contains("/admin/") && matches!(code, Some(Code::BadRequest | Code::Conflict)) {
+        String::new()
+    } else {
+        format!("{url} returned {status}: ")
     }
 }
 
