@@ -53,6 +53,12 @@ pub(super) fn admit(
     // full report follows the refusal.
     let is_described = heartbeat.since == 0 || !has_marks;
     if let Some(message) = refusal {
+        let is_ahead = known.as_ref().is_some_and(|known| known.generation < claim.generation);
+        if is_ahead && has_marks && !cluster.log.leads() {
+            let message =
+                "this master has not learned of the server's new address from the leader yet";
+            return Err(Problem::new(Code::NotReady, message).into());
+        }
         if is_described {
             topology.copies.note(copy);
         }
@@ -95,4 +101,39 @@ pub(crate) fn token_of(topology: &Topology, server: ServerId) -> Option<RunToken
     let value = entry.token?;
     let is_contested = topology.copies.iter().any(|copy| copy.claim.tokens.contains(&value));
     Some(RunToken::new(value, entry.generation, is_contested))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use dulse_master_raft::cluster_state::{Command, desired::DesiredChange};
+    use dulse_shared::clock::Clock;
+
+    use super::*;
+    use crate::testing::{InMemoryLog, LIMIT, heartbeat, server};
+
+    /// Whether a master that knows token 1 tells a server at another address to stop.
+    fn raises_alarm(is_leader: bool, generation: u64) -> bool {
+        let log = Arc::new(InMemoryLog::founded(is_leader));
+        log.apply(&Command::RaiseFeatureLevel { level: FeatureLevel::HIGHEST });
+        let claim = TokenClaim { generation: 1, tokens: vec![1] };
+        let now = BootTime::default();
+        let known =
+            RefusedCopy::of(&heartbeat(1, Vec::new()), &claim, DirectoryFacts::default(), now);
+        let enroll =
+            DesiredChange::EnrollServer { server: server(1), entry: known.entry, replaces: None };
+        log.apply_proposal(&enroll.into());
+        let cluster = Cluster::new(log, Some(LIMIT), Clock::manual(1));
+        let moved = Heartbeat { url: "10.0.0.9:8080".to_owned(), ..heartbeat(1, Vec::new()) };
+        let facts = ServerFacts { generation, tokens: vec![2], ..ServerFacts::default() };
+        let refusal = admit(&cluster, &mut Topology::default(), moved, &facts, now).err().unwrap();
+        matches!(refusal, HeartbeatError::Refused(Refusal::MustNotServe(_)))
+    }
+
+    #[test]
+    fn a_follower_that_lags_takes_no_moved_server_for_a_copy() {
+        assert!(!raises_alarm(false, 9));
+        assert!(raises_alarm(false, 0) && raises_alarm(true, 9));
+    }
 }

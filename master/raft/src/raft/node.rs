@@ -13,6 +13,7 @@ use dulse_shared::{
     clock::Clock,
     disk::parent,
     net::{address::ServerAddress, peer::PeerClient, tasks::Tasks},
+    wire::{MasterReport, MasterRole},
 };
 use openraft::{LinearizerOption, async_runtime::watch::WatchReceiver};
 use parking_lot::Mutex;
@@ -330,7 +331,11 @@ impl Raft {
             return self.sole_voter.obstacle();
         }
         let noted = self.obstacle.lock().clone();
-        noted.or_else(|| self.naming.obstacle())
+        // A master that has no vote yet is about to get the id from the cluster that it joins.
+        let votes =
+            |master: &MasterReport| master.is_this_one && master.role != MasterRole::Learner;
+        let is_voter = self.status.masters().iter().any(votes);
+        noted.or_else(|| if is_voter { self.naming.obstacle() } else { None })
     }
 
     pub(super) fn failed(&self, reason: impl ToString) -> RaftStartError {
