@@ -30,3 +30,14 @@ pub enum MasterStartError {
     #[error(transparent)]
     Raft(#[from] RaftStartError),
 }
+
+impl MasterStartError {
+    /// Whether the disk is at fault, so that a later attempt may succeed with the same flags and files.
+    #[doc(hidden)]
+    pub const fn is_disk_failure(&self) -> bool {
+        matches!(
+            self,
+            Self::Raft(RaftStartError::Unwritable { .. } | RaftStartError::Failed { .. })
+        )
+    }
+}

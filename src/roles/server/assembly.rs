@@ -13,8 +13,7 @@ use dulse_volume::config::check_volume_size_limit;
 use super::{
     disks::{DiskPlan, SeveralDisks, is_listed_on, refuse_one_of_several},
     master_dirs::{self, MasterDirs},
-    membership::{omits_this_machine, refuse_master_state},
-    no_master::NoMaster,
+    membership::{keeps_one_volume_server, omits_this_machine, refuse_master_state},
     one_disk::OneDisk,
     plan::{ServerPlan, dir_configs},
     storage::Storage,
@@ -58,33 +57,39 @@ pub(crate) fn run_server(args: ServerArgs) -> Result<(), Exit> {
     }
     if is_unlisted {
         refuse_master_state(&dirs, &given_master_dirs)?;
+    }
+    let mut plan = ServerPlan::new(&args, !is_unlisted)?;
+    if is_unlisted {
+        tracing::info!(
+            "--peers does not list this machine, so it runs no master: it joins as {}, and the \
+             masters' own settings apply",
+            plan.listening.advertise
+        );
+    }
+    if dirs.len() == 1 || (is_unlisted && keeps_one_volume_server(&plan, &dirs)) {
+        refuse_one_of_several(&dirs[0])?;
         let configs = dir_configs(&dirs, &args)?;
-        let plan = ServerPlan::without_master(&args)?;
-        let s3 = args.s3.read(&dirs)?;
-        minio.mark()?;
-        serve(&plan, s3, minio, async |metrics, tasks| {
-            NoMaster::start(&plan, configs, metrics, tasks).await
-        })
-    } else if let [dir] = dirs.as_slice() {
-        refuse_one_of_several(dir)?;
-        let configs = dir_configs(&dirs, &args)?;
-        let mut plan = ServerPlan::new(&args)?;
-        plan.master_dirs = master_dirs::validate(&given_master_dirs, &dirs, &[Some(dir.clone())])?;
+        if plan.has_master {
+            let homes = [Some(dirs[0].clone())];
+            plan.master_dirs = master_dirs::validate(&given_master_dirs, &dirs, &homes)?;
+        }
         if let Some(master_dirs) = &mut plan.master_dirs {
             master_dirs.await_disks();
-            refuse_used_master(&minio, dir, master_dirs)?;
+            refuse_used_master(&minio, &dirs[0], master_dirs)?;
         }
         let s3 = args.s3.read(&dirs)?;
         minio.mark()?;
         serve(&plan, s3, minio, async |metrics, tasks| {
-            OneDisk::start(&plan, dir, configs, metrics, tasks).await
+            OneDisk::start(&plan, configs, metrics, tasks).await
         })
     } else {
         let dirs = absolute(&dirs)?;
         let s3 = args.s3.read(&dirs)?;
-        let mut plan = DiskPlan::new(&args, dirs.len())?;
-        let homes = plan.master_homes(&dirs);
-        plan.server.master_dirs = master_dirs::validate(&given_master_dirs, &dirs, &homes)?;
+        let mut plan = DiskPlan::new(plan, dirs.len())?;
+        if plan.server.has_master {
+            let homes = plan.master_homes(&dirs);
+            plan.server.master_dirs = master_dirs::validate(&given_master_dirs, &dirs, &homes)?;
+        }
         serve(&plan.server, s3, minio, async |metrics, tasks| {
             SeveralDisks::start(&plan, dirs, metrics, tasks).await
         })
@@ -202,6 +207,8 @@ impl<S: Storage> RunningRoles for Server<'_, S> {
         let ((), ports) = tokio::try_join!(biased; self.storage.await_master(), gateway)?;
         self.storage.note_s3(ports.s3.port());
         announce(self.plan, &self.storage, ports, &s3_at);
+        self.storage.await_failed_master().await?;
+        self.storage.note_s3(ports.s3.port());
         Ok(())
     }
 

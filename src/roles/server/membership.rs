@@ -5,12 +5,15 @@
 
 use std::path::{Path, PathBuf};
 
+use dulse_client::backup::BackupDir;
 use dulse_process::Exit;
 use dulse_shared::net::address::ServerAddress;
+use dulse_volume::disk::share_a_server;
 
 use super::{
-    disks::is_one_of_several,
+    disks::{LOCAL_MASTERS, is_one_of_several, lacks_master_disk},
     master_dirs::{MASTER_DIR, MasterDirs},
+    plan::ServerPlan,
 };
 use crate::{
     flags::ListenArgs,
@@ -52,6 +55,26 @@ fn is_here(peer: &str, own: Option<&str>) -> bool {
     is_this_machine(peer) && !(resolves_to_loopback(peer) && resolves_to_loopback(own))
 }
 
+/// Whether a server without a master runs one volume server on its several `dirs`, because it cannot
+/// run one for each.
+pub(super) fn keeps_one_volume_server(plan: &ServerPlan<'_>, dirs: &[PathBuf]) -> bool {
+    if dirs.iter().any(|dir| is_one_of_several(dir)) {
+        return false;
+    }
+    if share_a_server(dirs) {
+        tracing::info!(
+            "these directories belong to one volume server, so replacing one of their disks needs a \
+             restart. To give each its own, run `dulse cluster drain {}`, then stop this server, \
+             empty them, and start it again",
+            plan.volume.public()
+        );
+        return true;
+    }
+    plan.args.cluster.peers.len() < LOCAL_MASTERS
+        || [plan.volume.port, plan.volume.cluster_port].contains(&0)
+        || dirs.iter().any(|dir| BackupDir::is_at(dir))
+}
+
 /// Refuses to run without a master if one of `dirs` or `master_dirs` has a master's state.
 pub(super) fn refuse_master_state(dirs: &[PathBuf], master_dirs: &[PathBuf]) -> Result<(), Exit> {
     let in_data_dir = dirs.iter().find(|dir| has_master_state(dir));
@@ -59,6 +82,14 @@ pub(super) fn refuse_master_state(dirs: &[PathBuf], master_dirs: &[PathBuf]) -> 
     let (dir, state) = match (in_data_dir, separate) {
         (Some(dir), _) => (dir, "`master`"),
         (None, Some(dir)) => (dir, "files"),
+        (None, None) if lacks_master_disk(dirs) => {
+            return Err(Exit::Usage(
+                "this machine is not in --peers, but it has run a master on a disk that is missing now: \
+                 list this machine's address in --peers, or mount that disk. If it is lost, and its \
+                 master is in no cluster, delete disks.json in each directory"
+                    .to_owned(),
+            ));
+        }
         (None, None) => return Ok(()),
     };
     Err(Exit::Usage(format!(
@@ -69,10 +100,8 @@ pub(super) fn refuse_master_state(dirs: &[PathBuf], master_dirs: &[PathBuf]) -> 
 }
 
 fn has_master_state(dir: &Path) -> bool {
-    // The roster of several disks, or the record of `--master-dir`, places a master on a disk that
-    // may be absent.
-    is_one_of_several(dir)
-        || !matches!(MasterDirs::recorded_in(dir), Ok(None))
+    // The record of `--master-dir` places a master on a disk that may be absent.
+    !matches!(MasterDirs::recorded_in(dir), Ok(None))
         || [dir, &dir.join(MASTER_DIR)].iter().any(|dir| dir.join(MASTER_DATABASE).exists())
 }
 

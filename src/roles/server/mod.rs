@@ -4,20 +4,20 @@
 //!
 //! | | [`one_disk`] | [`disks`] |
 //! |---|---|---|
-//! | Roles | One master and one volume server | A volume server per disk, and one or three masters |
+//! | Roles | One volume server, and one master ([`own_master`]) | A volume server per disk, and one or three masters |
 //! | Ports | The roles' own, and may be 0 | The process's, which routes to roles on the ports after them |
 //! | A role that fails | Ends the process | Is restarted |
 //! | A directory that is a backup | Is restored | Is refused |
 //!
-//! On a machine that `--peers` does not list ([`membership`]), the storage is [`no_master`].
+//! On a machine that `--peers` does not list ([`membership`]), either runs without a master.
 //! With `--master-dir`, the masters' state is outside the data directories: [`master_dirs`].
 
 mod assembly;
 mod disks;
 mod master_dirs;
 mod membership;
-mod no_master;
 mod one_disk;
+mod own_master;
 mod plan;
 mod storage;
 mod unused_store;

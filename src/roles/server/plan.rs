@@ -4,16 +4,17 @@ use std::path::PathBuf;
 
 use dulse_master::{MasterConfig, MasterOptions, VolumesBeside};
 use dulse_process::Exit;
+use dulse_routing::remote::{remote_masters, wait_for_cluster};
 use dulse_shared::{
     id::ClusterId,
-    net::{address::ServerAddress, listening::Listening},
+    net::{address::ServerAddress, listening::Listening, tasks::Tasks},
     wire::DiskType,
 };
 use dulse_volume::{DirConfig, VolumeServerConfig, server::VolumeOptions};
 
-use super::master_dirs::MasterDirs;
+use super::{master_dirs::MasterDirs, storage::MasterAccess};
 use crate::{
-    flags::{ServerArgs, VolumeDir},
+    flags::{AdminArgs, ServerArgs, VolumeDir},
     roles::{
         listening::{self, cluster_port},
         master::{master_config, master_options},
@@ -25,6 +26,8 @@ use crate::{
 pub(super) struct ServerPlan<'a> {
     pub(super) args: &'a ServerArgs,
     pub(super) listening: Listening,
+    /// False on a machine that `--peers` does not list.
+    pub(super) has_master: bool,
     /// The master's advertised address. A port may still be 0, for the system to choose.
     pub(super) master: ServerAddress,
     pub(super) volume: ServerAddress,
@@ -34,19 +37,12 @@ pub(super) struct ServerPlan<'a> {
 }
 
 impl<'a> ServerPlan<'a> {
-    pub(super) fn new(args: &'a ServerArgs) -> Result<Self, Exit> {
-        let listening = listening::for_master(&args.cluster.peers, args.master_port, &args.listen)?;
-        let mut plan = Self::at(listening, args)?;
-        plan.volume_options.is_beside_master = true;
-        Ok(plan)
-    }
-
-    /// The plan of a server that `--peers` does not list.
-    pub(super) fn without_master(args: &'a ServerArgs) -> Result<Self, Exit> {
-        Self::at(listening::for_non_master(&args.cluster.peers, &args.listen)?, args)
-    }
-
-    fn at(listening: Listening, args: &'a ServerArgs) -> Result<Self, Exit> {
+    pub(super) fn new(args: &'a ServerArgs, has_master: bool) -> Result<Self, Exit> {
+        let listening = if has_master {
+            listening::for_master(&args.cluster.peers, args.master_port, &args.listen)?
+        } else {
+            listening::for_non_master(&args.cluster.peers, &args.listen)?
+        };
         listening::warn_of_open_writes(&listening, args.fid_api);
         let address = |port, given, role| {
             let host = listening.advertise.clone();
@@ -55,8 +51,9 @@ impl<'a> ServerPlan<'a> {
         };
         let master = address(args.master_port, args.master_cluster_port, "master")?;
         let volume = address(args.volume_port, args.volume_cluster_port, "volume")?;
-        let volume_options = volume_options(args.fid_api, &args.store)?;
-        Ok(Self { args, listening, master, volume, volume_options, master_dirs: None })
+        let mut volume_options = volume_options(args.fid_api, &args.store)?;
+        volume_options.is_beside_master = has_master;
+        Ok(Self { args, listening, has_master, master, volume, volume_options, master_dirs: None })
     }
 
     pub(super) fn master_config(
@@ -71,6 +68,22 @@ impl<'a> ServerPlan<'a> {
     /// The masters in `--peers` that are not in this process.
     pub(super) fn other_masters(&self) -> Vec<ServerAddress> {
         self.args.cluster.peers.iter().filter(|peer| **peer != self.master).cloned().collect()
+    }
+
+    /// Connects the gateway to masters in other processes. A server without a master uses them for
+    /// good, so it waits for one, and then follows the cluster's list of them.
+    pub(super) async fn remote_masters(
+        &self,
+        masters: &[ServerAddress],
+        tasks: &Tasks,
+    ) -> Result<MasterAccess, Exit> {
+        let admin = AdminArgs::of_server(&self.args.listen, masters);
+        if self.has_master {
+            return Ok(remote_masters(admin.connect()?, admin.http()?, masters));
+        }
+        let named = masters.iter().map(ServerAddress::to_string).collect();
+        let remote = wait_for_cluster(admin.connect()?, admin.http()?, named, tasks).await;
+        Ok((remote.catalog, remote.master))
     }
 
     pub(super) fn master_options(&self) -> Result<MasterOptions, Exit> {

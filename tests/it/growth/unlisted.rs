@@ -6,8 +6,10 @@ use super::{LIMIT, newcomers::assert_soon_used};
 use crate::{
     harness::{Role, Server, ServerBuilder, eventually},
     health::health,
+    masters::{Addresses, ready},
     needles::Needles,
     s3_client::{Caller, s3},
+    several_disks::{Disks, Stored, assert_refused, await_finding, await_whole},
     test_database::catalog_url,
 };
 
@@ -56,6 +58,41 @@ fn an_unlisted_server_uses_all_its_directories() {
     let second_dir = format!("--dir={}", scratch.path().join("second").display());
     let fourth = with_file(&first, scratch.path()).flag(FOURTH).flag(second_dir).start();
     assert_eq!(fourth.stdout().lines().filter(|line| line.starts_with("data ")).count(), 2);
+}
+
+#[test]
+#[ignore = "scenario"]
+fn scenario_an_unlisted_server_replaces_a_disk_without_a_restart_and_can_gain_and_lose_a_master() {
+    let addresses = Addresses::choose();
+    let masters = ready((0..3).map(|n| addresses.both(n, &["--repair-delay=1s"])).collect());
+    let disks = Disks::choose();
+    let peers: Vec<String> = masters.iter().map(Server::master_address).collect();
+    let fourth = |more: &str| {
+        let server = disks.server(&[1, 2, 3]).flag(FOURTH);
+        server.flag(format!("--peers={}{more}", peers.join(",")))
+    };
+    let mut running = fourth("").start();
+    await_whole(&masters[0], 6);
+    let stored = Stored::on(&masters[0]);
+
+    disks.unmount(2);
+    assert!(await_finding(&masters[0], "DISK_FAILED").contains("disk2"));
+    disks.replace(2);
+    await_whole(&masters[0], 6);
+    stored.assert_kept(&masters[0]);
+    assert!(running.terminate().success());
+
+    let listed = format!(",{}", disks.master_address().replace("127.0.0.1", "127.0.0.4"));
+    let mut running = fourth(&listed).start();
+    assert!(running.terminate().success());
+    assert_refused(fourth(""), "holds a master's state");
+    disks.unmount(1);
+    assert_refused(fourth(""), "a disk that is missing now");
+    disks.mount(1, &disks.dir(1).with_extension("unmounted"));
+    fs::rename(disks.dir(1).join("master"), disks.dir(1).join("master.aside")).unwrap();
+    let _running = fourth("").start();
+    await_whole(&masters[0], 6);
+    stored.assert_kept(&masters[0]);
 }
 
 #[test]

@@ -61,6 +61,7 @@ fn a_machine_with_several_disks_and_no_master_opens_whole() {
 
     let servers = unpacked.start(&expected.commands);
     expected.verify(&servers[0]);
+    assert!(servers[3].stderr().contains("belong to one volume server"));
     assert_eq!(feature_level(&servers[0]), RELEASE_LEVEL);
     unpacked.finalize(&servers[0]);
     let upload = || try_submit(&servers[0].master_url(), "upgraded").ok();

@@ -37,6 +37,21 @@ pub fn identity_of(dir: &Path) -> Result<Option<Identity>, DataDirError> {
     Ok(read_identity(&RealDisk, dir)?.map(|file| file.identity))
 }
 
+/// Whether one volume server has run on several of these directories, of which some may be missing now.
+#[doc(hidden)]
+pub fn share_a_server(dirs: &[PathBuf]) -> bool {
+    let files: Vec<_> =
+        dirs.iter().map(|dir| read_identity(&RealDisk, dir).ok().flatten()).collect();
+    let all = || dirs.iter().zip(&files);
+    all().any(|(dir, file)| {
+        let Some(file) = file else { return false };
+        all().filter(|(other, _)| *other != dir).any(|(other, its_file)| match its_file {
+            Some(its_file) => its_file.identity.server == file.identity.server,
+            None => file.dirs.iter().any(|known| Path::new(known) == other),
+        })
+    })
+}
+
 /// A configured data directory as startup found it, before anything is written.
 struct FoundDir<'a> {
     config: &'a DirConfig,

@@ -208,9 +208,12 @@ pub(super) fn open_catalog(dir: &Path, contents: &Contents) -> Result<Catalog, R
     let log_end = contents.last().max(snapshot).map_or(0, |log_id| log_id.index);
     // A catalog that is ahead of the log may belong to another history, so it counts as damaged. If
     // a transfer left it, the transfer is repeated.
-    Catalog::open(dir, oldest..=log_end.max(oldest)).map_err(|error| RaftStartError::NotOurs {
-        path: dir.join(CATALOG_FILE),
-        reason: error.to_string(),
+    Catalog::open(dir, oldest..=log_end.max(oldest)).map_err(|source| {
+        let path = dir.join(CATALOG_FILE);
+        match source.raw_os_error() {
+            Some(_) => RaftStartError::Unwritable { path, source },
+            None => RaftStartError::NotOurs { path, reason: source.to_string() },
+        }
     })
 }
 

@@ -61,8 +61,8 @@ pub(super) fn discover(dirs: &[PathBuf], masters: usize) -> Result<MachineState,
             Err(why) => unmounted.push(failed(dir, why)),
         }
     }
-    let is_first_start = stored.is_none();
-    if is_first_start && found.len() + added.len() < masters && !unmounted.is_empty() {
+    let changes_masters = stored.as_ref().is_none_or(|roster| roster.masters().len() != masters);
+    if changes_masters && found.len() + added.len() < masters && !unmounted.is_empty() {
         return Err(unmounted.remove(0));
     }
     drop(locks);
@@ -71,11 +71,14 @@ pub(super) fn discover(dirs: &[PathBuf], masters: usize) -> Result<MachineState,
     }
     warn_of_shared_file_systems(&found);
     let mut roster = stored.unwrap_or_else(|| DiskRoster::new(first_masters(&found, masters)));
+    if roster.masters().len() != masters {
+        roster.set_masters(first_masters(&found, masters));
+    }
     roster.keep_only(&dirs.iter().map(|dir| name_of(dir)).collect::<Vec<_>>());
     for (dir, contents) in &found {
         roster.note_disk(&name_of(dir), contents.identity.server);
     }
-    for (dir, _) in found.iter().filter(|_| is_first_start) {
+    for (dir, _) in found.iter().filter(|_| changes_masters) {
         let stored = directory::store_roster(dir, &roster);
         stored.map_err(|error| failed(dir, format!("cannot write {ROSTER_FILE}: {error}")))?;
     }
@@ -83,13 +86,24 @@ pub(super) fn discover(dirs: &[PathBuf], masters: usize) -> Result<MachineState,
     Ok(MachineState::new(roster, cluster, dirs.len()))
 }
 
+/// Whether the roster places a master on a disk that is not among `dirs`, or cannot be read.
+pub(in crate::roles::server) fn lacks_master_disk(dirs: &[PathBuf]) -> bool {
+    let found = readable(dirs);
+    let is_present = |disk: &ServerId| found.iter().any(|(_, it)| it.identity.server == *disk);
+    // `discover` reports rosters that contradict each other.
+    stored_roster(&found).ok().flatten().is_some_and(|it| !it.masters().iter().all(is_present))
+}
+
+fn readable(dirs: &[PathBuf]) -> ReadableDirs<'_> {
+    dirs.iter().filter_map(|dir| Some((dir.as_path(), directory::read(dir).ok()??))).collect()
+}
+
 /// The data directory in which each master runs without `--master-dir`, or would at a first start.
 /// `None` for a master whose disk is absent.
 pub(super) fn master_homes(dirs: &[PathBuf], masters: usize) -> Vec<Option<PathBuf>> {
-    let readable = dirs.iter().filter_map(|dir| Some((dir.as_path(), directory::read(dir).ok()??)));
-    let found: ReadableDirs<'_> = readable.collect();
+    let found = readable(dirs);
     // `discover` reports rosters that contradict each other, or the number of masters.
-    let roster = stored_roster(&found).ok().flatten();
+    let roster = stored_roster(&found).ok().flatten().filter(|it| !it.masters().is_empty());
     let mut homes: Vec<Option<PathBuf>> = if let Some(roster) = roster {
         let dir_of = |disk: &ServerId| found.iter().find(|(_, it)| it.identity.server == *disk);
         roster.masters().iter().map(|disk| Some(dir_of(disk)?.0.to_owned())).collect()
@@ -226,6 +240,8 @@ fn check_masters(
 ) -> Result<(), Exit> {
     let with_master = found.iter().filter(|(dir, _)| has_master(dir)).count();
     let problem = match stored.map(|roster| roster.masters().len()) {
+        // `--peers` has come to list this machine, or has ceased to.
+        Some(0 | 1) if wanted <= 1 => return Ok(()),
         Some(had) if had > wanted => {
             "these disks hold three masters of their own, so --peers cannot be added: add machines \
              with `dulse volume`, or restore a backup into a new cluster"

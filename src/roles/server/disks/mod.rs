@@ -1,7 +1,7 @@
 //! `dulse server` with several directories: each disk is a failure domain.
 //!
-//! Every disk has a volume server of its own, and three of them a master each (one, with `--peers`). These
-//! roles start and fail independently. The usual ports belong to the process, which routes
+//! Every disk has a volume server of its own, and three of them a master each (with `--peers`, one or
+//! none). These roles start and fail independently. The usual ports belong to the process, which routes
 //! their requests to running roles.
 //!
 //! - [`plan`], [`ports`], [`discovery`]: what is checked before anything starts.
@@ -27,6 +27,6 @@ mod state;
 mod supervisor;
 
 pub(crate) use discovery::is_listed_on;
-pub(super) use discovery::{is_one_of_several, refuse_one_of_several};
-pub(super) use plan::DiskPlan;
+pub(super) use discovery::{is_one_of_several, lacks_master_disk, refuse_one_of_several};
+pub(super) use plan::{DiskPlan, LOCAL_MASTERS};
 pub(super) use start::SeveralDisks;

@@ -11,13 +11,10 @@ use dulse_shared::{
 use dulse_volume::VolumeServerConfig;
 
 use super::{discovery::master_homes, ports::following};
-use crate::{
-    flags::ServerArgs,
-    roles::server::plan::{ServerPlan, dir_configs},
-};
+use crate::roles::server::plan::{ServerPlan, dir_configs};
 
 /// The number of masters that a single machine runs: the fewest that tolerate the loss of one.
-const LOCAL_MASTERS: usize = 3;
+pub(in crate::roles::server) const LOCAL_MASTERS: usize = 3;
 /// The address on which cluster ports listen if there is no cluster secret.
 const LOOPBACK: &str = "127.0.0.1";
 
@@ -34,8 +31,11 @@ pub(in crate::roles::server) struct DiskPlan<'a> {
 }
 
 impl<'a> DiskPlan<'a> {
-    pub(in crate::roles::server) fn new(args: &'a ServerArgs, disks: usize) -> Result<Self, Exit> {
-        let given = args.cluster.peers.clone();
+    pub(in crate::roles::server) fn new(
+        server: ServerPlan<'a>,
+        disks: usize,
+    ) -> Result<Self, Exit> {
+        let given = server.args.cluster.peers.clone();
         if (if given.is_empty() { disks } else { given.len() }) < LOCAL_MASTERS {
             return Err(Exit::Usage(
                 "several directories need three masters to survive the loss of a disk: pass at \
@@ -43,7 +43,6 @@ impl<'a> DiskPlan<'a> {
                     .to_owned(),
             ));
         }
-        let server = ServerPlan::new(args)?;
         let ServerPlan { listening, master, volume, .. } = &server;
         let volumes = following(volume, disks, "volume")?;
         let mut master_listening = listening.clone();
@@ -55,6 +54,8 @@ impl<'a> DiskPlan<'a> {
             let base = ServerAddress { host: master_listening.advertise.clone(), ..master.clone() };
             let own = following(&base, LOCAL_MASTERS, "master")?;
             (own.clone(), own)
+        } else if !server.has_master {
+            (Vec::new(), given)
         } else if given.contains(master) {
             (vec![master.clone()], given)
         } else {

@@ -49,7 +49,24 @@ impl DiskRoster {
     pub(super) fn new(masters: Vec<ServerId>) -> Self {
         let (owner, disks, replaced, mount_points) = Default::default();
         let version = FIRST_VERSION;
-        Self { version, owner, generation: 0, disks, masters, replaced, mount_points }
+        let mut roster =
+            Self { version, owner, generation: 0, disks, masters, replaced, mount_points };
+        roster.require_owner();
+        roster
+    }
+
+    /// Records that the server has gained or lost its master.
+    pub(super) fn set_masters(&mut self, masters: Vec<ServerId>) {
+        self.masters = masters;
+        self.generation += 1;
+        self.require_owner();
+    }
+
+    /// Gives a roster without masters an owner, because nothing else would match its copies.
+    fn require_owner(&mut self) {
+        if self.masters.is_empty() {
+            self.upgrade(ServerId::random());
+        }
     }
 
     /// Upgrades the roster to the current format, with `owner` as the server's id. Does nothing if
@@ -215,6 +232,21 @@ mod tests {
         assert!(!own.knows("/c"));
         own.catch_up(&newer);
         assert!(own.knows("/c") && own.owner == Some(8.into()));
+    }
+
+    #[test]
+    fn a_roster_without_a_master_has_an_owner_from_the_start() {
+        let mut own = DiskRoster::new(Vec::new());
+        own.note_disk("/a", 1.into());
+        assert!(own.has_same_owner(&own) && !own.has_same_owner(&DiskRoster::new(Vec::new())));
+        let stored = include_str!("../../../../tests/fixtures/disks-no-master.json");
+        own.owner = Some(9.into());
+        assert_eq!(serde_json::to_string_pretty(&own).unwrap(), stored.trim_end());
+        assert_eq!(DiskRoster::decode(stored.as_bytes()), Ok(Some(own)));
+
+        let mut former = roster();
+        former.set_masters(Vec::new());
+        assert!(former.has_same_owner(&former));
     }
 
     #[test]

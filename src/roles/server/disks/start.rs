@@ -8,10 +8,7 @@ use std::{
 };
 
 use dulse_process::{Exit, one_line};
-use dulse_routing::{
-    disks::{self, LiveRoles, LocalDisks, LocalOrRemoteMaster},
-    remote::remote_masters,
-};
+use dulse_routing::disks::{self, LiveRoles, LocalDisks, LocalOrRemoteMaster};
 use dulse_s3::GatewayConfig;
 use dulse_shared::{
     id::ReplicaPlacement,
@@ -72,8 +69,6 @@ impl SeveralDisks {
         if others.is_empty() {
             others.clone_from(&plan.peers);
         }
-        let to_others = AdminArgs::of_server(&plan.server.args.listen, &others);
-        let (remote_catalog, remote) = remote_masters(to_others.connect()?, admin.http()?, &others);
         let machine = Arc::new(Machine {
             state: Mutex::new(discover(&dirs, plan.own_masters.len())?),
             live: Arc::new(LiveRoles::new(plan.own_masters.len(), dirs.len())),
@@ -89,6 +84,7 @@ impl SeveralDisks {
         maintenance::spawn(&machine, client, tasks);
         let ports = process_ports.addresses(&plan.server);
         process_ports.serve(&machine, tasks);
+        let (remote_catalog, remote) = plan.server.remote_masters(&others, tasks).await?;
         let any_master =
             Arc::new(LocalOrRemoteMaster { live: machine.live.clone(), remote_catalog, remote });
         let local_disks = Arc::new(LocalDisks {
@@ -148,7 +144,9 @@ impl Storage for SeveralDisks {
                 }
             }
         }
-        ready.replicas(self.replication);
+        if self.ports.master.is_some() {
+            ready.replicas(self.replication);
+        }
     }
 }
 
@@ -192,7 +190,7 @@ impl ProcessPorts {
         let cluster_ip =
             if plan.listening.identity.is_some() { volume.ip() } else { [127, 0, 0, 1].into() };
         BoundPorts {
-            master: Some(MasterPorts {
+            master: plan.has_master.then(|| MasterPorts {
                 public: SocketAddr::new(volume.ip(), plan.master.port),
                 cluster: SocketAddr::new(cluster_ip, plan.master.cluster_port),
             }),
