@@ -28,7 +28,13 @@ const CHECK_APPLICATION: &str = r#"status() { curl -s -o /dev/null -w '%{http_co
     test "$(status -T app.py $site/thumbnails/$fid)" = 403
     test "$(status $site/files/status)" = 501    # from the application, which has no GET
     test "$(status -F a=@app.py -F b=@app.py $site/upload)" = 400
-    curl -fsS $site/files/$fid | cmp - README.md"#;
+    curl -fsS $site/files/$fid | cmp - README.md
+    # A machine without power neither answers nor refuses.
+    python3 -c 'import socket, time; s = socket.create_server(("127.0.0.1", 8079)); time.sleep(50)' &
+    sed -i 's/keepalive 16;/server 127.0.0.1:8079; &/' /etc/nginx/conf.d/dulse.conf
+    nginx -s reload
+    for _ in 1 2 3 4; do sleep 0.5; curl -fsS --max-time 40 $site/files/$fid | cmp - README.md; done
+    kill $!"#;
 /// Checks that the declared user is confined to its bucket.
 const CHECK_USER: &str = "(AWS_ACCESS_KEY_ID=billing AWS_SECRET_ACCESS_KEY=$(cat billing.secret)
     aws s3 cp README.md s3://invoices/
