@@ -24,7 +24,7 @@ pub(crate) enum CollectionCommand {
     },
     /// Set the replication of a collection, including its existing volumes.
     ///
-    /// Lowering it needs --yes.
+    /// Lowering it needs --yes. So does a change of racks for existing volumes, as from 001 to 010.
     #[command(before_help = "Examples:\n  \
         dulse collection replication pictures 001\n  \
         dulse collection replication '' 001")]

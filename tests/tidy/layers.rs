@@ -241,6 +241,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "json_request",
             "legacy_heartbeat",
             "heartbeat",
+            "pending_copies",
             "corruption",
             "replicas",
             "staging",

@@ -2,6 +2,7 @@
 //!
 //! A volume that the masters have not admitted is open but not served: see `foreign`.
 
+pub(crate) mod copy_states;
 mod deletion;
 pub(crate) mod disposal;
 mod foreign;
@@ -97,6 +98,7 @@ struct Inner {
     /// there.
     creating: Mutex<HashMap<VolumeId, Arc<DataDir>>>,
     staged: staged_copies::StagedCopies,
+    copy_states: copy_states::CopyStates,
     neighbours: Arc<Neighbours>,
     /// The interface through which stubs read their shards.
     shard_access: OnceLock<Arc<dyn ShardAccess>>,
@@ -170,6 +172,7 @@ impl Store {
             changing: Default::default(),
             creating: Mutex::default(),
             staged: Default::default(),
+            copy_states: Default::default(),
             neighbours: Arc::new(Neighbours::of(me)),
             shard_access: OnceLock::new(),
             replaced: Mutex::default(),

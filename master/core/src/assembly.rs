@@ -38,8 +38,8 @@ use crate::{
     cluster::{Cluster, boards::ConvergenceSettings, revision::RoundGate},
     coding::{self, Coordinator},
     control::{
-        cleanup, growth::Provisioner, liveness::Watches, marks, master_probes, reachability,
-        replication::ReplicationController,
+        cleanup, growth::Provisioner, liveness::Watches, marks, master_probes, progress,
+        reachability, replication::ReplicationController,
     },
     convergence,
     health::{Assessor, forecast::Forecaster},
@@ -81,6 +81,7 @@ pub fn serving(
     let replication =
         ReplicationController::new(cluster.clone(), peers.clone(), config.repair_delay);
     tasks.spawn("replicas", replication.run(tasks.clone()));
+    tasks.spawn_loop("progress", progress::run(cluster.clone(), config.repair_delay));
     tasks.spawn("marks", marks::run(cluster.clone(), tasks.clone()));
     cluster.coding.configure(options.into());
     coding::register_metrics(&metrics, cluster.clone());

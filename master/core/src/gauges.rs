@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use dulse_master_raft::finding::Finding;
-use dulse_protocol::status::DestinationStatus;
+use dulse_protocol::{pending_copies::CopyFigures, status::DestinationStatus};
 use dulse_shared::{
     net::metrics::{Metrics, encode_family, encode_gauge},
     wire::Condition,
@@ -32,6 +32,7 @@ pub(crate) fn register(metrics: &Metrics, cluster: Arc<Cluster>, assessor: Arc<A
         let assessment = assessor.latest();
         encode_counts(encoder, &cluster)?;
         encode_redundancy(encoder, &assessment)?;
+        encode_pending_copies(encoder, &assessment)?;
         encode_certificates(encoder, &cluster)?;
         encode_mirrors(encoder, &assessment.mirrors)?;
         let findings = recount(&found, &assessment.health.findings);
@@ -79,6 +80,22 @@ fn encode_redundancy(encoder: &mut DescriptorEncoder, assessment: &Assessment) -
     gauge("tolerated_failures", help, assessment.erasure_coding.tolerated_failures.unwrap_or(0))?;
     let help = "Further master failures that leave a quorum";
     gauge("tolerated_master_failures", help, assessment.tolerance.masters)
+}
+
+/// A figure that is not known has no sample.
+fn encode_pending_copies(encoder: &mut DescriptorEncoder, assessment: &Assessment) -> fmt::Result {
+    let mut family = |name, help, value: fn(CopyFigures) -> Option<u64>| {
+        let pending = assessment.pending_copies.into_iter();
+        let kinds = pending.flat_map(|it| [("repair", it.repairs), ("move", it.moves)]);
+        let samples = kinds.filter_map(|(kind, figures)| Some((kind.to_owned(), value(figures)?)));
+        encode_family(encoder, name, help, "kind", samples)
+    };
+    let help = "Bytes left to copy, by `kind`: `repair` or `move`";
+    family("pending_copy_bytes", help, |it| Some(it.bytes_left))?;
+    let help = "Recent rate of copying, by `kind`";
+    family("pending_copy_bytes_per_second", help, |it| Some(it.bytes_per_sec.unwrap_or(0)))?;
+    let help = "Time left, by `kind`. Absent without a rate, or while a copy is blocked";
+    family("pending_copy_seconds", help, |it| if it.copies == 0 { Some(0) } else { it.secs_left })
 }
 
 fn encode_certificates(encoder: &mut DescriptorEncoder, cluster: &Cluster) -> fmt::Result {

@@ -16,6 +16,7 @@ use crate::{
     corruption::CorruptReplica,
     disk_progress::DiskStatus,
     marks::{CommitReport, VolumeMark},
+    pending_copies::CopyState,
     replicas::{SetAsideReplica, SurplusReplica},
 };
 
@@ -45,6 +46,10 @@ pub struct ServerFacts {
     /// The volumes that the server is vacuuming. Releases up to 0.3.0 do not send them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub vacuumed: Vec<VolumeId>,
+    /// The copies that the server receives, or that have recently failed. Releases up to 0.3.0 send
+    /// `None`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub copies: Option<Vec<CopyState>>,
     /// The highest timeline (branch of the masters' history) that the server has stored.
     pub timeline: Timeline,
     /// The roster generation of the latest token that the server knows the masters to have recorded

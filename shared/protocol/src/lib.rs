@@ -18,6 +18,7 @@ pub mod json_request;
 pub mod legacy_heartbeat;
 pub mod marks;
 pub mod needle_restore;
+pub mod pending_copies;
 pub mod replicas;
 pub mod server_state;
 pub mod staging;

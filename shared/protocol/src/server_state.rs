@@ -1,6 +1,11 @@
-//! The states of a volume server in the health report, and their names in its JSON.
+//! The states and the default location of a volume server, as the health report names them.
 
 use serde::{Serialize, Serializer};
+
+/// The data center of a server that names none, as in SeaweedFS.
+pub const DEFAULT_DATA_CENTER: &str = "DefaultDataCenter";
+/// The rack of a server that names none, as in SeaweedFS.
+pub const DEFAULT_RACK: &str = "DefaultRack";
 
 /// A volume server's state, as a master sees it.
 ///

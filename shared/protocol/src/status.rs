@@ -20,8 +20,8 @@ pub const GATEWAY_MASTER_SILENCE_MS: u64 = MASTER_SILENCE_MS * 2 / 3;
 pub const QUORUM_MASTER_SILENCE_MS: u64 = MASTER_SILENCE_MS / 2;
 
 /// The notices that need an operator although the cluster is healthy: a second copy of the data
-/// falls behind, or clients will soon be refused.
-const URGENT_NOTICES: [FindingCode; 9] = [
+/// falls behind, clients will soon be refused, or a server keeps failing.
+const URGENT_NOTICES: [FindingCode; 10] = [
     FindingCode::CertificateExpiring,
     FindingCode::MirrorFailing,
     FindingCode::MirrorLate,
@@ -31,6 +31,7 @@ const URGENT_NOTICES: [FindingCode; 9] = [
     FindingCode::S3ReplicationDropped,
     FindingCode::S3ReplicationLate,
     FindingCode::S3ReplicationPaused,
+    FindingCode::ServerFlapping,
 ];
 
 /// The properties of a finding that decide how it is shown, and whether monitors report it.

@@ -67,6 +67,9 @@ impl FeatureLevel {
     pub const WORN_DISKS: Self = Self(8);
     /// The level from which volume servers compress files, and backups have format 7.
     pub const COMPRESSION: Self = Self(8);
+    /// The level from which a volume's disk type can change, and existing volumes can get a
+    /// placement that separates their replicas further.
+    pub const EDITABLE_VOLUMES: Self = Self(8);
     /// The highest level that this build supports.
     pub const HIGHEST: Self = Self::WORN_DISKS;
 

@@ -141,7 +141,7 @@ finding_codes! {
     Draining = "DRAINING", Notice,
         "Wait";
     DrainBlocked = "DRAIN_BLOCKED", AtRisk,
-        "Add a server, delete files, or run `dulse cluster drain --cancel HOST:PORT`";
+        "Remove the cause that the message gives, or run `dulse cluster drain --cancel HOST:PORT`";
     DirectoryFailed = "DIRECTORY_FAILED", Unavailable,
         "Fix the disk and restart the server";
     DiskFailed = "DISK_FAILED", AtRisk,
@@ -161,7 +161,7 @@ finding_codes! {
          copied by hand";
     // Volumes
     VolumeUnderReplicated = "VOLUME_UNDER_REPLICATED", AtRisk,
-        "Wait for the repair. If no server can take a replica, add one";
+        "Wait for the repair, unless the message names a step";
     VolumeMoving = "VOLUME_MOVING", AtRisk,
         "Wait, unless the message names a step";
     ReplicasShareMachine = "REPLICAS_SHARE_MACHINE", AtRisk,
@@ -288,4 +288,7 @@ finding_codes! {
         "Wait";
     SizeUnknown = "SIZE_UNKNOWN", Unavailable,
         "Move the data directory to a file system that reports its size";
+    // Crash loops
+    ServerFlapping = "SERVER_FLAPPING", Notice,
+        "Remove the cause that its log gives, or stop it";
 }

@@ -55,6 +55,11 @@ pub(super) async fn send_files(
 ) -> Result<RestoreTarget, Exit> {
     let target = assign_volume(client, request).await.map_err(failed)?;
     if let RestoreTarget::Assigned { url, cluster_url, cluster, config } = target.clone() {
+        let VolumeSpec { id, disk, .. } = &request.volume;
+        if config.disk != *disk {
+            let [recorded, taken] = [&disk.0, &config.disk.0];
+            eprintln!("volume {id} is restored onto a disk of type {taken}, instead of {recorded}");
+        }
         let upload = VolumeUpload { cluster, config, files: digests };
         upload_files(client, &cluster_url, &upload, files).await.map_err(|error| {
             Exit::Failed(format!(

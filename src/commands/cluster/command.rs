@@ -158,9 +158,9 @@ pub(crate) enum ClusterCommand {
     },
     /// Set the default replication.
     ///
-    /// Volumes that have more replicas are lowered to it. Collections with their own replication
-    /// keep it. A volume drops one replica at a time. Without --yes, the command only describes
-    /// what a lower replication would do.
+    /// Volumes that have at least as many replicas get it too, so 010 after 001 moves replicas to
+    /// other racks. Collections with their own replication keep it. A volume drops one replica at a
+    /// time. Without --yes, the command only describes what a lower replication would do.
     #[command(before_help = "Example:\n  dulse cluster set-replication 000 --keep 10.0.0.1 --yes")]
     SetReplication {
         /// Replication, as in --default-replication: 000 is a single replica.

@@ -160,3 +160,31 @@ fn scenario_replicas_in_three_racks_are_lowered_to_two() {
     administer(&master, "collection replication photos 001 --yes");
     eventually("two replicas", LIMIT, || (holders(&master, &fid).len() == 2).then_some(()));
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+#[ignore = "scenario"]
+fn scenario_the_status_says_whether_a_rack_may_be_lost_and_its_command_makes_it_so() {
+    let machines = super::machines::Machines::new();
+    let _master = machines.only_master().start();
+    let start = |(n, rack)| machines.volume_server(n, n).flag(format!("--rack={rack}")).start();
+    let _servers = [(1, "a"), (2, "a"), (3, "b"), (4, "b")].map(start);
+    let set_replication = |xyz| machines.succeed(&["cluster", "set-replication", xyz]);
+    set_replication("001");
+    let files = machines.upload(0, 5);
+    let await_data = |text: &str| {
+        eventually(text, LIMIT, || {
+            machines.health(0)?["safety"]["data"]["text"].as_str()?.contains(text).then_some(())
+        });
+    };
+    await_data("It does not survive losing a rack: run `dulse cluster set-replication 010`.");
+    set_replication("010");
+    await_data("It also survives losing any one rack.");
+    for places in files.iter().map(|file| machines.places_of(file)) {
+        assert!(places.first() <= Some(&2) && places.last() >= Some(&3), "{places:?}");
+    }
+    machines.await_readable(&files);
+
+    let said = set_replication("001");
+    assert!(said.contains("too, repeat this with --yes"), "{said}");
+}

@@ -19,7 +19,7 @@ use dulse_shared::{
 use super::{corruption::corrupt_replicas, report_context::ReportContext};
 use crate::{
     engine::marks::{commit_report, stale_in},
-    store::{ReportTable, StoredCatalogPosition, disposal::set_aside},
+    store::{ReportTable, StoredCatalogPosition, copy_states::copy_states, disposal::set_aside},
 };
 
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -42,6 +42,7 @@ pub(super) fn facts(context: &ReportContext, heartbeat: &Heartbeat) -> ServerFac
         set_aside: set_aside(store),
         corrupt: corrupt_replicas(store),
         vacuumed: vacuums.map(|job| job.volume).collect(),
+        copies: Some(copy_states(store)),
         timeline: store.level().timeline(),
         generation: tokens.generation,
         tokens: tokens.values,

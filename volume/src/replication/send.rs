@@ -33,7 +33,7 @@ use crate::{
     format::CURRENT_VERSION,
     io::blocking::on_blocking_pool,
     replica::{Message, MessageBody, Segment},
-    store::Store,
+    store::{Store, copy_states::note_copy_error},
 };
 
 /// How long a replication connection may be idle before it is closed.
@@ -164,6 +164,7 @@ impl Replicator {
             tracing::info!(
                 "replication of volume {volume} to server {to} was interrupted: {error}"
             );
+            note_copy_error(&self.store, volume, &error);
             self.store.note_stuck(volume, to);
         }
     }

@@ -43,6 +43,7 @@ use crate::{
     io::blocking::on_blocking_pool,
     store::{
         StoreError,
+        copy_states::{note_copy_error, note_received},
         staged_copies::{
             Order, StagedCopy, begin_staged_copy, cancel_staged_copy, remove_staged_copy,
             renew_staged_copy,
@@ -112,6 +113,7 @@ fn stage(
         Err(StoreError::NoCluster) => StagingProgress::Copying,
         Err(error) => {
             tracing::warn!("cannot move volume {} to this server: {error}", config.id);
+            note_copy_error(store, config.id, &error);
             StagingProgress::Failed
         }
     }
@@ -136,6 +138,7 @@ impl StagingTask {
             }
         }
         let store = self.replicator.store.clone();
+        note_received(&store, id, None);
         if let Err(error) = on_blocking_pool(move || remove_staged_copy(&store, id)).await {
             tracing::warn!(
                 "cannot remove the staged copy of volume {id} before a restart: {error}"
@@ -163,8 +166,13 @@ impl StagingTask {
                 }
                 Ok(()) => failures = 0,
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock || self.has_ended() => {}
-                Err(error) if failures + 1 == MAX_FAILURES => return Err(error),
-                Err(_) => failures += 1,
+                Err(error) => {
+                    note_copy_error(&self.replicator.store, self.id, &error);
+                    failures += 1;
+                    if failures == MAX_FAILURES {
+                        return Err(error);
+                    }
+                }
             }
             drop(self.unless_interrupted(sleep(ROUND_PAUSE)).await);
         }
@@ -294,12 +302,21 @@ impl StagingTask {
         self.with_files(StagedFiles::remove).await
     }
 
+    /// Runs `work` on the blocking pool, and reports the size that the copy then has.
     async fn with_files<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut StagedFiles) -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
         let copy = self.copy.clone();
-        on_blocking_pool(move || work(&mut copy.files.lock())).await
+        let store = self.replicator.store.clone();
+        let id = self.id;
+        on_blocking_pool(move || {
+            let mut files = copy.files.lock();
+            let result = work(&mut files);
+            note_received(&store, id, Some(files.offsets().dat));
+            result
+        })
+        .await
     }
 
     /// Awaits `work`, or fails with `WouldBlock` once the copy is paused or has ended.

@@ -29,6 +29,7 @@ use crate::{
         wear::{verify_index, zero_filled, zero_filled_stub},
     },
     io::blocking::on_blocking_pool,
+    store::copy_states::{note_copy_error, note_received},
 };
 
 /// The delay after a failed transfer.
@@ -64,6 +65,7 @@ pub(super) async fn transfer_volume(replicator: Replicator, id: VolumeId, from: 
     let before = epoch();
     if let Err(error) = fetch(&replicator, id, from).await {
         tracing::warn!("cannot copy volume {id} from server {from}, will retry: {error}");
+        note_copy_error(&replicator.store, id, &error);
         tokio::time::sleep(PAUSE).await;
         if epoch() == before {
             replicator.store.note_stuck(id, from);
@@ -151,8 +153,12 @@ async fn fetch(replicator: &Replicator, id: VolumeId, from: ServerId) -> io::Res
     let dat = name.dat(dir);
     let idx = name.idx(dir);
     let copied = async {
-        receive_staged(&mut frames, &volume, &dat, snapshot.dat_len, &claim).await?;
-        receive_staged(&mut frames, &volume, &idx, snapshot.idx_len, &claim).await?;
+        let note_arrived = |bytes| {
+            volume.note_arrived(bytes);
+            note_received(&replicator.store, id, Some(bytes));
+        };
+        receive_staged(&mut frames, &volume, &dat, snapshot.dat_len, &claim, note_arrived).await?;
+        receive_staged(&mut frames, &volume, &idx, snapshot.idx_len, &claim, drop).await?;
         tracing::info!("copied volume {id} from server {from}: {} bytes", snapshot.dat_len);
         let store = replicator.store.clone();
         let volume = volume.clone();
@@ -162,6 +168,7 @@ async fn fetch(replicator: &Replicator, id: VolumeId, from: ServerId) -> io::Res
     };
     let copied = copied.await;
     volume.note_arrived(0);
+    note_received(&replicator.store, id, None);
     for path in [dat, idx] {
         // The staged files still exist only if they were not installed.
         drop(volume.dir().files().remove(&staged_path(&path)));
@@ -176,10 +183,11 @@ async fn receive_staged(
     path: &Path,
     len: u64,
     claim: &Arc<Claim>,
+    on_arrival: impl Fn(u64),
 ) -> io::Result<()> {
     let file = volume.dir().files().open(&staged_path(path), OpenMode::WriteOrCreate)?;
     file.truncate(0)?;
-    receive_file(frames, &file, len, claim, |_, arrived| volume.note_arrived(arrived)).await?;
+    receive_file(frames, &file, len, claim, |_, arrived| on_arrival(arrived)).await?;
     on_blocking_pool(move || file.sync_data()).await
 }
 

@@ -15,7 +15,7 @@ use dulse_shared::{
 use parking_lot::Mutex;
 
 use super::{
-    Store, StoreError, disposal::dispose, parallel::in_parallel,
+    Store, StoreError, copy_states::note_copy_error, disposal::dispose, parallel::in_parallel,
     staged_copies::install_staged_copy, stubs::check_staged_stub,
 };
 use crate::engine::{log::Snapshot, marks, salvage::repair_staged, volume::Volume};
@@ -157,6 +157,7 @@ impl Store {
                 Err(StoreError::NoCluster) => return Some(not_yet),
                 Err(error) => {
                     tracing::error!("cannot create a replica of volume {id}: {error}");
+                    note_copy_error(self, id, &error);
                     return None;
                 }
             }
@@ -176,6 +177,7 @@ impl Store {
             }
             Err(error) => {
                 tracing::error!("cannot update the configuration of volume {id}: {error}");
+                note_copy_error(self, id, &error);
                 None
             }
         }

@@ -1,5 +1,5 @@
-//! `dulse cluster set-replication`: sets the default replication, or a collection's, and lowers that of the
-//! existing volumes.
+//! `dulse cluster set-replication`: sets the default replication, or a collection's, and gives it to the
+//! existing volumes that have at least as many replicas.
 //!
 //! A volume gives up one replica at a time, and only while all its replicas are intact. If one volume cannot,
 //! nothing is changed.
@@ -21,7 +21,7 @@ use dulse_shared::{
     id::{Collection, ReplicaPlacement, ServerId},
     net::{peer::PeerClient, public_url::host_of},
     plural::counted,
-    wire::{Code, CodingStage, CopiesChanged, Problem, VolumeConfig, VolumeState},
+    wire::{Code, CodingStage, CopiesChanged, FeatureLevel, Problem, VolumeConfig, VolumeState},
 };
 
 use super::{
@@ -40,6 +40,15 @@ pub(super) struct Request<'a> {
     pub(super) is_sure: bool,
 }
 
+impl Request<'_> {
+    fn covers(&self, state: &ClusterState, config: &VolumeConfig) -> bool {
+        match self.collection {
+            Some(collection) => config.collection == *collection,
+            None => !state.placements.contains_key(&config.collection),
+        }
+    }
+}
+
 pub(super) async fn set_replication(
     cluster: &Cluster,
     peers: &PeerClient,
@@ -54,7 +63,7 @@ pub(super) async fn set_replication(
         }
     };
     check_placeable(cluster, collection, placement)?;
-    let volumes = plan(cluster, &request)?;
+    let mut volumes = plan(cluster, &request)?;
     let mut summary = format!("new volumes get {}", counted(placement.copies(), "replica"));
     if !volumes.is_empty() {
         let ids = named(volumes.iter().map(|lowering| lowering.id).collect());
@@ -65,7 +74,13 @@ pub(super) async fn set_replication(
             "replication {placement} survives fewer failures: {summary}"
         )));
     }
+    let (rearranged, remark) = cluster.log.read(|state| rearrange(state, &request));
+    summary += &remark;
+    volumes.extend(&rearranged);
     let skipped = commit(cluster, &request, &volumes).await?;
+    if collection.is_none() && !rearranged.is_empty() && cluster.log.desired().has_inherited() {
+        cluster.log.propose_desired(DesiredChange::ReleaseInherited).await?;
+    }
     if skipped > 0 {
         let message = format!(
             "the replication is set, but {} changed meanwhile and kept theirs: repeat the command",
@@ -74,6 +89,38 @@ pub(super) async fn set_replication(
         return Err(Problem::new(Code::Conflict, message));
     }
     Ok(completed(summary))
+}
+
+/// The volumes with equally many replicas that get the new placement, and the end of the summary. A
+/// placement that separates them less needs a confirmation.
+fn rearrange(state: &ClusterState, request: &Request<'_>) -> (Vec<Lowering>, String) {
+    let wanted = request.placement;
+    let separation = |it: ReplicaPlacement| (it.other_data_centers(), it.other_racks());
+    let differs = |config: &&VolumeConfig| {
+        config.placement != wanted && config.placement.copies() == wanted.copies()
+    };
+    let is_possible = state.feature_level >= FeatureLevel::EDITABLE_VOLUMES;
+    let is_changed = |config: &&VolumeConfig| {
+        is_possible && (request.is_sure || separation(config.placement) < separation(wanted))
+    };
+    let meant = state.configs().filter(|config| request.covers(state, config));
+    let (changed, kept): (Vec<_>, Vec<_>) = meant.filter(differs).partition(is_changed);
+    let ids = |configs: &[&VolumeConfig]| named(configs.iter().map(|config| config.id).collect());
+    let mut remark = String::new();
+    if !changed.is_empty() {
+        remark += &format!(
+            "; the replication of {} becomes {wanted}, and replicas that are too close move in turn",
+            ids(&changed)
+        );
+    }
+    if !kept.is_empty() {
+        let step =
+            if is_possible { "with --yes" } else { "after `dulse cluster finalize-upgrade`" };
+        remark += &format!("; to change the replication of {} too, repeat this {step}", ids(&kept));
+    }
+    let lowering =
+        |config: &VolumeConfig| Lowering { id: config.id, epoch: config.epoch, spare: None };
+    (changed.into_iter().map(lowering).collect(), remark)
 }
 
 /// Commits the new replication in batches. Returns the number of volumes that were skipped because
@@ -136,10 +183,7 @@ fn plan(cluster: &Cluster, request: &Request<'_>) -> Result<Vec<Lowering>, Probl
         let keep = keep.into_iter().flatten().map(|server| server.id).collect();
         let planner =
             Planner { state, topology, layouts: &layouts, placement: request.placement, keep };
-        let is_meant = |config: &&VolumeConfig| match request.collection {
-            Some(collection) => config.collection == *collection,
-            None => !state.placements.contains_key(&config.collection),
-        };
+        let is_meant = |config: &&VolumeConfig| request.covers(state, config);
         let is_above =
             |config: &&VolumeConfig| config.placement.copies() > request.placement.copies();
         let lowering = |config: &VolumeConfig| match planner.spare_of(config) {

@@ -10,6 +10,7 @@ use dulse_master_core::{
     cluster::Cluster,
     coding::{ClusterView, moves_under_way, plan_shard_moves},
     control::replication::is_move_complete,
+    health::repairs::with_figures,
     placement::{ReplicaTarget, TargetFinder, takes_volumes},
     plan::balance::plan_moves,
     topology::{
@@ -22,7 +23,9 @@ use dulse_master_raft::cluster_state::{ClusterState, Command, Move, desired::Des
 use dulse_shared::{
     id::{ServerId, VolumeId},
     plural::counted,
-    wire::{Code, CopiesChanged, Problem, ShardId, VolumeConfig, VolumeState},
+    wire::{
+        Code, CopiesChanged, DiskType, FeatureLevel, Problem, ShardId, VolumeConfig, VolumeState,
+    },
 };
 
 use super::response::completed;
@@ -36,20 +39,39 @@ pub(crate) async fn move_replica(
 ) -> Result<CopiesChanged, Problem> {
     let from = from.map(|name| cluster.server_name(name));
     let to = cluster.server_name(to);
-    let (moved, is_recalled) = cluster.read(|state, topology| {
+    // Until the move has begun, the volume would take back the disk type of its replicas.
+    let _alone = cluster.decisions.lock().await;
+    let (moved, is_recalled, disk) = cluster.read(|state, topology| {
         let moved = choose(state, topology, id, from, to)?;
         let target = find_target(state, topology, id, to)?;
         // Moving a replica back to the source of its current move cancels that move.
         let is_leaving = state.moves.get(&id).is_some_and(|leaving| leaving.from == target);
-        Ok::<_, Problem>((moved, moved.is_none() && is_leaving))
+        let disk = moved.and_then(|it| other_disk_type(topology, state.volume(id)?, it.to));
+        Ok::<_, Problem>((moved, moved.is_none() && is_leaving, disk))
     })?;
     if is_recalled {
         *cluster.convergence.cancelled_move.lock() = Some(id);
     }
+    let mut result = describe_move(id, to, moved.is_some());
+    if let Some(disk) = disk {
+        result.done += &format!(", and its disk type becomes {}", disk.0);
+        cluster.log.propose_desired(DesiredChange::SetDisk { volumes: vec![id], disk }).await?;
+    }
     if moved.is_some() || is_recalled {
         begin(cluster, vec![(id, moved)]).await?;
     }
-    Ok(describe_move(id, to, moved.is_some()))
+    Ok(result)
+}
+
+/// The type of all disks of `target`, if it is not the volume's.
+fn other_disk_type(
+    topology: &Topology,
+    config: &VolumeConfig,
+    target: ServerId,
+) -> Option<DiskType> {
+    let (first, others) = topology.server(target)?.dirs.split_first()?;
+    let is_other = first.disk != config.disk && others.iter().all(|dir| dir.disk == first.disk);
+    (is_other && config.coding.is_none()).then(|| first.disk.clone())
 }
 
 /// Reports the progress of a move. Fails if it has ended without a replica on its target.
@@ -71,7 +93,9 @@ pub(crate) fn move_progress(
                 )));
             }
             Some(moved) if topology.live_report(moved.from, id).is_some() => {
-                return Ok(describe_move(id, to, true));
+                let mut result = describe_move(id, to, true);
+                result.done += &with_figures(cluster.progress.figures().moves);
+                return Ok(result);
             }
             _ if config.has_member(target) => return Ok(describe_move(id, to, false)),
             Some(_) => "the source server has no usable replica",
@@ -168,15 +192,39 @@ fn choose(
         return refused(format!("cannot move volume {id}: {reason}"));
     }
     let moved = Move { from, to: target };
-    let mut finder = TargetFinder::new(state, topology, std::iter::empty());
-    if finder.find(config, Some(&moved), |_| false) == ReplicaTarget::Nowhere {
-        return refused(format!(
-            "cannot move volume {id} to {to}: the server lacks free space, still has an old \
-             replica, is draining, or would violate replica placement {}",
-            config.placement
+    match why_not_there(state, topology, config, &moved) {
+        Some(reason) => refused(format!("cannot move volume {id} to {to}: {reason}")),
+        None => Ok(Some(moved)),
+    }
+}
+
+/// Why the target of a move cannot take the replica, if it cannot.
+fn why_not_there(
+    state: &ClusterState,
+    topology: &Topology,
+    config: &VolumeConfig,
+    moved: &Move,
+) -> Option<String> {
+    let disk = other_disk_type(topology, config, moved.to).unwrap_or_else(|| config.disk.clone());
+    let own = &config.disk.0;
+    if disk != config.disk && state.feature_level < FeatureLevel::EDITABLE_VOLUMES {
+        return Some(format!(
+            "a change of its disk type from {own} needs feature level 8, so run `dulse cluster \
+             finalize-upgrade`"
         ));
     }
-    Ok(Some(moved))
+    if topology.server(moved.to).is_some_and(|it| it.dirs.iter().all(|dir| dir.disk != disk)) {
+        return Some(format!("the server has no disk of type {own}"));
+    }
+    let mut finder = TargetFinder::new(state, topology, std::iter::empty());
+    let target = finder.find(&VolumeConfig { disk, ..config.clone() }, Some(moved), |_| false);
+    (target == ReplicaTarget::Nowhere).then(|| {
+        format!(
+            "the server lacks free space, still has an old replica, is draining, or would violate \
+             replica placement {}",
+            config.placement
+        )
+    })
 }
 
 /// Why the volume's last move stands in the way of another, if it does. Only the record of that move
@@ -248,7 +296,11 @@ async fn balance_round(cluster: &Cluster, is_dry_run: bool) -> Result<CopiesChan
         )
     });
     if under_way > 0 {
-        let summary = format!("moving {}", counted(under_way, "replica"));
+        let summary = format!(
+            "moving {}{}",
+            counted(under_way, "replica"),
+            with_figures(cluster.progress.figures().moves)
+        );
         return Ok(CopiesChanged {
             left: if is_dry_run { 0 } else { under_way },
             ..completed(summary)
@@ -294,9 +346,10 @@ fn balance_shards(cluster: &Cluster, is_dry_run: bool) -> Option<CopiesChanged> 
     let under_way = moves_under_way(&cluster.coding);
     if under_way > 0 {
         let left = if is_dry_run { 0 } else { under_way };
+        let figures = with_figures(cluster.progress.figures().moves);
         return Some(CopiesChanged {
             left,
-            ..completed(format!("moving {}", counted(under_way, "shard")))
+            ..completed(format!("moving {}{figures}", counted(under_way, "shard")))
         });
     }
     let (planned, lines) = cluster.read(|state, topology| {

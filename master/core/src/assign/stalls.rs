@@ -1,4 +1,4 @@
-//! Steers uploads around stalled disks.
+//! Steers uploads around stalled disks, and around volumes that are between two epochs.
 //!
 //! An upload prefers an existing volume on working disks, and then a new volume on such disks. If
 //! neither is possible, it waits on a stalled volume, or else for a new one.
@@ -6,7 +6,10 @@
 use std::collections::HashSet;
 
 use dulse_protocol::disk_progress::DiskStatus;
-use dulse_shared::{id::VolumeId, wire::Member};
+use dulse_shared::{
+    id::VolumeId,
+    wire::{Member, VolumeState},
+};
 
 use crate::{
     cluster::Cluster,
@@ -15,23 +18,28 @@ use crate::{
     volume_layout::{LayoutKey, PickConstraints, Turn},
 };
 
-/// Whether `volume` is stalled and an alternative on working disks is available, so that an upload
-/// should restart with a new fid. Any master can tell from the heartbeats that it receives.
+/// Whether writes to `volume` wait, for a stalled disk or for the end of a move, and an alternative on
+/// working disks is available. An upload should then restart with a new fid. Any master can tell from
+/// the heartbeats that it receives.
 pub(crate) fn has_detour(cluster: &Cluster, volume: VolumeId, location: &LocationFilter) -> bool {
     let layouts = cluster.layouts();
-    if !layouts.is_stalled(volume) {
-        return false;
-    }
     let Some(config) = cluster.log.read(|state| state.volume(volume).cloned()) else {
         return false;
     };
+    // A member beyond the replication is the target of a move, whose source has yet to leave.
+    let is_between_epochs =
+        config.state != VolumeState::Writable || config.members.len() > config.log_copies();
+    if !layouts.is_stalled(volume) && !is_between_epochs {
+        return false;
+    }
     let key = LayoutKey {
         collection: config.collection,
         placement: config.placement,
         ttl: config.ttl,
         disk: config.disk,
     };
-    let wanted = PickConstraints { avoid: &[], location, turn: Turn(0), expected_bytes: &|_| 0 };
+    let wanted =
+        PickConstraints { avoid: &[volume], location, turn: Turn(0), expected_bytes: &|_| 0 };
     let has_volume = layouts.layouts.get(&key).is_some_and(|layout| {
         layout.writable.pick_if(&wanted, &|id| !layouts.is_stalled(id), &mut rand::rng()).is_some()
     });

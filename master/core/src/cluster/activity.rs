@@ -3,7 +3,7 @@
 //!
 //! Volumes that change together share one event.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use dulse_master_raft::{cluster_state::ClusterState, finding::named};
 use dulse_shared::{
@@ -12,7 +12,10 @@ use dulse_shared::{
 };
 use serde::Serialize;
 
-use crate::volume_layout::{Layouts, VolumeStatus};
+use crate::{
+    topology::StagedCopies,
+    volume_layout::{Layouts, VolumeStatus},
+};
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -29,6 +32,16 @@ pub enum Activity {
     MasterRemoved,
     /// An administrator has confirmed an action on the admin pages.
     Action,
+    /// Several events of repairs, in one line of the cluster page.
+    Repairs,
+    Moves,
+}
+
+/// The event of volumes that have changed together.
+pub(crate) struct VolumesEvent {
+    pub(crate) kind: Activity,
+    pub(crate) text: String,
+    pub(crate) volumes: usize,
 }
 
 impl Activity {
@@ -45,6 +58,21 @@ impl Activity {
             Self::MasterReturned => "master returned",
             Self::MasterRemoved => "master removed",
             Self::Action => "action",
+            Self::Repairs => "repairs",
+            Self::Moves => "moves",
+        }
+    }
+
+    /// The kind of the line in which the cluster page sums up several events of this kind, and the
+    /// label of their count there.
+    pub(crate) const fn batch(self) -> Option<(Self, &'static str)> {
+        match self {
+            Self::ReplicaMissing => Some((Self::Repairs, "lost a replica")),
+            Self::RepairStarted => Some((Self::Repairs, "began to be copied")),
+            Self::RepairFinished => Some((Self::Repairs, "regained all replicas")),
+            Self::MoveStarted => Some((Self::Moves, "began to move")),
+            Self::MoveEnded => Some((Self::Moves, "ended moving")),
+            _ => None,
         }
     }
 }
@@ -85,15 +113,15 @@ impl VolumeObserver {
     pub(crate) fn observe(
         &mut self,
         state: &ClusterState,
-        staged: &BTreeSet<VolumeId>,
+        staged: &StagedCopies,
         before: &Layouts,
         after: &Layouts,
-    ) -> Vec<(Activity, String)> {
+    ) -> Vec<VolumesEvent> {
         self.degraded.retain(|id, _| state.volumes.contains_key(id));
         self.moving.retain(|id, _| state.volumes.contains_key(id));
         let mut events = BTreeMap::<VolumeEvent, Vec<VolumeId>>::new();
         for config in state.configs() {
-            let moved = self.move_event(state, config, staged.contains(&config.id));
+            let moved = self.move_event(state, config, staged.targets.contains_key(&config.id));
             for event in moved.into_iter().chain(self.repair_event(config)) {
                 events.entry(event).or_default().push(config.id);
             }
@@ -107,10 +135,12 @@ impl VolumeObserver {
                 events.entry(FULL).or_default().push(*id);
             }
         }
-        events
-            .into_iter()
-            .map(|((kind, text), ids)| (kind, format!("{text} {}", named(ids))))
-            .collect()
+        let event = |((kind, text), ids): (VolumeEvent, Vec<VolumeId>)| VolumesEvent {
+            kind,
+            volumes: ids.len(),
+            text: format!("{text} {}", named(ids)),
+        };
+        events.into_iter().map(event).collect()
     }
 
     fn move_event(

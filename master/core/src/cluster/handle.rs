@@ -30,7 +30,7 @@ use tokio::sync::{RwLock, watch};
 use super::{
     boards::{
         CodingBoard, ColocationBoard, CommitBoard, ConvergenceBoard, DiscrepancyBoard, EventBoard,
-        GatewayBoard, MasterBoard, OnsetBoard, StopTurn, StopTurns,
+        GatewayBoard, MasterBoard, OnsetBoard, ProgressBoard, StopTurn, StopTurns,
     },
     leases::Leases,
     rebuild_budget::RebuildBudget,
@@ -38,6 +38,7 @@ use super::{
     tenure::Tenure,
 };
 use crate::{
+    plan::disk_types::Patience,
     topology::{
         SILENCE_LIMIT, Topology, TopologyChange, VolumeServer, contradiction::is_same_kind,
     },
@@ -67,6 +68,7 @@ pub struct Cluster {
     pub convergence: ConvergenceBoard,
     pub(crate) discrepancies: DiscrepancyBoard,
     pub(crate) onsets: OnsetBoard,
+    pub progress: ProgressBoard,
     /// The servers that the last round of recovery from one surviving master waited for.
     /// `dulse cluster forget` reads it.
     pub awaited_servers: Mutex<BTreeMap<ServerId, Incarnation>>,
@@ -122,6 +124,7 @@ impl Cluster {
             convergence: ConvergenceBoard::default(),
             discrepancies: DiscrepancyBoard::default(),
             onsets: OnsetBoard::default(),
+            progress: ProgressBoard::default(),
             awaited_servers: Mutex::default(),
             stop_turns: Mutex::default(),
             clock,
@@ -209,6 +212,12 @@ impl Cluster {
         let outcome = self.log.propose_desired(change).await;
         self.refresh();
         outcome
+    }
+
+    /// How long an absent server is awaited before its volumes take another disk type.
+    pub fn patience(&self) -> Patience {
+        let delay = self.coding.settings().shard_repair_delay;
+        Patience { delay, now: self.clock.boot(), now_secs: self.clock.wall_secs() }
     }
 
     pub fn feature_level(&self) -> FeatureLevel {
@@ -349,9 +358,8 @@ impl Cluster {
     fn observe_volumes(&self, topology: &Topology, new: &Layouts) {
         let old = self.layouts();
         let mut observer = self.events.volume_observer.lock();
-        let staged = &topology.staged.volumes;
-        for (kind, text) in self.log.read(|state| observer.observe(state, staged, &old, new)) {
-            self.events.record_activity(kind, "", text, self.wall_ms());
+        for event in self.log.read(|state| observer.observe(state, &topology.staged, &old, new)) {
+            self.events.record_volumes(event, self.wall_ms());
         }
     }
 

@@ -23,6 +23,7 @@ pub(crate) enum DomainKind {
     /// A file system. Servers that share one count once.
     Disk,
     Machine,
+    Rack,
 }
 
 /// Maps each running server to its failure domain, for one kind of domain.
@@ -30,18 +31,22 @@ pub(crate) struct DomainMap(HashMap<ServerId, usize>);
 
 impl DomainMap {
     pub(crate) fn new(topology: &Topology, scope: DomainKind) -> Self {
-        let mut machines: BTreeMap<&str, Vec<&VolumeServer>> = BTreeMap::new();
+        let mut groups: BTreeMap<(&str, &str), Vec<&VolumeServer>> = BTreeMap::new();
         for server in topology.alive() {
-            machines.entry(host_of(&server.url)).or_default().push(server);
+            let group = match scope {
+                DomainKind::Rack => (&*server.data_center, &*server.rack),
+                _ => ("", host_of(&server.url)),
+            };
+            groups.entry(group).or_default().push(server);
         }
         let mut domains: Vec<Vec<&VolumeServer>> = Vec::new();
-        for servers in machines.into_values() {
+        for servers in groups.into_values() {
             match scope {
                 DomainKind::Server => {
                     domains.extend(servers.into_iter().map(|server| vec![server]))
                 }
                 DomainKind::Disk => domains.extend(group_by_disk(servers)),
-                DomainKind::Machine => domains.push(servers),
+                DomainKind::Machine | DomainKind::Rack => domains.push(servers),
             }
         }
         let numbered = domains.iter().enumerate();

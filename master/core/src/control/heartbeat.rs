@@ -154,7 +154,9 @@ fn add_volume_orders(
 
 fn note_facts(topology: &mut Topology, server: ServerId, facts: ServerFacts) -> TopologyChange {
     let ServerFacts { free_bytes, trash_bytes, certificate_expires_at_secs, boot_id, .. } = facts;
-    let details = ServerDetails { free_bytes, trash_bytes, certificate_expires_at_secs, boot_id };
+    let copies = facts.copies;
+    let details =
+        ServerDetails { free_bytes, trash_bytes, certificate_expires_at_secs, boot_id, copies };
     topology.note_details(server, details);
     let change = topology.note_disks(server, facts.disks);
     change.max(topology.note_file_systems(server, facts.file_systems))

@@ -159,7 +159,7 @@ fn separate_replicas(
         !state.moves.contains_key(&id)
             && layouts.volumes.get(&id).is_some_and(|volume| volume.is_in_sync)
     };
-    let mut movable = crowded_volumes(cluster_view, desired)
+    let mut movable = crowded_volumes(cluster_view, desired, layouts.volume_size_limit_bytes)
         .filter(|it| it.hindrance.is_none() && is_idle(it.config.id));
     movable.find_map(|it| Some(Step::Move(Movable::Replica(it.config.id), it.relief?)))
 }

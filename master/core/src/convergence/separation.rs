@@ -5,18 +5,23 @@
 //! or share a machine although another could take one. Placement avoids this where it can, so such
 //! volumes date from when the cluster had fewer machines, or a server had another location.
 //!
-//! Each move lowers the volume's [`Shortfall`], so the moves end.
+//! Each move lowers the volume's [`Shortfall`], so the moves end. None takes the capacity that the next
+//! new volume needs.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use dulse_master_raft::cluster_state::{Move, desired::DesiredState};
-use dulse_shared::wire::{DiskType, VolumeConfig};
+use dulse_shared::{
+    id::{ReplicaPlacement, ServerId},
+    wire::{DiskType, VolumeConfig},
+};
 
 use crate::{
     coding::ClusterView,
     placement::{
-        RackSizes, ServerCapacity, Shortfall, Site, capacities, is_exact, is_staying,
-        machine_count, may_receive, place_moved_replica, rack_sizes, sites_of,
+        LocationFilter, RackSizes, ServerCapacity, Shortfall, Site, can_place, capacities,
+        is_exact, is_staying, machine_count, may_receive, place_moved_replica, place_volumes,
+        rack_sizes, sites_of,
     },
     topology::VolumeServer,
 };
@@ -41,14 +46,16 @@ pub(crate) enum Hindrance {
 }
 
 /// Returns the volumes whose replicas are too close together, in id order. There is capacity for
-/// all their proposed moves together.
+/// all their proposed moves together. `limit_bytes` is the size limit of a volume.
 pub(crate) fn crowded_volumes<'a>(
     cluster_view: ClusterView<'a>,
     desired: &'a DesiredState,
+    limit_bytes: u64,
 ) -> impl Iterator<Item = CrowdedVolume<'a>> {
     let ClusterView { state, topology } = cluster_view;
     let machines = machine_count(state, topology);
     let mut by_disk = HashMap::<&DiskType, (RackSizes, Vec<ServerCapacity>)>::new();
+    let mut headrooms = HashMap::<(&DiskType, ReplicaPlacement), Headroom>::new();
     let replicated =
         state.configs().filter(|config| config.coding.is_none() && config.members.len() > 1);
     replicated.filter_map(move |config| {
@@ -61,8 +68,11 @@ pub(crate) fn crowded_volumes<'a>(
         if !shortfall.breaks_placement() && !replicas.could_be_separated(racks) {
             return None;
         }
-        let exact = replicas.relief(capacities, true);
-        let relief = exact.or_else(|| replicas.relief(capacities, false));
+        let headroom = headrooms
+            .entry((&config.disk, config.placement))
+            .or_insert_with(|| Headroom::of(config.placement, capacities, limit_bytes));
+        let exact = replicas.relief(capacities, headroom, true);
+        let relief = exact.or_else(|| replicas.relief(capacities, headroom, false));
         // Earlier feature levels already separate machines, where the result is exact.
         let is_permitted = desired.may_separate_racks(state, config.id)
             || (exact.is_some()
@@ -75,6 +85,38 @@ pub(crate) fn crowded_volumes<'a>(
         };
         Some(CrowdedVolume { config, shortfall, relief, hindrance })
     })
+}
+
+/// The capacity that separation leaves for a new volume.
+struct Headroom {
+    bytes: u64,
+    /// The servers without which no whole volume would fit any more.
+    needed: BTreeSet<ServerId>,
+}
+
+impl Headroom {
+    fn of(placement: ReplicaPlacement, capacities: &[ServerCapacity], bytes: u64) -> Self {
+        let roomy = |without: Option<ServerId>| -> Vec<ServerCapacity> {
+            let fits =
+                |it: &&ServerCapacity| it.new_replica_bytes >= bytes && Some(it.server) != without;
+            capacities.iter().filter(fits).cloned().collect()
+        };
+        let anywhere = LocationFilter::default();
+        let needed = match place_volumes(placement, &anywhere, roomy(None), 1, &mut rand::rng()) {
+            // A server that is needed is part of every placement.
+            Ok(placed) => {
+                let servers = placed.into_iter().flatten().map(|(server, _)| server);
+                servers.filter(|server| !can_place(placement, &roomy(Some(*server)))).collect()
+            }
+            Err(_) => capacities.iter().map(|capacity| capacity.server).collect(),
+        };
+        Self { bytes, needed }
+    }
+
+    fn allows(&self, target: &ServerCapacity, moved_bytes: u64) -> bool {
+        !self.needed.contains(&target.server)
+            || (target.free_slots > 1 && target.new_replica_bytes >= moved_bytes + self.bytes)
+    }
 }
 
 /// The servers of a volume whose replicas are too close together.
@@ -143,7 +185,12 @@ impl<'a> Replicas<'a> {
     }
 
     /// Plans a move that separates the replicas further, and charges it to its destination.
-    fn relief(&self, capacities: &mut [ServerCapacity], must_be_exact: bool) -> Option<Move> {
+    fn relief(
+        &self,
+        capacities: &mut [ServerCapacity],
+        headroom: &Headroom,
+        must_be_exact: bool,
+    ) -> Option<Move> {
         let topology = self.cluster_view.topology;
         let VolumeConfig { id, placement, .. } = *self.config;
         let bytes = topology.largest_replica_bytes(self.config);
@@ -152,6 +199,7 @@ impl<'a> Replicas<'a> {
             let can_take = |capacity: &ServerCapacity| {
                 let sites = [&staying[..], &[capacity.site()]].concat();
                 self.is_better(&sites)
+                    && headroom.allows(capacity, bytes)
                     && (!must_be_exact || is_exact(placement, &sites))
                     && topology.server(capacity.server).is_some_and(|server| {
                         !server.volumes.contains_key(&id) && !server.has_unusable_files(id)

@@ -3,10 +3,10 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use dulse_master_raft::{
-    cluster_state::marks::Marks,
+    cluster_state::{desired::DesiredState, marks::Marks},
     finding::{Finding, named},
 };
-use dulse_protocol::status::DestinationStatus;
+use dulse_protocol::{pending_copies::PendingCopies, status::DestinationStatus};
 use dulse_shared::{
     id::VolumeId,
     wire::{CodingStatus, EventTargetStatus, FindingCode, MasterReport, S3Status, VolumeConfig},
@@ -15,13 +15,14 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Health, Report, backups, copies, disks, event_targets, machines, masters, mirrors, outages,
-    processes, progress, protection::ProtectionFacts, racks, replicas, report::Redundancy,
-    role::AssessorRole, s3_status, servers, tolerance::Tolerance, uploads, volumes,
+    processes, progress, protection::ProtectionFacts, rack_loss::RackLoss, racks, repairs::Repairs,
+    replicas, report::Redundancy, role::AssessorRole, s3_status, servers, tolerance::Tolerance,
+    uploads, volumes,
 };
 use crate::{
     cluster::{Cluster, upgrade},
     coding::{self, ClusterView},
-    convergence::served_layouts,
+    convergence::{ServedLayout, served_layouts},
     topology::contradiction::Contradiction,
     volume_layout::Layouts,
 };
@@ -48,6 +49,12 @@ pub struct Assessment {
     /// The inputs for the statements on data safety. `None` if the leader runs an earlier release.
     #[serde(default)]
     pub(super) protection: Option<ProtectionFacts>,
+    /// Whether the data survives the loss of a rack. `None` unless the leader knows several.
+    #[serde(default)]
+    pub(super) rack_loss: Option<RackLoss>,
+    /// `None` unless this is the assessment of a leader that measures them.
+    #[serde(default)]
+    pub pending_copies: Option<PendingCopies>,
     pub(crate) unavailable_volumes: usize,
     pub(crate) under_replicated_volumes: usize,
     /// The number of assignments that the assessing master has refused since it started.
@@ -81,8 +88,9 @@ fn assess_once(cluster: &Cluster, vantage: &AssessorRole<'_>) -> Assessment {
     let survey = cluster.coding.survey();
     let erasure_coding = coding::coding_status(cluster);
     let has_leader = !matches!(vantage, AssessorRole::Leaderless { .. });
+    let is_from_leader = matches!(vantage, AssessorRole::Leader { .. });
 
-    let mut report = Report::default();
+    let mut report = Report { pending: cluster.progress.figures(), ..Report::default() };
     let with_full_disks = cluster.log.masters_with_full_disks();
     let tolerated_masters = masters::examine(&mut report, &masters, &with_full_disks, vantage);
     let (counts, tolerance) = cluster.read_marks(|state, topology, marks| {
@@ -103,18 +111,12 @@ fn assess_once(cluster: &Cluster, vantage: &AssessorRole<'_>) -> Assessment {
             vantage,
         );
         if has_leader {
-            let takes_uploads =
-                uploads::examine(&mut report, cluster, cluster_view, &served, vantage);
-            servers::examine_space(&mut report, topology, &layouts, takes_uploads);
-            progress::examine(&mut report, cluster, cluster_view, &desired);
-            machines::examine(&mut report, cluster_view, &desired, &survey);
-            racks::examine(&mut report, cluster_view, &served);
+            examine_placement(&mut report, cluster, cluster_view, &desired, &served, vantage);
         }
         report.extend(upgrade::notice(state));
         (counts, Tolerance::of(cluster_view, &survey, &masters, tolerated_masters))
     });
-    examine_services(&mut report, cluster, s3.as_ref(), &erasure_coding);
-    let event_targets = event_targets::examine(&mut report, cluster);
+    let event_targets = examine_services(&mut report, cluster, s3.as_ref(), &erasure_coding);
     let mirrors = mirrors::read(cluster);
     let protection = ProtectionFacts::of(cluster);
     report.extend(mirrors.iter().flat_map(mirrors::notices));
@@ -133,19 +135,38 @@ fn assess_once(cluster: &Cluster, vantage: &AssessorRole<'_>) -> Assessment {
         unreachable_masters: masters::unreachable(&masters, vantage),
         masters,
         protection: Some(protection),
+        rack_loss: is_from_leader.then(|| RackLoss::of(cluster, &survey)).flatten(),
+        pending_copies: is_from_leader.then_some(report.pending),
         unavailable_volumes: counts.unavailable,
         under_replicated_volumes: counts.under_replicated,
         stop_turn: turn_holder(cluster),
         refused_assigns: cluster.convergence.refused_assigns(),
-        is_from_leader: matches!(vantage, AssessorRole::Leader { .. }),
+        is_from_leader,
     }
+}
+
+/// Adds the findings about where new and existing replicas can go. They need a leader.
+fn examine_placement(
+    report: &mut Report,
+    cluster: &Cluster,
+    cluster_view: ClusterView<'_>,
+    desired: &DesiredState,
+    served: &[ServedLayout],
+    vantage: &AssessorRole<'_>,
+) {
+    let layouts = cluster.layouts();
+    let takes_uploads = uploads::examine(report, cluster, cluster_view, served, vantage);
+    servers::examine_space(report, cluster_view.topology, &layouts, takes_uploads);
+    progress::examine(report, cluster, cluster_view, desired);
+    machines::examine(report, cluster_view, desired, &cluster.coding.survey(), &layouts);
+    racks::examine(report, cluster_view, served);
 }
 
 /// The report of a stray or removed master. It replaces all other findings, which describe a
 /// cluster that should not exist, or an outdated state.
 fn outsider_report(cluster: &Cluster) -> Option<Report> {
     let finding = cluster.log.stray().cloned().or_else(|| cluster.log.removal())?;
-    Some(Report { findings: vec![finding], notices: Vec::new() })
+    Some(Report { findings: vec![finding], ..Report::default() })
 }
 
 /// The status of erasure coding as an assessment carries it.
@@ -210,18 +231,20 @@ fn examine_outages(
     outages::examine(report, cluster_view, masters, &gone_masters, has_leader);
 }
 
-/// Adds the findings about the processes, Raft, S3 and erasure coding.
+/// Adds the findings about the processes, Raft, S3, erasure coding and the targets of events. Returns
+/// the status of those targets.
 fn examine_services(
     report: &mut Report,
     cluster: &Cluster,
     s3: Option<&S3Status>,
     erasure_coding: &CodingStatus,
-) {
+) -> Vec<EventTargetStatus> {
     processes::examine(report, &processes::list(cluster), cluster.clock.wall_secs());
     report.extend(cluster.log.findings());
     report.extend(s3_status::findings(cluster, s3));
     report.extend(coding::findings(erasure_coding));
     report.extend(coding::notices(cluster, erasure_coding));
+    event_targets::examine(report, cluster)
 }
 
 fn examine_storage(
@@ -253,9 +276,14 @@ fn examine_storage(
         explained: &explained,
         awaits_confirmation: &awaits_confirmation,
         is_overdue: &is_overdue,
+        moves: report.pending.moves,
     };
-    let counts = volumes::examine(report, cluster_view, layouts, erasure_coding, &knowledge);
-    report.extend(disks::findings(cluster_view.topology, need));
+    let mut repairs = Repairs::new(cluster_view, cluster.patience(), report.pending.repairs);
+    let counts =
+        volumes::examine(report, cluster_view, layouts, erasure_coding, &knowledge, &mut repairs);
+    report.pending.repairs = repairs.figures();
+    let long_stalled = cluster.progress.long_stalled.lock().clone();
+    report.extend(disks::findings(cluster_view.topology, &long_stalled, need));
     counts
 }
 

@@ -3,10 +3,12 @@
 //!
 //! A volume's status shows that something is wrong. These messages give the cause.
 
+use std::collections::BTreeSet;
+
 use dulse_master_raft::finding::{Finding, Verdict, shell_word};
 use dulse_protocol::{disk_progress::SLOW_SYNC, replicas::UnservedCause};
 use dulse_shared::{
-    id::VolumeId,
+    id::{ServerId, VolumeId},
     wire::{Condition, FindingCode, UnservedVolume, VolumeConfig, Warning, bounded_sentence},
 };
 
@@ -26,15 +28,24 @@ pub(crate) enum FileImportance {
     None,
 }
 
-/// Returns the findings about the disks of all live servers.
+/// Returns the findings about the disks of all live servers. Those in `long_stalled` have a disk that
+/// was stalled for most of the last two minutes.
 pub(crate) fn findings(
     topology: &Topology,
+    long_stalled: &BTreeSet<ServerId>,
     need: impl Fn(VolumeId) -> FileImportance,
 ) -> Vec<Finding> {
     let mut findings = Vec::new();
     for server in topology.alive() {
         findings.extend(of_dirs(server));
-        findings.extend(server.warnings.iter().take(MAX_NAMED).map(|it| of_warning(server, it)));
+        let warnings = server.warnings.iter().take(MAX_NAMED).map(|it| of_warning(server, it));
+        if long_stalled.contains(&server.id) {
+            findings
+                .extend(warnings.filter(|it| !it.is(FindingCode::DiskStalled) || !it.in_progress));
+            findings.extend((server.hung_disks() == 0).then(|| of_long_stall(server)));
+        } else {
+            findings.extend(warnings);
+        }
         findings.extend(of_slow_disks(server));
         findings.extend(of_troubled_volumes(server));
         findings.extend(of_unserved_volumes(server, &need));
@@ -72,6 +83,17 @@ fn of_warning(server: &VolumeServer, warning: &Warning) -> Finding {
         }
         _ => Finding { in_progress: false, ..Finding::reported(&warning.code, sentence) },
     }
+}
+
+fn of_long_stall(server: &VolumeServer) -> Finding {
+    let drain = format!("dulse cluster drain {}", shell_word(&server.url));
+    let sentence = format!(
+        "a disk of {} was stalled for most of the last two minutes, so requests that need it are slow: \
+         reduce the load on it, or replace it after `{drain}`",
+        server.url
+    );
+    let finding = Finding::new(FindingCode::DiskStalled, sentence).with_commands([drain]);
+    Finding { in_progress: false, ..finding }
 }
 
 fn of_dirs(server: &VolumeServer) -> impl Iterator<Item = Finding> {
@@ -161,7 +183,8 @@ mod tests {
         };
         let mut topology = Topology::default();
         topology.receive(heartbeat, BootTime::default()).unwrap();
-        let found = findings(&topology, |_| FileImportance::LastReplica).into_iter();
+        let found =
+            findings(&topology, &BTreeSet::new(), |_| FileImportance::LastReplica).into_iter();
         let found: Vec<(String, String)> = found.map(|f| (f.code.into(), f.sentence)).collect();
         let expected = [
             (
@@ -174,7 +197,8 @@ mod tests {
             ("VOLUME_NOT_SERVED", "volume 4 on 127.0.0.1:8081 is not served: 4.dat is missing"),
         ];
         assert_eq!(found, expected.map(|(code, text)| (code.to_owned(), text.to_owned())));
-        let of_deleted = findings(&topology, |_| FileImportance::None).pop().unwrap().sentence;
+        let of_deleted =
+            findings(&topology, &BTreeSet::new(), |_| FileImportance::None).pop().unwrap().sentence;
         assert!(of_deleted.ends_with("was deleted, so its remaining files can be moved away"));
     }
 }

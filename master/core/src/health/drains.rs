@@ -12,16 +12,22 @@ use dulse_shared::{
     wire::{FindingCode, VolumeConfig, VolumeState},
 };
 
-use super::Report;
+use super::{
+    Report,
+    repairs::{REMOVE_CAUSE, with_disk_type, with_figures},
+};
 use crate::{
     cluster::boards::CodingSurvey,
     coding::{ClusterView, drain_obstacle},
     placement::TargetFinder,
-    topology::{Topology, VolumeServer, failed_copies::failed_copy},
+    plan::disk_types::{DiskTypes, Patience},
+    topology::{
+        Topology, VolumeServer,
+        failed_copies::{failed_copy, stuck_copy},
+    },
 };
 
 const ADD_CAPACITY: &str = "add a volume server or delete files";
-const READ_LOGS: &str = "see the cause in those servers' logs";
 
 /// How far the drain of a server has come.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -77,46 +83,73 @@ pub(super) fn examine(
     report: &mut Report,
     cluster_view: ClusterView<'_>,
     survey: &CodingSurvey,
+    patience: Patience,
 ) -> BTreeSet<VolumeId> {
     let ClusterView { state, topology } = cluster_view;
     let mut all_blocked = BTreeSet::new();
+    let mut running = Vec::new();
     for server in topology.alive().filter(|server| state.leaving.contains(&server.id)) {
         let mut finder = TargetFinder::new(state, topology, std::iter::empty());
+        let types = DiskTypes::new(state, topology, patience);
         let held: Vec<&VolumeConfig> =
             state.configs().filter(|config| needs(topology, config, server.id)).collect();
         let blocked = held.iter().filter(|config| config.state == VolumeState::Writable);
         let blocked = blocked.filter_map(|config| {
-            let obstacle = if config.has_shard_on(server.id) {
-                (drain_obstacle(cluster_view, survey, config, server.id)?, ADD_CAPACITY)
-            } else if !needs_target(cluster_view, config) || finder.has_target(config) {
-                return None;
-            } else if let Some(failure) = failed_copy(topology, config) {
-                (failure, READ_LOGS)
+            let lasting = if config.has_shard_on(server.id) {
+                let cause = drain_obstacle(cluster_view, survey, config, server.id);
+                cause.map(|cause| format!("{cause}: {ADD_CAPACITY}"))
+            } else if needs_target(cluster_view, config) && !finder.has_target(config) {
+                why_no_target(topology, &types, config)
             } else {
-                ("no other server can take a replica".to_owned(), ADD_CAPACITY)
+                None
             };
-            Some((config.id, obstacle))
+            let stuck = || Some(format!("{}: {REMOVE_CAUSE}", stuck_copy(topology, config)?));
+            Some((config.id, lasting.or_else(stuck)?))
         });
-        let (ids, obstacles): (Vec<VolumeId>, Vec<(String, &str)>) = blocked.unzip();
+        let (ids, obstacles): (Vec<VolumeId>, Vec<String>) = blocked.unzip();
         all_blocked.extend(&ids);
         let url = &server.url;
-        if let Some((obstacle, remedy)) = obstacles.first() {
+        if let Some(obstacle) = obstacles.first() {
+            let cancel = format!("dulse cluster drain --cancel {}", shell_word(url));
             let sentence = format!(
-                "the drain of {url} is blocked for {} ({obstacle}): {remedy}, or cancel \
-                 it with `dulse cluster drain --cancel {url}`",
+                "the drain of {url} is blocked for {}, because {obstacle}, or cancel it with `{cancel}`",
                 named(ids)
             );
-            let cancel = format!("dulse cluster drain --cancel {}", shell_word(url));
             report.add(Finding::new(FindingCode::DrainBlocked, sentence).with_commands([cancel]));
+            report.pending.moves = report.pending.moves.blocked();
         } else if !held.is_empty() {
-            let sentence = format!(
-                "{url} is being drained, and still holds data of {}: keep it running",
-                counted(held.len(), "volume")
-            );
-            report.find(FindingCode::Draining, sentence);
+            running.push((url, held.len()));
         }
     }
+    for (url, volumes) in running {
+        let sentence = format!(
+            "{url} is being drained, and still holds data of {}: keep it running{}",
+            counted(volumes, "volume"),
+            with_figures(report.pending.moves)
+        );
+        report.find(FindingCode::Draining, sentence);
+    }
     all_blocked
+}
+
+/// The cause and the remedy for a volume that has no target. `None` if it is about to take a disk type
+/// that has one.
+fn why_no_target(
+    topology: &Topology,
+    types: &DiskTypes<'_>,
+    config: &VolumeConfig,
+) -> Option<String> {
+    if let Some(failure) = failed_copy(topology, config) {
+        return Some(format!(
+            "{}: {REMOVE_CAUSE}",
+            stuck_copy(topology, config).unwrap_or(failure)
+        ));
+    }
+    if let Some(fallback) = types.fallback(config) {
+        return types.remedy(config, fallback).map(|(remedy, _)| remedy);
+    }
+    let disk = with_disk_type(topology, &config.disk);
+    Some(format!("no other server{disk} can take a replica: {ADD_CAPACITY}"))
 }
 
 /// Whether a server has yet to be found for the volume. None is needed once its move has a target,

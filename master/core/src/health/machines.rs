@@ -12,12 +12,14 @@ use dulse_shared::{
     wire::{CodingStage, FindingCode, VolumeConfig},
 };
 
-use super::Report;
+use super::{Report, repairs::REMOVE_CAUSE};
 use crate::{
     cluster::boards::CodingSurvey,
     coding::{ClusterView, DomainKind, DomainMap, VolumeHoldings},
     convergence::{CrowdedVolume, Hindrance, crowded_volumes},
     placement::machine_count,
+    topology::failed_copies::stuck_copy,
+    volume_layout::Layouts,
 };
 
 /// The words for one kind of failure domain that replicas share.
@@ -31,8 +33,8 @@ struct Wording {
 const MACHINES: Wording = Wording {
     code: FindingCode::ReplicasShareMachine,
     fact: "share a machine, and would be lost with it",
-    without_target: "no other machine has capacity, so start its servers, delete files, or add a \
-                     volume server",
+    without_target: "no other machine has capacity beyond what uploads need, so start its servers, \
+                     delete files, or add a volume server",
 };
 
 const RACKS: Wording = Wording {
@@ -47,9 +49,11 @@ pub(super) fn examine(
     cluster_view: ClusterView<'_>,
     desired: &DesiredState,
     survey: &CodingSurvey,
+    layouts: &Layouts,
 ) {
     let (in_rack, on_machine): (Vec<_>, Vec<_>) =
-        crowded_volumes(cluster_view, desired).partition(|it| it.shortfall.breaks_placement());
+        crowded_volumes(cluster_view, desired, layouts.volume_size_limit_bytes)
+            .partition(|it| it.shortfall.breaks_placement());
     report_crowded(report, cluster_view, &on_machine, &MACHINES);
     report_crowded(report, cluster_view, &in_rack, &RACKS);
     examine_shards(report, cluster_view, survey);
@@ -72,6 +76,11 @@ fn report_crowded(
             (Some(_), None) => moving.push(id),
             (Some(relief), Some(why)) => hindered.entry(why).or_default().push((id, relief)),
         }
+    }
+    let why_stuck = |id: &VolumeId| stuck_copy(topology, state.volume(*id)?);
+    let (stuck, moving): (Vec<_>, Vec<_>) = moving.iter().partition(|id| why_stuck(id).is_some());
+    if let Some(cause) = stuck.first().and_then(why_stuck) {
+        report.extend(wording.finding(stuck, &format!("{cause}, so {REMOVE_CAUSE}")));
     }
     let automatic = "one is moved automatically, a volume at a time, while all servers are up";
     report.extend(wording.finding(moving, automatic).map(Finding::in_progress));

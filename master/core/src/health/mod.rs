@@ -6,11 +6,12 @@
 //!
 //! - `masters`, `servers`, `outages`, `disks`, `s3_status`, `volumes`, `uploads`, `progress`,
 //!   `machines`, `tolerance`, `processes`, `replicas`, `racks`, `backups`, `corruption`: the checks.
-//! - `drains`, `moves`: the checks of planned work, and the words that pages show for it.
+//! - `repairs`, `drains`, `moves`: whether copies advance, and the words that pages show for them.
 //! - `starting`: holds back the findings that are premature on a master that has just started.
 //! - `report`: their findings. `assessment`: runs them all. `assessor`: how any master obtains the
 //!   result.
-//! - `safety`: summarizes the result in a few sentences, with the facts in `protection`.
+//! - `safety`: summarizes the result in a few sentences, with the facts in `protection` and
+//!   `rack_loss`.
 //! - `mirrors`: the named destinations of backups. `file_systems`: whether a backup shares a file
 //!   system with the data.
 //! - `absences`: the replicas that no running server has.
@@ -37,7 +38,11 @@ mod planned_work_tests;
 pub(crate) mod processes;
 mod progress;
 mod protection;
+mod rack_loss;
 mod racks;
+#[cfg(test)]
+mod repair_tests;
+pub mod repairs;
 mod replicas;
 mod report;
 pub mod restart;

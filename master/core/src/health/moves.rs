@@ -14,9 +14,14 @@ use dulse_shared::{
     wire::{Condition, FindingCode, VolumeConfig},
 };
 
+use super::{
+    Report,
+    repairs::{REMOVE_CAUSE, with_figures},
+};
 use crate::{
     cluster::activity::{has_leaving_member, is_gaining_extra_replica},
-    topology::{Topology, has_healthy_replica},
+    coding::ClusterView,
+    topology::{Topology, failed_copies::stuck_copy, has_healthy_replica},
     volume_layout::{Layouts, VolumeStatus},
 };
 
@@ -58,24 +63,37 @@ pub fn is_paused_by_move(
     is_between_epochs && is_moving(state, topology, config)
 }
 
-/// The finding for the volumes that take writes while their move is queued or copying. The
+/// Adds the findings for the volumes that take writes while their move is queued or copying. The
 /// `blocked` ones are left out, so that they do not keep servers from restarting.
-pub(super) fn finding(
-    state: &ClusterState,
+pub(super) fn examine(
+    report: &mut Report,
+    ClusterView { state, topology }: ClusterView<'_>,
     layouts: &Layouts,
     blocked: &BTreeSet<VolumeId>,
-) -> Option<Finding> {
+) {
     if state.leaving.is_empty() && state.moves.is_empty() {
-        return None;
+        return;
     }
     let moving = state.configs().filter(|config| {
         has_leaving_member(state, config)
             && !blocked.contains(&config.id)
             && layouts.volumes.get(&config.id).is_some_and(|placed| placed.is_in_sync)
     });
-    let ids: Vec<VolumeId> = moving.map(|config| config.id).collect();
-    (!ids.is_empty()).then(|| {
-        let sentence = format!("a replica of {} is being moved to another server", named(ids));
-        Finding::new(FindingCode::VolumeMoving, sentence)
-    })
+    let (stuck, advancing): (Vec<_>, Vec<_>) =
+        moving.partition(|config| stuck_copy(topology, config).is_some());
+    let fact = |configs: &[&VolumeConfig]| {
+        let ids = configs.iter().map(|config| config.id).collect();
+        format!("a replica of {} is being moved to another server", named(ids))
+    };
+    if let Some(cause) = stuck.first().and_then(|config| stuck_copy(topology, config)) {
+        let sentence = format!("{}, but {cause}: {REMOVE_CAUSE}", fact(&stuck));
+        report.add(Finding {
+            in_progress: false,
+            ..Finding::new(FindingCode::VolumeMoving, sentence)
+        });
+    }
+    if !advancing.is_empty() {
+        let sentence = fact(&advancing) + &with_figures(report.pending.moves);
+        report.find(FindingCode::VolumeMoving, sentence);
+    }
 }

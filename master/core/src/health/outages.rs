@@ -79,17 +79,15 @@ fn machine_gone(
         state_of(is_stopped),
         listed(names.collect())
     );
-    let command = (!servers.is_empty()).then(|| forget(host));
+    // A machine with a master is replaced at its address, and its old servers are then forgotten.
+    let command = masters.is_empty().then(|| forget(host));
     // Without a leader nothing can be replaced, and the finding about the missing leader gives the
     // remedy.
     if has_leader {
         sentence += ". If it is permanently lost, ";
-        sentence += &match (&command, masters.is_empty()) {
-            (Some(command), true) => format!("run `{command}`"),
-            (Some(command), false) => {
-                format!("start an empty one at its address, then run `{command}`")
-            }
-            (None, _) => "start an empty one at its address".to_owned(),
+        sentence += &match &command {
+            Some(command) => format!("run `{command}`"),
+            None => "start an empty one at its address".to_owned(),
         };
     }
     let codes = masters.iter().map(|_| FindingCode::MasterGone);

@@ -32,8 +32,9 @@ pub(super) fn examine(
     desired: &DesiredState,
 ) {
     examine_replication(report, cluster, cluster_view, desired);
-    let blocked = drains::examine(report, cluster_view, &cluster.coding.survey());
-    report.extend(moves::finding(cluster_view.state, &cluster.layouts(), &blocked));
+    let blocked =
+        drains::examine(report, cluster_view, &cluster.coding.survey(), cluster.patience());
+    moves::examine(report, cluster_view, &cluster.layouts(), &blocked);
     let narrowed = desired.wanted_codes.iter().filter(|(id, code)| {
         cluster_view.state.volume(**id).is_some_and(|config| is_short_of(config, **code))
     });

@@ -4,7 +4,7 @@
 //! A server's rack or data center can change at any restart, so the check uses the current
 //! locations rather than those at placement time.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use dulse_master_raft::{
     cluster_state::Move,
@@ -12,7 +12,7 @@ use dulse_master_raft::{
 };
 use dulse_shared::{
     id::{ReplicaPlacement, ServerId},
-    wire::{DiskType, FindingCode, VolumeConfig},
+    wire::{DirReport, DiskType, FindingCode, VolumeConfig},
 };
 
 use super::Report;
@@ -31,7 +31,7 @@ use crate::{
 const MAX_MOVES: usize = 10;
 
 pub(super) fn examine(report: &mut Report, cluster_view: ClusterView<'_>, served: &[ServedLayout]) {
-    report.extend(unused_servers(cluster_view, served));
+    examine_unused_servers(report, cluster_view, served);
     let ClusterView { state, topology } = cluster_view;
     // Shards have rules of their own, and a missing replica has its own finding.
     let complete = state.configs().filter(|config| {
@@ -48,44 +48,62 @@ pub(super) fn examine(report: &mut Report, cluster_view: ClusterView<'_>, served
     report.extend(too_far_apart(cluster_view, &too_far));
 }
 
-/// The finding for servers that get no new volumes, because their rack or data center has too few
-/// servers for the replication. Servers that are merely down still count, so an outage does not
-/// cause it.
-fn unused_servers(
+/// Adds the findings for servers that get no new volumes, because their disk type, rack or data center
+/// has too few servers for the replication. Servers that are merely down still count, so an outage
+/// causes none.
+fn examine_unused_servers(
+    report: &mut Report,
     ClusterView { state, topology }: ClusterView<'_>,
     served: &[ServedLayout],
-) -> Option<Finding> {
+) {
     let of_collections = state.placements.values().copied();
     let placements: BTreeSet<ReplicaPlacement> =
         served.iter().map(|layout| layout.key.placement).chain(of_collections).collect();
     let disks: BTreeSet<&DiskType> =
         topology.alive().flat_map(|server| &server.dirs).map(|dir| &dir.disk).collect();
     let mut used = HashSet::<ServerId>::new();
+    let mut rare_disks = Vec::new();
     for disk in disks {
         let racks = rack_sizes(topology, state, disk);
-        for placement in &placements {
-            let suited = topology
+        let suited = || {
+            topology
                 .servers()
-                .filter(|it| is_staying(state, topology, it.id) && topology.has_disk(it, disk));
+                .filter(|it| is_staying(state, topology, it.id) && topology.has_disk(it, disk))
+        };
+        for placement in &placements {
             used.extend(
-                eligible_servers(*placement, &racks, suited).iter().map(|server| server.id),
+                eligible_servers(*placement, &racks, suited()).iter().map(|server| server.id),
             );
         }
+        if placements.iter().all(|placement| suited().count() < placement.copies()) {
+            rare_disks.push(disk);
+        }
     }
-    let unused = topology.alive().filter(|it| takes_volumes(state, it) && !used.contains(&it.id));
-    let urls: Vec<String> = unused.map(|server| server.url.clone()).collect();
     // If no server is eligible, the check of uploads says so.
-    (!urls.is_empty() && !used.is_empty()).then(|| {
-        let placements: Vec<String> = placements.iter().map(ToString::to_string).collect();
-        let sentence = format!(
-            "no new volume is placed on {}, because too few servers of the same disk type share the rack or \
-             data center for replication {}: correct --rack or --data-center, add servers there, or change \
-             the replication",
-            listed(urls),
-            placements.join(" or ")
-        );
-        Finding::new(FindingCode::ServerUnused, sentence)
-    })
+    if used.is_empty() {
+        return;
+    }
+    let placements = Vec::from_iter(placements.iter().map(ToString::to_string)).join(" or ");
+    let mut unused = BTreeMap::<String, Vec<String>>::new();
+    for server in topology.alive().filter(|it| takes_volumes(state, it) && !used.contains(&it.id)) {
+        let is_rare = server.dirs.iter().all(|dir| rare_disks.contains(&&dir.disk));
+        let cause = match server.dirs.first().filter(|_| is_rare) {
+            Some(DirReport { disk: DiskType(disk), .. }) => format!(
+                "too few servers have a disk of type {disk} for replication {placements}: add one with \
+                 `--dir DIR:{disk}`, or give these disks the type of the others"
+            ),
+            None => format!(
+                "too few servers of the same disk type share the rack or data center for replication \
+                 {placements}: correct --rack or --data-center, add servers there, or change the \
+                 replication"
+            ),
+        };
+        unused.entry(cause).or_default().push(server.url.clone());
+    }
+    for (cause, urls) in unused {
+        let sentence = format!("no new volume is placed on {}, because {cause}", listed(urls));
+        report.find(FindingCode::ServerUnused, sentence);
+    }
 }
 
 /// The volume's members whose rack is known.

@@ -1,7 +1,7 @@
 //! The findings of an assessment, and the verdict that follows from them.
 
 use dulse_master_raft::finding::{Finding, Verdict};
-use dulse_protocol::status::HealthState;
+use dulse_protocol::{pending_copies::PendingCopies, status::HealthState};
 use dulse_shared::wire::{Condition, FindingCode};
 use serde::{Deserialize, Serialize};
 
@@ -80,6 +80,8 @@ fn state_of(verdict: Verdict, findings: &[Finding]) -> HealthState {
 pub(super) struct Report {
     pub(super) findings: Vec<Finding>,
     pub(super) notices: Vec<Finding>,
+    /// The figures of the pending copies. A finding about a blocked copy removes their time left.
+    pub(super) pending: PendingCopies,
 }
 
 impl Report {

@@ -96,6 +96,9 @@ fn data(assessment: &Assessment) -> StatusLine {
         StatusLine::new(AttentionLevel::Critical, "Some data has no usable replica.")
     } else if servers > 0 {
         let mut statement = survivable(servers, disks, machines);
+        if let Some(rack_loss) = assessment.rack_loss.as_ref().filter(|_| machines > 0) {
+            statement.text += &format!(" {}", rack_loss.sentence());
+        }
         if of.masters == 1 {
             statement.text += " Losing the only master needs a recovery.";
         }

@@ -43,6 +43,7 @@ pub(super) fn examine(
         report.find(FindingCode::NoVolumeServer, sentence);
     }
     report.extend(topology.alive().filter_map(unreachable_finding));
+    report.extend(flapping_finding(topology));
     // With marks, the files on other servers have a finding of their own.
     let is_unassigned = |found: &Contradiction| {
         state.feature_level >= FeatureLevel::MARKS
@@ -56,6 +57,18 @@ pub(super) fn examine(
     if !contradictions.is_empty() {
         report.add(contradiction_finding(cluster_view, &contradictions));
     }
+}
+
+fn flapping_finding(topology: &Topology) -> Option<Finding> {
+    let names: Vec<String> = topology.flapping.iter().map(|id| topology.name_of(*id)).collect();
+    (!names.is_empty()).then(|| {
+        let sentence = format!(
+            "{} joined and left again and again, so repairs go to other servers: remove the cause that \
+             the log gives, or stop the server",
+            listed(names)
+        );
+        Finding::new(FindingCode::ServerFlapping, sentence)
+    })
 }
 
 fn contradiction_finding(cluster_view: ClusterView<'_>, all: &[Contradiction]) -> Finding {

@@ -1,8 +1,9 @@
 //! Checks whether uploads work, using the functions that assign fids: either a volume can be
 //! picked, or one can be created.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
+use dulse_master_raft::finding::{Finding, shell_word};
 use dulse_shared::{
     id::VolumeId,
     wire::{DiskType, FeatureLevel, FindingCode, Member, VolumeReport},
@@ -59,15 +60,19 @@ pub(super) fn examine(
         }
     }
     for (error, keys) in &blocked {
+        let mut commands = Vec::new();
         let (code, remedy) = match error {
             GrowthError::NoServers(_) => (FindingCode::TooFewServers, error.cause()),
             GrowthError::CreationFails { .. } => (FindingCode::VolumeCreationFailed, error.cause()),
             GrowthError::UnknownSizes => (FindingCode::SizeUnknown, error.cause()),
             GrowthError::NoSpace(_) | GrowthError::NoSlots(_) => {
-                (FindingCode::Full, when_full(cluster, cluster_view, keys[0], error))
+                (FindingCode::Full, when_full(cluster, cluster_view, keys[0], error, &mut commands))
             }
         };
-        report.find(code, format!("uploads to {} are refused: {remedy}", described(keys)));
+        let mut finding =
+            Finding::new(code, format!("uploads to {} are refused: {remedy}", described(keys)));
+        finding.commands.extend(commands);
+        report.add(finding);
     }
     if let Some((key, error)) = limited.filter(|_| blocked.is_empty()) {
         let sentence = format!(
@@ -179,12 +184,35 @@ fn has_moving_volume(
     })
 }
 
-/// Explains why the cluster is full, and whether automatic moves will resolve it.
+/// The one full machine without which the other servers could take a new volume.
+fn limiting_machine<'a>(
+    ClusterView { state, topology }: ClusterView<'a>,
+    key: &LayoutKey,
+) -> Option<&'a str> {
+    let all = capacities(topology, state, &key.disk).ok()?;
+    let with_space: BTreeSet<&str> =
+        all.iter().filter(|it| it.free_slots > 0).map(|it| it.host()).collect();
+    let full: BTreeSet<&str> = topology
+        .alive()
+        .filter(|server| all.iter().any(|it| it.server == server.id))
+        .map(|server| host_of(&server.url))
+        .filter(|host| !with_space.contains(host))
+        .collect();
+    let host = full.first().copied().filter(|_| full.len() == 1)?;
+    let mut drained = state.clone();
+    let servers = topology.servers().filter(|server| host_of(&server.url) == host);
+    drained.leaving.extend(servers.map(|server| server.id));
+    can_place(key.placement, &capacities(topology, &drained, &key.disk).ok()?).then_some(host)
+}
+
+/// Explains why the cluster is full, and whether automatic moves will resolve it. Adds a command that
+/// would to `commands`.
 fn when_full(
     cluster: &Cluster,
     cluster_view: ClusterView<'_>,
     key: &LayoutKey,
     error: &GrowthError,
+    commands: &mut Vec<String>,
 ) -> String {
     let ClusterView { state, topology } = cluster_view;
     if plan_space(cluster_view, &cluster.coding.survey(), key, 0).is_some() {
@@ -203,6 +231,14 @@ fn when_full(
     }
     if matches!(error, GrowthError::NoSlots(_)) {
         return error.cause();
+    }
+    if let Some(host) = limiting_machine(cluster_view, key) {
+        let drain = format!("dulse cluster drain {}", shell_word(host));
+        commands.push(drain.clone());
+        return format!(
+            "the machine {host} is full, and each new volume needs a replica there; add a machine or a \
+             disk, or run `{drain}`, after which replicas share a machine"
+        );
     }
     let capacities = capacities(topology, state, &key.disk).unwrap_or_default();
     let limit_bytes = cluster.layouts().volume_size_limit_bytes;

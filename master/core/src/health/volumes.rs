@@ -9,21 +9,24 @@ use std::{
 };
 
 use dulse_master_raft::finding::{Finding, named};
+use dulse_protocol::pending_copies::CopyFigures;
 use dulse_shared::{
     id::{ServerId, VolumeId},
-    size::ByteSize,
     wire::{CodingStatus, Condition, FeatureLevel, FindingCode, VolumeConfig, VolumeState},
 };
 
-use super::{Report, corruption, finding_code, moves::is_moving};
+use super::{
+    Report, corruption, finding_code,
+    moves::is_moving,
+    repairs::{Repair, Repairs, with_figures},
+};
 use crate::{
     cluster::Cluster,
     coding::ClusterView,
     control::replication::is_being_created,
-    placement::TargetFinder,
     plan::new_volumes::listed,
-    topology::{failed_copies::failed_copy, has_healthy_replica},
-    volume_layout::{Layouts, PlacedVolume, RepairProgressTotals, VolumeStatus},
+    topology::has_healthy_replica,
+    volume_layout::{Layouts, PlacedVolume, VolumeStatus},
 };
 
 /// How long a volume that has all its replicas may take no writes before that needs an operator. It
@@ -38,6 +41,7 @@ pub(super) struct Knowledge<'a> {
     /// Whether a volume may be missing only because of a change that this leader has not seen.
     pub(super) awaits_confirmation: &'a dyn Fn(VolumeId) -> bool,
     pub(super) is_overdue: &'a dyn Fn(&VolumeConfig) -> bool,
+    pub(super) moves: CopyFigures,
 }
 
 /// Whether a volume that has all its replicas has taken no writes for over [`PAUSE_LIMIT`].
@@ -63,11 +67,7 @@ enum VolumeProblem {
     /// The volume is unreadable, because a replica needs the leader or all other replicas to
     /// confirm that it is current.
     NeedsLeader,
-    UnderReplicated {
-        has_target: bool,
-    },
-    /// A replica is missing, and copying it has failed on every server that could take it.
-    CopyFailed,
+    UnderReplicated(Repair),
     /// All replicas are present, but the volume is read-only for a step of a move.
     Moving {
         is_overdue: bool,
@@ -89,16 +89,14 @@ pub(super) fn examine(
     layouts: &Layouts,
     coding: &CodingStatus,
     knowledge: &Knowledge<'_>,
+    repairs: &mut Repairs<'_>,
 ) -> Counts {
     let Knowledge { explained, awaits_confirmation, .. } = knowledge;
-    let ClusterView { state, topology } = cluster_view;
-    let mut finder = TargetFinder::new(state, topology, std::iter::empty());
     let mut groups = BTreeMap::<VolumeProblem, Vec<VolumeId>>::new();
     let mut counts = Counts::default();
-    for config in state.configs() {
+    for config in cluster_view.state.configs() {
         let Some(placed) = layouts.volumes.get(&config.id) else { continue };
-        let availability = match availability(cluster_view, config, placed, &mut finder, knowledge)
-        {
+        let availability = match availability(cluster_view, config, placed, repairs, knowledge) {
             Some(VolumeProblem::Unreadable(VolumeStatus::NotThere))
                 if awaits_confirmation(config.id) =>
             {
@@ -124,15 +122,13 @@ pub(super) fn examine(
                 counts.unavailable += 1
             }
             _ if lacks_shards() => counts.unavailable += 1,
-            Some(VolumeProblem::UnderReplicated { .. } | VolumeProblem::CopyFailed) => {
-                counts.under_replicated += 1
-            }
+            Some(VolumeProblem::UnderReplicated(_)) => counts.under_replicated += 1,
             _ => {}
         }
         counts.with_one_replica += usize::from(config.placement.copies() == 1);
     }
     for (trouble, ids) in groups {
-        describe(report, cluster_view, trouble, ids, layouts.repairs);
+        describe(report, cluster_view, trouble, ids, repairs, knowledge.moves);
     }
     counts
 }
@@ -141,7 +137,7 @@ fn availability(
     cluster_view: ClusterView<'_>,
     config: &VolumeConfig,
     placed: &PlacedVolume,
-    finder: &mut TargetFinder<'_>,
+    repairs: &mut Repairs<'_>,
     knowledge: &Knowledge<'_>,
 ) -> Option<VolumeProblem> {
     let ClusterView { state, topology } = cluster_view;
@@ -168,11 +164,7 @@ fn availability(
     });
     let is_copied = matches!(config.state, VolumeState::Repairing { .. });
     if config.log_copies() > 1 && sound.count() < config.log_copies() {
-        let has_target = is_copied || finder.has_target(config);
-        if !has_target && failed_copy(topology, config).is_some() {
-            return Some(VolumeProblem::CopyFailed);
-        }
-        return Some(VolumeProblem::UnderReplicated { has_target });
+        return Some(VolumeProblem::UnderReplicated(repairs.judge(config)));
     }
     let is_waiting = topology.reports_of(config).any(|(_, report)| {
         report.epoch != config.epoch
@@ -188,7 +180,7 @@ fn availability(
     Some(if is_moving(state, topology, config) {
         VolumeProblem::Moving { is_overdue }
     } else if is_copied {
-        VolumeProblem::UnderReplicated { has_target: true }
+        VolumeProblem::UnderReplicated(repairs.judge(config))
     } else {
         VolumeProblem::Resuming { is_overdue }
     })
@@ -217,7 +209,8 @@ fn describe(
     cluster_view: ClusterView<'_>,
     trouble: VolumeProblem,
     ids: Vec<VolumeId>,
-    repairs: RepairProgressTotals,
+    repairs: &Repairs<'_>,
+    moves: CopyFigures,
 ) {
     let subject = format!("{} {}", named(ids.clone()), if ids.len() == 1 { "is" } else { "are" });
     let (code, predicate) = match trouble {
@@ -240,14 +233,10 @@ fn describe(
              replica of each, so nothing needs to be restored"
                 .to_owned(),
         ),
-        VolumeProblem::UnderReplicated { has_target } => {
-            let automatic = format!("the missing replicas are restored automatically{}", progress(repairs));
-            under_replicated(if has_target { &automatic } else { ADD_CAPACITY })
-        }
-        VolumeProblem::CopyFailed => under_replicated(&first_failed_copy(cluster_view, &ids)),
+        VolumeProblem::UnderReplicated(repair) => return report.extend(repairs.finding(repair, &ids)),
         VolumeProblem::Corrupt => return report.extend(corruption::findings(cluster_view, &ids)),
         VolumeProblem::Moving { is_overdue } => {
-            let fact = format!("read-only while a replica is moved{}", progress(repairs));
+            let fact = format!("read-only while a replica is moved{}", with_figures(moves));
             let is_staged = cluster_view.state.feature_level >= FeatureLevel::STAGED_MOVES;
             let remedy = if is_staged { READ_LOGS } else { FINALIZE };
             (FindingCode::VolumeMoving, with_remedy_if(is_overdue, &fact, remedy))
@@ -270,28 +259,14 @@ fn describe(
     let finding = Finding::new(code, format!("{subject} {predicate}")).with_commands(commands);
     let in_progress = matches!(
         trouble,
-        VolumeProblem::UnderReplicated { has_target: true }
-            | VolumeProblem::Moving { is_overdue: false }
-            | VolumeProblem::Resuming { is_overdue: false }
+        VolumeProblem::Moving { is_overdue: false } | VolumeProblem::Resuming { is_overdue: false }
     );
     report.add(Finding { in_progress, ..finding });
 }
 
-const ADD_CAPACITY: &str = "no other server can take a replica, so restart the missing server, \
-                            delete files of other volumes, or add a volume server";
 const READ_LOGS: &str = "check the volume servers' logs";
 const FINALIZE: &str =
     "after `dulse cluster finalize-upgrade`, volumes take writes while they move";
-
-fn under_replicated(remedy: &str) -> (FindingCode, String) {
-    let predicate = format!("under-replicated and read-only, also for deletes: {remedy}");
-    (FindingCode::VolumeUnderReplicated, predicate)
-}
-
-fn first_failed_copy(ClusterView { state, topology }: ClusterView<'_>, ids: &[VolumeId]) -> String {
-    let failure = ids.iter().find_map(|id| failed_copy(topology, state.volume(*id)?));
-    format!("{}, so {READ_LOGS}", failure.unwrap_or_default())
-}
 
 fn with_remedy_if(is_overdue: bool, fact: &str, remedy: &str) -> String {
     if is_overdue {
@@ -310,17 +285,4 @@ fn last_holders(cluster_view: ClusterView<'_>, ids: &[VolumeId]) -> String {
         .flat_map(|config| &config.members);
     let servers: BTreeSet<ServerId> = members.map(|member| member.server).collect();
     listed(servers.into_iter().map(|server| cluster_view.topology.name_of(server)).collect())
-}
-
-fn progress(
-    RepairProgressTotals { copies: replicas, done_bytes, total_bytes }: RepairProgressTotals,
-) -> String {
-    match replicas {
-        0 => String::new(),
-        _ => format!(
-            "; {replicas} being copied, {} of {} done",
-            ByteSize(done_bytes),
-            ByteSize(total_bytes)
-        ),
-    }
 }

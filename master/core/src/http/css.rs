@@ -19,3 +19,8 @@ pub(super) fn of_volume(status: VolumeStatus) -> &'static str {
         None => "",
     }
 }
+
+/// A key that sorts the classes of trouble first, then that of work in progress.
+pub fn urgency(css_class: &str) -> usize {
+    ["bad", "warn", "working"].iter().take_while(|urgent| **urgent != css_class).count()
+}

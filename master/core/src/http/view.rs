@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use dulse_master_raft::{cluster_state::ClusterState, finding::Finding, raft::Leadership};
 use dulse_protocol::{
     inventory::Process,
+    pending_copies::PendingCopies,
     server_state::ServerState,
     status::{DestinationStatus, Safety, Space},
 };
@@ -87,6 +88,9 @@ pub struct ClusterDetails {
     unreported_servers: Vec<String>,
     pub safety: Safety,
     space: Space,
+    /// The repairs and moves that are left. `None` unless a leader of this release reports them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pending_copies: Option<PendingCopies>,
     #[serde(skip)]
     pub overview: Overview,
     pub feature_level: FeatureLevel,
@@ -189,18 +193,22 @@ pub async fn status_view(state: &HttpState, events: EventScope) -> StatusView {
         volumes: Vec::new(),
         refused: refused(replicated, topology),
         contradictions: assessment.describe_contradictions(&layouts),
-        events: event_views(state, EVENTS_SHOWN, events),
+        events: with_ages(state, state.cluster.events.newest_batched(EVENTS_SHOWN, events)),
     })
 }
 
 /// The last events, newest first.
 pub fn event_views(state: &HttpState, most: usize, scope: EventScope) -> Vec<EventView> {
+    with_ages(state, state.cluster.events.newest(most, scope))
+}
+
+fn with_ages(state: &HttpState, events: Vec<NumberedEvent>) -> Vec<EventView> {
     let now_ms = state.cluster.clock.wall_ns() / 1_000_000;
     let view = |event: NumberedEvent| EventView {
         secs_ago: now_ms.saturating_sub(event.at_ms) / 1_000,
         event,
     };
-    state.cluster.events.newest(most, scope).into_iter().map(view).collect()
+    events.into_iter().map(view).collect()
 }
 
 /// Builds the cluster's health view. It omits the list of volumes, so it is cheap enough to poll.
@@ -231,6 +239,7 @@ impl ClusterDetails {
             servers,
             safety: assessment.safety(),
             space: overview.space(),
+            pending_copies: assessment.pending_copies,
             overview,
             feature_level: state.cluster.feature_level(),
             notices: assessment.notices.clone(),

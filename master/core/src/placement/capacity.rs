@@ -122,7 +122,7 @@ pub(crate) fn is_staying(state: &ClusterState, topology: &Topology, server: Serv
 ///
 /// A server that is merely down counts, so an outage does not move uploads to another type. Newly
 /// added `hdd` servers take over only once there are enough for the volumes' replication.
-pub(crate) fn default_disk(topology: &Topology, state: &ClusterState) -> DiskType {
+pub fn default_disk(topology: &Topology, state: &ClusterState) -> DiskType {
     let mut servers: BTreeMap<&DiskType, usize> = BTreeMap::new();
     for server in topology.servers().filter(|server| is_staying(state, topology, server.id)) {
         for disk in server.dirs.iter().map(|dir| &dir.disk).collect::<BTreeSet<_>>() {

@@ -16,9 +16,11 @@ mod rules;
 mod targets;
 
 pub(crate) use capacity::{
-    MIN_VOLUME_SPACE_BYTES, all_capacities, default_disk, is_staying, machine_count, rack_sizes,
+    MIN_VOLUME_SPACE_BYTES, all_capacities, is_staying, machine_count, rack_sizes,
 };
-pub use capacity::{ServerCapacity, capacities, has_left, is_forgotten, takes_volumes};
+pub use capacity::{
+    ServerCapacity, capacities, default_disk, has_left, is_forgotten, takes_volumes,
+};
 pub use choice::place_replica;
 pub(crate) use choice::{choose_server, place_moved_replica};
 pub(crate) use eligibility::eligible_servers;

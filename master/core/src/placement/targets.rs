@@ -125,7 +125,7 @@ impl<'a> TargetFinder<'a> {
     pub fn has_target(&mut self, config: &VolumeConfig) -> bool {
         let staged = &self.topology.staged;
         let has_failed = |server| staged.failures.contains(&(config.id, server));
-        staged.volumes.contains(&config.id)
+        staged.targets.contains_key(&config.id)
             || self.find(config, None, has_failed) != ReplicaTarget::Nowhere
     }
 
@@ -144,8 +144,8 @@ impl<'a> TargetFinder<'a> {
     }
 
     /// Finds a server for one more replica, among those that have not recently refused it. For a
-    /// move, only its destination qualifies. A repair that has no other target replaces a damaged
-    /// replica in place.
+    /// move, only its destination qualifies. A flapping server is the last choice. A repair that has
+    /// no other target replaces a damaged replica in place.
     pub fn find(
         &mut self,
         config: &VolumeConfig,
@@ -164,6 +164,14 @@ impl<'a> TargetFinder<'a> {
             !has_refused(server.id)
                 && server.volumes.get(&id).is_some_and(|it| it.condition == Condition::Damaged)
         };
+        let flapping = &self.topology.flapping;
+        if !flapping.is_empty() {
+            let is_steady = |it: &VolumeServer| has_no_files(it) && !flapping.contains(&it.id);
+            let steady = self.find_among(config, moved, &is_steady);
+            if steady != ReplicaTarget::Nowhere {
+                return steady;
+            }
+        }
         match self.find_among(config, moved, &has_no_files) {
             ReplicaTarget::Nowhere if moved.is_none() && config.state != VolumeState::Writable => {
                 self.find_among(config, moved, &is_damaged)

@@ -7,6 +7,7 @@ pub(crate) mod admission;
 pub mod balance;
 pub mod coding;
 pub(crate) mod creation;
+pub mod disk_types;
 pub(crate) mod expiry;
 pub mod growth;
 pub(crate) mod new_volumes;

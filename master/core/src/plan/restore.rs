@@ -10,7 +10,7 @@ use dulse_shared::{
 use rand::Rng;
 
 use crate::{
-    placement::{LocationFilter, capacities, check_copies, place_volumes},
+    placement::{LocationFilter, capacities, check_copies, default_disk, place_volumes},
     topology::{Topology, VolumeServer},
 };
 
@@ -51,6 +51,7 @@ pub fn plan_restore(
     let of_collection = state.placements.get(&volume.collection).copied();
     let raised = of_collection.filter(|placement| placement.copies() > volume.placement.copies());
     volume.placement = known.map(|known| known.placement).or(raised).unwrap_or(volume.placement);
+    volume.disk = known.map_or(volume.disk, |known| known.disk.clone());
     let epoch = match known {
         // This is a reset, so its epoch must also exceed any that rolled-back masters have
         // forgotten.
@@ -63,7 +64,11 @@ pub fn plan_restore(
         None if state.deleted.contains(id) => Epoch(wall_ms),
         None => Epoch(1),
     };
-    let member = choose_server(state, topology, &volume, request.bytes, rng)?;
+    let member =
+        choose_server(state, topology, &volume, request.bytes, rng).or_else(|refusal| {
+            volume.disk = default_disk(topology, state);
+            choose_server(state, topology, &volume, request.bytes, rng).map_err(|_| refusal)
+        })?;
     let replaces = known.map(|known| known.epoch);
     Ok(RestorePlan::Assign(RestoredVolume { volume, member, replaces, epoch }))
 }

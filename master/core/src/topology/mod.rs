@@ -13,6 +13,7 @@ mod change;
 pub(crate) mod contradiction;
 mod copies;
 pub mod corruption;
+mod details;
 pub mod failed_copies;
 pub mod replicas;
 mod server;
@@ -24,14 +25,14 @@ mod unsettled;
 
 pub use change::TopologyChange;
 pub(crate) use copies::{DirectoryFacts, DivergedCopies, RefusedCopy};
+pub(crate) use details::ServerDetails;
 pub use dulse_shared::net::public_url::host_of;
 pub(crate) use server::{
-    DeathCause, SILENCE_LIMIT, ServerDetails, Unreachable, full_address, replica_bytes,
-    usable_bytes, with_index,
+    DeathCause, SILENCE_LIMIT, Unreachable, full_address, replica_bytes, usable_bytes, with_index,
 };
 pub use server::{VolumeServer, has_healthy_replica};
 pub use servers::Topology;
 pub(crate) use servers::{HeartbeatReceipt, Rejection};
-pub(crate) use staged::StagedCopies;
+pub(crate) use staged::{CopyTrouble, StagedCopies};
 #[cfg(test)]
 pub(crate) use ticks::SILENT_TICKS;

@@ -10,7 +10,12 @@ use std::{
 };
 
 use dulse_master_raft::cluster_state::roster::{RosterEntry, TokenClaim};
-use dulse_protocol::{corruption::CorruptReplica, heartbeat::DiskState, replicas::SetAsideReplica};
+use dulse_protocol::{
+    corruption::CorruptReplica,
+    heartbeat::DiskState,
+    replicas::SetAsideReplica,
+    server_state::{DEFAULT_DATA_CENTER, DEFAULT_RACK},
+};
 use dulse_shared::{
     capacity::Work,
     clock::BootTime,
@@ -27,12 +32,10 @@ use dulse_shared::{
 };
 
 use super::change::TopologyChange;
+use super::details::ServerDetails;
 
 /// The heartbeat timeout: four heartbeat intervals.
 pub(crate) const SILENCE_LIMIT: Duration = Duration::from_secs(2);
-
-const DEFAULT_DATA_CENTER: &str = "DefaultDataCenter";
-const DEFAULT_RACK: &str = "DefaultRack";
 
 /// The size of an index entry, in the larger of the two index formats.
 const INDEX_ENTRY_BYTES: u64 = 17;
@@ -44,19 +47,6 @@ pub(crate) enum DeathCause {
     Died,
     /// The server's heartbeats timed out.
     Silent,
-}
-
-/// Facts about a volume server that are only shown to operators. Earlier releases report none of
-/// them.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct ServerDetails {
-    /// The free bytes in each directory. Unlike in a [`DirReport`], the trash does not count as
-    /// free.
-    pub(crate) free_bytes: Vec<u64>,
-    pub(crate) trash_bytes: u64,
-    pub(crate) certificate_expires_at_secs: Option<u64>,
-    /// The boot id of the server's kernel, within which its device numbers are unique.
-    pub(crate) boot_id: Option<String>,
 }
 
 /// Why this master cannot call a server whose heartbeats arrive.

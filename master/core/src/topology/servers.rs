@@ -5,7 +5,11 @@
 //! after [`SILENCE_LIMIT`] without a heartbeat. One that is not in the roster stays for a day, so that
 //! status pages can name it.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use dulse_master_raft::cluster_state::{ClusterState, roster::Roster};
 use dulse_protocol::heartbeat::{DiskState, ServerFacts};
@@ -18,8 +22,9 @@ use dulse_shared::{
 use super::{
     change::TopologyChange,
     copies::RefusedCopies,
-    server::{DeathCause, SILENCE_LIMIT, ServerDetails, Unreachable, VolumeServer, replica_bytes},
-    staged::StagedCopies,
+    details::ServerDetails,
+    server::{DeathCause, SILENCE_LIMIT, Unreachable, VolumeServer, replica_bytes},
+    staged::{CopyTrouble, StagedCopies},
     ticks::Ticks,
     unsettled::store_unsettled,
 };
@@ -38,6 +43,11 @@ pub struct Topology {
     roster: Arc<Roster>,
     pub copies: RefusedCopies,
     pub(crate) staged: StagedCopies,
+    /// The volumes whose copies fail or do not advance. This and the next field are empty on a
+    /// follower.
+    pub(crate) troubled_copies: BTreeMap<VolumeId, CopyTrouble>,
+    /// The servers that are lost again and again.
+    pub(crate) flapping: BTreeSet<ServerId>,
     ticks: Ticks,
 }
 

@@ -336,10 +336,26 @@ fn status_of(
         }
         VolumeState::Writable if have_diverged(config, members) => VolumeStatus::Diverged,
         VolumeState::Writable if config.coding.is_some() => VolumeStatus::OnServer(Condition::Full),
-        VolumeState::Writable if config.closed => VolumeStatus::Closed,
+        VolumeState::Writable if config.closed || has_other_disk_type(state, config, members) => {
+            VolumeStatus::Closed
+        }
         VolumeState::Writable => VolumeStatus::Writable,
     };
     by_members.max(by_config)
+}
+
+/// Whether a replica is on a disk of another type than the volume's. New files would not get the type
+/// that their upload asks for.
+fn has_other_disk_type(
+    state: &ClusterState,
+    config: &VolumeConfig,
+    members: &[MemberView<'_>],
+) -> bool {
+    state.feature_level >= FeatureLevel::EDITABLE_VOLUMES
+        && members
+            .iter()
+            .filter_map(|member| member.report)
+            .any(|report| report.disk != config.disk)
 }
 
 /// Whether two replicas have different digests at the same log position.

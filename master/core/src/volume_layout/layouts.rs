@@ -18,7 +18,8 @@ use crate::topology::contradiction::Contradiction;
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug)]
 pub enum VolumeStatus {
     Writable,
-    /// The volume was imported. It gets no new fids, but reads, deletes and overwrites work.
+    /// The volume was imported, or has a replica on a disk of another type. It gets no new fids, but
+    /// reads, deletes and overwrites work.
     Closed,
     /// The volume is committed, but not yet created on every member.
     Creating,
@@ -65,7 +66,9 @@ impl VolumeStatus {
     pub(crate) const fn sentence(self) -> &'static str {
         match self {
             Self::Writable => "accepts new needles",
-            Self::Closed => "is imported: readable, but excluded from new assignments",
+            Self::Closed => {
+                "is imported, or has a replica on another disk type: readable, but gets no new fids"
+            }
             Self::Creating => "is being created",
             Self::Stopping => "is on a server that is shutting down, or whose disk hangs",
             Self::Behind => {

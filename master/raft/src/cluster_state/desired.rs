@@ -14,7 +14,7 @@ use std::{
 
 use dulse_shared::{
     id::{Collection, ReplicaPlacement, ServerId, VolumeId},
-    wire::{ErasureCode, FeatureLevel, RestoredSetting, Timeline, VolumeConfig},
+    wire::{DiskType, ErasureCode, FeatureLevel, RestoredSetting, Timeline, VolumeConfig},
 };
 use serde::{Deserialize, Serialize};
 
@@ -128,7 +128,7 @@ pub enum DesiredChange {
         replaces: Option<u64>,
     },
     /// Sets the replication of a collection's new volumes, or the default if `collection` is
-    /// `None`, and lowers the replication of `volumes`.
+    /// `None`, and gives it to `volumes`, which have at least as many replicas.
     SetReplication {
         collection: Option<Collection>,
         placement: ReplicaPlacement,
@@ -150,6 +150,12 @@ pub enum DesiredChange {
     /// Changes the volumes' marks. Needs feature level 5.
     ChangeMarks {
         change: MarkChange,
+    },
+    /// Gives volumes another disk type, for their further replicas. The epoch stays the same. Needs
+    /// feature level 8.
+    SetDisk {
+        volumes: Vec<VolumeId>,
+        disk: DiskType,
     },
 }
 
@@ -269,6 +275,13 @@ impl DesiredState {
             }
             DesiredChange::RestoreSettings { settings } => {
                 settings.iter().for_each(|setting| self.restore(state, setting));
+            }
+            DesiredChange::SetDisk { volumes, disk } => {
+                for id in volumes {
+                    let Some(config) = state.volumes.get_mut(id) else { continue };
+                    Arc::make_mut(config).disk.clone_from(disk);
+                    ids.push(*id);
+                }
             }
         }
         Outcome::Changed { ids }
@@ -514,6 +527,19 @@ mod tests {
             state.apply(&DesiredChange::RaiseReplication { volume: id }.into());
         }
         state.cluster.configs().map(|config| config.placement.copies()).collect()
+    }
+
+    #[test]
+    fn a_stored_change_of_the_disk_type_applies_without_a_new_epoch() {
+        let stored = include_str!("../../../../tests/fixtures/set-disk-1.json").trim_end();
+        let change: Proposal = serde_json::from_str(stored).unwrap();
+        assert_eq!(serde_json::to_string(&change).unwrap(), stored);
+        let mut state = ReplicatedState::default();
+        create(&mut state, "");
+        let before = state.cluster.configs().next().unwrap().clone();
+        assert_eq!(state.apply(&change), Outcome::Changed { ids: vec![before.id] });
+        let after = VolumeConfig { disk: DiskType("ssd".to_owned()), ..before };
+        assert_eq!(state.cluster.volume(after.id), Some(&after));
     }
 
     #[test]

@@ -6,10 +6,14 @@
 //! A leader whose own catalog is damaged, or whose own disk is blocked, steps down if it finds a
 //! successor.
 
-use std::{collections::VecDeque, time::Duration};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    time::Duration,
+};
 
+use dulse_protocol::pending_copies::stall_limit;
 use dulse_shared::{
-    clock::Clock,
+    clock::{BootTime, Clock},
     disk::parent,
     net::{
         address::ServerAddress,
@@ -56,6 +60,9 @@ pub(super) struct MasterHealthReport {
     /// A message that names the master's disk, if its database was damaged there.
     #[serde(default)]
     pub(super) disk_wear: Option<String>,
+    /// The bytes of catalogs that the master has received. Releases up to 0.3.0 do not send it.
+    #[serde(default)]
+    pub(super) received_bytes: Option<u64>,
 }
 
 /// The results of the latest monitoring rounds.
@@ -64,6 +71,27 @@ pub(super) struct Observations {
     reports: Vec<(NodeId, MasterHealthReport)>,
     /// The end of the leader's log in each round, oldest first.
     log_ends: VecDeque<u64>,
+    /// How far each lagging follower has come, and since when.
+    positions: BTreeMap<NodeId, (Position, BootTime)>,
+}
+
+/// A follower's last log entry, and the bytes of catalogs that it has received.
+type Position = (Option<u64>, u64);
+
+impl Observations {
+    /// Records the positions of the followers that lag.
+    fn note_positions(&mut self, lagging: impl Iterator<Item = (NodeId, Position)>, now: BootTime) {
+        let with_time = |(node, position)| match self.positions.get(&node) {
+            Some(known) if known.0 == position => (node, *known),
+            _ => (node, (position, now)),
+        };
+        self.positions = lagging.map(with_time).collect();
+    }
+
+    fn has_stalled(&self, node: NodeId, now: BootTime) -> bool {
+        let position = self.positions.get(&node);
+        position.is_some_and(|((_, bytes), since)| now.since(*since) >= stall_limit(*bytes))
+    }
 }
 
 pub(super) async fn run(raft: &Raft) {
@@ -90,6 +118,11 @@ async fn observe(raft: &Raft) {
     let reports = reports(raft, |_| !follows).await;
     let log_end = raft.status.log_bounds().last;
     let mut observations = raft.observations.lock();
+    let lagging = reports.iter().filter_map(|(node, report)| {
+        let replicated = raft.status.replicated(*node);
+        (replicated < Some(log_end)).then_some((*node, (replicated, report.received_bytes?)))
+    });
+    observations.note_positions(lagging, Clock::System.boot());
     observations.reports = reports;
     observations.log_ends.push_back(log_end);
     if observations.log_ends.len() > STALL_ROUNDS {
@@ -265,11 +298,14 @@ fn follower_findings(raft: &Raft) -> Vec<Finding> {
         }
         let is_explained = report.is_some_and(|(_, report)| report.disk_stall.is_some());
         if status.replicated(node) < overdue && !is_explained {
+            let in_progress = !observations.has_stalled(node, Clock::System.boot());
             let message = format!(
-                "master {address} has not caught up with the Raft log: do not stop another master \
-                 until it has, and check its log if this persists"
+                "master {address} has not caught up with the Raft log{}: do not stop another master \
+                 until it has, and check its log if this persists",
+                if in_progress { "" } else { ", and has not advanced for minutes" }
             );
-            findings.push(Finding::new(FindingCode::MasterLagging, message));
+            findings
+                .push(Finding { in_progress, ..Finding::new(FindingCode::MasterLagging, message) });
         }
     }
     findings
@@ -281,4 +317,22 @@ fn damaged(verdict: Verdict, master: &ServerAddress, reason: &str) -> Finding {
          if one is healthy, otherwise run `dulse s3 rebuild`"
     );
     Finding::new(FindingCode::CatalogDamaged, message).at_most(verdict)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lagging_follower_stalls_unless_it_receives_entries_or_a_catalog() {
+        let node = NodeId::random();
+        let at = |secs| BootTime::default().plus(Duration::from_secs(secs));
+        let mut observations = Observations::default();
+        for (secs, position) in [(0, (None, 0)), (100, (None, 9)), (200, (Some(1), 9))] {
+            observations.note_positions([(node, position)].into_iter(), at(secs));
+            assert!(!observations.has_stalled(node, at(secs + 100)));
+        }
+        observations.note_positions([(node, (Some(1), 9))].into_iter(), at(300));
+        assert!(observations.has_stalled(node, at(320)));
+    }
 }

@@ -38,8 +38,8 @@ const MAX_JSON_BYTES: usize = 1 << 20;
 /// The timeout for the response head of a request without a body, so that a frozen server cannot
 /// block a worker.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
-/// How often an unfinished write asks the masters whether its disk has stalled and it should move
-/// to another volume.
+/// How often an unfinished write asks the masters whether it waits for a disk or an epoch, and should
+/// move to another volume.
 const DETOUR_INTERVAL: Duration = Duration::from_millis(500);
 /// The header that is stored with a needle as its [`Record`].
 const RECORD: &str = "seaweed-s3";
@@ -134,8 +134,7 @@ impl NeedleStore for HttpNeedles {
             tokio::time::sleep(DETOUR_INTERVAL).await;
             // On an error, as from a master of an earlier release, the write keeps waiting.
             if may_leave() && self.has_detour(volume).await == Ok(true) && may_leave() {
-                let text =
-                    format!("a disk of volume {volume} stalled during the upload: try again");
+                let text = format!("volume {volume} stalled during the upload: try again");
                 return Problem::new(Code::VolumeUnavailable, text).into();
             }
         }

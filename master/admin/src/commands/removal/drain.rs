@@ -6,8 +6,9 @@ use std::collections::BTreeSet;
 use dulse_master_core::{
     cluster::Cluster,
     coding::needs_narrower_code,
-    health::drains::left_behind,
+    health::{drains::left_behind, repairs::with_figures},
     placement::{has_left, is_forgotten},
+    plan::disk_types::Patience,
     topology::{
         Topology,
         addresses::find_servers,
@@ -28,7 +29,10 @@ use dulse_shared::{
     wire::{Code, CopiesChanged, Problem, VolumeConfig},
 };
 
-use super::{obstacle::obstacles, remaining::check_others};
+use super::{
+    obstacle::{obstacles, type_changes},
+    remaining::check_others,
+};
 use crate::commands::{
     colocation::{ShutdownEffect, departure},
     response::completed,
@@ -98,6 +102,7 @@ async fn report(
     servers: &[ServerId],
     address: &str,
 ) -> Result<CopiesChanged, Problem> {
+    let patience = cluster.patience();
     let (left, obstacles) = cluster.read(|state, topology| {
         let is_there = |config: &&VolumeConfig| {
             servers.iter().any(|server| depends_on(state, topology, config, *server))
@@ -107,7 +112,10 @@ async fn report(
             Vec::new()
         } else {
             let corruption = corruption_obstacle(state, topology, servers);
-            all_obstacles(state, topology, servers).into_iter().chain(corruption).collect()
+            all_obstacles(state, topology, servers, patience)
+                .into_iter()
+                .chain(corruption)
+                .collect()
         };
         (state.configs().filter(is_there).count(), obstacles)
     });
@@ -121,8 +129,11 @@ async fn report(
         return Ok(result);
     }
     let mut summary = format!("draining {address}: {} remaining", counted(left, "volume"));
-    for obstacle in obstacles {
-        summary += &format!("; {obstacle}");
+    let figures = cluster.progress.figures().moves;
+    summary += &with_figures(if obstacles.is_empty() { figures } else { figures.blocked() });
+    let changes = cluster.read(|state, topology| type_changes(state, topology, servers, patience));
+    for remark in obstacles.into_iter().chain(changes) {
+        summary += &format!("; {remark}");
     }
     if is_narrowing(cluster, servers) {
         summary += "; too few failure domains remain for the present erasure code, so volumes get a \
@@ -178,8 +189,13 @@ fn to_keep(
     Ok(servers)
 }
 
-fn all_obstacles(state: &ClusterState, topology: &Topology, servers: &[ServerId]) -> Vec<String> {
-    servers.iter().flat_map(|server| obstacles(state, topology, *server)).collect()
+fn all_obstacles(
+    state: &ClusterState,
+    topology: &Topology,
+    servers: &[ServerId],
+    patience: Patience,
+) -> Vec<String> {
+    servers.iter().flat_map(|server| obstacles(state, topology, *server, patience)).collect()
 }
 
 /// Names the volumes whose corrupt needles keep the drain from ending, if there are any.
@@ -287,6 +303,7 @@ fn require_no_kept_files(
 
 /// Describes what a drain would do, or fails with the reason why it would be refused.
 pub(crate) fn preview_drain(cluster: &Cluster, address: &str) -> Result<String, Problem> {
+    let patience = cluster.patience();
     let (servers, mut lines) = cluster.read(|state, topology| {
         let servers = to_drain(state, topology, address)?;
         let held = state.configs().filter(|config| {
@@ -300,7 +317,8 @@ pub(crate) fn preview_drain(cluster: &Cluster, address: &str) -> Result<String, 
             ),
         };
         let mut lines = vec![effect];
-        lines.extend(all_obstacles(state, topology, &servers));
+        lines.extend(all_obstacles(state, topology, &servers, patience));
+        lines.extend(type_changes(state, topology, &servers, patience));
         Ok::<_, Problem>((servers, lines))
     })?;
     if is_narrowing(cluster, &servers) {

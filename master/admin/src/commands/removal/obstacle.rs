@@ -4,8 +4,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use dulse_master_core::{
+    health::repairs::{REMOVE_CAUSE, with_disk_type},
     placement::{ServerCapacity, TargetFinder, capacities, place_replica},
-    topology::{Topology, VolumeServer, failed_copies::failed_copy, has_healthy_replica},
+    plan::disk_types::{DiskTypes, Fallback, Patience},
+    topology::{
+        Topology, VolumeServer,
+        failed_copies::{failed_copy, stuck_copy},
+        has_healthy_replica,
+    },
 };
 use dulse_master_raft::{cluster_state::ClusterState, finding::named};
 use dulse_shared::{
@@ -19,7 +25,9 @@ pub(super) fn obstacles(
     state: &ClusterState,
     topology: &Topology,
     server: ServerId,
+    patience: Patience,
 ) -> Vec<String> {
+    let types = DiskTypes::new(state, topology, patience);
     let mut finder = TargetFinder::new(state, topology, std::iter::empty());
     let mut volumes: BTreeMap<String, Vec<VolumeId>> = BTreeMap::new();
     for config in state.configs().filter(|config| config.has_member(server)) {
@@ -28,7 +36,13 @@ pub(super) fn obstacles(
         } else if has_only_failed_replicas(topology, config) {
             "it has no replica without a fault: correct that as `dulse status` says".to_owned()
         } else if needs_target(state, topology, config) && !finder.has_target(config) {
-            why_no_target(state, topology, config)
+            match types.fallback(config).map(|fallback| types.remedy(config, fallback)) {
+                Some(Some((remedy, _))) => remedy,
+                Some(None) => continue,
+                None => why_no_target(state, topology, config),
+            }
+        } else if let Some(cause) = stuck_copy(topology, config) {
+            format!("{cause}: {REMOVE_CAUSE}")
         } else {
             continue;
         };
@@ -36,6 +50,30 @@ pub(super) fn obstacles(
     }
     let message = |(cause, ids)| format!("{} cannot move, because {cause}", named(ids));
     volumes.into_iter().map(message).collect()
+}
+
+/// Names the volumes that take the default disk type, because `servers` are drained.
+pub(super) fn type_changes(
+    state: &ClusterState,
+    topology: &Topology,
+    servers: &[ServerId],
+    patience: Patience,
+) -> Option<String> {
+    let mut drained = state.clone();
+    drained.leaving.extend(servers);
+    let types = DiskTypes::new(&drained, topology, patience);
+    let held = state.configs().filter(|it| servers.iter().any(|server| it.has_member(*server)));
+    let changed = held.filter(|config| types.fallback(config) == Some(Fallback::Now));
+    let (ids, disks): (Vec<VolumeId>, BTreeSet<&str>) =
+        changed.map(|it| (it.id, &*it.disk.0)).unzip();
+    (!ids.is_empty()).then(|| {
+        format!(
+            "the disk type of {} changes to {}, because no other server of type {} can take a replica",
+            named(ids),
+            types.default.0,
+            Vec::from_iter(disks).join(" or ")
+        )
+    })
 }
 
 fn has_only_failed_replicas(topology: &Topology, config: &VolumeConfig) -> bool {
@@ -64,17 +102,12 @@ fn needs_target(state: &ClusterState, topology: &Topology, config: &VolumeConfig
 /// after another.
 fn why_no_target(state: &ClusterState, topology: &Topology, config: &VolumeConfig) -> String {
     if let Some(failure) = failed_copy(topology, config) {
-        return format!("{failure}: see the cause in those servers' logs");
+        return format!("{failure}: {REMOVE_CAUSE}");
     }
     let mut targets = capacities(topology, state, &config.disk).unwrap_or_default();
     targets.retain(|capacity| config.holders().all(|holder| holder.server != capacity.server));
     if targets.is_empty() {
-        let mut dirs = topology.alive().flat_map(|server| &server.dirs);
-        let disk = if config.disk == Default::default() && dirs.all(|dir| dir.disk == config.disk) {
-            String::new()
-        } else {
-            format!(" with a disk of type {:?}", config.disk.0)
-        };
+        let disk = with_disk_type(topology, &config.disk);
         return format!("no running server{disk} is without a replica: add or start one");
     }
     let mut staying: Vec<&VolumeServer> =
@@ -141,7 +174,7 @@ mod tests {
         for heartbeat in [holder(1), holder(2)].into_iter().chain(third) {
             topology.receive(heartbeat, BootTime::default()).unwrap();
         }
-        obstacles(&state, &topology, server(1)).concat()
+        obstacles(&state, &topology, server(1), Patience::default()).concat()
     }
 
     #[test]

@@ -4,13 +4,13 @@
 use std::collections::BTreeMap;
 
 use dulse_master_core::{
-    placement::{is_forgotten, takes_volumes},
+    placement::{default_disk, is_forgotten, takes_volumes},
     topology::{Topology, VolumeServer},
 };
 use dulse_master_raft::cluster_state::ClusterState;
 use dulse_shared::{
     id::ServerId,
-    wire::{Code, DiskType, Problem},
+    wire::{Code, DiskType, FeatureLevel, Problem},
 };
 
 /// Fails unless enough other servers, with the right disks, remain to take the replicas that
@@ -33,25 +33,41 @@ pub(super) fn check_others(
             urls.join(", ")
         ));
     }
-    let mut needed = BTreeMap::<&DiskType, usize>::new();
+    let mut drained = state.clone();
+    drained.leaving.extend(servers);
+    let default = default_disk(topology, &drained);
+    let mut needed = BTreeMap::<[&DiskType; 2], usize>::new();
     for config in state.configs().filter(|it| servers.iter().any(|server| it.has_member(*server))) {
-        let replicas = needed.entry(&config.disk).or_default();
+        let fallback = if config.coding.is_some() { &config.disk } else { &default };
+        let replicas = needed.entry([&config.disk, fallback]).or_default();
         *replicas = config.placement.copies().max(*replicas);
     }
-    let shortages = needed.into_iter().map(|(disk, count)| shortage(state, &others, disk, count));
-    shortages.flatten().next().map_or(Ok(()), refused)
+    let mut shortages = needed.into_iter().filter_map(|([disk, fallback], count)| {
+        let of_own_type = shortage(state, &others, &[disk], count)?;
+        match shortage(state, &others, &[disk, fallback], count) {
+            None if state.feature_level < FeatureLevel::EDITABLE_VOLUMES => Some(format!(
+                "{of_own_type}. After `dulse cluster finalize-upgrade`, a drain can use disks of type {}",
+                fallback.0
+            )),
+            of_both_types => of_both_types,
+        }
+    });
+    shortages.next().map_or(Ok(()), refused)
 }
 
-/// Explains why `others` cannot hold this many replicas on disks of this type, if they cannot.
+/// Explains why `others` cannot hold this many replicas on disks of these types, if they cannot. The
+/// message names the first type.
 fn shortage(
     state: &ClusterState,
     others: &[&VolumeServer],
-    disk: &DiskType,
+    disks: &[&DiskType],
     replicas: usize,
 ) -> Option<String> {
+    let disk = *disks.first()?;
     // A server that has not reported may have any disk.
-    let (suited, unsuited): (Vec<&VolumeServer>, Vec<&VolumeServer>) =
-        others.iter().partition(|it| it.seq == 0 || it.dirs.iter().any(|dir| dir.disk == *disk));
+    let (suited, unsuited): (Vec<&VolumeServer>, Vec<&VolumeServer>) = others
+        .iter()
+        .partition(|it| it.seq == 0 || it.dirs.iter().any(|dir| disks.contains(&&dir.disk)));
     let remaining = suited.iter().filter(|other| takes_volumes(state, other)).count();
     if remaining >= replicas {
         return None;
@@ -134,11 +150,13 @@ mod tests {
     }
 
     #[test]
-    fn the_only_server_of_its_disk_type_is_not_drained() {
+    fn below_level_8_the_only_server_of_its_disk_type_is_not_drained() {
         for [own, other] in [["ssd", "hdd"], ["hdd", "ssd"]] {
             let message = refusal(&[own, other], None).unwrap();
             assert!(message.contains(&format!("only volume server with a disk of type {own}")));
-            assert!(message.ends_with(&format!("add one with `--dir DIR:{own}` first")));
+            assert!(
+                message.contains(&format!("add one with `--dir DIR:{own}` first. After `dulse"))
+            );
             assert_eq!(refusal(&[own, other, own], None), None);
         }
     }

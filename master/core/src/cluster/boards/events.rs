@@ -4,16 +4,19 @@
 //! last one, even across a restart of the master. [`Activity`] is kept apart: released clients cannot
 //! parse it, and the thousands of volumes of one server would displace all other events.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use dulse_master_raft::raft::Leadership;
-use dulse_shared::wire::{ClusterEvent, EventKind};
+use dulse_shared::{
+    plural::counted,
+    wire::{ClusterEvent, EventKind},
+};
 use parking_lot::Mutex;
 use serde::Serialize;
 
 use crate::{
     cluster::{
-        activity::{Activity, VolumeObserver},
+        activity::{Activity, VolumeObserver, VolumesEvent},
         events::Observer,
     },
     topology::Topology,
@@ -45,9 +48,19 @@ pub struct NumberedEvent {
     pub text: String,
     /// The event's sequence number in its list. Numbers restart at 1 when the master starts.
     number: u64,
+    /// The number of volumes that the event is about.
+    #[serde(skip)]
+    volumes: usize,
 }
 
 impl NumberedEvent {
+    fn batch(&self) -> Option<(Activity, &'static str)> {
+        match self.kind {
+            Kind::Activity(kind) => kind.batch(),
+            Kind::Released(_) => None,
+        }
+    }
+
     pub const fn kind_words(&self) -> &'static str {
         match self.kind {
             Kind::Released(kind) => kind.words(),
@@ -64,7 +77,7 @@ struct Lists {
 }
 
 impl Lists {
-    fn push(&mut self, kind: Kind, server: String, text: String, at_ms: u64) {
+    fn push(&mut self, kind: Kind, server: String, text: String, volumes: usize, at_ms: u64) {
         self.last_ms = at_ms.max(self.last_ms + 1);
         let list = match kind {
             Kind::Released(_) => &mut self.released,
@@ -74,7 +87,7 @@ impl Lists {
         if list.len() >= MAX_EVENTS {
             list.pop_front();
         }
-        list.push_back(NumberedEvent { at_ms: self.last_ms, kind, server, text, number });
+        list.push_back(NumberedEvent { at_ms: self.last_ms, kind, server, text, number, volumes });
     }
 }
 
@@ -101,14 +114,19 @@ impl EventBoard {
         let mut lists = self.lists.lock();
         for event in new {
             log(&event);
-            lists.push(Kind::Released(event.kind), event.server, event.text, at_ms);
+            lists.push(Kind::Released(event.kind), event.server, event.text, 0, at_ms);
         }
     }
 
     /// Records an activity event without logging it, because the code that did the work has logged
     /// it. `server` may be empty.
     pub fn record_activity(&self, kind: Activity, server: &str, text: String, at_ms: u64) {
-        self.lists.lock().push(Kind::Activity(kind), server.to_owned(), text, at_ms);
+        self.lists.lock().push(Kind::Activity(kind), server.to_owned(), text, 0, at_ms);
+    }
+
+    pub(crate) fn record_volumes(&self, event: VolumesEvent, at_ms: u64) {
+        let VolumesEvent { kind, text, volumes } = event;
+        self.lists.lock().push(Kind::Activity(kind), String::new(), text, volumes, at_ms);
     }
 
     /// The events after `at_ms`, oldest first.
@@ -129,6 +147,44 @@ impl EventBoard {
     pub(crate) fn newest(&self, count: usize, scope: EventScope) -> Vec<NumberedEvent> {
         self.since(0, scope).into_iter().rev().take(count).collect()
     }
+
+    /// Like [`Self::newest`], with one line for all repairs between two events of servers, and one for
+    /// all moves. The failure that has caused them then stays in view.
+    pub(crate) fn newest_batched(&self, count: usize, scope: EventScope) -> Vec<NumberedEvent> {
+        let all = self.newest(usize::MAX, scope);
+        let mut lines = Vec::new();
+        for period in all.split_inclusive(|event| matches!(event.kind, Kind::Released(_))) {
+            let mut batches = BTreeMap::<Activity, Vec<&NumberedEvent>>::new();
+            for event in period {
+                match event.batch() {
+                    Some((batch, _)) => batches.entry(batch).or_default().push(event),
+                    None => lines.push(event.clone()),
+                }
+            }
+            lines.extend(batches.into_iter().map(|(batch, events)| sum_up(batch, &events)));
+        }
+        lines.sort_by_key(|event| std::cmp::Reverse(event.at_ms));
+        lines.truncate(count);
+        lines
+    }
+}
+
+/// One line for `events`, which are newest first.
+fn sum_up(batch: Activity, events: &[&NumberedEvent]) -> NumberedEvent {
+    if let [only] = events {
+        return (*only).clone();
+    }
+    let mut counts: Vec<(&str, usize)> = Vec::new();
+    for event in events.iter().rev() {
+        let label = event.batch().map_or("", |(_, label)| label);
+        match counts.iter_mut().find(|(known, _)| *known == label) {
+            Some((_, count)) => *count += event.volumes,
+            None => counts.push((label, event.volumes)),
+        }
+    }
+    let parts = counts.iter().map(|(label, count)| format!("{} {label}", counted(count, "volume")));
+    let text = parts.collect::<Vec<_>>().join(", ");
+    NumberedEvent { kind: Kind::Activity(batch), text, ..events[0].clone() }
 }
 
 fn log(ClusterEvent { kind, text, .. }: &ClusterEvent) {
@@ -157,6 +213,22 @@ mod tests {
         assert_eq!(times(board.since(0, EventScope::All)), (10..=1_009).collect::<Vec<u64>>());
         assert_eq!(times(board.since(1_007, EventScope::All)), [1_008, 1_009]);
         assert_eq!(times(board.newest(2, EventScope::All)), [1_009, 1_008]);
+    }
+
+    #[test]
+    fn the_repairs_after_a_failure_share_one_line() {
+        let board = EventBoard::default();
+        let leader = Some("a:1".parse().unwrap());
+        board.record(board.observe_leader(&Leadership { is_leader: false, term: 1, leader }), 7);
+        for kind in [Activity::RepairStarted, Activity::RepairFinished].repeat(20) {
+            board.record_volumes(VolumesEvent { kind, text: String::new(), volumes: 2 }, 7);
+        }
+        let lines = board.newest_batched(8, EventScope::All);
+        assert_eq!(
+            lines[0].text,
+            "40 volumes began to be copied, 40 volumes regained all replicas"
+        );
+        assert!(matches!(lines[1..], [NumberedEvent { kind: Kind::Released(_), .. }]));
     }
 
     #[test]

@@ -12,6 +12,7 @@ mod events;
 mod gateways;
 mod masters;
 mod onsets;
+mod progress;
 mod stop_turn;
 
 pub(crate) use coding::{CodingBoard, CodingSettings, CodingSurvey, is_rebuilding, spare_shards};
@@ -26,4 +27,5 @@ pub(crate) use gateways::GatewayBoard;
 pub use gateways::GatewayView;
 pub(crate) use masters::MasterBoard;
 pub(crate) use onsets::{Awaited, OnsetBoard};
+pub(crate) use progress::ProgressBoard;
 pub(crate) use stop_turn::{StopTurn, StopTurns};

@@ -1,15 +1,20 @@
-//! Forgets replaced servers, and orders second copies of adopted volumes to be set aside.
+//! Forgets replaced servers, orders second copies of adopted volumes to be set aside, and changes the
+//! disk types of volumes.
 
 use std::{sync::Arc, time::Duration};
 
-use dulse_master_raft::cluster_state::Command;
+use dulse_master_raft::{
+    cluster_state::{Command, desired::DesiredChange},
+    finding::named,
+};
 use dulse_protocol::replicas::SecondCopies;
 use dulse_shared::{net::peer::PeerClient, wire::Member};
 use futures_util::future::join_all;
 
 use super::replaced::servers_to_forget;
 use crate::{
-    cluster::Cluster,
+    cluster::{Cluster, revision::RoundGate},
+    plan::disk_types::DiskTypes,
     topology::{VolumeServer, replicas::original_of},
 };
 
@@ -18,13 +23,17 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const MAX_ORDERED: usize = 64;
 /// The timeout of an order, to which the server responds before it begins.
 const ORDER_TIMEOUT: Duration = Duration::from_secs(2);
+/// The maximum number of volumes whose type one Raft command changes.
+const MAX_RETYPED: usize = 2_048;
 
 pub(crate) async fn run(cluster: Arc<Cluster>, peers: PeerClient) {
+    let mut gate = RoundGate::default();
     loop {
         tokio::time::sleep(cluster.clock.until_tick(INTERVAL)).await;
         if cluster.log.leads() {
             forget_replaced(&cluster).await;
             set_second_copies_aside(&cluster, &peers).await;
+            change_disk_types(&cluster, &mut gate).await;
         }
     }
 }
@@ -67,5 +76,27 @@ async fn set_second_copies_aside(cluster: &Cluster, peers: &PeerClient) {
     });
     for error in join_all(sent).await.into_iter().filter_map(Result::err) {
         tracing::warn!("cannot have second copies of volumes set aside, will retry: {error}");
+    }
+}
+
+async fn change_disk_types(cluster: &Cluster, gate: &mut RoundGate<()>) {
+    // `volume move` sets a type just before it begins its move.
+    let Ok(_alone) = cluster.decisions.try_lock() else { return };
+    if !gate.admits(cluster.revision(), (), cluster.clock.boot()) {
+        return;
+    }
+    let patience = cluster.patience();
+    let changes = cluster.read(|state, topology| {
+        let is_known = !cluster.awaits_members(state, topology);
+        is_known.then(|| DiskTypes::new(state, topology, patience).changes())
+    });
+    for (disk, mut volumes) in changes.unwrap_or_default() {
+        volumes.truncate(MAX_RETYPED);
+        let change = format!("the disk type of {} to {}", named(volumes.clone()), disk.0);
+        match cluster.log.propose_desired(DesiredChange::SetDisk { volumes, disk }).await {
+            Ok(_) => tracing::info!("changed {change}"),
+            Err(error) => tracing::warn!("cannot change {change}, will retry: {error}"),
+        }
+        cluster.refresh();
     }
 }

@@ -54,6 +54,13 @@ impl Degraded {
             .collect()
     }
 
+    /// Excludes a target for a while. Returns `false` if it already was.
+    pub(super) fn refuse(&mut self, server: ServerId, now: BootTime) -> bool {
+        let is_news = !self.has_refused(server, now);
+        self.refused.insert(server, now);
+        is_news
+    }
+
     pub(super) fn is_refused(&self, now: BootTime) -> bool {
         self.refused.keys().any(|server| self.has_refused(*server, now))
     }

@@ -12,7 +12,7 @@ use dulse_shared::{
 };
 
 use crate::{
-    placement::ReplicaTarget,
+    placement::{ReplicaTarget, TargetFinder},
     topology::{Topology, VolumeServer, has_healthy_replica, replica_bytes},
 };
 
@@ -203,20 +203,55 @@ fn cannot_replace_damaged(config: &VolumeConfig, topology: &Topology) -> bool {
     })
 }
 
-/// Whether an unreachable member is in a maintenance period, so that its replica is not replaced.
-/// This does not apply to stubs: copying one is cheaper than refusing deletes until the server
-/// returns.
-pub(super) fn is_in_maintenance(
+/// An unreachable member that is in a maintenance period, so that its replica is not replaced, and the
+/// end of that period. This does not apply to stubs: copying one is cheaper than refusing deletes
+/// until the server returns.
+pub(crate) fn awaited_member(
     config: &VolumeConfig,
     state: &ClusterState,
     topology: &Topology,
     now_secs: u64,
-) -> bool {
-    !config.has_stubs()
-        && config.holders().any(|member| {
-            let is_away = topology.server(member.server).is_none_or(|server| !server.is_alive);
-            is_away && state.awaited.get(&member.server).is_some_and(|until| now_secs < *until)
-        })
+) -> Option<(ServerId, u64)> {
+    if config.has_stubs() {
+        return None;
+    }
+    config.holders().find_map(|Member { server, .. }| {
+        let until_secs = *state.awaited.get(&server)?;
+        let is_away = topology.server(server).is_none_or(|server| !server.is_alive);
+        (is_away && now_secs < until_secs).then_some((server, until_secs))
+    })
+}
+
+/// The flapping servers that may not rejoin a volume, because it has a steady source and another
+/// target. Each return would otherwise interrupt the repair.
+pub(super) fn shunned_servers(
+    config: &VolumeConfig,
+    state: &ClusterState,
+    topology: &Topology,
+) -> Vec<ServerId> {
+    let has_returned = |server: &&VolumeServer| {
+        let member = Member { server: server.id, run: server.incarnation };
+        server.volumes.contains_key(&config.id) && !config.members.contains(&member)
+    };
+    let flapping = topology.flapping.iter().filter_map(|id| topology.server(*id));
+    let returned: Vec<ServerId> = flapping.filter(has_returned).map(|server| server.id).collect();
+    if returned.is_empty() {
+        return returned;
+    }
+    let is_steady = |id: ServerId| !topology.flapping.contains(&id);
+    let has_source = topology.reports_of(config).any(|(server, _)| {
+        is_steady(server.id) && has_healthy_replica(server, config.id) && !server.is_stale(config)
+    });
+    let has_target = match config.state {
+        VolumeState::Repairing { target } if is_steady(target) => {
+            topology.server(target).is_some_and(|server| server.is_alive)
+        }
+        _ => {
+            let mut finder = TargetFinder::new(state, topology, std::iter::empty());
+            finder.find(config, None, |id| !is_steady(id)) != ReplicaTarget::Nowhere
+        }
+    };
+    if has_source && has_target { returned } else { Vec::new() }
 }
 
 /// Whether a volume lacks members only because its erasure code or its replication was raised. No

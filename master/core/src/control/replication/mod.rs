@@ -12,7 +12,7 @@ mod planner;
 mod staged_moves;
 
 pub(crate) use controller::ReplicationController;
-pub(crate) use facts::is_being_created;
+pub(crate) use facts::{awaited_member, is_being_created};
 pub use facts::{configure_requests, is_move_complete, neighbours};
 #[cfg(test)]
 pub(crate) use planner::{RepairPlanner, Round};

@@ -26,9 +26,9 @@ use dulse_shared::{
 use super::{
     degraded::Degraded,
     facts::{
-        cannot_resume, configure_requests, has_all_members, has_leaving, is_being_created,
-        is_in_maintenance, is_move_complete, is_move_impossible, is_stuck, is_usable,
-        lacks_replica, needs_added_members, needs_replica, replica_servers,
+        awaited_member, cannot_resume, configure_requests, has_all_members, has_leaving,
+        is_being_created, is_move_complete, is_move_impossible, is_stuck, is_usable, lacks_replica,
+        needs_added_members, needs_replica, replica_servers, shunned_servers,
     },
     staged_moves::{StagedMoves, is_staged},
 };
@@ -112,8 +112,11 @@ impl RepairPlanner {
                 degraded.staging_failures.iter().filter(move |it| degraded.has_refused(**it, now));
             recent.map(move |server| (*id, *server))
         });
-        let volumes = self.staged.copies().map(|(id, _)| id).collect();
-        let staged = StagedCopies { volumes, failures: failures.collect() };
+        let staged = StagedCopies {
+            targets: self.staged.copies().collect(),
+            paused: self.staged.paused().collect(),
+            failures: failures.collect(),
+        };
         self.cluster.update_topology(|topology, _| {
             // The next rebuild of the layouts records the moves' events.
             let is_same = topology.staged == staged;
@@ -244,19 +247,20 @@ impl RepairPlanner {
                 let config = state.volume(id);
                 config.is_some_and(|c| c.state == VolumeState::Repairing { target: server })
             };
+            let mut has_failed = false;
             match reports.iter().find(|replica| replica.id == id) {
                 Some(ReplicaStatus { staging: Some(StagingProgress::Failed), .. }) => {
-                    degraded.refused.insert(server, now);
+                    has_failed = true;
                     degraded.staging_failures.insert(server);
                 }
                 Some(&ReplicaStatus { staging: Some(progress), log, .. }) => {
                     self.staged.note_progress(id, Member { server, run: log.run }, progress);
                 }
                 Some(replica) => drop(degraded.reports.insert(server, *replica)),
-                None if self.cluster.log.read(is_target) => {
-                    degraded.refused.insert(server, now);
-                }
-                None => {}
+                None => has_failed = self.cluster.log.read(is_target),
+            }
+            if has_failed && degraded.refuse(server, now) {
+                self.cluster.progress.failures.lock().push((id, server));
             }
         }
     }
@@ -271,7 +275,11 @@ impl RepairPlanner {
                 let is_news = is_stuck(config, topology) && degraded.stuck.insert(config.epoch);
                 if is_news && degraded.stuck.len() >= MAX_STUCK {
                     degraded.stuck.clear();
-                    degraded.refused.insert(target, now);
+                    let are_both_up = topology.has_replica(config)
+                        && topology.server(target).is_some_and(|server| server.is_alive);
+                    if degraded.refuse(target, now) && are_both_up {
+                        self.cluster.progress.failures.lock().push((config.id, target));
+                    }
                 }
             }
         });
@@ -386,7 +394,7 @@ impl RepairPlanner {
         };
         let is_busy = !is_there
             || (config.state == VolumeState::Writable && config.members.iter().all(has_failed))
-            || is_in_maintenance(config, state, topology, clock.wall_secs());
+            || awaited_member(config, state, topology, clock.wall_secs()).is_some();
         is_busy.then_some(ReplicaTarget::Busy)
     }
 
@@ -439,11 +447,13 @@ impl RepairPlanner {
     ) -> BTreeMap<ServerId, CopyView> {
         // The previous leader's leases are unknown, so any server may hold one for this long.
         let is_new_leader = self.tenure.is_none_or(|(_, since)| now.since(since) < LEASE);
+        let shunned = shunned_servers(config, state, topology);
         let view = |id: ServerId| {
             let server = topology.server(id);
             CopyView {
                 run: server.map_or(Incarnation::default(), |server| server.incarnation),
                 is_present: !degraded.has_refused(id, now)
+                    && !shunned.contains(&id)
                     && server.is_some_and(|server| {
                         server.is_alive
                             && is_usable(server, config, topology)

@@ -144,6 +144,11 @@ impl StagedMoves {
         self.moves.keys().filter_map(|id| Some((*id, self.target(*id)?)))
     }
 
+    /// The volumes whose copies are paused.
+    pub(super) fn paused(&self) -> impl Iterator<Item = VolumeId> {
+        self.copies().map(|(id, _)| id).filter(|id| self.moves[id].is_paused)
+    }
+
     /// Whether the current run of the volume's target has reported its copy as ready.
     pub(super) fn is_ready(&self, id: VolumeId, topology: &Topology) -> bool {
         self.moves.get(&id).is_some_and(|staged| {

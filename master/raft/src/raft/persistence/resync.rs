@@ -3,15 +3,20 @@
 
 use std::{
     io,
-    sync::atomic::{AtomicU64, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
     time::Duration,
 };
 
+use axum::body::Body;
 use dulse_catalog::protocol::Salvage;
 use dulse_shared::{
     net::address::ServerAddress,
     wire::{Code, Problem},
 };
+use futures_util::TryStreamExt;
 use parking_lot::Mutex;
 use tokio::{
     sync::Notify,
@@ -41,6 +46,8 @@ pub(in crate::raft) struct Resync {
     finished: Notify,
     /// Why the last transfer failed. Cleared once the catalog is healthy and up to date.
     pub(in crate::raft) failure: Mutex<Option<String>>,
+    /// The bytes of all transfers so far, by which the leader sees that one advances.
+    pub(in crate::raft) received_bytes: Arc<AtomicU64>,
     salvaging: tokio::sync::Mutex<()>,
 }
 
@@ -121,10 +128,13 @@ async fn fetch(raft: &Raft, node: NodeId, address: &ServerAddress, wanted: u64) 
     let path = format!("{}?node={node}", rpc::CATALOG);
     let body =
         timeout(RESPONSE_LIMIT, raft.peers.client.download(&address.cluster(), &path)).await?;
-    let body = body.map_err(io::Error::other)?;
+    let received_bytes = raft.resync.received_bytes.clone();
+    let chunks = body.map_err(io::Error::other)?.into_data_stream().inspect_ok(move |chunk| {
+        received_bytes.fetch_add(chunk.len() as u64, Ordering::Relaxed);
+    });
     tracing::info!("receiving the catalog from {address}");
     let is_repair = raft.catalog.damage().is_some();
-    let rows = raft.catalog.receive(body, wanted).await?;
+    let rows = raft.catalog.receive(Body::from_stream(chunks), wanted).await?;
     raft.counters.repairs.inc_by(is_repair.into());
     let done = if is_repair { "repaired" } else { "received" };
     tracing::info!("{done} the catalog from {address}: {rows} rows in {:.1?}", begin.elapsed());

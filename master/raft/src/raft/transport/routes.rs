@@ -265,6 +265,7 @@ async fn catalog_report(
         is_disk_full,
         disk_stall: raft.disk_stall(),
         disk_wear: damaged_files::warning(&raft),
+        received_bytes: Some(raft.resync.received_bytes.load(std::sync::atomic::Ordering::Relaxed)),
     }))
 }
 
