@@ -7,7 +7,7 @@ use dulse_process::Exit;
 use super::runtime::to_exit;
 use crate::flags::{ClientArgs, OutputArgs};
 
-/// Show the cluster's health, disk usage and servers.
+/// Show the cluster's health, disk usage and machines.
 #[derive(Debug, Args)]
 #[command(
     before_help = "Examples:\n  dulse status\n  dulse status --check\n  dulse status --json --master a:9333,b:9333"
@@ -19,6 +19,9 @@ pub(crate) struct StatusArgs {
     /// is starting.
     #[arg(long, conflicts_with = "json")]
     check: bool,
+    /// List every master, volume server and gateway, instead of each machine
+    #[arg(long, conflicts_with_all = ["json", "check"])]
+    verbose: bool,
     #[command(flatten)]
     output: OutputArgs,
     #[command(flatten)]
@@ -30,6 +33,9 @@ impl StatusArgs {
         let client = self.master.connect(None)?;
         if self.check {
             return to_exit(command::status_check(&client).await);
+        }
+        if self.verbose {
+            return to_exit(command::verbose_status(&client).await);
         }
         to_exit(command::status(&client, self.output.json).await)
     }

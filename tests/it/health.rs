@@ -2,7 +2,11 @@
 //! real requests.
 
 #[cfg(target_os = "linux")]
+mod crash_loops;
+#[cfg(target_os = "linux")]
 mod directories;
+#[cfg(target_os = "linux")]
+mod disk_types;
 #[cfg(target_os = "linux")]
 mod first_contact;
 #[cfg(target_os = "linux")]

@@ -8,7 +8,7 @@ use dulse_client_core::{
     files::client::Client,
 };
 
-use super::{Outcome, say, status, table::add_table};
+use super::{Outcome, say, server_rows::server_row, status, table::add_table};
 
 /// Prints the cluster's health, its masters and its volume servers.
 #[deprecated(note = "use `command::status`")]
@@ -23,7 +23,7 @@ fn render(ClusterMasters { masters, health }: &ClusterMasters) -> String {
     text.extend(health.findings.iter().map(status::finding_line));
     add_table(&mut text, ["MASTER", "ROLE", "TERM"], masters.iter().map(master_row).collect());
     let servers = health.servers.iter().map(|server| {
-        let [url, data_center, rack, state, volumes] = status::server_row(server);
+        let [url, data_center, rack, state, volumes] = server_row(server);
         [url, data_center, rack, state, volumes, server.free_slots.to_string()]
     });
     let head = ["SERVER", "DATA CENTER", "RACK", "STATE", "VOLUMES", "FREE SLOTS"];

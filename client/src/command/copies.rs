@@ -14,15 +14,20 @@ use super::{Outcome, say, table::add_table};
 
 /// The polling interval for long-running operations.
 const PAUSE: Duration = Duration::from_secs(1);
+/// The number of polls after which a changed message is printed, although no volume has finished.
+const POLLS_PER_LINE: u32 = 5;
 
 /// Runs an admin operation on replicas, volumes or servers, and prints its progress and result.
 pub async fn change_copies(client: &Client, change: &ChangeCopies) -> Result<Outcome, ClientError> {
-    let mut told = String::new();
+    let mut told = (String::new(), 0);
+    let mut polls = 0;
     let mut progress = client.change_copies(change).await?;
     while progress.left > 0 {
-        if progress.done != told {
+        polls += 1;
+        if progress.done != told.0 && (progress.left != told.1 || polls >= POLLS_PER_LINE) {
             eprintln!("{}", progress.done);
-            told = progress.done;
+            told = (progress.done, progress.left);
+            polls = 0;
         }
         progress = poll_progress(PAUSE, || client.progress_of(change)).await?;
     }

@@ -68,13 +68,16 @@ pub(super) fn add_masters(text: &mut String, masters: &[MasterReport], unreachab
     add_table(text, head, rows);
 }
 
-fn row(master: &MasterReport, unreachable: &[String]) -> [String; 5] {
-    let role = match master.role {
+pub(super) fn role_words(master: &MasterReport, unreachable: &[String]) -> &'static str {
+    match master.role {
         _ if unreachable.contains(&master.address) => "unreachable",
         MasterRole::Leader => "leader",
         MasterRole::Follower => "follower",
         MasterRole::Learner => "learner",
-    };
+    }
+}
+
+fn row(master: &MasterReport, unreachable: &[String]) -> [String; 5] {
     // Only the leader reports the lag and last contact of the others.
     let or_dash = |value: Option<String>| value.unwrap_or_else(|| "-".to_owned());
     let ago = |ms: u64| match ms / 1_000 {
@@ -83,7 +86,7 @@ fn row(master: &MasterReport, unreachable: &[String]) -> [String; 5] {
     };
     [
         master.address.clone(),
-        role.to_owned(),
+        role_words(master, unreachable).to_owned(),
         or_dash(master.entries_behind.map(|entries| entries.to_string())),
         or_dash(master.heard_ms.filter(|_| master.role != MasterRole::Leader).map(ago)),
         master.node.clone(),

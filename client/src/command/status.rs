@@ -1,14 +1,14 @@
-//! `dulse status`: whether the data is safe, the health findings, and tables of the servers.
+//! `dulse status`: whether the data is safe, the health findings, and tables of the machines.
 
 use dulse_client_core::{
-    admin::cluster_health::{self, ClusterHealth, Finding, HealthReport, HealthyServer, Tolerance},
+    admin::cluster_health::{self, ClusterHealth, Finding, HealthReport, Tolerance},
     deprecated::status_json,
     error::ClientError,
     files::client::Client,
 };
 use dulse_protocol::{
-    server_state::ServerState,
-    status::{DestinationKind, DestinationStatus, HealthState, Safety},
+    pending_copies::PendingCopies,
+    status::{DestinationKind, DestinationStatus, FindingSummary, HealthState, Safety},
 };
 use dulse_shared::{
     plural::counted,
@@ -20,23 +20,31 @@ use super::{
     Outcome, coding,
     event_targets::add_event_targets,
     inventory::{add_inventory, usage_line},
+    machines::add_machines,
     masters::add_masters,
     say,
+    server_rows::shown_server_row,
     table::add_table,
 };
 
-/// Prints the cluster's health, leader and servers.
+/// Prints the cluster's health, leader and machines.
 pub async fn status(client: &Client, json: bool) -> Result<Outcome, ClientError> {
     let cluster = cluster_health::fetch(client).await?;
     if json {
         say::json(&status_json(client, &cluster).await)?;
     } else {
-        say::data(render(&cluster).trim_end())?;
+        say::data(render(&cluster, add_machines).trim_end())?;
     }
     Ok(Outcome::Done)
 }
 
-fn render(status: &HealthReport) -> String {
+/// Like [`status`], with a row for each master, volume server and gateway instead of each machine.
+pub async fn verbose_status(client: &Client) -> Result<Outcome, ClientError> {
+    say::data(render(&cluster_health::fetch(client).await?, add_processes).trim_end())?;
+    Ok(Outcome::Done)
+}
+
+fn render(status: &HealthReport, add_servers: fn(&mut String, &HealthReport)) -> String {
     let HealthReport {
         health,
         feature_level,
@@ -49,15 +57,17 @@ fn render(status: &HealthReport) -> String {
         tolerance,
         safety,
         space,
-        unreachable_masters,
-        unreported_servers,
+        pending_copies,
         inventory,
-        verbatim: _,
+        ..
     } = status;
     let mut text = match safety {
         Some(safety) => safety_lines(status.state(), safety),
         None => verdict_line(health),
     };
+    for (name, figures) in pending_copies.iter().flat_map(PendingCopies::named) {
+        text += &format!("{name:<10}{figures}\n");
+    }
     text.extend(space.iter().map(|space| format!("space     {}\n", space.summary)));
     text += &format!("{}features  level {feature_level}\n", leader_and_volumes(health));
     text.extend(inventory.disk_usage.as_ref().map(usage_line));
@@ -73,19 +83,7 @@ fn render(status: &HealthReport) -> String {
     let meaning = meaning.iter().filter(|_| health.is_healthy() && safety.is_none());
     text.extend(meaning.map(|meaning| format!("{meaning}\n")));
     text += &finding_lines(status);
-    add_masters(&mut text, &health.masters, unreachable_masters);
-    let servers = health.servers.iter().map(|server| {
-        let [url, data_center, rack, state, mut volumes] = server_row(server);
-        let gone = ServerState::Gone;
-        if server.volumes == 0 && server.state == gone.as_str() && unreported_servers.contains(&url)
-        {
-            "unknown".clone_into(&mut volumes);
-        }
-        [url, data_center, rack, state.replacen(gone.as_str(), gone.words(), 1), volumes]
-    });
-    let head = ["SERVER", "DATA CENTER", "RACK", "STATE", "VOLUMES"];
-    add_table(&mut text, head, servers.collect());
-    add_inventory(&mut text, inventory);
+    add_servers(&mut text, status);
     add_event_targets(&mut text, event_targets);
     for (head, kind) in [("BACKUP", DestinationKind::Backup), ("MIRROR", DestinationKind::Mirror)] {
         let rows = mirrors.iter().filter(|it| it.kind == kind).map(destination_row);
@@ -94,21 +92,33 @@ fn render(status: &HealthReport) -> String {
     text
 }
 
-/// Formats the findings and notices, those that need an operator first, and then those in progress.
-/// Findings with the same message, such as those about one machine, are printed once.
-fn finding_lines(status: &HealthReport) -> String {
-    let all = status.all_findings().map(|(finding, sentence)| (finding.code, sentence));
+fn add_processes(text: &mut String, status: &HealthReport) {
+    add_masters(text, &status.health.masters, &status.unreachable_masters);
+    let servers = status.health.servers.iter().map(|server| shown_server_row(status, server));
+    add_table(text, ["SERVER", "DATA CENTER", "RACK", "STATE", "VOLUMES"], servers.collect());
+    add_inventory(text, &status.inventory);
+}
+
+/// Each distinct message of `findings`, such as the one about a machine, with all its codes.
+pub(super) fn by_message<'a>(
+    findings: impl Iterator<Item = (FindingSummary<'a>, &'a str)>,
+) -> Vec<(Vec<&'a str>, &'a str)> {
     let mut distinct: Vec<(Vec<&str>, &str)> = Vec::new();
-    for (code, sentence) in all {
+    for (FindingSummary { code, .. }, sentence) in findings {
         match distinct.iter_mut().find(|(_, known)| *known == sentence) {
             Some((codes, _)) if codes.contains(&code) => {}
             Some((codes, _)) => codes.push(code),
             None => distinct.push((vec![code], sentence)),
         }
     }
+    distinct
+}
+
+/// Formats the findings and notices, those that need an operator first, and then those in progress.
+fn finding_lines(status: &HealthReport) -> String {
     let mut for_operator = String::new();
     let mut in_progress = String::new();
-    for (codes, sentence) in distinct {
+    for (codes, sentence) in by_message(status.all_findings()) {
         let line = format!("{}: {sentence}\n", codes.join(", "));
         if status.is_in_progress(sentence) {
             in_progress += &format!("in progress, {line}");
@@ -187,23 +197,6 @@ fn s3_line(status: &S3Status) -> String {
     format!("S3        {needles} in quarantine ({size}), GC backlog {gc_backlog}{age}\n")
 }
 
-pub(super) fn server_row(server: &HealthyServer) -> [String; 5] {
-    let mut state = server.state.clone();
-    if !server.plan.is_empty() {
-        state += &format!(", {}", server.plan);
-    }
-    if server.volumes_behind > 0 {
-        state += &format!(", {} out of date", counted(server.volumes_behind, "volume"));
-    }
-    [
-        server.url.clone(),
-        server.data_center.clone(),
-        server.rack.clone(),
-        state,
-        server.volumes.to_string(),
-    ]
-}
-
 #[cfg(test)]
 mod tests {
     use dulse_shared::wire::{FeatureLevel, MasterReport, MasterRole};
@@ -218,16 +211,19 @@ mod tests {
         }
     }
 
-    #[test]
-    fn a_lost_machine_is_printed_once_and_before_work_in_progress_and_the_tables() {
-        let master = |address: &str, role, heard_ms| MasterReport {
+    fn master(address: &str, role: MasterRole, heard_ms: u64) -> MasterReport {
+        MasterReport {
             address: address.to_owned(),
             node: "7".to_owned(),
             role,
             is_this_one: heard_ms == 0,
             entries_behind: Some(0),
             heard_ms: Some(heard_ms),
-        };
+        }
+    }
+
+    #[test]
+    fn a_lost_machine_is_printed_once_and_before_work_in_progress_and_the_tables() {
         let lost = "machine b is unreachable: start it again";
         let findings = vec![
             finding("VOLUME_MOVING", "volume 1 is moved"),
@@ -251,23 +247,28 @@ mod tests {
             servers: Vec::new(),
             volumes: [("server_gone".to_owned(), 2), ("writable".to_owned(), 5)].into(),
         };
-        let text = render(&HealthReport {
-            verbatim: [("findings".to_owned(), sent)].into_iter().collect(),
-            event_targets: Vec::new(),
-            health,
-            feature_level: FeatureLevel(2),
-            notices: Vec::new(),
-            s3: None,
-            erasure_coding: None,
-            summary: None,
-            tolerance: None,
-            safety: None,
-            space: None,
-            unreachable_masters: vec!["b:9333".to_owned()],
-            unreported_servers: Vec::new(),
-            inventory: dulse_client_core::admin::inventory::Inventory::default(),
-            mirrors: Vec::new(),
-        });
+        let text = render(
+            &HealthReport {
+                verbatim: [("findings".to_owned(), sent)].into_iter().collect(),
+                event_targets: Vec::new(),
+                health,
+                feature_level: FeatureLevel(2),
+                notices: Vec::new(),
+                s3: None,
+                erasure_coding: None,
+                summary: None,
+                tolerance: None,
+                safety: None,
+                space: None,
+                unreachable_masters: vec!["b:9333".to_owned()],
+                unreported_servers: Vec::new(),
+                inventory: dulse_client_core::admin::inventory::Inventory::default(),
+                mirrors: Vec::new(),
+                pending_copies: None,
+                server_dirs: Vec::new(),
+            },
+            add_processes,
+        );
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(
             lines,

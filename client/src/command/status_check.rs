@@ -7,7 +7,7 @@ use dulse_client_core::{
 };
 use dulse_protocol::status::HealthState;
 
-use super::{Outcome, say};
+use super::{Outcome, say, status::by_message};
 
 /// Prints the findings and notices that need an operator, and fails if there are any. Work in
 /// progress passes. While the cluster is starting, this waits for up to 20 seconds.
@@ -33,12 +33,9 @@ fn problems(status: &HealthReport) -> Vec<String> {
     };
     let problems =
         status.all_findings().filter(|(finding, _)| is_starting || finding.needs_operator());
-    let mut lines: Vec<String> = problems
-        .map(|(finding, sentence)| format!("{}: {sentence}{remark}", finding.code))
-        .collect();
-    // The findings about the disks of one machine are identical.
-    lines.dedup();
-    lines
+    let line =
+        |(codes, sentence): (Vec<&str>, &str)| format!("{}: {sentence}{remark}", codes.join(", "));
+    by_message(problems).into_iter().map(line).collect()
 }
 
 #[cfg(test)]

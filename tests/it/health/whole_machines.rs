@@ -22,21 +22,19 @@ fn scenario_a_lost_machine_has_one_procedure_which_leaves_three_masters() {
     servers[2].kill9();
     fs::remove_dir_all(machines.dir(2)).unwrap();
     let lost = format!("machine {} is unreachable", host(2));
-    let procedure = format!("dulse cluster forget {}", host(2));
+    let procedure = "start an empty one at its address";
     // On a busy machine, the others may be without a leader for a moment, and then name no procedure.
     let shows_once = |text: &str| {
-        assert!(!text.contains("masters remove"), "{text}");
-        (text.matches(&lost).count() == 1 && text.contains(&procedure)).then_some(())
+        assert!(!text.contains("masters remove") && !text.contains("cluster forget"), "{text}");
+        (text.matches(&lost).count() == 1 && text.contains(procedure)).then_some(())
     };
     eventually("the status", LIMIT, || shows_once(&machines.succeed(&["status"])));
+    eventually("the check", LIMIT, || shows_once(&machines.command(&["status", "--check"]).1));
     eventually("the page", LIMIT, || shows_once(&page(&servers[0])));
     machines.await_finding(0, "SERVER_GONE", &lost);
-    let of_master = machines.await_finding(0, "MASTER_GONE", &lost);
+    machines.await_finding(0, "MASTER_GONE", &lost);
 
     servers[2].restart();
-    machines.succeed(&["cluster", "wait", "--servers=3"]);
-    assert_eq!(of_master["commands"][0], procedure);
-    machines.apply_remedy(&of_master);
     machines.await_healthy(3);
     machines.await_readable(&files);
     assert_eq!(machines.health(0).unwrap()["tolerance"]["of"]["masters"], 3);
@@ -76,6 +74,20 @@ fn scenario_the_address_of_a_process_names_all_its_disks() {
     eventually("three disks in maintenance", LIMIT, || {
         (count_plans("maintenance") == 3).then_some(())
     });
+    let status = succeed("status");
+    let rows: Vec<&str> = status.lines().filter(|line| line.starts_with("127.0.0.1")).collect();
+    assert!(matches!(rows[..], [row] if row.contains("3 alive, in maintenance")), "{status}");
+    assert!(succeed("status --verbose").contains(&disks.address(3)));
+    let html = page(&server);
+    assert_eq!(html.matches(r#"data-action="maintenance""#).count(), 1, "{html}");
+    assert!(html.contains(r#"data-action="drain" data-server="127.0.0.1""#), "{html}");
+    assert!((1..=3).all(|n| html.contains(&format!("disk{n}</a>"))), "{html}");
+    succeed("cluster maintenance 127.0.0.1 --for=0s");
+    succeed(&format!("cluster maintenance {} --for=10m", disks.address(2)));
+    let status = succeed("status");
+    let is_named =
+        |n| status.contains(&format!("{}  {}", disks.address(n), disks.dir(n.into()).display()));
+    assert_eq!([1, 2, 3].map(is_named), [false, true, false], "{status}");
     succeed("cluster maintenance 127.0.0.1 --for=0s");
     for (command, reason) in [("drain", "no volume server would remain"), ("forget", "is running")]
     {

@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use dulse_protocol::{
+    pending_copies::PendingCopies,
     server_state::ServerState,
     status::{DestinationStatus, FindingSummary, HealthState, Safety, Space},
 };
@@ -12,7 +13,8 @@ use dulse_shared::{
         public_url::{host_of, with_host},
     },
     wire::{
-        CodingStatus, EventTargetStatus, FeatureLevel, Location, MasterReport, S3Status, Warning,
+        CodingStatus, DirReport, EventTargetStatus, FeatureLevel, Location, MasterReport, S3Status,
+        Warning,
     },
 };
 use futures_util::{StreamExt, stream::FuturesUnordered};
@@ -82,6 +84,11 @@ pub struct HealthReport {
     pub safety: Option<Safety>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub space: Option<Space>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pending_copies: Option<PendingCopies>,
+    /// The data directories of each server in `health`, in the same order.
+    #[serde(skip)]
+    pub server_dirs: Vec<Vec<DirReport>>,
     #[serde(default)]
     pub unreachable_masters: Vec<String>,
     /// The volume servers that have not reported to the responding master.
@@ -267,8 +274,11 @@ impl TryFrom<Map<String, Value>> for VerbatimReport {
 
     fn try_from(mut fields: Map<String, Value>) -> Result<Self, Self::Error> {
         let report = serde_json::from_value(fields.clone().into())?;
+        let servers = fields.get("servers").and_then(Value::as_array).into_iter().flatten();
+        let server_dirs =
+            servers.map(|it| Vec::deserialize(&it["dirs"]).unwrap_or_default()).collect();
         fields.retain(|name, _| name == "findings" || name == "notices");
-        Ok(Self(HealthReport { verbatim: fields, ..report }))
+        Ok(Self(HealthReport { verbatim: fields, server_dirs, ..report }))
     }
 }
 

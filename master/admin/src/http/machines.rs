@@ -4,9 +4,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use axum::http::Uri;
 use dulse_master_core::{
     cluster::boards::GatewayView, http::view::ClusterDetails, topology::host_of,
 };
+use dulse_shared::net::table::{Column, Table};
+
+use dulse_protocol::server_state::ServerState;
 
 use super::{master_list::MasterRow, server_list::ServerRow};
 
@@ -15,7 +19,7 @@ pub(super) struct Machine<'a> {
     pub(super) host: &'a str,
     pub(super) masters: Vec<&'a MasterRow>,
     /// The machine's volume servers. Those that need attention come first, as they do in
-    /// `gateways`.
+    /// `gateways`. Each stands for its disks.
     pub(super) servers: Vec<&'a ServerRow>,
     pub(super) gateways: Vec<&'a GatewayView>,
     /// The dulse versions that the machine's processes have reported.
@@ -72,9 +76,47 @@ impl Machine<'_> {
     }
 
     /// The data centers and racks that the machine's volume servers report.
-    pub(super) fn locations(&self) -> BTreeSet<&str> {
+    pub(super) fn location(&self) -> String {
         let all = self.servers.iter().map(|row| row.server.location.as_str());
-        all.filter(|location| !location.is_empty()).collect()
+        let named: BTreeSet<&str> = all.filter(|location| !location.is_empty()).collect();
+        Vec::from_iter(named).join(", ")
+    }
+
+    /// The drain or the maintenance that all its volume servers share.
+    pub(super) fn plan(&self) -> Option<&str> {
+        let plan = &self.servers.first()?.server.plan;
+        let is_shared = self.servers.iter().all(|row| row.server.plan == *plan);
+        (is_shared && !plan.is_empty()).then_some(plan)
+    }
+
+    /// Whether a volume server is in another state than the machine's row shows.
+    pub(super) fn differs(&self, row: &ServerRow) -> bool {
+        let server = &row.server;
+        server.state != ServerState::Alive
+            || server.volumes_behind > 0
+            || (!server.plan.is_empty() && self.plan().is_none())
+    }
+
+    pub(super) fn is_drained(&self) -> bool {
+        self.servers.iter().all(|row| row.server.drain.is_some())
+    }
+
+    pub(super) fn has_running_server(&self) -> bool {
+        self.servers.iter().any(|row| row.server.is_alive)
+    }
+
+    /// `None` if the number is not known for any of its volume servers.
+    pub(super) fn volumes(&self) -> Option<usize> {
+        let servers = self.servers.iter().map(|row| &row.server);
+        let known = servers.filter(|server| server.has_reported || server.volumes > 0);
+        known.map(|server| server.volumes).reduce(usize::saturating_add)
+    }
+
+    pub(super) fn live_bytes(&self) -> Option<u64> {
+        self.servers
+            .iter()
+            .filter_map(|row| Some(row.usage?.live_bytes))
+            .reduce(u64::saturating_add)
     }
 
     /// Shortens one of this machine's addresses to `:PORT`, without the cluster port.
@@ -113,4 +155,35 @@ pub(super) fn machines<'a>(
     // The length puts `node9` before `node10`.
     machines.sort_by_cached_key(|machine| (machine.condition(), machine.host.len()));
     machines
+}
+
+/// The values by which a machine is sorted, and its index among all machines.
+pub(super) struct SortKey {
+    pub(super) index: usize,
+    host: (usize, String),
+    volumes: Option<usize>,
+    live_bytes: Option<u64>,
+    location: String,
+}
+
+/// The last column is shown only if a machine has a location.
+static COLUMNS: [Column<SortKey>; 4] = [
+    Column::text("Machine", |a, b| a.host.cmp(&b.host)),
+    Column::number("Volumes", |a, b| a.volumes.cmp(&b.volumes)),
+    Column::number("Live data", |a, b| a.live_bytes.cmp(&b.live_bytes)),
+    Column::text("Rack", |a, b| a.location.cmp(&b.location)),
+];
+
+/// Orders the machines as the query of `uri` asks.
+pub(super) fn sorted(machines: &[Machine<'_>], has_locations: bool, uri: &Uri) -> Table<SortKey> {
+    let key = |(index, machine): (usize, &Machine<'_>)| SortKey {
+        index,
+        host: (machine.host.len(), machine.host.to_owned()),
+        volumes: machine.volumes(),
+        live_bytes: machine.live_bytes(),
+        location: machine.location(),
+    };
+    let columns = &COLUMNS[..COLUMNS.len() - usize::from(!has_locations)];
+    let keys = machines.iter().enumerate().map(key).collect();
+    Table::new(keys, columns, uri, |key| format!("{} {}", key.host.1, key.location))
 }

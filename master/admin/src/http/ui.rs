@@ -32,7 +32,7 @@ use dulse_shared::{
 
 use super::{
     frame::frame,
-    machines::{Machine, machines},
+    machines::{Machine, SortKey, machines, sorted},
     master_list::master_rows,
     server_list::{ServerRow, take_rows},
 };
@@ -44,7 +44,11 @@ struct ClusterPage<'a> {
     /// The cluster's status, without its volume servers, which are in `rows`.
     view: &'a StatusView,
     rows: &'a [ServerRow],
-    machines: Vec<Machine<'a>>,
+    machines: &'a [Machine<'a>],
+    /// The order of the machines, and those that are shown.
+    table: Table<SortKey>,
+    machine_rows: Vec<&'a Machine<'a>>,
+    has_locations: bool,
     now: Sample,
     /// The `host:port` by which the browser reached this master.
     here: String,
@@ -121,11 +125,11 @@ const VOLUME_COLUMNS: [Column<VolumeView>; 8] = [
 
 #[expect(clippy::unused_self, reason = "templates call methods of the page")]
 impl ClusterPage<'_> {
-    /// The maximum number of machines shown. The page is rendered again every two seconds, and
-    /// browsers lay out long tables slowly.
+    /// The maximum number of machines shown, unless they are sorted. The page is rendered again every
+    /// two seconds, and browsers lay out long tables slowly.
     const MAX_MACHINES: usize = 12;
-    /// The maximum number of volume servers, and of gateways, shown in one machine's row.
-    const MAX_PER_ROLE: usize = 4;
+    /// The maximum number of gateways shown in one machine's row.
+    const MAX_GATEWAYS: usize = 4;
 
     /// The CSS class that colours a statement by its severity.
     fn css_class(&self, statement: &StatusLine) -> &'static str {
@@ -191,11 +195,18 @@ pub(super) async fn cluster(State(state): State<HttpState>, uri: Uri, headers: H
     let mut view = status_view(&state, EventScope::All).await;
     let masters = master_rows(&state, &view.information);
     let rows = take_rows(&state, &mut view.information, &headers);
+    let machines = &machines(&view.information, &masters, &rows);
+    let has_locations = rows.iter().any(|row| !row.server.location.is_empty());
+    let table = sorted(machines, has_locations, &uri);
+    let most = if table.sort().is_empty() { ClusterPage::MAX_MACHINES } else { usize::MAX };
     let cluster_page = ClusterPage {
         frame: frame("Cluster", &uri),
         view: &view,
         rows: &rows,
-        machines: machines(&view.information, &masters, &rows),
+        machines,
+        machine_rows: table.shown.iter().take(most).map(|key| &machines[key.index]).collect(),
+        table,
+        has_locations,
         now: state.history.now(),
         here: own_address(&state, &headers),
         is_open: state.is_open(),
@@ -205,7 +216,8 @@ pub(super) async fn cluster(State(state): State<HttpState>, uri: Uri, headers: H
 }
 
 pub(super) async fn volumes(State(state): State<HttpState>, uri: Uri) -> Reply {
-    let volumes = all_volumes(&state);
+    let mut volumes = all_volumes(&state);
+    volumes.sort_by_key(|volume| css::urgency(volume.css_class));
     let mut states = BTreeMap::new();
     for volume in &volumes {
         *states.entry(volume.state_words()).or_default() += 1;
