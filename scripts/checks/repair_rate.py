@@ -1,9 +1,10 @@
 """Measures the rate of repair, and read latency meanwhile.
 
-    scripts/check repair-rate [--dir DIR] [--volumes 20] [--rate 50] [--moves]
+    scripts/check repair-rate [--dir DIR] [--volumes 20] [--rate 50] [--drain | --moves]
 
 A volume server with 20 volumes of 200 MB is lost, and the two others replace its replicas at 50 MB/s each. Needs 13 GB
-of disk space.
+of disk space. With --drain, it is drained instead. Between a fifth and four fifths of the work, the time left that the
+status shows is compared with the truth.
 
 With --moves, the primary replica of a volume of 200 MB, and then of 2 GB, moves three times instead. A client at each of
 the three servers reads, overwrites and deletes a file in it. A failed request is an error.
@@ -14,6 +15,7 @@ import os
 import random
 import shutil
 import statistics
+import subprocess
 import sys
 import threading
 import time
@@ -22,6 +24,7 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 
 from costs import record_cost  # noqa: E402
+from repair_rate_estimates import Estimates  # noqa: E402
 from repair_rate_moves import measure_moves  # noqa: E402
 from servers import ScriptError, Server, VolumeServer, get_json, request  # noqa: E402
 
@@ -40,6 +43,7 @@ def main():
     parser.add_argument("--dir", default=os.environ.get("SCRATCH", "."), help="where data is kept meanwhile")
     parser.add_argument("--volumes", type=int, default=20, help="that the lost server has")
     parser.add_argument("--rate", type=int, default=50, help="MB a second that each server may send")
+    parser.add_argument("--drain", action="store_true", help="drain the server instead of losing it")
     parser.add_argument("--moves", action="store_true", help="measure the waits during moves")
     options = parser.parse_args()
     scratch = os.path.join(options.dir, f"repair-rate-{os.getpid()}")
@@ -80,16 +84,20 @@ def play(first, lost, options):
     before = Readers(first, small)
     time.sleep(UNDISTURBED_S)
     before_ms = before.stop()
+    if options.drain:
+        return measure_drain(first, lost)
     lost.kill9()
-    while not any(finding["sentence"].count("being copied") for finding in health(first)["findings"]):
+    while not get_json(first.master, "/ui/status.json")["capacity"]["repairs"]["copies"]:
         time.sleep(0.05)
     begin = time.monotonic()
     meanwhile = Readers(first, small)
-    while not set(health(first)["volumes"]) <= {"writable", "full"}:
+    estimates = Estimates("repairs")
+    while not set(estimates.note(health(first))["volumes"]) <= {"writable", "full"}:
         if time.monotonic() - begin > LONGEST_S:
             raise ScriptError(f"not within {LONGEST_S} s: {health(first)['volumes']}")
         time.sleep(0.2)
     took = time.monotonic() - begin
+    estimates.report()
     meanwhile_ms = meanwhile.stop()
 
     part = most / took / (options.rate << 20)
@@ -99,6 +107,20 @@ def play(first, lost, options):
     tell(f"p99 of reads: {before_ms:.1f} ms before, {meanwhile_ms:.1f} ms meanwhile, {slower:.1f} times that")
     record_cost("repair, in times of what its rate allows", 1 / part)
     record_cost("p99 of reads meanwhile, ms", meanwhile_ms, noise=1)
+
+
+def measure_drain(first, drained):
+    estimates = Estimates("moves")
+    command = [os.environ["DULSE"], "cluster", "drain", drained.address, "--master", first.master]
+    with subprocess.Popen(command, stderr=subprocess.DEVNULL) as drain:
+        begin = time.monotonic()
+        while drain.poll() is None:
+            if time.monotonic() - begin > LONGEST_S:
+                drain.kill()
+                raise ScriptError(f"not drained within {LONGEST_S} s")
+            estimates.note(health(first))
+            time.sleep(0.2)
+    estimates.report()
 
 
 def fill(first, lost, wanted):

@@ -110,5 +110,6 @@ BENCHMARKS_REPORTED = (
     "first-run",
     "memory-limit",
     "peers",
+    "repair-rate --drain",
     "repair-rate --moves",
 )

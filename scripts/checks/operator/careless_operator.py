@@ -22,17 +22,23 @@ the servers. If most are of the second kind, lower --jobs.
 
 In even seeds, servers may have racks, and may advertise names.
 
-An odd seed takes ten steps with uploads in between: wrong flags, emptied, copied, swapped and rolled-back directories,
-misplaced volume files, stopped and frozen servers, hung and moved disks, blocked ports, growth, drains and restarts. A
-step may come during the repair, drain or remedy of another. The remedies that the status prints must lead to `healthy`
-or a named loss.
+A seed that leaves 3 when divided by 8 has a repair or a drain. Machines may have several disks, and some volumes a disk
+type of their own. A machine is lost, also during its maintenance, or it crashes in a loop, loses a disk or is drained.
+Meanwhile a replica may have a bad sector, or copies to some machines may fail. Within every five minutes, the bytes
+that the disks lack must reach a new minimum, or a finding about those volumes must name a maintenance or a remedy that
+works.
+
+Any other odd seed takes ten steps with uploads in between: wrong flags, emptied, copied, swapped and rolled-back
+directories, misplaced volume files, stopped and frozen servers, hung and moved disks, blocked ports, growth, drains and
+restarts. A step may come during the repair, drain or remedy of another. The remedies that the status prints must lead
+to `healthy` or a named loss.
 
 After each event or step, `healthy`, the tolerance, readiness and `wait --servers` are compared with what is observed,
-and in odd seeds `safe-to-stop` with what follows a stop. A claim may be false for 30 seconds.
+and after mistakes `safe-to-stop` with what follows a stop. A claim may be false for 30 seconds.
 
     --seeds A..B   from A up to, but not including, B, or single seeds; 0..300 by default
     --quick        a few seeds, for CI
-    --only KIND    `growth` for the multiples of four, `ordinary` for the other even seeds, or `mistakes`
+    --only KIND    `growth` for the multiples of four, `ordinary` for the other even seeds, `repairs` or `mistakes`
     --minutes N    begin no seed after this time, or after a violation
     --jobs N       seeds at a time; they mostly wait, so the default is 8 for each core
     --skip STEP    leave out steps or events, to shorten a failing history
@@ -55,6 +61,7 @@ from operator_growth import play_growth
 from operator_history import STEPS, play
 from operator_nodes import allow_blocking
 from operator_ordinary import play_ordinary
+from operator_repairs import play_repairs
 from operator_site import Site
 
 from entry import positive
@@ -62,14 +69,14 @@ from launcher import run
 from seeds import Journal, parse_seeds, play_seeds
 
 DEFAULT_SEEDS = range(300)
-# Mistakes in each starting shape, ordinary events, and planned work.
-QUICK_SEEDS = (1, 2, 4, 7, 13, 21)
+# Mistakes in each starting shape, ordinary events, planned work, and a repair.
+QUICK_SEEDS = (1, 2, 3, 4, 7, 13, 21)
 JOBS_PER_CORE = 8
-KINDS = {"growth": play_growth, "ordinary": play_ordinary, "mistakes": play}
+KINDS = {"growth": play_growth, "ordinary": play_ordinary, "repairs": play_repairs, "mistakes": play}
 
 
 def kind_of(seed: int) -> str:
-    return ("growth", "mistakes", "ordinary", "mistakes")[seed % 4]
+    return "repairs" if seed % 8 == 3 else ("growth", "mistakes", "ordinary", "mistakes")[seed % 4]
 
 
 def play_seed(options: argparse.Namespace, journal: Journal, scratch: Path) -> None:

@@ -58,9 +58,9 @@ class Ledger:
         self.files: list[File] = []
         self.uploads = self.written_off = self.unprotected = 0
 
-    def upload(self, master: str, replicas: int) -> Response:
+    def upload(self, master: str, replicas: int, query: str = "") -> Response:
         content = os.urandom(FILE_BYTES)
-        response = send(master, "/submit", content)
+        response = send(master, f"/submit{query}", content)
         if response.status == 201:
             self.files.append(File(json.loads(response.body)["fid"], content, replicas))
             self.uploads += 1

@@ -52,6 +52,9 @@ class Node(Process):
         self.directory, self.backup = root / name, root / f"{name}.backup"
         # A volume server uses it if it exists. It is inside the first, so that both are copied or erased together.
         self.second_disk = self.directory / "disk2"
+        # With more than one, `dulse server` runs on that many subdirectories instead.
+        self.disk_count = 1
+        self.disk_type: str | None = None
         self.hung_disk: HungDisk | None = None
         # Takes effect at the next launch.
         self.slow_disk: SlowDisk | None = None
@@ -116,6 +119,8 @@ class Node(Process):
 
     @property
     def disks(self) -> list[Path]:
+        if self.disk_count > 1:
+            return [self.directory / f"disk{number}" for number in range(1, self.disk_count + 1)]
         return [self.directory, self.second_disk] if self.second_disk.exists() else [self.directory]
 
     @property
@@ -180,7 +185,8 @@ class Node(Process):
     def launch(self) -> None:
         variables = {name: value for name, value in self.flags.items() if name.isupper()}
         flags = [f"--{name}={value}" for name, value in self.flags.items() if name not in variables]
-        command = [os.environ["DULSE"], self.subcommand, *(f"--dir={disk}" for disk in self.disks), *flags]
+        disk_type = f":{self.disk_type}" if self.disk_type else ""
+        command = [os.environ["DULSE"], self.subcommand, *(f"--dir={disk}{disk_type}" for disk in self.disks), *flags]
         command += MASTER_TIMERS if self.subcommand != "volume" else []
         command += [f"--repair-rate={self.repair_rate}"] if self.has_volumes else []
         self.unopened.clear()

@@ -35,7 +35,6 @@ ESCALATE_S, PATIENCE_S = 4, 60
 RETRY_S, COMMAND_ATTEMPTS, MAX_ACTIONS = 10, 4, 60
 LOSS_CODES = {"VOLUME_MISSING", "VOLUME_UNAVAILABLE"}
 COUNTED_REMEDIES = ("accept-copy", "--from", "--discard")
-REPLACE_FIRST = "start an empty one at its address, then run"
 ASKS_FOR_SERVER = re.compile(r"\badd (a|another|more|one) (volume )?(server|machine)|\bstart one\b|\bor add\b", re.I)
 
 
@@ -185,8 +184,6 @@ def _commands(site: Site, findings: list[Finding]) -> Iterator[Action]:
     refused = {ADDRESS.findall(finding.text)[0] for finding in findings if finding.code == "SERVER_COPY"}
     for finding in (_choose_remedy(site, finding) for finding in findings):
         is_premature = any(_presumes_false_loss(site, shlex.split(line), refused) for line in finding.commands)
-        # Once the machine is replaced, another finding has the command.
-        is_premature |= REPLACE_FIRST in finding.text
         if finding.commands and not is_premature:
             yield Action(f"{finding.code}: {'; '.join(finding.commands)}", partial(_run_commands, site, finding))
 

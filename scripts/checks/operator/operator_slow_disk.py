@@ -2,7 +2,7 @@
 
 As with a page cache, writes return at once, and a sync pays for what its file has grown by. Syncs share the disk, so a
 small one waits behind a large one. Unlike a throttled block device this needs no root, and unlike strace it slows no
-other system call.
+other system call. `operator_faulty_disk` uses the same filter.
 """
 
 import ctypes
@@ -21,8 +21,10 @@ from dataclasses import dataclass
 
 from process import ScriptError
 
-# The numbers of seccomp, fsync and fdatasync.
-SYSTEM_CALLS = {"x86_64": (317, 74, 75), "aarch64": (277, 82, 83)}
+SYSTEM_CALLS = {
+    "x86_64": {"seccomp": 317, "fsync": 74, "fdatasync": 75, "pread64": 17, "preadv2": 327},
+    "aarch64": {"seccomp": 277, "fsync": 82, "fdatasync": 83, "pread64": 67, "preadv2": 286},
+}
 # From linux/prctl.h, linux/filter.h and linux/seccomp.h.
 PR_SET_NO_NEW_PRIVS = 38
 BPF_LOAD_WORD = 0x20
@@ -35,8 +37,8 @@ RET_ALLOW = 0x7FFF0000
 RET_USER_NOTIF = 0x7FC00000
 IOCTL_NOTIF_RECV = 0xC0502100
 IOCTL_NOTIF_SEND = 0xC0182101
-# Of `seccomp_notif`: its id, the thread, and the call's first argument.
-NOTIFICATION = struct.Struct("=QI20xQ40x")
+# Of `seccomp_notif`: its id, the thread, the call's number, and its first, third and fourth argument.
+NOTIFICATION = struct.Struct("=QI4xi12xQ8xQQ16x")
 RESPONSE = struct.Struct("=QqiI")
 BLOCK_BYTES = 512
 
@@ -50,8 +52,20 @@ class Speed:
         return f"{self.bytes_per_s / 2**20:g} MiB/s and {self.latency_s:g} s a sync"
 
 
+@dataclass(frozen=True)
+class Call:
+    name: str
+    # Of the call's descriptor, in /proc.
+    path: str
+    # These two are meaningful only for pread64.
+    length: int
+    offset: int
+
+
 class SlowDisk:
     """Holds no sync until it is given a speed, or is occupied."""
+
+    CALLS: tuple[str, ...] = ("fsync", "fdatasync")
 
     def __init__(self) -> None:
         self._speed: Speed | None = None
@@ -65,7 +79,7 @@ class SlowDisk:
         """Puts the process that `launch` starts on this disk."""
         # A filter binds the thread that installs it, and that thread's children.
         with ThreadPoolExecutor(1) as launcher:
-            listener = launcher.submit(_install_filter).result()
+            listener = launcher.submit(_install_filter, self.CALLS).result()
             threading.Thread(target=self._serve, args=(listener,), daemon=True).start()
             launcher.submit(launch).result()
 
@@ -79,7 +93,8 @@ class SlowDisk:
 
     def _serve(self, listener: int) -> None:
         """Returns when the process has ended."""
-        held: list[tuple[float, int]] = []
+        held: list[tuple[float, int, int]] = []
+        names = {number: name for name, number in SYSTEM_CALLS[platform.machine()].items()}
         poller = select.poll()
         poller.register(listener, select.POLLIN)
         while True:
@@ -92,13 +107,18 @@ class SlowDisk:
                 if events:
                     notification = bytearray(NOTIFICATION.size)
                     fcntl.ioctl(listener, IOCTL_NOTIF_RECV, notification)
-                    call, thread, descriptor = NOTIFICATION.unpack(notification)
-                    end = self._end_of_sync(f"/proc/{thread}/fd/{descriptor}")
+                    ticket, thread, number, descriptor, length, offset = NOTIFICATION.unpack(notification)
+                    end, error = self.answer(Call(names[number], f"/proc/{thread}/fd/{descriptor}", length, offset))
                     self.held_until = max(self.held_until, end)
-                    heapq.heappush(held, (end, call))
+                    heapq.heappush(held, (end, ticket, error))
                 while held and held[0][0] <= time.monotonic():
-                    response = RESPONSE.pack(heapq.heappop(held)[1], 0, 0, USER_NOTIF_FLAG_CONTINUE)
+                    _, ticket, error = heapq.heappop(held)
+                    response = RESPONSE.pack(ticket, 0, -error, 0 if error else USER_NOTIF_FLAG_CONTINUE)
                     fcntl.ioctl(listener, IOCTL_NOTIF_SEND, response)
+
+    def answer(self, call: Call) -> tuple[float, int]:
+        """When the call goes on, and the error number with which it fails instead, or 0."""
+        return self._end_of_sync(call.path), 0
 
     def _end_of_sync(self, path: str) -> float:
         now = time.monotonic()
@@ -116,15 +136,15 @@ class SlowDisk:
         return self._busy_until + speed.latency_s
 
 
-def _install_filter() -> int:
-    """Returns the descriptor on which the syncs of this thread and its children arrive."""
+def _install_filter(calls: tuple[str, ...]) -> int:
+    """Returns the descriptor on which these calls of this thread and its children arrive."""
     if platform.machine() not in SYSTEM_CALLS:
         raise ScriptError(f"slow disks need one of {', '.join(SYSTEM_CALLS)}, not {platform.machine()}")
-    seccomp, fsync, fdatasync = SYSTEM_CALLS[platform.machine()]
+    numbers = SYSTEM_CALLS[platform.machine()]
+    seccomp = numbers["seccomp"]
     instructions = [
         (BPF_LOAD_WORD, 0, 0, 0),
-        (BPF_JUMP_IF_EQUAL, 2, 0, fsync),
-        (BPF_JUMP_IF_EQUAL, 1, 0, fdatasync),
+        *((BPF_JUMP_IF_EQUAL, len(calls) - index, 0, numbers[name]) for index, name in enumerate(calls)),
         (BPF_RETURN, 0, 0, RET_ALLOW),
         (BPF_RETURN, 0, 0, RET_USER_NOTIF),
     ]
