@@ -127,7 +127,7 @@ fn localhost_is_one_master_whatever_it_resolves_to() {
     let mut needles = Needles::default();
     needles.put(&master, b"by name");
     needles.assert_kept(&master);
-    let status = run(dulse().args(["status", "--master", &both]));
+    let status = run(dulse().args(["status", "--verbose", "--master", &both]));
     assert!(status.status.success(), "{}", String::from_utf8_lossy(&status.stderr));
     let text = String::from_utf8(status.stdout).unwrap();
     let rows = text.lines().filter(|row| row.starts_with(&master.master_address()));

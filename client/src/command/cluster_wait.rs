@@ -18,6 +18,8 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// How long the progress messages name no remedy. Within this time, a server that is missing is
 /// probably still starting.
 const QUIET: Duration = Duration::from_secs(15);
+/// The pause between two messages that differ only in their details, such as the bytes left.
+const DETAIL_PAUSE: Duration = Duration::from_secs(10);
 
 /// The readiness conditions, in addition to an elected leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -36,6 +38,8 @@ pub async fn cluster_wait(client: &Client, wanted: Wanted) -> Result<Outcome, Cl
     let until = began + wanted.timeout;
     let mut unmet = Unmet::silence("no master has responded yet".to_owned());
     let mut told = String::new();
+    let mut told_brief = String::new();
+    let mut told_at = began;
     loop {
         match tokio::time::timeout_at(until, cluster_health::fetch(client)).await {
             Ok(Ok(status)) => unmet = Unmet::of(&status.health, status.state(), wanted),
@@ -56,9 +60,11 @@ pub async fn cluster_wait(client: &Client, wanted: Wanted) -> Result<Outcome, Cl
             return Ok(Outcome::Partial);
         }
         let progress = if began.elapsed() < QUIET { &unmet.brief } else { &unmet.full };
-        if *progress != told {
+        if *progress != told && (unmet.brief != told_brief || told_at.elapsed() >= DETAIL_PAUSE) {
             eprintln!("waiting: {progress}");
             told.clone_from(progress);
+            told_brief.clone_from(&unmet.brief);
+            told_at = Instant::now();
         }
         tokio::time::sleep_until(next).await;
     }

@@ -94,7 +94,7 @@ fn encode_pending_copies(encoder: &mut DescriptorEncoder, assessment: &Assessmen
     family("pending_copy_bytes", help, |it| Some(it.bytes_left))?;
     let help = "Recent rate of copying, by `kind`";
     family("pending_copy_bytes_per_second", help, |it| Some(it.bytes_per_sec.unwrap_or(0)))?;
-    let help = "Time left, by `kind`. Absent without a rate, or while a copy is blocked";
+    let help = "Time left, by `kind`. Absent while pending copies have no rate, or one is blocked";
     family("pending_copy_seconds", help, |it| if it.copies == 0 { Some(0) } else { it.secs_left })
 }
 

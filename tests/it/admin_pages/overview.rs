@@ -50,14 +50,13 @@ fn tolerance_is_one_sentence_that_follows_a_failure() {
 }
 
 #[test]
-fn a_machine_with_many_volume_servers_shows_the_dead_one_and_links_to_the_rest() {
+fn a_machine_with_many_volume_servers_shows_them_all_and_actions_for_the_dead_one() {
     let (master, mut servers) = cluster(5);
     let last = servers.iter_mut().max_by_key(|server| address(server)).unwrap();
     let forget = format!("Forget {}", address(last));
     last.kill9();
-    let link = r#"href="./ui/servers?q=127.0.0.1:">1 more<"#;
-    let page = await_page(&master, &[">1 machine<", r#""dot-warn">127.0.0.1<"#, &forget, link]);
-    assert_eq!(page.matches(r#"class="server""#).count(), 4, "{page}");
+    let page = await_page(&master, &[">1 machine<", r#""dot-warn">127.0.0.1<"#, &forget]);
+    assert_eq!(page.matches(r#"class="server"#).count(), 5, "{page}");
     assert!(fetch(&master, "/ui/servers?q=127.0.0.1:").text().contains("5 volume servers"));
 }
 

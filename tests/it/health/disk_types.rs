@@ -81,6 +81,37 @@ fn scenario_a_move_a_drain_and_a_restore_change_the_type_and_say_so() {
 }
 
 #[test]
+#[ignore = "scenario"]
+fn scenario_no_command_gives_a_volume_a_type_or_a_replication_that_lacks_servers() {
+    let machines = Machines::new();
+    let _master = machines.only_master().start();
+    let in_rack = |n, disk: &str, rack: &str| {
+        let dir = format!("{}:{disk}", machines.dir(n).display());
+        machines.volume_server(n, n).dir(dir).flag(format!("--rack={rack}")).start()
+    };
+    let _ssds = [1, 2].map(|n| in_rack(n, "ssd", "a"));
+    machines.succeed(&["cluster", "set-replication", "001"]);
+    let file = upload_to_ssd(&machines);
+    let id = file.0.split_once(',').unwrap().0;
+    let _first_hdd = in_rack(3, "hdd", "a");
+    let (_, said) = machines.command(&[
+        "volume",
+        "move",
+        id,
+        "--from",
+        &machines.volume(1),
+        "--to",
+        &machines.volume(3),
+    ]);
+    assert!(said.contains("its replication needs 2 servers of that type"), "{said}");
+
+    let _second_hdd = in_rack(4, "hdd", "b");
+    let said = machines.succeed(&["cluster", "set-replication", "010"]);
+    assert!(said.contains("stays, because too few servers of disk type ssd"), "{said}");
+    machines.await_healthy(4);
+}
+
+#[test]
 fn a_refused_drain_gives_only_its_reason() {
     let machines = Machines::new();
     let _master = machines.only_master().start();

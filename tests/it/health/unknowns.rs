@@ -28,12 +28,15 @@ fn a_server_that_a_restarted_master_never_saw_keeps_its_volume_count() {
 
     assert_eq!(health(&master)["servers"][0]["volumes"], 3);
     let status = administer(&master, "status");
+    assert!(row(&status, "127.0.0.1 ").unwrap().join(" ").contains("1 unreachable 3"), "{status}");
+    let status = administer(&master, "status --verbose");
     let cells = row(&status, server.volume_url().trim_start_matches("http://")).unwrap();
     assert_eq!(cells[3..], ["unreachable", "3"]);
     let page = page(&master);
-    for part in ["last contact unknown", ">3 volumes</a><", "disk usage unknown"] {
+    for part in ["last contact unknown", ">3</a><"] {
         assert!(page.contains(part) && !page.contains("last seen"), "{part}: {page}");
     }
+    assert!(!page.contains(r#"aria-label="Disk usage""#), "{page}");
     assert!(administer(&master, "collection list").contains("at least 0"));
 }
 

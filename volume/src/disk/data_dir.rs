@@ -479,7 +479,18 @@ mod tests {
     use std::fs;
 
     use super::*;
-    use crate::disk::{RealDisk, open_data_dirs};
+    use crate::disk::{RealDisk, open_data_dirs, share_a_server};
+
+    #[test]
+    fn directories_share_a_server_under_any_spelling_although_one_is_empty_now() {
+        let temp = tempfile::tempdir().unwrap();
+        let [first, second, new] = ["a", "b", "c"].map(|name| temp.path().join(name));
+        drop(open(&[&first, &second]).unwrap());
+        std::fs::remove_dir_all(&second).unwrap();
+        std::fs::create_dir(&second).unwrap();
+        assert!(share_a_server(&[first.clone(), first.join("../b")]));
+        assert!(!share_a_server(&[first, new]));
+    }
 
     fn open(paths: &[&Path]) -> Result<Vec<DataDir>, DataDirError> {
         let configs: Vec<_> = paths.iter().map(|path| DirConfig::at(*path)).collect();

@@ -7,7 +7,7 @@
 
 use std::{
     io,
-    path::{Path, PathBuf},
+    path::{self, Path, PathBuf},
     sync::Arc,
 };
 
@@ -47,7 +47,13 @@ pub fn share_a_server(dirs: &[PathBuf]) -> bool {
         let Some(file) = file else { return false };
         all().filter(|(other, _)| *other != dir).any(|(other, its_file)| match its_file {
             Some(its_file) => its_file.identity.server == file.identity.server,
-            None => file.dirs.iter().any(|known| Path::new(known) == other),
+            None => {
+                let spellings = [Ok(other.clone()), path::absolute(other), other.canonicalize()];
+                spellings
+                    .iter()
+                    .flatten()
+                    .any(|it| file.dirs.iter().any(|known| Path::new(known) == it))
+            }
         })
     })
 }

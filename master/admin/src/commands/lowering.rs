@@ -4,12 +4,12 @@
 //! A volume gives up one replica at a time, and only while all its replicas are intact. If one volume cannot,
 //! nothing is changed.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use dulse_master_core::{
     cluster::Cluster,
     convergence::flags_of_others,
-    placement::{allows, has_left, is_forgotten, satisfies},
+    placement::{allows, check_servers, has_left, is_forgotten, satisfies},
     topology::{Topology, VolumeServer, addresses::find_servers},
     volume_layout::{Layouts, VolumeStatus},
 };
@@ -69,13 +69,17 @@ pub(super) async fn set_replication(
         let ids = named(volumes.iter().map(|lowering| lowering.id).collect());
         summary += &format!("; the spare replicas of {ids} go to the trash");
     }
-    if !is_sure && (!volumes.is_empty() || placement.copies() < before.copies()) {
+    let is_lowering = !volumes.is_empty() || placement.copies() < before.copies();
+    // The consent to fewer replicas is none to fewer racks.
+    let may_weaken = is_sure && !is_lowering;
+    let (rearranged, remark) =
+        cluster.read(|state, topology| rearrange(state, topology, &request, may_weaken));
+    summary += &remark;
+    if !is_sure && is_lowering {
         return Ok(unconfirmed(format!(
             "replication {placement} survives fewer failures: {summary}"
         )));
     }
-    let (rearranged, remark) = cluster.log.read(|state| rearrange(state, &request));
-    summary += &remark;
     volumes.extend(&rearranged);
     let skipped = commit(cluster, &request, &volumes).await?;
     if collection.is_none() && !rearranged.is_empty() && cluster.log.desired().has_inherited() {
@@ -92,8 +96,13 @@ pub(super) async fn set_replication(
 }
 
 /// The volumes with equally many replicas that get the new placement, and the end of the summary. A
-/// placement that separates them less needs a confirmation.
-fn rearrange(state: &ClusterState, request: &Request<'_>) -> (Vec<Lowering>, String) {
+/// placement that separates them less needs `may_weaken`.
+fn rearrange(
+    state: &ClusterState,
+    topology: &Topology,
+    request: &Request<'_>,
+    may_weaken: bool,
+) -> (Vec<Lowering>, String) {
     let wanted = request.placement;
     let separation = |it: ReplicaPlacement| (it.other_data_centers(), it.other_racks());
     let differs = |config: &&VolumeConfig| {
@@ -101,10 +110,15 @@ fn rearrange(state: &ClusterState, request: &Request<'_>) -> (Vec<Lowering>, Str
     };
     let is_possible = state.feature_level >= FeatureLevel::EDITABLE_VOLUMES;
     let is_changed = |config: &&VolumeConfig| {
-        is_possible && (request.is_sure || separation(config.placement) < separation(wanted))
+        is_possible && (may_weaken || separation(config.placement) < separation(wanted))
     };
     let meant = state.configs().filter(|config| request.covers(state, config));
-    let (changed, kept): (Vec<_>, Vec<_>) = meant.filter(differs).partition(is_changed);
+    let mut fits = BTreeMap::new();
+    let (fitting, unfit): (Vec<_>, Vec<_>) = meant.filter(differs).partition(|config| {
+        let check = || check_servers(state, topology, &config.disk, wanted).is_ok();
+        *fits.entry(&config.disk).or_insert_with(check)
+    });
+    let (changed, kept): (Vec<_>, Vec<_>) = fitting.into_iter().partition(is_changed);
     let ids = |configs: &[&VolumeConfig]| named(configs.iter().map(|config| config.id).collect());
     let mut remark = String::new();
     if !changed.is_empty() {
@@ -117,6 +131,14 @@ fn rearrange(state: &ClusterState, request: &Request<'_>) -> (Vec<Lowering>, Str
         let step =
             if is_possible { "with --yes" } else { "after `dulse cluster finalize-upgrade`" };
         remark += &format!("; to change the replication of {} too, repeat this {step}", ids(&kept));
+    }
+    if let Some(first) = unfit.first() {
+        remark += &format!(
+            "; the replication of {} stays, because too few servers of disk type {} are where \
+             {wanted} needs them, and new uploads with that type are refused",
+            ids(&unfit),
+            first.disk.0
+        );
     }
     let lowering =
         |config: &VolumeConfig| Lowering { id: config.id, epoch: config.epoch, spare: None };

@@ -11,7 +11,7 @@ use dulse_master_core::{
     coding::{ClusterView, moves_under_way, plan_shard_moves},
     control::replication::is_move_complete,
     health::repairs::with_figures,
-    placement::{ReplicaTarget, TargetFinder, takes_volumes},
+    placement::{ReplicaTarget, TargetFinder, server_count, takes_volumes},
     plan::balance::plan_moves,
     topology::{
         Topology, VolumeServer,
@@ -211,6 +211,14 @@ fn why_not_there(
         return Some(format!(
             "a change of its disk type from {own} needs feature level 8, so run `dulse cluster \
              finalize-upgrade`"
+        ));
+    }
+    // The volume could not be repaired in its new type, which might also become the default.
+    let needed = config.placement.copies();
+    if disk != config.disk && server_count(state, topology, &disk) < needed {
+        return Some(format!(
+            "its disk type would become {}, and its replication needs {needed} servers of that type",
+            disk.0
         ));
     }
     if topology.server(moved.to).is_some_and(|it| it.dirs.iter().all(|dir| dir.disk != disk)) {

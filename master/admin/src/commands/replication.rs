@@ -2,7 +2,7 @@
 
 use dulse_master_core::{
     cluster::Cluster,
-    placement::{LocationFilter, capacities, check_copies, place_volumes},
+    placement::{check_copies, check_servers},
 };
 use dulse_master_raft::cluster_state::{Command, Outcome};
 use dulse_shared::{
@@ -42,8 +42,7 @@ pub(super) async fn raise_replication(
     ))
 }
 
-/// Fails unless the cluster has the servers that the placement needs. Capacity is checked only when
-/// replicas are created, because a full server may already hold the existing ones.
+/// Fails unless the cluster has the servers that the placement needs.
 pub(super) fn check_placeable(
     cluster: &Cluster,
     collection: Option<&Collection>,
@@ -53,10 +52,7 @@ pub(super) fn check_placeable(
     let default_disk = cluster.layouts().default_disk.clone();
     let placed = cluster.read(|state, topology| {
         let of_it = state.configs().find(|config| Some(&config.collection) == collection);
-        let mut capacities =
-            capacities(topology, state, of_it.map_or(&default_disk, |it| &it.disk))?;
-        capacities.iter_mut().for_each(|capacity| capacity.free_slots = capacity.free_slots.max(1));
-        place_volumes(placement, &LocationFilter::default(), capacities, 1, &mut rand::rng())
+        check_servers(state, topology, of_it.map_or(&default_disk, |it| &it.disk), placement)
     });
-    placed.map(drop).map_err(|error| Problem::new(Code::NoWritableVolume, error.to_string()))
+    placed.map_err(|error| Problem::new(Code::NoWritableVolume, error.to_string()))
 }

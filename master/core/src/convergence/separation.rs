@@ -113,9 +113,14 @@ impl Headroom {
         Self { bytes, needed }
     }
 
-    fn allows(&self, target: &ServerCapacity, moved_bytes: u64) -> bool {
+    /// A server that is too small for two volumes keeps half of its space.
+    fn allows(&self, server: &VolumeServer, target: &ServerCapacity, moved_bytes: u64) -> bool {
+        let kept_bytes = || {
+            let held_bytes: u64 = server.volumes.values().map(|report| report.size_bytes).sum();
+            self.bytes.min((held_bytes + target.new_replica_bytes) / 2)
+        };
         !self.needed.contains(&target.server)
-            || (target.free_slots > 1 && target.new_replica_bytes >= moved_bytes + self.bytes)
+            || (target.free_slots > 1 && target.new_replica_bytes >= moved_bytes + kept_bytes())
     }
 }
 
@@ -199,10 +204,11 @@ impl<'a> Replicas<'a> {
             let can_take = |capacity: &ServerCapacity| {
                 let sites = [&staying[..], &[capacity.site()]].concat();
                 self.is_better(&sites)
-                    && headroom.allows(capacity, bytes)
                     && (!must_be_exact || is_exact(placement, &sites))
                     && topology.server(capacity.server).is_some_and(|server| {
-                        !server.volumes.contains_key(&id) && !server.has_unusable_files(id)
+                        !server.volumes.contains_key(&id)
+                            && !server.has_unusable_files(id)
+                            && headroom.allows(server, capacity, bytes)
                     })
             };
             let to = place_moved_replica(placement, &others, capacities, bytes, can_take)?;

@@ -33,7 +33,8 @@ pub(super) fn examine(
                         empty, and run `dulse cluster masters add HOST:PORT`";
         report.add(Finding::new(FindingCode::MastersMissing, sentence).at_most(Verdict::Healthy));
     }
-    let reachable = voters().filter(|master| is_reachable(master, vantage) == Some(true)).count();
+    let can_vote = voters().filter(|master| !with_full_disks.contains(&master.address));
+    let reachable = can_vote.filter(|master| is_reachable(master, vantage) == Some(true)).count();
     match vantage {
         AssessorRole::Leaderless { .. } => 0,
         _ => reachable.saturating_sub(voters().count() / 2 + 1),

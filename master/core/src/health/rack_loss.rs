@@ -13,14 +13,14 @@ use serde::{Deserialize, Serialize};
 use crate::{
     cluster::{Cluster, boards::CodingSurvey},
     coding::{ClusterView, DomainKind, DomainMap, VolumeHoldings, may_hold_data},
-    placement::takes_volumes,
+    placement::{check_servers, takes_volumes},
 };
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct RackLoss {
     is_survived: bool,
     /// The command that protects the first exposed volumes. `None` if their replication already asks
-    /// for that.
+    /// for that, or a disk type lacks the servers.
     command: Option<String>,
 }
 
@@ -39,7 +39,11 @@ impl RackLoss {
             };
             let exposed: Vec<&VolumeConfig> = state.configs().filter(is_exposed).collect();
             let cluster_view = ClusterView { state, topology };
-            let command = exposed.iter().find_map(|config| command_for(cluster_view, config));
+            let mut tried = BTreeSet::new();
+            let mut kinds = exposed
+                .iter()
+                .filter(|it| tried.insert((&it.disk, it.placement, it.coding.is_some())));
+            let command = kinds.find_map(|config| command_for(cluster_view, config));
             Some(Self { is_survived: exposed.is_empty(), command })
         })
     }
@@ -49,7 +53,7 @@ impl RackLoss {
         match &self.command {
             _ if self.is_survived => "It also survives losing any one rack.".to_owned(),
             Some(command) => format!("It does not survive losing a rack: run `{command}`."),
-            None => "It does not survive losing a rack yet.".to_owned(),
+            None => "It does not survive losing a rack.".to_owned(),
         }
     }
 }
@@ -69,7 +73,16 @@ fn command_for(
     let centers: BTreeSet<_> = staying().map(|server| &server.data_center).collect();
     let apart = if racks.len() > centers.len() { 10 } else { 100 };
     let wanted = ReplicaPlacement::from_byte(apart + placement.same_rack() - 1);
-    let command = if state.placements.contains_key(&config.collection) {
+    let has_own_setting = |config: &VolumeConfig| state.placements.contains_key(&config.collection);
+    let is_covered = |other: &&VolumeConfig| {
+        other.collection == config.collection
+            || !(has_own_setting(config) || has_own_setting(other))
+    };
+    // The command also applies to the uploads of the other disk types.
+    for disk in BTreeSet::from_iter(state.configs().filter(is_covered).map(|other| &other.disk)) {
+        check_servers(state, topology, disk, wanted).ok()?;
+    }
+    let command = if has_own_setting(config) {
         let name = shell_word(config.collection.as_str());
         format!("dulse collection replication {name} {wanted} --yes")
     } else {

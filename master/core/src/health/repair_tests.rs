@@ -246,6 +246,29 @@ fn a_repair_that_waits_for_a_maintenance_says_so_however_long_that_lasts() {
 }
 
 #[test]
+fn a_repair_is_not_stalled_during_its_delay_even_after_a_short_maintenance() {
+    let mut site = Site::new(3, FeatureLevel::HIGHEST);
+    site.observer = ProgressObserver::new(Duration::from_secs(600));
+    site.pass(1);
+    let until_secs = site.cluster.clock.wall_secs() + 8;
+    site.apply(&Command::AwaitServer { server: server(2), until_secs });
+    site.lose_second();
+    site.pass(590);
+    site.assert_finding("VOLUME_UNDER_REPLICATED", false, "automatically");
+    site.pass(140);
+    site.assert_finding("VOLUME_UNDER_REPLICATED", true, "has not advanced");
+}
+
+#[test]
+fn a_volume_with_mixed_disk_types_takes_uploads_if_no_other_can_be_created() {
+    let mut site = Site::new(3, FeatureLevel::HIGHEST);
+    site.volume_bytes = LIMIT / 2;
+    site.servers[1..].iter_mut().for_each(|it| it.dir.disk = ssd());
+    site.pass(1);
+    assert_eq!(site.cluster.layouts().volumes[&volume(1)].status, VolumeStatus::Writable);
+}
+
+#[test]
 fn a_drain_whose_copy_has_failed_twice_needs_an_operator_and_quotes_the_error() {
     let mut site = Site::started(4);
     site.stage_on_third();
@@ -365,20 +388,22 @@ fn a_volume_follows_its_relabelled_disks_and_gets_no_new_fids_while_they_differ(
 fn separation_leaves_a_small_machine_to_uploads_and_the_status_names_it_once_it_is_full() {
     let mut site = Site::new(4, FeatureLevel::HIGHEST);
     site.servers[..3].iter_mut().for_each(|it| it.host = 1);
-    let mut set_space = |spare_bytes| {
+    let mut can_move = |spare_bytes, limit_bytes| {
         let small = &mut site.servers[3].dir;
         small.free_bytes = small.min_free_bytes + spare_bytes;
         small.is_low = spare_bytes == 0;
         site.pass(1);
         let desired = site.cluster.log.desired();
         site.cluster.read(|state, topology| {
-            let mut crowded = crowded_volumes(ClusterView { state, topology }, &desired, LIMIT);
+            let mut crowded =
+                crowded_volumes(ClusterView { state, topology }, &desired, limit_bytes);
             crowded.next().unwrap().relief.is_some()
         })
     };
-    assert!(set_space(LIMIT + 2 * VOLUME_BYTES));
-    assert!(!set_space(VOLUME_BYTES + LIMIT / 2));
-    assert!(!set_space(0));
+    assert!(can_move(LIMIT + 2 * VOLUME_BYTES, LIMIT));
+    assert!(can_move(3 * VOLUME_BYTES, 30 * VOLUME_BYTES));
+    assert!(!can_move(VOLUME_BYTES + LIMIT / 2, LIMIT));
+    assert!(!can_move(0, LIMIT));
     site.apply(&Command::DeleteVolumes {
         volumes: vec![Deletion { id: volume(1), epoch: site.config().epoch }],
     });

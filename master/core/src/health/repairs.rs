@@ -109,9 +109,11 @@ impl<'a> Repairs<'a> {
                     Some((remedy, command)) => (remedy, vec![command]),
                     None => {
                         let remedy = format!(
-                            "no other server{} can take a replica, so restart the missing server, \
-                             delete files of other volumes, or add a volume server",
-                            with_disk_type(topology, &first.disk)
+                            "no other server{} can take a replica where replication {} needs one, so \
+                             restart or forget the missing server, delete files of other volumes, or add a \
+                             volume server",
+                            with_disk_type(topology, &first.disk),
+                            first.placement
                         );
                         (remedy, Vec::new())
                     }

@@ -203,6 +203,12 @@ pub(crate) fn rack_sizes(topology: &Topology, state: &ClusterState, disk: &DiskT
     RackSizes::of(state, topology.servers().filter(counts).map(Site::of))
 }
 
+/// The number of servers with disks of this type that belong to the cluster, running or not.
+pub fn server_count(state: &ClusterState, topology: &Topology, disk: &DiskType) -> usize {
+    let staying = topology.servers().filter(|it| is_staying(state, topology, it.id));
+    staying.filter(|server| topology.has_disk(server, disk)).count()
+}
+
 /// The number of machines with a server that is neither drained nor forgotten.
 pub(crate) fn machine_count(state: &ClusterState, topology: &Topology) -> usize {
     let staying =

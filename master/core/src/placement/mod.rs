@@ -19,7 +19,7 @@ pub(crate) use capacity::{
     MIN_VOLUME_SPACE_BYTES, all_capacities, is_staying, machine_count, rack_sizes,
 };
 pub use capacity::{
-    ServerCapacity, capacities, default_disk, has_left, is_forgotten, takes_volumes,
+    ServerCapacity, capacities, default_disk, has_left, is_forgotten, server_count, takes_volumes,
 };
 pub use choice::place_replica;
 pub(crate) use choice::{choose_server, place_moved_replica};
@@ -27,7 +27,7 @@ pub(crate) use eligibility::eligible_servers;
 pub(crate) use error::{NO_WRITABLE_VOLUMES, PlacementError};
 pub use location::LocationFilter;
 pub(crate) use new_volumes::can_place;
-pub use new_volumes::{check_copies, place_volumes};
+pub use new_volumes::{check_copies, check_servers, place_volumes};
 #[cfg(test)]
 pub(crate) use pending::reserves_slot;
 pub(crate) use pending::{is_to_be_created, was_never_created};

@@ -14,13 +14,16 @@ use std::{
     sync::Arc,
 };
 
+use dulse_master_raft::cluster_state::ClusterState;
 use dulse_shared::{
     id::{ReplicaPlacement, ServerId},
+    wire::DiskType,
     wire::Incarnation,
 };
 use rand::{Rng, RngExt};
 
-use super::{LocationFilter, PlacementError, ServerCapacity, error::Shortage};
+use super::{LocationFilter, PlacementError, ServerCapacity, capacities, error::Shortage};
+use crate::topology::Topology;
 
 /// The servers of one volume, the primary first.
 pub type Members = Vec<(ServerId, Incarnation)>;
@@ -102,6 +105,19 @@ pub fn place_volumes(
         placed.push(members);
     }
     if placed.is_empty() { Err(obstacle(placement, location, capacities, rng)) } else { Ok(placed) }
+}
+
+/// Fails unless the running servers with disks of this type are in the places that `placement` needs.
+/// Their capacity does not count, because a full server may already hold a volume's replicas.
+pub fn check_servers(
+    state: &ClusterState,
+    topology: &Topology,
+    disk: &DiskType,
+    placement: ReplicaPlacement,
+) -> Result<(), PlacementError> {
+    let mut capacities = capacities(topology, state, disk)?;
+    capacities.iter_mut().for_each(|capacity| capacity.free_slots = capacity.free_slots.max(1));
+    place_volumes(placement, &LocationFilter::default(), capacities, 1, &mut rand::rng()).map(drop)
 }
 
 /// Whether [`place_volumes`] would succeed without a location filter.

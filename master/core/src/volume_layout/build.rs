@@ -19,7 +19,8 @@ use super::{
 };
 use crate::{
     placement::{
-        Shortfall, Site, default_disk, is_to_be_created, machine_count, was_never_created,
+        Shortfall, Site, default_disk, is_to_be_created, machine_count, server_count,
+        was_never_created,
     },
     topology::{
         Topology, VolumeServer,
@@ -39,7 +40,14 @@ impl Layouts {
     pub fn build(state: &ClusterState, topology: &Topology, limit_bytes: u64) -> Self {
         let servers =
             topology.servers().map(|server| (server.id, ServerEntry::of(server))).collect();
+        let mut servers_by_disk = HashMap::new();
+        for dir in topology.alive().flat_map(|server| &server.dirs) {
+            servers_by_disk
+                .entry(&dir.disk)
+                .or_insert_with(|| server_count(state, topology, &dir.disk));
+        }
         let mut builder = Builder {
+            servers_by_disk,
             servers,
             machines: machine_count(state, topology),
             limit_bytes,
@@ -86,6 +94,8 @@ struct MemberView<'a> {
 struct Builder<'a> {
     servers: HashMap<ServerId, ServerEntry<'a>>,
     machines: usize,
+    /// The number of servers that have each disk type.
+    servers_by_disk: HashMap<&'a DiskType, usize>,
     limit_bytes: u64,
     layouts: HashMap<BorrowedKey<'a>, LayoutDraft>,
     built: Layouts,
@@ -184,7 +194,10 @@ impl<'a> Builder<'a> {
         let members = config.members.iter();
         let members: Vec<MemberView<'_>> =
             members.map(|m| MemberView::of(m.server, config, &self.servers)).collect();
-        let status = status_of(state, config, &members, self.limit_bytes);
+        let mut status = status_of(state, config, &members, self.limit_bytes);
+        if self.is_closed_by_disk_type(state, config, &members) {
+            status = status.max(VolumeStatus::Closed);
+        }
         let placed = PlacedVolume {
             epoch: config.epoch,
             status,
@@ -223,6 +236,19 @@ impl<'a> Builder<'a> {
         }
         *self.built.status_counts.entry(status).or_default() += 1;
         self.built.volumes.insert(config.id, placed);
+    }
+
+    /// Whether a replica is on a disk of another type, so that new files would not get the type that
+    /// their upload asks for. They still go there if no volume of the right type can be created.
+    fn is_closed_by_disk_type(
+        &self,
+        state: &ClusterState,
+        config: &VolumeConfig,
+        members: &[MemberView<'_>],
+    ) -> bool {
+        state.feature_level >= FeatureLevel::EDITABLE_VOLUMES
+            && members.iter().filter_map(|it| it.report).any(|report| report.disk != config.disk)
+            && self.servers_by_disk.get(&config.disk) >= Some(&config.placement.copies())
     }
 
     fn finish(self, topology: &Topology) -> Layouts {
@@ -336,26 +362,10 @@ fn status_of(
         }
         VolumeState::Writable if have_diverged(config, members) => VolumeStatus::Diverged,
         VolumeState::Writable if config.coding.is_some() => VolumeStatus::OnServer(Condition::Full),
-        VolumeState::Writable if config.closed || has_other_disk_type(state, config, members) => {
-            VolumeStatus::Closed
-        }
+        VolumeState::Writable if config.closed => VolumeStatus::Closed,
         VolumeState::Writable => VolumeStatus::Writable,
     };
     by_members.max(by_config)
-}
-
-/// Whether a replica is on a disk of another type than the volume's. New files would not get the type
-/// that their upload asks for.
-fn has_other_disk_type(
-    state: &ClusterState,
-    config: &VolumeConfig,
-    members: &[MemberView<'_>],
-) -> bool {
-    state.feature_level >= FeatureLevel::EDITABLE_VOLUMES
-        && members
-            .iter()
-            .filter_map(|member| member.report)
-            .any(|report| report.disk != config.disk)
 }
 
 /// Whether two replicas have different digests at the same log position.

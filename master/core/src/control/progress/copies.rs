@@ -80,7 +80,7 @@ impl PendingVolume {
     }
 
     /// Takes the next observation, and returns whether the copy has advanced.
-    fn update(&mut self, need: Need, now: BootTime) -> bool {
+    fn update(&mut self, need: Need, repair_delay: Duration, now: BootTime) -> bool {
         let total = |need: &Need| need.repairs.copies + need.moves.copies;
         let has_completed_one = total(&need) < total(&self.need);
         let kept_bytes = if has_completed_one { 0 } else { self.done_bytes };
@@ -94,8 +94,12 @@ impl PendingVolume {
             self.setbacks += 1;
         }
         let has_begun = need.target.is_some() && self.need.target.is_none();
-        if has_advanced || has_begun || need.is_deferred || need.is_unreported {
+        if need.repairs.copies > self.need.repairs.copies {
+            self.advanced_at = now.plus(repair_delay);
+        } else if has_advanced || has_begun {
             self.advanced_at = now;
+        } else if need.is_deferred || need.is_unreported {
+            self.advanced_at = self.advanced_at.max(now);
         }
         self.done_bytes = done_bytes;
         self.need = need;
@@ -160,7 +164,7 @@ impl CopyTracker {
         for (id, need) in needs {
             let volume = if let Some(mut volume) = earlier.remove(&id) {
                 let before = volume.bytes_left();
-                if volume.update(need, now) {
+                if volume.update(need, repair_delay, now) {
                     self.advanced_at = now;
                     for (kind, left) in volume.bytes_left().into_iter().enumerate() {
                         copied_bytes[kind] += before[kind].saturating_sub(left);
