@@ -34,7 +34,7 @@ fn scenario_every_master_lists_all_versions_and_records_a_dead_master() {
         eventually("the versions of nine roles", LIMIT, || {
             let on_page =
                 fetch(server, "/ui/servers").text().matches(&format!(">{version}<")).count();
-            (on_page == 9 && command(server, "status").matches(version).count() == 9).then_some(())
+            (on_page == 9 && command(server, "status --verbose").matches(version).count() == 9).then_some(())
         });
     }
     let dead = servers[2].master_address();
@@ -61,7 +61,7 @@ fn garbage_and_the_trash_of_a_deleted_collection_are_shown() {
         let metric = metrics.lines().find(|line| line.starts_with("dulse_trash_bytes"))?;
         (bytes.map(|bytes| bytes / 100_000) == [2, 1, 3]
             && metric.ends_with(&format!(" {}", trash.0))
-            && command(&server, "status")
+            && command(&server, "status --verbose")
                 .contains(&format!("{live} live, {garbage} garbage, {trash} trash"))
             && command(&server, "collection list").starts_with(&format!("2 collections, {trash}"))
             && fetch(&server, "/ui")
