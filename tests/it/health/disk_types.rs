@@ -57,7 +57,7 @@ fn scenario_a_move_a_drain_and_a_restore_change_the_type_and_say_so() {
     let _hdd = machines.volume_server(2, 2).start();
     let file = upload_to_ssd(&machines);
     let id = file.0.split_once(',').unwrap().0;
-    let backup = machines.dir(4).display().to_string();
+    let backup = machines.dir(4).join("backup").display().to_string();
     machines.succeed(&["cluster", "backup", &backup]);
     for (n, disk) in [(2, "hdd"), (1, "ssd")] {
         let said = machines.succeed(&["volume", "move", id, "--to", &machines.volume(n)]);
