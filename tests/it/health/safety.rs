@@ -117,7 +117,7 @@ fn scenario_after_one_loss_of_three_the_data_would_survive_another_but_the_servi
     }
     // One of the two is a follower.
     for master in [0, 1].map(|n| format!("--master={}", machines.master(n))) {
-        for words in [&["status", &master][..], &["cluster", "masters", "list", &master]] {
+        for words in [&["status", "--verbose", &master][..], &["cluster", "masters", "list", &master]] {
             let text = machines.succeed(words);
             let row = text.lines().find(|line| line.starts_with(&machines.master(2))).unwrap();
             assert!(row.contains("unreachable") && !row.contains("follower"), "{text}");

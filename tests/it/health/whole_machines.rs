@@ -25,7 +25,9 @@ fn scenario_a_lost_machine_has_one_procedure_which_leaves_three_masters() {
     let procedure = "start an empty one at its address";
     // On a busy machine, the others may be without a leader for a moment, and then name no procedure.
     let shows_once = |text: &str| {
-        assert!(!text.contains("masters remove") && !text.contains("cluster forget"), "{text}");
+        // A volume server's death is noticed before a master's.
+        let has_other_advice = text.contains("masters remove") || text.contains("cluster forget");
+        assert!(!(text.contains(&lost) && has_other_advice), "{text}");
         (text.matches(&lost).count() == 1 && text.contains(procedure)).then_some(())
     };
     eventually("the status", LIMIT, || shows_once(&machines.succeed(&["status"])));
