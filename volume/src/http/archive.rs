@@ -34,7 +34,7 @@ use crate::io::{
 
 /// The advice that error messages give when a backup's file cannot be read.
 pub const DAMAGE_ADVICE: &str =
-    "run `dulse cluster verify-backup`, and choose an intact generation with --at";
+    "run `dulse backup verify`, and choose an intact generation with --at";
 
 /// The volumes of a backup.
 pub trait Archive: Send + Sync {
@@ -56,8 +56,8 @@ impl ArchivePort {
         let found = found.map_err(|error| problem_of(fid, &error))?;
         if self.caller == Caller::Public && volume.is_s3() && has_s3_pair(&found.meta().pairs) {
             let text = format!(
-                "needle {fid} belongs to an S3 object: read that over S3, from `dulse cluster \
-                 serve-backup`"
+                "needle {fid} belongs to an S3 object: read that over S3, from `dulse backup \
+                 serve`"
             );
             return Err(Problem::new(Code::Forbidden, text));
         }

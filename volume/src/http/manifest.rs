@@ -41,7 +41,7 @@ use crate::{
 const MAX_STORED_BYTES: usize = 16 << 20;
 /// The number of chunks that are deleted concurrently.
 const DELETED_AT_ONCE: usize = 8;
-/// The maximum size of the response to a chunk's deletion, which is normally just a number.
+/// The maximum size of an error about a chunk, and of the response to its deletion.
 const MAX_RESPONSE_BYTES: usize = 4 << 10;
 
 /// A cache of parsed chunk manifests. Range requests need the same manifest repeatedly, and a long
@@ -133,18 +133,21 @@ impl Manifest {
     }
 }
 
+/// The code for an error in a manifest or a chunk. Both codes make a read try another replica.
+pub(super) fn code_of(error: &io::Error) -> Code {
+    if error.kind() == io::ErrorKind::InvalidData { Code::Corrupt } else { Code::VolumeUnavailable }
+}
+
 async fn read_data(needle: LargeNeedle) -> Result<Bytes, Problem> {
     if needle.data_len() > MAX_STORED_BYTES as u64 {
         return Err(too_long());
     }
     let data: Result<Vec<Bytes>, _> = needle.stream().try_collect().await;
-    // These error codes make a read try another replica.
     let unreadable = |error: io::Error| {
-        let is_corrupt = error.kind() == io::ErrorKind::InvalidData;
         let text = format!(
             "cannot read the chunk manifest: {error}; retry, or delete it alone with ?cm=false"
         );
-        Problem::new(if is_corrupt { Code::Corrupt } else { Code::VolumeUnavailable }, text)
+        Problem::new(code_of(&error), text)
     };
     Ok(data.map_err(unreadable)?.concat().into())
 }
@@ -185,14 +188,20 @@ async fn read_chunk(
         let range = format!("bytes={}-{}", part.start, part.end - 1);
         headers.insert(header::RANGE, HeaderValue::try_from(range).map_err(io::Error::other)?);
     }
-    let cannot = move |why: String| io::Error::other(format!("chunk {fid} cannot be read: {why}"));
+    let cannot = move |code: Option<Code>, why: String| {
+        let kind = match code {
+            Some(Code::Corrupt) => io::ErrorKind::InvalidData,
+            _ => io::ErrorKind::Other,
+        };
+        io::Error::new(kind, format!("chunk {fid} cannot be read: {why}"))
+    };
     let response = source.read_chunk(fid, headers).await;
-    let response = response.map_err(|problem| cannot(problem.message))?;
+    let response = response.map_err(|problem| cannot(Some(problem.code), problem.message))?;
     let sent = match response.status() {
         StatusCode::PARTIAL_CONTENT if is_part => part.clone(),
         // A compressed chunk does not support ranges.
         StatusCode::OK => 0..size,
-        other => return Err(cannot(other.to_string())),
+        other => return Err(cannot(outcome_of(response).await.err(), other.to_string())),
     };
     let data = response.into_body().into_data_stream().map_err(io::Error::other);
     Ok(stream::try_unfold((data, sent.start), move |(mut data, at)| {
@@ -202,7 +211,7 @@ async fn read_chunk(
             let next = at + piece.as_ref().map_or(0, |piece| piece.len() as u64);
             // A chunk with an unexpected length would shift all following data.
             if next > sent.end || (piece.is_none() && next < sent.end) {
-                return Err(cannot("its length differs from the manifest".to_owned()));
+                return Err(cannot(None, "its length differs from the manifest".to_owned()));
             }
             let wanted = |piece: Bytes| {
                 let wanted = overlap(&part, at, next);
@@ -250,16 +259,21 @@ async fn delete_chunk(port: PublicPort, fid: Fid) -> Result<(), Problem> {
 
 /// Whether the response to a chunk's deletion shows that the chunk no longer exists.
 async fn is_chunk_gone(response: Response) -> bool {
+    match outcome_of(response).await {
+        // A needle with a different cookie is not the listed chunk.
+        Err(code) => code == Code::CookieMismatch,
+        // Deleted now or earlier.
+        Ok(body) => serde_json::from_slice::<DeleteResponse>(&body).is_ok(),
+    }
+}
+
+/// The short body of a response about a chunk, or its error code.
+async fn outcome_of(response: Response) -> Result<Bytes, Code> {
     // An error from this server is still in the extensions, and not yet in the body.
     let local = response.extensions().get::<Problem>().map(|problem| problem.code);
     let body = to_bytes(response.into_body(), MAX_RESPONSE_BYTES).await.unwrap_or_default();
     let remote = serde_json::from_slice::<ProblemBody>(&body).ok().map(|problem| problem.code);
-    match local.or(remote) {
-        // A needle with a different cookie is not the listed chunk.
-        Some(code) => code == Code::CookieMismatch,
-        // Deleted now or earlier.
-        None => serde_json::from_slice::<DeleteResponse>(&body).is_ok(),
-    }
+    local.or(remote).map_or(Ok(body), Err)
 }
 
 /// Builds a request for a needle's own bytes, even if it is a chunk manifest. It carries the token

@@ -27,7 +27,7 @@ use super::{
     error::{read_problem, require_current, volume_not_here},
     forward::read_from_other_replica,
     image::{self, Transform},
-    manifest::Manifest,
+    manifest::{Manifest, code_of},
     needle_path::{self, NeedlePath},
     query::Query,
     read_retry::read_around_stale_replica,
@@ -230,7 +230,7 @@ impl<'a> Responder<'a> {
         let mut data = Box::pin(manifest.stream(source, range).peekable());
         // An error in the first piece can still be reported with a status.
         match data.as_mut().peek().await {
-            Some(Err(error)) => Err(Problem::new(Code::VolumeUnavailable, error.to_string())),
+            Some(Err(error)) => Err(Problem::new(code_of(error), error.to_string())),
             _ => Ok(respond(status, headers, Body::from_stream(data))),
         }
     }
