@@ -120,6 +120,9 @@ async fn a_configuration_that_cannot_be_served_is_refused() {
         (rule("", "HostName=https://a.example"), "invalid HostName"),
         (rule("", "HostName=a.example&#13;&#10;Set-Cookie:a"), "invalid HostName"),
         (rule("", "ReplaceKeyWith=a ReplaceKeyPrefixWith=b"), "not both"),
+        (rule("KeyPrefixEquals=/old/", "ReplaceKeyPrefixWith=new/"), "no leading slash"),
+        (rule("KeyPrefixEquals=old/", "ReplaceKeyPrefixWith=/new/"), "no leading slash"),
+        (rule("", "ReplaceKeyWith=/new"), "no leading slash"),
         (many(51, "Protocol=https"), "at most 50"),
         (many(40, &long), "at most 32768 bytes"),
     ] {
@@ -167,6 +170,7 @@ async fn rules_and_objects_redirect() {
     let listed = rules(&[
         ("KeyPrefixEquals=docs/", "ReplaceKeyPrefixWith=documents/"),
         ("KeyPrefixEquals=docs/old", "ReplaceKeyWith=never"),
+        ("KeyPrefixEquals=setup", "ReplaceKeyWith=guide.html#install?"),
         ("KeyPrefixEquals=pay", "Protocol=https HttpRedirectCode=307"),
         ("KeyPrefixEquals=gone/", "HostName=a.example:81 ReplaceKeyWith=why?page=1"),
         ("HttpErrorCodeReturnedEquals=404 KeyPrefixEquals=app/", "ReplaceKeyPrefixWith=#!/"),
@@ -179,6 +183,7 @@ async fn rules_and_objects_redirect() {
     let expected = [
         ("/docs/a", "301 /documents/a"),
         ("/docs/old%3F?a=b", "301 /documents/old%3F?a=b"),
+        ("/setup?utm_source=mail", "301 /guide.html?utm_source=mail#install?"),
         ("/payment", "307 https://bucket.localhost/payment"),
         ("/gone/a?b", "301 http://a.example:81/why?page=1&b"),
         ("/app/main.js", "200 app/main.js"),

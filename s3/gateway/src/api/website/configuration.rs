@@ -66,6 +66,10 @@ pub const WEBSITE: Setting = Setting {
     declared_as: Some(DeclaredAs { label: "website", change: "set website", rule: None }),
 };
 
+/// The website of an imported bucket. It is kept as the source has it, even with rules that have no
+/// effect.
+pub const IMPORTED_WEBSITE: Setting = Setting { validate: validate_storable, ..WEBSITE };
+
 /// A parsed website configuration. `RedirectAllRequestsTo` is represented as one rule without a
 /// condition.
 #[derive(Default)]
@@ -95,6 +99,22 @@ pub(super) enum Replacement {
 /// Rejects a website configuration that could not be served as written. `document` must already
 /// match the schema.
 fn validate(store: &Store, document: &mut Element) -> S3Result<()> {
+    for rule in Website::parse(document)?.rules {
+        let replacement = match &rule.replacement {
+            Replacement::None => "",
+            Replacement::Prefix(text) | Replacement::Key(text) => text,
+        };
+        if let Some(text) = [&rule.key_prefix, replacement].iter().find(|it| it.starts_with('/')) {
+            return Err(s3_error!(
+                InvalidArgument,
+                "a routing rule's keys and prefixes have no leading slash: remove it from {text:?}"
+            ));
+        }
+    }
+    validate_storable(store, document)
+}
+
+fn validate_storable(store: &Store, document: &mut Element) -> S3Result<()> {
     Website::parse(document)?;
     if document.to_xml().len() > MAX_XML_BYTES {
         return Err(s3_error!(

@@ -91,8 +91,9 @@ impl Visit {
         if self.query.is_empty() {
             return url;
         }
+        let (url, fragment) = url.split_at(url.find('#').unwrap_or(url.len()));
         let separator = if url.contains('?') { '&' } else { '?' };
-        format!("{url}{separator}{}", url_text(&self.query))
+        format!("{url}{separator}{}{fragment}", url_text(&self.query))
     }
 }
 
