@@ -25,6 +25,8 @@ pub mod pacer;
 pub mod platform;
 pub mod plural;
 mod runtime;
+#[doc(hidden)]
+pub mod shell;
 pub mod size;
 pub mod text_file;
 pub mod traffic;

@@ -219,6 +219,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "disk",
             "text_file",
             "size",
+            "shell",
             "plural",
             "version",
             "backoff",
