@@ -1,6 +1,11 @@
 //! The flags of the S3 gateway, which `dulse server` and `dulse s3` share.
 
-use std::{net::IpAddr, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    net::IpAddr,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 
 use clap::Args;
 use dulse_postgres::Database;
@@ -55,6 +60,9 @@ pub(crate) struct S3Args {
     /// Append a JSON line for each S3 request and each other change to this file; - is standard output.
     #[arg(long, value_name = "PATH", env = "DULSE_S3_ACCESS_LOG")]
     s3_access_log: Option<PathBuf>,
+    /// Append the access log's lines that have changes to this file too, to keep them longer.
+    #[arg(long, value_name = "PATH", env = "DULSE_S3_CHANGE_LOG")]
+    s3_change_log: Option<PathBuf>,
     /// Comma-separated addresses and CIDR blocks of reverse proxies. Their X-Forwarded-For and
     /// X-Forwarded-Proto describe the client to S3 policies and the access log.
     #[arg(long, value_name = "CIDR", env = "DULSE_TRUSTED_PROXIES", value_delimiter = ',')]
@@ -140,6 +148,20 @@ impl S3Settings {
 }
 
 impl S3Args {
+    fn access_log(&self) -> Result<Option<AccessLog>, Exit> {
+        let unusable = |flag: &str, path: &Path, error| {
+            Exit::Usage(format!("cannot open {flag} {}: {error}", path.display()))
+        };
+        let open = |path| AccessLog::open(path).map_err(|it| unusable("--s3-access-log", path, it));
+        let log = self.s3_access_log.as_deref().map(open).transpose()?;
+        let Some(path) = &self.s3_change_log else { return Ok(log) };
+        if self.s3_access_log.as_ref() == Some(path) {
+            return Err(Exit::Usage("--s3-change-log and --s3-access-log must differ".to_owned()));
+        }
+        let log = AccessLog::with_change_log(log, path);
+        log.map(Some).map_err(|error| unusable("--s3-change-log", path, error))
+    }
+
     pub(crate) fn read(&self, data_dirs: &[PathBuf]) -> Result<S3Settings, Exit> {
         let keys = self.root_key.read()?;
         self.key_file.refuse_inside(data_dirs)?;
@@ -155,12 +177,7 @@ impl S3Args {
         let proxies = self.trusted_proxies.iter().flat_map(|entry| entry.split_whitespace());
         config.trusted_proxies = TrustedProxies::parse(proxies)
             .map_err(|error| Exit::Usage(format!("--trusted-proxies: {error}")))?;
-        if let Some(path) = &self.s3_access_log {
-            let unusable = |error| {
-                Exit::Usage(format!("cannot open --s3-access-log {}: {error}", path.display()))
-            };
-            config.access_log = Some(AccessLog::open(path).map_err(unusable)?);
-        }
+        config.access_log = self.access_log()?;
         let mut file = self.s3_apply.as_deref().map(DeclarationFile::read).transpose()?;
         let mut variables = DeclarationFile::of_minio()?;
         let rules = file.iter_mut().chain(&mut variables).find_map(|it| it.default_cors.take());

@@ -4,6 +4,7 @@
 use std::borrow::Cow;
 
 use dulse_protocol::status::FindingSummary;
+pub use dulse_shared::shell::shell_word;
 use dulse_shared::{
     id::VolumeId,
     plural::listed,
@@ -158,16 +159,6 @@ impl Finding {
 
     pub fn is(&self, code: FindingCode) -> bool {
         self.code == code.as_str()
-    }
-}
-
-/// Quotes `text`, if necessary, so that a shell reads it as one argument.
-pub fn shell_word(text: &str) -> Cow<'_, str> {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "_-+.,:/@=".contains(c);
-    if !text.is_empty() && text.chars().all(is_plain) {
-        text.into()
-    } else {
-        format!("'{}'", text.replace('\'', r"'\''")).into()
     }
 }
 

@@ -132,6 +132,8 @@ accessLog:
   fileMiB: 100
   # The number of rotated files that are kept.
   files: 20
+  # The same for s3-changes.log, which repeats the lines with changes, so that no reads push them out.
+  changeFiles: 20
 
 service:
   # Of the S3 Service. The unauthenticated ports have a ClusterIP Service of their own.
@@ -182,7 +184,7 @@ securityContext:
   capabilities:
     drop: [ALL]
 
-# A CronJob that runs `dulse cluster backup --name nightly` into the directory `dulse` of a claim.
+# A CronJob that takes a backup with `--name nightly` into the directory `dulse` of a claim.
 backup:
   # Create the claim yourself, on other disks than the servers'. If empty, there is no backup.
   existingClaim: ""

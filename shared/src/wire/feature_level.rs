@@ -70,6 +70,8 @@ impl FeatureLevel {
     /// The level from which a volume's disk type can change, and existing volumes can get a
     /// placement that separates their replicas further.
     pub const EDITABLE_VOLUMES: Self = Self(8);
+    /// The masters record that a backup is about to expire generations.
+    pub const EXPIRING_BACKUPS: Self = Self(8);
     /// The highest level that this build supports.
     pub const HIGHEST: Self = Self::WORN_DISKS;
 

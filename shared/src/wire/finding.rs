@@ -209,7 +209,7 @@ finding_codes! {
     VolumeDiverged = "VOLUME_DIVERGED", AtRisk,
         "Choose one with `dulse volume repair ID`";
     MirrorLate = "MIRROR_LATE", Notice,
-        "See its log. Remove a retired one with `dulse cluster forget-mirror NAME`";
+        "See its log. Remove a retired one with `dulse backup retire NAME`";
     MirrorFailing = "MIRROR_FAILING", Notice,
         "See its log";
     // S3
@@ -291,4 +291,8 @@ finding_codes! {
     // Crash loops
     ServerFlapping = "SERVER_FLAPPING", Notice,
         "Remove the cause that its log gives, or stop it";
+    MirrorExpiring = "MIRROR_EXPIRING", Notice,
+        "Run the backup with all three `--keep` flags";
+    S3LogDropping = "S3_LOG_DROPPING", Notice,
+        "Free space on its file system, or move the log to another";
 }

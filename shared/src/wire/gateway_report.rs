@@ -37,6 +37,8 @@ pub struct GatewayReport {
     pub verdicts: Vec<(u64, bool)>,
     /// Whether the gateway writes an access log, and so accepts the log lines of commands.
     pub has_access_log: bool,
+    /// Whether the access log has dropped a line in the last ten minutes.
+    pub drops_log_lines: bool,
     /// The ids of the [`GatewayOrders::log_lines`] that the gateway has accepted.
     pub logged: Vec<u64>,
 }

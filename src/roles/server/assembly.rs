@@ -77,14 +77,14 @@ pub(crate) fn run_server(args: ServerArgs) -> Result<(), Exit> {
             master_dirs.await_disks();
             refuse_used_master(&minio, &dirs[0], master_dirs)?;
         }
-        let s3 = args.s3.read(&dirs)?;
+        let s3 = s3_settings(&args, &dirs)?;
         minio.mark()?;
         serve(&plan, s3, minio, async |metrics, tasks| {
             OneDisk::start(&plan, configs, metrics, tasks).await
         })
     } else {
         let dirs = absolute(&dirs)?;
-        let s3 = args.s3.read(&dirs)?;
+        let s3 = s3_settings(&args, &dirs)?;
         let mut plan = DiskPlan::new(plan, dirs.len())?;
         if plan.server.has_master {
             let homes = plan.master_homes(&dirs);
@@ -94,6 +94,18 @@ pub(crate) fn run_server(args: ServerArgs) -> Result<(), Exit> {
             SeveralDisks::start(&plan, dirs, metrics, tasks).await
         })
     }
+}
+
+/// Reads the gateway's settings, and tells its access log the reserves of the data directories.
+fn s3_settings(args: &ServerArgs, dirs: &[PathBuf]) -> Result<S3Settings, Exit> {
+    let settings = args.s3.read(dirs)?;
+    if let Some(log) = &settings.config.access_log {
+        // One value applies to all directories.
+        for (dir, reserve) in dirs.iter().zip(args.store.min_free_space.iter().cycle()) {
+            log.leave_reserve(dir, |total_bytes| reserve.bytes(total_bytes));
+        }
+    }
+    Ok(settings)
 }
 
 /// Returns the data directories, after waiting for their disks to be mounted.

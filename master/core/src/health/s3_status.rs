@@ -9,6 +9,7 @@ use dulse_catalog::placement::{
 use dulse_master_raft::finding::Finding;
 use dulse_shared::{
     net::pages::in_words,
+    plural::listed,
     wire::{FindingCode, S3Status, bounded_sentence},
 };
 
@@ -121,4 +122,17 @@ fn fault(cluster: &Cluster) -> Option<Finding> {
     };
     (cluster.wall_ms().abs_diff(at_ms) < FAULT_LIFETIME_MS)
         .then(|| Finding::new(code, bounded_sentence(&message)))
+}
+
+/// The notice about gateways whose access logs drop lines.
+pub(super) fn log_notice(cluster: &Cluster) -> Option<Finding> {
+    let gateways = Vec::from_iter(cluster.gateways.dropping_log_lines(cluster.clock.boot()));
+    (!gateways.is_empty()).then(|| {
+        let sentence = format!(
+            "the S3 access log of {} has dropped lines in the last ten minutes, because its disk is \
+             nearly full or too slow: delete old logs, or move --s3-access-log to another disk",
+            listed(&gateways, 3, ", ")
+        );
+        Finding::new(FindingCode::S3LogDropping, sentence)
+    })
 }

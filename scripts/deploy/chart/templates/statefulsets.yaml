@@ -6,7 +6,7 @@
 {{- $hasWebsites := and $isServer ($.Values.website).enabled }}
 {{- $hasAccessLog := and $isServer ($.Values.accessLog).enabled }}
 {{- range $.Values.extraEnv }}
-{{- $hasAccessLog = and $hasAccessLog (ne .name "DULSE_S3_ACCESS_LOG") }}
+{{- $hasAccessLog = and $hasAccessLog (ne .name "DULSE_S3_ACCESS_LOG") (ne .name "DULSE_S3_CHANGE_LOG") }}
 {{- end }}
 {{- $hasMasterClaim := ($group.masterStorage).size }}
 {{- $safeStop := int $.Values.safeStopTimeoutSeconds }}
@@ -66,14 +66,15 @@ spec:
               esac
               {{- if $hasAccessLog }}
               {{- /* The shell's process id has braces, because Kubernetes would unescape two dollar signs. */}}
-              if [ -n "$DULSE_S3_ACCESS_LOG" ] && mkdir -p /data/logs && touch "$DULSE_S3_ACCESS_LOG"; then
-                (
-                  set -- "$DULSE_S3_ACCESS_LOG" {{ mul $.Values.accessLog.fileMiB 1048576 }} {{ int $.Values.accessLog.files }} "${$}" 60
+              if [ -n "$DULSE_S3_ACCESS_LOG" ] && mkdir -p /data/logs && touch "$DULSE_S3_ACCESS_LOG" "$DULSE_S3_CHANGE_LOG"; then
+                rotate() {
                   {{- $.Files.Get "rotate-log.sh" | trim | nindent 18 }}
-                ) &
+                }
+                rotate "$DULSE_S3_ACCESS_LOG" {{ mul $.Values.accessLog.fileMiB 1048576 }} {{ int $.Values.accessLog.files }} "${$}" 60 &
+                rotate "$DULSE_S3_CHANGE_LOG" {{ mul $.Values.accessLog.fileMiB 1048576 }} {{ int ($.Values.accessLog.changeFiles | default 20) }} "${$}" 60 &
               else
                 echo "starting without the S3 access log: make space on the claim, and restart the pod" >&2
-                unset DULSE_S3_ACCESS_LOG
+                unset DULSE_S3_ACCESS_LOG DULSE_S3_CHANGE_LOG
               fi
               {{- end }}
               exec dulse "$@"
@@ -140,6 +141,8 @@ spec:
             {{- if $hasAccessLog }}
             - name: DULSE_S3_ACCESS_LOG
               value: /data/logs/s3-access.log
+            - name: DULSE_S3_CHANGE_LOG
+              value: /data/logs/s3-changes.log
             {{- end }}
             {{- if $isServer }}
             {{- include "dulse.s3Env" $ | nindent 12 }}

@@ -73,14 +73,14 @@ const DESTRUCTIVE: &[(&str, &str, &str)] = &[
     ("cluster set-replication", "000 --yes", "set the default replication to 000"),
 ];
 /// Commands that change something only after a loss or an upgrade, which one healthy server cannot show.
-const AFTER_A_LOSS: &str = "cluster accept-copy, cluster finalize-upgrade, cluster forget, \
-    cluster masters remove, cluster recover, cluster restore, s3 catalog prune, s3 catalog replace, s3 check, \
+const AFTER_A_LOSS: &str = "backup restore-cluster, cluster accept-copy, cluster finalize-upgrade, \
+    cluster forget, cluster masters remove, cluster recover, s3 catalog prune, s3 catalog replace, s3 check, \
     s3 master-key list, volume repair";
 /// Commands that change no object, setting or identity, and give up no data.
-const HARMLESS: &str = "cluster backup, cluster balance, cluster drain, cluster events, \
-    cluster forget-mirror, cluster generations, cluster maintenance, cluster masters add, cluster masters list, \
-    cluster masters transfer, cluster mirror, cluster new-secret, cluster prepare-stop, cluster serve-backup, \
-    cluster status, cluster verify-backup, cluster wait, collection list, collection replication, s3 can-i, \
+const HARMLESS: &str = "backup create, backup generations, backup mirror, backup retire, backup serve, \
+    backup verify, cluster balance, cluster drain, cluster events, cluster maintenance, cluster masters add, \
+    cluster masters list, cluster masters transfer, cluster new-secret, cluster prepare-stop, \
+    cluster status, cluster wait, collection list, collection replication, s3 can-i, \
     s3 catalog migrate, s3 catalog status, s3 catalog test, s3 env, s3 group list, s3 key list, s3 master-key add, \
     s3 policy list, s3 provider list, s3 replication check, s3 role list, s3 target list, s3 target test, s3 usage, \
     s3 user list, volume decode, volume encode, volume move, volume restore, volume scrub, volume shards, \
@@ -148,7 +148,8 @@ fn every_command_is_known_to_be_logged_or_harmless() {
     let mut commands = 0;
     for page in fs::read_dir(dir.path()).unwrap().map(Result::unwrap) {
         let name = page.file_name().into_string().unwrap();
-        let groups = ["dulse-s3-", "dulse-cluster-", "dulse-volume-", "dulse-collection-"];
+        let groups =
+            ["dulse-backup-", "dulse-s3-", "dulse-cluster-", "dulse-volume-", "dulse-collection-"];
         let is_group = fs::read_to_string(page.path()).unwrap().contains(".SH SUBCOMMANDS");
         if groups.iter().any(|group| name.starts_with(group)) && !is_group {
             assert!(known.contains(&name), "{name}: add this command to a list in {}", file!());

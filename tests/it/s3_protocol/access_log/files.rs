@@ -115,3 +115,43 @@ fn a_full_disk_leaves_only_whole_lines() {
     });
     assert!((1..requests).contains(&written), "{written}");
 }
+
+#[test]
+fn lines_without_changes_stop_before_the_reserve_and_the_status_says_so() {
+    let dir = tempfile::tempdir().unwrap();
+    let [log, changes] = ["log", "changes"].map(|name| dir.path().join(name));
+    // The disk has more than its reserve, and less than twice as much.
+    let reserve = dulse_shared::platform::space_of(&fs::File::open(&dir).unwrap()).unwrap();
+    let builder =
+        Server::builder().flag(format!("--min-free-space={}B", reserve.free_bytes / 10 * 7));
+    let change_log = format!("--s3-change-log={}", changes.display());
+    let mut store = Store::with(builder.flag(flag(&log)).flag(change_log));
+    request(&store, 1);
+    store.ok("PUT /bucket/stored", &[], "text");
+    eventually("the notice", LIMIT, || {
+        let health = get(&format!("{}/cluster/health", store.server.master_url())).text();
+        health.contains("S3_LOG_DROPPING").then_some(())
+    });
+    assert!(store.server.terminate().success());
+    for text in [log, changes].map(|path| fs::read_to_string(path).unwrap()) {
+        assert!(text.contains(r#""key":"stored""#) && requested_keys(&text).is_empty(), "{text}");
+    }
+}
+
+#[test]
+fn the_change_log_has_only_the_lines_with_changes() {
+    let dir = tempfile::tempdir().unwrap();
+    let [log, changes] = ["log", "changes"].map(|name| dir.path().join(name));
+    let change_log = format!("--s3-change-log={}", changes.display());
+    let mut store = Store::with(Server::builder().flag(flag(&log)).flag(change_log));
+    request(&store, 1);
+    store.ok("PUT /bucket/stored", &[], "text");
+    assert!(store.server.terminate().success());
+    let [all, changes] = [log, changes].map(|path| fs::read_to_string(path).unwrap());
+    assert_eq!(requested_keys(&all), ["1"]);
+    let mut expected: Vec<&str> = all.lines().filter(|it| it.contains(r#""changes":"#)).collect();
+    let mut found: Vec<&str> = changes.lines().collect();
+    expected.sort_unstable();
+    found.sort_unstable();
+    assert!(found == expected && changes.contains("stored"), "{changes}");
+}

@@ -144,6 +144,15 @@ impl GatewayBoard {
         live.map(|(report, _)| report.run).collect()
     }
 
+    /// The addresses of the running gateways whose access logs drop lines.
+    pub(crate) fn dropping_log_lines(&self, now: BootTime) -> BTreeSet<String> {
+        let reports = self.reports.lock();
+        let dropping = reports
+            .values()
+            .filter(|(report, heard)| report.drops_log_lines && now.since(*heard) < SILENCE_LIMIT);
+        dropping.map(|(report, _)| bounded_sentence(&report.address)).collect()
+    }
+
     /// How long ago any gateway measured the status of S3's background work.
     pub(crate) fn status_age(&self, now: BootTime) -> Option<Duration> {
         self.latest.lock().map(|latest| now.since(latest.reported_at).saturating_add(latest.age))

@@ -9,7 +9,7 @@ pub use super::{
 };
 pub use crate::api::{
     object::{object_lock::OBJECT_LOCK, tagging::TAGGING},
-    website::configuration::WEBSITE,
+    website::configuration::{IMPORTED_WEBSITE, WEBSITE},
 };
 
 /// The settings that a bucket stores as XML.

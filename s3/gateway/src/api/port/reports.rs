@@ -40,6 +40,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const BUSY_INTERVAL: Duration = Duration::from_millis(50);
 /// How long the shorter report interval applies after a command's audit line has arrived.
 const BUSY_PERIOD: Duration = Duration::from_secs(3);
+/// How long the status names a gateway after its access log has dropped a line.
+const DROP_NOTICE_PERIOD: Duration = Duration::from_secs(600);
 /// The timeout for sending a report, and for looking up an access key.
 const LIMIT: Duration = Duration::from_secs(2);
 /// The timeout for the final report, which delays shutdown by at most this long.
@@ -55,6 +57,7 @@ impl GatewayPort {
             address: format!("{}:{port}", at.advertise),
             run: rand::random(),
             last_line_at: Mutex::default(),
+            last_drop: Mutex::default(),
         };
         tasks.spawn("gateway reports", reporter.run(masters, tasks.clone()));
     }
@@ -68,6 +71,8 @@ struct Reporter {
     address: String,
     run: u64,
     last_line_at: Mutex<Option<BootTime>>,
+    /// The number of lines that the access log has dropped, and when it last rose.
+    last_drop: Mutex<(u64, Option<BootTime>)>,
 }
 
 impl Reporter {
@@ -120,7 +125,7 @@ impl Reporter {
             return Vec::new();
         };
         *self.last_line_at.lock() = Some(self.gateway.store().clock.boot());
-        lines.into_iter().filter_map(|(id, line)| log.enqueue(line).then_some(id)).collect()
+        lines.into_iter().filter_map(|(id, line)| log.enqueue(&line).then_some(id)).collect()
     }
 
     async fn send(
@@ -135,10 +140,22 @@ impl Reporter {
         self.peers.post(master, GatewayReport::ROUTE, report, limit).await.inspect_err(log).ok()
     }
 
+    fn has_dropped_lines_lately(&self) -> bool {
+        let clock = &self.gateway.store().clock;
+        let dropped = self.observer.log.as_ref().map_or(0, |log| log.dropped.get());
+        let (known, at) = &mut *self.last_drop.lock();
+        if dropped > *known {
+            *known = dropped;
+            *at = Some(clock.boot());
+        }
+        at.is_some_and(|at| clock.since(at) < DROP_NOTICE_PERIOD)
+    }
+
     fn report(&self) -> GatewayReport {
         let mut report = GatewayReport::default();
         report.run = self.run;
         report.has_access_log = self.observer.log.is_some();
+        report.drops_log_lines = self.has_dropped_lines_lately();
         report.address.clone_from(&self.address);
         version::current().clone_into(&mut report.version);
         report.certificate_expires_at_secs = self.tls.as_ref().and_then(PublicTls::expires_at_secs);

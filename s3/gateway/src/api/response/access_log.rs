@@ -18,7 +18,7 @@ use prometheus_client::metrics::counter::Counter;
 use serde::Serialize;
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
-use super::log_writer::{LogWriter, Output};
+use super::log_writer::{Line, LogWriter, Output};
 use crate::api::request::{
     copy_source::{CopySource, SOURCE},
     head::{Head, MAX_KEY_BYTES},
@@ -201,7 +201,10 @@ impl Drop for PendingLine {
 /// The destination of a port's access log. Clones write to the same destination.
 #[derive(Clone)]
 pub struct AccessLog {
-    writer: LogWriter,
+    /// The writer of all lines.
+    all: Option<LogWriter>,
+    /// The writer of a second copy of the lines that have changes.
+    changes: Option<LogWriter>,
     #[doc(hidden)]
     pub dropped: Counter,
 }
@@ -209,9 +212,6 @@ pub struct AccessLog {
 impl AccessLog {
     /// Opens a log that appends to a file, or that writes to standard output if `path` is `-`.
     pub fn open(path: &Path) -> io::Result<Self> {
-        if path.to_str() == Some("-") {
-            return Self::writing_to(io::stdout());
-        }
         Self::start(Output::open(path)?)
     }
 
@@ -222,38 +222,74 @@ impl AccessLog {
 
     fn start(output: Output) -> io::Result<Self> {
         let dropped = Counter::default();
-        Ok(Self { writer: LogWriter::start(output, dropped.clone())?, dropped })
+        Ok(Self { all: Some(LogWriter::start(output, dropped.clone())?), changes: None, dropped })
+    }
+
+    /// Returns a log that appends the lines with changes to `path`, besides what `log` writes.
+    #[doc(hidden)]
+    pub fn with_change_log(log: Option<Self>, path: &Path) -> io::Result<Self> {
+        let (all, dropped) = log.map(|log| (log.all, log.dropped)).unwrap_or_default();
+        let changes = Some(LogWriter::start(Output::open(path)?, dropped.clone())?);
+        Ok(Self { all, changes, dropped })
+    }
+
+    fn writers(&self) -> impl Iterator<Item = &LogWriter> {
+        self.all.iter().chain(&self.changes)
+    }
+
+    /// Keeps lines without changes out of the reserve of a data directory, if the log shares its
+    /// file system.
+    #[doc(hidden)]
+    pub fn leave_reserve(&self, dir: &Path, reserve_of: impl Fn(u64) -> u64) {
+        self.all.iter().for_each(|writer| writer.leave_reserve(dir, &reserve_of));
     }
 
     /// Whether the log is a file, which [`Self::reopen`] opens again.
     #[doc(hidden)]
     pub fn is_file(&self) -> bool {
-        self.writer.is_file
+        self.writers().any(|writer| writer.path.is_some())
     }
 
     /// Continues in the file that now has the log's path, as after a rotation.
     #[doc(hidden)]
     pub fn reopen(&self) {
-        self.writer.reopen();
+        self.writers().for_each(LogWriter::reopen);
     }
 
     /// Waits, for a limited time, until the queued lines are written. Blocks the thread.
     #[doc(hidden)]
     pub fn flush(&self) {
-        self.writer.flush();
+        self.writers().for_each(LogWriter::flush);
     }
 
     #[doc(hidden)]
     pub fn write(&self, entry: &Entry) {
-        let is_queued = serde_json::to_string(entry).is_ok_and(|line| self.enqueue(line));
-        if !is_queued && self.dropped.inc() == 0 {
+        let has_changes = !entry.changes.is_empty();
+        for writer in self.all.iter().chain(self.changes.iter().filter(|_| has_changes)) {
+            let line = serde_json::to_string(entry);
+            if !line.is_ok_and(|text| writer.enqueue(Line { text, has_changes })) {
+                self.count_dropped();
+            }
+        }
+    }
+
+    fn count_dropped(&self) {
+        if self.dropped.inc() == 0 {
             tracing::warn!("the S3 access log is dropping lines: its output is too slow");
         }
     }
 
-    /// Queues a line, which must have no line break. Returns false if the queue is full.
-    pub(crate) fn enqueue(&self, line: String) -> bool {
-        self.writer.enqueue(line)
+    /// Queues a command's line, which must have no line break. Returns false if no queue takes it.
+    pub(crate) fn enqueue(&self, text: &str) -> bool {
+        let line = || Line { text: text.to_owned(), has_changes: true };
+        let refusals = self.writers().filter(|writer| !writer.enqueue(line())).count();
+        if refusals == self.writers().count() {
+            return false;
+        }
+        if refusals > 0 {
+            self.count_dropped();
+        }
+        true
     }
 
     /// A recorder for the gateway's background work, which logs a line for each commit.

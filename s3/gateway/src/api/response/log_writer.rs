@@ -1,23 +1,27 @@
 //! Writes the access log on a thread of its own, so that a slow disk delays no request.
 //!
 //! A file gets only whole lines: what a failed write leaves of one is removed. It never takes the
-//! last space of its file system, which a master there needs.
+//! last space of its file system, which a master there needs. Anyone can cause lines without
+//! changes, so those stop much earlier, while the data on that file system still takes uploads.
 
 use std::{
     fs::{File, OpenOptions},
     io::{self, Write},
-    os::unix::fs::{FileExt, OpenOptionsExt},
+    os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt},
     panic::RefUnwindSafe,
     path::{Path, PathBuf},
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
         mpsc::{Receiver, SyncSender, sync_channel},
     },
     time::Duration,
 };
 
-use dulse_shared::platform::space_of;
+use dulse_shared::{
+    capacity::default_reserve,
+    platform::{Space, space_of},
+};
 use parking_lot::{Condvar, Mutex};
 use prometheus_client::metrics::counter::Counter;
 
@@ -30,8 +34,18 @@ const LINES_PER_WRITE: usize = 256;
 /// The free space that the log leaves on its file system, or 1 % of a small one. It is below the
 /// reserve of a data directory, so that the deletions which relieve a full disk are still logged.
 const MIN_FREE_BYTES: u64 = 1 << 30;
+/// The multiple of a data directory's reserve that lines without changes leave free. Uploads stop at
+/// the reserve itself.
+const RESERVES_LEFT_BY_READS: u64 = 2;
 /// How long a stopping server waits for a stalled output.
 const FLUSH_LIMIT: Duration = Duration::from_secs(2);
+
+/// A line of the log, which must have no line break.
+#[derive(Default)]
+pub(super) struct Line {
+    pub(super) text: String,
+    pub(super) has_changes: bool,
+}
 
 pub(super) enum Output {
     Stream(Box<dyn Write + Send>),
@@ -39,7 +53,11 @@ pub(super) enum Output {
 }
 
 impl Output {
+    /// Opens a file for appending, or standard output if `path` is `-`.
     pub(super) fn open(path: &Path) -> io::Result<Self> {
+        if path.to_str() == Some("-") {
+            return Ok(Self::Stream(Box::new(io::stdout())));
+        }
         let mut file = OpenOptions::new().create(true).append(true).mode(0o640).open(path)?;
         // A power cut may have torn the last line, which must not swallow the next. A full disk
         // must not prevent the start.
@@ -59,21 +77,44 @@ impl Output {
         Ok(())
     }
 
-    fn check_space(&self) -> io::Result<()> {
-        let Self::File(_, file) = self else { return Ok(()) };
-        let is_regular = || file.metadata().is_ok_and(|it| it.is_file());
-        match space_of(file) {
-            Ok(it) if it.free_bytes < MIN_FREE_BYTES.min(it.total_bytes / 100) && is_regular() => {
-                Err(io::Error::other("its file system is nearly full"))
-            }
-            _ => Ok(()),
+    /// The space of a regular file's file system.
+    fn space(&self) -> Option<Space> {
+        let Self::File(_, file) = self else { return None };
+        file.metadata().ok()?.is_file().then(|| space_of(file).ok())?
+    }
+
+    /// Appends the lines that there is space for. An error comes with the number of lines that are
+    /// lost.
+    fn append_some(
+        &mut self,
+        lines: &[Line],
+        reserve_bytes: u64,
+    ) -> Result<(), (io::Error, usize)> {
+        let space = self.space();
+        let has_space = |line: &&Line| {
+            space.as_ref().is_none_or(|Space { free_bytes, total_bytes, .. }| {
+                let reserve_bytes = reserve_bytes.max(default_reserve(*total_bytes));
+                *free_bytes
+                    >= if line.has_changes {
+                        MIN_FREE_BYTES.min(total_bytes / 100)
+                    } else {
+                        reserve_bytes.saturating_mul(RESERVES_LEFT_BY_READS)
+                    }
+            })
+        };
+        let (kept, left_out): (Vec<&Line>, Vec<&Line>) =
+            lines.iter().filter(|line| !line.text.is_empty()).partition(has_space);
+        let text: String = kept.iter().map(|line| line.text.as_str()).collect();
+        self.append(text.as_bytes()).map_err(|(error, lost)| (error, lost + left_out.len()))?;
+        if left_out.is_empty() {
+            return Ok(());
         }
+        Err((io::Error::other("its file system is nearly full"), left_out.len()))
     }
 
     /// Appends lines. An error comes with the number of lines that are lost.
     fn append(&mut self, text: &[u8]) -> Result<(), (io::Error, usize)> {
         let count_lines = |text: &[u8]| text.split_inclusive(|byte| *byte == b'\n').count();
-        self.check_space().map_err(|error| (error, count_lines(text)))?;
         let mut rest = text;
         let output: &mut dyn Write = match self {
             Self::Stream(stream) => stream,
@@ -120,15 +161,18 @@ fn ends_within_line(path: &Path) -> bool {
 /// A handle to the thread, which ends with the last handle.
 #[derive(Clone)]
 pub(super) struct LogWriter {
-    lines: SyncSender<String>,
+    lines: SyncSender<Line>,
     shared: Arc<Shared>,
-    pub(super) is_file: bool,
+    /// The path of the file. `None` for a stream.
+    pub(super) path: Option<PathBuf>,
 }
 
 #[derive(Default)]
 struct Shared {
     queued_bytes: AtomicUsize,
     must_reopen: AtomicBool,
+    /// The largest reserve of a data directory on the log's file system.
+    reserve_bytes: AtomicU64,
     /// Notified, under `progress`, after each write.
     has_written: Condvar,
     progress: Mutex<()>,
@@ -140,18 +184,39 @@ impl RefUnwindSafe for Shared {}
 impl LogWriter {
     pub(super) fn start(output: Output, dropped: Counter) -> io::Result<Self> {
         let (lines, queue) = sync_channel(QUEUE_LINES);
-        let is_file = matches!(output, Output::File(..));
-        let writer = Self { lines, shared: Arc::default(), is_file };
+        let path = match &output {
+            Output::File(path, _) => Some(path.clone()),
+            Output::Stream(_) => None,
+        };
+        let writer = Self { lines, shared: Arc::default(), path };
         let shared = writer.shared.clone();
         let thread = std::thread::Builder::new().name("access-log".to_owned());
         thread.spawn(move || write_lines(&queue, &shared, output, &dropped))?;
         Ok(writer)
     }
 
-    /// Queues a line, which must have no line break. Returns false if the queue is full.
-    pub(super) fn enqueue(&self, line: String) -> bool {
-        let line = line + "\n";
-        let bytes = line.len();
+    /// Notes the reserve of a data directory, if that is on the log's file system. `reserve_of`
+    /// computes it from the file system's size.
+    pub(super) fn leave_reserve(&self, dir: &Path, reserve_of: impl Fn(u64) -> u64) {
+        let Some(file) =
+            self.path.as_ref().filter(|it| it.is_file()).and_then(|it| File::open(it).ok())
+        else {
+            return;
+        };
+        // A new data directory does not exist yet.
+        let dir = std::path::absolute(dir).unwrap_or_default();
+        let device = dir.ancestors().find_map(|it| it.metadata().ok()).map(|it| it.dev());
+        if device == file.metadata().ok().map(|it| it.dev())
+            && let Ok(space) = space_of(&file)
+        {
+            self.shared.reserve_bytes.fetch_max(reserve_of(space.total_bytes), Ordering::Relaxed);
+        }
+    }
+
+    /// Queues a line. Returns false if the queue is full.
+    pub(super) fn enqueue(&self, mut line: Line) -> bool {
+        line.text.push('\n');
+        let bytes = line.text.len();
         let queued_bytes = &self.shared.queued_bytes;
         let has_space = queued_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes <= QUEUE_BYTES;
         let is_queued = has_space && self.lines.try_send(line).is_ok();
@@ -164,7 +229,7 @@ impl LogWriter {
     pub(super) fn reopen(&self) {
         self.shared.must_reopen.store(true, Ordering::Relaxed);
         // The empty text only wakes the thread, which a full queue does as well.
-        _ = self.lines.try_send(String::new());
+        _ = self.lines.try_send(Line::default());
     }
 
     pub(super) fn flush(&self) {
@@ -176,11 +241,11 @@ impl LogWriter {
     }
 }
 
-fn write_lines(queue: &Receiver<String>, shared: &Shared, mut output: Output, dropped: &Counter) {
+fn write_lines(queue: &Receiver<Line>, shared: &Shared, mut output: Output, dropped: &Counter) {
     let mut is_failing = false;
     let mut is_rotated = false;
     for first in queue {
-        let text: String =
+        let lines: Vec<Line> =
             [first].into_iter().chain(queue.try_iter()).take(LINES_PER_WRITE).collect();
         // A failed reopening is retried, because no further rotation would find the file.
         let is_requested = shared.must_reopen.swap(false, Ordering::Relaxed);
@@ -191,16 +256,19 @@ fn write_lines(queue: &Receiver<String>, shared: &Shared, mut output: Output, dr
                 tracing::error!("cannot reopen the S3 access log, keeping its old file: {error}");
             }
         }
-        let written = output.append(text.as_bytes());
+        let written = output.append_some(&lines, shared.reserve_bytes.load(Ordering::Relaxed));
         if let Err((error, lost_lines)) = &written {
             dropped.inc_by(*lost_lines as u64);
             if !is_failing {
                 tracing::error!("cannot write the S3 access log: {error}");
             }
         }
-        is_failing = written.is_err();
+        // Lines with changes are still written while the others are dropped.
+        let has_recovered = written.is_ok() && lines.iter().any(|line| !line.has_changes);
+        is_failing = written.is_err() || (is_failing && !has_recovered);
+        let bytes = lines.iter().map(|line| line.text.len()).sum();
         let _progress = shared.progress.lock();
-        shared.queued_bytes.fetch_sub(text.len(), Ordering::Relaxed);
+        shared.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
         shared.has_written.notify_all();
     }
 }
@@ -228,7 +296,12 @@ mod tests {
         let output = Output::Stream(Box::new(Stalled(stall)));
         let writer = LogWriter::start(output, Counter::default()).unwrap();
         let line = "a".repeat(QUEUE_BYTES / 4 - 1);
-        assert_eq!((0..6).filter(|_| writer.enqueue(line.clone())).count(), 4);
+        assert_eq!(
+            (0..6)
+                .filter(|_| writer.enqueue(Line { text: line.clone(), has_changes: true }))
+                .count(),
+            4
+        );
     }
 
     #[test]

@@ -111,7 +111,7 @@ pub async fn authenticate(
     let Some(signature) = Signature::of(head, gateway.store().clock.wall_secs())? else {
         if gateway.serves_backup {
             return Err(S3Error::denied(
-                "sign the request with the key that `dulse cluster serve-backup` printed",
+                "sign the request with the key that `dulse backup serve` printed",
             ));
         }
         return Ok(ANONYMOUS);
@@ -190,7 +190,7 @@ async fn credential_of<'a>(
             if gateway.serves_backup {
                 return s3_error!(
                     InvalidAccessKeyId,
-                    "a backup is served only to the key that `dulse cluster serve-backup` printed"
+                    "a backup is served only to the key that `dulse backup serve` printed"
                 );
             }
             s3_error!(
