@@ -153,7 +153,7 @@ groups:
           summary: "The mirror or backup {{ $labels.mirror }} is {{ $value | humanizeDuration }} behind"
           description: >-
             Newer writes would be lost with this site. `dulse status` shows its last error. Remove a retired one
-            with `dulse cluster forget-mirror`.
+            with `dulse backup retire`.
 
       - alert: DulseEventsLate
         expr: >-

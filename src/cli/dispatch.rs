@@ -65,6 +65,7 @@ fn run_command(cli: Cli) -> Result<(), Exit> {
         Command::Lookup(args) => run_interruptible(args.run()),
         Command::Changes(args) => run_interruptible(args.run()),
         Command::Status(args) => run_interruptible(args.run()),
+        Command::Backup(command) => run_interruptible(command.run()),
         Command::Restore(args) => run_interruptible(args.run()),
         Command::Cluster(command) => run_interruptible(command.run()),
         Command::Collection(command) => run_interruptible(command.run()),

@@ -20,8 +20,8 @@ const COMMAND_GROUPS: [CommandGroups; 5] = [
     CommandGroups {
         parent: "dulse",
         common: &[
-            "server", "status", "s3", "put", "get", "delete", "lookup", "cluster", "volume",
-            "minio",
+            "server", "status", "s3", "put", "get", "delete", "lookup", "backup", "cluster",
+            "volume", "minio",
         ],
         recovery: &["restore", "check", "export"],
     },
@@ -31,15 +31,12 @@ const COMMAND_GROUPS: [CommandGroups; 5] = [
             "wait",
             "events",
             "new-secret",
-            "backup",
-            "verify-backup",
-            "generations",
             "prepare-stop",
             "maintenance",
             "balance",
             "drain",
         ],
-        recovery: &["serve-backup", "restore", "forget", "accept-copy", "recover"],
+        recovery: &["forget", "accept-copy", "recover"],
     },
     CommandGroups {
         parent: "s3",

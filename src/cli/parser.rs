@@ -22,9 +22,9 @@ use super::{
 };
 use crate::{
     commands::{
-        ChangesArgs, CheckArgs, ClusterCommand, CollectionCommand, DeleteArgs, ExportArgs, GetArgs,
-        ImportEcArgs, LookupArgs, MinioArgs, PutArgs, RestoreDataArgs, S3GatewayArgs, StatusArgs,
-        VolumeArgs, benchmark::BenchmarkArgs, refuse_master_flag,
+        BackupCommand, ChangesArgs, CheckArgs, ClusterCommand, CollectionCommand, DeleteArgs,
+        ExportArgs, GetArgs, ImportEcArgs, LookupArgs, MinioArgs, PutArgs, RestoreDataArgs,
+        S3GatewayArgs, StatusArgs, VolumeArgs, benchmark::BenchmarkArgs, refuse_master_flag,
     },
     flags::{DEFAULTS_VARIABLE, MasterArgs, ServerArgs, expand_in},
 };
@@ -80,6 +80,8 @@ pub(crate) enum Command {
     Lookup(LookupArgs),
     Changes(ChangesArgs),
     Status(StatusArgs),
+    #[command(subcommand)]
+    Backup(BackupCommand),
     Restore(Box<RestoreDataArgs>),
     #[command(subcommand)]
     Cluster(ClusterCommand),

@@ -16,6 +16,7 @@ mod s3;
 mod status;
 mod volume;
 
+pub(crate) use backup::BackupCommand;
 pub(crate) use changes::ChangesArgs;
 pub(crate) use cluster::{ClusterCommand, refuse_master_flag};
 pub(crate) use collection::CollectionCommand;

@@ -24,7 +24,7 @@ pub fn command_groups(help: &str) -> Vec<(&str, Vec<&str>)> {
 fn common_commands_come_first_and_recovery_commands_stand_apart() {
     for (command, examples) in [
         ("", ["server", "export", "master"]),
-        ("cluster", ["backup", "recover", "mirror"]),
+        ("cluster", ["drain", "recover", "masters"]),
         ("s3", ["env", "rebuild", "role"]),
         ("s3 catalog", ["status", "replace", "prune"]),
         ("volume", ["scrub", "repair", "encode"]),
@@ -44,7 +44,10 @@ fn common_commands_come_first_and_recovery_commands_stand_apart() {
 fn second_spellings_are_hidden() {
     for (command, shown, hidden) in [
         ("cluster", "\n  wait ", "\n  status "),
-        ("cluster backup", "--may-lose", "--allow-missing"),
+        ("cluster", "\n  drain ", "\n  backup "),
+        ("cluster", "\n  drain ", "\n  restore "),
+        ("volume restore", "Volume ids", "fids"),
+        ("backup create", "--may-lose", "--allow-missing"),
         ("s3", "\n  key ", "\n  add-key "),
         ("s3 check", "--may-lose", "--accept-loss"),
         ("s3 key add", "--right", "--permission"),

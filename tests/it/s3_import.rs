@@ -3,6 +3,7 @@
 mod faults;
 mod guards;
 mod other_stores;
+mod providers;
 mod restores;
 
 use std::process::Command;

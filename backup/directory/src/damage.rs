@@ -121,7 +121,7 @@ impl Damage {
         };
         loaded.map_err(|error| {
             io::Error::other(format!(
-                "cannot read {}: {error}; run `dulse cluster verify-backup` again",
+                "cannot read {}: {error}; run `dulse backup verify` again",
                 path.display()
             ))
         })

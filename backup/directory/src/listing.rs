@@ -14,7 +14,7 @@ use super::{
     selection::At,
 };
 
-/// The generations of a directory. `dulse cluster generations --json` prints it.
+/// The generations of a directory. `dulse backup generations --json` prints it.
 #[derive(Debug, Serialize)]
 pub struct Listing {
     /// The directory's retention rules. `None` if it keeps only one generation.

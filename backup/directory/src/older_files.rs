@@ -126,7 +126,7 @@ pub(crate) fn delete_unused(dir: &Path, history: &History, forgotten: &[u64]) ->
     let more = if failures.len() > MAX_NAMED { "; ..." } else { "" };
     Err(io::Error::other(format!(
         "cannot delete files that no generation uses: {}{more}. On a share, end any command that \
-         still reads them, such as `dulse cluster serve-backup`. The next run tries again",
+         still reads them, such as `dulse backup serve`. The next run tries again",
         named.join("; ")
     )))
 }

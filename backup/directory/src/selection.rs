@@ -57,9 +57,7 @@ impl At {
                 Self::Time(_) => "generation that old".to_owned(),
             };
             let dir = dir.display();
-            io::Error::other(format!(
-                "{dir} has no {wanted}: see `dulse cluster generations {dir}`"
-            ))
+            io::Error::other(format!("{dir} has no {wanted}: see `dulse backup generations {dir}`"))
         })
     }
 }

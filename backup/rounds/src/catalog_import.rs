@@ -65,12 +65,34 @@ async fn read_progress(catalog: &dyn Catalog) -> Result<[Option<(u64, Progress)>
     Ok([next()?, next()?])
 }
 
-/// Whether this cluster was restored from this backup, or from a later one of the same cluster.
-pub async fn descends_from(catalog: &dyn Catalog, backup: &Manifest) -> Result<bool, Exit> {
+/// How a backup is related to a cluster.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Kinship {
+    /// It is of this cluster, or this cluster was restored from it or from a later generation.
+    Own,
+    /// This cluster was restored from an earlier generation. Both clusters may have given a name to
+    /// different identities since, but no fid to different files: a restore skips volume ids, and
+    /// closes the restored volumes.
+    LaterThanRestore,
+    Unrelated,
+}
+
+/// Compares a backup with the cluster that has this id and this catalog.
+pub async fn kinship(
+    cluster: &str,
+    catalog: &dyn Catalog,
+    backup: &Manifest,
+) -> Result<Kinship, Exit> {
+    if backup.cluster == cluster {
+        return Ok(Kinship::Own);
+    }
     let [running, finished] = read_progress(catalog).await?;
-    Ok(running.or(finished).is_some_and(|(_, restored)| {
-        restored.cluster == backup.cluster && restored.started_ms >= backup.started_ms
-    }))
+    Ok(match running.or(finished) {
+        Some((_, restored)) if restored.cluster != backup.cluster => Kinship::Unrelated,
+        Some((_, restored)) if restored.started_ms >= backup.started_ms => Kinship::Own,
+        Some(_) => Kinship::LaterThanRestore,
+        None => Kinship::Unrelated,
+    })
 }
 
 pub(crate) async fn refuse_unfinished_restore(catalog: &dyn Catalog) -> Result<(), Exit> {
@@ -82,7 +104,7 @@ fn unfinished(Progress { cluster, started_ms, .. }: &Progress) -> Exit {
     let time = time_text(*started_ms);
     Exit::Failed(format!(
         "an earlier restore is unfinished (its backup.json has cluster {cluster} and start time {started_ms}): run `dulse \
-         cluster restore` with that backup, and with `--at {time}` if it has a later generation, or start over on empty \
+         backup restore-cluster` with that backup, and with `--at {time}` if it has a later generation, or start over on empty \
          directories"
     ))
 }

@@ -26,7 +26,7 @@ mod tail;
 mod verification;
 mod volume_files;
 
-pub use catalog_import::{ImportState, descends_from};
+pub use catalog_import::{ImportState, Kinship, kinship};
 pub use contents::Contents;
 pub use generation_args::{GenerationArgs, prepare_to_read};
 pub use lifecycle_rules::EnabledRules;

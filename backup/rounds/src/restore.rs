@@ -1,4 +1,4 @@
-//! The steps that `dulse cluster restore` shares with a server that starts on a copy of a backup.
+//! The steps that `dulse backup restore-cluster` shares with a server that starts on a copy of a backup.
 
 use std::{sync::Arc, time::Duration};
 

@@ -227,7 +227,7 @@ impl Rounds {
         let message = match no_space {
             Some((id, error)) if writer.retention().is_some() => format!(
                 "volume {id} does not fit, so all generations are kept and none is added: enlarge the \
-                 disk, or forget some with `dulse cluster generations DIR --forget`; once only the latest is \
+                 disk, or forget some with `dulse backup generations DIR --forget`; once only the latest is \
                  left, --prune --may-lose drops the volumes that the cluster no longer has ({error})"
             ),
             Some((id, error)) => format!(
@@ -309,7 +309,7 @@ impl Published {
         let damaged = &self.retained.as_ref()?.damaged;
         (!damaged.is_empty()).then(|| {
             format!(
-                "no run can repair the damage in {} ({}): see `dulse cluster verify-backup`",
+                "no run can repair the damage in {} ({}): see `dulse backup verify`",
                 counted(damaged.len(), "older generation"),
                 joined(damaged, ", ")
             )
@@ -322,7 +322,7 @@ impl Published {
         (!vanished.is_empty()).then(|| {
             format!(
                 "files of {} have vanished: put them back and verify the backup, or give that history up with `dulse \
-                 cluster generations DIR --forget {}`",
+                 backup generations DIR --forget {}`",
                 counted(vanished.len(), "older generation"),
                 joined(vanished, ",")
             )
@@ -365,7 +365,7 @@ async fn check_current(writer: &BackupWriter, catalog: &dyn Catalog) -> Result<b
 
 fn lost_state() -> Exit {
     let message = "the previous backup is kept: it may contain state that the catalog has lost; \
-                   promote it or restore it with `dulse cluster restore`, back up into a new directory, or give that \
+                   promote it or restore it with `dulse backup restore-cluster`, back up into a new directory, or give that \
                    state up by one run with `--accept catalog`";
     Exit::Failed(message.to_owned())
 }

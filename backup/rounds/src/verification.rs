@@ -13,7 +13,7 @@ use serde::Serialize;
 
 use super::{needles::ScannedNeedles, references::ReferenceCheck, volume_files::open_volume};
 
-/// What `dulse cluster verify-backup --json` prints. The counts are those of the latest generation.
+/// What `dulse backup verify --json` prints. The counts are those of the latest generation.
 #[derive(Default, Serialize)]
 pub struct Verification {
     cluster: String,

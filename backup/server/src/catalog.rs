@@ -28,8 +28,8 @@ impl ServedCatalog {
     pub(crate) fn open(generation: &Generation) -> Self {
         let manifest = &generation.manifest;
         let files = if manifest.lacks_catalog() {
-            let text = "the backup has no S3 catalog: restore all of it with `dulse cluster \
-                        restore`, then run `dulse s3 rebuild`";
+            let text = "the backup has no S3 catalog: restore all of it with `dulse backup \
+                        restore-cluster`, then run `dulse s3 rebuild`";
             Err(Problem::new(Code::Internal, text))
         } else {
             generation.catalog().map_err(unreadable)

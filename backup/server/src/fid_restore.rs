@@ -33,7 +33,7 @@ use super::{
     volumes::BackupFiles,
 };
 
-const UNDER_A_NEW_FID: &str = "download the file from `dulse cluster serve-backup`, and store it \
+const UNDER_A_NEW_FID: &str = "download the file from `dulse backup serve`, and store it \
                                under a new fid with `dulse put`";
 
 /// The result of a restore that succeeded.

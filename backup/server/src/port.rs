@@ -65,8 +65,8 @@ impl BackupPort {
         if basic.is_some_and(|given| digest(&SHA256, &given).as_ref() == self.credential.as_ref()) {
             return self.fids.answer(request).await;
         }
-        let text = "wrong or missing credential: use the BACKUP_FID_URL that `dulse cluster \
-                    serve-backup` printed";
+        let text = "wrong or missing credential: use the BACKUP_FID_URL that `dulse backup \
+                    serve` printed";
         let challenge = HeaderValue::from_static("Basic realm=\"dulse backup\"");
         let mut response = Problem::new(Code::Unauthorized, text).into_response();
         response.headers_mut().insert(header::WWW_AUTHENTICATE, challenge);

@@ -10,7 +10,7 @@ use super::{Outcome, say};
 
 /// Copies every volume into a directory, except those that are unchanged since the last run.
 ///
-/// The S3 catalog is not included, and a directory whose backup has one is refused. `dulse cluster backup`
+/// The S3 catalog is not included, and a directory whose backup has one is refused. `dulse backup create`
 /// includes it.
 pub async fn backup(client: &Client, dir: &Path, verify: Verify) -> Result<Outcome, ClientError> {
     let mut writer = BackupWriter::open(client, dir).await?;

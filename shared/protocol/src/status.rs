@@ -21,13 +21,15 @@ pub const QUORUM_MASTER_SILENCE_MS: u64 = MASTER_SILENCE_MS / 2;
 
 /// The notices that need an operator although the cluster is healthy: a second copy of the data
 /// falls behind, clients will soon be refused, or a server keeps failing.
-const URGENT_NOTICES: [FindingCode; 10] = [
+const URGENT_NOTICES: [FindingCode; 12] = [
     FindingCode::CertificateExpiring,
+    FindingCode::MirrorExpiring,
     FindingCode::MirrorFailing,
     FindingCode::MirrorLate,
     FindingCode::S3EventsBacklog,
     FindingCode::S3EventsDropped,
     FindingCode::S3EventsLate,
+    FindingCode::S3LogDropping,
     FindingCode::S3ReplicationDropped,
     FindingCode::S3ReplicationLate,
     FindingCode::S3ReplicationPaused,
@@ -180,6 +182,10 @@ pub struct BackupReport {
     /// leader would ignore it and record a complete backup.
     #[serde(default)]
     pub is_damaged: bool,
+    /// The warning that changed `--keep` flags will expire generations. Only in the report of a
+    /// complete run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expiring: Option<String>,
 }
 
 impl BackupReport {
@@ -191,9 +197,9 @@ impl BackupReport {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DestinationKind {
-    /// A named backup, written by `dulse cluster backup --name`.
+    /// A named backup, written by `dulse backup create --name`.
     Backup,
-    /// A mirror, written by `dulse cluster mirror`. Unknown kinds from later versions also
+    /// A mirror, written by `dulse backup mirror`. Unknown kinds from later versions also
     /// deserialize to this one.
     #[default]
     #[serde(other)]
@@ -226,6 +232,10 @@ pub struct DestinationReport {
     /// Whether the reported failure is damage to data that earlier rounds have published.
     #[serde(default)]
     pub is_damaged: bool,
+    /// The warning that changed `--keep` flags will expire generations. Only in the report of a
+    /// complete run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expiring: Option<String>,
 }
 
 /// The status of a mirror or a named backup: an element of `mirrors` in `/cluster/health`.

@@ -238,8 +238,8 @@ fn the_command_line_overrides_the_environment_which_overrides_the_file() {
 #[test]
 fn the_older_spellings_of_may_lose_work_as_flags_variables_and_keys() {
     for (command, older, variable) in [
-        ("dulse cluster backup dir", "allow-missing", "DULSE_CLUSTER_BACKUP_ALLOW_MISSING"),
-        ("dulse cluster mirror dir", "allow-missing", "DULSE_CLUSTER_MIRROR_ALLOW_MISSING"),
+        ("dulse backup create dir", "allow-missing", "DULSE_CLUSTER_BACKUP_ALLOW_MISSING"),
+        ("dulse backup mirror dir", "allow-missing", "DULSE_CLUSTER_MIRROR_ALLOW_MISSING"),
         ("dulse s3 check", "accept-loss", "DULSE_S3_CHECK_ACCEPT_LOSS"),
     ] {
         let expected = effect(&format!("{command} --may-lose")).unwrap();

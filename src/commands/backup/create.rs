@@ -1,4 +1,4 @@
-//! `dulse cluster backup`, which updates a backup directory once.
+//! `dulse backup create`, which updates a backup directory once.
 
 use std::{
     io::{self, Write},
@@ -36,8 +36,8 @@ use crate::flags::{S3AdminArgs, parse_interval};
 /// backup restorable.
 #[derive(Debug, Args)]
 #[command(before_help = "Examples:\n  \
-    dulse cluster backup /mnt/backup/dulse --name nightly --max-age 2d\n  \
-    dulse cluster backup /mnt/offsite/dulse --name offsite --keep-last 3 --keep-daily 14 --keep-monthly 12")]
+    dulse backup create /mnt/backup/dulse --name nightly --max-age 2d\n  \
+    dulse backup create /mnt/offsite/dulse --name offsite --keep-last 3 --keep-daily 14 --keep-monthly 12")]
 pub(crate) struct BackupArgs {
     /// The local backup directory; it is created if needed.
     #[arg(value_name = "DIR")]

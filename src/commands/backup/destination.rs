@@ -17,10 +17,10 @@ use crate::roles::{check_backup_disk, record_backup_disk};
 /// Refuses a backup directory that looks like a URL or a remote path. The error does not quote it,
 /// because it may contain a password and the status is public.
 pub(super) fn refuse_remote(dir: &Path) -> Result<(), Exit> {
-    if !is_remote(dir) {
+    if !is_remote(dir) && (dir.exists() || !is_rclone_remote(dir)) {
         return Ok(());
     }
-    let message = "DIR must be a local directory, not SCHEME://… or HOST:/…. For a copy off site, back \
+    let message = "DIR must be a local directory, not SCHEME://… or HOST:…. For a copy off site, back \
                    up into a local directory and then run `flock DIR restic backup DIR`, or run this \
                    command at the other site. For a local directory of that name, begin with ./";
     Err(Exit::Failed(message.to_owned()))
@@ -31,6 +31,17 @@ pub(super) fn refuse_remote(dir: &Path) -> Result<(), Exit> {
 fn is_remote(dir: &Path) -> bool {
     let text = dir.to_string_lossy();
     text.split_once('/').is_some_and(|(first, _)| first.len() > 1 && first.ends_with(':'))
+}
+
+/// Whether `dir` looks like `REMOTE:PATH`, as in rclone and scp. The colon of a time of day does not
+/// count.
+fn is_rclone_remote(dir: &Path) -> bool {
+    let text = dir.to_string_lossy();
+    let first = text.split('/').next().unwrap_or_default();
+    let Some((remote, path)) = first.split_once(':') else { return false };
+    let is_time = remote.bytes().rev().take_while(u8::is_ascii_digit).count() >= 2
+        && path.bytes().take_while(u8::is_ascii_digit).count() == 2;
+    !remote.is_empty() && !is_time
 }
 
 pub(super) fn refuse_unmounted(dir: &Path) -> Result<(), Exit> {
@@ -67,6 +78,16 @@ pub(super) fn file_system_of(dir: &Path) -> io::Result<Option<FileSystem>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_remote_in_rclones_syntax_is_refused() {
+        for dir in ["offsite:bucket/dulse", "b2:2026-backups", "root@nas:backup", "nas:"] {
+            assert!(refuse_remote(dir.as_ref()).is_err(), "{dir}");
+        }
+        for dir in ["./offsite:bucket", "/mnt/a:b", "backup-12:30", "2026-12-31T02:00:00/dulse"] {
+            assert!(refuse_remote(dir.as_ref()).is_ok(), "{dir}");
+        }
+    }
 
     #[test]
     fn only_urls_and_paths_on_hosts_are_remote() {

@@ -1,4 +1,4 @@
-//! `dulse cluster generations`: lists and forgets the generations of a backup, without a cluster.
+//! `dulse backup generations`: lists and forgets the generations of a backup, without a cluster.
 
 use std::path::PathBuf;
 
@@ -14,8 +14,8 @@ use crate::flags::OutputArgs;
 /// List the generations of a backup, with the space that each uses exclusively.
 #[derive(Debug, Args)]
 #[command(before_help = "Examples:\n  \
-    dulse cluster generations /mnt/backup\n  \
-    dulse cluster generations /mnt/backup --forget 11,12")]
+    dulse backup generations /mnt/backup\n  \
+    dulse backup generations /mnt/backup --forget 11,12")]
 pub(crate) struct GenerationsArgs {
     /// The backup directory.
     #[arg(value_name = "DIR")]

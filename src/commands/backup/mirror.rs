@@ -1,4 +1,4 @@
-//! `dulse cluster mirror`: backup rounds in a loop, each reported to the masters.
+//! `dulse backup mirror`: backup rounds in a loop, each reported to the masters.
 //!
 //! The directory is unlocked between rounds, so that it can be copied.
 
@@ -49,9 +49,9 @@ const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// `dulse server --dir` can serve.
 #[derive(Debug, Args)]
 #[command(before_help = "Examples:\n  \
-    dulse cluster mirror /srv/mirror --name site-b\n  \
-    dulse cluster mirror /srv/mirror --name site-b --keep-daily 7\n  \
-    dulse cluster mirror /srv/mirror --once --prune")]
+    dulse backup mirror /srv/mirror --name site-b\n  \
+    dulse backup mirror /srv/mirror --name site-b --keep-daily 7\n  \
+    dulse backup mirror /srv/mirror --once --prune")]
 pub(crate) struct MirrorArgs {
     /// The local backup directory; it is created if needed.
     #[arg(value_name = "DIR")]
@@ -83,7 +83,7 @@ pub(crate) struct MirrorArgs {
 ///
 /// Its directory is not changed.
 #[derive(Debug, Args)]
-#[command(before_help = "Example:\n  dulse cluster forget-mirror site-b")]
+#[command(before_help = "Example:\n  dulse backup retire site-b")]
 pub(crate) struct ForgetMirrorArgs {
     /// The name of the mirror or backup, as `dulse status` shows it.
     #[arg(value_name = "NAME")]
@@ -238,7 +238,7 @@ impl Mirror<'_> {
             return Ok(());
         }
         let message = "a mirror needs feature level 3: upgrade the cluster and run `dulse cluster \
-                       finalize-upgrade`, or use `dulse cluster backup`";
+                       finalize-upgrade`, or use `dulse backup create`";
         Err(RoundFailure::Final(Exit::Failed(message.to_owned())))
     }
 

@@ -1,5 +1,6 @@
 //! The commands that back up, mirror, verify, serve and restore.
 
+mod command;
 mod create;
 mod destination;
 mod generations;
@@ -12,10 +13,5 @@ mod serve;
 mod upload;
 mod verify;
 
-pub(crate) use create::BackupArgs;
-pub(crate) use generations::GenerationsArgs;
-pub(crate) use mirror::{ForgetMirrorArgs, MirrorArgs};
-pub(crate) use restore::RestoreArgs;
+pub(crate) use command::{BackupCommand, FormerBackupCommand};
 pub(crate) use restore_volume::RestoreVolumeArgs;
-pub(crate) use serve::ServeArgs;
-pub(crate) use verify::VerifyArgs;

@@ -45,6 +45,8 @@ pub(super) struct Reporter {
     is_first_run: bool,
     /// The message about history that has vanished from the directory, as of the last run.
     vanished: Option<String>,
+    /// The warning about generations that will expire, as of the last run.
+    expiring: Option<String>,
 }
 
 impl Reporter {
@@ -58,6 +60,7 @@ impl Reporter {
             has_warned_of_run_record: false,
             is_first_run: false,
             vanished: None,
+            expiring: None,
         }
     }
 
@@ -132,8 +135,9 @@ impl Reporter {
             )
         });
         self.vanished = emptied.or_else(|| published.vanished_generations());
+        self.expiring = published.deferral_warning();
         let warnings =
-            [self.vanished.clone(), published.damaged_generations(), published.deferral_warning()];
+            [self.vanished.clone(), published.damaged_generations(), self.expiring.clone()];
         for warning in warnings.into_iter().flatten() {
             eprintln!("warning: {warning}");
         }
@@ -175,7 +179,14 @@ impl Reporter {
         self.update_destination(MirrorEvent::Completed { round_ms }, false).await;
         // Only a cluster at feature level 6 has generations, so its leader knows `is_damaged`.
         let is_damaged = self.vanished.is_some();
-        self.update_shared_record(BackupReport { round_ms, is_damaged, file_system: None }).await;
+        let expiring = self.expiring.clone();
+        self.update_shared_record(BackupReport {
+            round_ms,
+            is_damaged,
+            expiring,
+            file_system: None,
+        })
+        .await;
         if let Some(vanished) = &self.vanished {
             self.failed(&format!("it was published, but {vanished}")).await;
         }
@@ -194,6 +205,7 @@ impl Reporter {
             kind: self.kind,
             file_system: self.file_system.clone(),
             is_damaged,
+            expiring: self.expiring.clone(),
         };
         let posted: Result<(), _> =
             self.client.post_to_the_leader(route::MIRROR, &report, CALL_LIMIT).await;

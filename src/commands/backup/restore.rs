@@ -1,4 +1,4 @@
-//! `dulse cluster restore`: claim an empty cluster → settings → volumes → catalog → quarantine.
+//! `dulse backup restore-cluster`: claim an empty cluster → settings → volumes → catalog → quarantine.
 //!
 //! Every step can be repeated, so an interrupted restore resumes when it is run again.
 
@@ -29,9 +29,9 @@ use crate::{
 /// it again.
 #[derive(Debug, Args)]
 #[command(before_help = "Examples:\n  \
-    dulse cluster restore /mnt/backup\n  \
-    dulse cluster restore /mnt/backup --at 2026-12-31\n  \
-    dulse cluster restore /mnt/backup --replication 000")]
+    dulse backup restore-cluster /mnt/backup\n  \
+    dulse backup restore-cluster /mnt/backup --at 2026-12-31\n  \
+    dulse backup restore-cluster /mnt/backup --replication 000")]
 pub(crate) struct RestoreArgs {
     /// The backup directory.
     #[arg(value_name = "DIR")]

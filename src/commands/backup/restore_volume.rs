@@ -4,7 +4,7 @@ use std::{path::PathBuf, sync::Arc};
 
 use clap::Args;
 use dulse_backup_directory::Generation;
-use dulse_backup_rounds::{GenerationArgs, await_served, descends_from, require_inventory};
+use dulse_backup_rounds::{GenerationArgs, Kinship, await_served, kinship, require_inventory};
 use dulse_backup_server::{FidRestore, Restored};
 use dulse_catalog::Catalog;
 use dulse_client::{
@@ -21,18 +21,17 @@ use dulse_shared::{
 use super::upload::{request_for, send_volume};
 use crate::flags::{S3DataArgs, parse_fid};
 
-/// Restore lost or deleted volumes, or single files, from a backup.
+/// Restore lost or deleted volumes from a backup.
 ///
 /// Each returns to its state in the backup. A volume that still has a replica on a server is not
-/// changed. A file keeps its fid, name, type, metadata and chunks, and its TTL starts again. The
-/// file's volumes must accept writes.
+/// changed. For single files, use `dulse restore`.
 #[derive(Debug, Args)]
 #[command(before_help = "Examples:\n  \
-    dulse volume restore 3,01637037d6 --from /mnt/backup --at 2026-12-31\n  \
     dulse volume restore 3 --from /mnt/backup\n  \
     dulse volume restore 3 7 --from /mnt/backup --may-lose")]
 pub(crate) struct RestoreVolumeArgs {
-    /// Volume ids, or fids.
+    /// Volume ids.
+    // Fids are accepted too, as in earlier releases.
     #[arg(value_name = "ID", required = true, value_parser = parse_target)]
     targets: Vec<Target>,
     /// The backup directory.
@@ -41,7 +40,7 @@ pub(crate) struct RestoreVolumeArgs {
     #[command(flatten)]
     generation: GenerationArgs,
     /// Accept the loss of writes since the backup: discard a volume's replicas on unreachable
-    /// servers, and overwrite a file that has changed.
+    /// servers.
     #[arg(long)]
     may_lose: bool,
     #[command(flatten)]
@@ -161,12 +160,14 @@ async fn check_origin(
 ) -> Result<(), Exit> {
     let own = require_inventory(client).await?.cluster.to_string();
     let origin = &backup.cluster;
-    if own == *origin || descends_from(catalog, backup).await? {
-        return Ok(());
-    }
-    Err(Exit::Failed(format!(
-        "cannot restore: the backup belongs to another cluster: {origin}, not {own}. If this cluster was \
-         restored from an earlier generation, pass that one with --at, or copy later files from `dulse \
-         cluster serve-backup`"
-    )))
+    let cause = match kinship(&own, catalog, backup).await? {
+        Kinship::Own => return Ok(()),
+        Kinship::LaterThanRestore => {
+            "this cluster was restored from an earlier generation: pass that \
+                                      one with --at, or get later files with `dulse restore FID`"
+                .to_owned()
+        }
+        Kinship::Unrelated => format!("the backup belongs to another cluster: {origin}, not {own}"),
+    };
+    Err(Exit::Failed(format!("cannot restore: {cause}")))
 }

@@ -1,4 +1,4 @@
-//! `dulse cluster serve-backup`: its flags, and the shell variables that tell clients how to reach
+//! `dulse backup serve`: its flags, and the shell variables that tell clients how to reach
 //! it.
 
 use std::{
@@ -36,7 +36,7 @@ const OWNER_ONLY: u32 = 0o600;
 /// that it accepts.
 #[derive(Debug, Args)]
 #[command(before_help = "Example:\n  \
-    dulse cluster serve-backup /mnt/backup --at 2026-12-31 > served.env\n\n\
+    dulse backup serve /mnt/backup --at 2026-12-31 > served.env\n\n\
     In another shell:\n  \
     . ./served.env\n  \
     aws s3 sync s3://photos/2026/ recovered/\n  \

@@ -1,4 +1,4 @@
-//! `dulse cluster verify-backup`, which reads and verifies a whole backup without a cluster.
+//! `dulse backup verify`, which reads and verifies a whole backup without a cluster.
 
 use std::{
     path::{Path, PathBuf},
@@ -24,7 +24,7 @@ const REPORT_LIMIT: Duration = Duration::from_secs(15);
 /// damaged files again. If this user's runs write the directory and their cluster is reachable,
 /// damage also appears in its status.
 #[derive(Debug, Args)]
-#[command(before_help = "Example:\n  dulse cluster verify-backup /mnt/backup")]
+#[command(before_help = "Example:\n  dulse backup verify /mnt/backup")]
 pub(crate) struct VerifyArgs {
     /// The backup directory.
     #[arg(value_name = "DIR")]
@@ -68,7 +68,7 @@ impl VerifyArgs {
             eprintln!(
                 "the damage in older generations cannot be repaired, but their other files can still be \
                  served. It is reported until they expire; only if you need none of them, run `dulse \
-                 cluster generations {} --forget {}`",
+                 backup generations {} --forget {}`",
                 self.dir.display(),
                 older.join(",")
             );
@@ -76,8 +76,8 @@ impl VerifyArgs {
         if damage.needs_repair() || !older.is_empty() {
             let part = if damage.needs_repair() { "the latest" } else { "an older" };
             let error = format!(
-                "verification has found damage in {part} generation: see the output of `dulse cluster \
-                 verify-backup`"
+                "verification has found damage in {part} generation: see the output of `dulse backup \
+                 verify`"
             );
             self.report(error, damage.needs_repair()).await;
         }

@@ -17,20 +17,17 @@ use super::{
 };
 use crate::{
     commands::{
-        backup::{
-            BackupArgs, ForgetMirrorArgs, GenerationsArgs, MirrorArgs, RestoreArgs, ServeArgs,
-            VerifyArgs,
-        },
+        backup::{BackupCommand, FormerBackupCommand},
         runtime::to_exit,
     },
     flags::{AdminArgs, ClientArgs, ConfirmArgs, OutputArgs, parse_interval},
 };
 
-/// Back up, maintain and recover the cluster.
+/// Maintain and recover the cluster.
 #[derive(Debug, Subcommand)]
 #[command(before_help = "Examples:\n  \
     dulse cluster wait --healthy\n  \
-    dulse cluster backup /mnt/backup/dulse --name nightly")]
+    dulse cluster drain 10.0.0.2")]
 pub(crate) enum ClusterCommand {
     /// Wait until the cluster has a leader, or is healthy.
     ///
@@ -172,13 +169,8 @@ pub(crate) enum ClusterCommand {
         #[command(flatten)]
         confirm: ConfirmArgs,
     },
-    Backup(BackupArgs),
-    Mirror(MirrorArgs),
-    ForgetMirror(ForgetMirrorArgs),
-    Generations(GenerationsArgs),
-    VerifyBackup(VerifyArgs),
-    ServeBackup(ServeArgs),
-    Restore(RestoreArgs),
+    #[command(flatten)]
+    Backup(FormerBackupCommand),
     /// Recover a cluster that has lost a majority of its masters.
     ///
     /// If one master's directory is left, stop that master and name it with --survivor. It becomes
@@ -275,13 +267,7 @@ impl ClusterCommand {
                     ChangeCluster::SetReplication { collection: None, placement, keep, is_sure };
                 command::change_cluster(&confirm.admin.connect()?, &change).await
             }
-            Self::Backup(args) => Ok(args.run().await?),
-            Self::Mirror(args) => Ok(args.run().await?),
-            Self::ForgetMirror(args) => Ok(args.run().await?),
-            Self::VerifyBackup(args) => Ok(args.run().await?),
-            Self::Generations(args) => Ok(args.run()?),
-            Self::ServeBackup(args) => Ok(args.run().await?),
-            Self::Restore(args) => Ok(args.run().await?),
+            Self::Backup(command) => return BackupCommand::from(command).run().await,
             Self::Recover { survivor: Some(dir), yes, dry_run, admin, .. } => {
                 let consent = Consent::of(dry_run, yes);
                 return survivor::continue_alone(&dir, consent, &admin.peers()?).await;

@@ -1,11 +1,6 @@
 //! The flags of `dulse restore`, and the one target that they name.
 
-use std::{
-    collections::HashSet,
-    fs::File,
-    io::Read,
-    path::{Path, PathBuf},
-};
+use std::{collections::HashSet, path::PathBuf};
 
 use clap::Args;
 use dulse_backup_directory::At;
@@ -14,10 +9,8 @@ use dulse_s3::check_bucket_name;
 use dulse_s3_gateway::import::from_backup::{KeyScope, ObjectTarget};
 use dulse_shared::id::Fid;
 
+use super::fid_list::read_fids;
 use crate::flags::{KeyFileArgs, OutputArgs, S3DataArgs, parse_fid};
-
-/// The maximum size of a file of fids, which is read whole. Two million fids fit.
-const MAX_LIST_BYTES: u64 = 64 << 20;
 
 /// Get an object, a prefix, a bucket or fids back from a backup.
 ///
@@ -34,7 +27,8 @@ pub(crate) struct RestoreDataArgs {
     /// One of s3://BUCKET/KEY, s3://BUCKET/PREFIX/ and s3://BUCKET, or any number of fids.
     #[arg(value_name = "TARGET", required_unless_present = "fids_file", value_parser = parse_target)]
     targets: Vec<Named>,
-    /// File with fids to restore, one to a line, of at most 64 MiB.
+    /// File with fids to restore, one to a line, of at most 64 MiB. It may be a table with a header
+    /// row and other columns.
     #[arg(long, value_name = "FILE")]
     fids_file: Option<PathBuf>,
     /// The backup directory.
@@ -135,62 +129,4 @@ fn parse_target(text: &str) -> Result<Named, String> {
 
 fn parse_bucket(name: &str) -> Result<String, String> {
     check_bucket_name(name).map(|()| name.to_owned())
-}
-
-fn read_fids(path: &Path) -> Result<Vec<Fid>, String> {
-    let mut bytes = Vec::new();
-    let read =
-        File::open(path).and_then(|file| file.take(MAX_LIST_BYTES + 1).read_to_end(&mut bytes));
-    if read.map_err(|error| error.to_string())? as u64 > MAX_LIST_BYTES {
-        return Err("it exceeds 64 MiB: split it".to_owned());
-    }
-    parse_fids(&bytes)
-}
-
-fn parse_fids(bytes: &[u8]) -> Result<Vec<Fid>, String> {
-    let text = str::from_utf8(bytes).map_err(|_| "it is not UTF-8 text: save it as that")?;
-    let text = text.trim_start_matches('\u{feff}');
-    let mut fids = Vec::new();
-    for (index, line) in text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty()) {
-        // A spreadsheet quotes a fid for its comma.
-        let field = line.trim().trim_matches('"');
-        // `parse_fid` accepts a URL, and so would take only the last of several.
-        let fid = if field.contains(char::is_whitespace) || field.matches(',').count() > 1 {
-            Err("write one fid to a line".to_owned())
-        } else {
-            parse_fid(field)
-        };
-        fids.push(fid.map_err(|cause| format!("line {}: {cause}", index + 1))?);
-    }
-    if fids.is_empty() { Err("it lists no fid".to_owned()) } else { Ok(fids) }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_list_of_fids_is_read_as_editors_and_spreadsheets_save_it() {
-        let fids = ["3,01637037d6", "4,02637037d6"].map(|fid| fid.parse().unwrap());
-        for text in [
-            "3,01637037d6\n4,02637037d6",
-            "\u{feff}3,01637037d6\r\n\r\n 4,02637037d6 \r\n",
-            "\"3,01637037d6\"\r\n\"http://host:8080/4,02637037d6.jpg\"\r\n",
-        ] {
-            assert_eq!(parse_fids(text.as_bytes()).unwrap(), fids, "{text:?}");
-        }
-    }
-
-    #[test]
-    fn a_list_of_fids_is_never_read_in_part() {
-        for text in [
-            &b"host/3,01637037d6 host/4,02637037d6"[..],
-            b"3,01637037d6.jpg;4,02637037d6.jpg",
-            b"3,01637037d6.jpg\r4,02637037d6.jpg\r",
-            b"\xff\xfe3\0,\0",
-            b"\n",
-        ] {
-            assert!(parse_fids(text).is_err(), "{text:?}");
-        }
-    }
 }

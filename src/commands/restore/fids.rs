@@ -1,6 +1,6 @@
 //! Restores files under their fids, one after the other, because files can share chunks.
 
-use dulse_backup_rounds::require_inventory;
+use dulse_backup_rounds::{Kinship, require_inventory};
 use dulse_backup_server::{BackupFiles, FidRestore, NotRestored, Restored};
 use dulse_process::{Exit, failed};
 use dulse_routing::remote;
@@ -18,7 +18,8 @@ pub(super) async fn restore(
     let tasks = Tasks::new();
     let restore = connect(args, source, &tasks).await?;
     let mut lacking = Vec::new();
-    for &fid in fids {
+    for (done, &fid) in fids.iter().enumerate() {
+        report.set_progress(format!("{done} of {} fids", fids.len()));
         if restore.files.has(fid).await == Ok(false) {
             lacking.push(fid);
             continue;
@@ -45,16 +46,16 @@ async fn connect(
     source: &Source,
     tasks: &Tasks,
 ) -> Result<FidRestore, Exit> {
-    if !source.is_of_cluster(&args.data).await? {
+    if source.kinship(&args.data).await? == Kinship::Unrelated {
         let text = "the backup belongs to another cluster, in which the same fids name other files: \
-                    download them from `dulse cluster serve-backup`";
+                    download them from `dulse backup serve`";
         return Err(Exit::Failed(text.to_owned()));
     }
     let cluster = &args.data.admin.cluster;
     let client = cluster.connect()?;
     if require_inventory(&client).await?.settings.feature_level < FeatureLevel::NEEDLE_RESTORES {
         let text = "restoring fids needs feature level 7: run `dulse cluster finalize-upgrade`, or \
-                    use `dulse volume restore`";
+                    use `dulse volume restore FID`";
         return Err(Exit::Failed(text.to_owned()));
     }
     let coding = client.erasure_coding(None).await.map_err(failed)?;

@@ -2,6 +2,7 @@
 
 mod args;
 mod command;
+mod fid_list;
 mod fids;
 mod objects;
 mod report;

@@ -2,11 +2,15 @@
 //!
 //! A dry run prints the same lines as a run, except that its summary says what it is.
 
-use std::{cell::Cell, fmt, io::Write};
+use std::{
+    cell::{Cell, RefCell},
+    fmt,
+    io::Write,
+};
 
 use dulse_backup_directory::{GenerationInfo, time_text};
-use dulse_s3_gateway::import::from_backup::{Outcome, RestoreReport};
-use dulse_shared::id::Fid;
+use dulse_s3_gateway::import::from_backup::{Amount, Omission, Outcome, RestoreReport};
+use dulse_shared::{id::Fid, size::ByteSize};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -14,7 +18,18 @@ pub(super) struct Report {
     is_json: bool,
     is_dry_run: bool,
     counts: Cell<Counts>,
+    omissions: Cell<Omissions>,
     has_new_bucket: Cell<bool>,
+    /// How much is done, out of how much.
+    progress: RefCell<String>,
+}
+
+/// The number of object versions with each [`Omission`].
+#[derive(Clone, Copy, Default, Serialize)]
+pub(super) struct Omissions {
+    pub(super) acls: usize,
+    pub(super) noncurrent_versions: usize,
+    pub(super) unread: usize,
 }
 
 /// The number of object versions or files with each outcome.
@@ -47,7 +62,26 @@ impl fmt::Display for Counts {
 
 impl Report {
     pub(super) fn new(is_json: bool, is_dry_run: bool) -> Self {
-        Self { is_json, is_dry_run, counts: Cell::default(), has_new_bucket: Cell::default() }
+        Self {
+            is_json,
+            is_dry_run,
+            counts: Cell::default(),
+            omissions: Cell::default(),
+            has_new_bucket: Cell::default(),
+            progress: RefCell::new("counting".to_owned()),
+        }
+    }
+
+    pub(super) fn omissions(&self) -> Omissions {
+        self.omissions.get()
+    }
+
+    pub(super) fn set_progress(&self, text: String) {
+        self.progress.replace(text);
+    }
+
+    pub(super) fn progress_line(&self) -> String {
+        format!("so far: {}; {}", self.progress.borrow(), self.counts())
     }
 
     pub(super) fn counts(&self) -> Counts {
@@ -57,7 +91,7 @@ impl Report {
     /// Whether the cluster lacked any object or file that the backup has, or may have.
     pub(super) fn has_found_missing(&self) -> bool {
         let Counts { restored, replaced, expired, failed, .. } = self.counts();
-        restored + replaced + expired + failed > 0
+        restored + replaced + expired + failed > 0 || self.omissions().noncurrent_versions > 0
     }
 
     pub(super) fn has_new_bucket(&self) -> bool {
@@ -76,6 +110,7 @@ impl Report {
             "date": time_text(generation.date_ms()),
             "dry_run": self.is_dry_run,
             "counts": counts,
+            "omitted": self.omissions(),
         });
         let mode = if self.is_dry_run { "dry run, nothing was changed: " } else { "" };
         self.print(&format!("{mode}{counts}"), &summary);
@@ -113,6 +148,24 @@ impl Report {
 }
 
 impl RestoreReport for Report {
+    fn progress(&self, done: Amount, total: Amount) {
+        let [done_bytes, total_bytes] = [done.bytes, total.bytes].map(ByteSize);
+        self.set_progress(format!(
+            "{} of {} keys, {done_bytes} of {total_bytes}",
+            done.keys, total.keys
+        ));
+    }
+
+    fn omitted(&self, omission: Omission) {
+        let mut omissions = self.omissions();
+        match omission {
+            Omission::Acl => omissions.acls += 1,
+            Omission::NoncurrentVersion => omissions.noncurrent_versions += 1,
+            Omission::Read => omissions.unread += 1,
+        }
+        self.omissions.set(omissions);
+    }
+
     fn object(&self, bucket: &str, key: &str, version_id: Option<&str>, outcome: Outcome) {
         let version = version_id.map(|id| format!(" (version {id})")).unwrap_or_default();
         let name = format!("s3://{bucket}/{}{version}", key.escape_debug());
@@ -132,5 +185,18 @@ impl RestoreReport for Report {
 
     fn note(&self, text: String) {
         self.print(&format!("note: {text}"), &json!({"note": text}));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn progress_shows_keys_and_bytes_with_their_totals() {
+        let report = Report::new(false, false);
+        report.progress(Amount { keys: 3, bytes: 2 << 20 }, Amount { keys: 40, bytes: 5 << 30 });
+        let line = report.progress_line();
+        assert!(line.starts_with("so far: 3 of 40 keys, 2.0MB of 5.0GB; 0 restored"), "{line}");
     }
 }

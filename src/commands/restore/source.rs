@@ -3,8 +3,9 @@
 use std::{path::Path, sync::Arc};
 
 use dulse_backup_directory::{At, Generation, GenerationInfo, Listing, time_text};
-use dulse_backup_rounds::{descends_from, prepare_to_read, require_inventory};
+use dulse_backup_rounds::{Kinship, kinship, prepare_to_read, require_inventory};
 use dulse_process::{Exit, failed};
+use dulse_shared::shell::shell_word;
 
 use crate::flags::S3DataArgs;
 
@@ -21,12 +22,14 @@ impl Source {
         Ok(Self { generation: Arc::new(generation) })
     }
 
-    /// Whether the backup is of this cluster, or of one that this cluster was restored from.
-    pub(super) async fn is_of_cluster(&self, data: &S3DataArgs) -> Result<bool, Exit> {
-        let manifest = &self.generation.manifest;
+    pub(super) async fn kinship(&self, data: &S3DataArgs) -> Result<Kinship, Exit> {
         let own = require_inventory(&data.admin.cluster.connect()?).await?.cluster;
-        Ok(own.to_string() == manifest.cluster
-            || descends_from(&*data.admin.catalog()?, manifest).await?)
+        kinship(&own.to_string(), &*data.admin.catalog()?, &self.generation.manifest).await
+    }
+
+    /// The flags that select a generation of this backup, as they are typed in a shell.
+    pub(super) fn flags(&self, number: u64) -> String {
+        format!("--from {} --at {number}", shell_word(&self.generation.dir().to_string_lossy()))
     }
 
     /// The directory's other generations, newest first.
@@ -61,15 +64,19 @@ impl Source {
         }
     }
 
-    /// The continuation of a message that lists the older generations. Empty if there are none.
-    pub(super) fn older_generations(&self) -> String {
+    /// The advice that lists the older generations. `None` if there are none.
+    pub(super) fn older_generations(&self) -> Option<String> {
         let mut older = self.other_infos();
         older.retain(|info| info.number < self.generation.number);
-        if older.is_empty() {
-            return String::new();
-        }
         let lines: Vec<String> = older.into_iter().map(describe).collect();
-        format!(". For an earlier state, choose one of these with --at:\n  {}", lines.join("\n  "))
+        (!lines.is_empty()).then(|| {
+            format!(
+                "what was deleted or changed before generation {} is not restored: for that, \
+                 repeat the command with --at and one of these:\n  {}",
+                self.generation.number,
+                lines.join("\n  ")
+            )
+        })
     }
 }
 

@@ -13,6 +13,7 @@ use dulse_s3::{AccessAdmin, KeyInfo, Keys, Permission, gc_lease_holder, list_acc
 use dulse_shared::{
     clock::Clock,
     net::peer::{PeerClient, PeerError},
+    shell::shell_word,
 };
 use serde::de::IgnoredAny;
 
@@ -55,21 +56,12 @@ pub(super) async fn print_env(
     };
     let Keys { access_key, secret_key } = find_full_access_key(catalog, key_file).await?;
     let [access_key, secret_key, endpoint] =
-        [access_key, secret_key, endpoint].map(quoted_for_shell);
+        [&access_key, &secret_key, &endpoint].map(|text| shell_word(text));
     print_line(&format!(
         "export AWS_ACCESS_KEY_ID={access_key} AWS_SECRET_ACCESS_KEY={secret_key} \
          AWS_ENDPOINT_URL={endpoint} AWS_REGION=us-east-1 AWS_DEFAULT_REGION=us-east-1"
     ));
     Ok(())
-}
-
-/// Quotes `text` for a shell if necessary. A service account's key and secret can contain any
-/// character, and the output is meant for `eval`.
-fn quoted_for_shell(text: String) -> String {
-    if text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+-./:=@_".contains(&byte)) {
-        return text;
-    }
-    format!("'{}'", text.replace('\'', r"'\''"))
 }
 
 /// Waits briefly for a new cluster's first access key. A timeout is ignored: the caller's lookup

@@ -134,6 +134,7 @@ impl ImportArgs {
         let counts = import.counts();
         print_line(&if is_json { json!(counts).to_string() } else { summary(counts) });
         result.map_err(Exit::Failed)?;
+        self.account(counts).iter().for_each(|line| eprintln!("{line}"));
         match (self.users, failed_identities) {
             _ if self.to.is_some() => eprintln!("note: quotas are not copied"),
             _ if restores => {}
@@ -150,6 +151,30 @@ impl ImportArgs {
             ),
         }
         if counts.failures + failed_identities == 0 { Ok(()) } else { Err(Exit::Reported) }
+    }
+
+    /// The lines that say how to get what a run has left out.
+    fn account(&self, counts: ImportCounts) -> Vec<&'static str> {
+        let mut lines = Vec::new();
+        if counts.failures > 0 {
+            lines.push(
+                "each failure has a line above, and that of a bucket may hide further versions: \
+                 remove its cause, and repeat the command",
+            );
+        }
+        if counts.omitted > 0 && self.overwrite {
+            lines.push(
+                "--overwrite copies only current versions: for the others, import the bucket \
+                 --to a new one",
+            );
+        } else if counts.omitted > 0 && counts.failures == 0 {
+            lines
+                .push("the versions that were left out have changed meanwhile: repeat the command");
+        }
+        if counts.warnings > 0 {
+            lines.push("each warning above names something that is not as in the source");
+        }
+        lines
     }
 
     /// Imports the source's identities, and returns how many could not be copied exactly.
@@ -216,9 +241,10 @@ fn parse_bucket(name: &str) -> Result<String, String> {
 fn summary(counts: ImportCounts) -> String {
     let ImportCounts { listed, copied, verified, updated, deleted, failures, warnings, .. } =
         counts;
+    let ImportCounts { present, omitted, .. } = counts;
     format!(
         "{listed} versions listed, {copied} copied, {verified} verified, {updated} updated, \
-         {deleted} deleted; {} read; {failures} failures, {warnings} warnings",
+         {deleted} deleted; {present} already here, {omitted} left out; {} read; {failures} failures, {warnings} warnings",
         ByteSize(counts.read_bytes)
     )
 }

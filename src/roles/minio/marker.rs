@@ -21,7 +21,7 @@ const VISIBLE_TEXT: &str = "\
 dulse has imported MinIO's data, and keeps it in the hidden directory .dulse.
 
 The visible directories are MinIO's. They lack all that was written to dulse,
-so a copy of them is NO BACKUP. Run `dulse cluster backup` instead.
+so a copy of them is NO BACKUP. Run `dulse backup create` instead.
 ";
 
 /// Writes the marker files that are missing. A failure is only logged, because MinIO's file system

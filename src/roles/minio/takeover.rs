@@ -191,7 +191,7 @@ impl Takeover {
         );
         tracing::warn!(
             "from now on the data is in {}: a job that copies the buckets' directories saves only \
-             the state before the import. Use `dulse cluster backup`",
+             the state before the import. Use `dulse backup create`",
             self.own_dir.display()
         );
         Ok(())

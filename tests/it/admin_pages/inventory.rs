@@ -34,7 +34,8 @@ fn scenario_every_master_lists_all_versions_and_records_a_dead_master() {
         eventually("the versions of nine roles", LIMIT, || {
             let on_page =
                 fetch(server, "/ui/servers").text().matches(&format!(">{version}<")).count();
-            (on_page == 9 && command(server, "status --verbose").matches(version).count() == 9).then_some(())
+            (on_page == 9 && command(server, "status --verbose").matches(version).count() == 9)
+                .then_some(())
         });
     }
     let dead = servers[2].master_address();

@@ -57,6 +57,17 @@ fn await_failure(server: &Server, words: &str) {
 }
 
 #[test]
+fn the_status_warns_of_a_deferral_in_a_backup_without_a_name() {
+    let server = Server::builder().start();
+    let dir = tempfile::tempdir().unwrap();
+    for flag in ["--keep-last=3", "--keep-last=3", "--keep-last=3", "--keep-last=1"] {
+        succeeds(&server, &format!("backup create {flag}"), dir.path());
+    }
+    let status = administer(&server, "status");
+    assert!(status.contains("MIRROR_EXPIRING: in a backup without a name"), "{status}");
+}
+
+#[test]
 fn a_keep_flag_that_replaces_the_others_expires_nothing_until_all_three_are_given() {
     let server = Server::builder().start();
     let dir = tempfile::tempdir().unwrap();
@@ -68,11 +79,14 @@ fn a_keep_flag_that_replaces_the_others_expires_nothing_until_all_three_are_give
     assert_eq!(states(dir.path()), "1 complete, 2 complete, 3 complete, 4 complete");
     let next = succeeds(&server, NIGHTLY, dir.path());
     assert!(next.contains("has replaced `--keep-last 3 --keep-daily 7`"), "{next}");
+    let warns = || administer(&server, "status").contains("MIRROR_EXPIRING: in the backup nightly");
+    assert!(warns());
 
     let all = "--keep-last 0 --keep-daily 0 --keep-monthly 12";
     assert!(changed.contains(all), "{changed}");
     let confirmed = succeeds(&server, &format!("{NIGHTLY} {all}"), dir.path());
     assert!(!confirmed.contains("has replaced"), "{confirmed}");
+    assert!(!warns());
     // A month may have ended during the test, and then its last generation stays too.
     let left = states(dir.path());
     assert!(left.starts_with("1 ") && left.split(", ").count() <= 3, "{left}");

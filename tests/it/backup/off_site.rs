@@ -70,10 +70,17 @@ fn scenario_everything_returns_from_restic_after_the_cluster_and_its_backup_are_
     let nightly = "/usr/local/sbin/dulse-off-site";
     assert!(run_block(nightly, machine.path()));
 
+    // The repository's newest snapshot is of something else.
+    let certificate = path("/root/certificate");
+    fs::write(&certificate, "expired").unwrap();
+    assert!(run_block(". /root/restic.env; restic backup /root/certificate", machine.path()));
+    fs::write(&certificate, "renewed").unwrap();
+
     drop(source);
     fs::remove_dir_all(&dir).unwrap();
     assert!(!run_block(nightly, machine.path()), "a missing backup must not replace the copy");
     assert!(run_block(back, machine.path()));
+    assert_eq!(fs::read_to_string(&certificate).unwrap(), "renewed");
     let first = Served::start(&dir, Some(1));
     assert_eq!(first.get_fid(&deleted.fid).unwrap(), b"only in the first generation");
     let interim = Server::builder().start();
@@ -83,4 +90,26 @@ fn scenario_everything_returns_from_restic_after_the_cluster_and_its_backup_are_
     succeeds(&restored, "cluster restore", &dir);
     files.assert_kept(&restored);
     assert_eq!(at(&restored, &root).get("/photos/cat").text(), "meow");
+}
+
+#[test]
+fn no_example_of_a_restore_destroys_anything() {
+    let examples = GUIDE.lines().filter(|line| line.starts_with("dulse restore "));
+    let destructive: Vec<&str> = examples.filter(|line| line.contains("--overwrite")).collect();
+    assert_eq!(destructive, [""; 0]);
+}
+
+/// Disks that take turns at one mount point cannot be told from a replaced one.
+#[test]
+fn the_guide_promises_no_notice_about_a_replaced_disk() {
+    assert!(GUIDE.contains("begins a new backup on the empty disk without a warning"));
+}
+
+#[test]
+fn no_upgrade_note_advises_an_import_into_buckets_that_are_in_use() {
+    let notes = include_str!("../../../docs/reference/upgrades.md");
+    for text in [notes, include_str!("../../../CHANGELOG.md")] {
+        let advice = text.lines().find(|line| line.contains("`dulse s3 import` from SeaweedFS"));
+        assert!(advice.unwrap().contains("`--to` a spare bucket"), "{advice:?}");
+    }
 }

@@ -3,6 +3,7 @@
 mod buckets;
 mod fids;
 mod objects;
+mod omissions;
 
 use std::path::Path;
 

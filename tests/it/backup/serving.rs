@@ -29,7 +29,7 @@ const LIMIT: Duration = Duration::from_secs(30);
 const IN_QUERY: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 const IN_PATH: &AsciiSet = &IN_QUERY.remove(b'/');
 
-/// A running `dulse cluster serve-backup`. Dropping it kills it.
+/// A running `dulse backup serve`. Dropping it kills it.
 pub(super) struct Served {
     process: Process,
     caller: Caller,

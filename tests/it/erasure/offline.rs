@@ -34,8 +34,9 @@ fn scenario_a_read_that_lacks_shards_fails_with_that_cause_through_any_server() 
     });
     let requests = || {
         let metrics = get(&format!("{}/metrics", cluster.servers[member].volume_url())).text();
-        let refused =
-            metrics.lines().filter(|line| line.contains("request_seconds_count") && line.contains("\"503\""));
+        let refused = metrics
+            .lines()
+            .filter(|line| line.contains("request_seconds_count") && line.contains("\"503\""));
         refused.map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()).sum::<u64>()
     };
     let before = requests();

@@ -37,7 +37,7 @@ fn one_copy_without_a_backup_is_said_first_until_the_next_step_is_taken() {
     let status = administer(&server, "status");
     let first_screen = page(&server);
     assert!(status.starts_with("safety    one copy, no backup\nnext "), "{status}");
-    assert!([&status, &first_screen].iter().all(|it| it.contains("cluster backup DIR --name")));
+    assert!([&status, &first_screen].iter().all(|it| it.contains("backup create DIR --name")));
     assert_both_show(&health(&server)["safety"], &first_screen, &status);
 
     let _beside_the_data = back_up(&server);
@@ -117,7 +117,9 @@ fn scenario_after_one_loss_of_three_the_data_would_survive_another_but_the_servi
     }
     // One of the two is a follower.
     for master in [0, 1].map(|n| format!("--master={}", machines.master(n))) {
-        for words in [&["status", "--verbose", &master][..], &["cluster", "masters", "list", &master]] {
+        for words in
+            [&["status", "--verbose", &master][..], &["cluster", "masters", "list", &master]]
+        {
             let text = machines.succeed(words);
             let row = text.lines().find(|line| line.starts_with(&machines.master(2))).unwrap();
             assert!(row.contains("unreachable") && !row.contains("follower"), "{text}");

@@ -58,7 +58,7 @@ const STORE_MORE: &str = "aws s3 cp hello.txt s3://photos/2026/plain.txt
     aws s3api put-bucket-versioning --bucket documents --versioning-configuration Status=Enabled
     aws s3 cp hello.txt s3://documents/report
     aws s3 cp README.md s3://documents/report";
-const MAKE_MISTAKES: &str = r#"aws s3 cp README.md s3://photos/hello.txt
+const MAKE_MISTAKES: &str = r#"aws s3 rm s3://photos/hello.txt
     aws s3 rm --recursive s3://photos/2026/
     for version in $(aws s3api list-object-versions --bucket documents --query 'Versions[].VersionId' --output text); do
         aws s3api delete-object --bucket documents --key report --version-id="$version"

@@ -26,7 +26,7 @@ const DAY_MS: u64 = 86_400_000;
 struct Backup {
     /// The responses at each generation, oldest first.
     generations: Vec<Expected>,
-    /// The output of `dulse cluster generations --json`.
+    /// The output of `dulse backup generations --json`.
     listing: Value,
 }
 

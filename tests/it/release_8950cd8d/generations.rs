@@ -27,7 +27,7 @@ struct Expected {
     keys: BTreeMap<String, Value>,
     /// The generations, oldest first. The last one describes the store itself.
     generations: Vec<Generation>,
-    /// The output of `dulse cluster generations --json`.
+    /// The output of `dulse backup generations --json`.
     listing: Value,
 }
 

@@ -3,7 +3,7 @@
 use super::{CUT_OVER, Stores};
 use crate::{rewriting_proxy::bare, s3_client::element};
 
-fn document(xml: &str) -> String {
+pub(super) fn document(xml: &str) -> String {
     format!("HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{xml}", xml.len())
 }
 
@@ -138,14 +138,14 @@ fn scenario_histories_that_seaweedfs_cuts_or_skips_at_the_end_of_a_page_arrive_w
         from_seaweedfs(if is_first { &first_page } else { &response })
     });
     for copied in [" 6 copied", " 0 copied"] {
-        stores.expect(CUT_OVER, 0, &["6 versions listed", copied, " 0 warnings"]);
+        stores.expect(CUT_OVER, 0, &["6 versions listed", copied, " 1 warnings"]);
         stores.assert_equal();
     }
 }
 
 #[test]
 #[ignore = "scenario"]
-fn scenario_the_default_settings_of_garage_and_seaweedfs_cause_no_warning() {
+fn scenario_the_default_settings_of_garage_and_seaweedfs_are_not_reported() {
     let mut stores = Stores::start();
     stores.put("key", "text");
     let garage_with = |keys: &[&str]| {
@@ -172,7 +172,7 @@ fn scenario_the_default_settings_of_garage_and_seaweedfs_cause_no_warning() {
         if request.contains("ownershipControls=") { document(setting) } else { response }
     };
     stores.rewrite(move |request, response| from_seaweedfs(&enforced(request, response)));
-    stores.expect(&[], 0, &[" 0 warnings"]);
+    stores.expect(&[], 0, &["a directory named .uploads or *.versions", " 1 warnings"]);
     stores.rewrite(enforced);
     stores.expect(&[], 0, &["the ownershipControls setting is not copied"]);
 }

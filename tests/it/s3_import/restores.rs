@@ -21,7 +21,7 @@ const DEFAULT_ENCRYPTION: &str = "<ServerSideEncryptionConfiguration><Rule><Appl
     </ServerSideEncryptionConfiguration>";
 const KEY_ID: &str = "x-amz-server-side-encryption-aws-kms-key-id";
 
-/// `dulse cluster serve-backup`, and what it has printed.
+/// `dulse backup serve`, and what it has printed.
 struct ServedBackup {
     _process: Process,
     url: String,

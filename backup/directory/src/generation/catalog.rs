@@ -74,7 +74,7 @@ impl Generation {
             if let Err(error) = Damage::note_catalog(&self.dir, published, &users) {
                 eprintln!(
                     "cannot tell the next backup run that the S3 catalog is damaged ({error}): run \
-                     `dulse cluster verify-backup` where the directory is writable"
+                     `dulse backup verify` where the directory is writable"
                 );
             }
             damaged.push(users);
@@ -85,7 +85,7 @@ impl Generation {
             ),
             None => {
                 "no generation has an intact S3 catalog: restore the volumes into a new cluster \
-                     with `dulse cluster restore --may-lose`, then run `dulse s3 rebuild`"
+                     with `dulse backup restore-cluster --may-lose`, then run `dulse s3 rebuild`"
                     .to_owned()
             }
         }

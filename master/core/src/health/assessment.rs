@@ -120,6 +120,7 @@ fn assess_once(cluster: &Cluster, vantage: &AssessorRole<'_>) -> Assessment {
     let mirrors = mirrors::read(cluster);
     let protection = ProtectionFacts::of(cluster);
     report.extend(mirrors.iter().flat_map(mirrors::notices));
+    report.extend(mirrors::expiry_notices(cluster).chain(backups::expiry_notices(cluster)));
     report.extend(backups::notices(protection.last_backup, protection.unsound_backups));
 
     let report = outsider_report(cluster).unwrap_or(report);
@@ -242,6 +243,7 @@ fn examine_services(
     processes::examine(report, &processes::list(cluster), cluster.clock.wall_secs());
     report.extend(cluster.log.findings());
     report.extend(s3_status::findings(cluster, s3));
+    report.extend(s3_status::log_notice(cluster));
     report.extend(coding::findings(erasure_coding));
     report.extend(coding::notices(cluster, erasure_coding));
     event_targets::examine(report, cluster)

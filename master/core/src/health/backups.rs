@@ -38,6 +38,10 @@ struct Row {
     /// level 6.
     #[serde(default, skip_serializing_if = "is_default")]
     is_checked: bool,
+    /// The last complete run's warning about generations that will expire. Written from feature
+    /// level 8.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    expiring: Option<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -75,7 +79,7 @@ pub(super) struct UnreliableBackups {
 
 /// Records the report of an unnamed backup. Fails unless this master is the leader.
 pub async fn record(cluster: &Cluster, report: BackupReport) -> Result<(), Problem> {
-    let BackupReport { round_ms, file_system, is_damaged } = report;
+    let BackupReport { round_ms, file_system, is_damaged, expiring } = report;
     cluster.log.require_leadership()?;
     let message = "backups are recorded from feature level 5: run `dulse cluster finalize-upgrade`";
     cluster.require_level(FeatureLevel::MARKS, message)?;
@@ -86,8 +90,9 @@ pub async fn record(cluster: &Cluster, report: BackupReport) -> Result<(), Probl
     }
     let key = if file_systems::is_shared(cluster, file_system.as_ref()) { SHARED_KEY } else { KEY };
     let is_checked = file_system.is_some() && cluster.feature_level() >= FeatureLevel::GENERATIONS;
-    let row =
-        Row { began_at_ms: cluster.wall_ms().saturating_sub(round_ms), is_damaged, is_checked };
+    let began_at_ms = cluster.wall_ms().saturating_sub(round_ms);
+    let expiring = mirrors::storable_warning(cluster, expiring);
+    let row = Row { began_at_ms, is_damaged, is_checked, expiring };
     let value = serde_json::to_string(&row)
         .map_err(|error| Problem::new(Code::Internal, error.to_string()))?;
     let commit = Commit { rows: vec![(key.to_owned(), Some(value.into()))], ..Commit::default() };
@@ -156,7 +161,7 @@ pub(super) fn notices(
     };
     let late = newest.filter(|round| round.is_unnamed && round.is_late).map(|round| {
         let sentence = format!(
-            "the last backup is {} old: run `dulse cluster backup DIR`",
+            "the last backup is {} old: run `dulse backup create DIR`",
             in_words(round.age_secs)
         );
         Finding::new(FindingCode::MirrorLate, sentence)
@@ -166,6 +171,18 @@ pub(super) fn notices(
         Finding::new(FindingCode::MirrorFailing, sentence)
     });
     late.into_iter().chain(damaged)
+}
+
+/// The notices about backups without a name whose changed `--keep` flags will expire generations. No
+/// command retires such a backup, so its notice ends once it is late. Do not call it inside
+/// [`Cluster::read`].
+pub(super) fn expiry_notices(cluster: &Cluster) -> impl Iterator<Item = Finding> {
+    [KEY, SHARED_KEY].into_iter().filter_map(|key| {
+        let row: Row = serde_json::from_str(&cluster.log.catalog_row(key)?.value).ok()?;
+        let is_late = cluster.wall_ms().saturating_sub(row.began_at_ms) / 1_000 > LATE_SECS;
+        let sentence = format!("in a backup without a name, {}", row.expiring?);
+        (!is_late).then(|| Finding::new(FindingCode::MirrorExpiring, sentence))
+    })
 }
 
 fn newest(rounds: &[Option<BackupAge>]) -> Option<BackupAge> {

@@ -41,6 +41,10 @@ pub(super) struct Destination {
     /// Whether verification has found damage that no complete round has repaired.
     #[serde(default, skip_serializing_if = "is_default")]
     is_damaged: bool,
+    /// The last complete run's warning about generations that will expire. Written from feature
+    /// level 8.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    expiring: Option<String>,
 }
 
 pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -67,6 +71,7 @@ pub async fn record(cluster: &Cluster, mut report: DestinationReport) -> Result<
         cluster.require_level(FeatureLevel::GENERATIONS, message)?;
     }
     report.is_damaged &= cluster.feature_level() >= FeatureLevel::GENERATIONS;
+    report.expiring = storable_warning(cluster, report.expiring);
     let shares_file_system = file_systems::is_shared(cluster, report.file_system.as_ref());
     let _alone = cluster.decisions.lock().await;
     let mut destinations = load(cluster);
@@ -78,9 +83,26 @@ pub async fn record(cluster: &Cluster, mut report: DestinationReport) -> Result<
     Ok(())
 }
 
+/// A reported warning about expiring generations, as a row can store it at the cluster's level.
+pub(super) fn storable_warning(cluster: &Cluster, warning: Option<String>) -> Option<String> {
+    if cluster.feature_level() < FeatureLevel::EXPIRING_BACKUPS {
+        return None;
+    }
+    warning.as_deref().map(bounded_sentence)
+}
+
+/// The notices about destinations whose changed `--keep` flags will expire generations. Do not call
+/// it inside [`Cluster::read`].
+pub(super) fn expiry_notices(cluster: &Cluster) -> impl Iterator<Item = Finding> {
+    load(cluster).into_iter().filter_map(|(name, Destination { kind, expiring, .. })| {
+        let sentence = format!("in the {} {name}, {}", kind.noun(), expiring?);
+        Some(Finding::new(FindingCode::MirrorExpiring, sentence))
+    })
+}
+
 fn apply(
     destinations: &mut BTreeMap<String, Destination>,
-    DestinationReport { report, kind, is_damaged, .. }: DestinationReport,
+    DestinationReport { report, kind, is_damaged, expiring, .. }: DestinationReport,
     shares_file_system: bool,
     now_ms: u64,
 ) -> Result<(), Problem> {
@@ -92,7 +114,7 @@ fn apply(
         (MirrorEvent::Started { .. }, None) if is_full => {
             return Err(refused(format!(
                 "the status lists at most {MAX_DESTINATIONS} mirrors and named backups: run `dulse \
-                 cluster forget-mirror`"
+                 backup retire`"
             )));
         }
         (MirrorEvent::Started { max_age_secs }, None) => {
@@ -110,6 +132,7 @@ fn apply(
                 error: None,
                 shares_file_system,
                 is_damaged: false,
+                expiring,
                 ..*destination
             };
         }
@@ -157,7 +180,7 @@ pub(super) fn notices(destination: &DestinationStatus) -> impl Iterator<Item = F
     let late = (age_secs > max_age_secs).then(|| {
         let sentence = format!(
             "the {noun} {name} has no complete {round} from the last {age_secs} seconds: see its log, \
-             or run `dulse cluster forget-mirror {name}` if it was retired"
+             or run `dulse backup retire {name}` if it was retired"
         );
         Finding::new(FindingCode::MirrorLate, sentence)
     });
@@ -177,7 +200,7 @@ mod tests {
 
     fn report(kind: DestinationKind, event: MirrorEvent, is_damaged: bool) -> DestinationReport {
         let report = MirrorReport { name: "a".to_owned(), event };
-        DestinationReport { report, kind, file_system: None, is_damaged }
+        DestinationReport { report, kind, file_system: None, is_damaged, expiring: None }
     }
 
     #[test]

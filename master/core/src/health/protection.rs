@@ -20,7 +20,7 @@ pub(super) struct ProtectionFacts {
     pub(super) last_backup: LastBackup,
     #[serde(default)]
     pub(super) unsound_backups: UnreliableBackups,
-    /// Whether the feature level allows `cluster backup --name`.
+    /// Whether the feature level allows `backup create --name`.
     #[serde(default)]
     pub(super) can_name_backups: bool,
 }

@@ -61,7 +61,7 @@ impl Assessment {
     fn next_step(&self) -> String {
         let can_name = self.protection.is_some_and(|protection| protection.can_name_backups);
         let name = if can_name { " --name nightly" } else { "" };
-        format!("Back up the only copy: run `dulse cluster backup DIR{name}` onto another disk.")
+        format!("Back up the only copy: run `dulse backup create DIR{name}` onto another disk.")
     }
 
     fn has_single_copies(&self) -> bool {

@@ -57,6 +57,7 @@ pub(super) async fn prepare(
         job.has_default_encryption = true;
     }
     job.source_has_acls = settings.has_acls;
+    job.source_has_versioning = settings.versioning.is_some();
     job.retry(async |_| parts::abort_interrupted(job).await).await
 }
 

@@ -50,6 +50,8 @@ pub(super) struct Job<'a> {
     /// Whether the source supports object ACLs. MinIO does not, which saves a request for each
     /// version.
     pub(super) source_has_acls: bool,
+    /// Whether the source's bucket has or has had versioning.
+    pub(super) source_has_versioning: bool,
     /// The dialect of the local store.
     pub(super) dialect: Dialect,
     /// The number of versions in MinIO's directory whose ETag does not match their bytes, and so
@@ -120,6 +122,13 @@ impl Job<'_> {
             "{text}. To restore it, --overwrite writes the source's current version as a new one, \
              and --to BUCKET copies the history into another bucket"
         ))
+    }
+
+    /// Counts listed versions that this run does not copy.
+    pub(super) fn count_uncopied(&self, present: usize, omitted: usize) {
+        let mut counts = self.report.counts.lock();
+        counts.present += present as u64;
+        counts.omitted += omitted as u64;
     }
 
     pub(super) fn warn(&self, subject: Subject<'_>, message: impl ToString) {

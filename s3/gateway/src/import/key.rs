@@ -14,7 +14,7 @@ use super::{
     plan::{Local, Plan},
     removal::{self, PendingDeletes},
     report::Subject,
-    source::{History, SourceVersion, history_of_unlisted},
+    source::{History, SourceVersion, check_current, history_of_unlisted},
     verify,
 };
 use crate::api::foreign::check_key;
@@ -57,11 +57,8 @@ pub(super) async fn import(job: &Job<'_>, pair: KeyHistories) -> ImportResult<Pe
     }
     let listed = &history.listed;
     job.report.counts.lock().listed += listed.len() as u64;
-    let planned = match (check_key(&key), local) {
-        (Err(cause), _) => Err(ImportFailure::Refused(cause)),
-        (Ok(()), _) if !dialect::is_reachable(job.dialect, &key) => {
-            Err(ImportFailure::Refused(LEADING_SLASH.to_owned()))
-        }
+    let planned = match (admit(job, &key, &history).await, local) {
+        (Err(failure), _) => Err(failure),
         (Ok(()), _) if job.options.overwrites => {
             Box::pin(overwrite::import(job, &history)).await?;
             return Ok(PendingDeletes::default());
@@ -74,11 +71,13 @@ pub(super) async fn import(job: &Job<'_>, pair: KeyHistories) -> ImportResult<Pe
     let mut plan = match planned {
         Ok(plan) => plan,
         Err(failure) => {
+            job.count_uncopied(0, listed.len());
             job.tolerate(Subject::Key(&key), failure).await?;
             return Ok(PendingDeletes::default());
         }
     };
-    let imported_before = (plan.copies.iter().flatten().count() + plan.unlisted.len()) as u64;
+    let present = plan.copies.iter().flatten().count();
+    let imported_before = (present + plan.unlisted.len()) as u64;
     for (index, version) in listed.iter().enumerate() {
         let source = SourceVersion::new(job, &history, index);
         let step =
@@ -87,6 +86,7 @@ pub(super) async fn import(job: &Job<'_>, pair: KeyHistories) -> ImportResult<Pe
             job.tolerate(Subject::Version(&key, &version.version_id), failure).await?;
         }
     }
+    job.count_uncopied(present, plan.copies.iter().filter(|copy| copy.is_none()).count());
     if !plan.is_in_order() {
         job.differ(
             Subject::Key(&key),
@@ -95,6 +95,15 @@ pub(super) async fn import(job: &Job<'_>, pair: KeyHistories) -> ImportResult<Pe
     }
     let gone = removal::confirm(job, &key, plan).await?;
     Ok(PendingDeletes { key, gone, imported_before })
+}
+
+/// Fails if a key cannot be imported at all.
+async fn admit(job: &Job<'_>, key: &str, history: &History) -> ImportResult<()> {
+    check_key(key).map_err(ImportFailure::Refused)?;
+    if !dialect::is_reachable(job.dialect, key) {
+        return Err(ImportFailure::Refused(LEADING_SLASH.to_owned()));
+    }
+    Box::pin(check_current(job, key, history)).await
 }
 
 /// Pairs the source's versions of a key with the local ones. Fails if a local version did not come

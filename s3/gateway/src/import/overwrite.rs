@@ -21,25 +21,41 @@ use super::{
 /// Uploads the source's current version of a key, unless the local one equals it. Fails only if the
 /// bucket's import cannot continue.
 pub(super) async fn import(job: &Job<'_>, history: &History) -> ImportResult<()> {
-    let Some(index) = history.current() else { return Ok(()) };
+    let Some(index) = history.current() else {
+        job.count_uncopied(0, history.listed.len());
+        return Ok(());
+    };
     let source = SourceVersion::new(job, history, index);
-    if let Err(failure) = job.retry(async |_| make_current(job, &source).await).await {
+    let mut is_copied = false;
+    let result = job.retry(async |_| make_current(job, &source, &mut is_copied).await).await;
+    let is_present = result.is_ok() && !is_copied;
+    job.count_uncopied(
+        usize::from(is_present),
+        history.listed.len() - usize::from(is_present || is_copied),
+    );
+    if let Err(failure) = result {
         let version = source.listed();
         job.tolerate(Subject::Version(&version.key, &version.version_id), failure).await?;
     }
     Ok(())
 }
 
-async fn make_current(job: &Job<'_>, source: &SourceVersion<'_>) -> ImportResult<()> {
+async fn make_current(
+    job: &Job<'_>,
+    source: &SourceVersion<'_>,
+    is_copied: &mut bool,
+) -> ImportResult<()> {
     if !Box::pin(is_current(job, source)).await? {
         Box::pin(copy_object(job, source, None)).await?;
         job.report.counts.lock().copied += 1;
+        *is_copied = true;
         if job.options.verifies && !Box::pin(is_current(job, source)).await? {
             let text = "the new version differs from the source's, or a client has replaced it";
             return Err(ImportFailure::Refused(text.to_owned()));
         }
     }
     if job.options.verifies {
+        source.report_lock(source.open(Method::HEAD).await?.unknown_lock);
         source.report_acl().await?;
         job.report.counts.lock().verified += 1;
     }

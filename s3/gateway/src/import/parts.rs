@@ -75,14 +75,8 @@ pub(super) async fn copy(
     let (upload_id, _) = uploads::create(job.store(), path, upload, sse.as_ref()).await?;
     let completed = async {
         let parts = transfer.copy_parts(&upload_id, sizes).await?;
-        if is_original && !found.is_encrypted && !job.options.ignores_checksums {
-            let etag = completion::describe(&upload_id, &parts).etag;
-            if !job.reads_directory() {
-                verify_one("ETag", &found.etag, &etag)?;
-            } else if etag != found.etag {
-                job.note_changed_etag(Subject::Version(&version.key, &version.version_id));
-            }
-        }
+        let verifies_etag = is_original && !found.is_encrypted && !job.options.ignores_checksums;
+        let is_verified = verifies_etag && transfer.verify_etag(&upload_id, &parts)?;
         let listed = |(number, part): (u32, Part)| ListedPart {
             number,
             etag: Some(part.etag),
@@ -100,7 +94,7 @@ pub(super) async fn copy(
             },
             customer_key: None,
         };
-        Ok(completion::complete_as(&job.storage, &request, imported.map(Arrival::Import)).await?)
+        transfer.complete(request, imported, is_verified).await
     };
     let completed = completed.await;
     if completed.is_err() {
@@ -115,6 +109,43 @@ pub(super) async fn copy(
 }
 
 impl Transfer<'_> {
+    /// Compares the parts with the source's ETag, and returns whether that proves them intact. In
+    /// MinIO's directory, the checksums of the blocks do that instead.
+    fn verify_etag(&self, upload_id: &str, parts: &Parts) -> ImportResult<bool> {
+        let etag = completion::describe(upload_id, parts).etag;
+        if !self.job.reads_directory() {
+            verify_one("ETag", &self.found.etag, &etag)?;
+            return Ok(true);
+        }
+        if etag != self.found.etag {
+            let version = self.source.listed();
+            self.job.note_changed_etag(Subject::Version(&version.key, &version.version_id));
+        }
+        Ok(false)
+    }
+
+    /// Completes the upload. If the ETag has verified its bytes, another checksum than the source's
+    /// only means that the stores compute it differently.
+    async fn complete(
+        &self,
+        mut request: Completion<'_>,
+        imported: Option<&Imported>,
+        is_verified: bool,
+    ) -> ImportResult<Object> {
+        let job = self.job;
+        let arrival = imported.map(Arrival::Import);
+        match completion::complete_as(&job.storage, &request, arrival).await {
+            Err(Error::BadDigest { .. }) if is_verified => {}
+            completed => return Ok(completed?),
+        }
+        request.expected.checksums.clear();
+        let object = completion::complete_as(&job.storage, &request, arrival).await?;
+        let version = self.source.listed();
+        let subject = Subject::Version(&version.key, &version.version_id);
+        job.warn(subject, "its ETag matches its bytes, but its checksum has changed");
+        Ok(object)
+    }
+
     /// The sizes of the version's parts in the source. `None` if the source does not report them,
     /// or if they are invalid for an upload.
     async fn original_sizes(&self) -> ImportResult<Option<Vec<u64>>> {

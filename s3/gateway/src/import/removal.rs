@@ -38,7 +38,8 @@ pub(super) async fn confirm(job: &Job<'_>, key: &str, plan: Plan<'_>) -> ImportR
     let mut gone = Vec::new();
     for local in plan.unlisted {
         let id = local.source_id();
-        match job.retry(async |_| job.source.is_gone(job.source_path(key), id).await).await {
+        let is_gone = async |_| job.source.is_gone(job.source_path(key), id, &job.listings).await;
+        match job.retry(is_gone).await {
             Ok(false) if plan.copies.iter().flatten().all(|copy| copy.source_id() != id) => {
                 let text = "the source serves it but does not list it, so changes of its key are not copied";
                 job.differ(Subject::Version(key, id), text);

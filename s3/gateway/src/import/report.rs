@@ -13,6 +13,10 @@ pub struct ImportCounts {
     pub listed: u64,
     /// The number of versions that this run has stored.
     pub copied: u64,
+    /// The number of listed versions that the bucket already had.
+    pub present: u64,
+    /// The number of listed versions that the bucket still lacks.
+    pub omitted: u64,
     /// The number of versions that were compared with the source's and found equal.
     pub verified: u64,
     /// The number of versions whose metadata, tags or locks were updated.

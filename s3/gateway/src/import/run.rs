@@ -4,7 +4,7 @@
 //! copy of the objects.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, atomic::AtomicU64},
     time::Duration,
 };
@@ -20,11 +20,12 @@ use dulse_s3_store::{
         encryption::key_file::DEFAULT_MASTER_KEY,
         recovery::{outdated, restore},
     },
+    remote::error::RemoteError,
 };
 
 use super::{
     bucket, destination,
-    failure::{ImportFailure, ImportResult},
+    failure::{ImportFailure, ImportResult, retry},
     job::Job,
     minio_settings,
     options::{ImportOptions, ImportSource},
@@ -146,7 +147,7 @@ impl Import {
         named: &[String],
         may_copy: impl FnOnce() -> Result<(), String>,
     ) -> ImportResult<()> {
-        let mut buckets = self.source.0.list_buckets().await?;
+        let mut buckets = self.list_buckets().await?;
         let named: BTreeSet<&String> = named.iter().collect();
         if let Some(missing) = named.iter().find(|name| !buckets.contains_key(**name)) {
             return Err(ImportFailure::Refused(format!("the source lists no bucket {missing}")));
@@ -181,6 +182,18 @@ impl Import {
         Ok(())
     }
 
+    /// Lists the source's buckets. As this is the first request, a connection that fails is not
+    /// retried: the URL is probably wrong.
+    async fn list_buckets(&self) -> ImportResult<BTreeMap<String, u64>> {
+        let list = async |is_repeated: bool| match self.source.0.list_buckets().await {
+            Err(failure @ ImportFailure::Source(RemoteError::Connection(_))) if !is_repeated => {
+                Err(ImportFailure::RetriesExhausted(Box::new(failure)))
+            }
+            listed => listed,
+        };
+        retry(self.options.retries, list).await
+    }
+
     fn job<'a>(&'a self, name: &'a str, created_ms: u64) -> Job<'a> {
         Job {
             source: &self.source.0,
@@ -193,6 +206,7 @@ impl Import {
             is_same_source: self.options.is_same_source,
             has_default_encryption: false,
             source_has_acls: false,
+            source_has_versioning: false,
             dialect: Dialect::default(),
             changed_etags: AtomicU64::new(0),
             listings: Listings::default(),

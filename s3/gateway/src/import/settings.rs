@@ -17,14 +17,16 @@ use super::{
     report::Subject,
     source::{RequiredFeatures, Source},
 };
-use crate::api::bucket::setting_table::{NOT_IMPORTED, OnImport, SETTINGS, Setting};
+use crate::api::bucket::setting_table::{
+    IMPORTED_WEBSITE, NOT_IMPORTED, OnImport, SETTINGS, Setting, WEBSITE,
+};
 
 /// The elements of an encryption rule that dulse supports. AWS adds others to every new bucket.
 const ENCRYPTION_OPTIONS: [&str; 2] = ["ApplyServerSideEncryptionByDefault", "BucketKeyEnabled"];
 
 #[derive(Default)]
 pub(super) struct SourceSettings {
-    versioning: Option<Versioning>,
+    pub(super) versioning: Option<Versioning>,
     /// Each copied setting by its root element: the XML to store, or the reason why it cannot be
     /// copied.
     documents: BTreeMap<&'static str, Result<String, String>>,
@@ -88,6 +90,7 @@ impl SourceSettings {
                 if document.children.is_empty() {
                     return Ok(());
                 }
+                let setting = if root == WEBSITE.root() { &IMPORTED_WEBSITE } else { setting };
                 setting.admit(job.store(), disabled(adapted(document)))
             }
             Ok(None) => return Ok(()),
@@ -255,8 +258,6 @@ impl SourceSettings {
 /// Whether a subresource differs from that of a new bucket.
 fn is_set(name: &str, document: &Element) -> bool {
     match name {
-        // A store that does not know the subresource may return a listing of the bucket instead.
-        _ if document.name == "ListBucketResult" => false,
         "accelerate" => document.text_of("Status") == Some("Enabled"),
         "requestPayment" => document.text_of("Payer") == Some("Requester"),
         "uploads" => document.child("Upload").is_some(),

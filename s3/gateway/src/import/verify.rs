@@ -38,7 +38,7 @@ pub(super) async fn verify(
     let version = source.listed();
     if !version.is_marker {
         let copy = row_of(job, &version.key, local).await?.ok_or(Error::Contention)?.value;
-        let OpenedVersion { found, body, .. } = source.open(Method::GET).await?;
+        let OpenedVersion { found, unknown_lock, body, .. } = source.open(Method::GET).await?;
         if found.size != copy.size || !has_same_bytes(job, &version.key, &copy, body).await? {
             return Ok(false);
         }
@@ -47,6 +47,7 @@ pub(super) async fn verify(
         } else {
             Box::pin(update(job, &version.key, copy, &found)).await?;
         }
+        source.report_lock(unknown_lock);
         source.report_acl().await?;
     }
     job.report.counts.lock().verified += 1;

@@ -89,6 +89,14 @@ impl Remote {
 
     /// Signs and sends a request. A status other than 2xx is an error.
     pub async fn send(&self, request: Request) -> RemoteResult<Response> {
+        let operation = request.operation();
+        match self.exchange(request).await {
+            Ok(response) => Ok(response.of_operation(operation)),
+            Err(error) => Err(error.of_operation(operation.as_ref())),
+        }
+    }
+
+    async fn exchange(&self, request: Request) -> RemoteResult<Response> {
         let now =
             OffsetDateTime::UNIX_EPOCH + std::time::Duration::from_nanos(self.clock.wall_ns());
         let has_progressed = Arc::new(AtomicBool::new(false));

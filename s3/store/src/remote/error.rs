@@ -2,6 +2,7 @@
 
 use http::StatusCode;
 
+use super::operation::Operation;
 use crate::metadata::xml::Element;
 
 /// The maximum length of the peer's text in an error, which is stored and printed.
@@ -51,6 +52,39 @@ impl RemoteError {
             format!("{} {code}: {message}", status.as_u16())
         };
         Self::Refused { status, code, text, delete_marker }
+    }
+
+    /// The error for a request that the store does not implement, as it should have said itself.
+    pub(super) fn unsupported() -> Self {
+        Self::Refused {
+            status: StatusCode::NOT_IMPLEMENTED,
+            code: String::new(),
+            text: "not supported: the response is a listing of the bucket".to_owned(),
+            delete_marker: None,
+        }
+    }
+
+    /// Adds the failed operation to the message, and its permission if that was denied.
+    pub(super) fn of_operation(self, operation: Option<&Operation>) -> Self {
+        let is_denied = self.status() == Some(StatusCode::FORBIDDEN)
+            && (self.has_code("AccessDenied") || self.has_code(""));
+        match operation {
+            Some(Operation { name, action: Some(action) }) if is_denied => {
+                self.with_note(&format!("{name}, which needs s3:{action}"))
+            }
+            Some(Operation { name, .. }) => self.with_note(name),
+            None => self,
+        }
+    }
+
+    pub(super) fn with_note(mut self, note: &str) -> Self {
+        let (Self::Connection(text) | Self::Refused { text, .. } | Self::Invalid(text)) = &mut self;
+        *text = format!("{text} ({})", printable(note));
+        self
+    }
+
+    pub fn is_unsupported(&self) -> bool {
+        self.status() == Some(StatusCode::NOT_IMPLEMENTED)
     }
 
     pub fn invalid_response(cause: impl std::fmt::Display) -> Self {

@@ -15,6 +15,8 @@ use crate::metadata::{rows::NULL_VERSION, xml::Element};
 
 /// The maximum size of a version id, as in S3. It also applies to ETags, because rows store both.
 const MAX_ID_BYTES: usize = 1_024;
+/// The maximum number of a store's buckets, as on AWS. All their names are held in memory.
+const MAX_BUCKETS: usize = 1_000_000;
 
 /// A version or a delete marker, as a listing shows it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -116,16 +118,25 @@ impl Remote {
 
     /// Lists the store's buckets, each with its creation time in milliseconds since 1970.
     pub async fn list_buckets(&self) -> RemoteResult<BTreeMap<String, u64>> {
-        let response = self.send(Request::bucket(Method::GET, "")).await?;
-        let document = response.document("ListAllMyBucketsResult").await?;
-        let buckets = document.child("Buckets").into_iter().flat_map(|list| &list.children);
-        let entry = |bucket| {
-            Ok((
-                required(bucket, "Name")?.to_owned(),
-                parse_time(required(bucket, "CreationDate")?)?,
-            ))
-        };
-        buckets.map(entry).collect()
+        let mut buckets = BTreeMap::new();
+        let mut request = Request::bucket(Method::GET, "");
+        loop {
+            let page = self.send(request).await?.document("ListAllMyBucketsResult").await?;
+            let known = buckets.len();
+            for bucket in page.child("Buckets").into_iter().flat_map(|list| &list.children) {
+                let created_ms = parse_time(required(bucket, "CreationDate")?)?;
+                buckets.insert(required(bucket, "Name")?.to_owned(), created_ms);
+            }
+            let token = page.text_of("ContinuationToken").filter(|token| !token.is_empty());
+            if token.is_none() && page.text_of("IsTruncated") != Some("true") {
+                return Ok(buckets);
+            }
+            let Some(token) = token.filter(|_| (known + 1..MAX_BUCKETS).contains(&buckets.len()))
+            else {
+                return Err(RemoteError::invalid_response("the list of buckets does not end"));
+            };
+            request = Request::bucket(Method::GET, "").query("continuation-token", token);
+        }
     }
 
     pub async fn list_versions(

@@ -4,6 +4,7 @@ pub mod client;
 pub mod description;
 pub mod error;
 pub mod listing;
+mod operation;
 pub(crate) mod read;
 pub mod request;
 pub mod response;

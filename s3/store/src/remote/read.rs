@@ -42,17 +42,8 @@ impl Remote {
 
     /// Fetches a bucket's subresource, such as `policy`. Returns `None` if it is not set, or if the
     /// store has no such feature.
-    pub async fn subresource(&self, bucket: &str, name: &str) -> RemoteResult<Option<Response>> {
-        match self.send(Request::bucket(Method::GET, bucket).query(name, "")).await {
-            Err(error)
-                if error.is_absence() || error.status() == Some(StatusCode::NOT_IMPLEMENTED) =>
-            {
-                Ok(None)
-            }
-            // Garage responds like this for a bucket without a website.
-            Ok(response) if response.status == StatusCode::NO_CONTENT => Ok(None),
-            response => response.map(Some),
-        }
+    pub async fn subresource(&self, bucket: &str, name: &str) -> RemoteResult<Option<Vec<u8>>> {
+        self.optional(bucket, name, Response::subresource).await
     }
 
     /// Fetches a bucket's subresource that is an XML document with this root element. Returns
@@ -63,9 +54,24 @@ impl Remote {
         name: &str,
         root: &str,
     ) -> RemoteResult<Option<Element>> {
-        match self.subresource(bucket, name).await? {
-            Some(response) => response.document(root).await.map(Some),
-            None => Ok(None),
+        self.optional(bucket, name, |response| response.document(root)).await
+    }
+
+    async fn optional<T, F: Future<Output = RemoteResult<T>>>(
+        &self,
+        bucket: &str,
+        name: &str,
+        read: impl FnOnce(Response) -> F,
+    ) -> RemoteResult<Option<T>> {
+        let found = match self.send(Request::bucket(Method::GET, bucket).query(name, "")).await {
+            // Garage responds like this for a bucket without a website.
+            Ok(response) if response.status == StatusCode::NO_CONTENT => return Ok(None),
+            Ok(response) => read(response).await,
+            Err(error) => Err(error),
+        };
+        match found {
+            Err(error) if error.is_absence() || error.is_unsupported() => Ok(None),
+            found => found.map(Some),
         }
     }
 }

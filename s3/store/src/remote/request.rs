@@ -10,7 +10,10 @@ use percent_encoding::utf8_percent_encode;
 use ring::hmac;
 use time::OffsetDateTime;
 
-use super::error::{RemoteError, RemoteResult};
+use super::{
+    error::{RemoteError, RemoteResult},
+    operation::Operation,
+};
 use crate::{
     metadata::{access::access_keys::Keys, keys::ObjectPath},
     protocol::{
@@ -88,6 +91,10 @@ impl Request {
     /// Sets a streamed body, which the signature does not cover.
     pub(crate) fn stream(self, body: Body, size: u64) -> Self {
         Self { body, ..self }.header("content-length", size)
+    }
+
+    pub(super) fn operation(&self) -> Option<Operation> {
+        Operation::of(&self.method, &self.path, &self.query)
     }
 
     pub(super) fn sign(

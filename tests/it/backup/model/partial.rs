@@ -1,7 +1,8 @@
 //! Seeded histories of partial restores, some beside concurrent writes.
 //!
-//! Without `--overwrite`, no restore changes content that exists. None lets anyone read an object
-//! who could neither in the backup nor before. A dry run changes nothing, and prints what the run does.
+//! Without `--overwrite`, no restore changes content that exists. Nobody can read what a restore
+//! has written unless they could in the backup, and a public object returns public,
+//! or is counted. A dry run changes nothing, and prints what the run does.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,8 +22,8 @@ use crate::{
     },
     harness::run,
     http::{Answer, get, send},
-    s3_client::Caller,
-    s3_protocol::store::Store,
+    s3_client::{Caller, element},
+    s3_protocol::store::{FIRST_PART, Store},
 };
 
 /// The buckets, of which the second has versioning.
@@ -33,6 +34,7 @@ const FILES: usize = 3;
 /// The ACLs of uploads: none, public, and a grant to the user `reader`.
 const ACLS: [&[(&str, &str)]; 3] =
     [&[], &[("x-amz-acl", "public-read")], &[("x-amz-grant-read", "id=reader")]];
+const REFUSED: &str = "refused";
 const ROUNDS: usize = 10;
 /// Limits the concurrent writes, because a restore gives up on a key that keeps changing.
 const MAX_CONCURRENT_WRITES: usize = 40;
@@ -43,6 +45,7 @@ const VERSIONING: &str =
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Seen {
     content: String,
+    etag: Option<String>,
     /// Who can read an object, by access key. The empty one is an anonymous client.
     readers: BTreeSet<String>,
 }
@@ -160,11 +163,28 @@ impl History {
         let answer = if name.contains(',') {
             send(method, &format!("{}/{name}", self.store.server.volume_url()), &[], body)
         } else {
+            if content.is_some_and(|text| text.ends_with(['0', '1', '2'])) {
+                return self.write_in_parts(name, body, acl);
+            }
             let headers = if content.is_some() { acl } else { &[] };
             self.store.caller.send(method, &format!("/{name}"), headers, body)
         };
         assert!(answer.status < 300 || answer.status == 404, "{name}: {}", answer.text());
         answer.status < 300
+    }
+
+    /// Stores an object by a multipart upload. Returns false if there is no such bucket.
+    fn write_in_parts(&self, name: &str, body: Vec<u8>, acl: &[(&str, &str)]) -> bool {
+        let begun = self.store.signed(&format!("POST /{name}?uploads"), acl, "");
+        if begun.status == 404 {
+            return false;
+        }
+        let upload = format!("/{name}?uploadId={}", element(&begun.text(), "UploadId"));
+        self.store.caller.put(&format!("{upload}&partNumber=1"), body);
+        assert!(
+            self.store.ok(&format!("POST {upload}"), &[], FIRST_PART).text().contains("<ETag>")
+        );
+        true
     }
 
     fn read(&self, name: &str) -> Answer {
@@ -201,7 +221,8 @@ impl History {
         let mut state = State::new();
         for bucket in BUCKETS.into_iter().filter(|bucket| self.has_bucket(bucket)) {
             let readers = self.readers_by_policy(bucket);
-            state.insert(format!("{bucket}/"), Seen { content: String::new(), readers });
+            state
+                .insert(format!("{bucket}/"), Seen { content: String::new(), etag: None, readers });
         }
         for name in self.names() {
             let answer = self.read(&name);
@@ -209,7 +230,8 @@ impl History {
             if answer.status == 200 {
                 let readers =
                     if name.contains(',') { BTreeSet::new() } else { self.readers(&name) };
-                state.insert(name, Seen { content: answer.text(), readers });
+                let etag = answer.header("etag");
+                state.insert(name, Seen { content: answer.text(), etag, readers });
             }
         }
         state
@@ -240,12 +262,19 @@ impl History {
         Step { words, generation, overwrites, scope, is_found }
     }
 
-    /// Runs a restore, and returns its lines without the summary's prefix, sorted.
+    /// Runs a restore, and returns its lines without the summary's prefix, sorted. If it is refused
+    /// for its bucket's policy, the only line is [`REFUSED`].
     fn run(&self, step: &Step, flags: &str) -> Vec<String> {
         let mut command = command(&self.store.server, &format!("{}{flags} --from", step.words));
         let output = run(command.arg(self.dir.path()));
+        if String::from_utf8_lossy(&output.stderr).contains("has a policy or an ACL") {
+            assert_eq!(output.status.code(), Some(1), "{output:?}");
+            return vec![REFUSED.to_owned()];
+        }
         assert_eq!(output.status.code(), Some(i32::from(!step.is_found)), "{output:?}");
-        let text = String::from_utf8(output.stdout).unwrap();
+        let account = String::from_utf8(output.stderr).unwrap();
+        let omissions = account.lines().filter(|line| line.starts_with("left out grants"));
+        let text = String::from_utf8(output.stdout).unwrap() + &omissions.collect::<String>();
         let text = text.replace("dry run, nothing was changed: ", "");
         let mut lines: Vec<String> = text.lines().map(str::to_owned).collect();
         lines.sort();
@@ -266,20 +295,50 @@ impl History {
         let after = self.state();
         let saved = &self.generations[step.generation];
         let content = |state: &State, name: &str| state.get(name).map(|seen| seen.content.clone());
+        let is_refused = lines == [REFUSED];
         for name in self.names() {
-            let restored = content(saved, &name).filter(|_| step.scope.contains(&name));
+            let restored =
+                content(saved, &name).filter(|_| step.scope.contains(&name) && !is_refused);
             let existing = content(&before, &name);
             let expected =
                 if step.overwrites { restored.or(existing) } else { existing.or(restored) };
             assert_eq!(content(&after, &name), written.get(&name).cloned().or(expected), "{name}");
         }
-        for (name, seen) in &after {
-            for reader in &seen.readers {
-                let could = could_read(saved, name, reader) || could_read(&before, name, reader);
-                assert!(could, "{reader:?} has gained access to {name}");
+        for (name, seen) in after.iter().filter(|(name, _)| !written.contains_key(*name)) {
+            match before.get(name) {
+                Some(present) if present.content == seen.content => assert_eq!(seen, present),
+                present => Self::check_restored(name, seen, &saved[name], present, &lines),
             }
         }
+        if is_refused {
+            let bucket = step.scope[0].split_inclusive('/').next().unwrap();
+            let now = &before[bucket].readers;
+            assert!(
+                now.is_empty() || *now != saved[bucket].readers,
+                "{bucket} is shared as it was"
+            );
+        }
         lines
+    }
+
+    /// Judges an object or a bucket that a restore has written over `present`.
+    fn check_restored(
+        name: &str,
+        seen: &Seen,
+        saved: &Seen,
+        present: Option<&Seen>,
+        lines: &[String],
+    ) {
+        for reader in &seen.readers {
+            assert!(saved.is_read_by(reader), "{reader:?} could not read {name} in the backup");
+            let is_widened = present.is_some_and(|it| !it.is_read_by(reader));
+            assert!(!is_widened, "an overwrite has given {reader:?} access to {name}");
+        }
+        if !name.contains(',') {
+            assert_eq!(seen.etag, saved.etag, "{name}");
+        }
+        let is_dropped = lines.iter().any(|line| line.contains("grants in the ACLs"));
+        assert!(is_dropped || !saved.is_read_by("") || seen.is_read_by(""), "{name} is private");
     }
 
     /// Runs a restore while a client keeps deleting and uploading the missing names of its scope.
@@ -314,11 +373,10 @@ fn add_reader(store: &Store) -> Caller {
     add_key(store, " --user=reader")
 }
 
-/// Whether `reader` could read an object in that state, or could have if it had existed.
-fn could_read(state: &State, name: &str, reader: &str) -> bool {
-    let bucket = name.split_inclusive('/').next().unwrap();
-    let mut granted = [name, bucket].into_iter().filter_map(|name| state.get(name));
-    granted.any(|seen| seen.readers.contains(reader) || seen.readers.contains(""))
+impl Seen {
+    fn is_read_by(&self, reader: &str) -> bool {
+        self.readers.contains(reader) || self.readers.contains("")
+    }
 }
 
 #[test]
@@ -331,7 +389,7 @@ fn scenario_partial_restores_add_only_what_is_missing_and_as_their_dry_runs_say(
 #[ignore = "exhaustive"]
 fn exhaustive_partial_restores_of_many_histories_add_only_what_is_missing() {
     let outcomes: BTreeSet<String> = (2..12).flat_map(History::play).collect();
-    for outcome in ["created", "restored", "replaced", "differs", "failed"] {
+    for outcome in ["created", "restored", "replaced", "differs", "failed", REFUSED] {
         assert!(outcomes.contains(outcome), "no history had the outcome {outcome}");
     }
 }

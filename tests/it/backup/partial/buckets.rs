@@ -265,3 +265,55 @@ fn a_copy_has_no_locks_and_may_belong_to_a_configured_root_key() {
         send(Method::DELETE, &format!("/{copy}"), &[]);
     }
 }
+
+#[test]
+fn a_private_object_does_not_return_into_its_bucket_once_that_is_public() {
+    let store = Store::start();
+    store.ok("PUT /bucket/payroll.csv", &[], "secret");
+    let dir = back_up(&store.server);
+    store.ok("DELETE /bucket/payroll.csv", &[], "");
+    allow_reads(&store, "bucket", "*", "*");
+    for words in ["s3://bucket", "s3://bucket/payroll.csv", "s3://bucket --overwrite"] {
+        restore(&store.server, dir.path(), words, 1, &["has a policy", "--owner"]);
+    }
+    assert_ne!(anonymous_status(&store, "/bucket/payroll.csv"), 200);
+}
+
+#[test]
+fn a_policy_that_was_restricted_in_the_backup_counts_as_another_one() {
+    let store = Store::start();
+    store.ok("PUT /bucket/payroll.csv", &[], "secret");
+    allow_reads(&store, "bucket", "*", "*");
+    let block = "<PublicAccessBlockConfiguration><RestrictPublicBuckets>true</RestrictPublicBuckets>\
+                 </PublicAccessBlockConfiguration>";
+    store.ok("PUT /bucket?publicAccessBlock", &[], block);
+    let dir = back_up(&store.server);
+    store.ok("DELETE /bucket/payroll.csv", &[], "");
+    store.ok("DELETE /bucket?publicAccessBlock", &[], "");
+    restore(&store.server, dir.path(), "s3://bucket", 1, &["has a policy", "--owner"]);
+}
+
+#[test]
+fn an_acl_returns_with_a_missing_object_and_an_overwrite_never_widens_one() {
+    let store = Store::start();
+    let paths = ["/bucket/deleted", "/bucket/edited", "/bucket/withdrawn"];
+    paths.iter().for_each(|path| drop(store.ok(&format!("PUT {path}"), &PUBLIC, "old")));
+    let dir = back_up(&store.server);
+    store.ok("DELETE /bucket/deleted", &[], "");
+    store.ok("PUT /bucket/edited", &PUBLIC, "new");
+    store.ok("PUT /bucket/withdrawn", &[], "new");
+    let phrases = ["1 restored, 2 replaced", "grants in the ACLs of 1 version,"];
+    restore(&store.server, dir.path(), "s3://bucket --overwrite", 0, &phrases);
+    assert_eq!(paths.map(|path| anonymous_status(&store, path)), [200, 200, 403]);
+}
+
+#[test]
+fn the_policy_that_returns_with_one_key_is_shown() {
+    let store = Store::start();
+    store.ok("PUT /bucket/key", &[], "text");
+    allow_reads(&store, "bucket", "*", "*");
+    let dir = back_up(&store.server);
+    destroy(&store, "bucket");
+    let phrases = ["bucket bucket has its policy again", r#"{"AWS":"*"}"#];
+    restore(&store.server, dir.path(), "s3://bucket/key", 0, &phrases);
+}

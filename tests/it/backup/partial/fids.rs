@@ -72,6 +72,23 @@ fn a_deleted_file_returns_and_an_overwritten_one_only_with_overwrite() {
 }
 
 #[test]
+fn a_file_of_a_later_generation_returns_to_a_cluster_that_was_restored_from_an_earlier_one() {
+    let source = Server::builder().start();
+    let dir = tempfile::tempdir().unwrap();
+    // The later file goes to one of the volumes that the first generation has.
+    let [earlier, later] = ["earlier", "later"].map(|text| {
+        let fid = store(&source, "", &[], text.as_bytes());
+        succeeds(&source, "backup create --keep-last=2", dir.path());
+        fid
+    });
+    let restored = Server::builder().start();
+    succeeds(&restored, "backup restore-cluster --at=1", dir.path());
+    assert_eq!([&earlier, &later].map(|fid| read(&restored, fid).is_some()), [true, false]);
+    restore(&restored, dir.path(), &later, 0, &["1 restored"]);
+    assert_eq!(read(&restored, &later).unwrap(), b"later");
+}
+
+#[test]
 fn a_corrupt_file_is_a_failure_until_it_is_overwritten() {
     let server = Server::builder().start();
     let data = body(1, 3_000);

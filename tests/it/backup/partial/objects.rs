@@ -92,7 +92,7 @@ fn only_the_deleted_keys_of_a_versioned_prefix_return() {
     assert_eq!(store.text("/bucket/docs/edited"), "new");
     assert_eq!(store.ok("GET /bucket/docs/gone", &[], "").header("x-amz-meta-a").unwrap(), "b");
     assert!(store.text("/bucket/docs/gone?tagging").contains("<Key>c</Key>"));
-    assert_eq!(store.unsigned("GET /bucket/docs/gone", &[], "").status, 403);
+    assert_eq!(store.unsigned("GET /bucket/docs/gone", &[], "").status, 200);
     expect("s3://bucket/docs/ --at=1", 0, &["0 restored", " 2 unchanged"]);
 }
 
@@ -135,11 +135,40 @@ fn scenario_corruption_is_repaired_in_the_cluster_and_costs_one_object_in_the_ba
     delete_all(&store, &["lost", "intact"]);
     flip(&find(dir.path(), &lost));
 
-    let phrases = ["failed s3://bucket/lost: cannot read it from the backup", "3 restored"];
+    // A single key is read to its end. For a bucket, only known damage counts.
+    restore(&store.server, dir.path(), "s3://bucket/large", 0, &["1 restored"]);
+    assert_eq!(store.caller.get("/bucket/rotten").status, 500);
+    let phrases = ["failed s3://bucket/lost: cannot read it from the backup", "2 restored"];
     restore(&store.server, dir.path(), "s3://bucket", 1, &phrases);
     assert_eq!(listed_keys(&store), ["intact", "large", "rotten"]);
     assert!(store.unsigned("GET /bucket/rotten", &[], "").body == rotten);
     assert!(store.caller.get("/bucket/large").body == large);
+}
+
+#[test]
+#[ignore = "scenario"]
+fn scenario_a_corrupt_part_is_repaired_by_its_key_or_once_a_scrub_has_found_it() {
+    let store = Store::start();
+    let objects = [("named", 1), ("scrubbed", 3)].map(|(key, seed)| {
+        (format!("/bucket/{key}"), [body(seed, PART_BYTES), body(seed + 1, 3_000)])
+    });
+    objects.iter().for_each(|(path, parts)| store.caller.put_parts(path, parts));
+    let dir = back_up(&store.server);
+    for (_, [first, _]) in &objects {
+        damage(&store.server, &first[3 << 20..][..1_000]);
+    }
+    let expect = |words, phrases: &[&str]| restore(&store.server, dir.path(), words, 0, phrases);
+
+    expect("s3://bucket/named", &["1 restored"]);
+    expect(
+        "s3://bucket",
+        &["0 restored", "did not read 2 unchanged objects", "dulse volume scrub"],
+    );
+    assert!(!run(&mut command(&store.server, "volume scrub")).status.success());
+    expect("s3://bucket", &["restored s3://bucket/scrubbed", " 1 unchanged"]);
+    for (path, parts) in &objects {
+        assert!(store.caller.get(path).body == parts.concat());
+    }
 }
 
 #[test]

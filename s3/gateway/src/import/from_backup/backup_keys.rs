@@ -2,8 +2,9 @@
 
 use dulse_catalog::Item;
 use dulse_s3_store::{
-    error::Result,
+    error::{Error, Result},
     metadata::{
+        bucket::buckets,
         keys::{self, ObjectPath, Table},
         rows::Object,
         store::Store,
@@ -12,6 +13,40 @@ use dulse_s3_store::{
 };
 
 use super::request::{KeyScope, ObjectTarget};
+use crate::gateway::Gateway;
+
+/// What a backup has of a target.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Presence {
+    /// It has the bucket, and a current version if the target is a key or a prefix.
+    Current,
+    /// It has data of the target only behind delete markers.
+    Deleted,
+    Absent,
+}
+
+pub async fn presence(backup: &Gateway, target: &ObjectTarget) -> Result<Presence, String> {
+    find(backup.store(), target).await.map_err(|error| error.to_string())
+}
+
+async fn find(store: &Store, target: &ObjectTarget) -> Result<Presence> {
+    match buckets::find(store, &target.bucket).await {
+        Err(Error::NoSuchBucket) => return Ok(Presence::Absent),
+        found => found?,
+    };
+    if target.scope == KeyScope::Bucket
+        || BackupKeys::current(store, target).next().await?.is_some()
+    {
+        return Ok(Presence::Current);
+    }
+    let mut keys = BackupKeys::all(store, target);
+    while let Some((_, versions)) = keys.next().await? {
+        if versions.iter().any(|version| !version.is_marker) {
+            return Ok(Presence::Deleted);
+        }
+    }
+    Ok(Presence::Absent)
+}
 
 pub(super) struct BackupKeys<'a> {
     /// The current versions, and then the noncurrent ones if they are wanted.
@@ -20,7 +55,7 @@ pub(super) struct BackupKeys<'a> {
 
 impl<'a> BackupKeys<'a> {
     /// Yields only current versions.
-    pub(super) fn current(backup: &'a Store, target: &ObjectTarget) -> Self {
+    fn current(backup: &'a Store, target: &ObjectTarget) -> Self {
         let first = Table::Objects.in_bucket(&target.bucket) + target.scope.text();
         let walk = match target.scope {
             KeyScope::Key(_) => backup.walk(first.clone()).ending_before(first + "\0"),

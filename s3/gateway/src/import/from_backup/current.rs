@@ -2,17 +2,11 @@
 //!
 //! The comparison with the cluster is the only state, so a repeated run adds nothing.
 
-use std::ops::Range;
-
 use dulse_s3_store::{
-    data::{
-        arrival::{Position, Restored},
-        encryption::read::read_plaintext,
-        http_needles::is_absent,
-    },
+    data::arrival::{Position, Restored},
     error::Error,
     metadata::{
-        encryption::{digests::listed_etag, envelope},
+        encryption::digests::listed_etag,
         object::{
             history::History,
             object_lock,
@@ -21,16 +15,15 @@ use dulse_s3_store::{
         rows::{Object, ObjectMetadata},
     },
 };
-use futures_util::StreamExt;
 
-use super::{attempts::attempt, request::Outcome, task::Task, transfer::Transfer};
+use super::{
+    attempts::attempt,
+    damage::{is_lost, reads_objects},
+    request::{Omission, Outcome},
+    task::Task,
+    transfer::Transfer,
+};
 use crate::import::failure::{ImportFailure, ImportResult};
-
-/// How far beyond the end of a broken stream its cause is sought. The bytes that were still in
-/// buffers are lost with the connection.
-const PROBED_BYTES: u64 = 16 << 20;
-/// The distance between two probes: the size of the smallest block that has a checksum.
-const PROBE_STEP_BYTES: usize = 32 << 10;
 
 /// How a key in the cluster compares with its current version in the backup.
 enum Comparison {
@@ -50,12 +43,19 @@ async fn restore_once(task: &Task<'_>, key: &str, saved: &Object) -> ImportResul
     let store = task.store();
     let history = read_history(&mut store.begin(), task.path(key), Purpose::Put).await?;
     let now = store.now().await?;
-    let (mut metadata, outcome) = match compare(task, &history, saved).await? {
-        Comparison::Same => return Ok(Outcome::Unchanged),
-        Comparison::Missing => (task.private(saved), Outcome::Restored),
+    let comparison = compare(task, &history, saved).await?;
+    let is_repair = matches!(comparison, Comparison::Lost(_));
+    let (mut metadata, outcome) = match comparison {
+        Comparison::Same => {
+            if !reads_objects(task) {
+                task.report.omitted(Omission::Read);
+            }
+            return Ok(Outcome::Unchanged);
+        }
+        Comparison::Missing => (task.metadata_of(saved).await?, Outcome::Restored),
         Comparison::Lost(metadata) => (*metadata, Outcome::Restored),
         Comparison::Different if task.request.overwrites => {
-            (task.private(saved), Outcome::Replaced)
+            (replacing_metadata(task, &history, saved).await?, Outcome::Replaced)
         }
         Comparison::Different => return Ok(Outcome::Differs),
     };
@@ -76,11 +76,29 @@ async fn restore_once(task: &Task<'_>, key: &str, saved: &Object) -> ImportResul
     }
     let transfer = Transfer::new(task, key, saved)?;
     let seen_revision = history.newest().map(|newest| newest.revision);
-    match transfer.write(&Restored { metadata, position, seen_revision }).await {
-        Ok(()) => Ok(outcome),
-        Err(ImportFailure::Local(Error::PreconditionFailed(_))) => Ok(Outcome::Differs),
-        Err(failure) => Err(failure),
+    let restored = Restored { metadata, position, seen_revision };
+    match transfer.write(&restored).await {
+        Err(ImportFailure::Local(Error::PreconditionFailed(_))) => return Ok(Outcome::Differs),
+        written => written?,
     }
+    if !is_repair {
+        task.count_dropped_acl(saved, &restored.metadata);
+    }
+    Ok(outcome)
+}
+
+/// The metadata of a version that overwrites other content. It keeps its ACL and owner only if the
+/// present version has the same, so that an overwrite gives nobody more access.
+async fn replacing_metadata(
+    task: &Task<'_>,
+    history: &History<'_>,
+    saved: &Object,
+) -> ImportResult<ObjectMetadata> {
+    let metadata = task.metadata_of(saved).await?;
+    let present = history.current.as_ref().map(|row| &row.value.metadata);
+    let has_same_access =
+        present.is_some_and(|it| it.acl == metadata.acl && it.owner == metadata.owner);
+    Ok(if has_same_access { metadata } else { task.private(saved) })
 }
 
 async fn compare(
@@ -123,46 +141,4 @@ fn has_same_bytes(task: &Task<'_>, key: &str, current: &Object, saved: &Object) 
         && (current.etag == saved.etag
             || listed_etag(&task.store().keyring, task.path(key), current)
                 == listed_etag(&task.backup.store.keyring, task.backup_path(key), saved))
-}
-
-/// Reads a version in the cluster to its end, and returns whether its data is corrupt or gone. An
-/// error means that this is unknown.
-async fn is_lost(task: &Task<'_>, key: &str, version: &Object) -> Result<bool, Error> {
-    let path = task.path(key);
-    let encryption = version.encryption.as_deref();
-    // Only the customer's key could read an SSE-C version.
-    if encryption.is_some_and(|envelope| envelope.master_key().is_none()) {
-        return Ok(false);
-    }
-    let data_key = envelope::unlock(&task.store().keyring, path, encryption, None)?;
-    let open = async |range: Range<u64>| match read_plaintext(
-        &task.cluster,
-        path,
-        version,
-        data_key.as_ref(),
-        range,
-    )
-    .await
-    {
-        Err(error) if error.is_corruption() => Ok(None),
-        Err(Error::Cluster(problem)) if is_absent(&problem) => Ok(None),
-        opened => opened.map(Some),
-    };
-    let Some(body) = open(0..version.size).await? else { return Ok(true) };
-    let mut body = body.into_data_stream();
-    let mut offset = 0;
-    while let Some(Ok(bytes)) = body.next().await {
-        offset += bytes.len() as u64;
-    }
-    if offset >= version.size {
-        return Ok(false);
-    }
-    // A broken stream does not tell why it broke, but a read that begins at the damage does.
-    let end = version.size.min(offset + PROBED_BYTES);
-    for position in (offset..end).step_by(PROBE_STEP_BYTES).chain([end - 1]) {
-        if open(position..position + 1).await?.is_none() {
-            return Ok(true);
-        }
-    }
-    Err(Error::internal(format!("the read broke off at byte {offset}")))
 }

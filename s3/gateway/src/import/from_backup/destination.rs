@@ -41,7 +41,7 @@ pub(super) struct Destination {
     pub(super) bucket: Option<Bucket>,
     /// Whether it gets all versions at their old positions, instead of only the current ones.
     pub(super) takes_history: bool,
-    /// Whether those versions keep their ACLs and owners.
+    /// Whether the versions keep their ACLs and owners.
     pub(super) takes_acls: bool,
     /// Whether retention and legal holds return. Under another name, they do only if the bucket has
     /// object lock. A new copy has none, because it could otherwise not be deleted for years.
@@ -61,6 +61,16 @@ pub(super) struct Preparation<'a> {
 
 pub(super) fn is_unfinished(bucket: &Bucket) -> bool {
     bucket.accepted_source_ms == Some(bucket.created_ms)
+}
+
+/// Whether a bucket has neither a policy nor an ACL.
+fn is_unshared(bucket: &Bucket) -> bool {
+    bucket.policy_digest.is_none() && bucket.acl == Acl::Private
+}
+
+/// Whether two buckets have the same settings that limit what policies and ACLs grant.
+fn has_same_restrictions(one: &Bucket, other: &Bucket) -> bool {
+    one.ownership == other.ownership && one.public_access_block == other.public_access_block
 }
 
 impl Preparation<'_> {
@@ -98,8 +108,7 @@ impl Preparation<'_> {
         // An ACL may grant more under other restrictions than it did in the backup.
         let takes_acls = !request.is_private()
             && bucket.policy_digest == original.policy_digest
-            && bucket.ownership == original.ownership
-            && bucket.public_access_block == original.public_access_block;
+            && has_same_restrictions(&bucket, original);
         if takes_history {
             let acls = if takes_acls {
                 "and ACLs"
@@ -116,7 +125,7 @@ impl Preparation<'_> {
         if is_namesake && !request.is_private() && request.target.scope == KeyScope::Bucket {
             report.note(format!(
                 "bucket {name} was created after the backup, so it gets only current versions, and \
-                 no ACLs, policy or settings. If it is empty, delete it first to get those too"
+                 no policy or settings. If it is empty, delete it first to get those too"
             ));
         }
         let takes_locks = !request.is_renamed() || object_lock::is_enabled(&bucket);
@@ -150,7 +159,7 @@ impl Preparation<'_> {
     /// Refuses an existing bucket in which the objects would reach others than in the backup, unless
     /// `--owner` confirms it.
     async fn check_recipient(&self, bucket: &Bucket) -> ImportResult<()> {
-        let Self { request, original, .. } = *self;
+        let request = self.request;
         let owner = &bucket.owner;
         let refuse = |problem: String| {
             Err(ImportFailure::Refused(format!(
@@ -163,17 +172,26 @@ impl Preparation<'_> {
         if let Some(named) = &request.owner {
             return if named == owner { Ok(()) } else { other_owner() };
         }
-        let has_same_owner = self.has_same_owner(bucket).await?;
-        if !has_same_owner && !self.stands_in_for_owner(bucket).await? {
+        if !self.has_same_owner(bucket).await? && !self.stands_in_for_owner(bucket).await? {
             return other_owner();
         }
-        let is_private = bucket.policy_digest.is_none() && bucket.acl == Acl::Private;
-        let is_shared_as_before =
-            bucket.policy_digest == original.policy_digest && bucket.acl == original.acl;
-        if is_private || (!request.is_private() && (has_same_owner || is_shared_as_before)) {
+        if is_unshared(bucket) || self.is_shared_as_in_backup(bucket).await? {
             return Ok(());
         }
-        refuse("has a policy or an ACL that would apply to the restored objects".to_owned())
+        refuse(
+            "has a policy or an ACL that would give others access to the restored objects"
+                .to_owned(),
+        )
+    }
+
+    /// Whether a bucket's policy and ACL are absent or the backup's, under the same restrictions.
+    async fn is_shared_as_in_backup(&self, bucket: &Bucket) -> ImportResult<bool> {
+        let original = self.original;
+        let surviving_acl = self.principals.surviving_acl(&original.acl).await?;
+        Ok(!self.request.is_private()
+            && [&None, &original.policy_digest].contains(&&bucket.policy_digest)
+            && [&Acl::Private, &original.acl, &surviving_acl].contains(&&bucket.acl)
+            && has_same_restrictions(bucket, original))
     }
 
     async fn has_same_owner(&self, bucket: &Bucket) -> ImportResult<bool> {
@@ -231,6 +249,7 @@ impl Preparation<'_> {
             Some(owner) => owner.clone(),
             None => self.administrator().await?,
         };
+        let acl = bucket.acl.clone();
         let mut created = None;
         if !self.request.is_dry_run {
             bucket.created_ms = store.now().await?.latest_ms();
@@ -246,6 +265,7 @@ impl Preparation<'_> {
         }
         self.report.new_bucket(name, owner.as_ref().map(|(name, _)| name.as_str()));
         self.report_omissions(owner.is_none());
+        self.report_sharing(&acl, policy.as_ref());
         let takes_acls = !self.request.is_private();
         let takes_locks = !self.request.is_renamed();
         self.report_dropped_locks(takes_locks);
@@ -292,6 +312,21 @@ impl Preparation<'_> {
         bucket.acl = self.principals.surviving_acl(&original.acl).await?;
         bucket.policy_digest.clone_from(&original.policy_digest);
         Ok((bucket, policy))
+    }
+
+    /// Reports the policy and the ACL that a new bucket gets, because they also apply to whatever
+    /// is uploaded later.
+    fn report_sharing(&self, acl: &Acl, policy: Option<&PolicyRow>) {
+        let name = self.request.bucket();
+        if let Some(policy) = policy {
+            let parsed = serde_json::from_str::<serde_json::Value>(&policy.text);
+            let text = parsed.map_or_else(|_| format!("{:?}", policy.text), |it| it.to_string());
+            self.report.note(format!("bucket {name} has its policy again: {text}"));
+        }
+        if *acl != Acl::Private {
+            let kind = if acl.is_public() { "public ACL" } else { "ACL" };
+            self.report.note(format!("bucket {name} has its {kind} again"));
+        }
     }
 
     fn report_dropped_locks(&self, takes_locks: bool) {

@@ -8,7 +8,10 @@ use dulse_s3_store::{
     error::Error,
     metadata::{
         codec, keys,
-        object::objects::{Purpose, read_history},
+        object::{
+            history::History,
+            objects::{Purpose, read_history},
+        },
         rows::Object,
     },
 };
@@ -102,6 +105,18 @@ async fn is_written_since(task: &Task<'_>, key: &str, newest: &Object) -> Import
     Ok(history.newest().is_some_and(|row| is_other(&row.value)))
 }
 
+/// Whether the cluster has this version of a key, at its old position.
+pub(super) async fn has_version(task: &Task<'_>, key: &str, saved: &Object) -> ImportResult<bool> {
+    let history = read_history(&mut task.store().begin(), task.path(key), Purpose::Put).await?;
+    contains(task, &history, saved).await
+}
+
+async fn contains(task: &Task<'_>, history: &History<'_>, saved: &Object) -> ImportResult<bool> {
+    let noncurrent = keys::version(history.path, saved.stamp);
+    Ok(history.newest().is_some_and(|newest| newest.value.stamp == saved.stamp)
+        || codec::get::<Object>(task.store().catalog(), noncurrent).await?.is_some())
+}
+
 async fn restore_version(task: &Task<'_>, key: &str, saved: &Object) -> ImportResult<Outcome> {
     let store = task.store();
     let path = task.path(key);
@@ -112,19 +127,14 @@ async fn restore_version(task: &Task<'_>, key: &str, saved: &Object) -> ImportRe
     if task.has_bucket {
         let history = read_history(&mut store.begin(), path, position.purpose()).await?;
         seen_revision = history.newest().map(|newest| newest.revision);
-        if history.newest().is_some_and(|newest| newest.value.stamp == stamp)
-            || codec::get::<Object>(store.catalog(), keys::version(path, stamp)).await?.is_some()
-        {
+        if contains(task, &history, saved).await? {
             return Ok(Outcome::Unchanged);
         }
         if !position.is_free(&history) {
             return Ok(Outcome::Differs);
         }
     }
-    let metadata = match task.principals {
-        Some(principals) => principals.surviving(&saved.metadata).await?,
-        None => task.private(saved),
-    };
+    let metadata = task.metadata_of(saved).await?;
     let restored = Restored { metadata, position, seen_revision };
     let written = if !saved.is_marker {
         Transfer::new(task, key, saved)?.write(&restored).await
@@ -136,6 +146,10 @@ async fn restore_version(task: &Task<'_>, key: &str, saved: &Object) -> ImportRe
     match written {
         // The retry decides again, and can still put the version beneath the concurrent write.
         Err(ImportFailure::Local(Error::PreconditionFailed(_))) => Err(Error::Contention.into()),
-        written => written.map(|()| Outcome::Restored),
+        Err(failure) => Err(failure),
+        Ok(()) => {
+            task.count_dropped_acl(saved, &restored.metadata);
+            Ok(Outcome::Restored)
+        }
     }
 }

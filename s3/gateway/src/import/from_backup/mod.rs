@@ -9,6 +9,7 @@
 mod attempts;
 mod backup_keys;
 mod current;
+mod damage;
 mod destination;
 mod history;
 mod principals;
@@ -17,5 +18,8 @@ mod run;
 mod task;
 mod transfer;
 
-pub use request::{KeyScope, ObjectTarget, Outcome, RestoreReport, RestoreRequest};
-pub use run::{backup_has, restore_objects};
+pub use backup_keys::{Presence, presence};
+pub use request::{
+    Amount, KeyScope, ObjectTarget, Omission, Outcome, RestoreReport, RestoreRequest,
+};
+pub use run::restore_objects;

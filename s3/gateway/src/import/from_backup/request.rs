@@ -48,8 +48,31 @@ pub enum Outcome {
     Failed(String),
 }
 
+/// Something that a restore leaves out, although it does not fail.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Omission {
+    /// A version has returned without some grants of its ACL.
+    Acl,
+    /// The cluster lacks a noncurrent version, which an existing bucket does not take.
+    NoncurrentVersion,
+    /// An unchanged object was not read, so unknown damage in it is not repaired.
+    Read,
+}
+
+/// A number of keys, and the bytes of their versions that a restore compares or copies.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
+pub struct Amount {
+    pub keys: u64,
+    pub bytes: u64,
+}
+
 /// Receives the results of a restore as they occur.
 pub trait RestoreReport {
+    /// Reports how much of the target is done.
+    fn progress(&self, done: Amount, total: Amount);
+
+    fn omitted(&self, omission: Omission);
+
     /// Reports an outcome. `version_id` is set if the version returns under that id.
     fn object(&self, bucket: &str, key: &str, version_id: Option<&str>, outcome: Outcome);
 

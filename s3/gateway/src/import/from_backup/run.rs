@@ -1,6 +1,6 @@
 //! One run of a restore: it checks the cluster, prepares the bucket, and restores keys concurrently.
 
-use std::sync::Arc;
+use std::{cell::Cell, sync::Arc};
 
 use dulse_catalog::FeatureLevel;
 use dulse_s3_store::{
@@ -23,7 +23,7 @@ use super::{
     destination::{Destination, Preparation, is_unfinished},
     history,
     principals::Principals,
-    request::{KeyScope, ObjectTarget, Outcome, RestoreReport, RestoreRequest},
+    request::{Amount, KeyScope, Omission, Outcome, RestoreReport, RestoreRequest},
     task::Task,
 };
 use crate::{
@@ -37,19 +37,7 @@ use crate::{
 /// The number of keys that are restored concurrently, so that their writes share syncs.
 const CONCURRENT_KEYS: usize = 32;
 const LEADING_SLASH: &str = "the key begins with a slash, which this store drops as MinIO does: \
-                             download it from `dulse cluster serve-backup`";
-
-/// Whether a backup has the target: its bucket, and a current version if it is a key or a prefix.
-pub async fn backup_has(backup: &Gateway, target: &ObjectTarget) -> Result<bool, String> {
-    let store = backup.store();
-    let found = match buckets::find(store, &target.bucket).await {
-        Err(Error::NoSuchBucket) => Ok(false),
-        Err(error) => Err(error),
-        Ok(_) if target.scope == KeyScope::Bucket => Ok(true),
-        Ok(_) => BackupKeys::current(store, target).next().await.map(|first| first.is_some()),
-    };
-    found.map_err(|error| error.to_string())
-}
+                             download it from `dulse backup serve`";
 
 /// Restores objects from `backup` through `cluster`, a gateway of the caller's own that needs no
 /// workers. An error means that the restore was refused, or has stopped early. It can be stopped at
@@ -136,19 +124,35 @@ async fn run(
 /// no more versions.
 async fn restore_keys(task: &Task<'_>, takes_history: bool) -> ImportResult<bool> {
     let dialect = dialect::read(task.store()).await?;
-    let list = if takes_history { BackupKeys::all } else { BackupKeys::current };
-    let keys = list(&task.backup.store, &task.request.target);
-    stream::try_unfold(keys, async |mut keys| {
+    let list = || BackupKeys::all(&task.backup.store, &task.request.target);
+    let mut total = Amount::default();
+    let mut keys = list();
+    while let Some((_, versions)) = keys.next().await.map_err(in_backup)? {
+        total = with_key(total, &versions, takes_history);
+    }
+    let done = Cell::new(Amount::default());
+    task.report.progress(done.get(), total);
+    stream::try_unfold(list(), async |mut keys| {
         let next = keys.next().await.map_err(in_backup)?;
         ImportResult::Ok(next.map(|found| (found, keys)))
     })
     .map(async |found| {
         let (key, versions) = found?;
-        Box::pin(restore_key(task, dialect, &key, &versions, takes_history)).await
+        let restored = Box::pin(restore_key(task, dialect, &key, &versions, takes_history)).await;
+        done.set(with_key(done.get(), &versions, takes_history));
+        task.report.progress(done.get(), total);
+        restored
     })
     .buffer_unordered(CONCURRENT_KEYS)
     .try_fold(true, async |all, is_complete| Ok(all && is_complete))
     .await
+}
+
+/// Adds a key's versions, which are ordered newest first, to an amount.
+fn with_key(amount: Amount, versions: &[Object], takes_history: bool) -> Amount {
+    let taken = versions.iter().take(if takes_history { usize::MAX } else { 1 });
+    let bytes: u64 = taken.map(|version| version.size).sum();
+    Amount { keys: amount.keys + 1, bytes: amount.bytes + bytes }
 }
 
 async fn restore_key(
@@ -158,11 +162,21 @@ async fn restore_key(
     versions: &[Object],
     takes_history: bool,
 ) -> ImportResult<bool> {
-    if !dialect::is_reachable(dialect, key) {
+    let current = versions.first().filter(|newest| !newest.is_marker);
+    if (takes_history || current.is_some()) && !dialect::is_reachable(dialect, key) {
         task.record(key, None, Outcome::Failed(LEADING_SLASH.to_owned()));
-    } else if takes_history {
+        return Ok(true);
+    }
+    if takes_history {
         return history::restore(task, key, versions).await;
-    } else if let Some(saved) = versions.first() {
+    }
+    let noncurrent = &versions[usize::from(current.is_some())..];
+    for version in noncurrent.iter().filter(|version| !version.is_marker) {
+        if !retry(RETRIES, async |_| history::has_version(task, key, version).await).await? {
+            task.report.omitted(Omission::NoncurrentVersion);
+        }
+    }
+    if let Some(saved) = current {
         task.record(key, None, current::restore(task, key, saved).await?);
     }
     Ok(true)

@@ -15,8 +15,9 @@ use dulse_s3_store::{
 
 use super::{
     principals::Principals,
-    request::{Outcome, RestoreReport, RestoreRequest},
+    request::{Omission, Outcome, RestoreReport, RestoreRequest},
 };
+use crate::import::failure::ImportResult;
 
 pub(super) struct Task<'a> {
     pub(super) request: &'a RestoreRequest,
@@ -47,6 +48,14 @@ impl Task<'_> {
         ObjectPath { bucket: &self.request.target.bucket, key }
     }
 
+    /// The metadata with which a version returns: with its ACL and owner if the bucket takes those.
+    pub(super) async fn metadata_of(&self, saved: &Object) -> ImportResult<ObjectMetadata> {
+        match self.principals {
+            Some(principals) => principals.surviving(&saved.metadata).await,
+            None => Ok(self.private(saved)),
+        }
+    }
+
     /// A version's metadata without its ACL and owner, and without locks that do not return.
     pub(super) fn private(&self, saved: &Object) -> ObjectMetadata {
         let mut metadata =
@@ -56,6 +65,13 @@ impl Task<'_> {
             metadata.has_legal_hold = false;
         }
         metadata
+    }
+
+    /// Counts a version that has returned without some grants of its ACL.
+    pub(super) fn count_dropped_acl(&self, saved: &Object, restored: &ObjectMetadata) {
+        if saved.metadata.acl != Acl::Private && saved.metadata.acl != restored.acl {
+            self.report.omitted(Omission::Acl);
+        }
     }
 
     pub(super) fn record(&self, key: &str, version_id: Option<&str>, outcome: Outcome) {

@@ -42,7 +42,7 @@ use crate::import::{
 /// The initiator that marks the multipart uploads of a restore.
 const INITIATOR: &str = "dulse restore";
 const SSE_C: &str = "it is encrypted with a customer's key (SSE-C): download it with that key from \
-                     `dulse cluster serve-backup`";
+                     `dulse backup serve`";
 
 pub(super) struct Transfer<'a> {
     task: &'a Task<'a>,

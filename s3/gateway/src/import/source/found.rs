@@ -33,5 +33,7 @@ pub(in crate::import) struct OpenedVersion {
     pub(in crate::import) found: Description,
     /// The version's encryption in the source.
     pub(in crate::import) sse: Option<Sse>,
+    /// The header of a lock that is not copied.
+    pub(in crate::import) unknown_lock: Option<String>,
     pub(in crate::import) body: ByteStream,
 }

@@ -42,3 +42,15 @@ pub(in crate::import) async fn history_of_unlisted(
         Source::Directory(..) => Ok(Some(History::default())),
     }
 }
+
+/// Fails if the copy of a history would serve an object that the source does not.
+pub(in crate::import) async fn check_current(
+    job: &Job<'_>,
+    key: &str,
+    history: &History,
+) -> ImportResult<()> {
+    match job.source {
+        Source::Online(remote) => online_keys::check_current(job, remote, key, history).await,
+        Source::Directory(..) => Ok(()),
+    }
+}

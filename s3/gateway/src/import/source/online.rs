@@ -6,11 +6,16 @@ use dulse_s3_store::{
     error::Result,
     metadata::{
         encryption::{bucket_default, envelope::Sse},
-        rows::NULL_VERSION,
+        rows::{NULL_VERSION, Tags},
     },
+    protocol::headers::{LEGAL_HOLD, LOCK_MODE, RETAIN_UNTIL},
     remote::{
-        client::Remote, description::Description, error::RemoteError, listing::Listed,
-        request::Request, response::Response,
+        client::Remote,
+        description::{Description, part_count},
+        error::RemoteError,
+        listing::Listed,
+        request::Request,
+        response::Response,
     },
 };
 use dulse_shared::net::conditional::parse_http_date;
@@ -36,8 +41,8 @@ pub(in crate::import) struct OnlineVersion<'a> {
 impl OnlineVersion<'_> {
     pub(super) async fn open(&self, method: Method) -> ImportResult<OpenedVersion> {
         let Self { job, remote, listed } = self;
-        let read = remote.read(method, job.source_path(&listed.key), Some(&listed.version_id));
-        let (found, response) = read.await.map_err(ImportFailure::of_read)?;
+        let read = remote.read(method, job.source_path(&listed.key), self.version_id());
+        let (mut found, response) = read.await.map_err(ImportFailure::of_read)?;
         // A different ETag alone proves no replacement: SeaweedFS lists a different ETag than it
         // serves.
         let modified_secs = response.header("last-modified").and_then(parse_http_date);
@@ -47,12 +52,45 @@ impl OnlineVersion<'_> {
         if is_replaced || found.size != listed.size {
             return Err(ImportFailure::Changed);
         }
-        Ok(OpenedVersion { found, sse: encryption_of(&response)?, body: body_of(response) })
+        if job.options.verifies && response.header("x-amz-tagging-count").is_none() {
+            found.metadata.tags.append(&mut self.uncounted_tags().await?);
+        }
+        complete_checksums(&mut found, &response);
+        let unknown_lock = unknown_lock(&response);
+        let sse = encryption_of(&response)?;
+        Ok(OpenedVersion { found, sse, unknown_lock, body: body_of(response) })
+    }
+
+    fn version_id(&self) -> Option<&str> {
+        self.job.listings.id_to_request(&self.listed.version_id)
+    }
+
+    /// Requests the tags of a version whose response has not counted any, because some stores never
+    /// count them.
+    async fn uncounted_tags(&self) -> ImportResult<Tags> {
+        let Self { job, remote, listed } = self;
+        if job.listings.lacks_tags() {
+            return Ok(Tags::default());
+        }
+        match remote.tags(job.source_path(&listed.key), self.version_id()).await {
+            // Ceph responds like this for a version without tags.
+            Err(error) if error.is_absence() => Ok(Tags::default()),
+            Err(error) if error.is_unsupported() => {
+                job.listings.note_lack_of_tags();
+                Ok(Tags::default())
+            }
+            Err(error) if error.is_rejection() => {
+                if job.listings.note_lack_of_tags() {
+                    job.warn(Subject::Bucket, format!("cannot verify the objects' tags: {error}"));
+                }
+                Ok(Tags::default())
+            }
+            tags => Ok(tags?),
+        }
     }
 
     fn request(&self, method: Method, found: &Description) -> Request {
-        let Listed { key, version_id, .. } = self.listed;
-        Request::object(method, self.job.source_path(key), Some(version_id))
+        Request::object(method, self.job.source_path(&self.listed.key), self.version_id())
             .header("if-match", format_args!("\"{}\"", found.etag))
     }
 
@@ -103,7 +141,7 @@ impl OnlineVersion<'_> {
     pub(super) async fn report_acl(&self) -> ImportResult<()> {
         let Self { job, remote, listed: Listed { key, version_id, .. } } = self;
         let request =
-            Request::object(Method::GET, job.source_path(key), Some(version_id)).query("acl", "");
+            Request::object(Method::GET, job.source_path(key), self.version_id()).query("acl", "");
         let acl = async { remote.send(request).await?.document("AccessControlPolicy").await };
         let subject = Subject::Version(key, version_id);
         match acl.await {
@@ -114,6 +152,35 @@ impl OnlineVersion<'_> {
         }
         Ok(())
     }
+}
+
+/// Adds the part count that Garage omits from a composite checksum. A multipart object's checksum is
+/// composite unless the response says otherwise, or its algorithm has no such form.
+fn complete_checksums(found: &mut Description, response: &Response) {
+    let Some(count) = part_count(&found.etag) else { return };
+    if response.header("x-amz-checksum-type") == Some("FULL_OBJECT") {
+        return;
+    }
+    for (algorithm, checksum) in &mut found.checksums {
+        if algorithm != "crc64nvme" && part_count(checksum).is_none() {
+            *checksum = format!("{checksum}-{count}");
+        }
+    }
+}
+
+/// The name of a header that sets a kind of lock which dulse lacks.
+fn unknown_lock(response: &Response) -> Option<String> {
+    let is_unknown = |name: &str| {
+        name.starts_with("x-amz-object-lock-")
+            && ![LEGAL_HOLD, LOCK_MODE, RETAIN_UNTIL].contains(&name)
+            && !matches!(response.header(name), Some("" | "OFF"))
+    };
+    response
+        .headers
+        .keys()
+        .map(|name| name.as_str())
+        .find(|name| is_unknown(name))
+        .map(str::to_owned)
 }
 
 fn body_of(response: Response) -> ByteStream {

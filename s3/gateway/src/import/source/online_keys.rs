@@ -36,6 +36,13 @@ const MISSED_KEYS: &str = "the source's listing of versions lacked some keys, wh
     repeat the import without the proxy";
 const UNLISTABLE: &str = "SeaweedFS cannot list its oldest versions, because it has more than a page of them, \
     and as many keys begin with it: delete some of its versions in the source";
+const SEAWEEDFS_DIRECTORIES: &str = "SeaweedFS's S3 API lists nothing under a directory named .uploads or *.versions, so \
+    files that its filer has there are not copied: see \"Buckets and filer paths\" in \
+    docs/reference/migrate-from-seaweedfs.md";
+const UNREACHABLE_VERSIONS: &str = "the bucket has versioning, but the source does not list versions as S3 does, so only \
+    the current objects are copied";
+const NO_LATEST: &str = "the source lists versions of it but serves none, so a copy would revive it: delete its \
+    versions in the source, or write and delete it again there";
 const NO_HISTORY: &str =
     "the source serves it but does not list it as a version: copy it with an S3 client";
 
@@ -106,11 +113,14 @@ impl<'a> OnlineKeys<'a> {
         let job = self.job;
         let page = match list_versions(job, self.remote, &prefix, cursor).await {
             Err(ImportFailure::Source(error))
-                if error.status() == Some(StatusCode::NOT_IMPLEMENTED)
+                if error.is_unsupported()
                     && prefix == job.prefix()
                     && *cursor == Cursor::default() =>
             {
                 job.listings.note_lack_of_versions();
+                if job.source_has_versioning {
+                    self.warn_once(UNREACHABLE_VERSIONS);
+                }
                 return Ok(());
             }
             page => page?,
@@ -200,6 +210,9 @@ impl<'a> OnlineKeys<'a> {
             page => page?,
         };
         check_prefix(&page.objects, prefix)?;
+        if remote.is_seaweedfs() {
+            self.warn_once(SEAWEEDFS_DIRECTORIES);
+        }
         for object in page.objects {
             let is_new = job.listings.note(&object.key);
             if job.listings.lacks_versions() {
@@ -253,6 +266,21 @@ pub(super) async fn history_of_unlisted(
         job.differ(Subject::Key(key), NO_HISTORY);
     }
     Ok(versions.map(|versions| History { listed: oldest_first(versions), records: Vec::new() }))
+}
+
+/// Fails if no version of a key is listed as the latest, and the source serves none. SeaweedFS 4.09
+/// lists a key like that after a delete with versioning suspended.
+pub(super) async fn check_current(
+    job: &Job<'_>,
+    remote: &Remote,
+    key: &str,
+    history: &History,
+) -> ImportResult<()> {
+    let is_doubtful = history.current().is_some_and(|index| !history.listed[index].is_latest);
+    if is_doubtful && !is_served(job, remote, key).await? {
+        return Err(ImportFailure::Refused(NO_LATEST.to_owned()));
+    }
+    Ok(())
 }
 
 /// Lists one key's versions, by using it as a prefix. `None` if the source lists none, but serves
@@ -372,8 +400,8 @@ async fn check_permissions(job: &Job<'_>, remote: &Remote, version: &Listed) -> 
     let names: &[&str] =
         if has_locks { &["tagging", "retention", "legal-hold"] } else { &["tagging"] };
     for name in names {
-        let request =
-            Request::object(Method::GET, job.source_path(&version.key), Some(&version.version_id));
+        let version_id = job.listings.id_to_request(&version.version_id);
+        let request = Request::object(Method::GET, job.source_path(&version.key), version_id);
         if let Err(error) = remote.send(request.query(name, "")).await
             && error.status() == Some(StatusCode::FORBIDDEN)
         {

@@ -9,7 +9,10 @@ use dulse_s3_store::{
 };
 use http::{Method, StatusCode};
 
-use super::directory::{self, RequiredFeatures};
+use super::{
+    directory::{self, RequiredFeatures},
+    listings::Listings,
+};
 use crate::import::failure::{ImportFailure, ImportResult};
 
 pub enum Source {
@@ -55,10 +58,7 @@ impl Source {
         name: &str,
     ) -> ImportResult<Option<Vec<u8>>> {
         match self {
-            Self::Online(remote) => match remote.subresource(bucket, name).await? {
-                Some(response) => Ok(Some(response.bytes().await?)),
-                None => Ok(None),
-            },
+            Self::Online(remote) => Ok(remote.subresource(bucket, name).await?),
             Self::Directory(drive, _) => directory::subresource(drive, bucket, name).await,
         }
     }
@@ -86,9 +86,12 @@ impl Source {
         &self,
         path: ObjectPath<'_>,
         version_id: &str,
+        listings: &Listings,
     ) -> ImportResult<bool> {
         match self {
-            Self::Online(remote) => is_gone_online(remote, path, version_id).await,
+            Self::Online(remote) => {
+                is_gone_online(remote, path, listings.id_to_request(version_id)).await
+            }
             Self::Directory(drive, _) => directory::is_gone(drive, path, version_id).await,
         }
     }
@@ -97,9 +100,9 @@ impl Source {
 async fn is_gone_online(
     remote: &Remote,
     path: ObjectPath<'_>,
-    version_id: &str,
+    version_id: Option<&str>,
 ) -> ImportResult<bool> {
-    match remote.send(Request::object(Method::GET, path, Some(version_id))).await {
+    match remote.send(Request::object(Method::GET, path, version_id)).await {
         Ok(_) => Ok(false),
         Err(error) if error.has_code("NoSuchKey") || error.has_code("NoSuchVersion") => Ok(true),
         // The version exists, and is a delete marker.

@@ -99,6 +99,18 @@ impl<'a> SourceVersion<'a> {
         Ok(())
     }
 
+    pub(in crate::import) fn report_lock(&self, unknown_lock: Option<String>) {
+        if let (Self::Online(OnlineVersion { job, listed, .. }), Some(header)) =
+            (self, unknown_lock)
+        {
+            let subject = Subject::Version(&listed.key, &listed.version_id);
+            job.differ(
+                subject,
+                format!("its lock {header} is not copied: set a legal hold instead"),
+            );
+        }
+    }
+
     pub(in crate::import) async fn report_acl(&self) -> ImportResult<()> {
         match self {
             Self::Online(version) if version.job.source_has_acls => version.report_acl().await,

@@ -8,7 +8,7 @@ use crate::{error::Result, metadata::transaction::Transaction};
 /// The key of the row that exists while a restore is unfinished.
 pub const RESTORE_KEY: &str = "r";
 pub const UNFINISHED: &str =
-    "a restore is unfinished: wait for it, or run `dulse cluster restore DIR` again";
+    "a restore is unfinished: wait for it, or run `dulse backup restore-cluster DIR` again";
 
 pub async fn is_unfinished(txn: &mut Transaction<'_>) -> Result<bool> {
     let [marker] = txn.lookup([RESTORE_KEY.to_owned()]).await?;
