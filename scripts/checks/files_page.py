@@ -332,7 +332,7 @@ def one_copy(visitor: Visitor, looks: list[str]) -> None:
         stored = ("POST", "/submit", b"the only copy", {"Content-Type": "text/plain"})
         wait_until("a file is stored", lambda: request(server.master, *stored)[0] == 201)
         visitor.browser.open(f"http://{server.master}/ui")
-        read_answers(visitor, looks, "one-copy", "one copy, no backup", "dulse cluster backup", "1 file")
+        read_answers(visitor, looks, "one-copy", "one copy, no backup", "dulse backup create", "1 file")
         visitor.leave()
 
 

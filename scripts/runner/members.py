@@ -73,6 +73,7 @@ SOAK_ONCE = (
     "platforms",
     "s3-import cut-over",
     "s3-import seaweedfs garage",
+    "s3-import seaweedfs-oldest ceph --seeds 0..50",
     "s3-model",
     "s3-replace-masters",
     "s3-slow-network",

@@ -1,11 +1,14 @@
 """Writes to a source's bucket, and keeps the record of what it has acknowledged. No listing contributes to it."""
 
 import hashlib
+import io
 import re
 from collections import defaultdict
 from collections.abc import Iterator
 from html import unescape
-from typing import NamedTuple
+from typing import Any, NamedTuple
+
+from boto3.s3.transfer import TransferConfig
 
 from process import ScriptError
 from s3_bulk import version_pages
@@ -13,17 +16,19 @@ from s3_client import S3
 from s3_sample import elements, set_versioning
 
 NULL, MARKER = "null", "marker"
+# The size from which boto3 and the AWS CLI upload in parts, and of those parts.
+PART_BYTES: int = TransferConfig().multipart_chunksize
 
 
 class Version(NamedTuple):
     id: str
-    # The MD5 digest of its bytes, or MARKER.
+    # The ETag that follows from its bytes, or MARKER.
     content: str
 
 
 class RecordedBucket:
-    def __init__(self, s3: S3, name: str) -> None:
-        self.s3, self.name = s3, name
+    def __init__(self, s3: S3, boto: Any, name: str) -> None:
+        self.s3, self.boto, self.name = s3, boto, name
         # Each key's versions, oldest first.
         self.histories: dict[str, list[Version]] = defaultdict(list)
         self.is_versioned = False
@@ -33,8 +38,20 @@ class RecordedBucket:
         set_versioning(self.s3, self.name)
         self.is_versioned = True
 
-    def put(self, key: str, body: bytes = b"") -> None:
-        self._append(key, Version(self._send("PUT", key, body) or NULL, hashlib.md5(body).hexdigest()))
+    def put(self, key: str, body: bytes) -> None:
+        """Uploads with boto3's default settings, which add checksums."""
+        if len(body) < PART_BYTES:
+            response, etag = self.boto.put_object(Bucket=self.name, Key=key, Body=body), hashlib.md5(body).hexdigest()
+        else:
+            self.boto.upload_fileobj(io.BytesIO(body), self.name, key)
+            response = self.boto.head_object(Bucket=self.name, Key=key)
+            parts = [hashlib.md5(body[at : at + PART_BYTES]).digest() for at in range(0, len(body), PART_BYTES)]
+            etag = f"{hashlib.md5(b''.join(parts)).hexdigest()}-{len(parts)}"
+        self._append(key, Version(response["VersionId"] if self.is_versioned else NULL, etag))
+
+    def put_filler(self, key: str) -> None:
+        """Uploads an empty object without boto3, which would take most of the CPU."""
+        self._append(key, Version(self._send("PUT", key) or NULL, hashlib.md5().hexdigest()))
 
     def delete(self, key: str) -> None:
         if marker_id := self._send("DELETE", key):

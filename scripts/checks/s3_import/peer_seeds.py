@@ -1,4 +1,4 @@
-"""Imports seeded keys that are hard to list from SeaweedFS or Garage, and compares the result with the record.
+"""Imports seeded keys that are hard to list from another store, and compares the result with the record.
 
 Writing and copying a page of keys is most of the cost. So seeds share a few buckets, each with almost a page of
 filler. A seed adds its keys around the filler, so that the page ends among them or in it, and removes them at its end.
@@ -12,7 +12,7 @@ from pathlib import Path
 from random import Random
 from typing import NamedTuple
 
-from peer_record import NULL, RecordedBucket
+from peer_record import NULL, PART_BYTES, RecordedBucket
 from peer_stores import PEERS, Peer
 
 from dulse_process import Dulse
@@ -67,7 +67,8 @@ class Trials:
         # A null version of the filler could not be brought back.
         keys = [key for key in keys if layout.is_versioned or (key, NULL) not in filler]
         _write(random, bucket, keys)
-        self.counts[SKIPPED] += self.source.HAS_VERSIONS and bucket.count_unlisted() > 0
+        bucket.put(f"{layout.root}large", random.randbytes(PART_BYTES + random.randrange(1, 1 << 20)))
+        self.counts[SKIPPED] += self.source.SKIPS_VERSIONS and bucket.count_unlisted() > 0
         self._import(bucket)
 
         added = [version for version in bucket.versions() if version not in filler]
@@ -82,13 +83,13 @@ class Trials:
         self.buckets[layout] = bucket
 
     def _filled(self, name: str, layout: Layout) -> RecordedBucket:
-        bucket = RecordedBucket(self.source.s3, name)
+        bucket = RecordedBucket(self.source.s3, self.source.boto, name)
         if layout.is_versioned:
             for key in OLD_KEYS:
                 bucket.put(layout.root + key, b"old")
             bucket.enable_versioning()
         for number in range(layout.filler_versions):
-            bucket.put(layout.root + layout.filler.format(number))
+            bucket.put_filler(layout.root + layout.filler.format(number))
         return bucket
 
     def _import(self, bucket: RecordedBucket, *flags: str) -> None:
@@ -100,7 +101,8 @@ class Trials:
         if differences := list(itertools.islice(bucket.differences(self.dulse.s3), MAX_SHOWN_DIFFERENCES)):
             raise Violation("that differ from the record", "\n  ".join([f"{command} exited with 0", *differences]))
         counts = json.loads(done.stdout.splitlines()[-1])
-        if counts["warnings"]:
+        usual = self.source.USUAL_WARNING
+        if counts["warnings"] != (done.stdout.count(usual) if usual else 0):
             raise Violation("with a needless warning", f"{command}: {done.stdout[:1500]}")
         self.counts.update({f"versions {work}": counts[work] for work in ("copied", "deleted", "verified")})
 
@@ -140,5 +142,5 @@ def import_seeds(scratch: Path, name: str, program: str, seeds: Sequence[int], e
     print(f"{name}: {len(seeds)} seeds, {counts[FAILED]} {FAILED}", end="")
     print("".join(f"; {count} {kind}" for kind, count in sorted(counts.items()) if count and kind != FAILED))
     expect.equal(f"{name}: most seeds exit with 0", counts[FAILED] <= MAX_FAILED_SHARE * len(seeds), True)
-    if source.HAS_VERSIONS and len(seeds) >= SEEDS_WITH_SKIP:
+    if source.SKIPS_VERSIONS and len(seeds) >= SEEDS_WITH_SKIP:
         expect.equal(f"{name}: some seed is hard to list", counts[SKIPPED] > 0, True)

@@ -1,18 +1,27 @@
-"""One SeaweedFS or one Garage, as the source of imports."""
+"""One SeaweedFS, Garage or Ceph, as the source of imports."""
 
 import json
 import os
 import secrets
+import shutil
+import uuid
+from contextlib import ExitStack
 from pathlib import Path
 from typing import ClassVar
 
-from launcher import reserve_port, run, wait_until
+from launcher import Process, reserve_port, run, wait_until
+from process import ScriptError
+from programs import find_program
 from s3_endpoints import Endpoint
 from s3_sample import call
 
 
 class Peer(Endpoint):
     HAS_VERSIONS: ClassVar[bool]
+    # Whether its listing of versions skips keys at the end of a page.
+    SKIPS_VERSIONS: ClassVar[bool] = False
+    # A part of the warning that every import from it gives.
+    USUAL_WARNING: ClassVar[str | None] = None
 
     def __init__(self, directory: Path, program: str) -> None:
         super().__init__(directory, reserve_port(), None)
@@ -27,6 +36,9 @@ class Peer(Endpoint):
 
 class SeaweedFs(Peer):
     HAS_VERSIONS = True
+    SKIPS_VERSIONS = True
+    USUAL_WARNING = "a directory named .uploads"
+    UNUSED_PORTS: ClassVar[tuple[str, ...]] = ("iceberg", "lance")
 
     def __init__(self, directory: Path, program: str) -> None:
         super().__init__(directory, program)
@@ -38,7 +50,7 @@ class SeaweedFs(Peer):
         flags = [f"-dir={directory}", f"-ip={self.ip}", f"-ip.bind={self.ip}", "-master.telemetry=false"]
         # Each bucket takes several volumes.
         flags += ["-volume.max=1000", "-master.volumeSizeLimitMB=64"]
-        flags += ["-filer", "-s3", f"-s3.config={config}", "-s3.port.iceberg=0", "-s3.port.lance=0"]
+        flags += ["-filer", "-s3", f"-s3.config={config}", *(f"-s3.port.{name}=0" for name in self.UNUSED_PORTS)]
         self.command = [program, "server", *flags, *(f"-{role}.port={port}" for role, port in self.ports.items())]
 
     def __exit__(self, kind: type[BaseException] | None, *details: object) -> None:
@@ -48,6 +60,10 @@ class SeaweedFs(Peer):
             for number in (port, port + 10_000):
                 for socket in Path("/tmp").glob(f"seaweedfs-*-{number}.sock"):
                     socket.unlink(missing_ok=True)
+
+
+class OldSeaweedFs(SeaweedFs):
+    UNUSED_PORTS = ("iceberg",)
 
 
 class Garage(Peer):
@@ -95,4 +111,84 @@ class Garage(Peer):
         return run(self.program, f"--config={self.config}", *words, env=self.env, limit_s=60)
 
 
-PEERS: dict[str, type[Peer]] = {"seaweedfs": SeaweedFs, "garage": Garage}
+class Ceph(Peer):
+    """A gateway, with a monitor and an OSD that keeps its data in memory."""
+
+    HAS_VERSIONS = True
+
+    def __init__(self, directory: Path, program: str) -> None:
+        super().__init__(directory, program)
+        self.fsid, self.monitor = str(uuid.uuid4()), f"[v2:{self.ip}:{reserve_port()}]"
+        self.env["CEPH_CONF"] = str(directory / "ceph.conf")
+        Path(self.env["CEPH_CONF"]).write_text(f"""[global]
+            fsid = {self.fsid}
+            mon_host = {self.monitor}
+            public_addr = {self.ip}
+            auth_cluster_required = none
+            auth_service_required = none
+            auth_client_required = none
+            ms_mon_client_mode = crc
+            run_dir = {directory}
+            admin_socket = ""
+            log_file = {directory}/$name.log
+            mon_cluster_log_file = {directory}/cluster.log
+            mon_data = {directory}/mon
+            osd_data = {directory}/osd
+            osd_objectstore = memstore
+            memstore_device_bytes = 4G
+            osd_pool_default_size = 1
+            osd_pool_default_pg_num = 1
+            osd_crush_chooseleaf_type = 0
+            rgw_data = {directory}
+            rgw_frontends = beast endpoint={self.s3.address}
+        """)
+        self.command = [program, "-f"]
+        self.daemons = ExitStack()
+
+    def start(self) -> None:
+        try:
+            self._start_storage()
+            keys = [f"--access-key={self.key[0]}", f"--secret-key={self.key[1]}"]
+            self._run("radosgw-admin", "user", "create", "--uid=admin", "--display-name=admin", *keys)
+            super().start()
+        except BaseException:
+            self.daemons.close()
+            raise
+
+    def __exit__(self, kind: type[BaseException] | None, *details: object) -> None:
+        with self.daemons:
+            super().__exit__(kind, *details)
+
+    def _start_storage(self) -> None:
+        monmap, osd = str(self.directory / "monmap"), str(uuid.uuid4())
+        self._run("monmaptool", "--create", "--addv", "a", self.monitor, "--fsid", self.fsid, monmap)
+        self._run("ceph-mon", "--mkfs", "-i", "a", "--monmap", monmap)
+        self._spawn("ceph-mon", "a")
+        self._run("ceph", "osd", "new", osd)
+        (self.directory / "osd").mkdir()
+        self._run("ceph-osd", "--mkfs", "-i", "0", "--osd-uuid", osd)
+        self._spawn("ceph-osd", "0")
+
+    def _spawn(self, program: str, name: str) -> None:
+        daemon = Process(self.directory / f"{program}.out", [program, "-f", "-i", name], self.env)
+        daemon.launch()
+        self.daemons.callback(daemon.kill9)
+
+    def _run(self, *command: str) -> None:
+        run(*command, env=self.env, limit_s=120)
+
+
+def find_peer(name: str) -> str:
+    if name != "ceph":
+        return find_program(name)
+    if not (gateway := shutil.which("radosgw")):
+        raise ScriptError("Ceph is missing: install Debian's ceph-mon, ceph-osd and radosgw")
+    return gateway
+
+
+PEERS: dict[str, type[Peer]] = {
+    "seaweedfs": SeaweedFs,
+    "seaweedfs-oldest": OldSeaweedFs,
+    "garage": Garage,
+    "ceph": Ceph,
+}

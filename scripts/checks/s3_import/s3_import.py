@@ -1,4 +1,4 @@
-"""Imports from a MinIO that takes writes, and from a SeaweedFS and a Garage whose keys are hard to list.
+"""Imports from a MinIO that takes writes, and from SeaweedFS, Garage and Ceph, whose keys are hard to list.
 
     scripts/check s3-import [--objects 100000] [--large-mib 5120] [--seeds 0..100] PART...
 
@@ -8,6 +8,9 @@
                 compared through boto3
     seaweedfs   each seed writes siblings such as a/, a-b/ and a.b/ around the end of a page, with or without
                 versions. It imports them with `--delete`, changes them, and imports again
+                boto3 writes them with its default settings, and one of them in parts
+    seaweedfs-oldest, ceph
+                the same, from SeaweedFS 4.09, and from Debian's ceph-mon, ceph-osd and radosgw
     garage      the same, without versions
 
 No import from MinIO may take 512 MiB of memory. Its objects have up to 4 KiB; half are in versioned buckets, and a
@@ -17,7 +20,7 @@ After an import of a seed that exits with 0, dulse must have exactly the version
 check's own record decides that, and never the source's listing. Nine in ten seeds must exit with 0.
 
 Needs GNU time, iproute2, micromamba, and root or user namespaces: everything runs in a network namespace that has only
-loopback. MC, MINIO, WEED and GARAGE name binaries to use instead of pinned ones.
+loopback. MC, MINIO, WEED, WEED_OLDEST and GARAGE name binaries to use instead of pinned ones.
 """
 
 import argparse
@@ -31,7 +34,7 @@ from import_comparison import differences
 from import_destination import empty_dulse
 from import_source import SMALL_BUCKETS, fill, key_of, writing
 from peer_seeds import import_seeds
-from peer_stores import PEERS
+from peer_stores import PEERS, find_peer
 
 from costs import record_cost
 from entry import run_check
@@ -128,7 +131,9 @@ def main() -> int:
         parser.error("with fewer than 3000 objects or 200 MiB, the import ends before it can be killed")
     peers = [name for name in PEERS if name in names]
     needs_minio = any(name in MINIO_PARTS for name in names)
-    programs = {name: find_program(name) for name in (*peers, *(("mc", "minio") if needs_minio else ()))}
+    programs = {name: find_peer(name) for name in peers}
+    if needs_minio:
+        programs |= {name: find_program(name) for name in ("mc", "minio")}
     scratch = Path(os.environ["SCRATCH"])
     isolate(scratch)
     expect, started = Expectations(), time.monotonic()
