@@ -9,7 +9,7 @@ use crate::source::root;
 /// Each library's directory and those directly beneath it. A library may also depend on what is
 /// beneath those. The binary is above them all.
 pub(crate) const CRATES: &[(&str, &[&str])] = &[
-    ("routing", &["master", "volume", "s3", "client", "shared/process"]),
+    ("shared/routing", &["master", "volume", "s3", "client", "shared/process"]),
     ("backup/server", &["backup/rounds"]),
     ("backup/rounds", &["volume", "s3", "client", "catalog/changes", "shared/process"]),
     ("client/benchmark", &["s3", "client", "shared/process"]),
@@ -81,7 +81,7 @@ mod tests {
                    [dev-dependencies]
                    dulse-client.workspace = true";
         let found = |dir| wrong_dependencies(dir, &bad.parse().unwrap()).len();
-        assert_eq!(["routing", "master", "master/core", "codec"].map(found), [0, 1, 2, 3]);
+        assert_eq!(["shared/routing", "master", "master/core", "codec"].map(found), [0, 1, 2, 3]);
     }
 
     #[test]

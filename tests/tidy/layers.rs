@@ -161,7 +161,10 @@ const LAYERS: &[(&str, &[&str])] = &[
         ],
     ),
     ("postgres/src/", &["migration", "selection", "database"]),
-    ("routing/src/", &["starting_gateway", "disks", "local", "own_master", "remote", "primaries"]),
+    (
+        "shared/routing/src/",
+        &["starting_gateway", "disks", "local", "own_master", "remote", "primaries"],
+    ),
     ("s3/src/", &["port"]),
     (
         "s3/admin/src/",
