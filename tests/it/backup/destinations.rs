@@ -10,6 +10,7 @@ use crate::{
         Background, ROUND, administer, assert_failure, await_file, command, fails, find, flip,
         succeeds, verify,
     },
+    compat::release_stores::{Expected, Unpacked, ask},
     copies::LIMIT,
     disk_identity::mount::Mount,
     harness::{Server, dulse, eventually, free_port, run},
@@ -17,7 +18,6 @@ use crate::{
     http::get,
     needles::{Needles, body},
     prerequisites::skip,
-    release_stores::{Expected, Unpacked, ask},
     scrubs::damage,
 };
 

@@ -97,8 +97,8 @@ fn a_keep_flag_that_replaces_the_others_expires_nothing_until_all_three_are_give
 #[ignore = "scenario"]
 fn scenario_below_level_7_a_manifest_has_only_the_fields_of_its_release() {
     use crate::{
+        compat::release_stores::{Expected, LIMIT, Unpacked},
         harness::eventually,
-        release_stores::{Expected, LIMIT, Unpacked},
     };
 
     let unpacked = Unpacked::new("8950cd8d", "several-disks");

@@ -13,10 +13,10 @@ use crate::{
         serving::Served,
         volume_of,
     },
+    compat::release_stores::await_finding,
     harness::{Server, run},
     http::get,
     needles::Needles,
-    release_stores::await_finding,
     s3_client::Caller,
 };
 

@@ -4,11 +4,11 @@ use std::fs;
 
 use crate::{
     backup::commands::{Background, assert_intact, store_cat, succeeds},
+    compat::release_stores::ask,
     copies::LIMIT,
     disk_identity::mount::{Frozen, Mount},
     harness::{Server, eventually},
     needles::{Needles, body},
-    release_stores::ask,
     s3_garbage::await_deleted,
 };
 

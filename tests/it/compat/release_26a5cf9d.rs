@@ -10,7 +10,7 @@ mod marks;
 
 use std::fs;
 
-use crate::release_stores::{
+use crate::compat::release_stores::{
     Expected, Unpacked,
     identities::Identities,
     mirror::{mirror_manifest, verify_upgrade_with_mirror},

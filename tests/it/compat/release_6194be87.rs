@@ -11,10 +11,10 @@ use std::fs;
 use serde_json::Value;
 
 use crate::{
-    harness::Server,
-    release_stores::{
+    compat::release_stores::{
         Expected, Unpacked, await_finding, identities::Identities, upgrade::verify_upgrade,
     },
+    harness::Server,
 };
 
 const RELEASE: &str = "6194be87";

@@ -6,7 +6,7 @@
 mod master_dir;
 mod no_master;
 
-use crate::release_stores::{Unpacked, mirror::verify_upgrade_with_mirror};
+use crate::compat::release_stores::{Unpacked, mirror::verify_upgrade_with_mirror};
 
 const RELEASE: &str = "43702c69";
 const RELEASE_LEVEL: u64 = 7;

@@ -10,9 +10,9 @@ use serde_json::{Value, json, value::RawValue};
 
 use super::RELEASE;
 use crate::{
+    compat::release_stores::{Expected, LIMIT, Unpacked, assert_same_rows, crash},
     harness::{Server, eventually},
     masters::try_submit,
-    release_stores::{Expected, LIMIT, Unpacked, assert_same_rows, crash},
     s3_postgres::{NO_URL, URL},
 };
 

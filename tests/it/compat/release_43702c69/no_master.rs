@@ -9,9 +9,9 @@ use serde_json::Value;
 
 use super::{RELEASE, RELEASE_LEVEL};
 use crate::{
+    compat::release_stores::{Expected, LIMIT, Unpacked, crash, feature_level},
     harness::eventually,
     masters::try_submit,
-    release_stores::{Expected, LIMIT, Unpacked, crash, feature_level},
 };
 
 #[derive(Deserialize)]

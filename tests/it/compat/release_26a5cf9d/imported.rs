@@ -11,12 +11,12 @@ use serde_json::Value;
 
 use super::RELEASE;
 use crate::{
+    compat::release_stores::{Exchange, Unpacked},
     deployment::{
         minio::url,
         minio_data::{ALLOWED, assert_serves_what_minio_did, root, started},
         minio_quirks::KMS,
     },
-    release_stores::{Exchange, Unpacked},
 };
 
 #[derive(Deserialize)]

@@ -11,9 +11,9 @@ use serde_json::{Value, json};
 
 use super::{RELEASE, RELEASE_LEVEL};
 use crate::{
+    compat::release_stores::{LIMIT, Unpacked, ask, await_finding, feature_level, send_to_fid},
     harness::{Server, eventually},
     http::get,
-    release_stores::{LIMIT, Unpacked, ask, await_finding, feature_level, send_to_fid},
     s3_postgres::{NO_URL, URL},
 };
 

@@ -11,10 +11,10 @@ use serde_json::Value;
 
 use super::RELEASE;
 use crate::{
+    compat::release_stores::{Exchange, LIMIT, Unpacked, assert_same_rows, send_to_fid},
     deployment::minio::url,
     harness::{Server, ServerBuilder, dulse, eventually, run},
     http::send,
-    release_stores::{Exchange, LIMIT, Unpacked, assert_same_rows, send_to_fid},
     s3_client::Caller,
     s3_postgres::{NO_URL, URL},
 };

@@ -8,8 +8,8 @@ use std::fs;
 use serde_json::Value;
 
 use crate::{
+    compat::release_stores::{Expected, LIMIT, Unpacked, placements, upgrade::verify_upgrade},
     harness::{Server, eventually},
-    release_stores::{Expected, LIMIT, Unpacked, placements, upgrade::verify_upgrade},
     s3_postgres::{NO_URL, URL},
 };
 

@@ -5,7 +5,7 @@
 
 mod generations;
 
-use crate::release_stores::{Unpacked, mirror::verify_upgrade_with_mirror};
+use crate::compat::release_stores::{Unpacked, mirror::verify_upgrade_with_mirror};
 
 const RELEASE: &str = "8950cd8d";
 const RELEASE_LEVEL: u64 = 6;

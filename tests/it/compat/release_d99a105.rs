@@ -8,9 +8,9 @@ use reqwest::Method;
 use serde_json::Value;
 
 use crate::{
+    compat::release_stores::{Expected, LIMIT, Unpacked, WATCH, crash, feature_level},
     harness::eventually,
     http::Answer,
-    release_stores::{Expected, LIMIT, Unpacked, WATCH, crash, feature_level},
     s3_client::Caller,
 };
 

@@ -10,12 +10,12 @@ use serde::Deserialize;
 
 use super::{RELEASE, RELEASE_LEVEL};
 use crate::{
-    harness::{Server, ServerBuilder, eventually},
-    http::get,
-    release_stores::{
+    compat::release_stores::{
         LIMIT, Unpacked, WATCH, ask, await_finding, feature_level, is_healthy_for_its_age,
         send_to_fid,
     },
+    harness::{Server, ServerBuilder, eventually},
+    http::get,
     s3_postgres::{NO_URL, URL},
 };
 
