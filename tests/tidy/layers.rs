@@ -182,7 +182,7 @@ const LAYERS: &[(&str, &[&str])] = &[
         ],
     ),
     ("s3/console/src/", &["assets"]),
-    ("s3/gateway/src/", &["compat", "admin", "rebuild", "import", "api", "gateway", "workers"]),
+    ("s3/gateway/src/", &["admin", "rebuild", "import", "api", "gateway", "workers"]),
     (
         "s3/minio/src/",
         &[
@@ -243,7 +243,6 @@ const LAYERS: &[(&str, &[&str])] = &[
             "dedicated_runtime",
             "wrong_port",
             "json_request",
-            "legacy_heartbeat",
             "heartbeat",
             "pending_copies",
             "corruption",
@@ -260,7 +259,6 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "volume/src/",
         &[
-            "compat",
             "server",
             "offline",
             "http",
@@ -279,6 +277,10 @@ const LAYERS: &[(&str, &[&str])] = &[
         ],
     ),
 ];
+
+/// The module for old formats and names. It has no layer: an adapter uses whatever replaced the old
+/// form, and is called wherever the old form arrives.
+const COMPAT: &str = "compat";
 
 /// Rust puts exported macros at the root of their crate, wherever they are defined.
 const EXPORTED_MACROS: [&str; 2] = ["crate::json_text", "crate::random_id"];
@@ -301,7 +303,8 @@ fn check_crate(root: &str, layers: &[&str], files: &[RustFile]) -> Vec<String> {
 
 /// The table lists every top-level module, and nothing else.
 fn table_mismatches(root: &str, layers: &[&str], modules: &Modules<'_>) -> Vec<String> {
-    let present: BTreeSet<&str> = modules.production().filter_map(Module::top_level).collect();
+    let present: BTreeSet<&str> =
+        modules.production().filter_map(Module::top_level).filter(|name| *name != COMPAT).collect();
     let unlisted = present.iter().filter(|name| !layers.contains(name)).map(|name| {
         format!(
             "{root}{name}: this top-level module has no layer: move it into one, or add it to \
@@ -322,6 +325,9 @@ fn upward_imports<'a>(
     module: &'a Module<'a>,
 ) -> Vec<String> {
     let own = module.top_level();
+    if own == Some(COMPAT) {
+        return Vec::new();
+    }
     let Some(depth) = layers.iter().position(|layer| Some(*layer) == own) else {
         return Vec::new();
     };
