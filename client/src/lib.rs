@@ -25,6 +25,8 @@
 pub mod backup;
 #[cfg(feature = "commands")]
 pub mod command;
+#[cfg(feature = "commands")]
+mod compat;
 #[cfg(doctest)]
 mod guide;
 
@@ -33,7 +35,7 @@ pub use dulse_client_core::admin::catalog::S3Catalog;
 #[expect(deprecated, reason = "released names stay exported")]
 pub use dulse_client_core::admin::volume_work::WorkAt;
 #[expect(deprecated, reason = "released names stay exported")]
-pub use dulse_client_core::deprecated::{
+pub use dulse_client_core::compat::{
     Assigned, ClusterMasters, ClusterStatus, DiskStatus, MAX_NEEDLE_BYTES, MasterRole,
     ServerStatus, UnservedStatus, VolumeState, VolumeStatus,
 };

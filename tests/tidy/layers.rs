@@ -121,7 +121,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "payload",
         ],
     ),
-    ("client/core/src/", &["progress_bar", "deprecated", "admin", "files", "retry", "error"]),
+    ("client/core/src/", &["progress_bar", "admin", "files", "retry", "error"]),
     ("codec/src/", &["code", "kernel", "error", "field", "md5"]),
     ("master/src/", &["server", "plan", "cluster_state"]),
     ("master/admin/src/", &["http", "recovery", "commands"]),

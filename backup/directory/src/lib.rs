@@ -10,6 +10,7 @@ mod catalog_file;
 mod catalog_state;
 mod checksums;
 mod cluster_calls;
+mod compat;
 mod copier;
 mod corrupt_records;
 mod damage;

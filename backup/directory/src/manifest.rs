@@ -2,8 +2,6 @@
 //!
 //! The file is `{"format": 7, "crc32c": N, "backup": {…}}`, and the checksum covers the text of `backup`.
 
-mod legacy;
-
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
@@ -18,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use super::{
+    compat::manifest_1,
     entry::{FileEntry, VolumeEntry, check_checksum},
     history::History,
     names::LayerKind,
@@ -200,7 +199,8 @@ impl Manifest {
     pub(crate) fn decode(text: &[u8], dir: &Path) -> io::Result<(Self, ManifestExtras)> {
         match serde_json::from_slice::<Versioned>(text)?.format {
             None => {
-                let legacy::LegacyManifest { cluster, volumes } = legacy::decode(text, dir)?;
+                let manifest_1::LegacyManifest { cluster, volumes } =
+                    manifest_1::decode(text, dir)?;
                 Ok((Self { cluster, volumes, ..Self::default() }, ManifestExtras::default()))
             }
             Some(FORMAT_WITHOUT_CURSORS..=FORMAT) => {

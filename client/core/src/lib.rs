@@ -3,7 +3,7 @@
 #![cfg_attr(not(feature = "commands"), allow(dead_code, reason = "the commands use the rest"))]
 
 pub mod admin;
-pub mod deprecated;
+pub mod compat;
 pub mod error;
 pub mod files;
 #[cfg(feature = "commands")]

@@ -6,7 +6,6 @@
 mod backup;
 mod changes;
 mod cluster_events;
-mod cluster_status;
 mod cluster_wait;
 mod coding;
 mod collections;
@@ -24,12 +23,12 @@ mod prepare_stop;
 mod put;
 mod recover;
 mod request_bar;
-mod say;
+pub(crate) mod say;
 mod scrub;
-mod server_rows;
-mod status;
+pub(crate) mod server_rows;
+pub(crate) mod status;
 mod status_check;
-mod table;
+pub(crate) mod table;
 mod utc;
 mod vacuum;
 mod volume_detail;
@@ -38,8 +37,6 @@ mod work;
 pub use backup::{backup, report_backup};
 pub use changes::{ChangesRequest, changes};
 pub use cluster_events::cluster_events;
-#[expect(deprecated, reason = "released names stay exported")]
-pub use cluster_status::cluster_status;
 pub use cluster_wait::{Wanted, cluster_wait};
 pub use coding::{change_coding, shards};
 pub use collections::list_collections;
@@ -62,3 +59,6 @@ pub use status_check::status_check;
 pub use table::add_table;
 pub use vacuum::vacuum;
 pub use volume_detail::show_volume;
+
+#[expect(deprecated, reason = "released names stay exported")]
+pub use crate::compat::cluster_status::cluster_status;

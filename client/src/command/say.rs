@@ -21,7 +21,7 @@ pub(super) fn json(value: &impl Serialize) -> Result<(), ClientError> {
 }
 
 /// Prints a command's result: `value` if the user asked for JSON, else `text`.
-pub(super) fn result(is_json: bool, value: &impl Serialize, text: &str) -> Result<(), ClientError> {
+pub(crate) fn result(is_json: bool, value: &impl Serialize, text: &str) -> Result<(), ClientError> {
     if is_json { json(value) } else { data(text) }
 }
 

@@ -4,7 +4,7 @@ use dulse_client_core::admin::cluster_health::{HealthReport, HealthyServer};
 use dulse_protocol::server_state::ServerState;
 use dulse_shared::plural::counted;
 
-pub(super) fn server_row(server: &HealthyServer) -> [String; 5] {
+pub(crate) fn server_row(server: &HealthyServer) -> [String; 5] {
     let mut state = server.state.clone();
     if !server.plan.is_empty() {
         state += &format!(", {}", server.plan);

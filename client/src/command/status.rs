@@ -2,7 +2,7 @@
 
 use dulse_client_core::{
     admin::cluster_health::{self, ClusterHealth, Finding, HealthReport, Tolerance},
-    deprecated::status_json,
+    compat::status_json,
     error::ClientError,
     files::client::Client,
 };
@@ -149,11 +149,11 @@ fn safety_lines(state: HealthState, safety: &Safety) -> String {
     text
 }
 
-pub(super) fn verdict_line(health: &ClusterHealth) -> String {
+pub(crate) fn verdict_line(health: &ClusterHealth) -> String {
     format!("health    {}\n", health.verdict.replace('_', " "))
 }
 
-pub(super) fn leader_and_volumes(health: &ClusterHealth) -> String {
+pub(crate) fn leader_and_volumes(health: &ClusterHealth) -> String {
     let leader = match health.leader.as_str() {
         "" => "none: fids cannot be assigned until a leader is elected".to_owned(),
         leader => format!("{leader}, in term {}", health.term),
@@ -166,7 +166,7 @@ pub(super) fn leader_and_volumes(health: &ClusterHealth) -> String {
     format!("leader    {leader}\nvolumes   {volumes}\n")
 }
 
-pub(super) fn finding_line(finding: &Finding) -> String {
+pub(crate) fn finding_line(finding: &Finding) -> String {
     format!("{}: {}\n", finding.code, finding.sentence)
 }
 

@@ -3,8 +3,8 @@
 use std::{sync::LazyLock, time::Duration};
 
 use dulse_protocol::{
+    compat::legacy_heartbeat::{self, LegacyResponse, decode_refusal},
     heartbeat::{self, HeartbeatReply, HeartbeatRequest, HeartbeatResponse, ServerFacts},
-    legacy_heartbeat::{self, LegacyResponse, decode_refusal},
 };
 use dulse_shared::{
     net::{

@@ -8,7 +8,8 @@ use std::{collections::BTreeSet, time::Duration};
 
 use dulse_master_core::{
     cluster::Cluster,
-    control::enrollment::{Enrollment, level_4::irreplaceable},
+    compat::level_4::irreplaceable,
+    control::enrollment::Enrollment,
     topology::{
         addresses::{find_servers, servers_at},
         host_of,

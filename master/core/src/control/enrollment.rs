@@ -4,7 +4,6 @@
 //!
 //! The token does not show whether a directory is current. Marks decide that for each replica.
 
-pub mod level_4;
 mod update;
 
 use dulse_master_raft::cluster_state::roster::{RosterEntry, TokenClaim};
@@ -18,6 +17,7 @@ use dulse_shared::{
 pub use self::update::Enrollment;
 use crate::{
     cluster::Cluster,
+    compat::level_4,
     topology::{DirectoryFacts, HeartbeatReceipt, RefusedCopy, Rejection, Topology},
 };
 

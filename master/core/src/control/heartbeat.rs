@@ -29,6 +29,7 @@ use super::{
 };
 use crate::{
     cluster::Cluster,
+    compat::level_4,
     plan::admission::{Admission, plan_admission},
     topology::{
         HeartbeatReceipt, ServerDetails, Topology, TopologyChange, Unreachable,
@@ -87,7 +88,7 @@ pub(crate) async fn receive(
     });
     let is_leader = cluster.log.leadership().is_leader;
     if is_leader && admitted.is_err() && cluster.feature_level() < FeatureLevel::MARKS {
-        enrollment::level_4::record_fork(cluster, server).await?;
+        level_4::record_fork(cluster, server).await?;
     }
     let (received, enrollment) = admitted?;
     // Ignore an overtaken report, which may come from a process that was reverted to a snapshot.

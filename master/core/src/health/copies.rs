@@ -16,7 +16,7 @@ use dulse_shared::{
 
 use crate::{
     coding::ClusterView,
-    control::enrollment::level_4::{diverged, older_files},
+    compat::level_4::{diverged, older_files},
     topology::{
         RefusedCopy, VolumeServer, has_healthy_replica, host_of,
         replicas::{

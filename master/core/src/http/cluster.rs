@@ -50,7 +50,7 @@ pub fn cluster_routes(state: HttpState, administration: Router<HttpState>) -> Ro
     let for_gateways = lookup::detour_route().route("/dir/assign", any(super::assign::assign));
     let heartbeats = Router::new()
         .route(dulse_protocol::heartbeat::ROUTE, post(heartbeat))
-        .route(dulse_protocol::legacy_heartbeat::ROUTE, post(legacy_heartbeat))
+        .route(dulse_protocol::compat::legacy_heartbeat::ROUTE, post(legacy_heartbeat))
         .layer(DefaultBodyLimit::max(MAX_HEARTBEAT_BYTES));
     Router::new()
         .route(ASSIGN, post(assign).get(assign_calls))

@@ -4,12 +4,12 @@ use axum::{Extension, extract::State};
 use serde::Serialize;
 
 use super::{
-    deprecated::{event_cursor::EventCursors, long_poll::LongPoll},
     params::{Params, bad_request},
     render::Reply,
     state::HttpState,
 };
 use crate::cluster::boards::{EventScope, NumberedEvent};
+use crate::compat::{event_cursor::EventCursors, long_poll::LongPoll};
 
 #[derive(Serialize)]
 struct EventsResponse {

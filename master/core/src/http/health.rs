@@ -6,13 +6,13 @@ use serde_json::json;
 
 use super::{
     client_location::adapt_to_client,
-    deprecated::fields::{with_address, with_layouts},
     params::Params,
     render::Reply,
     state::HttpState,
     view::{StatusView, all_volumes, health_view, status_view},
 };
 use crate::cluster::boards::EventScope;
+use crate::compat::fields::{with_address, with_layouts};
 
 pub(super) async fn healthz(params: Params) -> Reply {
     params.reply(&json!({ "status": "alive" }))

@@ -6,9 +6,9 @@ use axum::{
     http::HeaderMap,
 };
 use dulse_protocol::{
+    compat::legacy_heartbeat::{LegacyQuery, LegacyResponse, encode_error},
     heartbeat::{HeartbeatError, HeartbeatReply, HeartbeatRequest, HeartbeatResponse},
     json_request::JsonRequest,
-    legacy_heartbeat::{LegacyQuery, LegacyResponse, encode_error},
 };
 use dulse_shared::{
     net::{

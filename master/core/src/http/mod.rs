@@ -9,7 +9,6 @@ mod client_body;
 pub mod client_location;
 pub mod cluster;
 pub mod css;
-pub mod deprecated;
 pub mod disk_usage;
 mod events;
 mod health;

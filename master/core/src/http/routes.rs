@@ -15,17 +15,11 @@ use dulse_shared::{
     wire::{Code, Problem},
 };
 
-use super::{
-    assign,
-    deprecated::{
-        event_cursor::EventCursors,
-        long_poll::LongPoll,
-        volume_map::{self, MapCache},
-    },
-    events, health, lookup,
-    render::no_route,
-    state::HttpState,
-    status, submit,
+use super::{assign, events, health, lookup, render::no_route, state::HttpState, status, submit};
+use crate::compat::{
+    event_cursor::EventCursors,
+    long_poll::LongPoll,
+    volume_map::{self, MapCache},
 };
 
 pub fn public_router(state: HttpState, administration: Router<HttpState>) -> Router {

@@ -20,11 +20,11 @@ const TOKEN_WAIT: Duration = Duration::from_millis(300);
 
 /// An update of one server's roster entry, which the leader has yet to commit.
 pub struct Enrollment {
-    pub(super) server: ServerId,
-    pub(super) entry: RosterEntry,
+    pub(crate) server: ServerId,
+    pub(crate) entry: RosterEntry,
     /// The roster generation of the entry that is replaced. `None` for a new server.
-    pub(super) replaces: Option<u64>,
-    pub(super) is_new_run: bool,
+    pub(crate) replaces: Option<u64>,
+    pub(crate) is_new_run: bool,
 }
 
 impl Enrollment {

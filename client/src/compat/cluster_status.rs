@@ -3,12 +3,12 @@
 #![expect(deprecated, reason = "it prints the deprecated types")]
 
 use dulse_client_core::{
-    deprecated::{ClusterMasters, MasterRole},
+    compat::{ClusterMasters, MasterRole},
     error::ClientError,
     files::client::Client,
 };
 
-use super::{Outcome, say, server_rows::server_row, status, table::add_table};
+use crate::command::{Outcome, say, server_rows::server_row, status, table::add_table};
 
 /// Prints the cluster's health, its masters and its volume servers.
 #[deprecated(note = "use `command::status`")]

@@ -18,7 +18,7 @@ pub struct Extended<T> {
 }
 
 /// Adds `address`: this master's `host:port`, or an empty string until it has joined a cluster.
-pub(in crate::http) fn with_address<T>(state: &HttpState, view: T) -> Extended<T> {
+pub(crate) fn with_address<T>(state: &HttpState, view: T) -> Extended<T> {
     let own = state.cluster.log.masters().into_iter().find(|master| master.is_this_one);
     let address = own.and_then(|master| master.address.parse::<ServerAddress>().ok());
     let address = address.map(|address| address.public()).unwrap_or_default();

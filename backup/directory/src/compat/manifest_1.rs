@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fs, io, path::Path};
 
 use serde::Deserialize;
 
-use crate::{VolumeEntry, snapshot_header::SnapshotHeader};
+use crate::{entry::VolumeEntry, snapshot_header::SnapshotHeader};
 
 #[derive(Deserialize)]
 struct List {
@@ -14,12 +14,12 @@ struct List {
 }
 
 /// All that a manifest of format 1 records.
-pub(super) struct LegacyManifest {
-    pub(super) cluster: String,
-    pub(super) volumes: Vec<VolumeEntry>,
+pub(crate) struct LegacyManifest {
+    pub(crate) cluster: String,
+    pub(crate) volumes: Vec<VolumeEntry>,
 }
 
-pub(super) fn decode(text: &[u8], dir: &Path) -> io::Result<LegacyManifest> {
+pub(crate) fn decode(text: &[u8], dir: &Path) -> io::Result<LegacyManifest> {
     let List { cluster, mut volumes } = serde_json::from_slice(text)?;
     for file in fs::read_dir(dir)? {
         if let Some(stem) = file?.file_name().to_str().and_then(|name| name.strip_suffix(".dat")) {

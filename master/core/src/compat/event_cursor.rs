@@ -5,22 +5,22 @@
 
 /// Formats and parses the event cursors of one master process.
 #[derive(Clone, Copy)]
-pub(in crate::http) struct EventCursors {
+pub(crate) struct EventCursors {
     run: u64,
 }
 
 impl EventCursors {
-    pub(in crate::http) fn random() -> Self {
+    pub(crate) fn random() -> Self {
         Self { run: rand::random() }
     }
 
-    pub(in crate::http) fn format(self, at_ms: u64) -> String {
+    pub(crate) fn format(self, at_ms: u64) -> String {
         format!("{:x}.{at_ms}", self.run)
     }
 
     /// Returns the timestamp after which to continue, or `None` if `cursor` is malformed. A cursor
     /// from another process starts over, so that no event is missed.
-    pub(in crate::http) fn parse(self, cursor: &str) -> Option<u64> {
+    pub(crate) fn parse(self, cursor: &str) -> Option<u64> {
         let (run, at_ms) = cursor.split_once('.')?;
         let run = u64::from_str_radix(run, 16).ok()?;
         let at_ms = at_ms.parse().ok()?;

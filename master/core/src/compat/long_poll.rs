@@ -21,18 +21,18 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Limits the number of waiting requests. Clones share the limit.
 #[derive(Clone)]
-pub(in crate::http) struct LongPoll {
+pub(crate) struct LongPoll {
     permits: Arc<Semaphore>,
     tasks: Tasks,
 }
 
 impl LongPoll {
-    pub(in crate::http) fn new(tasks: Tasks) -> Self {
+    pub(crate) fn new(tasks: Tasks) -> Self {
         Self { permits: Arc::new(Semaphore::new(MAX_WAITING)), tasks }
     }
 
     /// Returns once `is_ready` holds, the request's `wait` has passed, or the master is stopping.
-    pub(in crate::http) async fn wait(
+    pub(crate) async fn wait(
         &self,
         params: &Params,
         is_ready: impl Fn() -> bool,

@@ -11,14 +11,14 @@ use dulse_shared::{
     wire::{Member, Problem, VolumeConfig},
 };
 
-use super::update::Enrollment;
 use crate::{
     cluster::Cluster,
+    control::enrollment::Enrollment,
     topology::{DivergedCopies, RefusedCopy, Topology, has_healthy_replica},
 };
 
 /// Returns why the data directory `copy` is refused, or `None` if it is accepted.
-pub(super) fn refusal(
+pub(crate) fn refusal(
     state: &ClusterState,
     topology: &Topology,
     known: &RosterEntry,

@@ -34,7 +34,7 @@ use crate::{
 /// Caches the latest snapshot of the volume map, so that many waiting clients cost only one scan
 /// per interval.
 #[derive(Clone, Default)]
-pub(in crate::http) struct MapCache(Arc<Mutex<Option<Arc<Snapshot>>>>);
+pub(crate) struct MapCache(Arc<Mutex<Option<Arc<Snapshot>>>>);
 
 struct Snapshot {
     taken: BootTime,
@@ -64,7 +64,7 @@ struct MappedServer {
 
 /// Serves `/cluster/map`. With `since`, it first waits until the map differs from the one that the
 /// client has.
-pub(in crate::http) async fn map(
+pub(crate) async fn map(
     State(state): State<HttpState>,
     Extension((long_poll, cache)): Extension<(LongPoll, MapCache)>,
     params: Params,

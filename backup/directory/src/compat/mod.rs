@@ -1,0 +1,3 @@
+//! Readers of formats that are no longer written.
+
+pub(crate) mod manifest_1;

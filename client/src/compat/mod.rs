@@ -1,0 +1,3 @@
+//! Deprecated commands.
+
+pub(crate) mod cluster_status;
