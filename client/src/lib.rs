@@ -27,9 +27,8 @@ pub mod backup;
 pub mod command;
 #[cfg(feature = "commands")]
 mod compat;
-#[cfg(doctest)]
-mod guide;
 
+pub use bytes::Bytes;
 #[cfg(feature = "commands")]
 pub use dulse_client_core::admin::catalog::S3Catalog;
 #[expect(deprecated, reason = "released names stay exported")]
@@ -45,13 +44,18 @@ pub use dulse_client_core::{
         copies_work::Comparison,
         volume_work::{VolumeWork, Work, WorkProgress, WorkingServer},
     },
-    error::ClientError,
+    error::{ClientError, ErrorKind},
     files::{
         client::{AssignOptions, Client},
         download::Download,
         needle_info::NeedleInfo,
         source::{Progress, Source},
+        timeouts::Timeouts,
         upload::{Stored, UploadOptions},
     },
 };
-pub use dulse_shared::net::public_tls::Authorities;
+pub use dulse_shared::{
+    id::{Collection, Fid, ParseFidError, ReplicaPlacement, Ttl, VolumeId},
+    net::{cluster_identity::ClusterIdentity, public_tls::Authorities},
+    wire::{AssignResponse, Code, Location},
+};

@@ -79,6 +79,7 @@ mod reference_tables;
 mod repairs;
 mod rewriting_proxy;
 mod rolling_uploads;
+mod rust_client;
 mod s3;
 mod s3_access;
 mod s3_anonymous;

@@ -30,7 +30,7 @@ const LAYERS: &[(&str, &[&str])] = &[
         "catalog/changes/src/",
         &["memory", "trim", "copy_update", "paged_read", "reader", "walk", "slots", "log"],
     ),
-    ("client/src/", &["guide", "command", "backup"]),
+    ("client/src/", &["command", "backup"]),
     (
         "backup/directory/src/",
         &[

@@ -7,7 +7,10 @@ use std::io;
 
 use dulse_shared::{
     id::Fid,
-    net::{address::ParseServerAddressError, peer::PeerError},
+    net::{
+        address::ParseServerAddressError,
+        peer::{CallError, PeerError},
+    },
     size::ByteSize,
     wire::Code,
 };
@@ -89,7 +92,61 @@ pub enum ClientError {
     },
 }
 
+/// The category of a [`ClientError`], which says what a program can do about it.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+#[non_exhaustive]
+pub enum ErrorKind {
+    /// The file or its volume does not exist.
+    NotFound,
+    /// An address, an option, a range or a size is not acceptable. Correct it.
+    InvalidInput,
+    /// The cluster refuses the client's credentials, or the operation.
+    PermissionDenied,
+    /// A server is unreachable, or cannot serve the request now. Try again later.
+    Unavailable,
+    /// A server did not respond in time. A write may have taken effect.
+    TimedOut,
+    /// The volume or its disk is full.
+    StorageFull,
+    /// Data does not match its checksum, on a server or after the transfer.
+    Corrupt,
+    /// The local source or destination failed.
+    Io,
+    /// Any other error.
+    Other,
+}
+
 impl ClientError {
+    /// The error's category.
+    pub fn kind(&self) -> ErrorKind {
+        match self {
+            Self::NotFound(_) => ErrorKind::NotFound,
+            Self::MasterAddress(_) | Self::NoMasters | Self::OverLimit { .. } => {
+                ErrorKind::InvalidInput
+            }
+            Self::NoMasterAnswers { .. } | Self::Interrupted { .. } => ErrorKind::Unavailable,
+            Self::Damaged { .. } => ErrorKind::Corrupt,
+            Self::Source { .. } | Self::Sink { .. } => ErrorKind::Io,
+            Self::Peer(PeerError::Unreachable { source, .. }) => match source {
+                CallError::Request(_) => ErrorKind::InvalidInput,
+                CallError::Slow(_) => ErrorKind::TimedOut,
+                _ => ErrorKind::Unavailable,
+            },
+            Self::Peer(PeerError::Distrust { .. }) => ErrorKind::PermissionDenied,
+            Self::Peer(PeerError::Unreadable { .. }) => ErrorKind::Other,
+            Self::Peer(PeerError::Refused { status, code, .. }) => match (status, code) {
+                (_, Some(Code::Corrupt)) => ErrorKind::Corrupt,
+                (_, Some(Code::NotFound | Code::VolumeNotFound)) => ErrorKind::NotFound,
+                (400 | 413 | 416, _) => ErrorKind::InvalidInput,
+                (401 | 403, _) => ErrorKind::PermissionDenied,
+                (408 | 504, _) => ErrorKind::TimedOut,
+                (502 | 503, _) => ErrorKind::Unavailable,
+                (507, _) => ErrorKind::StorageFull,
+                _ => ErrorKind::Other,
+            },
+        }
+    }
+
     /// Creates the error for an invalid response from `url`.
     pub(crate) fn unreadable(url: &str, reason: String) -> Self {
         Self::Peer(PeerError::Unreadable { url: url.to_owned(), reason })

@@ -19,14 +19,12 @@ use tokio::time::timeout;
 use super::{
     client::Client,
     download::Download,
+    parts::Parts,
     source::Source,
     upload::{MAX_UNCHUNKED_BYTES, Stored, UploadOptions},
 };
 use crate::{error::ClientError, retry::BACKOFF};
 
-/// The chunk size, which is raised if the file would otherwise exceed [`MAX_CHUNKS`].
-const CHUNK_BYTES: u64 = 4 << 20;
-const MAX_CHUNKS: u64 = 10_000;
 /// The servers' size limit for a chunk manifest.
 const MAX_LIST_BYTES: u64 = 1 << 20;
 /// The maximum number of concurrent chunk requests.
@@ -51,17 +49,17 @@ impl Drop for OrphanGuard<'_> {
 impl Client {
     /// Uploads a file of any size in chunks. On failure, tries to delete the chunks that were
     /// stored.
-    pub(crate) async fn upload_in_chunks(
+    pub(super) async fn upload_in_chunks(
         &self,
-        source: &Source,
+        parts: Parts<'_>,
         options: &UploadOptions,
     ) -> Result<Stored, ClientError> {
-        let parts = OrphanGuard { client: self, fids: Mutex::default() };
-        let uploaded = self.upload_chunks(source, options, &parts.fids).await;
+        let written = OrphanGuard { client: self, fids: Mutex::default() };
+        let uploaded = self.upload_chunks(parts, options, &written.fids).await;
         if uploaded.is_ok() {
-            parts.fids.lock().clear();
+            written.fids.lock().clear();
         }
-        drop(parts);
+        drop(written);
         if uploaded.is_err() {
             self.delete_leftovers().await;
         }
@@ -85,33 +83,39 @@ impl Client {
 
     async fn upload_chunks(
         &self,
-        source: &Source,
+        parts: Parts<'_>,
         options: &UploadOptions,
         fids: &Mutex<Vec<Fid>>,
     ) -> Result<Stored, ClientError> {
-        let chunk_bytes = CHUNK_BYTES.max(source.len().div_ceil(MAX_CHUNKS));
-        let sent = AtomicU64::new(0);
-        let silent = UploadOptions::new(&options.assign);
-        let upload = async |index: u64| {
-            let offset = index * chunk_bytes;
-            let part = source.part(offset, chunk_bytes);
+        let sent = &AtomicU64::new(0);
+        let silent = &UploadOptions::new(&options.assign);
+        let upload = move |part: Source| async move {
             // Record each fid before writing it, because a cancelled write may still succeed.
-            let fid = self.upload_whole(&part, &silent, "", |fid| fids.lock().push(fid)).await?.fid;
+            let fid = self.upload_whole(&part, silent, "", |fid| fids.lock().push(fid)).await?.fid;
             let sent = sent.fetch_add(part.len(), Ordering::Relaxed) + part.len();
             options.progress.iter().for_each(|progress| progress(sent));
-            Ok::<_, ClientError>(Chunk { fid, offset, size: part.len() })
+            Ok::<_, ClientError>((fid, part.len()))
         };
-        let chunks = stream::iter(0..source.len().div_ceil(chunk_bytes)).map(upload);
+        let mut uploads = parts.map_ok(upload).try_buffered(CONCURRENCY).boxed();
+        let mut chunks = Vec::new();
+        let mut offset = 0;
+        while let Some((fid, size)) = uploads.try_next().await? {
+            chunks.push(Chunk { fid, offset, size });
+            offset += size;
+        }
         let list = ChunkList {
             name: Some(options.name.clone().unwrap_or_default()),
             mime: Some(options.mime.clone().unwrap_or_default()),
-            size: source.len(),
-            chunks: Some(chunks.buffered(CONCURRENCY).try_collect().await?),
+            size: offset,
+            chunks: Some(chunks),
         };
-        let list = serde_json::to_vec(&list).map_err(|error| source.failed(error.to_string()))?;
+        let list = serde_json::to_vec(&list).map_err(|error| ClientError::Source {
+            name: "the list of chunks".to_owned(),
+            source: error.into(),
+        })?;
         let named = UploadOptions { progress: None, ..options.clone() };
         let uploaded = self.upload_whole(&list.into(), &named, "cm=true", |_| {}).await?;
-        Ok(Stored { size: source.len(), ..uploaded })
+        Ok(Stored { size: offset, ..uploaded })
     }
 
     /// Downloads a chunked file with concurrent, verified and retried chunk requests. Returns

@@ -6,7 +6,10 @@ use std::{future::Future, sync::Arc, time::Duration};
 
 use axum::{
     body::{Body, to_bytes},
-    http::{Method, Request, Response, header::ACCEPT_ENCODING},
+    http::{
+        Method, Request, Response,
+        header::{ACCEPT_ENCODING, RANGE},
+    },
 };
 use dulse_shared::{
     clock::Clock,
@@ -30,16 +33,10 @@ use super::{
     download::Download,
     location_cache::{LocationCache, Locations},
     masters::Masters,
+    timeouts::Timeouts,
 };
 use crate::{error::ClientError, retry::BACKOFF};
 
-/// The timeout for assigning a fid. A master may take up to 10 s if it must create volumes first.
-const ASSIGN_LIMIT: Duration = Duration::from_secs(15);
-/// The timeout of a lookup. It is short, because the response is served from memory.
-const LOOKUP_LIMIT: Duration = Duration::from_secs(5);
-/// The timeout of a needle read or delete. A volume server may have to wait for its disk before it
-/// responds.
-const NEEDLE_LIMIT: Duration = Duration::from_secs(30);
 /// The timeout for finalizing an upgrade. The leader queries every server before and after it
 /// raises the feature level.
 const FINALIZE_LIMIT: Duration = Duration::from_secs(60);
@@ -54,6 +51,7 @@ const REPAIR_PAUSE: Duration = Duration::from_millis(500);
 #[derive(Clone, Debug)]
 pub struct Client {
     inner: Arc<Inner>,
+    pub(super) timeouts: Timeouts,
 }
 
 #[derive(Debug)]
@@ -116,7 +114,13 @@ impl Client {
             orphaned_chunks: Mutex::default(),
             clock: Clock::System,
         };
-        Ok(Self { inner: Arc::new(inner) })
+        Ok(Self { inner: Arc::new(inner), timeouts: Timeouts::default() })
+    }
+
+    /// Sets the time limits of this client and of its later clones.
+    #[must_use]
+    pub fn with_timeouts(self, timeouts: Timeouts) -> Self {
+        Self { timeouts, ..self }
     }
 
     #[doc(hidden)]
@@ -164,7 +168,10 @@ impl Client {
         pairs.extend(data_bytes.map(|bytes| format!("dataSize={bytes}")));
         pairs.push(query.to_owned());
         pairs.retain(|pair| !pair.is_empty() && !pair.ends_with('='));
-        self.inner.masters.fetch(&format!("/dir/assign?{}", pairs.join("&")), ASSIGN_LIMIT).await
+        self.inner
+            .masters
+            .fetch(&format!("/dir/assign?{}", pairs.join("&")), self.timeouts.assign)
+            .await
     }
 
     /// The volume servers that hold a volume, from the cache or from a master; never empty.
@@ -184,7 +191,7 @@ impl Client {
     pub async fn ask(&self, volume: VolumeId) -> Result<Locations, ClientError> {
         let now = self.inner.clock.boot();
         let path = format!("/dir/lookup?volumeId={volume}");
-        let answer = self.inner.masters.fetch(&path, LOOKUP_LIMIT).await;
+        let answer = self.inner.masters.fetch(&path, self.timeouts.lookup).await;
         let answer: LookupResponse = answer.inspect_err(|error: &ClientError| {
             if error.code() == Some(Code::VolumeNotFound) {
                 self.inner.locations.lock().forget(volume);
@@ -216,8 +223,8 @@ impl Client {
     #[doc(hidden)]
     pub async fn open(&self, fid: Fid, query: &str) -> Result<Download, ClientError> {
         let opened = self.at_each_location(fid.volume, |server| async move {
-            let response = self.ask_for(Method::GET, &server, fid, query).await?;
-            Ok(Download::new(fid, self.url_of(&server, fid), response))
+            let response = self.ask_for(Method::GET, &server, fid, query, None).await?;
+            Ok(Download::new(fid, self.url_of(&server, fid), response, self.timeouts.read))
         });
         opened.await.map_err(|error| missing(fid, error))
     }
@@ -229,7 +236,7 @@ impl Client {
         let answer_was_lost = std::sync::atomic::AtomicBool::new(false);
         let lost = &answer_was_lost;
         let deleted = self.at_each_location(fid.volume, |server| async move {
-            let answer = self.ask_for(Method::DELETE, &server, fid, "").await;
+            let answer = self.ask_for(Method::DELETE, &server, fid, "", None).await;
             let outcome_is_unknown = answer.as_ref().is_err_and(|error| match error {
                 ClientError::Peer(PeerError::Unreachable { source, .. }) => !source.is_connect(),
                 error => error.code() == Some(Code::WriteUnknown),
@@ -246,28 +253,31 @@ impl Client {
     }
 
     /// Sends a request for a needle. On a 401, gets a token from a master and retries once.
-    async fn ask_for(
+    pub(super) async fn ask_for(
         &self,
         method: Method,
         server: &str,
         fid: Fid,
         query: &str,
+        range: Option<&str>,
     ) -> Result<Response<Body>, ClientError> {
         let ask = async |token: &str| {
             let mut request = Request::builder().method(&method).uri(format!("/{fid}{query}"));
             if let Some((name, value)) = bearer(token) {
                 request = request.header(name, value);
             }
-            let request = request.header(ACCEPT_ENCODING, "gzip").body(Body::empty());
-            self.http().send(server, request, NEEDLE_LIMIT).await.map_err(ClientError::from)
+            // With gzip, a range would select compressed bytes.
+            let (name, value) = range.map_or((ACCEPT_ENCODING, "gzip"), |range| (RANGE, range));
+            let request = request.header(name, value).body(Body::empty());
+            self.http().send(server, request, self.timeouts.read).await.map_err(ClientError::from)
         };
         let answer = ask("").await;
-        if answer.as_ref().err().and_then(ClientError::code) != Some(Code::Unauthorized) {
+        if !matches!(answer, Err(ClientError::Peer(PeerError::Refused { status: 401, .. }))) {
             return answer;
         }
-        let purpose = if method == Method::GET { "&read=yes" } else { "" };
+        let purpose = if method == Method::DELETE { "" } else { "&read=yes" };
         let path = format!("/dir/lookup?fileId={fid}&verbose=true{purpose}");
-        let TokenResponse { auth } = self.inner.masters.fetch(&path, LOOKUP_LIMIT).await?;
+        let TokenResponse { auth } = self.inner.masters.fetch(&path, self.timeouts.lookup).await?;
         ask(&auth).await
     }
 
@@ -300,14 +310,14 @@ impl Client {
         &self,
         path: &str,
     ) -> Result<T, ClientError> {
-        self.inner.masters.fetch(path, LOOKUP_LIMIT).await
+        self.inner.masters.fetch(path, self.timeouts.lookup).await
     }
 
     /// Calls `attempt` at each location of a volume, then repeats the lookup and retries with
     /// backoff. A stale cache entry causes no delay, and cached locations are reused if no master
     /// responds. If the volume is read-only, for example because it is under-replicated, waits for
     /// its repair.
-    async fn at_each_location<T, F: Future<Output = Result<T, ClientError>>>(
+    pub(super) async fn at_each_location<T, F: Future<Output = Result<T, ClientError>>>(
         &self,
         volume: VolumeId,
         attempt: impl Fn(String) -> F,
@@ -363,7 +373,7 @@ async fn try_each<T, F: Future<Output = Result<T, ClientError>>>(
 }
 
 /// Maps a 404 to [`ClientError::NotFound`], unless it is the volume that was not found.
-fn missing(fid: Fid, error: ClientError) -> ClientError {
+pub(super) fn missing(fid: Fid, error: ClientError) -> ClientError {
     let is_missing = matches!(error, ClientError::Peer(PeerError::Refused { status: 404, .. }))
         && error.code() != Some(Code::VolumeNotFound);
     if is_missing { ClientError::NotFound(fid) } else { error }

@@ -8,7 +8,7 @@ use std::{io::Write, time::Duration};
 use axum::{
     body::{Body, BodyDataStream, HttpBody},
     http::{
-        HeaderMap, Response,
+        HeaderMap, Response, StatusCode,
         header::{CONTENT_ENCODING, ETAG},
     },
 };
@@ -19,14 +19,12 @@ use dulse_shared::{
     wire::FILE_STORE,
 };
 use flate2::write::MultiGzDecoder;
-use futures_util::StreamExt;
+use futures_util::{Stream, StreamExt, stream};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 
 use super::needle_info::NeedleInfo;
 use crate::error::ClientError;
 
-/// How long the server may send nothing before the download fails.
-const IDLE_LIMIT: Duration = Duration::from_secs(30);
 /// The compressed bytes to process in one step. This bounds memory, because gzip expands data by up
 /// to about 1,000 times.
 const UNPACK_BYTES: usize = 8 << 10;
@@ -52,12 +50,17 @@ struct Decompressor {
 }
 
 impl Download {
-    pub(crate) fn new(fid: Fid, url: String, response: Response<Body>) -> Self {
+    pub(crate) fn new(
+        fid: Fid,
+        url: String,
+        response: Response<Body>,
+        idle_limit: Duration,
+    ) -> Self {
         let headers = response.headers();
         let is_packed = headers.get(CONTENT_ENCODING).is_some_and(|encoding| encoding == "gzip");
-        // The ETag of a chunked file is the checksum of its manifest.
         let is_in_chunks = headers.contains_key(FILE_STORE);
-        let crc = checksum(headers).filter(|_| !is_in_chunks).map(|(_, crc)| crc);
+        let is_range = response.status() == StatusCode::PARTIAL_CONTENT;
+        let crc = if is_range { None } else { data_checksum(headers) };
         let size = response.body().size_hint().exact().filter(|_| !is_packed);
         let info = NeedleInfo::new(headers, size, crc);
         let unpacker = is_packed.then(|| Decompressor {
@@ -65,16 +68,15 @@ impl Download {
             packed: Bytes::new(),
         });
         let body = response.into_body().into_data_stream();
-        let idle_limit = IDLE_LIMIT;
         Self { fid, url, info, is_in_chunks, body, idle_limit, arrived_crc: 0, unpacker }
     }
 
     /// Creates a download that is assembled from chunks. It has no idle timeout, because each chunk
     /// request has its own.
     pub(crate) fn of_chunks(fid: Fid, size: u64, chunks: Body) -> Self {
-        let whole = Self::new(fid, fid.to_string(), Response::new(chunks));
+        let whole = Self::new(fid, fid.to_string(), Response::new(chunks), Duration::MAX);
         let info = NeedleInfo { size: Some(size), ..whole.info };
-        Self { info, idle_limit: Duration::MAX, ..whole }
+        Self { info, ..whole }
     }
 
     /// Takes the file name and content type from another download of the same file.
@@ -164,6 +166,15 @@ impl Download {
         }
     }
 
+    /// Converts the download into a stream, which ends after its first error. A checksum mismatch
+    /// is the stream's last item.
+    pub fn into_stream(self) -> impl Stream<Item = Result<Bytes, ClientError>> + Send + Unpin {
+        let next = |mut download: Self| async move {
+            Ok(download.chunk().await?.map(|chunk| (chunk, download)))
+        };
+        Box::pin(stream::try_unfold(self, next))
+    }
+
     /// Reads the whole needle into memory. Fails if it exceeds `limit` bytes.
     pub async fn into_bytes(mut self, limit: u64) -> Result<Bytes, ClientError> {
         let mut all = Vec::new();
@@ -204,4 +215,12 @@ pub(crate) fn checksum(headers: &HeaderMap) -> Option<(String, u32)> {
     let digits = headers.get(ETAG)?.to_str().ok()?.trim_matches('"');
     let crc = u32::from_str_radix(digits, 16).ok().filter(|_| digits.len() == 8)?;
     Some((digits.to_owned(), crc))
+}
+
+/// The CRC-32C of a file's data. `None` for a chunked file, whose ETag is that of its manifest.
+pub(super) fn data_checksum(headers: &HeaderMap) -> Option<u32> {
+    if headers.contains_key(FILE_STORE) {
+        return None;
+    }
+    checksum(headers).map(|(_, crc)| crc)
 }

@@ -6,5 +6,8 @@ pub mod download;
 pub(crate) mod location_cache;
 pub(crate) mod masters;
 pub mod needle_info;
+mod partial_read;
+mod parts;
 pub mod source;
+pub mod timeouts;
 pub mod upload;

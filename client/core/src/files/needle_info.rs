@@ -15,7 +15,7 @@ pub struct NeedleInfo {
     pub mime: Option<String>,
     /// The length in bytes; `None` for a compressed needle.
     pub size: Option<u64>,
-    /// The CRC-32C of the stored bytes; `None` for a chunked file.
+    /// The CRC-32C of the stored bytes; `None` for a chunked file, and for a range.
     pub crc: Option<u32>,
 }
 

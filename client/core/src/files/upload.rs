@@ -3,12 +3,13 @@
 //! A new fid for each attempt makes retries safe: a failed attempt may have been stored, but its
 //! fid is never returned as the result. The server's checksum is compared with that of the source.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{error::Error, fmt, sync::Arc, time::Duration};
 
 use axum::{
     body::Body,
     http::{Request, header},
 };
+use bytes::Bytes;
 use dulse_shared::{
     id::Fid,
     net::{
@@ -18,19 +19,18 @@ use dulse_shared::{
     },
     wire::AssignResponse,
 };
+use futures_util::{Stream, StreamExt, stream};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
 
 use super::{
     client::{AssignOptions, Client},
     download::checksum,
+    parts::{PartReader, split},
     source::{AttemptState, Progress, Source},
 };
 use crate::{error::ClientError, retry::BACKOFF};
 
-/// The base of the time for which an upload may stall. A server may queue an upload for a minute
-/// before it reports that it is overloaded.
-const UPLOAD_BASE_LIMIT: Duration = Duration::from_secs(90);
 /// The lowest assumed rate, in bytes per second, at which a buffering proxy forwards an upload.
 const SLOWEST_LINK: u64 = 128 << 10;
 
@@ -95,9 +95,32 @@ impl Client {
         options: &UploadOptions,
     ) -> Result<Stored, ClientError> {
         if source.len() > MAX_UNCHUNKED_BYTES {
-            return self.upload_in_chunks(source, options).await;
+            return self.upload_in_chunks(split(source), options).await;
         }
         self.upload_whole(source, options, "", |_| {}).await
+    }
+
+    /// Uploads a stream of unknown length, of up to 40,000 MiB, and retries like [`Client::upload`].
+    /// About 20 MiB of it are in memory at a time.
+    ///
+    /// If the stream yields an error, the upload fails with [`ClientError::Source`], and what was
+    /// stored is deleted.
+    pub async fn upload_stream<B, E>(
+        &self,
+        data: impl Stream<Item = Result<B, E>> + Send,
+        options: &UploadOptions,
+    ) -> Result<Stored, ClientError>
+    where
+        B: Into<Bytes>,
+        E: Into<Box<dyn Error + Send + Sync>>,
+    {
+        let mut reader = PartReader::new(data);
+        let first = reader.next_part().await?.unwrap_or_else(|| Source::from(""));
+        if reader.has_ended() {
+            return self.upload(&first, options).await;
+        }
+        let parts = stream::iter([Ok(first)]).chain(reader.into_parts());
+        self.upload_in_chunks(parts.boxed(), options).await
     }
 
     /// Stores the source as one needle, never in chunks, and retries like [`Client::upload`].
@@ -144,7 +167,8 @@ impl Client {
         let AssignResponse { fid, url, public_url, auth, .. } = assigned;
         let server = direct_address(url, public_url);
         let attempt_state = Arc::new(AttemptState::new(options.progress.clone()));
-        let limit = UPLOAD_BASE_LIMIT + Duration::from_secs(source.len() / SLOWEST_LINK);
+        let limit =
+            self.timeouts.upload.saturating_add(Duration::from_secs(source.len() / SLOWEST_LINK));
         let mut request =
             Request::put(format!("/{fid}?{query}")).header(header::CONTENT_LENGTH, source.len());
         if let Some((name, value)) = bearer(auth) {
