@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_does_not_lead_has_no_keys() {
+    async fn a_follower_grants_no_keys() {
         let keys = KeyRange::new(Arc::new(InMemoryLog::founded(false)));
         assert_eq!(keys.take(1).now_or_never().unwrap().unwrap_err().code, Code::NoLeader);
     }

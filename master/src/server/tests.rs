@@ -91,7 +91,7 @@ async fn a_master_founds_a_cluster_takes_heartbeats_and_remembers_after_a_restar
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_expired_volume_is_deleted_and_whoever_has_its_files_is_told() {
+async fn an_expired_volume_is_deleted_and_its_servers_are_notified() {
     let dir = tempfile::tempdir().unwrap();
     let running = Running::start(dir.path()).await;
     let mut brought = heartbeat(1, vec![]);
@@ -122,7 +122,7 @@ async fn an_expired_volume_is_deleted_and_whoever_has_its_files_is_told() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn silence_is_noticed_and_told_by_the_gauges() {
+async fn the_gauges_show_that_a_server_has_stopped_sending_heartbeats() {
     let dir = tempfile::tempdir().unwrap();
     let running = Running::start(dir.path()).await;
     running.beat(&heartbeat(1, vec![])).await;

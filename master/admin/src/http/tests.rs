@@ -325,7 +325,7 @@ async fn read(mut response: Response) -> Result<(StatusCode, HeaderMap, Bytes), 
 }
 
 #[tokio::test]
-async fn the_first_assign_grows_and_responds_and_the_rest_follows() {
+async fn the_first_assignment_creates_volumes_and_reserves_the_requested_keys() {
     let rig = Rig::new().await;
     rig.join(20).await;
     let assigned = rig.assign("?count=3&writableVolumeCount=7").await.unwrap();
@@ -418,7 +418,7 @@ async fn a_server_that_is_still_joining_is_waited_for() {
 }
 
 #[tokio::test]
-async fn everybody_who_asks_while_the_first_volumes_grow_gets_a_fid_of_one_growth() {
+async fn concurrent_first_assignments_share_one_growth_and_get_distinct_fids() {
     let rig = Rig::new().await;
     rig.join(20).await;
     rig.fake.failing_creations.store(2, Ordering::SeqCst);
@@ -444,7 +444,7 @@ async fn everybody_who_asks_while_the_first_volumes_grow_gets_a_fid_of_one_growt
 }
 
 #[tokio::test]
-async fn without_space_the_error_says_what_to_do_and_a_new_server_is_all_it_takes() {
+async fn an_assignment_without_capacity_names_the_remedy_and_works_once_a_server_joins() {
     let rig = Rig::new().await;
     let problem = rig.assign("").await.unwrap_err();
     assert_eq!(problem.code, Code::NoWritableVolume);
@@ -465,7 +465,7 @@ async fn without_space_the_error_says_what_to_do_and_a_new_server_is_all_it_take
 }
 
 #[tokio::test]
-async fn what_cannot_be_had_and_what_cannot_be_read_is_refused_plainly() {
+async fn unsatisfiable_or_malformed_assignments_are_refused_and_create_no_volume() {
     let rig = Rig::new().await;
     rig.join(20).await;
     for (query, code) in [
@@ -512,7 +512,7 @@ fn elsewhere(rig: &Rig, n: u128, (data_center, rack): (&str, &str), slots: u32) 
 }
 
 #[tokio::test]
-async fn a_place_that_is_asked_for_gets_the_volumes_and_the_fids() {
+async fn an_assignment_honours_the_requested_data_center_rack_and_server() {
     let rig = Rig::new().await;
     assert_eq!(rig.assign("?rack=r1").await.unwrap_err().code, Code::NoWritableVolume);
     rig.beat(&elsewhere(&rig, 2, ("dc1", "r1"), 20)).await.unwrap();
@@ -541,7 +541,7 @@ async fn a_place_that_is_asked_for_gets_the_volumes_and_the_fids() {
 }
 
 #[tokio::test]
-async fn a_layout_grows_by_as_many_volumes_as_somebody_says() {
+async fn a_layout_grows_by_the_requested_number_of_volumes() {
     let rig = Rig::new().await;
     rig.join(20).await;
     rig.assign("?writableVolumeCount=3").await.unwrap();
@@ -622,7 +622,7 @@ async fn nobody_waits_when_all_volumes_become_nearly_full_at_once() {
 }
 
 #[tokio::test]
-async fn growth_ahead_of_need_that_found_no_space_uses_what_a_heartbeat_brings() {
+async fn early_growth_that_lacked_capacity_is_retried_when_a_server_joins() {
     let rig = Rig::new().await;
     rig.join(1).await;
     rig.assign("").await.unwrap();
@@ -681,7 +681,7 @@ async fn a_follower_that_lags_does_not_call_a_reported_volume_absent() {
 }
 
 #[tokio::test]
-async fn a_file_whose_size_is_told_goes_where_it_has_space() {
+async fn an_assignment_with_a_data_size_avoids_volumes_that_lack_the_space() {
     let rig = Rig::new().await;
     rig.join(2).await;
     rig.assign("?writableVolumeCount=2").await.unwrap();
@@ -718,7 +718,7 @@ async fn exhaustive_mistyped_collections_make_only_so_many_empty_volumes() {
 }
 
 #[tokio::test]
-async fn volumes_whose_client_hung_up_are_made_all_the_same() {
+async fn volume_creation_finishes_after_its_client_disconnects() {
     let rig = Rig::new().await;
     rig.join(20).await;
     rig.fake.joining.store(1_000, Ordering::SeqCst);
@@ -887,7 +887,7 @@ async fn a_fid_is_redirected_whatever_the_method_and_the_query_is_kept() {
 }
 
 #[tokio::test]
-async fn submit_passes_the_body_on_as_it_is_and_responds_where_it_went() {
+async fn submit_forwards_the_body_unchanged_and_returns_its_fid_and_url() {
     let rig = Rig::new().await;
     rig.join(20).await;
     let body = "--b\r\nContent-Disposition: form-data; name=\"x\"; filename=\"a\"\r\n\r\nhello\r\n--b--\r\n";
@@ -1026,7 +1026,7 @@ async fn foreign_volumes_are_admitted_if_their_id_is_free_and_a_second_replica_w
 }
 
 #[tokio::test]
-async fn a_newer_configuration_is_told_until_it_is_reported() {
+async fn a_newer_configuration_is_sent_until_the_server_reports_its_epoch() {
     let rig = Rig::new().await;
     rig.join(20).await;
     rig.assign("?writableVolumeCount=7").await.unwrap();
@@ -1042,7 +1042,7 @@ async fn a_newer_configuration_is_told_until_it_is_reported() {
 }
 
 #[tokio::test]
-async fn a_report_that_contradicts_what_was_agreed_on_is_shown() {
+async fn a_reported_volume_that_the_cluster_state_lacks_is_shown_as_a_contradiction() {
     let rig = Rig::new().await;
     let unknown = heartbeat(1, vec![dulse_master_core::testing::report(44)]);
     rig.beat(&unknown).await.unwrap();
@@ -1088,7 +1088,7 @@ async fn status_documents_have_integers_and_lists_and_never_null() {
 }
 
 #[tokio::test]
-async fn a_vacuum_is_asked_of_every_server_and_waited_for() {
+async fn a_vacuum_request_goes_to_every_server_and_waits_for_the_result() {
     let rig = Rig::new().await;
     rig.join(20).await;
     rig.fake.looks.store(3, Ordering::SeqCst);
@@ -1135,7 +1135,7 @@ async fn pretty_indents_and_methods_that_do_not_exist_are_405() {
 }
 
 #[tokio::test]
-async fn collections_are_told_of_and_deleted_unless_a_page_of_another_site_asks() {
+async fn collections_are_listed_and_deleted_but_a_cross_site_delete_is_refused() {
     let rig = Rig::new().await;
     rig.join(20).await;
     rig.assign("?collection=my.pics").await.unwrap();
@@ -1163,7 +1163,7 @@ async fn collections_are_told_of_and_deleted_unless_a_page_of_another_site_asks(
 }
 
 #[tokio::test]
-async fn a_slash_too_many_is_no_other_path() {
+async fn a_path_with_redundant_slashes_or_dots_is_redirected_to_its_normal_form() {
     let rig = Rig::new().await;
     for (path, clean) in [("//dir/assign?count=2", "/dir/assign?count=2"), ("/./a//b", "/a/b")] {
         let request = Request::get(path).body(Body::empty()).unwrap();
@@ -1199,7 +1199,7 @@ async fn the_page_escapes_what_servers_say_and_loads_nothing_from_elsewhere() {
 }
 
 #[tokio::test]
-async fn health_says_in_one_response_who_leads_who_is_there_and_what_is_wrong() {
+async fn health_and_events_report_the_leader_the_servers_and_the_findings() {
     let rig = Rig::new().await;
     let health = rig.fetch("/cluster/health").await.unwrap();
     assert_eq!(health["verdict"], "unavailable");

@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_tenth_of_the_time_can_be_spent_and_what_is_cheap_is_never_put_off() {
+    fn rebuilds_take_a_tenth_of_the_time_and_cheap_ones_are_never_deferred() {
         for took in [1, 30, 250] {
             let mut budget = RebuildBudget::default();
             let mut spent = 0;

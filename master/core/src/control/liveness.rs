@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn a_probe_tells_the_dead_from_the_living_and_from_the_slow() {
+    fn a_probe_classifies_a_server_as_alive_dead_or_unclear() {
         let watched = ServerIdentity { server: server(1), incarnation: RUN };
         let next = ServerIdentity { incarnation: Incarnation(2), ..watched };
         assert_eq!(classify(&Ok(watched), watched), Liveness::Alive);

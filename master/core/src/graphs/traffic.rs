@@ -73,7 +73,7 @@ mod tests {
     use crate::testing::heartbeat;
 
     #[test]
-    fn only_what_is_new_is_counted_and_a_restarted_server_counts_from_nothing() {
+    fn traffic_adds_only_increases_and_a_restarted_server_counts_from_zero() {
         let mut topology = Topology::default();
         let mut traffic = ClusterTraffic::default();
         let mut reads_after = |seq, server, count| {

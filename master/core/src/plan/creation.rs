@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slot_is_kept_for_a_volume_to_be_made_and_for_files_that_are_not_served() {
+    fn a_slot_is_reserved_for_a_pending_or_unserved_volume() {
         let without = heartbeat(1, vec![]);
         assert!(reserved(without.clone()), "it is about to be made");
         assert!(!reserved(heartbeat(1, vec![report(1)])), "it is among those that are counted");

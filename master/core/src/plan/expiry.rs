@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn a_volume_of_which_nobody_speaks_is_not_deleted() {
+    fn a_volume_without_members_is_not_deleted() {
         let mut state = two_replicas();
         for config in state.volumes.values_mut() {
             Arc::make_mut(config).members.clear();

@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_expected_counts_until_there_are_many_volumes() {
+    fn expected_bytes_trigger_growth_only_while_a_layout_has_few_volumes() {
         let need = |volumes: u32, expected: &dyn Fn(VolumeId) -> u64| {
             let with_space = |n| WritableVolume {
                 id: volume(n),
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_layout_begins_with_few_volumes_unless_somebody_says_how_many() {
+    fn a_layout_begins_with_few_volumes_unless_a_count_is_requested() {
         assert_eq!([0, 1, 2, 3, 9].map(|servers| grown("000", servers, None)), [1, 1, 2, 2, 2]);
         assert_eq!([1, 2, 3, 4, 9].map(|servers| grown("001", servers, None)), [1, 1, 3, 2, 2]);
         let counts = [0, 1, 9, 9_000].map(|requested| grown("000", 1, Some(requested)));

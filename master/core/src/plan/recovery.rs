@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn all_that_is_held_is_taken_over_and_ids_go_on_far_above() {
+    fn all_reported_volumes_are_recovered_and_new_ids_start_far_above_them() {
         let held =
             [holds(1, vec![config(1, &[1]), config(9, &[1])]), holds(2, vec![config(2, &[2])])];
         let plan = plan(&held);
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn masters_of_the_cluster_keep_their_ids_and_what_they_know() {
+    fn a_repeated_recovery_keeps_known_volumes_deletions_and_id_counters() {
         let held = [holds(1, vec![config(1, &[1]), config(2, &[1]), config(3, &[1])])];
         let mut state = ClusterState::default();
         state.apply(&Command::RecoverCluster(plan(&held[..]).recovery));
@@ -375,7 +375,7 @@ mod tests {
     }
 
     #[test]
-    fn another_volume_of_a_known_number_is_left_out_and_said() {
+    fn a_volume_that_conflicts_with_a_known_id_is_skipped_and_reported() {
         let ours = vec![config(1, &[1]), config(2, &[1])];
         let mut state = ClusterState::default();
         state.apply(&Command::RecoverCluster(plan(&[holds(1, ours.clone())]).recovery));
@@ -432,7 +432,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_planned_beside_masters_that_live() {
+    fn recovery_is_refused_while_other_masters_of_the_cluster_are_running() {
         let mut held = [holds(1, vec![config(1, &[1])])];
         held[0].1.masters.push("a:9333".to_owned());
         let mut state = ClusterState::default();
@@ -443,7 +443,7 @@ mod tests {
     }
 
     #[test]
-    fn who_was_not_asked_is_named_and_who_was_asked_twice_counts_once() {
+    fn an_unqueried_member_is_reported_and_a_server_with_two_addresses_counts_once() {
         let mut twice = holds(1, vec![config(1, &[1, 3])]);
         twice.0 = "elsewhere:8080".to_owned();
         let plan = plan(&[holds(1, vec![config(1, &[1, 3])]), twice]);

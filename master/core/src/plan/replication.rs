@@ -383,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_member_is_sealed_out_and_a_replica_is_made_when_it_is_time() {
+    fn a_lost_member_is_excluded_and_its_replica_is_replaced_after_the_repair_delay() {
         let mut cluster = Cluster::new();
         assert_eq!(cluster.next(), None, "both are there");
         cluster.replica(1).is_present = false;
@@ -406,7 +406,7 @@ mod tests {
     }
 
     #[test]
-    fn who_kept_running_goes_on_and_who_was_restarted_comes_back() {
+    fn a_restarted_member_is_repaired_from_the_one_that_kept_running() {
         let mut cluster = Cluster::new();
         cluster.replica(1).run = Incarnation(2);
         assert_eq!(cluster.next(), Some((NextEpoch::Seal, vec![2])));
@@ -435,7 +435,7 @@ mod tests {
     }
 
     #[test]
-    fn without_space_for_a_replica_what_is_left_is_read_whole() {
+    fn without_capacity_for_a_replica_the_volume_opens_read_only() {
         let mut cluster = Cluster::new();
         cluster.replica(1).is_present = false;
         cluster.replica(1).may_have_lease = false;

@@ -60,20 +60,20 @@ fn whatever_happens_in_small_clusters_the_invariants_hold() {
 
 #[test]
 #[ignore = "exhaustive"]
-fn exhaustive_they_hold_in_more_small_clusters() {
+fn exhaustive_the_invariants_hold_in_more_small_clusters() {
     for seed in SEEDS..EXHAUSTIVE_SEEDS {
         assert_holds(seed, small(seed));
     }
 }
 
 #[test]
-fn they_hold_in_a_cluster_of_a_hundred_servers() {
+fn the_invariants_hold_with_a_hundred_servers() {
     assert_holds(1, Size { servers: 100, slots: 40, steps: 24 });
 }
 
 #[test]
 #[ignore = "takes minutes"]
-fn they_hold_in_a_cluster_of_a_thousand_servers_and_a_hundred_thousand_volumes() {
+fn the_invariants_hold_with_a_thousand_servers_and_a_hundred_thousand_volumes() {
     let size = Size { servers: 1_000, slots: 400, steps: 12 };
     let mut world = World::new(1, size, None);
     world.settle();

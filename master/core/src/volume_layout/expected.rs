@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_assigned_is_counted_and_forgotten_by_halves() {
+    fn assigned_bytes_are_counted_and_halve_every_second() {
         let expected = ExpectedBytes::default();
         expected.add(volume(7), 600, at(10_000));
         expected.add(volume(7), 400, at(10_900));

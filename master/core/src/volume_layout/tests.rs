@@ -47,7 +47,7 @@ fn status(state: &ClusterState, heartbeat: Option<Heartbeat>) -> VolumeStatus {
 }
 
 #[test]
-fn every_reason_not_to_write_is_told() {
+fn the_status_of_an_unwritable_volume_gives_the_reason() {
     let mut state = ClusterState::default();
     created(&mut state, &[1]);
     let says = |change: fn(&mut VolumeReport)| {

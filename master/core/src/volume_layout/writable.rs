@@ -372,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn a_turn_picks_one_volume_of_each_disk_and_all_have_theirs() {
+    fn each_turn_picks_one_volume_per_disk_and_every_volume_gets_picked() {
         let writable = three_disks();
         for turn in 0..50 {
             let volumes = picked(&writable, &[], turn);
@@ -438,7 +438,7 @@ mod tests {
     }
 
     #[test]
-    fn turns_follow_each_other() {
+    fn the_turn_advances_every_20_ms() {
         let at = |ms| Turn::at(BootTime::default().plus(Duration::from_millis(ms)));
         assert_eq!((at(0), at(19), at(20), at(50)), (Turn(0), Turn(0), Turn(1), Turn(2)));
     }

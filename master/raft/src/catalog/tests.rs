@@ -234,7 +234,7 @@ fn live(seeds: u64) -> usize {
 }
 
 #[tokio::test]
-async fn another_master_takes_all_rows_and_goes_on_from_there() {
+async fn a_transferred_catalog_has_all_rows_and_accepts_later_commits() {
     let dirs = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
     let [from, to] = dirs.each_ref().map(|dir| Catalog::open(dir.path(), 0..=0).unwrap());
     let put = |key: String, value: &str| Commit {

@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_the_set_of_what_was_added_and_its_ranges_never_touch() {
+    fn deleted_ids_match_a_reference_set_and_adjacent_ranges_are_merged() {
         let mut rng = SmallRng::seed_from_u64(1);
         for _ in 0..200 {
             let mut ids = DeletedIds::default();
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn ranges_that_overlap_are_read_and_what_is_no_range_is_not() {
+    fn overlapping_ranges_are_merged_and_invalid_ones_are_rejected() {
         let read = |text| serde_json::from_str::<DeletedIds>(text);
         assert_eq!(text(&read("[[4,9],[1,3],[8,12]]").unwrap()), "[[1,12]]");
         for bad in ["[[0,3]]", "[[5,4]]", "[[1]]", "[1]"] {

@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_cluster_goes_on_above_all_that_was_found_and_its_volumes_are_back() {
+    fn recovery_restores_the_cluster_id_the_volumes_and_the_id_counters() {
         let mut state = ClusterState::default();
         recover(&mut state, recovery());
         assert_eq!(state.cluster, Some(recovery().cluster));
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn ids_that_have_run_out_stay_so() {
+    fn exhausted_volume_ids_stay_exhausted_after_another_recovery() {
         let mut state = ClusterState::default();
         recover(&mut state, Recovery { next_volume_id: 0, ..recovery() });
         recover(&mut state, recovery());

@@ -200,7 +200,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_thousand_are_told_in_order_from_where_somebody_is() {
+    fn the_last_thousand_events_are_listed_in_order_from_a_cursor() {
         let board = EventBoard::default();
         for term in 1..=MAX_EVENTS + 3 {
             let leader = Some(format!("a:{term}").parse().unwrap());

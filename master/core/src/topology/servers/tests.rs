@@ -27,7 +27,7 @@ fn delta(seq: u64, since: u64, volumes: Vec<VolumeReport>, gone: Vec<VolumeId>) 
 }
 
 #[test]
-fn a_replay_changes_nothing_and_a_gap_asks_for_everything() {
+fn a_replayed_heartbeat_changes_nothing_and_a_gap_requests_a_full_report() {
     let mut topology = Topology::default();
     let full = heartbeat(1, vec![report(1)]);
     let received = topology.receive(full.clone(), at(0)).unwrap();
@@ -45,7 +45,7 @@ fn a_replay_changes_nothing_and_a_gap_asks_for_everything() {
 }
 
 #[test]
-fn only_sizes_is_less_than_a_new_state_of_a_volume() {
+fn a_new_size_is_a_size_change_and_a_new_condition_is_a_layout_change() {
     let mut topology = Topology::default();
     topology.receive(heartbeat(1, vec![report(1)]), at(0)).unwrap();
     let bigger = VolumeReport { size_bytes: 999, ..report(1) };
@@ -93,7 +93,7 @@ fn a_master_that_was_suspended_declares_nobody_dead_before_it_has_listened() {
 }
 
 #[test]
-fn a_new_run_starts_from_nothing_and_an_old_one_is_turned_away_while_it_lives() {
+fn a_new_incarnation_needs_a_full_report_and_a_duplicate_is_rejected_while_it_lives() {
     let mut topology = Topology::default();
     let with = |incarnation, since| Heartbeat {
         incarnation: Incarnation(incarnation),
@@ -206,7 +206,7 @@ fn whatever_is_lost_repeated_or_late_the_topology_ends_up_with_what_the_server_h
 }
 
 #[test]
-fn a_volume_that_was_made_and_is_in_no_report_for_long_is_not_there() {
+fn a_created_volume_is_dropped_if_later_reports_still_lack_it() {
     let mut topology = Topology::default();
     topology.receive(heartbeat(1, vec![]), at(0)).unwrap();
     topology.record_creation(Member { server: server(1), run: Incarnation(1) }, report(1), at(100));

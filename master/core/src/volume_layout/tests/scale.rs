@@ -93,7 +93,7 @@ fn pick_nanos(layouts: &Layouts, clock: &Clock) -> u128 {
 
 #[test]
 #[ignore = "takes seconds, and measures"]
-fn a_hundred_thousand_volumes_are_no_burden() {
+fn layouts_of_a_hundred_thousand_volumes_stay_within_time_and_memory_limits() {
     let clock = Clock::default();
     let before = resident_bytes();
     let state = agreed(1000, 100);

@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn a_majority_founds_nothing() {
+    fn a_majority_of_new_masters_waits_for_the_rest_before_founding_a_cluster() {
         let two = responses([("b", Some(new(2, "b"))), ("c", None)]);
         assert!(obstacle(&new(1, "a"), &two).starts_with("waiting for c:9333"));
     }

@@ -240,7 +240,7 @@ async fn the_others_go_on_when_the_leader_dies_and_it_catches_up_when_it_comes_b
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_is_cut_off_stops_believing_in_itself_and_hands_out_nothing() {
+async fn an_isolated_leader_commits_nothing_and_the_others_elect_a_new_one() {
     let cluster = Cluster::start().await;
     let (old, before) = leader_and_key(&cluster).await;
     cluster.isolate(old);

@@ -280,7 +280,7 @@ async fn a_lone_master_grows_to_three_and_shrinks_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_master_with_a_past_is_not_taken_in() {
+async fn a_master_that_has_cluster_state_or_is_unreachable_cannot_be_added() {
     let place = ServerLocation::new(3);
     let one = place.start(0, &[]).await;
     let other = place.start(1, &[]).await;

@@ -80,14 +80,14 @@ fn golden_entry(payload: Payload, text: &str) {
 }
 
 #[test]
-fn a_log_entry_is_written_and_read_as_it_ever_was() {
+fn log_entries_keep_their_released_encoding() {
     golden_entry(Payload::Blank, r#""blank""#);
     let text = format!(r#"{{"membership":{MEMBERSHIP}}}"#);
     golden_entry(EntryPayload::Membership(membership()), &text);
 }
 
 #[test]
-fn each_command_is_written_and_read_as_it_ever_was() {
+fn commands_keep_their_released_encoding() {
     let golden_command = |command: Command, text: &str| {
         let text = format!(r#"{{"command":{text}}}"#);
         golden_entry(EntryPayload::Normal(command.into()), &text);
@@ -149,7 +149,7 @@ fn each_command_is_written_and_read_as_it_ever_was() {
 }
 
 #[test]
-fn a_change_of_the_catalog_is_written_and_read_as_it_ever_was() {
+fn catalog_changes_keep_their_released_encoding() {
     let commit = Commit {
         expect: vec![("a".to_owned(), 7)],
         expect_none: vec![("b".to_owned(), "c".to_owned())],
@@ -176,7 +176,7 @@ fn change(epoch: u64, to: NextEpoch) -> Command {
 }
 
 #[test]
-fn each_change_of_a_volume_is_written_and_read_as_it_ever_was() {
+fn volume_changes_keep_their_released_encoding() {
     let golden_command = |command: Command, text: &str| {
         let text = format!(r#"{{"command":{text}}}"#);
         golden_entry(EntryPayload::Normal(command.into()), &text);
@@ -201,7 +201,7 @@ fn each_change_of_a_volume_is_written_and_read_as_it_ever_was() {
 }
 
 #[test]
-fn a_volume_under_repair_is_written_and_read_as_it_ever_was() {
+fn a_volume_under_repair_keeps_its_released_encoding() {
     let mut state = ClusterState { next_volume_id: 12, ..ClusterState::default() };
     state.apply(&Command::CreateVolumes {
         collection: Default::default(),
@@ -246,7 +246,7 @@ fn a_volume_of_an_earlier_build_is_read_and_its_epoch_renewed() {
 }
 
 #[test]
-fn header_vote_and_position_are_written_and_read_as_they_ever_were() {
+fn header_vote_and_position_keep_their_released_encoding() {
     let header = HeaderJson { version: Version, node: NodeId::from(10) };
     golden(&header, r#"{"version":1,"node":"000000000000000a"}"#);
     golden(&VoteJson::from(&vote()), VOTE);
@@ -302,7 +302,7 @@ fn snapshot_text() -> String {
 }
 
 #[test]
-fn a_snapshot_is_written_and_read_as_it_ever_was() {
+fn a_snapshot_keeps_its_released_encoding() {
     let (meta, state) = snapshot();
     let json = SnapshotJson::new(&meta, state.clone());
     golden(&json, &snapshot_text());
@@ -349,7 +349,7 @@ fn the_entries_of_erasure_coding_keep_their_format() {
 
 /// The one above, from before anything could be deleted, stays readable.
 #[test]
-fn a_snapshot_with_deleted_volumes_is_written_and_read_as_it_ever_was() {
+fn a_snapshot_with_deleted_volumes_keeps_its_released_encoding() {
     let (meta, mut state) = snapshot();
     let volumes = vec![Deletion { id: VolumeId::new(13).unwrap(), epoch: Epoch(1) }];
     state.apply(&Command::DeleteVolumes { volumes });

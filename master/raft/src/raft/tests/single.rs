@@ -271,7 +271,7 @@ async fn a_command_too_large_for_a_log_entry_is_refused() {
 }
 
 #[tokio::test]
-async fn what_is_too_much_at_once_is_refused_and_the_rest_is_done() {
+async fn proposals_beyond_the_queue_limit_are_refused_and_the_rest_are_committed() {
     let dir = tempfile::tempdir().unwrap();
     let raft = Raft::start(config(dir.path()), &Tasks::new()).await.unwrap();
     let proposals = (0..1_200).map(|_| raft.proposals.propose(grant(1)));
