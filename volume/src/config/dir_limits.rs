@@ -136,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_mark_is_two_percent_within_bounds() {
+    fn the_default_reserve_is_two_percent_within_bounds() {
         assert_eq!(MinFreeSpace::Default.bytes(100 << 30), 2 << 30);
         assert_eq!(MinFreeSpace::Default.bytes(10 << 40), 60 << 30);
         assert_eq!(MinFreeSpace::Default.bytes(10 << 30), 512 << 20);
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn room_to_leave_free_is_a_size_a_part_or_left_to_the_disk() {
+    fn min_free_space_is_a_size_a_percentage_or_auto() {
         use MinFreeSpace::{Bytes, Default, HundredthsOfPercent};
         for (text, meant) in [
             ("auto", Default),
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_of_volumes_is_one_at_least_or_left_to_the_disk() {
+    fn max_volumes_is_a_positive_number_or_auto() {
         assert_eq!(parse_max_volumes("7"), Ok(Some(7)));
         assert_eq!(parse_max_volumes("Auto"), Ok(None));
         for bad in ["0", "-1", "", "many", "4294967296"] {
@@ -217,7 +217,7 @@ mod tests {
         }
 
         #[test]
-        fn a_part_of_the_disk_is_written_and_read_alike(part in 0..=WHOLE, total in any::<u64>()) {
+        fn a_percentage_is_parsed_and_applied_exactly(part in 0..=WHOLE, total in any::<u64>()) {
             let text = format!("{}.{:02}%", part / 100, part % 100);
             let read: MinFreeSpace = text.parse().unwrap();
             prop_assert_eq!(read, MinFreeSpace::HundredthsOfPercent(part));
@@ -226,7 +226,7 @@ mod tests {
         }
 
         #[test]
-        fn no_text_is_more_than_it_says(text in "[0-9]{0,6}[.]?[0-9]{0,4}%?") {
+        fn parsing_keeps_the_numeric_value(text in "[0-9]{0,6}[.]?[0-9]{0,4}%?") {
             if let Ok(read) = text.parse::<MinFreeSpace>() {
                 let number: f64 = text.trim_end_matches('%').parse().unwrap();
                 let meant = if text.ends_with('%') {

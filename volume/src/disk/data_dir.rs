@@ -498,7 +498,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_is_one_process_at_a_time_and_keeps_its_identity() {
+    fn a_directory_is_locked_by_one_process_and_keeps_its_identity() {
         let temp = tempfile::tempdir().unwrap();
         let first = open(&[temp.path()]).unwrap();
         let cluster = ClusterId::random();

@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_says_what_it_was_and_since_when_it_is_there() {
+    fn a_trash_file_name_has_its_volume_time_and_kind() {
         let parsed = |since_ns, what, kind| Some(TrashFileName { since_ns, what, kind });
         for (name, expected) in [
             ("7.1795305600000000000.torn", parsed(1_795_305_600_000_000_000, "7", "torn")),

@@ -85,7 +85,7 @@ fn encode_again(needle: &Needle) -> Vec<u8> {
 }
 
 #[test]
-fn the_two_ends_of_a_record_say_what_the_whole_says() {
+fn parsing_head_and_tail_agrees_with_decoding_the_whole_record() {
     for path in golden("dat") {
         let (superblock, records) = records(&path);
         for (_, record) in records {

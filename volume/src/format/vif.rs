@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_width_is_found_among_whatever_else_is_there_and_one_that_is_unknown_is_none() {
+    fn the_offset_width_is_read_among_other_fields_and_an_invalid_one_is_ignored() {
         for (text, width) in [
             (r#"{"bytesOffset": 5, "expireAtSec": 17, "shape": "round"}"#, Some(OffsetWidth::Five)),
             (r#"{"bytesOffset": "4"}"#, Some(OffsetWidth::Four)),

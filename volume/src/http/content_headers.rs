@@ -353,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn pairs_give_no_orders_and_none_is_lost() {
+    fn pairs_cannot_set_reserved_headers_and_stay_readable() {
         let mut meta = named("a.html", "text/html");
         let pairs =
             br#"{"Content-Length":"1","Set-Cookie":"a=b","Refresh":"0","X-Accel-Redirect":"/x",

@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn output_comes_in_pieces_however_much_a_piece_of_input_stands_for() {
+    async fn output_pieces_are_bounded_at_any_compression_ratio() {
         let zeros = vec![0; 8 << 20];
         let zipped = gzip(&zeros);
         let mut longest = 0;
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn no_more_than_a_core_each_decompresses() {
+    async fn concurrent_decompressions_are_limited_to_the_number_of_cores() {
         use std::sync::atomic::{AtomicUsize, Ordering};
         static RUNNING: AtomicUsize = AtomicUsize::new(0);
         static MOST: AtomicUsize = AtomicUsize::new(0);
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bomb_is_given_up() {
+    fn a_decompression_bomb_is_rejected() {
         let mut bomb = Vec::new();
         let member = gzip(&vec![0; 64 << 20]);
         for _ in 0..17 {

@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_nobody_has_any_more_is_not_counted() {
+    fn memory_is_counted_until_its_last_slice_is_dropped() {
         let data = Bytes::from(vec![7; pool_bytes() + 1]);
         let held = ResponseMemory::new(data.len()).with(data.clone());
         let part = held.slice(1..2);

@@ -226,7 +226,7 @@ mod tests {
     const PIECE_BYTES: usize = MAX_PIECE_BYTES as usize;
 
     #[tokio::test]
-    async fn chunks_of_any_length_come_out_as_one() {
+    async fn chunks_of_any_length_are_concatenated() {
         let (_, dir) = test_dir();
         let mut spooler = Spooler::create(&dir, SpoolSource::Replica, 0).await.unwrap();
         let mut whole = Vec::new();
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_full_disk_is_the_volumes_and_any_other_failure_is_ours() {
+    async fn a_full_disk_gives_volume_full_and_other_failures_are_internal_errors() {
         let (disk, dir) = test_dir();
         for (fault, code) in [
             (Fault::Fails(ENOSPC), Code::VolumeFull),

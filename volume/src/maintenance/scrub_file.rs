@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_read_back_and_one_that_is_broken_counts_as_empty() {
+    fn the_scrub_file_round_trips_and_a_corrupt_one_counts_as_empty() {
         let disk = SimulatedDisk::new(1);
         let dir = Path::new("/data");
         disk.create_dir(dir).unwrap();

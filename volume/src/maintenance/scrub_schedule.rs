@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_is_due_once_its_interval_is_over_and_one_that_never_was_at_once() {
+    fn the_oldest_scrub_is_due_after_its_interval_and_a_first_scrub_at_once() {
         let young = (1, NOW - DAY, 8);
         let old = (2, NOW - 14 * DAY, 8);
         assert_eq!(due_of(&[young, old], Some(14)), Some(2));
@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn it_begins_early_enough_for_the_last_to_be_in_time() {
+    fn scrubs_begin_early_enough_for_the_last_volume_to_meet_its_interval() {
         // Ten days of reading: the first is due four days after it was complete.
         let half = 5 * DAY * 1000;
         let volumes = |age: u64| [(1, NOW - age, half), (2, NOW - age + 1, half)];
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_that_lies_ahead_counts_for_nothing() {
+    fn a_volume_with_a_future_scrub_time_is_due_at_once() {
         assert_eq!(due_of(&[(1, NOW + DAY, 8)], Some(14)), Some(1));
         let ahead = NOW + 365 * DAY;
         assert_eq!(due_of(&[(1, NOW, 8), (2, ahead, 8), (3, ahead, 8)], Some(14)), Some(2));

@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn the_one_with_the_most_garbage_above_the_threshold_is_due() {
+    fn the_volume_with_the_most_garbage_above_the_threshold_is_due() {
         let volumes = [volume(1, 100, 31), volume(2, 1000, 301), volume(3, 10_000, 3000)];
         assert_eq!(due_of(&volumes, 0.3), Some(2));
         assert_eq!(due_of(&volumes, 0.29), Some(3));

@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn logs_part_behind_the_last_record_that_they_have_in_common() {
+    fn logs_diverge_after_their_last_common_record() {
         let ours = log(&[(1, 3), (4, 2)]);
         assert_eq!(parting(&ours, &ours), Some(5));
         assert_eq!(parting(&ours, &log(&[(1, 3), (4, 1)])), Some(4), "shorter");
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn logs_that_part_before_what_a_file_still_holds_have_no_parting() {
+    fn a_divergence_before_the_retained_history_cannot_be_located() {
         let compacted = LogExtent { begin: LogIndex(3), ..log(&[(1, 3), (4, 2)]) };
         assert_eq!(parting(&compacted, &log(&[(1, 3)])), Some(3));
         assert_eq!(parting(&compacted, &log(&[(1, 2)])), None);

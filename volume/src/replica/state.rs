@@ -600,7 +600,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_takes_what_is_next_and_nothing_else() {
+    fn a_member_accepts_only_the_next_batch_of_its_epoch() {
         let mut second = replica(2, &[1, 2]);
         assert_eq!(receive(&mut second, 1, 1, batch(1, 1)), [], "a gap");
         assert_eq!(receive(&mut second, 1, 2, batch(0, 1)), [], "another epoch");
@@ -658,7 +658,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_whose_disk_failed_stores_nothing_and_says_nothing() {
+    fn a_replica_whose_disk_failed_stores_and_acknowledges_nothing() {
         let mut second = replica(2, &[1, 2]);
         step(&mut second, Event::DiskFailed);
         assert_eq!(receive(&mut second, 1, 1, batch(0, 1)), []);

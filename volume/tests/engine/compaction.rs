@@ -54,7 +54,7 @@ fn strays(disk: &SimulatedDisk) -> Vec<String> {
 }
 
 #[test]
-fn garbage_goes_and_needles_stay_also_over_a_restart() {
+fn compaction_drops_garbage_and_keeps_live_needles_across_a_restart() {
     let disk = SimulatedDisk::new(1);
     let mut rig = Rig::on(&disk);
     half_deleted(&rig);
@@ -102,7 +102,7 @@ fn stamps_stay_above_that_of_a_dropped_tombstone() {
 }
 
 #[test]
-fn what_is_written_and_deleted_while_it_copies_stands() {
+fn writes_and_deletes_during_a_compaction_are_kept() {
     let rig = Rig::on(&SimulatedDisk::new(4));
     half_deleted(&rig);
     // So long that there is a pause behind it, before all is copied.
@@ -138,7 +138,7 @@ fn expiring(k: u64, data: &[u8]) -> NewNeedle<NeedleData> {
 }
 
 #[test]
-fn the_expired_are_deleted_but_not_what_was_written_over_them_meanwhile() {
+fn compaction_deletes_expired_needles_unless_they_are_overwritten_meanwhile() {
     let rig = Rig::on(&SimulatedDisk::new(5));
     rig.commit(vec![Write::Put(expiring(1, b"one")), Write::Put(expiring(2, b"two"))]);
     // So long that there is a pause behind it.
@@ -192,7 +192,7 @@ fn a_clock_that_is_not_believed_hides_what_expired_by_it_and_deletes_nothing() {
 }
 
 #[test]
-fn a_stop_or_no_room_leaves_everything_as_it_was() {
+fn a_compaction_that_is_stopped_or_lacks_space_changes_nothing() {
     let disk = SimulatedDisk::new(7);
     let rig = Rig::on(&disk);
     half_deleted(&rig);
@@ -235,7 +235,7 @@ fn only_one_compaction_of_a_volume_runs_at_a_time() {
 }
 
 #[test]
-fn a_record_that_does_not_verify_is_not_left_behind() {
+fn compaction_refuses_to_drop_a_corrupt_live_record() {
     let disk = SimulatedDisk::new(9);
     let rig = Rig::on(&disk);
     half_deleted(&rig);
@@ -255,7 +255,7 @@ fn a_record_that_does_not_verify_is_not_left_behind() {
 }
 
 #[test]
-fn garbage_is_dropped_whatever_became_of_it() {
+fn corrupt_garbage_does_not_stop_a_compaction() {
     let disk = SimulatedDisk::new(9);
     let rig = Rig::on(&disk);
     half_deleted(&rig);

@@ -196,7 +196,7 @@ fn a_volume_that_is_put_back_is_whole_and_goes_to_the_trash_beside_the_first() {
 }
 
 #[test]
-fn a_store_ends_what_is_over_and_empties_the_trash_a_day_after_it_was_deleted() {
+fn a_store_expires_volumes_and_purges_the_trash_a_day_after_their_deletion() {
     let (disk, clock, store) = two_volumes(1);
     let local = |number| store.volume(id(number)).unwrap().report().condition;
     store.expire_volumes();

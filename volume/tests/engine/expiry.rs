@@ -55,7 +55,7 @@ fn a_needle_that_was_written_again_is_not_deleted_for_the_age_of_its_old_version
 }
 
 #[test]
-fn a_volume_is_over_once_its_last_write_is_a_ttl_and_a_grace_ago() {
+fn a_volume_expires_a_ttl_and_a_grace_period_after_its_last_write() {
     let rig = Rig::with_ttl(&SimulatedDisk::new(1), "1h");
     rig.put(1, b"first").unwrap();
     rig.watch(HOUR);
@@ -100,7 +100,7 @@ fn a_volume_is_not_over_by_a_clock_that_is_not_believed() {
 }
 
 #[test]
-fn what_is_damaged_or_without_a_ttl_is_never_over() {
+fn a_volume_that_is_damaged_or_has_no_ttl_never_expires() {
     let ages = Duration::from_secs(400 * 24 * 3600);
     let lasting = Rig::on(&SimulatedDisk::new(1));
     lasting.put(1, b"lasting").unwrap();
@@ -121,7 +121,7 @@ fn what_is_damaged_or_without_a_ttl_is_never_over() {
 }
 
 #[test]
-fn a_volume_that_is_over_stays_so_after_a_restart_with_a_clock_that_went_back() {
+fn an_expired_volume_stays_expired_after_a_restart_with_an_earlier_clock() {
     for is_clean in [true, false] {
         let disk = SimulatedDisk::new(1);
         let mut rig = Rig::with_ttl(&disk, "1h");
@@ -136,7 +136,7 @@ fn a_volume_that_is_over_stays_so_after_a_restart_with_a_clock_that_went_back() 
 }
 
 #[test]
-fn an_end_that_cannot_be_written_down_is_told_to_nobody_until_the_next_start() {
+fn expiry_is_not_reported_until_the_sidecar_stores_it() {
     let disk = SimulatedDisk::new(1);
     let mut rig = Rig::with_ttl(&disk, "1h");
     rig.put(1, b"brief").unwrap();
@@ -151,7 +151,7 @@ fn an_end_that_cannot_be_written_down_is_told_to_nobody_until_the_next_start() {
 }
 
 #[test]
-fn a_volume_that_nobody_uses_ends_after_a_day_and_one_with_a_needle_does_not() {
+fn only_an_unused_volume_without_a_ttl_expires_after_a_day() {
     const DAY: Duration = Duration::from_secs(24 * 3600);
     for is_used in [false, true] {
         let rig = Rig::on(&SimulatedDisk::new(1));

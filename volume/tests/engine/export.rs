@@ -67,7 +67,7 @@ fn gzip(data: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn needles_keep_their_names_without_meeting_or_leaving_the_directory() {
+fn exported_names_neither_collide_nor_escape_the_directory() {
     let disk = SimulatedDisk::new(1);
     let rig = rig_with(
         &disk,
@@ -100,7 +100,7 @@ fn needles_keep_their_names_without_meeting_or_leaving_the_directory() {
 }
 
 #[test]
-fn deleted_and_expired_needles_stay_out_and_packed_ones_are_unpacked() {
+fn export_skips_expired_needles_and_decompresses_gzipped_ones() {
     let disk = SimulatedDisk::new(1);
     let packed = gzip(b"text that was packed");
     let rig = rig_with(
@@ -124,7 +124,7 @@ fn deleted_and_expired_needles_stay_out_and_packed_ones_are_unpacked() {
 }
 
 #[test]
-fn raw_data_stays_packed_and_filters_leave_the_others_out() {
+fn a_raw_export_stays_compressed_and_filters_select_volumes() {
     let packed = gzip(b"text that was packed");
     let disk = SimulatedDisk::new(1);
     let meta = NeedleMeta { is_gzipped: true, ..name("packed.txt") };
@@ -147,7 +147,7 @@ fn raw_data_stays_packed_and_filters_leave_the_others_out() {
 }
 
 #[test]
-fn a_damaged_record_is_told_and_those_behind_it_are_found() {
+fn export_reports_a_damaged_record_and_continues_after_it() {
     let disk = SimulatedDisk::new(1);
     let needles = (1..=3).map(|key| named(key, &[key as u8; 50], name(&format!("n{key}"))));
     let rig = rig_with(&disk, needles.collect());

@@ -54,7 +54,7 @@ fn a_failed_sync_is_never_retried() {
 }
 
 #[test]
-fn a_write_that_cannot_be_taken_back_fails_the_volume() {
+fn a_write_that_cannot_be_rolled_back_fails_the_volume() {
     let (disk, mut rig) = rig_with_one_needle();
     disk.plan(Operation::Write, Some("dat"), 0, Fault::Tears);
     disk.plan(Operation::Truncate, Some("dat"), 0, Fault::Fails(EIO));
@@ -126,7 +126,7 @@ fn long() -> Vec<u8> {
 }
 
 #[test]
-fn a_spooled_needle_is_that_which_the_same_bytes_in_memory_make() {
+fn spooled_and_in_memory_needles_give_identical_volume_files() {
     let (a, in_memory) = rig_with_one_needle();
     let (b, in_file) = rig_with_one_needle();
     for data in [b"short".to_vec(), Vec::new(), long()] {
@@ -146,7 +146,7 @@ fn a_spooled_needle_is_that_which_the_same_bytes_in_memory_make() {
 }
 
 #[test]
-fn a_copy_that_fails_or_is_cut_short_is_taken_back() {
+fn a_failed_or_torn_append_from_a_spool_is_rolled_back() {
     for (fault, nth) in [(Fault::Tears, 1), (Fault::Fails(EIO), 2), (Fault::Fails(EIO), 0)] {
         let (disk, mut rig) = rig_with_one_needle();
         let len = rig.volume.report().size_bytes;

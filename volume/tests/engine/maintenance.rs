@@ -146,7 +146,7 @@ fn dat(volume: u32) -> std::path::PathBuf {
 }
 
 #[test]
-fn what_is_due_is_scrubbed_once_and_the_time_of_it_outlasts_the_process() {
+fn a_due_volume_is_scrubbed_once_and_its_scrub_time_survives_a_restart() {
     let every_day = routine(Some(Duration::from_secs(86_400)), 1 << 30);
     let server = Server::start(&SimulatedDisk::new(1), every_day);
     server.create(3, 2, 1000);
@@ -172,7 +172,7 @@ fn what_is_due_is_scrubbed_once_and_the_time_of_it_outlasts_the_process() {
 }
 
 #[test]
-fn what_is_asked_for_goes_ahead_of_routine_work_and_a_stop_ends_both() {
+fn a_requested_scrub_precedes_routine_ones_and_a_stop_ends_both() {
     // Four blocks, an hour each.
     let slow = routine(Some(Duration::from_secs(1)), (2 << 20) / 3600);
     let server = Server::start(&SimulatedDisk::new(1), slow);
@@ -260,7 +260,7 @@ fn garbage_is_compacted_away_when_it_is_due_and_a_volume_then_rests() {
 }
 
 #[test]
-fn a_vacuum_that_is_asked_for_takes_what_is_above_the_threshold_and_says_how_it_ended() {
+fn a_requested_vacuum_honours_its_threshold_and_reports_its_outcome() {
     let server = Server::start(&SimulatedDisk::new(1), routine(None, 1 << 30));
     server.create(3, 8, 9 << 10);
     server.delete_most(3, 8);

@@ -33,7 +33,7 @@ pub fn fetch(from: &Rig, bad: &BadRecord) -> Option<RecordBytes> {
 }
 
 #[test]
-fn whichever_bit_is_wrong_the_record_comes_back_from_another_copy() {
+fn a_record_with_any_flipped_bit_is_repaired_from_another_replica() {
     let [(disk, rig), (_, other)] = copies();
     let end = usize::try_from(rig.volume.report().size_bytes).unwrap();
     assert_eq!(bad_record(&rig.volume, key(1)), None);
@@ -62,7 +62,7 @@ fn another_version_of_the_same_length_is_not_taken() {
 }
 
 #[test]
-fn whichever_bit_is_wrong_a_copy_has_all_other_needles() {
+fn a_transfer_with_any_flipped_bit_keeps_the_other_needles() {
     let [(disk, rig), _] = copies();
     let end = usize::try_from(rig.volume.report().size_bytes).unwrap();
     for bit in 64..end * 8 {

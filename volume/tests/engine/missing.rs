@@ -141,7 +141,7 @@ fn a_directory_that_goes_away_takes_only_its_volumes_with_it() {
 }
 
 #[test]
-fn a_bad_answer_is_forgotten_once_a_good_one_came() {
+fn a_successful_directory_check_clears_an_earlier_failure() {
     let temp = tempfile::tempdir().unwrap();
     let [a, b, away] = ["a", "b", "away"].map(|name| temp.path().join(name));
     let clock = Clock::manual(1_795_305_600_000_000_000);
@@ -242,7 +242,7 @@ fn a_known_directory_that_cannot_be_read_is_left_alone_and_the_others_are_used()
 }
 
 #[test]
-fn what_other_programs_keep_without_a_volume_file_is_not_missing_one() {
+fn foreign_index_and_vif_files_are_not_reported_as_a_missing_volume() {
     let temp = tempfile::tempdir().unwrap();
     for (name, len) in [("5.ecx", 32), ("5.vif", 9), ("5.idx", 32), ("6.vif", 9)] {
         fs::write(temp.path().join(name), vec![1; len]).unwrap();

@@ -105,7 +105,7 @@ fn run_sequences(first: u64, count: u64) {
 
 /// An empty part of an index fits any index.
 #[test]
-fn an_index_from_before_a_compaction_tells_nothing_of_an_emptied_file() {
+fn a_stale_index_is_ignored_after_a_compaction_empties_the_volume() {
     let batch = || Action::Batch(vec![Change::Put(1, 0), Change::Delete(1)]);
     let rename = Trouble::Fault {
         operation: Operation::Rename,

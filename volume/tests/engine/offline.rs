@@ -99,7 +99,7 @@ const HARMS: [(Harm, &[&str], bool); 11] = [
 ];
 
 #[test]
-fn what_is_wrong_is_found_and_a_start_mends_what_is_safe() {
+fn check_finds_each_kind_of_damage_and_a_start_repairs_the_safe_ones() {
     for (index, (harm, found, is_mended)) in HARMS.into_iter().enumerate() {
         let disk = SimulatedDisk::new(1);
         let rig = closed(&disk);

@@ -141,7 +141,7 @@ fn a_bad_record_that_an_index_row_names_is_not_cut_and_can_be_replaced() {
 }
 
 #[test]
-fn a_bad_record_below_the_checkpoint_is_passed_without_the_index_if_its_length_leads_on() {
+fn an_index_rebuild_skips_a_corrupt_checkpointed_record_only_if_its_length_is_intact() {
     let (disk, mut rig, ends) = three_needles();
     rig.volume.rest().unwrap();
     let dat = flip_in_second(&disk, &rig, &ends, 30);
@@ -256,7 +256,7 @@ fn a_lost_cut_or_scribbled_index_is_made_anew_from_the_volume_file() {
 }
 
 #[test]
-fn rows_past_the_checkpoint_are_not_believed() {
+fn index_rows_past_the_checkpoint_are_rebuilt_from_the_volume_file() {
     let (disk, mut rig, _) = three_needles();
     rig.volume.checkpoint().unwrap();
     rig.put(4, b"after the checkpoint").unwrap();
@@ -386,7 +386,7 @@ fn what_was_there_before_a_volume_was_taken_in_is_not_cut_at_a_later_start() {
 
 /// SeaweedFS writes such a row for what is deleted while it vacuums.
 #[test]
-fn a_row_without_a_place_in_another_programs_index_is_not_believed() {
+fn a_foreign_index_row_with_offset_zero_is_ignored() {
     let disk = SimulatedDisk::new(1);
     let mut rig = Rig::on(&disk);
     for key in 1..=3 {

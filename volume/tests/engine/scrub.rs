@@ -139,7 +139,7 @@ fn a_whole_record_of_another_needle_in_the_place_of_one_is_a_bad_needle() {
 }
 
 #[test]
-fn bad_garbage_is_no_finding() {
+fn corrupt_garbage_is_not_reported() {
     let (disk, rig) = three_needles();
     rig.put(2, b"written over").unwrap();
     let record = (end(&rig) - 8) / 4;
@@ -149,7 +149,7 @@ fn bad_garbage_is_no_finding() {
 }
 
 #[test]
-fn a_bad_needle_is_mended_by_an_overwrite_or_a_delete() {
+fn an_overwrite_or_a_delete_clears_a_corrupt_needle() {
     let (disk, rig) = three_needles();
     let record = (end(&rig) - 8) / 3;
     for byte in [22, record + 22] {
@@ -165,7 +165,7 @@ fn a_bad_needle_is_mended_by_an_overwrite_or_a_delete() {
 }
 
 #[test]
-fn a_needle_with_any_flipped_bit_can_be_put_back_or_given_up() {
+fn a_needle_with_any_flipped_bit_can_be_overwritten_or_deleted() {
     for bit in 0..8 * ((end(&three_needles().1) - 8) / 3) {
         let (disk, rig) = three_needles();
         disk.flip(&rig.dat(), 64 + bit);
@@ -182,7 +182,7 @@ fn a_needle_with_any_flipped_bit_can_be_put_back_or_given_up() {
 
 /// What is left of a damaged record still guards its needle.
 #[test]
-fn a_damaged_needle_keeps_strangers_out() {
+fn a_corrupt_needle_still_refuses_a_wrong_cookie() {
     let (disk, rig) = three_needles();
     let record = (end(&rig) - 8) / 3;
     let stranger = Write::Delete { key: key(1), cookie: Cookie(1) };
@@ -196,7 +196,7 @@ fn a_damaged_needle_keeps_strangers_out() {
 }
 
 #[test]
-fn a_needle_that_the_disk_does_not_give_is_written_over_once_a_scrub_said_so() {
+fn an_unreadable_needle_can_be_overwritten_once_a_scrub_has_found_it() {
     let (disk, rig) = three_needles();
     // No file of the disk reads, so the errors are not those of a bad sector.
     (0..100).for_each(|_| disk.plan(Operation::Read, None, 0, Fault::Fails(EIO)));
@@ -210,7 +210,7 @@ fn a_needle_that_the_disk_does_not_give_is_written_over_once_a_scrub_said_so() {
 }
 
 #[test]
-fn a_sector_that_the_disk_does_not_give_is_a_finding_and_not_the_end() {
+fn a_scrub_reports_an_unreadable_sector_and_continues() {
     let (disk, rig) = many_needles(3, 100);
     let record = (end(&rig) as u64 - 8) / 3;
     *disk.silent.lock().unwrap() = 8 + record..8 + record + 1;
@@ -237,7 +237,7 @@ fn many_needles(count: u64, len: usize) -> (TroubledDisk, Rig) {
 }
 
 #[test]
-fn a_disk_that_gives_nothing_any_more_is_not_asked_for_every_record() {
+fn a_scrub_aborts_when_the_whole_disk_is_unreadable() {
     let (disk, rig) = many_needles(400, 40 << 10);
     *disk.silent.lock().unwrap() = 0..u64::MAX;
     let findings = scrub(&rig);
@@ -277,7 +277,7 @@ fn hundreds_of_bad_needles_are_few_lines_in_the_log() {
 }
 
 #[test]
-fn it_stops_when_told_and_hears_of_every_byte() {
+fn a_scrub_can_be_stopped_and_reports_progress_for_every_byte() {
     let disk = SimulatedDisk::new(1);
     let rig = Rig::on(&disk);
     for key in 1..=7 {
@@ -326,7 +326,7 @@ proptest! {
 
     #[test]
     #[ignore = "exhaustive"]
-    fn exhaustive_writes_meanwhile_never_make_a_finding_and_never_hide_one(
+    fn exhaustive_concurrent_writes_neither_cause_nor_hide_a_scrub_finding(
         before in prop::collection::vec((1..24_u64, 0..500_000_usize), 12..24),
         steps in prop::collection::vec(meanwhile(), 0..24),
         flipped in prop::option::of((0.0..1.0_f64, 0..8_usize)),

@@ -44,7 +44,7 @@ fn expected(width: &str) -> HashMap<String, Value> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_answer_has_the_status_bytes_and_headers_that_it_had() {
+async fn responses_match_the_recorded_status_body_and_headers() {
     for width in ["offset4", "offset5"] {
         let servers = [serve(width, "a").await, serve(width, "b").await];
         let mut checked = 0;
@@ -79,7 +79,7 @@ async fn check(server: &Server, fid: &str, expected: &Value) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_volume_that_is_not_served_yet_is_listed_with_how_it_stands() {
+async fn a_foreign_volume_is_listed_with_its_admission_state() {
     let (dir, store, clock) = opened("offset4", "a");
     let foreign: Vec<_> = store.foreign().all().iter().map(|foreign| foreign.volume.id).collect();
     store.foreign().refuse(foreign[0], "its id is taken");

@@ -9,7 +9,7 @@ use crate::harness::{NOW_SECS, Server, gzip, noise};
 const FID: &str = "/3,01637037d6";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_needle_comes_back_with_what_was_stored_beside_it() {
+async fn a_needle_is_served_with_its_stored_metadata() {
     let server = Server::start().await;
     let put = server.request(Method::PUT, FID).body("hello world");
     let put = put
@@ -46,7 +46,7 @@ async fn a_needle_comes_back_with_what_was_stored_beside_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_did_not_change_is_not_sent_again() {
+async fn a_conditional_read_of_an_unchanged_needle_is_a_304() {
     let server = Server::start().await;
     let put = server.put(FID, b"hello").await;
     let etag = put.header("etag").to_owned();
@@ -115,7 +115,7 @@ async fn a_large_needle_is_streamed_whole_and_in_part() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn gzipped_needles_are_sent_as_they_lie_or_decompressed() {
+async fn gzipped_needles_are_sent_as_stored_or_decompressed() {
     let server = Server::start().await;
     let small = b"compress me ".repeat(1000);
     // Stored in more than a megabyte, so that it is streamed.
@@ -150,7 +150,7 @@ async fn gzipped_needles_are_sent_as_they_lie_or_decompressed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_flagged_gzip_and_is_none_is_sent_as_it_lies() {
+async fn invalid_data_with_the_gzip_flag_is_sent_as_stored() {
     let server = Server::start().await;
     for (key, data) in [(1, noise(1000)), (2, noise(2 << 20))] {
         server.put_flagged_gzip(key, Cookie(0x6370_37d6), &data).await;
@@ -252,7 +252,7 @@ async fn fails_to_read(server: &Server) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_list_that_lies_does_no_harm() {
+async fn a_manifest_with_a_wrong_size_or_a_cycle_fails_to_read_and_can_be_deleted() {
     let server = Server::start().await;
     let other = "/3,02637037d6";
     server.put(other, &noise(1000)).await;

@@ -35,7 +35,7 @@ async fn a_put_is_answered_with_what_was_stored() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_same_again_is_not_stored_again_but_anything_else_is() {
+async fn an_identical_upload_is_not_stored_again_but_a_changed_one_is() {
     let server = Server::start().await;
     assert_eq!(server.put(FID, b"hello").await.status, StatusCode::CREATED);
     server.clock.advance(std::time::Duration::from_secs(5));
@@ -49,7 +49,7 @@ async fn the_same_again_is_not_stored_again_but_anything_else_is() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_same_again_with_a_ttl_lives_as_long_again() {
+async fn an_identical_upload_renews_the_ttl() {
     let server = Server::start().await;
     let fid = format!("{FID}?ttl=1h");
     assert_eq!(server.put(&fid, b"hello").await.status, StatusCode::CREATED);
@@ -99,7 +99,7 @@ async fn a_raw_post_of_any_type_is_the_file() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_deleted_is_gone_and_deleting_it_again_finds_nothing() {
+async fn a_deleted_needle_is_absent_and_a_second_delete_is_a_404() {
     let server = Server::start().await;
     server.put(FID, b"").await;
     let answer = server.delete(FID).await;
@@ -190,7 +190,7 @@ async fn the_largest_needle_is_stored() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn browsers_of_other_origins_are_told_what_they_may_do() {
+async fn responses_have_cors_headers() {
     let server = Server::start().await;
     let options = server.request(Method::OPTIONS, FID).header("origin", "http://a.example");
     let answer = server.send(options).await;
@@ -209,7 +209,7 @@ async fn browsers_of_other_origins_are_told_what_they_may_do() {
 const LARGE: usize = (1 << 20) + 700_003;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_large_upload_is_the_same_needle_by_every_way() {
+async fn a_large_upload_is_stored_intact_by_put_and_by_form() {
     use base64::{Engine, engine::general_purpose::STANDARD};
     use md5::{Digest, Md5};
 

@@ -433,7 +433,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_sync_loses_pages_and_the_next_one_says_nothing_of_it() {
+    fn a_failed_sync_loses_pages_and_the_next_sync_reports_success() {
         for keeps_cache in [false, true] {
             let left = outcomes(|disk| {
                 let file = disk.open(&path("f"), OpenMode::CreateNew).unwrap();

@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn what_came_in_the_future_is_not_old() {
+    fn a_file_with_a_future_timestamp_is_not_purged() {
         let (_, trash) = trash(&[super::super::kept_name("7", NOW_NS + HOUR_NS, "dat")]);
         assert!(trash.purge(NOW_NS, &mut || false).unwrap().is_empty());
     }

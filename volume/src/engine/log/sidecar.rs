@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn the_file_format_stands_still() {
+    fn the_sidecar_keeps_its_format() {
         let expected = concat!(
             r#"{"version":2,"cluster":"00000000000000000000000000000009","#,
             r#""config":{"id":3,"collection":"pics","placement":"000","ttl":"","disk":"hdd","#,

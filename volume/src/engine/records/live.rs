@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn passes_of_a_few_entries_give_all_of_a_stretch_in_the_order_of_the_file() {
+    fn bounded_passes_return_every_entry_of_a_range_in_file_order() {
         let offsets: Vec<u64> = (0..500_u64).map(|n| (n * 7919) % 500 * 8).collect();
         let mut found = Vec::new();
         let mut from = 80;

@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_corrupt_in_this_very_file_is_refused() {
+    fn reads_are_refused_only_for_corruption_in_the_current_revision() {
         let book = ScrubBook::default();
         book.mark_bad(at(1, 8), key(), NeedleDefect::Corrupt("why".to_owned()));
         book.mark_bad(at(1, 64), key(), NeedleDefect::Unreadable(String::new()));
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_is_cleared_and_few_are_kept() {
+    fn tracked_bad_needles_are_bounded_and_can_be_cleared() {
         let book = ScrubBook::default();
         for offset in 0..=MAX_BAD as u64 {
             book.mark_bad(at(0, offset), key(), NeedleDefect::Unreadable(String::new()));

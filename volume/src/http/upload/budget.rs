@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_announces_much_and_sends_little_holds_little() {
+    async fn an_upload_is_charged_for_received_bytes_and_not_its_declared_length() {
         let (_, dir) = test_dir();
         let budget = budget(Duration::ZERO);
         let all = budget.free_memory();
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn where_room_is_short_the_slowest_sender_loses_its_own() {
+    async fn the_slowest_upload_is_evicted_when_memory_is_short() {
         let (_, dir) = test_dir();
         let budget = budget(WAIT);
         let silence = std::future::pending::<Result<(), Problem>>;

@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn the_declared_type_wins_if_it_says_anything() {
+    fn a_specific_declared_content_type_overrides_the_extension() {
         for (declared, name, of_part, of_body) in [
             ("text/csv", "a.txt", "text/csv", "text/csv"),
             (OCTET_STREAM, "a.png", "image/png", OCTET_STREAM),

@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn what_says_it_is_gzipped_must_be() {
+    fn an_upload_that_is_declared_gzip_must_be_valid_gzip() {
         assert_eq!(inspect(&gzipped_hello(), true, None).unwrap(), 5);
         let error = inspect(&Bytes::from_static(b"hello").into(), true, None).unwrap_err();
         assert_eq!(error.code, Code::BadRequest);

@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_name_in_other_letters_is_one() {
+    async fn a_part_with_an_encoded_utf8_file_name_is_the_file() {
         let upload = send(
             "--XX\nContent-Disposition: form-data; name=\"note\"\n\nhello\n\
              --XX\nContent-Disposition: form-data; name=\"f\"; filename*=UTF-8''%C3%BC.txt\n\n\
@@ -330,7 +330,7 @@ mod tests {
     const PIECES: [usize; 4] = [7, 5000, 200_000, 10 << 20];
 
     #[tokio::test]
-    async fn what_is_outside_parts_is_bounded_wherever_it_lies_and_however_it_comes() {
+    async fn preambles_headers_and_extra_fields_are_limited_to_64_kib() {
         let head = "--XX\nContent-Disposition: form-data; name=\"f\"; filename=\"a\"\n";
         let long = "y".repeat(200_000);
         let many = "--XX\nContent-Disposition: form-data; name=\"f\"\nX: ".to_owned();

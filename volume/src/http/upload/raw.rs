@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn headers_name_and_describe_it() {
+    async fn headers_give_the_name_type_encoding_and_md5_of_a_raw_upload() {
         let headers = [
             ("content-disposition", "attachment; filename=\"dir/a.png\""),
             ("content-encoding", "gzip"),
