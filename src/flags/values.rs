@@ -140,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_could_store_nothing_is_refused() {
+    fn a_zero_size_and_an_excessive_replication_are_refused() {
         assert!(parse_bytes("0").is_err() && parse_replication("009").is_err());
         assert_eq!(parse_replication("004").unwrap().copies(), 5);
     }

@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn ip_sets_both_and_the_more_particular_flag_wins() {
+    fn ip_sets_the_bind_and_advertised_addresses_unless_their_own_flags_do() {
         let pair = |a: &str, b: &str| Some((a.to_owned(), b.to_owned()));
         assert_eq!(listening(None, None, None), pair("127.0.0.1", "127.0.0.1"));
         assert_eq!(listening(Some("10.0.0.1"), None, None), pair("10.0.0.1", "10.0.0.1"));
@@ -263,14 +263,14 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_told_to_connect_to_every_address() {
+    fn a_wildcard_bind_address_is_never_advertised() {
         for bind in ["0.0.0.0", "::", "[::]"] {
             assert_eq!(listening(None, Some(bind), None), None, "{bind}");
         }
     }
 
     #[test]
-    fn a_cluster_port_past_the_last_one_is_asked_for() {
+    fn a_derived_cluster_port_above_65535_is_an_error_that_names_the_flag() {
         assert_eq!(cluster_port(None, 9333, "master").unwrap(), 19333);
         assert_eq!(cluster_port(Some(7), 60000, "master").unwrap(), 7);
         let Err(Exit::Usage(error)) = cluster_port(None, 60000, "master") else {

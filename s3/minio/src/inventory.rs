@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn a_version_is_unseen_for_its_content_or_its_place_but_not_for_its_time() {
+    fn a_version_counts_as_changed_by_its_content_or_order_but_not_by_its_time() {
         let earlier = inventory(&[("null", "a"), ("1", "b")], 1);
         let changes = |versions: &[(&str, &str)]| {
             let Changes { unseen, missing, .. } = inventory(versions, 2).changes_since(&earlier);

@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_and_orders_mean_nothing_but_every_name_does() {
+    fn comparison_ignores_timestamps_and_order_but_not_names() {
         let mapping = |names: &str, time: u8| {
             of_identity(&format!(r#"{{"version":1,"policy":"{names}","updatedAt":"{time}"}}"#))
         };
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rule_that_was_added_again_under_a_new_id_means_nothing() {
+    fn comparison_ignores_a_rule_that_was_added_again_under_a_new_id() {
         let rules = |days: &[u8]| {
             let rule = |(id, days)| format!("<Rule><ID>{id}</ID><Days>{days}</Days></Rule>");
             let rules: String = days.iter().enumerate().map(rule).collect();

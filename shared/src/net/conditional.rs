@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn a_date_before_the_change_or_none_at_all_is_no_match() {
+    fn an_earlier_invalid_or_absent_if_modified_since_counts_as_modified() {
         let before = http_date(THEN - 1).unwrap();
         for value in [before.as_str(), "yesterday"] {
             let headers = request(&[(header::IF_MODIFIED_SINCE, value)]);

@@ -199,7 +199,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn buffers_shrink_to_a_small_part_and_a_large_one_leaves_them_alone() {
+    async fn socket_buffers_shrink_only_when_their_share_of_the_budget_is_small() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let mut stream = BudgetedStream::new(stream);

@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn other_commands_are_dulses() {
+    fn other_command_lines_are_not_parsed_as_minios() {
         for line in ["status", "s3 key list", "put server", "--version"] {
             assert_eq!(parse(line), None, "{line}");
         }

@@ -73,7 +73,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn fuzz_noise_is_no_encrypted_body(noise in vec(any::<u8>(), 0..80)) {
+        fn fuzz_random_bytes_do_not_decrypt(noise in vec(any::<u8>(), 0..80)) {
             // Not with an algorithm whose key takes long.
             prop_assume!(noise.get(SALT_BYTES).is_none_or(|algorithm| *algorithm > PBKDF2_AES));
             prop_assert_eq!(open("secret", &noise), None);

@@ -109,7 +109,7 @@ async fn every_key_can_do_what_it_could_and_no_more() {
 }
 
 #[tokio::test]
-async fn a_namesake_is_not_changed_and_gets_no_keys() {
+async fn an_existing_user_of_the_same_name_is_not_changed_and_gets_no_keys() {
     let destination = Destination::new();
     let everything = Some(vec![(
         "*".to_owned(),

@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn an_expiration_needs_its_t() {
+    fn an_expiration_with_a_space_between_date_and_time_is_refused() {
         let policy = POLICY.replace("01T00", "01 00");
         let error = accept(body(policy.as_bytes(), "a", b"")).err().unwrap();
         assert_eq!(error.code().as_str(), "InvalidPolicyDocument");
