@@ -60,7 +60,7 @@ fn change(volume: &str, needles: &mut Needles, server: &Server) {
 
 #[test]
 #[ignore = "exhaustive"]
-fn exhaustive_what_was_stored_before_a_backup_is_read_from_it_when_all_servers_are_lost() {
+fn exhaustive_a_backup_serves_its_files_after_all_servers_are_lost() {
     let (mut master, mut servers) = cluster(2);
     let mut needles = Needles::default();
     grow(&master, 2);
@@ -102,7 +102,7 @@ fn exhaustive_what_was_stored_before_a_backup_is_read_from_it_when_all_servers_a
 
 #[test]
 #[ignore = "scenario"]
-fn scenario_a_copy_that_is_sound_is_not_replaced_by_one_that_has_rotted() {
+fn scenario_an_intact_backup_copy_is_not_replaced_by_a_corrupt_one() {
     let server = Server::builder().start();
     let mut needles = Needles::default();
     let data = body(1, 5000);

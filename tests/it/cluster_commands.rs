@@ -44,7 +44,7 @@ fn waiting_ends_when_the_servers_are_there_and_fails_with_what_is_missing() {
 
 #[test]
 #[ignore = "scenario"]
-fn scenario_status_and_events_tell_of_a_server_that_dies_and_returns() {
+fn scenario_status_and_events_report_a_server_that_dies_and_returns() {
     let master = Server::builder().role(Role::Master).start();
     let mut volume = Server::builder().role(Role::Volume).master_of(&master).start();
     let scratch = tempfile::tempdir().unwrap();

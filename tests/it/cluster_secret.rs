@@ -191,7 +191,7 @@ fn without_a_secret_the_cluster_port_stays_on_loopback_and_the_log_says_so() {
 }
 
 #[test]
-fn a_secret_is_made_once_for_its_owner_alone() {
+fn a_new_secret_file_is_private_and_is_never_overwritten() {
     let secrets = Secrets::new();
     let made = std::fs::read(&secrets.ours).unwrap();
     let mode = std::fs::metadata(&secrets.ours).unwrap().permissions().mode();

@@ -79,7 +79,7 @@ fn noise(len: usize) -> Vec<u8> {
 
 #[test]
 #[ignore = "scenario"]
-fn scenario_what_is_put_is_got_and_gone_after_a_delete() {
+fn scenario_put_get_and_delete_round_trip_a_file() {
     let desk = Desk::new();
     for (name, content) in
         [("empty", vec![]), ("größe.txt", b"hello\n".to_vec()), ("big.bin", noise(3_000_000))]
@@ -302,7 +302,7 @@ fn status_shows_leader_servers_and_how_many_volumes_are_in_which_state() {
 }
 
 #[test]
-fn a_full_volume_is_told_from_a_read_only_one() {
+fn the_status_counts_a_full_volume_as_full() {
     let desk = Desk {
         server: Server::builder().flag("--volume-size-limit=1MB").start(),
         scratch: tempfile::tempdir().unwrap(),
@@ -328,7 +328,7 @@ fn without_a_master_the_error_says_what_to_start() {
 }
 
 #[test]
-fn wrong_usage_is_told_before_anything_is_sent() {
+fn usage_errors_are_reported_before_any_request() {
     let desk = Desk::new();
     desk.refusal_of(&["get", "3"], 2, &["comma"]);
     desk.refusal_of(&["put"], 2, &["FILE"]);

@@ -17,7 +17,7 @@ fn copy(from: &Path, to: &Path) {
 }
 
 #[test]
-fn a_master_from_a_backup_says_that_the_volumes_of_a_server_are_not_its_own() {
+fn a_restored_master_reports_volumes_that_it_lacks_as_contradictions() {
     let mut master = Server::builder().role(Role::Master).start();
     let _volume = Server::builder().role(Role::Volume).master_of(&master).start();
     assert!(master.terminate().success());

@@ -57,7 +57,7 @@ fn files(server: &Server, end: &str) -> Vec<PathBuf> {
 
 #[test]
 #[ignore = "scenario"]
-fn scenario_everything_that_was_answered_is_there_after_kill_9() {
+fn scenario_acknowledged_writes_survive_kill_9() {
     kill_repeatedly(NEEDLES_EACH);
 }
 

@@ -18,7 +18,7 @@ use crate::{
 };
 
 #[test]
-fn any_volume_server_answers_for_all_or_says_who_does() {
+fn the_read_mode_decides_how_a_server_handles_another_servers_volume() {
     let first = Server::builder().start();
     let mut needles = Needles::default();
     let fid = needles.put(&first, b"on the first").fid;

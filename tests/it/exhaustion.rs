@@ -44,7 +44,7 @@ fn scenario_a_volume_at_rest_has_one_file_open() {
 }
 
 #[test]
-fn what_goes_wrong_again_and_again_is_logged_once_a_minute() {
+fn a_repeated_error_is_logged_once_a_minute() {
     let server = Server::builder().start();
     for _ in 0..20 {
         let answer = get(&format!("{}/dir/assign?replication=200", server.master_url()));

@@ -91,7 +91,7 @@ fn a_full_volume_is_shown_read_only_and_new_ones_grow() {
 }
 
 #[test]
-fn without_room_assign_says_so_until_another_server_brings_some() {
+fn assignments_fail_without_capacity_until_another_server_joins() {
     let mut server = Server::builder().flag(LIMIT).flag("--max-volumes=1").start();
     let mut needles = Needles::default();
     let refused = fill(&server, &mut needles);

@@ -156,7 +156,7 @@ fn what_was_lost_with_two_servers_is_given_up_with_the_second() {
 
 #[test]
 #[ignore = "scenario"]
-fn scenario_a_collection_is_deleted_when_that_is_sure_and_others_stay() {
+fn scenario_deleting_a_collection_needs_confirmation_and_keeps_the_others() {
     let (master, _servers) = cluster(2);
     let mut needles = Needles::default();
     needles.put(&master, b"kept");

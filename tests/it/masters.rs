@@ -275,7 +275,7 @@ fn a_cluster_of_one_master_grows_to_three_while_it_serves() {
 }
 
 #[test]
-fn a_list_without_this_master_is_refused_with_what_it_is_called() {
+fn a_peer_list_without_this_master_is_refused_and_names_its_address() {
     let output =
         Server::builder().role(Role::Master).flag("--peers=127.0.0.1:1,127.0.0.1:2").run_to_exit();
     let said = String::from_utf8(output.stderr).unwrap();
@@ -287,7 +287,7 @@ fn a_list_without_this_master_is_refused_with_what_it_is_called() {
 
 #[test]
 #[ignore = "exhaustive"]
-fn exhaustive_three_servers_that_are_both_go_on_without_any_one_of_them() {
+fn exhaustive_three_combined_servers_tolerate_the_loss_of_any_one() {
     let addresses = Addresses::choose();
     let mut servers =
         ready((0..3).map(|n| addresses.both(n, &["--default-replication=000"])).collect());

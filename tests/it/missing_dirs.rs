@@ -201,7 +201,7 @@ fn scenario_without_a_directory_the_other_is_served_and_with_it_again_both_are()
 }
 
 #[test]
-fn a_volume_that_cannot_be_opened_takes_only_itself() {
+fn a_volume_that_cannot_be_opened_does_not_affect_the_others() {
     let mut site = Site::new();
     let in_a = site.ids_in("a");
     let in_b = site.ids_in("b");

@@ -16,7 +16,7 @@ fn with_extension(dir: &Path, extension: &str) -> Vec<std::path::PathBuf> {
 }
 
 #[test]
-fn a_directory_is_checked_and_the_next_start_mends_it() {
+fn check_finds_missing_indexes_and_the_next_start_rebuilds_them() {
     let (mut server, needles) = stopped_server();
     let dir = server.dir().to_owned();
     let sound = run(dulse().arg("check").arg(&dir));
@@ -134,7 +134,7 @@ fn a_directory_in_use_or_missing_is_refused_and_none_is_wrong_usage() {
 }
 
 #[test]
-fn what_is_no_data_directory_is_not_sound_and_is_not_exported() {
+fn check_and_export_refuse_a_path_that_is_not_a_data_directory() {
     let scratch = tempfile::tempdir().unwrap();
     let empty = scratch.path().join("empty");
     let file = scratch.path().join("file");

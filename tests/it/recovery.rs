@@ -161,7 +161,7 @@ fn masters_with_volumes_of_their_own_take_over_nobody_elses() {
 }
 
 #[test]
-fn a_server_that_is_both_recovers_from_its_own_volumes() {
+fn a_combined_server_recovers_its_master_from_its_own_volumes() {
     let master = (free_port(), free_port());
     let volume = (free_port(), free_port());
     let mut server = Server::builder()
@@ -260,7 +260,7 @@ fn scenario_a_lone_master_that_founded_anew_takes_its_old_cluster_back() {
 }
 
 #[test]
-fn nobody_is_recovered_beside_masters_that_live() {
+fn recovery_is_refused_while_the_original_master_is_running() {
     let first = Server::builder().role(Role::Master).start();
     let volume = first.volume_server().start();
     submit(&first.master_url(), "kept");

@@ -45,7 +45,7 @@ fn address(server: &Server) -> String {
 }
 
 #[test]
-fn what_a_disk_spoils_is_mended_from_the_other_copy() {
+fn a_corrupt_needle_is_repaired_from_the_other_replica() {
     let (master, servers) = cluster(2);
     let mut needles = Needles::default();
     for (n, len) in [5_000, 3 << 20].into_iter().enumerate() {
@@ -100,7 +100,7 @@ fn scenario_a_replica_that_lost_its_sidecar_repairs_the_one_that_replaces_it() {
 
 #[test]
 #[ignore = "scenario"]
-fn scenario_copies_that_differ_are_told_and_the_volume_goes_on_with_the_one_that_is_named() {
+fn scenario_diverged_replicas_are_reported_and_repaired_from_the_chosen_one() {
     let (master, mut servers) = cluster(2);
     let mut needles = Needles::default();
     let mut lost = None;
@@ -151,7 +151,7 @@ fn scenario_copies_that_differ_are_told_and_the_volume_goes_on_with_the_one_that
 
 #[test]
 #[ignore = "scenario"]
-fn scenario_a_volume_of_which_only_an_older_copy_is_left_goes_on_with_it_when_told() {
+fn scenario_a_stale_last_replica_is_used_only_when_the_loss_is_accepted() {
     let (master, mut servers) = cluster(3);
     let mut needles = Needles::default();
     let fid = needles.put(&master, b"the only one").fid;
@@ -235,7 +235,7 @@ fn a_collection_that_had_one_copy_gets_a_second_one() {
 
 #[test]
 #[ignore = "exhaustive"]
-fn exhaustive_no_copies_are_made_of_what_an_operator_takes_down_for_a_while() {
+fn exhaustive_the_replicas_of_a_server_in_maintenance_are_not_replaced() {
     let (master, mut servers) = cluster(3);
     let mut needles = Needles::default();
     (0..40).for_each(|n| drop(needles.put(&master, format!("needle {n}").as_bytes())));

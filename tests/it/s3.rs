@@ -66,7 +66,7 @@ fn a_body_that_is_not_as_announced_is_refused() {
 
 #[test]
 #[ignore = "scenario"]
-fn scenario_who_may_not_is_refused() {
+fn scenario_requests_without_permission_are_refused() {
     let server = Server::builder().start();
     let caller = Caller::of(&server);
     caller.put("/private", Vec::new());
@@ -116,7 +116,7 @@ fn scenario_who_may_not_is_refused() {
 }
 
 #[test]
-fn pages_may_use_signed_links_and_else_what_the_rules_of_a_bucket_allow() {
+fn a_cors_preflight_passes_for_a_presigned_url_or_a_matching_bucket_rule() {
     let server = Server::builder().start();
     let caller = Caller::of(&server);
     caller.put("/bucket", Vec::new());
@@ -191,7 +191,7 @@ fn exhaustive_one_of_many_conditional_writes_wins_whichever_gateway_it_goes_to()
 
 #[test]
 #[ignore = "exhaustive"]
-fn exhaustive_a_lost_catalog_is_made_anew_from_the_volumes() {
+fn exhaustive_a_lost_catalog_is_rebuilt_from_the_volumes() {
     let mut server = Server::builder().start();
     let caller = Caller::of(&server);
     caller.put("/bucket", Vec::new());

@@ -12,7 +12,7 @@ use crate::{
 };
 
 #[test]
-fn pages_do_not_reach_cluster_ports_and_change_nothing_by_get() {
+fn cross_site_requests_cannot_reach_cluster_ports_or_grow_volumes() {
     let server = Server::builder().start();
     let port = server.master_address().rsplit_once('.').unwrap().1.to_owned();
     let masters = format!("http://127.0.0.1:{port}/admin/masters");
@@ -32,7 +32,7 @@ fn pages_do_not_reach_cluster_ports_and_change_nothing_by_get() {
 /// Keys that nobody assigned: one far above all others, and the next ones.
 #[test]
 #[ignore = "scenario"]
-fn scenario_invented_keys_keep_nobody_from_storing() {
+fn scenario_needle_keys_that_a_client_invents_do_not_block_later_uploads() {
     let server = Server::builder().start();
     let first = assign(&server);
     let (volume, rest) = first.fid.split_once(',').unwrap();
@@ -58,7 +58,7 @@ fn scenario_invented_keys_keep_nobody_from_storing() {
 }
 
 #[test]
-fn what_is_stored_is_not_for_all_users_of_the_machine() {
+fn data_files_are_not_accessible_to_other_users() {
     let server = Server::builder().start();
     assign(&server);
     let mode =

@@ -156,7 +156,7 @@ fn the_openapi_description_of_a_volume_server_has_the_scheme_https() {
 
 #[test]
 #[ignore = "scenario"]
-fn scenario_clients_and_servers_speak_tls_and_whoever_does_not_is_told_so() {
+fn scenario_clients_and_servers_use_tls_and_an_untrusted_certificate_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let files = Files::new(dir.path());
     let master = start(Role::Master, &files, None);
@@ -194,7 +194,7 @@ fn scenario_clients_and_servers_speak_tls_and_whoever_does_not_is_told_so() {
 }
 
 #[test]
-fn what_would_shut_clients_out_is_said_before_it_does() {
+fn tls_mismatches_are_reported_with_their_cause() {
     let dir = tempfile::tempdir().unwrap();
     let files = Files::new(dir.path());
     let server = start(Role::Server, &files, None);

@@ -60,7 +60,7 @@ fn every_write_is_counted_with_the_time_that_it_waited() {
 }
 
 #[test]
-fn a_master_tells_its_time_with_every_heartbeat_and_the_difference_is_a_metric() {
+fn the_clock_difference_to_the_master_is_a_metric() {
     let server = Server::builder().start();
     let metrics = get(&format!("{}/metrics", server.volume_url())).text();
     let master = server.master_url().replace("http://", "");

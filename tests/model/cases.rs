@@ -89,13 +89,13 @@ fn a_spare_copies_the_whole_file_behind_a_compaction() {
 }
 
 #[test]
-fn what_is_left_is_read_whole_where_no_copy_can_be_made() {
+fn two_puts_on_two_members_without_capacity_for_a_new_replica() {
     let scenario = Scenario::new(2, &TWO_PUTS, faults(1, 1)).with(|s| s.elsewhere = Nowhere);
     holds("2 members, no room", scenario, SMALL);
 }
 
 #[test]
-fn another_master_leads_and_in_between_none_does() {
+fn two_puts_on_two_members_with_a_change_of_leader() {
     let scenario = Scenario::new(2, &TWO_PUTS, with_new_leader(faults(1, 1)));
     holds("2 members, new leader", scenario.with(|s| s.elsewhere = Nowhere), SMALL);
 }

@@ -517,7 +517,7 @@ fn read_range(file: &dyn VolumeFile, range: std::ops::Range<u64>) -> Option<Byte
 }
 
 #[test]
-fn copies_in_the_real_engine_stay_equal_whatever_happens() {
+fn replicas_in_the_real_engine_stay_equal_under_random_faults() {
     let first = std::env::var("DULSE_SEED").map_or(0, |seed| seed.parse().unwrap());
     let seeds = std::env::var("DULSE_SEEDS").map_or(SEEDS, |seeds| seeds.parse().unwrap());
     run_seeds(first, seeds);

@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn good_histories_are_explained() {
+    fn linearizable_histories_pass() {
         let mut monitor = two_done();
         assert!(monitor.read(Some(Some(1))));
         monitor.invoke(2);

@@ -56,7 +56,7 @@ fn a_member_that_acknowledges_before_the_sync_is_found() {
 }
 
 #[test]
-fn a_majority_that_is_enough_is_found() {
+fn acknowledging_with_only_a_majority_is_found() {
     is_needed(Weakening::MajorityIsEnough, scenario(3, 1, 0, 0));
 }
 
@@ -76,7 +76,7 @@ fn a_writable_epoch_that_does_not_wait_for_leases_is_found() {
 }
 
 #[test]
-fn a_lease_for_who_has_not_accepted_the_newest_epoch_is_found() {
+fn a_lease_for_a_member_without_the_newest_epoch_is_found() {
     is_needed(Weakening::LeaseWithoutNewestEpoch, without_capacity(2, 1, 0, 1));
 }
 
@@ -87,13 +87,13 @@ fn a_new_leader_that_forgets_the_old_ones_leases_is_found() {
 }
 
 #[test]
-fn the_shorter_log_that_wins_is_found() {
+fn preferring_the_shorter_log_is_found() {
     is_needed(Weakening::ShorterLogWins, scenario(2, 1, 1, 0).with(|s| s.faults.put_backs = 1));
 }
 
 #[test]
 #[ignore = "exhaustive"]
-fn exhaustive_a_length_that_decides_without_the_epoch_is_found() {
+fn exhaustive_comparing_log_lengths_without_their_epochs_is_found() {
     let scenario = scenario(2, 2, 1, 1).with(|s| s.faults.put_backs = 1);
     is_needed(Weakening::LengthWithoutEpoch, scenario);
 }
@@ -124,7 +124,7 @@ fn a_returning_member_that_copies_before_it_accepts_the_fence_is_found() {
 }
 
 #[test]
-fn an_answer_before_the_next_writable_epoch_is_found() {
+fn acknowledging_in_a_sealed_epoch_is_found() {
     is_needed(Weakening::AcknowledgedWhenSealed, scenario(2, 1, 0, 1));
 }
 

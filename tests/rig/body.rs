@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_body_names_its_version_and_no_other_bytes_do() {
+    fn a_body_identifies_its_version_and_any_alteration_is_detected() {
         let fid: Fid = "3,01637037d6".parse().unwrap();
         let other: Fid = "3,02637037d6".parse().unwrap();
         for len in [0, 1, 5000] {

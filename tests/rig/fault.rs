@@ -412,7 +412,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_fault_is_refused_with_the_word() {
+    fn an_invalid_schedule_is_refused_with_the_reason() {
         for (text, part) in [
             ("", "is no fault"),
             ("kill", "is no fault"),
@@ -432,7 +432,7 @@ mod tests {
     }
 
     #[test]
-    fn what_lasts_is_undone_and_what_does_not_is_not() {
+    fn only_lasting_faults_have_an_undo_step() {
         let undone = |text: &str| text.parse::<Step>().unwrap().fault.undo();
         assert_eq!(undone("kill m1"), Some(Undo::Start));
         assert_eq!(undone("stop m1"), Some(Undo::Continue));

@@ -74,7 +74,7 @@ mod tests {
     use crate::source::parse;
 
     #[test]
-    fn file_access_beside_the_door_is_found_unless_a_test_does_it() {
+    fn file_access_outside_the_disk_module_is_found_except_in_tests() {
         let bad = "use std::{fs::File, io};\nfn a() { std::fs::read(\"b\"); }\nuse rustix::fs as f;\n#[cfg(test)]\nmod tests { use std::fs; }\n";
         assert_eq!(doors(&parse("volume/src/store.rs", bad)).len(), 3);
         assert_eq!(doors(&parse("volume/src/disk/file.rs", bad)), Vec::<String>::new());

@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn a_manifest_that_looks_up_or_aside_is_found() {
+    fn a_dependency_on_a_higher_or_sibling_crate_is_found() {
         let bad = "[dependencies]
                    dulse-shared.workspace = true
                    dulse-master-admin.workspace = true

@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_name_is_found_as_file_directory_and_module() {
+    fn a_generic_name_is_found_as_file_directory_and_module() {
         for (path, text) in
             [("a/src/utils.rs", ""), ("a/src/common/b.rs", ""), ("a/src/b.rs", "mod types { }")]
         {

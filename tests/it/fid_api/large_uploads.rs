@@ -31,7 +31,7 @@ fn a_large_upload_gets_another_volume_which_small_ones_then_avoid() {
 }
 
 #[test]
-fn the_last_volume_slots_are_not_used_for_that() {
+fn a_large_upload_does_not_use_the_last_volume_slots() {
     let server = Server::builder().flag("--max-volumes=3").start();
     assert_eq!(volumes(&server, LARGE_BYTES), volumes(&server, 1_000));
     assert!(!server.dir().join("2.dat").exists());

@@ -29,7 +29,7 @@ fn assert_both_show(safety: &Value, page: &str, status: &str) {
 }
 
 #[test]
-fn one_copy_without_a_backup_is_said_first_until_the_next_step_is_taken() {
+fn the_status_leads_with_one_copy_and_no_backup_until_a_backup_is_elsewhere() {
     let Some(elsewhere) = other_file_system() else { return };
     let mut server = Server::builder().start();
     submit(&server.master_url(), "the only copy");

@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_that_gave_no_fid_are_no_fid_twice() {
+    fn failed_assignments_are_not_counted_as_duplicates() {
         let fine = history([
             assigned("m1", 10, 11, "3,01000000aa"),
             unknown("m1", 12, 2012),
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_master_that_is_cut_off_must_stop_and_nobody_else() {
+    fn fids_that_an_isolated_master_assigns_after_its_time_limit_are_found() {
         let cut = |server: &str, start: u64, end: u64| {
             let mut bad = history([assigned(server, start, end, "3,01000000aa")]);
             let from = millis(1000);

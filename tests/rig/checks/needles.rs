@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_from_nowhere_are_found() {
+    fn a_read_of_data_that_was_never_written_is_found() {
         finds([put(1, 10, 20, OK), get_wrong(30, 40)]);
         finds([put(1, 10, 20, OK), get(2, 30, 40)]);
         finds([put(1, 10, 20, OK), put(2, 21, 22, FAILED), get(2, 30, 40)]);
