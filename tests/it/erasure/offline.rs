@@ -42,7 +42,8 @@ fn scenario_a_read_that_lacks_shards_fails_with_that_cause_through_any_server() 
     let before = requests();
     let forwarded = read(&other);
     assert_eq!(forwarded.error(503, "volume_unavailable"), direct.error(503, "volume_unavailable"));
-    assert_eq!(requests() - before, 1, "the other server has retried");
+    // One request is forwarded, and a second shows that no failover would help.
+    assert_eq!(requests() - before, 2, "the other server has waited for a failover");
 }
 
 #[test]

@@ -154,18 +154,19 @@ fn scenario_a_corrupt_part_is_repaired_by_its_key_or_once_a_scrub_has_found_it()
     });
     objects.iter().for_each(|(path, parts)| store.caller.put_parts(path, parts));
     let dir = back_up(&store.server);
-    for (_, [first, _]) in &objects {
-        damage(&store.server, &first[3 << 20..][..1_000]);
-    }
+    let corrupt = |index: usize| damage(&store.server, &objects[index].1[0][3 << 20..][..1_000]);
     let expect = |words, phrases: &[&str]| restore(&store.server, dir.path(), words, 0, phrases);
 
-    expect("s3://bucket/named", &["1 restored"]);
+    // This case comes first, because a failed read starts a scrub of its volume.
+    corrupt(1);
     expect(
         "s3://bucket",
         &["0 restored", "did not read 2 unchanged objects", "dulse volume scrub"],
     );
     assert!(!run(&mut command(&store.server, "volume scrub")).status.success());
     expect("s3://bucket", &["restored s3://bucket/scrubbed", " 1 unchanged"]);
+    corrupt(0);
+    expect("s3://bucket/named", &["1 restored"]);
     for (path, parts) in &objects {
         assert!(store.caller.get(path).body == parts.concat());
     }
