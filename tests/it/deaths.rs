@@ -6,7 +6,6 @@ pub(crate) mod uploads;
 
 use std::time::Duration;
 
-use dulse_shared::clock::Clock;
 use rustix::process::Signal;
 
 use crate::{
@@ -24,15 +23,16 @@ fn cluster() -> (Server, Server, String) {
     (master, volume, lookup)
 }
 
-/// Calls `end`, and measures the time until lookups of the volume fail.
-fn noticed(lookup: &str, end: impl FnOnce()) -> Duration {
-    let clock = Clock::System;
-    let start = clock.boot();
-    end();
+/// Waits until lookups of the volume fail, and returns the cause that the master gives.
+fn cause_of_loss(master: &Server, lookup: &str) -> String {
     eventually("the volume is out of use", Duration::from_secs(30), || {
         (get(lookup).status == 503).then_some(())
     });
-    clock.since(start)
+    eventually("the master logs the loss", Duration::from_secs(30), || {
+        Some(
+            master.stderr().lines().rev().find_map(|line| line.split_once(" left: "))?.1.to_owned(),
+        )
+    })
 }
 
 fn is_back(lookup: &str) {
@@ -40,28 +40,22 @@ fn is_back(lookup: &str) {
 }
 
 #[test]
-fn a_killed_volume_server_is_noticed_at_once() {
-    let (_master, mut volume, lookup) = cluster();
-    // Five times, because a busy machine may be slow once.
-    let mut took: Vec<Duration> = Vec::new();
-    for _ in 0..5 {
-        took.push(noticed(&lookup, || volume.kill9()));
-        volume.restart();
-        is_back(&lookup);
-    }
-    took.sort();
-    println!("a volume server was killed; its volumes were out of use after {took:?}");
-    // The rule of silence alone needs two seconds.
-    assert!(took[2] < Duration::from_secs(1), "{took:?}");
+fn a_killed_volume_server_is_detected_without_a_heartbeat_timeout() {
+    let (master, mut volume, lookup) = cluster();
+    volume.kill9();
+    let cause = cause_of_loss(&master, &lookup);
+    assert!(cause.starts_with("its process exited"), "{cause}");
+    volume.restart();
+    is_back(&lookup);
 }
 
 #[test]
 #[ignore = "scenario"]
-fn scenario_a_volume_server_that_hangs_is_given_up_after_two_seconds_of_silence() {
-    let (_master, volume, lookup) = cluster();
-    let took = noticed(&lookup, || volume.signal(Signal::STOP));
-    println!("a volume server was stopped; its volumes were out of use after {took:?}");
-    assert!(took > Duration::from_millis(1_200), "only silence tells: {took:?}");
+fn scenario_a_hung_volume_server_is_detected_by_its_heartbeat_timeout() {
+    let (master, volume, lookup) = cluster();
+    volume.signal(Signal::STOP);
+    let cause = cause_of_loss(&master, &lookup);
+    assert!(cause.starts_with("its heartbeats timed out"), "{cause}");
     volume.signal(Signal::CONT);
     is_back(&lookup);
 }

@@ -26,7 +26,6 @@ const DELETED: u64 = 8;
 /// The pause between a client's rounds. It bounds the number of files, all of which are verified at
 /// the end.
 const PAUSE: Duration = Duration::from_millis(5);
-const STOP_LIMIT: Duration = Duration::from_secs(5);
 const WHOLE_LIMIT: Duration = Duration::from_secs(60);
 
 /// The files that one client has stored and deleted, and its failures.
@@ -146,13 +145,9 @@ fn scenario_no_request_fails_while_three_machines_are_restarted_one_by_one() {
     let load = Load::start(&addresses.peers);
     for machine in &mut machines {
         sleep(Duration::from_secs(1));
-        let begin = Clock::System.boot();
         assert!(machine.terminate().success());
-        let took = Clock::System.since(begin);
-        assert!(
-            took < STOP_LIMIT,
-            "it took {took:?} to stop: writes under way waited for each other"
-        );
+        let log = machine.stderr();
+        assert!(!log.contains("aborting requests"), "writes waited for each other: {log}");
         machine.restart();
         wait_until_whole(&addresses);
     }
