@@ -7,7 +7,7 @@ use openraft::{
     entry::RaftEntry,
     storage::{RaftLogStorage, RaftLogStorageExt},
 };
-use proptest::prelude::*;
+use proptest::{prelude::*, test_runner::FileFailurePersistence};
 
 use super::grant;
 use crate::raft::{
@@ -160,7 +160,11 @@ async fn run(operations: &[Operation]) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 24, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: 24,
+        failure_persistence: Some(Box::new(FileFailurePersistence::WithSource("proptest-regressions"))),
+        ..ProptestConfig::default()
+    })]
     #[test]
     fn what_was_acknowledged_is_there_after_reopening(
         operations in prop::collection::vec(operation(), 1..40)
