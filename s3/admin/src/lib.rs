@@ -6,11 +6,11 @@
 //! - `declaration` is `dulse s3 apply`, and `user_import` copies the users of a MinIO.
 
 pub mod access_admin;
-#[cfg(test)]
-mod access_tests;
 mod accounts;
 pub mod declaration;
 pub mod dialect_admin;
+#[cfg(test)]
+mod gateway_tests;
 pub mod hook;
 mod identity_admin;
 mod minio_admin;

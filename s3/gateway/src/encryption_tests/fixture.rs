@@ -15,7 +15,7 @@ use dulse_s3_store::{
 use dulse_shared::id::Fid;
 use serde::{Deserialize, Serialize};
 
-use super::cluster::{Cluster, SEGMENT, modes, payload, plaintext};
+use super::memory_storage::{MemoryStorage, SEGMENT, modes, payload, plaintext};
 
 const FILE: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/fixtures/s3-encryption-1.json");
@@ -57,7 +57,7 @@ async fn stored_amendments_are_read_and_rebuilt() {
 
 async fn read_and_rebuild(file: &str, objects: &[(String, Sse, usize)], mtime: Option<&str>) {
     let fixture: Fixture = serde_json::from_slice(&fs::read(file).unwrap()).unwrap();
-    let stored = Cluster::new().await;
+    let stored = MemoryStorage::new().await;
     let rows = fixture.rows.into_iter().map(|(key, value)| (key, Some(value.into()))).collect();
     let _ = stored.catalog.commit(&Commit { rows, ..Commit::default() }).await.unwrap();
     for (fid, record, Blob(bytes)) in fixture.needles {
@@ -84,7 +84,10 @@ async fn a_stored_secret_key_is_read() {
         r#""AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh/nhJ2P6p+PgSCUn4IVBDfiQjfFLGSa"}}"#,
     );
     let row: AccessKey = codec::decode("aACCESS", text).unwrap();
-    assert_eq!(row.secret(&Cluster::new().await.store().keyring, "ACCESS").unwrap(), "secret");
+    assert_eq!(
+        row.secret(&MemoryStorage::new().await.store().keyring, "ACCESS").unwrap(),
+        "secret"
+    );
 }
 
 #[tokio::test]
@@ -100,7 +103,7 @@ async fn write_the_fixture_of_amendments() {
 }
 
 async fn write(file: &str, objects: Vec<(String, Sse, usize)>, amends: bool) {
-    let cluster = Cluster::new().await;
+    let cluster = MemoryStorage::new().await;
     let mut etags = BTreeMap::new();
     for (key, sse, len) in objects {
         let body = plaintext(len);

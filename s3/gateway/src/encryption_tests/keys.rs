@@ -19,12 +19,12 @@ use dulse_s3_store::{
 };
 use dulse_shared::clock::Clock;
 
-use super::cluster::{CUSTOMER_KEY, Cluster, path, payload};
+use super::memory_storage::{CUSTOMER_KEY, MemoryStorage, path, payload};
 use crate::workers::master_keys::{KeyWatcher, findings};
 
 #[tokio::test]
 async fn a_read_needs_the_version_or_the_customer_key_that_was_used() {
-    let cluster = Cluster::new().await;
+    let cluster = MemoryStorage::new().await;
     let customer = Sse::Customer(CUSTOMER_KEY);
     cluster.put("old", payload(b"old", Some(&Sse::S3))).await.unwrap();
     cluster.put("theirs", payload(b"theirs", Some(&customer))).await.unwrap();
@@ -43,7 +43,7 @@ async fn a_read_needs_the_version_or_the_customer_key_that_was_used() {
 
 #[tokio::test]
 async fn nothing_is_encrypted_before_the_gateway_has_seen_feature_level_2() {
-    let cluster = Cluster::new().await.without_catalog();
+    let cluster = MemoryStorage::new().await.without_catalog();
     let sse = Sse::Customer(CUSTOMER_KEY);
     let envelope = || new_envelope(cluster.store(), path("a"), &Bucket::default(), Some(&sse));
     assert!(envelope().unwrap_err().to_string().contains("finalize-upgrade"));
@@ -53,7 +53,7 @@ async fn nothing_is_encrypted_before_the_gateway_has_seen_feature_level_2() {
 
 #[tokio::test]
 async fn a_conditional_delete_takes_the_etag_that_a_listing_shows() {
-    let cluster = Cluster::new().await;
+    let cluster = MemoryStorage::new().await;
     let delete_if = async |etag: &str| {
         let if_match = Some(EtagPattern::OneOf(vec![etag.to_owned()]));
         let conditions = Preconditions { if_match, if_none_match: None };
@@ -78,7 +78,7 @@ async fn a_gateway_without_the_key_file_delays_a_key_until_its_registration_expi
     let catalog = Arc::default();
     let version = KeyFile::add_version(&file, "default").unwrap();
     let [ours, keyless] = [(); 2].map(|()| {
-        Cluster::gateway(Arc::clone(&catalog), Arc::default(), clock.clone(), Sizes::STANDARD)
+        MemoryStorage::gateway(Arc::clone(&catalog), Arc::default(), clock.clone(), Sizes::STANDARD)
     });
     ours.store().keyring.set_file(Some(KeyFile::read(&file).unwrap()));
     let [mut watcher, mut other] =
@@ -105,7 +105,7 @@ async fn a_gateway_without_the_key_file_delays_a_key_until_its_registration_expi
 
 #[tokio::test]
 async fn a_key_that_leaves_the_file_still_reads_until_a_restart_and_is_reported() {
-    let cluster = Cluster::new().await;
+    let cluster = MemoryStorage::new().await;
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("keys");
     let mut watcher = KeyWatcher::new(cluster.storage.clone(), false);
@@ -126,7 +126,7 @@ async fn a_key_that_leaves_the_file_still_reads_until_a_restart_and_is_reported(
 
 #[tokio::test]
 async fn a_rebuilt_catalog_knows_the_keys_that_its_objects_need() {
-    let cluster = Cluster::new().await;
+    let cluster = MemoryStorage::new().await;
     cluster.put("a", payload(b"text", Some(&Sse::S3))).await.unwrap();
     let rebuilt = cluster.without_catalog();
     assert_eq!(rebuilt.rebuild().await.adopted, 1);

@@ -23,7 +23,9 @@ use dulse_s3_store::{
 use futures_util::{StreamExt, stream};
 use md5::{Digest, Md5};
 
-use super::cluster::{CUSTOMER_KEY, Cluster, SEGMENT, modes, path, payload, plaintext};
+use super::memory_storage::{
+    CUSTOMER_KEY, MemoryStorage, SEGMENT, modes, path, payload, plaintext,
+};
 use crate::workers::check::check_rows;
 
 const DEFAULT: &str = "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault>\
@@ -40,7 +42,7 @@ fn listed(numbers: impl IntoIterator<Item = u32>) -> Vec<ListedPart> {
 
 #[tokio::test]
 async fn an_object_of_any_size_is_read_as_it_was_written_and_has_no_extra_needle() {
-    let cluster = Cluster::new().await;
+    let cluster = MemoryStorage::new().await;
     for sse in modes() {
         for len in [0, 1, SEGMENT - 1, SEGMENT, SEGMENT + 1, 4 * SEGMENT, 10 * SEGMENT] {
             let body = plaintext(len);
@@ -56,7 +58,7 @@ async fn an_object_of_any_size_is_read_as_it_was_written_and_has_no_extra_needle
 
 #[tokio::test]
 async fn every_range_across_segments_needles_parts_and_manifests_is_exact() {
-    let cluster = Cluster::new().await;
+    let cluster = MemoryStorage::new().await;
     let body = plaintext(8 * SEGMENT);
     let first = SEGMENT + 7;
     let second = 7 * SEGMENT + 7;
@@ -77,7 +79,7 @@ async fn every_range_across_segments_needles_parts_and_manifests_is_exact() {
 
 #[tokio::test]
 async fn a_body_of_the_wrong_length_stores_no_object() {
-    let cluster = Cluster::new().await;
+    let cluster = MemoryStorage::new().await;
     for (sent, size) in [(1, 0), (9, 10), (11, 10), (2 * SEGMENT, 3 * SEGMENT as u64)] {
         let wrong = Payload { size, ..payload(&plaintext(sent), Some(&Sse::S3)) };
         let result = cluster.put("a", wrong).await;
@@ -87,7 +89,7 @@ async fn a_body_of_the_wrong_length_stores_no_object() {
 
 #[tokio::test]
 async fn no_row_or_needle_has_the_plaintext_or_one_of_its_digests() {
-    let cluster = Cluster::new().await;
+    let cluster = MemoryStorage::new().await;
     let body = b"a confidential text".as_slice();
     let mut secrets = vec![String::from_utf8(body.into()).unwrap(), md5(body)];
     for (index, sse) in modes().iter().enumerate() {
@@ -110,7 +112,7 @@ async fn no_row_or_needle_has_the_plaintext_or_one_of_its_digests() {
 
 #[tokio::test]
 async fn equal_attempts_at_a_part_share_their_etag_but_no_ciphertext() {
-    let cluster = Cluster::new().await;
+    let cluster = MemoryStorage::new().await;
     let sse = Sse::Customer(CUSTOMER_KEY);
     let id = cluster.begin("a", Some(&sse)).await;
     let put = async |number, body: [u8; 32]| {
@@ -127,7 +129,7 @@ async fn equal_attempts_at_a_part_share_their_etag_but_no_ciphertext() {
 
 #[tokio::test]
 async fn an_upload_with_checksums_is_completed_only_with_its_customer_key() {
-    let cluster = Cluster::new().await;
+    let cluster = MemoryStorage::new().await;
     let sse = Sse::Customer(CUSTOMER_KEY);
     let upload = Upload { checksum: Some(("CRC32".into(), true)), ..Upload::default() };
     let (id, _) = uploads::create(cluster.store(), path("a"), upload, Some(&sse)).await.unwrap();
@@ -142,7 +144,7 @@ async fn an_upload_with_checksums_is_completed_only_with_its_customer_key() {
 /// boto3 sends a checksum with every part, whether or not the upload has named an algorithm.
 #[tokio::test]
 async fn an_upload_without_an_algorithm_needs_its_customer_key_only_to_verify_listed_checksums() {
-    let cluster = Cluster::new().await;
+    let cluster = MemoryStorage::new().await;
     let sse = Sse::Customer(CUSTOMER_KEY);
     let id = cluster.begin("a", Some(&sse)).await;
     let summed = Payload { algorithms: vec!["CRC32".into()], ..payload(b"part", Some(&sse)) };
@@ -157,7 +159,7 @@ async fn an_upload_without_an_algorithm_needs_its_customer_key_only_to_verify_li
 
 #[tokio::test]
 async fn an_upload_in_which_only_some_parts_have_checksums_needs_its_customer_key() {
-    let cluster = Cluster::new().await;
+    let cluster = MemoryStorage::new().await;
     let sse = Sse::Customer(CUSTOMER_KEY);
     let id = cluster.begin("a", Some(&sse)).await;
     let summed = Payload { algorithms: vec!["CRC32".into()], ..payload(b"part", Some(&sse)) };
@@ -170,7 +172,7 @@ async fn an_upload_in_which_only_some_parts_have_checksums_needs_its_customer_ke
 #[tokio::test]
 #[ignore = "exhaustive"]
 async fn exhaustive_the_manifests_of_ten_thousand_parts_fit_a_volume_servers_limit() {
-    let cluster = Cluster::with_sizes(Sizes::STANDARD).await;
+    let cluster = MemoryStorage::with_sizes(Sizes::STANDARD).await;
     let id = cluster.begin("a", Some(&Sse::S3)).await;
     let longest = "4294967295,ffffffffffffffffffffffff".parse().unwrap();
     let part = Part {
@@ -191,7 +193,7 @@ async fn exhaustive_the_manifests_of_ten_thousand_parts_fit_a_volume_servers_lim
 
 #[tokio::test]
 async fn a_default_that_is_set_during_an_upload_keeps_its_plaintext_out_of_the_bucket() {
-    let cluster = Cluster::new().await;
+    let cluster = MemoryStorage::new().await;
     let storage = cluster.storage.clone();
     let body = stream::once(async move {
         buckets::configure(&storage.store, "bucket", SETTING, Some(DEFAULT)).await.unwrap();
@@ -205,7 +207,7 @@ async fn a_default_that_is_set_during_an_upload_keeps_its_plaintext_out_of_the_b
 
 #[tokio::test]
 async fn a_default_without_its_key_stores_nothing() {
-    let cluster = Cluster::new().await;
+    let cluster = MemoryStorage::new().await;
     cluster.store().keyring.set_file(None);
     for xml in [DEFAULT, "<Damaged/>"] {
         buckets::configure(cluster.store(), "bucket", SETTING, Some(xml)).await.unwrap();
@@ -218,7 +220,7 @@ async fn a_default_without_its_key_stores_nothing() {
 async fn a_rebuild_restores_encrypted_objects_with_or_without_the_master_keys() {
     let body = plaintext(7 * SEGMENT);
     for (sse, has_keys) in modes().iter().flat_map(|sse| [(sse, true), (sse, false)]) {
-        let lost = Cluster::new().await;
+        let lost = MemoryStorage::new().await;
         let single = lost.put("single", payload(&body, Some(sse))).await.unwrap();
         let multipart = lost.put_parts("multipart", &[&body[..9], &body[9..]], sse).await;
         let cluster = lost.without_catalog();

@@ -8,21 +8,22 @@ use dulse_s3_store::{
 };
 use dulse_shared::clock::Clock;
 
-use super::cluster::Cluster;
+use super::memory_storage::MemoryStorage;
 use crate::workers::master_keys::KeyWatcher;
 
 const TICK: Duration = Duration::from_secs(5);
 
 struct Gateway {
     name: &'static str,
-    cluster: Cluster,
+    cluster: MemoryStorage,
     watcher: KeyWatcher,
     uptime: Duration,
 }
 
 impl Gateway {
     fn new(name: &'static str, catalog: Arc<dulse_catalog::MemoryCatalog>, clock: &Clock) -> Self {
-        let cluster = Cluster::gateway(catalog, Arc::default(), clock.clone(), Sizes::STANDARD);
+        let cluster =
+            MemoryStorage::gateway(catalog, Arc::default(), clock.clone(), Sizes::STANDARD);
         let watcher = KeyWatcher::new(cluster.storage.clone(), false);
         Self { name, cluster, watcher, uptime: Duration::ZERO }
     }

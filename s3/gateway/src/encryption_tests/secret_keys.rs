@@ -16,10 +16,10 @@ use dulse_s3_store::{
     },
 };
 
-use super::cluster::Cluster;
+use super::memory_storage::MemoryStorage;
 use crate::workers::{backup::References, master_keys::KeyWatcher, secret_keys::seal_all};
 
-impl Cluster {
+impl MemoryStorage {
     async fn activate(&self, keys: &[(&str, u8)]) {
         self.use_keys(keys);
         KeyWatcher::new(self.storage.clone(), true).synchronize().await.unwrap();
@@ -45,7 +45,7 @@ impl Cluster {
 
 #[tokio::test]
 async fn new_secrets_are_sealed_at_once_and_old_ones_follow_each_activation() {
-    let cluster = Cluster::new().await;
+    let cluster = MemoryStorage::new().await;
     let old = cluster.create_key().await.unwrap();
     cluster.activate(&[("default", 1)]).await;
     let new = cluster.create_key().await.unwrap();
@@ -68,7 +68,7 @@ async fn new_secrets_are_sealed_at_once_and_old_ones_follow_each_activation() {
 
 #[tokio::test]
 async fn without_the_master_key_no_secret_is_stored_changed_or_accepted() {
-    let cluster = Cluster::new().await;
+    let cluster = MemoryStorage::new().await;
     cluster.activate(&[("default", 1)]).await;
     let (access_key, _) = cluster.create_key().await.unwrap();
     let before = cluster.catalog.snapshot();
@@ -83,7 +83,7 @@ async fn without_the_master_key_no_secret_is_stored_changed_or_accepted() {
 
 #[tokio::test]
 async fn a_sealed_secret_is_valid_only_for_its_own_access_key() {
-    let cluster = Cluster::new().await;
+    let cluster = MemoryStorage::new().await;
     cluster.activate(&[("default", 1)]).await;
     let (access_key, _) = cluster.create_key().await.unwrap();
     let row = access_keys::find(&*cluster.catalog, &access_key).await.unwrap().unwrap();
@@ -95,7 +95,7 @@ async fn a_sealed_secret_is_valid_only_for_its_own_access_key() {
 
 #[tokio::test]
 async fn a_roles_sessions_survive_the_sealing_of_its_secret_and_a_rotation() {
-    let cluster = Cluster::new().await;
+    let cluster = MemoryStorage::new().await;
     let store = cluster.store();
     let trust = r#"{"Statement":{"Effect":"Allow","Principal":"*","Action":"sts:AssumeRole"}}"#;
     let settings = RoleChange { trust: Some(trust), ..RoleChange::default() };
@@ -118,7 +118,7 @@ async fn a_roles_sessions_survive_the_sealing_of_its_secret_and_a_rotation() {
 
 #[tokio::test]
 async fn a_revoked_key_whose_secret_cannot_be_read_is_not_revived() {
-    let cluster = Cluster::new().await;
+    let cluster = MemoryStorage::new().await;
     cluster.activate(&[("default", 1)]).await;
     let keys = Keys { access_key: "app".to_owned(), secret_key: "the same secret".to_owned() };
     let add = async || {

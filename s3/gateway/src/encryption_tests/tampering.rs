@@ -8,13 +8,13 @@ use dulse_s3_store::{
 use dulse_shared::id::Fid;
 use serde_json::Value;
 
-use super::cluster::{Cluster, SEGMENT, payload, plaintext};
+use super::memory_storage::{MemoryStorage, SEGMENT, payload, plaintext};
 
 const STORED: usize = STORED_SEGMENT_BYTES as usize;
 
 type Change = fn(&mut Vec<u8>);
 
-impl Cluster {
+impl MemoryStorage {
     fn alter(&self, fid: Fid, change: impl FnOnce(&mut Vec<u8>)) {
         change(&mut self.needles.stored.lock().get_mut(&fid).unwrap().1);
     }
@@ -40,7 +40,7 @@ async fn an_altered_reordered_or_truncated_segment_is_an_error() {
         ("a byte short", |bytes| bytes.truncate(bytes.len() - 1)),
         ("a segment short", |bytes| bytes.truncate(4 * STORED)),
     ];
-    let cluster = Cluster::new().await;
+    let cluster = MemoryStorage::new().await;
     for (case, change) in changes {
         let put = cluster.put("a", payload(&plaintext(5 * SEGMENT), Some(&Sse::S3))).await;
         cluster.alter(put.unwrap().data[0].fid, change);
@@ -50,7 +50,7 @@ async fn an_altered_reordered_or_truncated_segment_is_an_error() {
 
 #[tokio::test]
 async fn a_truncation_is_an_error_even_if_the_row_and_the_record_agree_with_it() {
-    let cluster = Cluster::new().await;
+    let cluster = MemoryStorage::new().await;
     for (size, stored_size) in [(SEGMENT, STORED), (0, 16)] {
         cluster.put("a", payload(&plaintext(2 * SEGMENT), Some(&Sse::S3))).await.unwrap();
         let mut row = cluster.row("a").await;
@@ -64,7 +64,7 @@ async fn a_truncation_is_an_error_even_if_the_row_and_the_record_agree_with_it()
 
 #[tokio::test]
 async fn an_object_cannot_be_moved_to_another_key() {
-    let cluster = Cluster::new().await;
+    let cluster = MemoryStorage::new().await;
     cluster.put("private", payload(b"text", Some(&Sse::S3))).await.unwrap();
     let row = cluster.row("private").await;
     cluster.set_row("public", &row).await;
@@ -74,7 +74,7 @@ async fn an_object_cannot_be_moved_to_another_key() {
 
 #[tokio::test]
 async fn a_part_cannot_be_moved_or_replaced_by_an_earlier_attempt() {
-    let cluster = Cluster::new().await;
+    let cluster = MemoryStorage::new().await;
     for case in ["swapped", "swapped with the table", "replaced", "replaced with the table"] {
         let id = cluster.begin("a", Some(&Sse::S3)).await;
         let earlier = cluster.put_part("a", &id, 1, payload(b"old", None)).await;

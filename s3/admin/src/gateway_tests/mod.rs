@@ -1,0 +1,46 @@
+//! Tests through the whole protocol layer, on the one in-memory gateway: access control, quotas,
+//! events, replication and websites.
+
+mod acls;
+mod admission;
+mod audit;
+mod can_i;
+mod credentials;
+mod evasion;
+mod events;
+mod feature_level;
+mod fixture;
+mod generation_fixture;
+mod group_mapping;
+mod histories;
+mod iam_guide;
+mod identities;
+mod identity_fixture;
+mod interposed;
+mod issuer;
+mod lifecycle_rules;
+mod listings;
+mod matrix;
+mod memory_gateway;
+mod minio_admin;
+mod minio_dialect;
+mod minio_meaning;
+mod minio_names;
+mod name_reuse;
+mod ownership;
+mod policies;
+mod provider_keys;
+mod quotas;
+mod recreation;
+mod replication;
+mod replication_scans;
+mod responses;
+mod revocation;
+mod roles;
+mod root_accounts;
+mod spellings;
+mod target_users;
+mod trust;
+mod web_identity;
+mod website;
+mod work_limit;
