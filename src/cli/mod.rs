@@ -5,6 +5,7 @@ mod config_file;
 mod defaults;
 mod dispatch;
 mod help;
+mod hints;
 mod master_dir;
 mod parser;
 mod relative_dir;

@@ -13,7 +13,7 @@ use clap::{
 use dulse_process::Exit;
 
 use super::{
-    config_file, defaults, help,
+    config_file, defaults, help, hints,
     seaweedfs_flags::{self, Rewritten},
     server_file::ServerCommands,
     service_links,
@@ -152,7 +152,11 @@ impl Cli {
                 let lenient = new_parser().ignore_errors(true);
                 lenient.try_get_matches_from(&args).map_err(Exit::Clap)?
             }
-            Err(error) => return Err(suggest_minio(error, &args)),
+            Err(error) => {
+                // The parser's own commands are hidden where the help lists them in groups.
+                let hint = hints::for_unknown_command(&Self::command(), &error, &args);
+                return Err(hint.map_or_else(|| suggest_minio(error, &args), Exit::Usage));
+            }
         };
         let (name, given) = innermost(&matches);
         refuse_master_flag(given)?;

@@ -1,0 +1,116 @@
+//! Points from a command that a newcomer guesses, such as `dulse drain`, to the real one.
+
+use std::ffi::OsString;
+
+use clap::{
+    Command,
+    error::{ContextKind, ErrorKind},
+};
+
+/// Other programs' words for a job, and the commands that do it here.
+const SYNONYMS: [(&[&str], &[&str]); 12] = [
+    (&["upload", "submit"], &["dulse put"]),
+    (&["download", "fetch", "cat"], &["dulse get"]),
+    (&["cp", "copy"], &["dulse put", "dulse get"]),
+    (&["rm"], &["dulse delete"]),
+    (&["start", "run"], &["dulse server"]),
+    (&["health", "info", "df", "ps"], &["dulse status"]),
+    (&["decommission", "evacuate"], &["dulse cluster drain"]),
+    (&["rebalance"], &["dulse cluster balance"]),
+    (&["compact", "gc"], &["dulse volume vacuum"]),
+    (&["fsck", "heal"], &["dulse volume scrub", "dulse check"]),
+    (&["bench"], &["dulse benchmark"]),
+    (&["version"], &["dulse --version"]),
+];
+
+/// The message for an unknown subcommand, if the word is a command elsewhere or a synonym of one.
+pub(super) fn for_unknown_command(
+    root: &Command,
+    error: &clap::Error,
+    args: &[OsString],
+) -> Option<String> {
+    if error.kind() != ErrorKind::InvalidSubcommand {
+        return None;
+    }
+    let word = error.get(ContextKind::InvalidSubcommand)?.to_string();
+    let mut commands = nearest_named(root, &word);
+    // Deeper down, the word has an object: `dulse s3 user rm` does not mean `dulse delete`.
+    let depth = args.iter().skip(1).take_while(|arg| **arg != *word).count();
+    let is_in_group = args.get(1).is_some_and(|group| group == "cluster" || group == "volume");
+    if depth > 0 && !is_in_group {
+        return None;
+    }
+    if depth == 0 {
+        let synonyms = SYNONYMS.iter().filter(|(words, _)| words.contains(&word.as_str()));
+        commands.extend(synonyms.flat_map(|(_, real)| *real).map(|&real| real.to_owned()));
+    }
+    if commands.is_empty() {
+        return None;
+    }
+    Some(format!("unrecognized subcommand '{word}': did you mean `{}`?", commands.join("` or `")))
+}
+
+/// The full names of the listed commands called `word` that are nearest to the root.
+fn nearest_named(root: &Command, word: &str) -> Vec<String> {
+    let mut level = vec![("dulse".to_owned(), root)];
+    while !level.is_empty() {
+        let found = level.iter().filter(|(_, command)| command.get_name() == word);
+        let names: Vec<String> = found.map(|(name, _)| name.clone()).collect();
+        if !names.is_empty() {
+            return names;
+        }
+        let mut children = Vec::new();
+        for (name, command) in level {
+            let listed = command.get_subcommands().filter(|child| !child.is_hide_set());
+            children.extend(listed.map(|child| (format!("{name} {}", child.get_name()), child)));
+        }
+        level = children;
+    }
+    Vec::new()
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory;
+
+    use super::*;
+    use crate::cli::parser::Cli;
+
+    fn hint(line: &str) -> Option<String> {
+        let args: Vec<OsString> = line.split(' ').map(OsString::from).collect();
+        let error = Cli::command().try_get_matches_from(&args).unwrap_err();
+        let message = for_unknown_command(&Cli::command(), &error, &args)?;
+        Some(message.split_once("did you mean ").unwrap().1.to_owned())
+    }
+
+    #[test]
+    fn a_guessed_command_points_to_the_real_one() {
+        for (typed, real) in [
+            ("dulse drain 10.0.0.2", "`dulse cluster drain`?"),
+            ("dulse volume drain", "`dulse cluster drain`?"),
+            ("dulse scrub", "`dulse volume scrub`?"),
+            ("dulse upload a.txt", "`dulse put`?"),
+            ("dulse cp a b", "`dulse put` or `dulse get`?"),
+            ("dulse cluster vacuum", "`dulse volume vacuum`?"),
+        ] {
+            assert_eq!(hint(typed).as_deref(), Some(real), "{typed}");
+        }
+    }
+
+    #[test]
+    fn typos_and_verbs_of_other_objects_are_left_to_clap() {
+        for typed in ["dulse stauts", "dulse s3 user rm", "dulse backup delete", "dulse volume rm"]
+        {
+            assert_eq!(hint(typed), None, "{typed}");
+        }
+    }
+
+    #[test]
+    fn every_synonym_names_a_real_command() {
+        for real in SYNONYMS.iter().flat_map(|(_, real)| *real) {
+            let args = real.split(' ').chain(["--help"]);
+            let kind = Cli::command().try_get_matches_from(args).unwrap_err().kind();
+            assert!(matches!(kind, ErrorKind::DisplayHelp | ErrorKind::DisplayVersion), "{real}");
+        }
+    }
+}
