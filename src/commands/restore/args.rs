@@ -42,7 +42,8 @@ pub(crate) struct RestoreDataArgs {
     #[arg(long, value_name = "BUCKET", value_parser = parse_bucket)]
     pub(super) to: Option<String>,
     /// User who owns the receiving bucket [default: its owner in the backup, or an administrator
-    /// for a private copy].
+    /// for a private copy]. For an existing bucket, this also accepts that its present policy and
+    /// ACL apply to the restored objects.
     #[arg(long, value_name = "USER")]
     pub(super) owner: Option<String>,
     /// Also replace content that differs from the backup's. It is lost, unless its bucket has

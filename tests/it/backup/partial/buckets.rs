@@ -317,3 +317,17 @@ fn the_policy_that_returns_with_one_key_is_shown() {
     let phrases = ["bucket bucket has its policy again", r#"{"AWS":"*"}"#];
     restore(&store.server, dir.path(), "s3://bucket/key", 0, &phrases);
 }
+
+#[test]
+fn a_public_acl_is_reported_and_does_not_return_over_a_version_that_was_made_private() {
+    let store = Store::start();
+    store.enable_versioning();
+    let paths = ["/bucket/deleted", "/bucket/withdrawn"];
+    paths.iter().for_each(|path| drop(store.ok(&format!("PUT {path}"), &PUBLIC, "text")));
+    let dir = back_up(&store.server);
+    store.ok("PUT /bucket/withdrawn?acl", &[("x-amz-acl", "private")], "");
+    paths.iter().for_each(|path| drop(store.ok(&format!("DELETE {path}"), &[], "")));
+    let phrases = ["2 restored", "\"deleted\" has its public ACL again", "ACLs of 1 version,"];
+    restore(&store.server, dir.path(), "s3://bucket", 0, &phrases);
+    assert_eq!(paths.map(|path| anonymous_status(&store, path)), [200, 403]);
+}

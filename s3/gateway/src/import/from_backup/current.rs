@@ -7,6 +7,7 @@ use dulse_s3_store::{
     error::Error,
     metadata::{
         encryption::digests::listed_etag,
+        keys,
         object::{
             history::History,
             object_lock,
@@ -45,6 +46,7 @@ async fn restore_once(task: &Task<'_>, key: &str, saved: &Object) -> ImportResul
     let now = store.now().await?;
     let comparison = compare(task, &history, saved).await?;
     let is_repair = matches!(comparison, Comparison::Lost(_));
+    let is_missing = matches!(comparison, Comparison::Missing);
     let (mut metadata, outcome) = match comparison {
         Comparison::Same => {
             if !reads_objects(task) {
@@ -52,10 +54,11 @@ async fn restore_once(task: &Task<'_>, key: &str, saved: &Object) -> ImportResul
             }
             return Ok(Outcome::Unchanged);
         }
-        Comparison::Missing => (task.metadata_of(saved).await?, Outcome::Restored),
+        Comparison::Missing => (returning_metadata(task, key, saved).await?, Outcome::Restored),
         Comparison::Lost(metadata) => (*metadata, Outcome::Restored),
         Comparison::Different if task.request.overwrites => {
-            (replacing_metadata(task, &history, saved).await?, Outcome::Replaced)
+            let present = history.current.as_ref().map(|row| &row.value);
+            (replacing_metadata(task, present, saved).await?, Outcome::Replaced)
         }
         Comparison::Different => return Ok(Outcome::Differs),
     };
@@ -84,20 +87,38 @@ async fn restore_once(task: &Task<'_>, key: &str, saved: &Object) -> ImportResul
     if !is_repair {
         task.count_dropped_acl(saved, &restored.metadata);
     }
+    if is_missing && restored.metadata.acl.is_public() {
+        task.report.note(format!("{key:?} has its public ACL again"));
+    }
     Ok(outcome)
 }
 
-/// The metadata of a version that overwrites other content. It keeps its ACL and owner only if the
-/// present version has the same, so that an overwrite gives nobody more access.
+/// The metadata of a version whose key has no current version. If a version has survived behind the
+/// delete marker, that one has the owner's last word on access.
+async fn returning_metadata(
+    task: &Task<'_>,
+    key: &str,
+    saved: &Object,
+) -> ImportResult<ObjectMetadata> {
+    let mut newest_first = task.store().walk(keys::versions(task.path(key)));
+    while let Some(row) = newest_first.next::<Object>().await? {
+        if !row.value.is_marker {
+            return replacing_metadata(task, Some(&row.value), saved).await;
+        }
+    }
+    task.metadata_of(saved).await
+}
+
+/// The metadata of a version that supersedes `present`. It keeps its ACL and owner only if that
+/// version has the same, so that the restore gives nobody more access.
 async fn replacing_metadata(
     task: &Task<'_>,
-    history: &History<'_>,
+    present: Option<&Object>,
     saved: &Object,
 ) -> ImportResult<ObjectMetadata> {
     let metadata = task.metadata_of(saved).await?;
-    let present = history.current.as_ref().map(|row| &row.value.metadata);
-    let has_same_access =
-        present.is_some_and(|it| it.acl == metadata.acl && it.owner == metadata.owner);
+    let has_same_access = present
+        .is_some_and(|it| it.metadata.acl == metadata.acl && it.metadata.owner == metadata.owner);
     Ok(if has_same_access { metadata } else { task.private(saved) })
 }
 

@@ -122,7 +122,15 @@ impl Preparation<'_> {
             ));
         }
         let is_namesake = !is_unfinished(&bucket) && bucket.created_ms != original.created_ms;
-        if is_namesake && !request.is_private() && request.target.scope == KeyScope::Bucket {
+        // A bucket that an earlier run has restored lacks nothing of this.
+        let has_settings = bucket.policy_digest == original.policy_digest
+            && bucket.versioning == original.versioning
+            && bucket.settings.keys().eq(original.settings.keys());
+        if is_namesake
+            && !has_settings
+            && !request.is_private()
+            && request.target.scope == KeyScope::Bucket
+        {
             report.note(format!(
                 "bucket {name} was created after the backup, so it gets only current versions, and \
                  no policy or settings. If it is empty, delete it first to get those too"
@@ -163,8 +171,8 @@ impl Preparation<'_> {
         let owner = &bucket.owner;
         let refuse = |problem: String| {
             Err(ImportFailure::Refused(format!(
-                "bucket {} {problem}: pass `--owner {owner}` to restore into it, or name a new \
-                 bucket with --to",
+                "bucket {} {problem}: name a new bucket with --to, or accept that with \
+                 `--owner {owner}`",
                 request.bucket()
             )))
         };
@@ -179,8 +187,7 @@ impl Preparation<'_> {
             return Ok(());
         }
         refuse(
-            "has a policy or an ACL that would give others access to the restored objects"
-                .to_owned(),
+            "has a policy or an ACL that may give others access to the restored objects".to_owned(),
         )
     }
 

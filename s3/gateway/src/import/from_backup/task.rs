@@ -69,7 +69,11 @@ impl Task<'_> {
 
     /// Counts a version that has returned without some grants of its ACL.
     pub(super) fn count_dropped_acl(&self, saved: &Object, restored: &ObjectMetadata) {
-        if saved.metadata.acl != Acl::Private && saved.metadata.acl != restored.acl {
+        // A private copy is meant to have none.
+        if self.request.destination.is_none()
+            && saved.metadata.acl != Acl::Private
+            && saved.metadata.acl != restored.acl
+        {
             self.report.omitted(Omission::Acl);
         }
     }
