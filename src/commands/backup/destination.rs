@@ -41,7 +41,7 @@ fn is_rclone_remote(dir: &Path) -> bool {
     let Some((remote, path)) = first.split_once(':') else { return false };
     let is_time = remote.bytes().rev().take_while(u8::is_ascii_digit).count() >= 2
         && path.bytes().take_while(u8::is_ascii_digit).count() == 2;
-    !remote.is_empty() && !is_time
+    !is_time
 }
 
 pub(super) fn refuse_unmounted(dir: &Path) -> Result<(), Exit> {
@@ -81,7 +81,9 @@ mod tests {
 
     #[test]
     fn a_remote_in_rclones_syntax_is_refused() {
-        for dir in ["offsite:bucket/dulse", "b2:2026-backups", "root@nas:backup", "nas:"] {
+        for dir in
+            ["offsite:bucket/dulse", "b2:2026-backups", "root@nas:backup", "nas:", ":s3:bucket"]
+        {
             assert!(refuse_remote(dir.as_ref()).is_err(), "{dir}");
         }
         for dir in ["./offsite:bucket", "/mnt/a:b", "backup-12:30", "2026-12-31T02:00:00/dulse"] {

@@ -163,8 +163,9 @@ async fn check_origin(
     let cause = match kinship(&own, catalog, backup).await? {
         Kinship::Own => return Ok(()),
         Kinship::LaterThanRestore => {
-            "this cluster was restored from an earlier generation: pass that \
-                                      one with --at, or get later files with `dulse restore FID`"
+            "this cluster was restored from an earlier generation: pass that one with --at. A later \
+             file returns by `dulse restore FID` if its volume is here. Otherwise, download it from \
+             `dulse backup serve`"
                 .to_owned()
         }
         Kinship::Unrelated => format!("the backup belongs to another cluster: {origin}, not {own}"),

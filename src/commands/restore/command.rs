@@ -78,11 +78,11 @@ impl RestoreDataArgs {
         }
         if unread > 0 {
             lines.push(format!(
-                "did not read {}: to repair hidden damage, run `dulse volume scrub`, and repeat",
+                "did not read {}: if `dulse volume scrub` finds damage, repeat the command",
                 counted(unread, "unchanged object")
             ));
         }
-        lines.extend(source.older_generations());
+        lines.extend(source.older_generations(self.overwrite));
         lines
     }
 }

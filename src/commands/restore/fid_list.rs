@@ -41,14 +41,14 @@ fn parse_fids(bytes: &[u8]) -> Result<Vec<Fid>, String> {
     if fids.is_empty() { Err("it lists no fid".to_owned()) } else { Ok(fids) }
 }
 
-/// The distinct fids in a line, alone or in URLs. A fid that is a whole field takes precedence over
-/// two comma-separated columns that happen to look like one.
+/// The distinct fids in a line, alone or in URLs. A fid in quotes takes precedence over two
+/// comma-separated columns that happen to look like one.
 fn fids_in(line: &str) -> Vec<Fid> {
-    let fields = || line.split(|it: char| it.is_whitespace() || "\";|".contains(it));
-    let whole = fields().filter(|field| field.matches(',').count() == 1);
-    let mut fids: Vec<Fid> = whole.flat_map(parse_fid).collect();
+    let quoted = line.split('"').skip(1).step_by(2);
+    let is_one_word = |field: &&str| field.matches(',').count() == 1 && !field.contains(' ');
+    let mut fids: Vec<Fid> = quoted.filter(is_one_word).flat_map(parse_fid).collect();
     if fids.is_empty() {
-        for field in fields() {
+        for field in line.split(|it: char| it.is_whitespace() || "\";|".contains(it)) {
             let columns: Vec<&str> = field.split(',').collect();
             fids.extend(columns.windows(2).flat_map(|pair| parse_fid(&pair.join(","))));
         }
@@ -98,6 +98,7 @@ mod tests {
             b"fid\nfid\n4,02637037d6\n",
             b"fid,name\n3,01637037d6,cat.jpg\n,dog.jpg\n",
             b"3,01637037d6,4,02637037d6\n",
+            b"fid,note\n3,01637037d6,replaced by 4,02637037d6\n",
         ] {
             assert!(parse_fids(text).is_err(), "{text:?}");
         }

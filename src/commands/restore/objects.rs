@@ -20,6 +20,18 @@ use super::{
 };
 use crate::admin::S3Data;
 
+const CLUSTER_FLAGS: [&str; 9] = [
+    "--config",
+    "--master",
+    "--cluster-secret-file",
+    "--tls-ca-file",
+    "--catalog-url",
+    "--catalog-url-file",
+    "--s3-key-file",
+    "--jwt-signing-key-file",
+    "--jwt-read-signing-key-file",
+];
+
 pub(super) async fn restore(
     args: &RestoreDataArgs,
     source: &Source,
@@ -28,9 +40,11 @@ pub(super) async fn restore(
 ) -> Result<(), Exit> {
     let backup =
         open(source.generation.clone(), args.key_file.read()?).await.map_err(Exit::Failed)?;
-    let has_target = match presence(&backup, &target).await.map_err(Exit::Failed)? {
+    let found = presence(&backup, &target).await.map_err(Exit::Failed)?;
+    let has_target = match found {
         Presence::Current => true,
-        Presence::Deleted => args.to.is_some(),
+        // Without --at, an earlier generation may have what the user wants.
+        Presence::Deleted => args.to.is_some() && args.at.is_some(),
         Presence::Absent => false,
     };
     if !has_target {
@@ -56,7 +70,15 @@ pub(super) async fn restore(
         is_dry_run: args.dry_run,
         is_foreign,
     };
-    restore_objects(&backup, &cluster.gateway, &request, report).await.map_err(Exit::Failed)
+    restore_objects(&backup, &cluster.gateway, &request, report).await.map_err(Exit::Failed)?;
+    if found == Presence::Deleted {
+        let target = &request.target;
+        if report.omissions().noncurrent_versions > 0 {
+            return Err(Exit::Failed(explain_absence(source, &backup, target).await));
+        }
+        report.note(format!("{target} is behind a delete marker: read its versions by their ids"));
+    }
+    Ok(())
 }
 
 async fn open(generation: Arc<Generation>, key_file: Option<KeyFile>) -> Result<Gateway, String> {
@@ -67,10 +89,28 @@ async fn open(generation: Arc<Generation>, key_file: Option<KeyFile>) -> Result<
 /// The command that copies all versions of a target in a generation into a new bucket.
 pub(super) fn versions_command(source: &Source, target: &ObjectTarget, number: u64) -> String {
     format!(
-        "`dulse restore {} --to NEW-BUCKET {}`",
+        "`dulse restore {} --to NEW-BUCKET {}{}`",
         shell_word(&target.to_string()),
-        source.flags(number)
+        source.flags(number),
+        cluster_flags(std::env::args_os().map(|arg| arg.to_string_lossy().into_owned()))
     )
+}
+
+/// Repeats the typed flags that select the cluster and its keys, each after a space. Without them,
+/// a pasted command could reach another cluster.
+fn cluster_flags(mut args: impl Iterator<Item = String>) -> String {
+    let mut flags = String::new();
+    while let Some(arg) = args.next() {
+        let (name, value) =
+            arg.split_once('=').map_or((&*arg, None), |(name, it)| (name, Some(it)));
+        if CLUSTER_FLAGS.contains(&name) {
+            let value = value.map(str::to_owned).or_else(|| args.next()).unwrap_or_default();
+            // The URL may contain a password.
+            let value = if name == "--catalog-url" { "URL" } else { &value };
+            flags += &format!(" {name} {}", shell_word(value));
+        }
+    }
+    flags
 }
 
 async fn explain_absence(source: &Source, backup: &Gateway, target: &ObjectTarget) -> String {
@@ -116,4 +156,17 @@ async fn search(source: &Source, selected: &Gateway, target: &ObjectTarget) -> S
         }
     }
     found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_suggested_command_reaches_the_same_cluster_and_shows_no_password() {
+        let typed = "dulse restore s3://b --master a:1 --overwrite --s3-key-file=/keys --at 2 \
+                     --catalog-url postgres://user:password@host";
+        let flags = cluster_flags(typed.split(' ').map(str::to_owned));
+        assert_eq!(flags, " --master a:1 --s3-key-file /keys --catalog-url URL");
+    }
 }

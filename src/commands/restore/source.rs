@@ -65,14 +65,15 @@ impl Source {
     }
 
     /// The advice that lists the older generations. `None` if there are none.
-    pub(super) fn older_generations(&self) -> Option<String> {
+    pub(super) fn older_generations(&self, overwrites: bool) -> Option<String> {
         let mut older = self.other_infos();
         older.retain(|info| info.number < self.generation.number);
         let lines: Vec<String> = older.into_iter().map(describe).collect();
+        let caution = if overwrites { " without --overwrite," } else { "" };
         (!lines.is_empty()).then(|| {
             format!(
                 "what was deleted or changed before generation {} is not restored: for that, \
-                 repeat the command with --at and one of these:\n  {}",
+                 repeat the command{caution} with --at and one of these:\n  {}",
                 self.generation.number,
                 lines.join("\n  ")
             )

@@ -29,6 +29,7 @@ fn older_generations_are_listed_even_if_something_was_restored() {
     }
     let phrases = ["1 restored", "deleted or changed before generation 2", "  generation 1 from"];
     restore(&store.server, dir.path(), "s3://bucket/docs/", 0, &phrases);
+    restore(&store.server, dir.path(), "s3://bucket --overwrite", 0, &["without --overwrite"]);
 }
 
 #[test]
@@ -54,6 +55,10 @@ fn a_key_that_is_deleted_in_every_generation_can_be_copied_with_its_versions() {
     store.ok("PUT /bucket/key", &[], "text");
     store.ok("DELETE /bucket/key", &[], "");
     let dir = back_up(&store.server);
+    store.ok("PUT /existing", &[], "");
+    for words in ["s3://bucket/key --to copy", "s3://bucket/key --to existing --at 1"] {
+        restore(&store.server, dir.path(), words, 1, &["delete marker"]);
+    }
     follow(&store, &restore(&store.server, dir.path(), "s3://bucket/key", 1, &["delete marker"]));
     let ids = elements(&store.text("/copy?versions"), "VersionId");
     assert_eq!(store.text(&format!("/copy/key?versionId={}", ids[1])), "text");
