@@ -166,3 +166,38 @@ fn a_website_rule_with_a_leading_slash_is_imported_and_loads() {
     stores.expect(&[], 0, &[" 0 warnings"]);
     assert!(stores.local.text("/bucket?website").contains("/new/"));
 }
+
+#[test]
+fn tags_that_the_source_does_not_count_or_tell_are_never_removed() {
+    let mut stores = Stores::start();
+    stores.source.ok("PUT /bucket/key", &[("x-amz-tagging", "a=b")], "text");
+    stores.import(&[]);
+    stores.rewrite(|_, response| without_headers(&response, "x-amz-tagging"));
+    stores.expect(&["--overwrite"], 0, &[" 0 copied"]);
+    for status in ["400 Bad Request", "405 Method Not Allowed"] {
+        stores.rewrite(move |request, response| {
+            let refusal = error(status, "<Code>InvalidRequest</Code>");
+            let uncounted = without_headers(&response, "x-amz-tagging");
+            if request.contains("/key?") && request.contains("tagging") {
+                refusal
+            } else {
+                uncounted
+            }
+        });
+        stores.expect(&["--verify"], 0, &["cannot verify the objects' tags", " 1 verified"]);
+        stores.expect(&["--overwrite"], 0, &[" 0 copied"]);
+    }
+    stores.assert_equal();
+}
+
+#[test]
+fn versions_of_an_earlier_import_are_not_counted_as_left_out() {
+    let stores = Stores::start();
+    stores.source.enable_versioning();
+    stores.put("key", "old");
+    stores.put("key", "new");
+    stores.import(&[]);
+    stores.expect(&["--overwrite"], 0, &["2 already here, 0 left out"]);
+    stores.local.ok("PUT /bucket/key", &[], "local");
+    stores.expect(&[], 1, &["2 already here, 0 left out", "delete its versions here"]);
+}

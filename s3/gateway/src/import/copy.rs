@@ -115,7 +115,7 @@ async fn write(
     if has_parts(&version.etag) && !has_parts(&opened.found.etag) {
         opened = source.open(Method::GET).await?;
     }
-    let OpenedVersion { mut found, sse, unknown_lock, body } = opened;
+    let OpenedVersion { mut found, sse, unknown_lock, body, .. } = opened;
     if !job.options.verifies {
         source.report_lock(unknown_lock);
     }

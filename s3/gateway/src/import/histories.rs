@@ -11,9 +11,14 @@ use dulse_s3_store::{
         rows::Object,
         walk::Walk,
     },
+    remote::listing::Listed,
 };
 
-use super::{failure::ImportResult, job::Job, plan::Local};
+use super::{
+    failure::ImportResult,
+    job::Job,
+    plan::{Local, Plan},
+};
 
 pub(super) struct LocalKeys<'a> {
     job: &'a Job<'a>,
@@ -84,4 +89,12 @@ pub(super) async fn row_of(
 ) -> Result<Option<StoredVersion>> {
     let is_meant = |object: &Object| object.stamp == local.stamp && object.origin == local.origin;
     objects::search(job.store(), job.path(key), local.stamp, &is_meant).await
+}
+
+/// How many of a key's listed versions an earlier import has copied. If the catalog does not tell,
+/// they count as left out.
+pub(super) async fn count_imported(job: &Job<'_>, listed: &[Listed]) -> usize {
+    let Some(first) = listed.first() else { return 0 };
+    let local = local_versions(job, &first.key).await.unwrap_or_default();
+    Plan::new(listed, local).copies.iter().flatten().count()
 }

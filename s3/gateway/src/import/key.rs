@@ -8,7 +8,7 @@ use dulse_s3_store::{
 use super::{
     copy,
     failure::{ImportFailure, ImportResult},
-    histories::local_versions,
+    histories::{count_imported, local_versions},
     job::Job,
     overwrite,
     plan::{Local, Plan},
@@ -19,7 +19,8 @@ use super::{
 };
 use crate::api::foreign::check_key;
 
-const WRITTEN_HERE: &str = "it was also written here, and is left as it is";
+const WRITTEN_HERE: &str = "it was also written here, and is left as it is. If the source is right, \
+                            delete its versions here, and repeat the import";
 const LEADING_SLASH: &str = "the key begins with a slash, which this store drops as MinIO does: copy it \
                              with an S3 client, or run `dulse s3 dialect aws` first";
 
@@ -71,7 +72,8 @@ pub(super) async fn import(job: &Job<'_>, pair: KeyHistories) -> ImportResult<Pe
     let mut plan = match planned {
         Ok(plan) => plan,
         Err(failure) => {
-            job.count_uncopied(0, listed.len());
+            let present = count_imported(job, listed).await;
+            job.count_uncopied(present, listed.len() - present);
             job.tolerate(Subject::Key(&key), failure).await?;
             return Ok(PendingDeletes::default());
         }

@@ -12,6 +12,7 @@ use http::Method;
 use super::{
     copy::copy_object,
     failure::{ImportFailure, ImportResult},
+    histories::count_imported,
     job::Job,
     report::Subject,
     source::{History, SourceVersion},
@@ -21,20 +22,18 @@ use super::{
 /// Uploads the source's current version of a key, unless the local one equals it. Fails only if the
 /// bucket's import cannot continue.
 pub(super) async fn import(job: &Job<'_>, history: &History) -> ImportResult<()> {
-    let Some(index) = history.current() else {
-        job.count_uncopied(0, history.listed.len());
-        return Ok(());
-    };
-    let source = SourceVersion::new(job, history, index);
+    let current = history.current();
     let mut is_copied = false;
-    let result = job.retry(async |_| make_current(job, &source, &mut is_copied).await).await;
-    let is_present = result.is_ok() && !is_copied;
-    job.count_uncopied(
-        usize::from(is_present),
-        history.listed.len() - usize::from(is_present || is_copied),
-    );
-    if let Err(failure) = result {
-        let version = source.listed();
+    let mut result = Ok(());
+    if let Some(index) = current {
+        let source = SourceVersion::new(job, history, index);
+        result = job.retry(async |_| make_current(job, &source, &mut is_copied).await).await;
+    }
+    let noncurrent = &history.listed[..current.unwrap_or(history.listed.len())];
+    let mut present = count_imported(job, noncurrent).await;
+    present += usize::from(current.is_some() && result.is_ok() && !is_copied);
+    job.count_uncopied(present, history.listed.len() - present - usize::from(is_copied));
+    if let (Err(failure), Some(version)) = (result, history.listed.last()) {
         job.tolerate(Subject::Version(&version.key, &version.version_id), failure).await?;
     }
     Ok(())
@@ -69,7 +68,7 @@ async fn is_current(job: &Job<'_>, source: &SourceVersion<'_>) -> ImportResult<b
         Err(Error::NoSuchKey { .. }) => return Ok(false),
         found => found?.value,
     };
-    let theirs = source.open(Method::HEAD).await?.found;
+    let theirs = source.open(Method::HEAD).await?.beside(&ours).found;
     if differs_visibly(&ours, &theirs) {
         return Ok(false);
     }

@@ -38,7 +38,8 @@ pub(super) async fn verify(
     let version = source.listed();
     if !version.is_marker {
         let copy = row_of(job, &version.key, local).await?.ok_or(Error::Contention)?.value;
-        let OpenedVersion { found, unknown_lock, body, .. } = source.open(Method::GET).await?;
+        let OpenedVersion { found, unknown_lock, body, .. } =
+            source.open(Method::GET).await?.beside(&copy);
         if found.size != copy.size || !has_same_bytes(job, &version.key, &copy, body).await? {
             return Ok(false);
         }

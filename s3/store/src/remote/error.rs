@@ -87,6 +87,11 @@ impl RemoteError {
         self.status() == Some(StatusCode::NOT_IMPLEMENTED)
     }
 
+    /// Whether the server does not allow the request's method on that resource.
+    pub fn is_wrong_method(&self) -> bool {
+        self.status() == Some(StatusCode::METHOD_NOT_ALLOWED)
+    }
+
     pub fn invalid_response(cause: impl std::fmt::Display) -> Self {
         Self::Invalid(printable(&format!("invalid S3 response: {cause}")))
     }

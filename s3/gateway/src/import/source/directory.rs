@@ -164,7 +164,13 @@ pub(super) fn open(record: &Version, omit: impl Fn(String)) -> ImportResult<Open
     if check_metadata(&found.metadata).is_err() {
         found.metadata = within_limits(found.metadata, omit);
     }
-    Ok(OpenedVersion { found, sse: None, unknown_lock: None, body: read(record, 0..record.size()) })
+    Ok(OpenedVersion {
+        found,
+        has_unknown_tags: false,
+        sse: None,
+        unknown_lock: None,
+        body: read(record, 0..record.size()),
+    })
 }
 
 type Entries = BTreeMap<String, String>;

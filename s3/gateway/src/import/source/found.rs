@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use dulse_s3_minio::Version;
 use dulse_s3_store::{
-    metadata::encryption::envelope::Sse,
+    metadata::{encryption::envelope::Sse, rows::Object},
     remote::{description::Description, listing::Listed},
 };
 use futures_util::stream::BoxStream;
@@ -31,9 +31,21 @@ pub(in crate::import) type ByteStream = BoxStream<'static, ImportResult<Bytes>>;
 
 pub(in crate::import) struct OpenedVersion {
     pub(in crate::import) found: Description,
+    /// Whether the source has declined to tell the version's tags.
+    pub(super) has_unknown_tags: bool,
     /// The version's encryption in the source.
     pub(in crate::import) sse: Option<Sse>,
     /// The header of a lock that is not copied.
     pub(in crate::import) unknown_lock: Option<String>,
     pub(in crate::import) body: ByteStream,
+}
+
+impl OpenedVersion {
+    /// Prepares for a comparison with a copy: tags that are unknown count as equal to the copy's.
+    pub(in crate::import) fn beside(mut self, copy: &Object) -> Self {
+        if self.has_unknown_tags {
+            self.found.metadata.tags.clone_from(&copy.metadata.tags);
+        }
+        self
+    }
 }

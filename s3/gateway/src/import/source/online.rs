@@ -52,13 +52,18 @@ impl OnlineVersion<'_> {
         if is_replaced || found.size != listed.size {
             return Err(ImportFailure::Changed);
         }
-        if job.options.verifies && response.header("x-amz-tagging-count").is_none() {
-            found.metadata.tags.append(&mut self.uncounted_tags().await?);
+        let mut has_unknown_tags = false;
+        let compares_tags = job.options.verifies || job.options.overwrites;
+        if compares_tags && response.header("x-amz-tagging-count").is_none() {
+            match self.uncounted_tags().await? {
+                Some(mut tags) => found.metadata.tags.append(&mut tags),
+                None => has_unknown_tags = true,
+            }
         }
         complete_checksums(&mut found, &response);
         let unknown_lock = unknown_lock(&response);
         let sse = encryption_of(&response)?;
-        Ok(OpenedVersion { found, sse, unknown_lock, body: body_of(response) })
+        Ok(OpenedVersion { found, has_unknown_tags, sse, unknown_lock, body: body_of(response) })
     }
 
     fn version_id(&self) -> Option<&str> {
@@ -66,26 +71,26 @@ impl OnlineVersion<'_> {
     }
 
     /// Requests the tags of a version whose response has not counted any, because some stores never
-    /// count them.
-    async fn uncounted_tags(&self) -> ImportResult<Tags> {
+    /// count them. `None` if the source does not tell.
+    async fn uncounted_tags(&self) -> ImportResult<Option<Tags>> {
         let Self { job, remote, listed } = self;
         if job.listings.lacks_tags() {
-            return Ok(Tags::default());
+            return Ok(None);
         }
         match remote.tags(job.source_path(&listed.key), self.version_id()).await {
             // Ceph responds like this for a version without tags.
-            Err(error) if error.is_absence() => Ok(Tags::default()),
+            Err(error) if error.is_absence() => Ok(Some(Tags::default())),
             Err(error) if error.is_unsupported() => {
                 job.listings.note_lack_of_tags();
-                Ok(Tags::default())
+                Ok(None)
             }
-            Err(error) if error.is_rejection() => {
+            Err(error) if error.is_rejection() || error.is_wrong_method() => {
                 if job.listings.note_lack_of_tags() {
                     job.warn(Subject::Bucket, format!("cannot verify the objects' tags: {error}"));
                 }
-                Ok(Tags::default())
+                Ok(None)
             }
-            tags => Ok(tags?),
+            tags => Ok(Some(tags?)),
         }
     }
 
@@ -158,7 +163,8 @@ impl OnlineVersion<'_> {
 /// composite unless the response says otherwise, or its algorithm has no such form.
 fn complete_checksums(found: &mut Description, response: &Response) {
     let Some(count) = part_count(&found.etag) else { return };
-    if response.header("x-amz-checksum-type") == Some("FULL_OBJECT") {
+    // If the guess is wrong, only the ETag can verify the bytes, and an encrypted object's cannot.
+    if found.is_encrypted || response.header("x-amz-checksum-type") == Some("FULL_OBJECT") {
         return;
     }
     for (algorithm, checksum) in &mut found.checksums {
