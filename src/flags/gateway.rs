@@ -155,7 +155,8 @@ impl S3Args {
         let open = |path| AccessLog::open(path).map_err(|it| unusable("--s3-access-log", path, it));
         let log = self.s3_access_log.as_deref().map(open).transpose()?;
         let Some(path) = &self.s3_change_log else { return Ok(log) };
-        if self.s3_access_log.as_ref() == Some(path) {
+        let absolute = |path: &PathBuf| std::path::absolute(path).unwrap_or_else(|_| path.clone());
+        if self.s3_access_log.as_ref().map(absolute) == Some(absolute(path)) {
             return Err(Exit::Usage("--s3-change-log and --s3-access-log must differ".to_owned()));
         }
         let log = AccessLog::with_change_log(log, path);

@@ -120,10 +120,11 @@ fn a_full_disk_leaves_only_whole_lines() {
 fn lines_without_changes_stop_before_the_reserve_and_the_status_says_so() {
     let dir = tempfile::tempdir().unwrap();
     let [log, changes] = ["log", "changes"].map(|name| dir.path().join(name));
-    // The disk has more than its reserve, and less than twice as much.
-    let reserve = dulse_shared::platform::space_of(&fs::File::open(&dir).unwrap()).unwrap();
-    let builder =
-        Server::builder().flag(format!("--min-free-space={}B", reserve.free_bytes / 10 * 7));
+    // The disk has more than its reserve, but not the margin above it.
+    let space = dulse_shared::platform::space_of(&fs::File::open(&dir).unwrap()).unwrap();
+    let margin_bytes = dulse_shared::capacity::default_reserve(space.total_bytes);
+    let reserve_bytes = space.free_bytes - margin_bytes / 2;
+    let builder = Server::builder().flag(format!("--min-free-space={reserve_bytes}B"));
     let change_log = format!("--s3-change-log={}", changes.display());
     let mut store = Store::with(builder.flag(flag(&log)).flag(change_log));
     request(&store, 1);

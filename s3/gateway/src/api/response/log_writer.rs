@@ -34,9 +34,6 @@ const LINES_PER_WRITE: usize = 256;
 /// The free space that the log leaves on its file system, or 1 % of a small one. It is below the
 /// reserve of a data directory, so that the deletions which relieve a full disk are still logged.
 const MIN_FREE_BYTES: u64 = 1 << 30;
-/// The multiple of a data directory's reserve that lines without changes leave free. Uploads stop at
-/// the reserve itself.
-const RESERVES_LEFT_BY_READS: u64 = 2;
 /// How long a stopping server waits for a stalled output.
 const FLUSH_LIMIT: Duration = Duration::from_secs(2);
 
@@ -93,12 +90,13 @@ impl Output {
         let space = self.space();
         let has_space = |line: &&Line| {
             space.as_ref().is_none_or(|Space { free_bytes, total_bytes, .. }| {
-                let reserve_bytes = reserve_bytes.max(default_reserve(*total_bytes));
+                // Uploads stop at the reserve itself.
+                let margin_bytes = default_reserve(*total_bytes);
                 *free_bytes
                     >= if line.has_changes {
                         MIN_FREE_BYTES.min(total_bytes / 100)
                     } else {
-                        reserve_bytes.saturating_mul(RESERVES_LEFT_BY_READS)
+                        reserve_bytes.max(margin_bytes).saturating_add(margin_bytes)
                     }
             })
         };
