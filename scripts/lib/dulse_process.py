@@ -4,7 +4,7 @@ import json
 import os
 import re
 import subprocess
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -59,7 +59,7 @@ class Admin:
 
 
 class Dulse(Endpoint):
-    """With an `ip`, it has the default ports there; otherwise free ones on loopback. Its log is beside `directory`.
+    """Without `ports`, it has the default ones at `ip`, or else free ones on loopback. Its log is beside `directory`.
 
     `settings` are environment variables, for it and for `admin`. Changes to attributes take effect at the next launch.
     """
@@ -70,14 +70,16 @@ class Dulse(Endpoint):
         *flags: str,
         role: str = "server",
         ip: str | None = None,
+        ports: Sequence[int] = (),
         settings: Mapping[str, str] = {},
         tls: Certificates | None = None,
     ) -> None:
-        ports = (MASTER_PORT, VOLUME_PORT, S3_PORT) if ip else (reserve_port(), reserve_port(), reserve_port())
+        ports = ports or ((MASTER_PORT, VOLUME_PORT, S3_PORT) if ip else [reserve_port() for _ in range(3)])
         self.master_port, self.volume_port, s3_port = ports
         super().__init__(directory, s3_port, tls)
         self.binary, self.role, self.flags, self.settings = os.environ["DULSE"], role, list(flags), dict(settings)
         self.ip, self.has_root_key = ip or self.ip, True
+        self.base_environment: Callable[[], dict[str, str]] = environment
         # A command that runs the binary, for example in a namespace.
         self.prefix: Sequence[str] = ()
 
@@ -105,7 +107,7 @@ class Dulse(Endpoint):
             flags.append(f"--dir={self.directory}")
         self.command = [*self.prefix, self.binary, self.role, *flags, *(self.tls.flags if self.tls else ())]
         root_key = {"DULSE_S3_ACCESS_KEY": ACCESS_KEY, "DULSE_S3_SECRET_KEY": SECRET_KEY} if self.has_root_key else {}
-        self.env = environment() | self.settings | root_key
+        self.env = self.base_environment() | self.settings | root_key
         super().launch()
 
     def has_announced(self) -> bool:

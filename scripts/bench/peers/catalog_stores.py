@@ -6,7 +6,7 @@ from dataclasses import asdict, dataclass
 from measurement import Load, measure
 from results import Round
 from store import Store
-from systems import Dulse
+from systems import DulseStore
 
 from postgres import Postgres
 
@@ -72,7 +72,7 @@ class CatalogStore(Store):
         return int(self.sql("SELECT pg_current_wal_insert_lsn() - '0/0'")) if self.database else 0
 
 
-class CatalogDulse(CatalogStore, Dulse):
+class CatalogDulse(CatalogStore, DulseStore):
     TABLE = "dulse_rows"
 
     def environment(self, extra: Mapping[str, str] | None = None) -> dict[str, str]:

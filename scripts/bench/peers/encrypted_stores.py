@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from clients import S3Client
 from results import MIB, Round
 from store import BUCKET, Store
-from systems import Dulse, Minio
+from systems import DulseStore, Minio
 
 from process import ScriptError
 
@@ -29,11 +29,11 @@ class EncryptingStore(Store):
         _enable_encryption(self)
 
 
-class EncryptingDulse(EncryptingStore, Dulse):
-    def spawn(self, arguments: Sequence[str], env: Mapping[str, str] | None = None) -> None:
+class EncryptingDulse(EncryptingStore, DulseStore):
+    def server_flags(self) -> list[str]:
         key_file = self.directory / "master-keys"
         self.run("s3", "add-master-key", f"--key-file={key_file}")
-        super().spawn([*arguments, f"--s3-key-file={key_file}"], env)
+        return [*super().server_flags(), f"--s3-key-file={key_file}"]
 
 
 class EncryptingMinio(EncryptingStore, Minio):

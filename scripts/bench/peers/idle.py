@@ -14,7 +14,7 @@ from typing import ClassVar
 from results import LABELS, Case, Figure, Round
 from schedule import FAILURES, Schedule
 from store import Store
-from systems import Dulse
+from systems import DulseStore
 
 from servers import say
 
@@ -24,7 +24,7 @@ IDLE_DISKS = Case("idle-disks", 1, "", 0)
 SETTLE_S, CPU_WINDOW_S = 45, 20
 
 
-class IdleDulse(Dulse):
+class IdleDulse(DulseStore):
     """Runs with the default settings, because scrubs are part of what an idle server does."""
 
     FLAGS: ClassVar[Sequence[str]] = ()

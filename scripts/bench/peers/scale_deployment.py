@@ -11,7 +11,7 @@ from typing import Any, Literal
 
 from catalog_stores import POSTGRES_SETTINGS, CatalogDulse
 from measurement import IDLE_SHARE
-from store import ACCESS_KEY, BUCKET, SECRET_KEY, running
+from store import BUCKET, running
 from systems import LOOPBACK
 
 from launcher import Process, wait_until
@@ -52,13 +52,14 @@ class CommandCost:
 
 
 class Deployment(CatalogDulse):
+    FLAGS = ()
+
     def __init__(self, name: str, program: str, parent: Path) -> None:
         super().__init__(name, program, servers=1)
         self.directory = parent / name
         self.data, self._state_path = self.directory / "data", self.directory / "state.json"
         self.state = State(**json.loads(self._state_path.read_text())) if self._state_path.exists() else State()
-        self.ports = {role: FIRST_PORTS[name] + offset for offset, role in enumerate(("master", "volume", "s3"))}
-        self.master, self.volume, self.s3_address = (f"{LOOPBACK}:{port}" for port in self.ports.values())
+        self.master, self.volume, self.s3_address = (f"{LOOPBACK}:{FIRST_PORTS[name] + offset}" for offset in range(3))
         self.masters, self.gateways = [self.master], [self.s3_address]
 
     def save_state(self) -> None:
@@ -76,9 +77,8 @@ class Deployment(CatalogDulse):
                 yield
 
     def launch(self) -> None:
-        ports = [f"--{role}-port={port}" for role, port in self.ports.items()]
-        arguments = ["server", f"--dir={self.data}", *ports, f"--s3-access-key={ACCESS_KEY}"]
-        self.spawn(arguments, {"DULSE_S3_SECRET_KEY": SECRET_KEY})
+        addresses = self.master, self.volume, self.s3_address
+        self.spawn_role("server", addresses, [f"--dir={self.data}", *self.server_flags()])
 
     def stop(self) -> None:
         """Shuts the server down, and keeps its data."""

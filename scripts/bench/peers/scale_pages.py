@@ -16,7 +16,7 @@ from measurement import Load, send
 from scale_deployment import Deployment
 from scale_objects import BODY_BYTES, paths
 from scale_results import PageCounts
-from store import ACCESS_KEY, SECRET_KEY, running
+from store import running
 
 from launcher import Process
 from postgres import Postgres
@@ -47,12 +47,10 @@ class CountedDeployment(Deployment):
         self.sql("CREATE EXTENSION pg_stat_statements")
         self._url = database.url(self.name).replace(database.credentials, f"{ROLE}:{password}")
 
-    def launch(self) -> None:
-        ports = [f"--{role}-port={port}" for role, port in self.ports.items()]
+    def server_flags(self) -> list[str]:
         # A scrub or a vacuum of the volumes would only take time.
         flags = [f"--s3-gc-grace={self.grace_s}s", "--scrub-interval=0", "--garbage-threshold=1"]
-        arguments = ["server", f"--dir={self.data}", *ports, f"--s3-access-key={ACCESS_KEY}", *flags]
-        self.spawn([*arguments, f"--catalog-url={self._url}"], {"DULSE_S3_SECRET_KEY": SECRET_KEY})
+        return [*flags, f"--catalog-url={self._url}"]
 
     def pages(self) -> int:
         """How many pages the gateway's statements have read so far."""

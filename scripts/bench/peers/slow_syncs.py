@@ -6,7 +6,7 @@ from clients import LoneClient
 from results import KIB, Case
 from schedule import Schedule
 from store import Store
-from systems import Dulse, Minio
+from systems import DulseStore, Minio
 
 from loop_disks import LATENCY_MS, slow_disk
 
@@ -25,7 +25,7 @@ def compare_slow_syncs(schedule: Schedule, case: Case) -> None:
             disk = slow_disk(store.directory / str(number), DISK_BYTES, has_journal=case == SLOW_JOURNAL_CASE)
             store.mounts.enter_context(disk).set_delays(flush_ms=LATENCY_MS)
 
-    kinds: dict[str, type[Store]] = {"dulse": Dulse, "before": Dulse, "minio": Minio}
+    kinds: dict[str, type[Store]] = {"dulse": DulseStore, "before": DulseStore, "minio": Minio}
     with schedule.deployed(kinds, [case], mount_disks=mount_disks) as stores:
         clients = [SlowClient(store, case.size_bytes, DISK_BYTES) for store in stores]
         schedule.take_turns({client.store: partial(client.run, "PUT") for client in clients}, case)

@@ -6,9 +6,10 @@ from pathlib import Path
 from clients import S3Client, s3_connections
 from results import KIB, Case, Round
 from schedule import Schedule
-from store import ACCESS_KEY, SECRET_KEY, Store, process_cpu_seconds
-from systems import LOOPBACK, Dulse
+from store import Store, process_cpu_seconds
+from systems import LOOPBACK, DulseStore
 
+from dulse_process import new_secret
 from launcher import reserve_port
 from s3_client import S3
 from servers import get_json
@@ -22,15 +23,13 @@ OVERLOAD_CONNECTIONS = 1000
 OVERLOAD_ROUNDS = 20
 
 
-class SeparateRoles(Dulse):
+class SeparateRoles(DulseStore):
     """Three masters, a volume server and the gateways, each in its own process. Only the leader's CPU is counted."""
 
     counts_only_raft = False
 
     def launch(self) -> None:
-        secret = self.directory / "cluster-secret"
-        self.run("cluster", "new-secret", str(secret))
-        self.secret_flag = f"--cluster-secret-file={secret}"
+        self.secret = new_secret(self.directory / "cluster-secret")
         self.masters = [f"{LOOPBACK}:{reserve_port()}" for _ in range(self.servers)]
         self.master = self.masters[0]
         flags = [f"--peers={','.join(self.masters)}", "--default-replication=000"]
@@ -44,9 +43,7 @@ class SeparateRoles(Dulse):
         return f"--master={','.join(self.masters)}"
 
     def _spawn(self, role: str, address: str, *flags: str) -> None:
-        port = f"--{'s3-port' if role == 's3' else 'port'}={address.split(':')[1]}"
-        key = {"DULSE_S3_ACCESS_KEY": ACCESS_KEY, "DULSE_S3_SECRET_KEY": SECRET_KEY}
-        self.spawn([role, f"--ip={LOOPBACK}", port, self.secret_flag, *flags], key)
+        self.spawn_role(role, [address] * 3, list(flags), self.secret)
 
     def form_cluster(self) -> None:
         self.wait("the volume server has joined", lambda: "fid" in get_json(self.master, "/dir/assign"))

@@ -88,9 +88,10 @@ class Store(ABC):
         return []
 
     def spawn(self, arguments: Sequence[str], env: Mapping[str, str] | None = None) -> None:
-        number = len(self.processes)
-        command = [self.program, *arguments]
-        process = Process(self.directory / f"{number}.log", command, self.environment(env))
+        log_path = self.directory / f"{len(self.processes)}.log"
+        self.add_process(Process(log_path, [self.program, *arguments], self.environment(env)))
+
+    def add_process(self, process: Process) -> None:
         process.options["cwd"] = self.directory
         process.launch()
         self.processes.append(process)

@@ -4,12 +4,13 @@ import json
 import secrets
 import ssl
 import subprocess
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, ClassVar
 
 from store import ACCESS_KEY, BUCKET, READY_LIMIT_S, SECRET_KEY, Store
 
+from dulse_process import Dulse, new_secret
 from launcher import reserve_port, wait_until
 from s3_client import S3
 from servers import get_json, request
@@ -42,7 +43,7 @@ def _volume_server_count(master: str, tls: ssl.SSLContext | None = None) -> int:
     return sum(len(rack.get("DataNodes") or []) for center in centers for rack in center.get("Racks") or [])
 
 
-class Dulse(Store):
+class DulseStore(Store):
     SYNC = "Yes: data and metadata"
     REDUNDANCY = "Two replicas; metadata in Raft on all three. TLS between servers, except for /submit"
     # The first scrub begins ten minutes after the start, and its cost would be charged to the requests of that round.
@@ -55,22 +56,26 @@ class Dulse(Store):
         self.masters, self.gateways = _addresses_at(self.hosts, self.DISKS), _addresses_at(self.hosts)
         self.volumes = volumes = _addresses_at(self.hosts, self.DISKS)
         self.master, self.volume, self.s3_address = self.masters[0], volumes[0], self.gateways[0]
-        flags = list(self.FLAGS)
-        if self.s3:
-            secret_key = _write_private(self.directory / "secret-key", SECRET_KEY)
-            flags += [f"--s3-access-key={ACCESS_KEY}", f"--s3-secret-key-file={secret_key}"]
+        flags = self.server_flags()
         if self.servers > 1:
             flags.append(f"--peers={','.join(self.masters)}")
         # The fid API is compared with SeaweedFS alone, which does not encrypt either.
-        if self.servers > 1 and self.s3:
-            secret = self.directory / "cluster-secret"
-            self.run("cluster", "new-secret", str(secret))
-            flags.append(f"--cluster-secret-file={secret}")
-        for number, (master, volume, gateway) in enumerate(zip(self.masters, volumes, self.gateways, strict=True)):
-            ports = [f"--master-port={_port(master)}", f"--volume-port={_port(volume)}", f"--s3-port={_port(gateway)}"]
-            ip = [f"--ip={self.hosts[number]}"] if self.servers > 1 else []
+        secret = new_secret(self.directory / "cluster-secret") if self.servers > 1 and self.s3 else {}
+        for number, addresses in enumerate(zip(self.masters, volumes, self.gateways, strict=True)):
             disks = [f"--dir={self.directory / str(number * self.DISKS + disk)}" for disk in range(self.DISKS)]
-            self.spawn(["server", *disks, *ip, *ports, *flags])
+            self.spawn_role("server", addresses, [*disks, *flags], secret)
+
+    def server_flags(self) -> list[str]:
+        return list(self.FLAGS)
+
+    def spawn_role(self, role: str, addresses: Sequence[str], flags: list[str], env: Mapping[str, str] = {}) -> None:
+        """`addresses` are those of a master, a volume server and a gateway. A single role uses only its own."""
+        ip, ports = addresses[0].partition(":")[0], [_port(address) for address in addresses]
+        server = Dulse(self.directory / str(len(self.processes)), *flags, role=role, ip=ip, ports=ports, settings=env)
+        server.binary, server.base_environment, server.has_root_key = self.program, self.environment, False
+        if self.s3:
+            server.settings |= {"DULSE_S3_ACCESS_KEY": ACCESS_KEY, "DULSE_S3_SECRET_KEY": SECRET_KEY}
+        self.add_process(server)
 
     def form_cluster(self) -> None:
         self.wait("all masters know the leader", lambda: all(self._status(each)["Leader"] for each in self.masters))
@@ -234,8 +239,8 @@ class SyncingGarage(Garage):
 
 
 STORES: dict[str, type[Store]] = {
-    "dulse": Dulse,
-    "before": Dulse,
+    "dulse": DulseStore,
+    "before": DulseStore,
     "seaweedfs": SeaweedFs,
     "minio": Minio,
     "garage": Garage,

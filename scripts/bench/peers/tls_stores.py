@@ -5,7 +5,7 @@ import ssl
 from collections.abc import Mapping, Sequence
 
 from store import Store
-from systems import Dulse, Minio
+from systems import DulseStore, Minio
 
 from s3_endpoints import Certificates
 
@@ -16,13 +16,9 @@ def _certify(store: Store) -> Certificates:
     return certificates
 
 
-class TlsDulse(Dulse):
-    def launch(self) -> None:
-        self.certificates = _certify(self)
-        super().launch()
-
-    def spawn(self, arguments: Sequence[str], env: Mapping[str, str] | None = None) -> None:
-        super().spawn([*arguments, *self.certificates.flags], env)
+class TlsDulse(DulseStore):
+    def server_flags(self) -> list[str]:
+        return [*super().server_flags(), *_certify(self).flags]
 
 
 class TlsMinio(Minio):

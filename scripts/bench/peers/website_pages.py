@@ -10,7 +10,7 @@ from measurement import TIMEOUT_S, Load, measure, send, wait_until_idle
 from results import KIB, Case, Round
 from schedule import Schedule
 from store import BUCKET, Store
-from systems import LOOPBACK, Dulse, Garage
+from systems import LOOPBACK, DulseStore, Garage
 
 from launcher import reserve_port
 from process import ScriptError
@@ -40,7 +40,7 @@ class Site(Store):
             raise ScriptError(f"PUT {path}?{query} returned status {status}: {text[:200]!r}")
 
 
-class DulseSite(Site, Dulse):
+class DulseSite(Site, DulseStore):
     def environment(self, extra: Mapping[str, str] | None = None) -> dict[str, str]:
         return super().environment(extra) | {"DULSE_S3_WEBSITE": self.website}
 
