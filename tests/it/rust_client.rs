@@ -9,7 +9,7 @@ mod streams;
 use std::{io, time::Duration};
 
 use dulse_client::{Client, ErrorKind, Fid, Source, Timeouts, UploadOptions};
-use futures_util::{TryStreamExt, stream};
+use futures_util::{FutureExt, TryStreamExt, stream};
 use rustix::process::Signal;
 
 use crate::{
@@ -69,7 +69,6 @@ fn the_examples_of_the_readme_work() {
 fn streams_of_any_length_are_stored_and_read_by_range() {
     let server = Server::builder().start();
     let client = client_of(&server);
-    // A spawned task shows that the futures are `Send`.
     let task = async move {
         for len in [0, 100_000, CHUNK_BYTES, CHUNK_BYTES + 1_000] {
             let data = text(len);
@@ -88,7 +87,8 @@ fn streams_of_any_length_are_stored_and_read_by_range() {
             assert_eq!(beyond.kind(), ErrorKind::InvalidInput, "{len}: {beyond}");
         }
     };
-    in_runtime(async { tokio::spawn(task).await.unwrap() });
+    // `boxed` compiles only if the futures are `Send`, as a spawned task needs.
+    in_runtime(task.boxed());
 }
 
 #[test]

@@ -64,9 +64,9 @@ fn a_key_that_is_deleted_in_every_generation_can_be_copied_with_its_versions() {
     assert_eq!(store.text(&format!("/copy/key?versionId={}", ids[1])), "text");
 }
 
+#[cfg(target_os = "linux")]
 #[test]
 #[ignore = "scenario"]
-#[cfg(target_os = "linux")]
 fn scenario_one_missing_object_of_a_thousand_costs_under_a_hundredth_of_their_bytes() {
     const OBJECTS: usize = 1_000;
     const OBJECT_BYTES: usize = 256 << 10;
