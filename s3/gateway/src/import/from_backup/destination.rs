@@ -123,7 +123,8 @@ impl Preparation<'_> {
         }
         let is_namesake = !is_unfinished(&bucket) && bucket.created_ms != original.created_ms;
         // A bucket that an earlier run has restored lacks nothing of this.
-        let has_settings = bucket.policy_digest == original.policy_digest
+        let has_settings = bucket.owner == original.owner
+            && bucket.policy_digest == original.policy_digest
             && bucket.versioning == original.versioning
             && bucket.settings.keys().eq(original.settings.keys());
         if is_namesake
