@@ -205,10 +205,13 @@ fn assert_same_effects(cases: &[Case]) {
     }
     for ((variable, value), cases) in by_variable {
         let lines: Vec<&str> = cases.iter().map(|case| &*case.others).collect();
-        // A derived name belongs to one command, and is no other flag's declared name.
+        // A derived name belongs to one command, under its present and its former name, and is no
+        // other flag's declared name.
+        let is_renamed = matches!(lines[..], [now, former]
+            if now.starts_with("dulse backup ") && former.starts_with("dulse cluster "));
         assert!(
-            lines.len() == 1 || cases.iter().all(|it| it.flag.get_env().is_some()),
-            "{variable}"
+            lines.len() == 1 || is_renamed || cases.iter().all(|it| it.flag.get_env().is_some()),
+            "{variable}: {lines:?}"
         );
         for (case, effect) in cases.iter().zip(effects_with_variable(variable, value, &lines)) {
             assert_eq!(effect, case.expected, "{variable}={value} {}", case.others);

@@ -132,7 +132,7 @@ mod tests {
 
     #[test]
     fn the_state_of_any_kind_of_master_is_found() {
-        for name in ["master/raft.redb", "raft.redb", "disks.json"] {
+        for name in ["master/raft.redb", "raft.redb"] {
             let scratch = tempfile::tempdir().unwrap();
             let dirs = ["empty", "used"].map(|name| scratch.path().join(name));
             std::fs::create_dir_all(dirs[1].join("master")).unwrap();

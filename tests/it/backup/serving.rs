@@ -264,7 +264,7 @@ fn files_are_served_as_they_were_stored_and_never_corrupt() {
     assert_eq!(served.get_fid(&brief), None);
     assert_eq!(served.get_fid(&notes).unwrap(), b"some notes");
     for damaged in &chunks {
-        assert!(served.read_fid(damaged, &[]).error(500, "corrupt").contains("verify-backup"));
+        assert!(served.read_fid(damaged, &[]).error(500, "corrupt").contains("backup verify"));
     }
 }
 

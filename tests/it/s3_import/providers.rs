@@ -173,7 +173,7 @@ fn tags_that_the_source_does_not_count_or_tell_are_never_removed() {
     stores.source.ok("PUT /bucket/key", &[("x-amz-tagging", "a=b")], "text");
     stores.import(&[]);
     stores.rewrite(|_, response| without_headers(&response, "x-amz-tagging"));
-    stores.expect(&["--overwrite"], 0, &[" 0 copied"]);
+    stores.expect(&["bucket", "--overwrite"], 0, &[" 0 copied"]);
     for status in ["400 Bad Request", "405 Method Not Allowed"] {
         stores.rewrite(move |request, response| {
             let refusal = error(status, "<Code>InvalidRequest</Code>");
@@ -185,7 +185,7 @@ fn tags_that_the_source_does_not_count_or_tell_are_never_removed() {
             }
         });
         stores.expect(&["--verify"], 0, &["cannot verify the objects' tags", " 1 verified"]);
-        stores.expect(&["--overwrite"], 0, &[" 0 copied"]);
+        stores.expect(&["bucket", "--overwrite"], 0, &[" 0 copied"]);
     }
     stores.assert_equal();
 }
@@ -197,7 +197,7 @@ fn versions_of_an_earlier_import_are_not_counted_as_left_out() {
     stores.put("key", "old");
     stores.put("key", "new");
     stores.import(&[]);
-    stores.expect(&["--overwrite"], 0, &["2 already here, 0 left out"]);
+    stores.expect(&["bucket", "--overwrite"], 0, &["2 already here, 0 left out"]);
     stores.local.ok("PUT /bucket/key", &[], "local");
     stores.expect(&[], 1, &["2 already here, 0 left out", "delete its versions here"]);
 }
