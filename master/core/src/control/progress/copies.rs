@@ -94,9 +94,11 @@ impl PendingVolume {
             self.setbacks += 1;
         }
         let has_begun = need.target.is_some() && self.need.target.is_none();
+        // With another disk type, the copy may be possible for the first time.
+        let has_new_type = need.disk != self.need.disk;
         if need.repairs.copies > self.need.repairs.copies {
             self.advanced_at = now.plus(repair_delay);
-        } else if has_advanced || has_begun {
+        } else if has_advanced || has_begun || has_new_type {
             self.advanced_at = now;
         } else if need.is_deferred || need.is_unreported {
             self.advanced_at = self.advanced_at.max(now);

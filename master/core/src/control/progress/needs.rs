@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use dulse_master_raft::cluster_state::ClusterState;
 use dulse_shared::{
     id::ServerId,
-    wire::{Coding, CodingJobState, CodingTask, ShardId, VolumeConfig, VolumeState},
+    wire::{Coding, CodingJobState, CodingTask, DiskType, ShardId, VolumeConfig, VolumeState},
 };
 
 use crate::{
@@ -32,6 +32,8 @@ impl Amount {
 pub(super) struct Need {
     pub(super) repairs: Amount,
     pub(super) moves: Amount,
+    /// The type of disk that the copy needs.
+    pub(super) disk: DiskType,
     /// The server that sends the volume's next replica.
     pub(super) source: Option<ServerId>,
     /// The server that receives a copy now. `None` while the volume waits for its turn.
@@ -64,7 +66,9 @@ impl Inputs<'_> {
             return None;
         }
         let (source, _) = topology.reports_of(config).next()?;
-        let mut need = Need { source: Some(source.id), done_bytes: Some(0), ..Need::default() };
+        let disk = config.disk.clone();
+        let mut need =
+            Need { disk, source: Some(source.id), done_bytes: Some(0), ..Need::default() };
         self.add_replicas(config, &mut need);
         self.add_shards(config, &mut need);
         (need.repairs.copies + need.moves.copies > 0).then_some(need)
