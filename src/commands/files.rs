@@ -66,7 +66,8 @@ impl PutArgs {
     fn request(&self) -> Result<command::PutRequest, Exit> {
         let is_url = |file: &PathBuf| file.to_string_lossy().starts_with("s3://") && !file.exists();
         if self.files.iter().any(is_url) {
-            let reason = "`dulse put` stores files by fid, outside S3: for a bucket, use `aws s3 cp`";
+            let reason =
+                "`dulse put` stores files by fid, outside S3: for a bucket, use `aws s3 cp`";
             return Err(Exit::Usage(reason.to_owned()));
         }
         if self.name.is_some() && (self.files.len() > 1 || self.recursive) {

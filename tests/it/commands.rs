@@ -336,3 +336,32 @@ fn usage_errors_are_reported_before_any_request() {
     desk.refusal_of(&["status", "--master", "nowhere:x"], 2, &["host:port"]);
     assert_eq!(std::fs::read_dir(Path::new(desk.scratch.path())).unwrap().count(), 0);
 }
+
+#[test]
+fn the_free_space_of_a_disk_that_two_servers_share_counts_once() {
+    let server = Server::builder().start();
+    let _second = server.volume_server().start();
+    let status = |flags: &[&str]| {
+        let output =
+            run(dulse().arg("status").args(flags).env("DULSE_MASTER", server.master_address()));
+        String::from_utf8(output.stdout).unwrap()
+    };
+    let (text, free_bytes) = eventually("both servers report", Duration::from_secs(30), || {
+        let json: serde_json::Value = serde_json::from_str(&status(&["--json"])).ok()?;
+        json["disk_usage"]["servers"].get(1)?;
+        Some((status(&[]), json["disk_usage"]["total"]["free_bytes"].as_u64()?))
+    });
+    let line = |start| text.lines().find(|line| line.starts_with(start)).unwrap();
+    let column = line("MACHINE").find("FREE").unwrap();
+    let shown = line("127.0.0.1")[column..].split(' ').next().unwrap();
+    let shown: dulse_shared::size::ByteSize = shown.parse().unwrap();
+    // Other tests write to the same disk meanwhile.
+    assert!(shown.0 < free_bytes / 2 * 3, "{free_bytes} bytes are free: {text}");
+}
+
+#[test]
+fn put_refuses_an_s3_url_before_it_uploads_anything() {
+    let output = run(dulse().args(["put", "README.md", "s3://photos/", "--master", "127.0.0.1:1"]));
+    assert_eq!(output.status.code(), Some(2));
+    assert!(String::from_utf8_lossy(&output.stderr).contains("aws s3 cp"), "{output:?}");
+}

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use dulse_client_core::admin::cluster_health::{HealthReport, HealthyServer};
 use dulse_protocol::{
-    inventory::Usage,
+    inventory::ServerUsage,
     server_state::{DEFAULT_DATA_CENTER, DEFAULT_RACK, ServerState},
 };
 use dulse_shared::{net::public_url::host_of, plural::counted, size::ByteSize, wire::DirReport};
@@ -80,11 +80,7 @@ fn machine_row(status: &HealthReport, host: &str, disks: &[Disk<'_>]) -> [String
     let versions = processes.map(|process| process.info.version.as_deref().unwrap_or("unknown"));
     let locations: Vec<String> = disks.iter().map(|disk| location(disk.server)).collect();
     let usages = inventory.disk_usage.iter().flat_map(|usage| &usage.servers);
-    let usages: Vec<Usage> = usages.filter(|it| is_here(&it.address)).map(|it| it.usage).collect();
-    let total = |bytes: fn(&Usage) -> u64| match usages.as_slice() {
-        [] => String::new(),
-        all => ByteSize(all.iter().map(bytes).sum()).to_string(),
-    };
+    let (live, free) = sizes(&usages.filter(|it| is_here(&it.address)).collect::<Vec<_>>());
     let (state, volumes) = match disks {
         [] => Default::default(),
         _ => (disks_state(disks), or_unknown(disks.iter().map(|disk| disk.volumes).sum())),
@@ -96,10 +92,19 @@ fn machine_row(status: &HealthReport, host: &str, disks: &[Disk<'_>]) -> [String
         distinct(gateways),
         state,
         volumes,
-        total(|usage| usage.live_bytes),
-        total(|usage| usage.free_bytes),
+        live,
+        free,
         distinct(versions),
     ]
+}
+
+/// The live and the free bytes of a machine's running servers. Both are empty if none runs.
+fn sizes(servers: &[&ServerUsage]) -> (String, String) {
+    let Some(first) = servers.first() else { return Default::default() };
+    let live_bytes = servers.iter().map(|server| server.usage.live_bytes).sum();
+    let summed_free_bytes = servers.iter().map(|server| server.usage.free_bytes).sum();
+    let free_bytes = first.machine_free_bytes.unwrap_or(summed_free_bytes);
+    (ByteSize(live_bytes).to_string(), ByteSize(free_bytes).to_string())
 }
 
 fn disks_state(disks: &[Disk<'_>]) -> String {

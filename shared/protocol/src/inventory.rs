@@ -15,6 +15,10 @@ pub struct DiskUsage {
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ServerUsage {
     pub address: String,
+    /// The free space of the server's machine, on which servers may share a file system. `None`
+    /// from an older master.
+    #[serde(default)]
+    pub machine_free_bytes: Option<u64>,
     #[serde(flatten)]
     pub usage: Usage,
 }

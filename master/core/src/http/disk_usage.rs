@@ -36,6 +36,7 @@ impl DiskUsageView {
             let mut total = Usage { free_bytes: free_bytes(&alive), ..Usage::default() };
             let size_bytes =
                 sum_file_systems(&alive, |server, index| server.dirs[index].total_bytes);
+            let free_by_host = free_bytes_by_host(&alive);
             let mut servers = Vec::new();
             for server in alive {
                 let usage =
@@ -43,7 +44,12 @@ impl DiskUsageView {
                 total.live_bytes = total.live_bytes.saturating_add(usage.live_bytes);
                 total.garbage_bytes = total.garbage_bytes.saturating_add(usage.garbage_bytes);
                 total.trash_bytes = total.trash_bytes.saturating_add(usage.trash_bytes);
-                servers.push(ServerUsage { address: server.url.clone(), usage });
+                let machine_free_bytes = free_by_host.get(host_of(&server.url)).copied();
+                servers.push(ServerUsage {
+                    address: server.url.clone(),
+                    machine_free_bytes,
+                    usage,
+                });
             }
             Self { usage: DiskUsage { total, servers }, size_bytes }
         })
@@ -87,6 +93,14 @@ fn usage_of(server: &VolumeServer, shard_bytes: u64) -> Usage {
     }
     let trash_bytes = server.details.trash_bytes;
     Usage { live_bytes, garbage_bytes, trash_bytes, free_bytes: free_bytes(&[server]) }
+}
+
+fn free_bytes_by_host<'a>(servers: &[&'a VolumeServer]) -> BTreeMap<&'a str, u64> {
+    let mut machines = BTreeMap::<&str, Vec<&VolumeServer>>::new();
+    for server in servers {
+        machines.entry(host_of(&server.url)).or_default().push(server);
+    }
+    machines.into_iter().map(|(host, servers)| (host, free_bytes(&servers))).collect()
 }
 
 fn free_bytes(servers: &[&VolumeServer]) -> u64 {
