@@ -14,6 +14,7 @@ use rustix::process::Signal;
 
 use crate::{
     harness::{Role, Server},
+    http::get,
     under_load::in_runtime,
 };
 
@@ -104,6 +105,11 @@ fn a_stream_that_fails_is_an_error_and_not_a_short_file() {
         }
         assert_eq!(client.delete_leftovers().await, []);
     });
+    let status = get(&format!("{}/status", server.volume_url())).json();
+    let total = |field: &str| -> u64 {
+        status["Volumes"].as_array().unwrap().iter().map(|it| it[field].as_u64().unwrap()).sum()
+    };
+    assert_eq!([total("FileCount"), total("DeleteCount")], [1, 1], "one chunk was complete");
 }
 
 #[test]

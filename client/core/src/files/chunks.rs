@@ -89,14 +89,17 @@ impl Client {
     ) -> Result<Stored, ClientError> {
         let sent = &AtomicU64::new(0);
         let silent = &UploadOptions::new(&options.assign);
-        let upload = move |part: Source| async move {
+        // An error of the source takes its turn behind the chunks in flight. A write that is
+        // cancelled could arrive after the delete that is meant to remove it.
+        let upload = move |part: Result<Source, ClientError>| async move {
+            let part = part?;
             // Record each fid before writing it, because a cancelled write may still succeed.
             let fid = self.upload_whole(&part, silent, "", |fid| fids.lock().push(fid)).await?.fid;
             let sent = sent.fetch_add(part.len(), Ordering::Relaxed) + part.len();
             options.progress.iter().for_each(|progress| progress(sent));
             Ok::<_, ClientError>((fid, part.len()))
         };
-        let mut uploads = parts.map_ok(upload).try_buffered(CONCURRENCY).boxed();
+        let mut uploads = parts.map(upload).buffered(CONCURRENCY).boxed();
         let mut chunks = Vec::new();
         let mut offset = 0;
         while let Some((fid, size)) = uploads.try_next().await? {

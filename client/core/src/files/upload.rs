@@ -101,7 +101,7 @@ impl Client {
     }
 
     /// Uploads a stream of unknown length, of up to 40,000 MiB, and retries like [`Client::upload`].
-    /// About 20 MiB of it are in memory at a time.
+    /// About 20 MiB of it are in memory at a time. A TTL counts from the start of the upload.
     ///
     /// If the stream yields an error, the upload fails with [`ClientError::Source`], and what was
     /// stored is deleted.
