@@ -41,17 +41,22 @@ fn parse_fids(bytes: &[u8]) -> Result<Vec<Fid>, String> {
     if fids.is_empty() { Err("it lists no fid".to_owned()) } else { Ok(fids) }
 }
 
-/// The distinct fids in a line, alone or in URLs. A fid in quotes takes precedence over two
-/// comma-separated columns that happen to look like one.
+/// The distinct fids in a line, alone or in URLs. Two columns of decimal numbers may happen to look
+/// like a fid, so they do not count beside a fid in a table that quotes its fids.
 fn fids_in(line: &str) -> Vec<Fid> {
-    let quoted = line.split('"').skip(1).step_by(2);
-    let is_one_word = |field: &&str| field.matches(',').count() == 1 && !field.contains(' ');
-    let mut fids: Vec<Fid> = quoted.filter(is_one_word).flat_map(parse_fid).collect();
-    if fids.is_empty() {
-        for field in line.split(|it: char| it.is_whitespace() || "\";|".contains(it)) {
-            let columns: Vec<&str> = field.split(',').collect();
-            fids.extend(columns.windows(2).flat_map(|pair| parse_fid(&pair.join(","))));
+    let mut fids = Vec::new();
+    let mut numbers = Vec::new();
+    for field in line.split(|it: char| it.is_whitespace() || "\";|".contains(it)) {
+        let columns: Vec<&str> = field.split(',').collect();
+        for pair in columns.windows(2) {
+            let is_decimal = pair.concat().bytes().all(|byte| byte.is_ascii_digit());
+            let is_doubtful = is_decimal && columns.len() > 2 && line.contains('"');
+            let found = if is_doubtful { &mut numbers } else { &mut fids };
+            found.extend(parse_fid(&pair.join(",")));
         }
+    }
+    if fids.is_empty() {
+        fids = numbers;
     }
     fids.dedup();
     fids
@@ -98,6 +103,8 @@ mod tests {
             b"fid\nfid\n4,02637037d6\n",
             b"fid,name\n3,01637037d6,cat.jpg\n,dog.jpg\n",
             b"3,01637037d6,4,02637037d6\n",
+            b"3,01637037d6\t\"4,02637037d6\"\n",
+            b"3,01637037d6,\"4,02637037d6\"\n",
             b"fid,note\n3,01637037d6,replaced by 4,02637037d6\n",
         ] {
             assert!(parse_fids(text).is_err(), "{text:?}");

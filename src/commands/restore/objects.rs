@@ -74,7 +74,10 @@ pub(super) async fn restore(
     if found == Presence::Deleted {
         let target = &request.target;
         if report.omissions().noncurrent_versions > 0 {
-            return Err(Exit::Failed(explain_absence(source, &backup, target).await));
+            let advice = explain_absence(source, &backup, target).await;
+            return Err(Exit::Failed(format!(
+                "an existing bucket takes no old versions. {advice}"
+            )));
         }
         report.note(format!("{target} is behind a delete marker: read its versions by their ids"));
     }

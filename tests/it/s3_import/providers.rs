@@ -199,5 +199,5 @@ fn versions_of_an_earlier_import_are_not_counted_as_left_out() {
     stores.import(&[]);
     stores.expect(&["bucket", "--overwrite"], 0, &["2 already here, 0 left out"]);
     stores.local.ok("PUT /bucket/key", &[], "local");
-    stores.expect(&[], 1, &["2 already here, 0 left out", "delete its versions here"]);
+    stores.expect(&[], 1, &["2 already here, 0 left out", "also written here"]);
 }

@@ -19,8 +19,7 @@ use super::{
 };
 use crate::api::foreign::check_key;
 
-const WRITTEN_HERE: &str = "it was also written here, and is left as it is. If the source is right, \
-                            delete its versions here, and repeat the import";
+const WRITTEN_HERE: &str = "it was also written here, and is left as it is";
 const LEADING_SLASH: &str = "the key begins with a slash, which this store drops as MinIO does: copy it \
                              with an S3 client, or run `dulse s3 dialect aws` first";
 
