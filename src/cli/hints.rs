@@ -7,23 +7,35 @@ use clap::{
     error::{ContextKind, ErrorKind},
 };
 
-/// Other programs' words for a job, and the commands that do it here.
-const SYNONYMS: [(&[&str], &[&str]); 12] = [
+/// Words that other programs use for a job, after `dulse`, and the commands that do it here.
+const SYNONYMS: [(&[&str], &[&str]); 23] = [
     (&["upload", "submit"], &["dulse put"]),
     (&["download", "fetch", "cat"], &["dulse get"]),
     (&["cp", "copy"], &["dulse put", "dulse get"]),
-    (&["rm"], &["dulse delete"]),
-    (&["start", "run"], &["dulse server"]),
-    (&["health", "info", "df", "ps"], &["dulse status"]),
+    (&["rm", "remove"], &["dulse delete"]),
+    (&["start", "run", "serve"], &["dulse server"]),
+    (&["stop"], &["dulse cluster prepare-stop"]),
+    (&["health", "info", "df", "ps", "cluster list"], &["dulse status"]),
+    (&["volume list", "volume ls"], &["dulse status", "dulse volume show"]),
     (&["decommission", "evacuate"], &["dulse cluster drain"]),
+    (&["cluster remove"], &["dulse cluster drain", "dulse cluster forget"]),
+    (&["undrain", "cluster undrain"], &["dulse cluster drain --cancel"]),
     (&["rebalance"], &["dulse cluster balance"]),
     (&["compact", "gc"], &["dulse volume vacuum"]),
     (&["fsck", "heal"], &["dulse volume scrub", "dulse check"]),
+    (&["backup restore"], &["dulse restore", "dulse backup restore-cluster"]),
+    (&["backup list", "backup ls"], &["dulse backup generations"]),
+    (&["s3 user create"], &["dulse s3 user add"]),
+    (&["ls", "list", "s3 ls"], &["aws s3 ls"]),
+    (&["mb", "s3 mb"], &["aws s3 mb"]),
+    (&["s3 cp"], &["aws s3 cp"]),
+    (&["s3 rm"], &["aws s3 rm"]),
     (&["bench"], &["dulse benchmark"]),
     (&["version"], &["dulse --version"]),
 ];
 
-/// The message for an unknown subcommand, if the word is a command elsewhere or a synonym of one.
+/// The message for an unknown subcommand, if the word is a synonym of a command, or a command
+/// elsewhere.
 pub(super) fn for_unknown_command(
     root: &Command,
     error: &clap::Error,
@@ -33,17 +45,15 @@ pub(super) fn for_unknown_command(
         return None;
     }
     let word = error.get(ContextKind::InvalidSubcommand)?.to_string();
-    let mut commands = nearest_named(root, &word);
-    // Deeper down, the word has an object: `dulse s3 user rm` does not mean `dulse delete`.
-    let depth = args.iter().skip(1).take_while(|arg| **arg != *word).count();
-    let is_in_group = args.get(1).is_some_and(|group| group == "cluster" || group == "volume");
-    if depth > 0 && !is_in_group {
-        return None;
-    }
-    if depth == 0 {
-        let synonyms = SYNONYMS.iter().filter(|(words, _)| words.contains(&word.as_str()));
-        commands.extend(synonyms.flat_map(|(_, real)| *real).map(|&real| real.to_owned()));
-    }
+    let before = args.iter().skip(1).map(|arg| arg.to_string_lossy()).take_while(|it| *it != word);
+    let group = before.collect::<Vec<_>>().join(" ");
+    let typed = format!("{group} {word}");
+    let commands = match SYNONYMS.iter().find(|(words, _)| words.contains(&typed.trim_start())) {
+        Some((_, real)) => real.iter().map(|&real| real.to_owned()).collect(),
+        // In other groups the word has an object: `dulse backup delete` is not `dulse delete`.
+        None if ["", "cluster", "volume"].contains(&group.as_str()) => nearest_named(root, &word),
+        None => Vec::new(),
+    };
     if commands.is_empty() {
         return None;
     }
@@ -91,6 +101,8 @@ mod tests {
             ("dulse scrub", "`dulse volume scrub`?"),
             ("dulse upload a.txt", "`dulse put`?"),
             ("dulse cp a b", "`dulse put` or `dulse get`?"),
+            ("dulse serve", "`dulse server`?"),
+            ("dulse s3 mb s3://photos", "`aws s3 mb`?"),
             ("dulse cluster vacuum", "`dulse volume vacuum`?"),
         ] {
             assert_eq!(hint(typed).as_deref(), Some(real), "{typed}");
@@ -108,6 +120,9 @@ mod tests {
     #[test]
     fn every_synonym_names_a_real_command() {
         for real in SYNONYMS.iter().flat_map(|(_, real)| *real) {
+            if real.starts_with("aws ") {
+                continue;
+            }
             let args = real.split(' ').chain(["--help"]);
             let kind = Cli::command().try_get_matches_from(args).unwrap_err().kind();
             assert!(matches!(kind, ErrorKind::DisplayHelp | ErrorKind::DisplayVersion), "{real}");

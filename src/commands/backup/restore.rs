@@ -84,7 +84,7 @@ impl RestoreArgs {
         let own_keys = announced("restore a backup", restore.import().complete()).await?;
         if own_keys > 0 {
             println!(
-                "restored the backup's access keys, and removed the {own_keys} that this cluster had: see `dulse s3 key list`"
+                "the backup's access keys have replaced the {own_keys} that this cluster had: run `dulse s3 env` again"
             );
         }
         if restore.manifest.catalog.is_some() {
