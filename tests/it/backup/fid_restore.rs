@@ -122,7 +122,7 @@ fn scenario_a_file_that_cannot_come_back_leaves_nothing_and_says_what_works() {
 
     delete(&server, &corrupt);
     flip(&find(dir.path(), b"corrupt in the backup"));
-    refused(&corrupt, "verify-backup");
+    refused(&corrupt, "backup verify");
     assert_eq!(status(&server, &corrupt), 404);
 
     delete(&server, &reused);

@@ -185,6 +185,6 @@ fn scenario_a_restore_that_stops_half_way_locks_s3_and_resumes() {
     assert_eq!(root.get("/photos/cat").text(), "in a later volume");
     root.put("/photos/cat", "newer".into());
     fails(&target, "cluster restore", dir.path(), "already restored");
-    fails(&target, "volume restore 1 --from", other.path(), "another cluster");
+    fails(&target, "volume restore 1 --from", other.path(), "restored from an earlier generation");
     assert_eq!(root.get("/photos/cat").text(), "newer", "a finished restore is not applied again");
 }
