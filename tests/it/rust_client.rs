@@ -6,17 +6,12 @@ mod first;
 mod ranges;
 mod streams;
 
-use std::{io, time::Duration};
+use std::{io, net::TcpListener, time::Duration};
 
 use dulse_client::{Client, ErrorKind, Fid, Source, Timeouts, UploadOptions};
 use futures_util::{FutureExt, TryStreamExt, stream};
-use rustix::process::Signal;
 
-use crate::{
-    harness::{Role, Server},
-    http::get,
-    under_load::in_runtime,
-};
+use crate::{harness::Server, http::get, under_load::in_runtime};
 
 const CHUNK_BYTES: usize = 4 << 20;
 
@@ -113,18 +108,17 @@ fn a_stream_that_fails_is_an_error_and_not_a_short_file() {
 }
 
 #[test]
-fn a_hung_server_fails_a_read_with_the_chosen_timeout() {
-    let master = Server::builder().role(Role::Master).start();
-    let volume = master.volume_server().start();
-    let client = client_of(&master);
+#[ignore = "scenario"]
+fn scenario_a_silent_server_fails_a_read_with_the_chosen_timeout() {
+    let mut server = Server::builder().start();
+    let client = client_of(&server);
     in_runtime(async {
         let fid = upload(&client, b"hello").await;
         read(&client, fid).await;
         // Without a master, the client keeps to the location that it knows.
-        master.signal(Signal::STOP);
-        volume.signal(Signal::STOP);
+        server.kill9();
+        let _silent = TcpListener::bind(server.volume_url().trim_start_matches("http://")).unwrap();
         let mut timeouts = Timeouts::default();
-        timeouts.lookup = Duration::from_millis(1);
         timeouts.read = Duration::from_millis(7);
         let error = client.with_timeouts(timeouts).read(fid).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::TimedOut, "{error}");
