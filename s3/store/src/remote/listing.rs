@@ -183,10 +183,15 @@ fn parse_page(document: &Element, may_hide_keys: bool) -> RemoteResult<Page> {
     {
         versions.push(parse_version(entry, decode(required(entry, "Key")?)?)?);
     }
+    // Ceph encodes the keys, but not the marker.
+    let decode_marker = |text: &str| match versions.last() {
+        Some(Listed { key, .. }) if key == text => Ok(key.clone()),
+        _ => decode(text),
+    };
     let next = match required(document, "IsTruncated")? {
         "false" => None,
         _ => Some(Cursor {
-            key: decode(required(document, "NextKeyMarker")?)?,
+            key: decode_marker(required(document, "NextKeyMarker")?)?,
             version_id: document.text_of("NextVersionIdMarker").unwrap_or_default().to_owned(),
         }),
     };
@@ -218,4 +223,23 @@ fn required<'a>(parent: &'a Element, name: &str) -> RemoteResult<&'a str> {
     parent
         .text_of(name)
         .ok_or_else(|| RemoteError::invalid_response(format!("{} lacks {name}", parent.name)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_marker_is_read_whether_or_not_it_is_encoded() {
+        for marker in ["a%2Bb", "a+b"] {
+            let xml = format!(
+                "<ListVersionsResult><EncodingType>url</EncodingType><IsTruncated>true</IsTruncated>\
+                 <NextKeyMarker>{marker}</NextKeyMarker><DeleteMarker><Key>a%2Bb</Key>\
+                 <VersionId>1</VersionId><IsLatest>true</IsLatest>\
+                 <LastModified>2027-01-01T00:00:00Z</LastModified></DeleteMarker></ListVersionsResult>"
+            );
+            let page = parse_page(&Element::parse(xml.as_bytes()).unwrap(), false).unwrap();
+            assert_eq!(page.next.unwrap().key_marker(), "a+b", "{marker}");
+        }
+    }
 }

@@ -71,6 +71,8 @@ impl Remote {
         };
         match found {
             Err(error) if error.is_absence() || error.is_unsupported() => Ok(None),
+            // Ceph responds like this while its websites are turned off.
+            Err(error) if name == "website" && error.is_wrong_method() => Ok(None),
             found => found.map(Some),
         }
     }
