@@ -14,7 +14,7 @@ use super::{
     plan::{Local, Plan},
     removal::{self, PendingDeletes},
     report::Subject,
-    source::{History, SourceVersion, check_current, history_of_unlisted},
+    source::{History, SourceVersion, check_current, complete_etag, history_of_unlisted},
     verify,
 };
 use crate::api::foreign::check_key;
@@ -55,9 +55,10 @@ pub(super) async fn import(job: &Job<'_>, pair: KeyHistories) -> ImportResult<Pe
             }
         };
     }
+    let admitted = admit(job, &key, &mut history).await;
     let listed = &history.listed;
     job.report.counts.lock().listed += listed.len() as u64;
-    let planned = match (admit(job, &key, &history).await, local) {
+    let planned = match (admitted, local) {
         (Err(failure), _) => Err(failure),
         (Ok(()), _) if job.options.overwrites => {
             Box::pin(overwrite::import(job, &history)).await?;
@@ -98,13 +99,14 @@ pub(super) async fn import(job: &Job<'_>, pair: KeyHistories) -> ImportResult<Pe
     Ok(PendingDeletes { key, gone, imported_before })
 }
 
-/// Fails if a key cannot be imported at all.
-async fn admit(job: &Job<'_>, key: &str, history: &History) -> ImportResult<()> {
+/// Completes what the listing says of a key. Fails if the key cannot be imported at all.
+async fn admit(job: &Job<'_>, key: &str, history: &mut History) -> ImportResult<()> {
     check_key(key).map_err(ImportFailure::Refused)?;
     if !dialect::is_reachable(job.dialect, key) {
         return Err(ImportFailure::Refused(LEADING_SLASH.to_owned()));
     }
-    Box::pin(check_current(job, key, history)).await
+    Box::pin(check_current(job, key, history)).await?;
+    Box::pin(complete_etag(job, history)).await
 }
 
 /// Pairs the source's versions of a key with the local ones. Fails if a local version did not come

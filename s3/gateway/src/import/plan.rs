@@ -80,8 +80,35 @@ pub(super) fn oldest_first(mut listed: Vec<Listed>) -> Vec<Listed> {
     let mut seen = HashSet::new();
     listed.retain(|version| seen.insert(version.version_id.clone()));
     listed.reverse();
+    demote_superseded_null(&mut listed);
     listed.sort_by_key(|version| (version.is_latest, version.modified_ms));
+    // Older releases of SeaweedFS list whole seconds, and delete markers apart from the versions.
+    for run in listed.split_mut(|version| version.is_latest || time_in_id(version).is_none()) {
+        run.sort_by_key(time_in_id);
+    }
     listed
+}
+
+/// Older releases of SeaweedFS list a null version as the latest even beside its successor. Moves
+/// such a version to the front, so that it loses every tie.
+fn demote_superseded_null(listed: &mut [Listed]) {
+    let Some(index) = listed.iter().position(|it| it.version_id == NULL_VERSION) else { return };
+    let null = &listed[index];
+    let supersedes = |other: &Listed| {
+        other.is_latest && other.version_id != NULL_VERSION && other.modified_ms >= null.modified_ms
+    };
+    if null.is_latest && listed.iter().any(supersedes) {
+        listed[index].is_latest = false;
+        listed[..=index].rotate_right(1);
+    }
+}
+
+/// The time in nanoseconds with which SeaweedFS begins a version's id, as it is or inverted. `None`
+/// unless that agrees with the listed time, which shows that the id is of this kind.
+fn time_in_id(version: &Listed) -> Option<u64> {
+    let number = u64::from_str_radix(version.version_id.get(..16)?, 16).ok()?;
+    let agrees = |ns: &u64| (ns / 1_000_000).abs_diff(version.modified_ms) <= 2_000;
+    [number, (u64::MAX >> 1).wrapping_sub(number)].into_iter().find(agrees)
 }
 
 pub(super) struct Plan<'a> {
@@ -279,6 +306,25 @@ mod tests {
         let plan = Plan::new(&new, vec![old]);
         assert_eq!(plan.copies, [None]);
         assert!(plan.slot(0).start > 5_900_000);
+    }
+
+    #[test]
+    fn versions_of_one_second_are_ordered_by_the_time_in_seaweedfs_ids() {
+        const SECOND: u64 = 1_800_000_000;
+        let version = |ms: u64| {
+            let inverted = (u64::MAX >> 1) - (SECOND * 1_000 + ms) * 1_000_000;
+            listed(format!("{inverted:016x}{ms:016}"), SECOND * 1_000)
+        };
+        assert_eq!(oldest_first([2, 3, 1].map(version).into()), [1, 2, 3].map(version));
+    }
+
+    #[test]
+    fn a_null_version_that_is_listed_as_latest_does_not_revive_a_deleted_key() {
+        let latest = |id| Listed { is_latest: true, ..listed(id, 1_000) };
+        let marker = Listed { is_marker: true, ..latest("marker") };
+        let ordered = oldest_first(vec![listed("old", 1_000), latest(NULL_VERSION), marker]);
+        let ids: Vec<&str> = ordered.iter().map(|version| &*version.version_id).collect();
+        assert_eq!(ids, [NULL_VERSION, "old", "marker"]);
     }
 
     #[test]

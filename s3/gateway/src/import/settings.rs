@@ -260,6 +260,9 @@ fn is_set(name: &str, document: &Element) -> bool {
     match name {
         "accelerate" => document.text_of("Status") == Some("Enabled"),
         "requestPayment" => document.text_of("Payer") == Some("Requester"),
+        // Ceph returns these two for every bucket.
+        "publicAccessBlock" => document.children.iter().any(|flag| flag.text != "false"),
+        "replication" => document.child("Rule").is_some(),
         "uploads" => document.child("Upload").is_some(),
         _ => document.children.iter().any(|child| child.name != "IsTruncated"),
     }
@@ -268,7 +271,7 @@ fn is_set(name: &str, document: &Element) -> bool {
 /// Whether a document is the ownership setting that SeaweedFS shows for a bucket without one.
 fn is_seaweedfs_default(source: &Source, document: &Element) -> bool {
     let ownership = document.child("Rule").and_then(|rule| rule.text_of("ObjectOwnership"));
-    ownership == Some("BucketOwnerEnforced")
+    matches!(ownership, Some("BucketOwnerEnforced" | ""))
         && matches!(source, Source::Online(remote) if remote.is_seaweedfs())
 }
 

@@ -1,12 +1,21 @@
 //! Iterates over the keys of a source's bucket, for both kinds of source.
 
+use dulse_s3_store::{
+    metadata::rows::NULL_VERSION,
+    remote::{listing::Listed, request::Request},
+};
+use http::Method;
+
 use super::{
     directory_keys::DirectoryKeys,
     found::History,
     online_keys::{self, OnlineKeys},
     store::Source,
 };
-use crate::import::{failure::ImportResult, job::Job};
+use crate::import::{
+    failure::{ImportFailure, ImportResult},
+    job::Job,
+};
 
 pub(in crate::import) enum SourceKeys<'a> {
     Online(OnlineKeys<'a>),
@@ -53,4 +62,25 @@ pub(in crate::import) async fn check_current(
         Source::Online(remote) => online_keys::check_current(job, remote, key, history).await,
         Source::Directory(..) => Ok(()),
     }
+}
+
+/// Adds the ETag of a null version that the listing has omitted, as that of an older SeaweedFS does.
+/// Nothing else tells it from another upload of the same size within the same second.
+pub(in crate::import) async fn complete_etag(
+    job: &Job<'_>,
+    history: &mut History,
+) -> ImportResult<()> {
+    let lacks_etag =
+        |it: &&mut Listed| it.version_id == NULL_VERSION && !it.is_marker && it.etag.is_empty();
+    let (Source::Online(remote), Some(version)) =
+        (job.source, history.listed.iter_mut().find(lacks_etag))
+    else {
+        return Ok(());
+    };
+    let id = job.listings.id_to_request(NULL_VERSION);
+    let request = || Request::object(Method::HEAD, job.source_path(&version.key), id);
+    let head = async |_| remote.send(request()).await.map_err(ImportFailure::of_read);
+    let response = job.retry(head).await?;
+    response.header("etag").unwrap_or_default().trim_matches('"').clone_into(&mut version.etag);
+    Ok(())
 }

@@ -15,7 +15,7 @@ mod version;
 pub(super) use directory::RequiredFeatures;
 pub use directory::{describe_uploads, open_drive, refuse_unsupported};
 pub(super) use found::{ByteStream, History, OpenedVersion};
-pub(super) use keys::{SourceKeys, check_current, history_of_unlisted};
+pub(super) use keys::{SourceKeys, check_current, complete_etag, history_of_unlisted};
 pub(super) use listings::Listings;
 pub use store::Source;
 pub(super) use version::SourceVersion;
