@@ -38,14 +38,15 @@ class RecordedBucket:
         set_versioning(self.s3, self.name)
         self.is_versioned = True
 
-    def put(self, key: str, body: bytes) -> None:
-        """Uploads with boto3's default settings, which add checksums."""
+    def put(self, key: str, body: bytes, keeps_parts: bool = True) -> None:
+        """Uploads with boto3's default settings, which add checksums. `keeps_parts` is about the copy."""
         if len(body) < PART_BYTES:
             response, etag = self.boto.put_object(Bucket=self.name, Key=key, Body=body), hashlib.md5(body).hexdigest()
         else:
             self.boto.upload_fileobj(io.BytesIO(body), self.name, key)
             response = self.boto.head_object(Bucket=self.name, Key=key)
-            parts = [hashlib.md5(body[at : at + PART_BYTES]).digest() for at in range(0, len(body), PART_BYTES)]
+            size = PART_BYTES if keeps_parts else len(body)
+            parts = [hashlib.md5(body[at : at + size]).digest() for at in range(0, len(body), size)]
             etag = f"{hashlib.md5(b''.join(parts)).hexdigest()}-{len(parts)}"
         self._append(key, Version(response["VersionId"] if self.is_versioned else NULL, etag))
 
@@ -56,7 +57,8 @@ class RecordedBucket:
     def delete(self, key: str) -> None:
         if marker_id := self._send("DELETE", key):
             self._append(key, Version(marker_id, MARKER))
-        else:
+        # Ceph adds no delete marker on top of another.
+        elif not self.is_versioned:
             self._forget(key, NULL)
 
     def delete_version(self, key: str, version_id: str) -> None:

@@ -63,17 +63,19 @@ class Trials:
         # A seed that fails does not return its bucket.
         bucket = self.buckets.pop(layout, None) or self._filled(f"seed-{seed}", layout)
         filler = set(bucket.versions())
-        keys = [_random_key(random, layout) for _ in range(random.randint(8, 24))]
+        keys = [_random_key(random, layout) + self.source.KEY_SUFFIX for _ in range(random.randint(8, 24))]
         # A null version of the filler could not be brought back.
         keys = [key for key in keys if layout.is_versioned or (key, NULL) not in filler]
         _write(random, bucket, keys)
-        bucket.put(f"{layout.root}large", random.randbytes(PART_BYTES + random.randrange(1, 1 << 20)))
+        large = random.randbytes(PART_BYTES + random.randrange(1, 1 << 20))
+        bucket.put(f"{layout.root}large", large, keeps_parts=self.source.TELLS_PARTS)
         self.counts[SKIPPED] += self.source.SKIPS_VERSIONS and bucket.count_unlisted() > 0
         self._import(bucket)
 
         added = [version for version in bucket.versions() if version not in filler]
         for key, version_id in random.sample(added, len(added) // 4):
-            bucket.delete_version(key, version_id)
+            if not (self.source.SKIPS_MARKERS and bucket.histories[key][-1].id == version_id):
+                bucket.delete_version(key, version_id)
         _write(random, bucket, keys)
         self._import(bucket, *(["--verify"] if seed % VERIFY_INTERVAL == 0 else []))
 
@@ -86,10 +88,10 @@ class Trials:
         bucket = RecordedBucket(self.source.s3, self.source.boto, name)
         if layout.is_versioned:
             for key in OLD_KEYS:
-                bucket.put(layout.root + key, b"old")
+                bucket.put(layout.root + key + self.source.KEY_SUFFIX, b"old")
             bucket.enable_versioning()
         for number in range(layout.filler_versions):
-            bucket.put_filler(layout.root + layout.filler.format(number))
+            bucket.put_filler(layout.root + layout.filler.format(number) + self.source.KEY_SUFFIX)
         return bucket
 
     def _import(self, bucket: RecordedBucket, *flags: str) -> None:
@@ -101,8 +103,8 @@ class Trials:
         if differences := list(itertools.islice(bucket.differences(self.dulse.s3), MAX_SHOWN_DIFFERENCES)):
             raise Violation("that differ from the record", "\n  ".join([f"{command} exited with 0", *differences]))
         counts = json.loads(done.stdout.splitlines()[-1])
-        usual = self.source.USUAL_WARNING
-        if counts["warnings"] != (done.stdout.count(usual) if usual else 0):
+        usual = [self.source.USUAL_WARNING, None if self.source.TELLS_PARTS else "other part boundaries"]
+        if counts["warnings"] != sum(done.stdout.count(text) for text in usual if text):
             raise Violation("with a needless warning", f"{command}: {done.stdout[:1500]}")
         self.counts.update({f"versions {work}": counts[work] for work in ("copied", "deleted", "verified")})
 

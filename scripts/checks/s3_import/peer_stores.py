@@ -8,6 +8,7 @@ import uuid
 from contextlib import ExitStack
 from pathlib import Path
 from typing import ClassVar
+from urllib.request import urlopen
 
 from launcher import Process, reserve_port, run, wait_until
 from process import ScriptError
@@ -22,6 +23,12 @@ class Peer(Endpoint):
     SKIPS_VERSIONS: ClassVar[bool] = False
     # A part of the warning that every import from it gives.
     USUAL_WARNING: ClassVar[str | None] = None
+    # Whether a HEAD of a part tells its size. If not, the copy has other parts, and so another ETag.
+    TELLS_PARTS: ClassVar[bool] = True
+    # Whether it serves an older version, instead of a delete marker, once the newest version is deleted.
+    SKIPS_MARKERS: ClassVar[bool] = False
+    # The end of each key, for a store in which no key can also be a directory.
+    KEY_SUFFIX: ClassVar[str] = ""
 
     def __init__(self, directory: Path, program: str) -> None:
         super().__init__(directory, reserve_port(), None)
@@ -64,6 +71,15 @@ class SeaweedFs(Peer):
 
 class OldSeaweedFs(SeaweedFs):
     UNUSED_PORTS = ("iceberg",)
+    TELLS_PARTS = False
+    SKIPS_MARKERS = True
+    KEY_SUFFIX = ".txt"
+
+    def is_ready(self) -> object:
+        # Its S3 port opens before its volume server has joined.
+        assign = f"http://{self.ip}:{self.ports['master']}/dir/assign"
+        with urlopen(assign, timeout=10) as response:
+            return "fid" in json.load(response) and super().is_ready()
 
 
 class Garage(Peer):
@@ -115,12 +131,13 @@ class Ceph(Peer):
     """A gateway, with a monitor and an OSD that keeps its data in memory."""
 
     HAS_VERSIONS = True
+    TELLS_PARTS = False
 
     def __init__(self, directory: Path, program: str) -> None:
         super().__init__(directory, program)
         self.fsid, self.monitor = str(uuid.uuid4()), f"[v2:{self.ip}:{reserve_port()}]"
         self.env["CEPH_CONF"] = str(directory / "ceph.conf")
-        Path(self.env["CEPH_CONF"]).write_text(f"""[global]
+        config = f"""[global]
             fsid = {self.fsid}
             mon_host = {self.monitor}
             public_addr = {self.ip}
@@ -141,7 +158,8 @@ class Ceph(Peer):
             osd_crush_chooseleaf_type = 0
             rgw_data = {directory}
             rgw_frontends = beast endpoint={self.s3.address}
-        """)
+        """
+        Path(self.env["CEPH_CONF"]).write_text("".join(f"{line.strip()}\n" for line in config.splitlines()))
         self.command = [program, "-f"]
         self.daemons = ExitStack()
 
