@@ -20,7 +20,7 @@ from real_files import compare_real_files
 from results import KIB, MIB, Case
 from schedule import Schedule
 from scrub_reads import SCRUB_CASE, Scrubs
-from slow_syncs import SLOW_JOURNAL_CASE, SLOW_SYNC_CASE, compare_slow_syncs
+from slow_syncs import SLOW_CASES, compare_slow_syncs
 from standalone_gateways import compare_gateways
 from store import Store
 from systems import STORES
@@ -112,9 +112,9 @@ def _lone(selection: Selection, workload: str) -> None:
         schedule.compare([LoneClient(store, put.size_bytes, limit) for store in stores], put)
 
 
-def _slow_syncs(case: Case, selection: Selection, _workload: str) -> None:
-    if "PUT" in selection.schedule.operations:
-        compare_slow_syncs(selection.schedule, case)
+def _only(operation: str, compare: Callable[[Schedule], None], selection: Selection, _workload: str) -> None:
+    if operation in selection.schedule.operations:
+        compare(selection.schedule)
 
 
 def _tls(selection: Selection, _workload: str) -> None:
@@ -125,28 +125,8 @@ def _tls(selection: Selection, _workload: str) -> None:
             schedule.take_turns({store: CountedUploads(store, limit).put for store in stores}, TLS_CASE)
 
 
-def _website(selection: Selection, _workload: str) -> None:
-    if "GET" in selection.schedule.operations:
-        compare_pages(selection.schedule)
-
-
-def _gateways(selection: Selection, _workload: str) -> None:
-    if "GET" in selection.schedule.operations:
-        compare_gateways(selection.schedule)
-
-
 def _files(selection: Selection, _workload: str) -> None:
     compare_real_files(selection.schedule, FID_STORES)
-
-
-def _beside_large(selection: Selection, _workload: str) -> None:
-    if "GET" in selection.schedule.operations:
-        compare_fetches(selection.schedule, DULSE_STORES)
-
-
-def _hard_disk(selection: Selection, _workload: str) -> None:
-    if "PUT" in selection.schedule.operations:
-        compare_submits(selection.schedule, DULSE_STORES)
 
 
 def _keys(selection: Selection, _workload: str) -> None:
@@ -208,14 +188,13 @@ WORKLOADS: dict[str, Callable[[Selection, str], None]] = {
     "fid-large": partial(_fid, 64 * MIB),
     "fid-range": partial(_ranges, put_needle),
     "lone": _lone,
-    "slow-sync": partial(_slow_syncs, SLOW_SYNC_CASE),
-    "slow-journal": partial(_slow_syncs, SLOW_JOURNAL_CASE),
+    **{case.workload: partial(_only, "PUT", partial(compare_slow_syncs, case=case)) for case in SLOW_CASES},
     "tls": _tls,
-    "website": _website,
-    "gateways": _gateways,
+    "website": partial(_only, "GET", compare_pages),
+    "gateways": partial(_only, "GET", compare_gateways),
     "files": _files,
-    "beside-large": _beside_large,
-    "hard-disk": _hard_disk,
+    "beside-large": partial(_only, "GET", partial(compare_fetches, kinds=DULSE_STORES)),
+    "hard-disk": partial(_only, "PUT", partial(compare_submits, kinds=DULSE_STORES)),
     "keys": _keys,
     "versions": _versions,
     "parts": _parts,

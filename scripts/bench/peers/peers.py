@@ -31,6 +31,8 @@
     lone             PUT and warm GET of 1 KiB on one connection, at each of three servers in turn
     slow-sync        the PUTs of lone on dulse and MinIO, where each server has its own disk and every sync takes 8 ms
     slow-journal     the same with ext4's journal, so that a sync which changes metadata takes twice as long
+    seeks            the same with seeks of 8 ms
+    seeks-master-dir the same on dulse with --master-dir in TMPDIR
     tls              PUT of 16 MiB with TLS for clients and between three servers, on dulse and MinIO
     website          warm GET of a page of 16 KiB on the website ports of dulse and Garage, and anonymously through S3
     gateways         the Raft leader's CPU for a GET of 1 KiB at gateways without a master, on dulse; then rounds of 20
@@ -47,7 +49,7 @@
     idle             the bytes that three idle servers write, and one of dulse with three disks, while the other
                      workloads run; then the CPU of the three
 
-On three servers, the load is spread over all of them. A round of lone, slow-sync, slow-journal or tls has a fixed
+On three servers, the load is spread over all of them. A round of lone, of the slow disks or of tls has a fixed
 number of requests, in proportion to --seconds. Except on idle servers, dulse's scheduled scrubs are off.
 
 Warm objects were read before. For a cold read, the store's files are evicted from the page cache, but its processes

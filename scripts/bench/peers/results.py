@@ -44,6 +44,8 @@ CONDITIONS = {
     "lone": "three servers, one connection",
     "slow-sync": "three servers, one connection, slow syncs",
     "slow-journal": "three servers, one connection, slow syncs with a journal",
+    "seeks": "three servers, one connection, hard disks",
+    "seeks-master-dir": "three servers, one connection, hard disks and --master-dir",
     "tls": "three servers, TLS",
     "website": "website port",
     "anonymous": "anonymous",

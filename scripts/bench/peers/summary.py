@@ -12,7 +12,7 @@ from part_reads import FEW_PARTS, POSITIONS, parts_case
 from real_files import files_case
 from results import FILE_KINDS, KIB, MIB, Case, Metric, Results
 from scrub_reads import SCRUB_CASE
-from slow_syncs import SLOW_JOURNAL_CASE, SLOW_SYNC_CASE
+from slow_syncs import SLOW_CASES
 from standalone_gateways import LEADER_CASE, RAFT_CASE
 from website_pages import ANONYMOUS_CASE, PAGE_CASE
 
@@ -84,7 +84,7 @@ HEADLINES = [
     *_of("fid", "PUT", KIB, "efficiency"),
     *_of("fid", "GET", KIB, "cpu_us"),
     *(Headline(Case("lone", 3, verb, KIB), metric) for verb in ("PUT", "GET") for metric in ("cpu_us", "serial_ms")),
-    *(Headline(case, "serial_ms") for case in (SLOW_SYNC_CASE, SLOW_JOURNAL_CASE)),
+    *(Headline(case, "serial_ms") for case in SLOW_CASES),
     Headline(TLS_CASE, "efficiency"),
     Headline(PAGE_CASE, "cpu_us"),
     Headline(PAGE_CASE, "cpu_us", over=(ANONYMOUS_CASE, "an anonymous S3 GET")),

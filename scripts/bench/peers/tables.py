@@ -124,6 +124,8 @@ def _title(workload: str, servers: int) -> str:
         "lone": lone,
         "slow-sync": f"{lone}, with syncs of {LATENCY_MS} ms",
         "slow-journal": f"{lone}, with flushes of {LATENCY_MS} ms below ext4's journal",
+        "seeks": f"{lone}, with flushes and seeks of {LATENCY_MS} ms below ext4's journal",
+        "seeks-master-dir": f"{lone}, with such disks for the volumes, and --master-dir in TMPDIR",
         "tls": "S3, three servers, TLS for clients and between servers",
         "website": "Index documents on the website port",
         "anonymous": "The same objects through S3, without a signature",
