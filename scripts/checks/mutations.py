@@ -103,7 +103,7 @@ MUTATIONS = [
     Mutation(
         "trust the index",
         ENGINE + "open/recover.rs",
-        [("if (len, crc) != (idx_len, idx_crc32c) {", "if len != idx_len {")],
+        [("if (len, crc) != (idx_len, idx_crc32c)", "if len != idx_len")],
         "recovery::a_lost_cut_or_scribbled_index_is_made_anew_from_the_volume_file",
     ),
     Mutation(
@@ -120,20 +120,20 @@ MUTATIONS = [
     ),
     Mutation(
         "forget the torn tail",
-        ENGINE + "open/recover.rs",
+        ENGINE + "open/tail.rs",
         [("                self.save_torn_tail(torn.clone(), trash, now_ns)\n", "                Ok(())\n")],
         "recovery::a_tail_torn_at_any_byte_is_cut_kept_and_written_over",
     ),
     Mutation(
         "cut what another program wrote",
-        ENGINE + "open/recover.rs",
+        ENGINE + "open/tail.rs",
         [("Some(facts) if facts.own_from <= walked.end =>", "Some(_) =>")],
         "recovery::what_was_there_before_a_volume_was_taken_in_is_not_cut_at_a_later_start",
     ),
     Mutation(
         "believe a damaged superblock",
-        ENGINE + "open/opener.rs",
-        [("        if ttl != sidecar.config.ttl {", "        if false {")],
+        ENGINE + "open/superblock.rs",
+        [("if ttl != sidecar.config.ttl {", "if false {")],
         "recovery::a_superblock_that_its_sidecar_contradicts_is_not_believed",
     ),
     Mutation(
