@@ -186,7 +186,7 @@ def refusals(operator: Operator, master: str, server: str) -> None:
     results = operator.browser.run(FORGERY, f"http://{master}/ui/actions", body, TOKEN)
     require(results == ["fulfilled", "rejected"], "another origin can send only a request without credentials")
 
-    operator.visit("/ui")
+    operator.visit("/ui/servers")
     operator.press(f"Drain {server}")
     shown = operator.browser.run("return document.getElementById('action').innerText")
     require("A drain moves all data" in shown and "A vacuum" not in shown, "the dialog explains its action")
@@ -257,15 +257,17 @@ def server_actions(operator: Operator, cluster: Cluster, master: str) -> None:
     operator.press(f"Forget {leaving.address}")
     operator.confirm("No volume will be lost", "no volumes were lost")
     cluster.wait_until("the server is forgotten", lambda: leaving.address not in plans(master))
+    operator.visit("/ui")
     operator.press("Balance the volume servers")
     operator.confirm("", "are balanced")
+    operator.visit("/ui/servers")
     operator.press(f"Maintenance of {other.address}")
     operator.confirm("For 10 min", "is in maintenance")
+    operator.visit("/ui")
     operator.browser.wait("it is healthy", "return document.querySelector('#health .answer').textContent === 'healthy'")
 
 
 def volume_actions(operator: Operator, volume: str) -> None:
-    operator.visit("/ui/servers")
     operator.visit("/ui/collections")
     operator.picture("collections")
     operator.visit("/ui/volumes")
@@ -306,7 +308,7 @@ def accepted_loss(operator: Operator, cluster: Cluster, master: str) -> None:
     lost.kill9()
     is_announced = "return /at risk|unavailable/.test(document.getElementById('announcement').textContent)"
     operator.browser.wait("the new verdict is announced", is_announced, LIMIT_S)
-    operator.visit("/ui")
+    operator.visit("/ui/servers")
     operator.press(f"Forget {lost.address}")
     operator.expect("preview", "loses this data")
     operator.picture("loss")
