@@ -67,7 +67,6 @@ def main():
     # The master probes the simulated servers, whose addresses may belong to something else on this machine.
     isolate(Path(directory))
     pages = Pages(options.pictures and os.path.abspath(options.pictures))
-    # The status page shows the data directory as it was given.
     os.chdir(directory)
     try:
         if not options.only or "night" in options.only:
@@ -166,8 +165,8 @@ def tables(pages, master):
     """Volumes sorted and filtered without a new page; dark, and on a telephone."""
     browser = pages.browser
     browser.open(f"http://{master}/ui/volumes")
-    browser.run("window.isOld = true")
-    browser.click("thead th:nth-child(5) a")
+    # In one script, because a refresh replaces the link.
+    browser.run("window.isOld = true; document.querySelector('thead th:nth-child(5) a').click()")
     sizes = "return [...document.querySelectorAll('td[data-is=Size]')].map(cell => cell.textContent)"
     browser.wait("sorted by size", "return document.querySelector('th:nth-child(5)').ariaSort === 'descending'")
     if not browser.run(sizes):
