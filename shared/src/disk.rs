@@ -1,5 +1,6 @@
-//! Durable creation and exclusive locking of directories.
+//! Durable creation and exclusive locking of directories, and the classes of disk errors.
 
+mod failure;
 mod pinned;
 
 use std::{
@@ -10,7 +11,7 @@ use std::{
 
 use rustix::fs::{FlockOperation, flock};
 
-pub use self::pinned::PinnedPath;
+pub use self::{failure::DiskFailure, pinned::PinnedPath};
 
 /// Makes creations, renames and removals in `dir` survive a crash.
 pub fn fsync_dir(dir: &Path) -> io::Result<()> {

@@ -12,6 +12,8 @@ use std::{
     sync::Arc,
 };
 
+use dulse_shared::disk::DiskFailure;
+
 use super::{
     backup_file::{BackupFile, OpenFile},
     damage::Damage,
@@ -25,9 +27,6 @@ use super::{
     retention::{GenerationInfo, GenerationState},
     selection::At,
 };
-
-/// The error numbers `ENFILE` and `EMFILE`, which are the same on Linux and macOS.
-const TOO_MANY_OPEN_FILES: [i32; 2] = [23, 24];
 
 /// An open file, or why it could not be opened.
 pub(crate) type Opened = Result<Arc<OpenFile>, Arc<io::Error>>;
@@ -244,7 +243,7 @@ impl<'a> FileLocator<'a> {
 
 fn try_open(path: &Path) -> io::Result<Result<OpenFile, Arc<io::Error>>> {
     match OpenFile::open(path) {
-        Err(error) if error.raw_os_error().is_some_and(|it| TOO_MANY_OPEN_FILES.contains(&it)) => {
+        Err(error) if DiskFailure::TooManyOpenFiles.caused(&error) => {
             Err(io::Error::other(format!(
                 "cannot open {}: {error}; reading a backup takes three descriptors for each copy of a \
                  volume, so raise the hard limit of open files (ulimit -Hn)",

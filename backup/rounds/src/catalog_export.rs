@@ -7,6 +7,7 @@ use dulse_backup_directory::{BackupWriter, CatalogEntry, progress};
 use dulse_catalog::Row;
 use dulse_catalog_changes::{CopyUpdate, Reader};
 use dulse_process::{Exit, failed};
+use dulse_shared::disk::DiskFailure;
 use futures_util::{StreamExt, future::join, stream};
 use tokio::{
     io::{AsyncSeekExt, AsyncWriteExt, BufWriter},
@@ -36,15 +37,11 @@ pub(crate) async fn stage(writer: &BackupWriter, reader: Reader<'_>) -> Result<C
             Ok(copy) => return Ok(copy),
             // A full copy would need even more space, and would give up the position in the change
             // log.
-            Err(error) if is_out_of_space(&error) => return Err(failed(error)),
+            Err(error) if DiskFailure::Full.caused(&error) => return Err(failed(error)),
             Err(error) => eprintln!("the whole S3 catalog is copied again: {error}"),
         }
     }
     copy_all(writer, reader, bytes).await
-}
-
-pub(crate) fn is_out_of_space(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
 /// Applies the catalog's changes to the previous copy. An inner error says why this copy cannot be

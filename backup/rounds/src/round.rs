@@ -18,13 +18,13 @@ use dulse_s3::{
     KeyVersion,
     backup::{continue_series, is_catalog_outdated},
 };
-use dulse_shared::{clock::Clock, id::VolumeId, plural::counted};
+use dulse_shared::{clock::Clock, disk::DiskFailure, id::VolumeId, plural::counted};
 use futures_util::TryFutureExt;
 use tokio::task::spawn_blocking;
 
 use super::{
     catalog_copy::CatalogCopy,
-    catalog_export::{self, is_out_of_space},
+    catalog_export,
     catalog_import::refuse_unfinished_restore,
     corrupt_records::scan,
     hold::{release_abandoned, while_held},
@@ -223,7 +223,7 @@ impl Rounds {
         writer: &BackupWriter,
         report: &ReferenceReport,
     ) -> Result<(), Exit> {
-        let no_space = writer.errors().find(|(_, error)| is_out_of_space(error));
+        let no_space = writer.errors().find(|(_, error)| DiskFailure::Full.caused(error));
         let message = match no_space {
             Some((id, error)) if writer.retention().is_some() => format!(
                 "volume {id} does not fit, so all generations are kept and none is added: enlarge the \

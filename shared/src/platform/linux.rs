@@ -10,6 +10,7 @@ use std::{
 
 use rustix::{
     fs::{StatVfs, StatVfsMountFlags, fstatvfs, statvfs},
+    io::Errno,
     process::{Resource, getrlimit},
     time::ClockId,
 };
@@ -18,6 +19,9 @@ use super::Space;
 
 /// The monotonic clock that keeps running while the machine sleeps.
 pub(crate) const BOOT_CLOCK: ClockId = ClockId::Boottime;
+
+/// The errors of ext4 and XFS for corrupt metadata, which they call `EFSCORRUPTED` and `EFSBADCRC`.
+pub(crate) const CORRUPT_FILE_SYSTEM_ERRORS: &[Errno] = &[Errno::UCLEAN, Errno::BADMSG];
 
 /// Returns the kernel's boot id. It is the same for all processes that share a kernel, and thus a
 /// clock, including those in containers.

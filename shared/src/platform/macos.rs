@@ -12,11 +12,15 @@ use std::{
 
 use rustix::{
     fs::{StatFs, fstatfs, getpath, statfs},
+    io::Errno,
     process::{Resource, getrlimit},
     time::ClockId,
 };
 
 use super::Space;
+
+/// The errors that only corrupt metadata causes. macOS has none.
+pub(crate) const CORRUPT_FILE_SYSTEM_ERRORS: &[Errno] = &[];
 
 /// The monotonic clock that keeps running while the machine sleeps. On Linux, the clock of the same
 /// name stops during sleep.

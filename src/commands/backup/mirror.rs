@@ -21,6 +21,7 @@ use dulse_protocol::status::DestinationKind;
 use dulse_s3::KeyVersion;
 use dulse_shared::{
     clock::Clock,
+    disk::DiskFailure,
     platform,
     plural::counted,
     size::ByteSize,
@@ -262,11 +263,8 @@ impl Mirror<'_> {
             match source.kind() {
                 io::ErrorKind::WouldBlock if is_waiting => {}
                 io::ErrorKind::WouldBlock => eprintln!("waiting for the lock of {}", dir.display()),
-                io::ErrorKind::StorageFull
-                | io::ErrorKind::QuotaExceeded
-                | io::ErrorKind::NotConnected => {
-                    return Err(failed(error).into());
-                }
+                io::ErrorKind::NotConnected => return Err(failed(error).into()),
+                _ if DiskFailure::Full.caused(source) => return Err(failed(error).into()),
                 // A directory that has worked before may be on a network file system that will come
                 // back.
                 kind if self.has_published && kind != io::ErrorKind::AlreadyExists => {

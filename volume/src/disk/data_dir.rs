@@ -20,6 +20,7 @@ use dulse_protocol::disk_progress::DiskProgress;
 use dulse_shared::{
     capacity::Work,
     clock::{BootTime, Clock},
+    disk::DiskFailure,
     id::{ClusterId, ServerId},
     wire::{DiskType, FeatureLevel, Timeline, bounded_sentence},
 };
@@ -102,10 +103,8 @@ pub enum DataDirError {
 }
 
 fn remedy(error: &io::Error) -> &'static str {
-    match error.kind() {
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
-            "its disk is full, so free some space on it"
-        }
+    match DiskFailure::of(error) {
+        DiskFailure::Full => "its disk is full, so free some space on it",
         _ => "check --dir and the directory's permissions",
     }
 }

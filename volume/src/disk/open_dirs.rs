@@ -6,12 +6,11 @@
 //! without it. An unknown one is created. If no directory has an identity, all are new.
 
 use std::{
-    io,
     path::{self, Path, PathBuf},
     sync::Arc,
 };
 
-use dulse_shared::id::ClusterId;
+use dulse_shared::{disk::DiskFailure, id::ClusterId};
 
 use super::{
     capacity::FileSystems,
@@ -229,7 +228,7 @@ impl FoundDir<'_> {
                 // A read-only directory is served under the identity that it has, and catches up at a
                 // later start.
                 Err(DataDirError::Io { source, .. })
-                    if has_joined && source.kind() == io::ErrorKind::ReadOnlyFilesystem => {}
+                    if has_joined && DiskFailure::ReadOnly.caused(&source) => {}
                 written => written?,
             }
         }

@@ -6,6 +6,7 @@
 use std::{collections::BTreeSet, io};
 
 use dulse_shared::{
+    disk::DiskFailure,
     id::VolumeId,
     wire::{MAX_UNSERVED, UnservedVolume, bounded_sentence},
 };
@@ -43,7 +44,7 @@ impl Unserved {
             match leftovers {
                 Leftovers::Unmade(files) => match remove_leftovers(disk, dir.path(), &files) {
                     // These files hold no data, and must not keep the other volumes out of service.
-                    Err(error) if error.kind() == io::ErrorKind::ReadOnlyFilesystem => {}
+                    Err(error) if DiskFailure::ReadOnly.caused(&error) => {}
                     removed => removed?,
                 },
                 Leftovers::Lost(beside) => {

@@ -6,7 +6,7 @@ use std::{
     panic::{AssertUnwindSafe, catch_unwind},
 };
 
-use rustix::io::Errno;
+use dulse_shared::disk::DiskFailure;
 
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
@@ -28,7 +28,7 @@ pub(super) fn failed(error: impl Into<redb::Error>) -> io::Error {
     match error.into() {
         redb::Error::Io(error)
             if matches!(error.kind(), InvalidData | NotFound | UnexpectedEof)
-                || Errno::from_io_error(&error) == Some(Errno::IO) =>
+                || DiskFailure::Unreadable.caused(&error) =>
         {
             corrupt(error)
         }

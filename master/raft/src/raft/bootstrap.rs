@@ -12,7 +12,9 @@ use std::{
 };
 
 use dulse_protocol::dedicated_runtime::DedicatedRuntime;
-use dulse_shared::{id::ClusterId, net::address::ServerAddress, wire::FeatureLevel};
+use dulse_shared::{
+    disk::DiskFailure, id::ClusterId, net::address::ServerAddress, wire::FeatureLevel,
+};
 use openraft::{Config, SnapshotPolicy, errors::Fatal};
 use parking_lot::Mutex;
 use tokio::task::JoinError;
@@ -189,7 +191,9 @@ pub(super) fn open_database(dir: &Path) -> Result<(Database, Contents), RaftStar
     // A diverged master awaits an operator's choice, even if its database is damaged too.
     divergence::require_no_marker(dir)?;
     match Database::open(dir).and_then(Database::load_or_close) {
-        Err(RaftStartError::Unwritable { path, source }) if bad_sector::is_eio(&source) => {
+        Err(RaftStartError::Unwritable { path, source })
+            if DiskFailure::Unreadable.caused(&source) =>
+        {
             let Some(offset) = bad_sector::find(&path) else {
                 return Err(RaftStartError::Unwritable { path, source });
             };

@@ -3,14 +3,13 @@
 use std::{io, path::PathBuf};
 
 use dulse_shared::{
-    disk::parent,
+    disk::{DiskFailure, parent},
     net::address::ServerAddress,
     wire::{Code, Problem},
 };
 use openraft::errors::{ClientWriteError, ForwardToLeader, LinearizableReadError, RaftError};
 
 use super::type_config::TypeConfig;
-use crate::storage::bad_sector::is_eio;
 
 /// Why a master cannot start its node. The message names the path and the remedy.
 #[derive(Debug, thiserror::Error)]
@@ -55,11 +54,9 @@ pub enum RaftStartError {
 }
 
 fn remedy(error: &io::Error) -> &'static str {
-    match error.kind() {
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
-            "its disk is full, so free some space on it"
-        }
-        _ if is_eio(error) => "check its disk and that disk's cable",
+    match DiskFailure::of(error) {
+        DiskFailure::Full => "its disk is full, so free some space on it",
+        DiskFailure::Unreadable => "check its disk and that disk's cable",
         _ => "make it writable for this user, or choose another directory",
     }
 }

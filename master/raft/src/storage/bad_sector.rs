@@ -1,4 +1,5 @@
-//! Tells a bad sector in a master's file from a dead disk or a loose cable, which give `EIO` too.
+//! Tells a bad sector in a master's file from a dead disk or a loose cable, which can give the same
+//! error.
 //!
 //! A sector is bad only if it fails twice, seconds apart, and another file of its directory can be
 //! read after each failure. All I/O here is blocking.
@@ -12,8 +13,10 @@ use std::{
     time::Duration,
 };
 
-use dulse_shared::{disk::parent, platform::evict};
-use rustix::io::Errno;
+use dulse_shared::{
+    disk::{DiskFailure, parent},
+    platform::evict,
+};
 
 /// The time between the two reads of a sector, in which a link that was reset comes back.
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
@@ -21,10 +24,6 @@ const BLOCK_BYTES: usize = 4_096;
 /// The file that shows that the disk works. It is written for this purpose, because a small store
 /// has no file but its Raft database.
 const PROBE_FILE: &str = "read-probe";
-
-pub(crate) fn is_eio(error: &io::Error) -> bool {
-    Errno::from_io_error(error) == Some(Errno::IO)
-}
 
 /// The offset of the first block that a bad sector makes unreadable in the file at `path`. `None`
 /// if there is no such block, or if there is any doubt.
@@ -43,11 +42,12 @@ fn find_with(
 ) -> Option<u64> {
     let mut offsets = (0..file_bytes).step_by(BLOCK_BYTES);
     let (offset, error) = offsets.find_map(|offset| Some((offset, read(offset).err()?)))?;
-    if !is_eio(&error) || !disk_works() {
+    if !DiskFailure::Unreadable.caused(&error) || !disk_works() {
         return None;
     }
     pause();
-    (read(offset).is_err_and(|error| is_eio(&error)) && disk_works()).then_some(offset)
+    (read(offset).is_err_and(|error| DiskFailure::Unreadable.caused(&error)) && disk_works())
+        .then_some(offset)
 }
 
 /// Writes a file in `dir`, and reads it back from the disk.
@@ -66,6 +66,8 @@ fn probe(dir: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use std::cell::Cell;
+
+    use rustix::io::Errno;
 
     use super::*;
 
@@ -87,8 +89,10 @@ mod tests {
     }
 
     #[test]
-    fn a_sector_is_bad_only_if_it_gives_eio_twice_while_the_disk_works() {
+    fn a_sector_is_bad_only_if_it_fails_twice_while_the_disk_works() {
         assert_eq!(found(WORN, WORN), Some(SECTOR));
+        let medium_error = (Some(Errno::NODATA), true);
+        assert_eq!(found(medium_error, medium_error), Some(SECTOR));
         let forbidden = (Some(Errno::ACCESS), true);
         for (before, after) in [
             (HEALTHY, HEALTHY),

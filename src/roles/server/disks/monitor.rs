@@ -5,7 +5,9 @@
 
 use std::{io, path::Path, sync::Arc, time::Duration};
 
-use dulse_shared::{clock::Clock, id::ServerId, net::tasks::Tasks, wire::FeatureLevel};
+use dulse_shared::{
+    clock::Clock, disk::DiskFailure, id::ServerId, net::tasks::Tasks, wire::FeatureLevel,
+};
 use dulse_volume::disk::IDENTITY_FILE;
 use tokio::{task::spawn_blocking, time::timeout};
 
@@ -145,8 +147,8 @@ fn take_over_if_foreign(
 /// Ignores a write error that only means that the disk is full, because a full disk still serves
 /// reads and deletes.
 fn unless_full(written: io::Result<()>) -> Result<(), String> {
-    written.or_else(|error| match error.kind() {
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Ok(()),
+    written.or_else(|error| match DiskFailure::of(&error) {
+        DiskFailure::Full => Ok(()),
         _ => Err(format!("cannot write to it: {error}")),
     })
 }

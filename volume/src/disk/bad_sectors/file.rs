@@ -7,11 +7,12 @@ use std::{
 };
 
 use bytes::Bytes;
+use dulse_shared::disk::DiskFailure;
 use rustix::io::Errno;
 
 use super::{
     BadSector,
-    registry::{BadSectors, Verdict, is_io_error},
+    registry::{BadSectors, Verdict},
 };
 use crate::disk::{
     FileStamp,
@@ -108,7 +109,7 @@ impl SectorFile {
                 known => {
                     let intact = wanted.start..known.map_or(wanted.end, |(at, _)| at);
                     match self.read_sectors(intact.clone(), buffer, offset) {
-                        Some(Err(error)) if is_io_error(&error) => intact,
+                        Some(Err(error)) if DiskFailure::Unreadable.caused(&error) => intact,
                         read => return read.ok_or(Errno::IO)?,
                     }
                 }
@@ -148,7 +149,9 @@ impl VolumeFile for SectorFile {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         if !self.is_near_bad_sector(offset, buffer.len() as u64) {
             match self.file.read_at(buffer, offset) {
-                Err(error) if is_io_error(&error) => self.search_cache_unit(offset)?,
+                Err(error) if DiskFailure::Unreadable.caused(&error) => {
+                    self.search_cache_unit(offset)?
+                }
                 read => return read,
             }
         }

@@ -11,6 +11,7 @@ use std::{
     },
 };
 
+use dulse_shared::disk::DiskFailure;
 use parking_lot::{Mutex, RwLock};
 use rustix::io::Errno;
 
@@ -136,7 +137,7 @@ impl BadSectors {
         // Without direct I/O, no error can be attributed to a sector.
         match read_sector(file, offset).ok_or(Errno::IO)? {
             Ok(_) => Ok(false),
-            Err(error) if is_io_error(&error) && self.disk_works() => Ok(true),
+            Err(error) if DiskFailure::Unreadable.caused(&error) && self.disk_works() => Ok(true),
             Err(error) => Err(error),
         }
     }
@@ -151,9 +152,4 @@ impl BadSectors {
 
 fn read_sector(file: &dyn VolumeFile, offset: u64) -> Option<io::Result<usize>> {
     file.read_direct_at(&mut vec![0; file.direct_alignment()], offset)
-}
-
-/// Whether `error` is `EIO`, which is all that the kernel reports for a bad sector.
-pub(super) fn is_io_error(error: &io::Error) -> bool {
-    Errno::from_io_error(error) == Some(Errno::IO)
 }

@@ -9,6 +9,7 @@ use std::{io, sync::Arc};
 use dulse_protocol::disk_progress::DiskProgress;
 use dulse_shared::{
     capacity::Work,
+    disk::DiskFailure,
     net::gateway::SpoolSpace,
     wire::{Code, Problem},
 };
@@ -102,7 +103,7 @@ impl SpoolClaim {
 
     /// The response to an upload whose spool file failed.
     pub(crate) fn failure(&self, error: &io::Error) -> Problem {
-        if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) {
+        if DiskFailure::Full.caused(error) {
             return self.refusal(SpaceShortage::Lasting);
         }
         let dir = self.space.path.display();

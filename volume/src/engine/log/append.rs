@@ -6,6 +6,8 @@
 
 use std::io::{self, IoSlice};
 
+use dulse_shared::disk::DiskFailure;
+
 use super::fill::push_zeros;
 use crate::{
     disk::{DirectWriter, VolumeFile, write_all_at},
@@ -105,7 +107,7 @@ pub(super) fn append_records(
 ) -> Result<u64, AppendError> {
     match try_append(dat, records, zeros, start) {
         Ok(()) => Ok(zeros),
-        Err(AppendError::Volume(error)) if zeros > 0 && is_out_of_space(&error) => {
+        Err(AppendError::Volume(error)) if zeros > 0 && DiskFailure::Full.caused(&error) => {
             // Partly written zeros would occupy space that other writes need.
             dat.truncate(start).map_err(AppendError::Volume)?;
             try_append(dat, records, 0, start).map(|()| 0)
@@ -176,8 +178,4 @@ fn copy_spool(
          {computed:08x}"
     );
     Err(AppendError::Spool(io::Error::new(io::ErrorKind::InvalidData, reason)))
-}
-
-pub(super) fn is_out_of_space(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }

@@ -11,6 +11,7 @@
 use std::io;
 
 use dulse_shared::{
+    disk::DiskFailure,
     id::{LogIndex, ServerId, VolumeId},
     net::reply::send_all,
     wire::{Condition, VolumeState},
@@ -19,7 +20,7 @@ use dulse_shared::{
 use tokio::sync::oneshot;
 
 use super::{
-    append::{RecordBytes, is_out_of_space},
+    append::RecordBytes,
     queue::{Client, Incoming, Outcome, QueuedWrite},
     validate::Batch,
     volume_log::Log,
@@ -254,7 +255,11 @@ impl Log {
                 volume = %volume.id(),
                 "cannot write the volume's metadata file: {error}; nothing was stored"
             );
-            if is_out_of_space(&error) { ActionFailure::NoRoom } else { ActionFailure::RolledBack }
+            if DiskFailure::Full.caused(&error) {
+                ActionFailure::NoRoom
+            } else {
+                ActionFailure::RolledBack
+            }
         })
     }
 }

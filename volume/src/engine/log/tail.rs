@@ -5,12 +5,13 @@
 use std::{io, ops::Range, sync::Arc};
 
 use dulse_shared::{
+    disk::DiskFailure,
     id::{LogIndex, ServerId},
     wire::VolumeState,
 };
 
 use super::{
-    append::{AppendError, RecordBytes, append_records, is_out_of_space},
+    append::{AppendError, RecordBytes, append_records},
     buffered::{BufferedRecords, Overlay},
     commit::{ActionFailure, Payload},
     existing::ExistingVersion,
@@ -154,7 +155,9 @@ impl Log {
     /// volume fails.
     fn roll_back(&mut self, volume: &Volume, error: AppendError) -> ActionFailure {
         let (error, failure) = match error {
-            AppendError::Volume(error) if is_out_of_space(&error) => (error, ActionFailure::NoRoom),
+            AppendError::Volume(error) if DiskFailure::Full.caused(&error) => {
+                (error, ActionFailure::NoRoom)
+            }
             AppendError::Volume(error) => (error, ActionFailure::RolledBack),
             AppendError::Spool(error) => (error, ActionFailure::Corrupt),
         };

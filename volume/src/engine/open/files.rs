@@ -10,7 +10,7 @@ use std::{
 };
 
 use dulse_protocol::replicas::NOT_WRITABLE;
-use dulse_shared::disk::parent;
+use dulse_shared::disk::{DiskFailure, parent};
 
 use super::{
     error::OpenError,
@@ -358,9 +358,10 @@ fn only_width(test: impl Fn(OffsetWidth) -> io::Result<bool>) -> io::Result<Opti
 
 /// The message for the operator if this process may not write the file at `path`.
 pub(super) fn write_denial(disk: &dyn Disk, path: &Path) -> Option<String> {
-    let remedy = match disk.open(path, OpenMode::Write).err()?.kind() {
+    let error = disk.open(path, OpenMode::Write).err()?;
+    let remedy = match error.kind() {
         io::ErrorKind::PermissionDenied => "correct its owner or mode",
-        io::ErrorKind::ReadOnlyFilesystem => {
+        _ if DiskFailure::ReadOnly.caused(&error) => {
             "check its read-only file system, mount it for writing"
         }
         _ => return None,

@@ -12,6 +12,7 @@ use dulse_protocol::{
     replicas::OF_OTHER_CLUSTER,
 };
 use dulse_shared::{
+    disk::DiskFailure,
     id::{ClusterId, LogIndex},
     wire::{Condition, Epoch, FeatureLevel, Member, ReadOnlyReason, VolumeConfig, VolumeState},
 };
@@ -376,7 +377,7 @@ fn require_writable_if_needed(files: &Files, sidecar: Option<&Sidecar>) -> Resul
 /// Whether the file system refuses writes. Its mount flags do not show that after an error of ext4.
 fn is_on_read_only_disk(files: &Files) -> bool {
     let opened = files.disk.open(&files.name.dat(&files.dir), OpenMode::Write);
-    opened.is_err_and(|error| error.kind() == io::ErrorKind::ReadOnlyFilesystem)
+    opened.is_err_and(|error| DiskFailure::ReadOnly.caused(&error))
 }
 
 fn note_write_denial(volume: &Volume, files: &Files) {
@@ -449,10 +450,7 @@ fn remove_stray(disk: &dyn Disk, path: &Path) {
         Ok(()) => tracing::info!("removed {}, left over from a crash", path.display()),
         // A read-only file system refuses to remove even a file that does not exist.
         Err(error)
-            if matches!(
-                error.kind(),
-                io::ErrorKind::NotFound | io::ErrorKind::ReadOnlyFilesystem
-            ) => {}
+            if error.kind() == io::ErrorKind::NotFound || DiskFailure::ReadOnly.caused(&error) => {}
         Err(error) => tracing::warn!("cannot remove {}: {error}", path.display()),
     }
 }

@@ -10,7 +10,10 @@
 
 use std::{collections::BTreeMap, io, sync::Arc};
 
-use dulse_shared::id::{LogIndex, NeedleKey, Ts};
+use dulse_shared::{
+    disk::DiskFailure,
+    id::{LogIndex, NeedleKey, Ts},
+};
 
 use super::{
     error::OpenError,
@@ -328,9 +331,7 @@ impl Files {
         }
         match self.dat.sync_data() {
             // ext4 refuses every sync once an error has made it read-only.
-            Err(error)
-                if self.write_denial.is_some()
-                    && error.kind() == io::ErrorKind::ReadOnlyFilesystem => {}
+            Err(error) if self.write_denial.is_some() && DiskFailure::ReadOnly.caused(&error) => {}
             synced => synced?,
         }
         let start = offset / CACHED_AS_ONE_BYTES * CACHED_AS_ONE_BYTES;
