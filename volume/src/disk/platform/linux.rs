@@ -94,20 +94,21 @@ pub(crate) fn read_direct(
 
 fn try_direct_read(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
     let mut aligned = MmapMut::map_anon(buffer.len())?;
-    let len = pread(reopen_direct(file)?, &mut aligned[..], offset)?;
+    let len = pread(reopen_direct(file, OFlags::RDONLY)?, &mut aligned[..], offset)?;
     buffer[..len].copy_from_slice(&aligned[..len]);
     Ok(len)
 }
 
 fn try_direct_write(file: &File, bytes: &[u8], offset: u64) -> io::Result<usize> {
-    Ok(pwrite(reopen_direct(file)?, bytes, offset)?)
+    let access = fcntl_getfl(file)? & OFlags::RWMODE;
+    Ok(pwrite(reopen_direct(file, access)?, bytes, offset)?)
 }
 
 /// Opens a temporary `O_DIRECT` descriptor. The file is reopened for each operation, because
 /// readers share its descriptor and flags, and a permanent second one for every volume would double
-/// the open files.
-fn reopen_direct(file: &File) -> io::Result<OwnedFd> {
-    let access = fcntl_getfl(file)? & OFlags::RWMODE;
+/// the open files. A read must not ask for write `access`, which a file system refuses once an
+/// error has made it read-only.
+fn reopen_direct(file: &File, access: OFlags) -> io::Result<OwnedFd> {
     let flags = access | OFlags::DIRECT | OFlags::CLOEXEC;
     Ok(rustix::fs::open(path_of(file)?, flags, Mode::empty())?)
 }
