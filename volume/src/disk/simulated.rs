@@ -21,7 +21,9 @@ use std::{
     time::Duration,
 };
 
-pub use fault::{EIO, ENOSPC, Fault, Operation};
+pub use fault::{
+    EIO, ENODATA, ENOSPC, EROFS, Fault, Health, LINK_ERRORS, MEDIUM_ERRORS, Operation,
+};
 use fault::{PlannedFault, failure};
 use parking_lot::{Mutex, MutexGuard};
 use state::State;
@@ -139,6 +141,29 @@ impl SimulatedDisk {
         if let Some(inode) = self.0.lock().inode_mut(path) {
             inode.add_bad_sector(offset);
         }
+    }
+
+    /// Makes all bad sectors of a file readable again, with their contents.
+    pub fn revive_bad_sectors(&self, path: &Path) {
+        if let Some(inode) = self.0.lock().inode_mut(path) {
+            inode.bad_sectors.clear();
+        }
+    }
+
+    /// Sets the error number of a direct read of a bad sector, which is [`ENODATA`] by default. As
+    /// on Linux, a read through the cache fails with [`EIO`].
+    pub fn set_medium_error(&self, number: i32) {
+        self.0.lock().medium_error = number;
+    }
+
+    /// Makes each read of a bad sector take `delay` to fail. Other operations go on meanwhile.
+    pub fn set_failure_delay(&self, delay: Duration) {
+        self.0.lock().failure_delay = delay;
+    }
+
+    /// Sets the state of the whole file system, which lasts through crashes.
+    pub fn set_health(&self, health: Health) {
+        self.0.lock().health = health;
     }
 
     /// The offsets of a file's bad sectors.
@@ -307,7 +332,12 @@ impl SimulatedFile {
         let units = offset - offset % unit_bytes..end.next_multiple_of(unit_bytes);
         if state.inodes[self.inode].bad_sectors.range(units).next().is_some() {
             state.failed_reads += 1;
-            return Err(failure(EIO));
+            let is_direct = unit_bytes == BAD_SECTOR_BYTES;
+            let number = if is_direct { state.medium_error } else { EIO };
+            let delay = state.failure_delay;
+            drop(state);
+            std::thread::sleep(delay);
+            return Err(failure(number));
         }
         let offset = usize::try_from(offset).map_err(io::Error::other)?;
         let held = state.inodes[self.inode].cache.get(offset..).unwrap_or_default();

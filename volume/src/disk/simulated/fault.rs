@@ -2,6 +2,8 @@
 
 use std::{io, path::Path};
 
+use rustix::io::Errno;
+
 /// A kind of disk operation. All but reads modify the disk, and count towards `stop_after`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Operation {
@@ -45,6 +47,26 @@ pub enum Fault {
 pub const EIO: i32 = 5;
 /// The error number of a full disk.
 pub const ENOSPC: i32 = 28;
+/// The error number of a bad sector on an NVMe or SCSI disk.
+pub const ENODATA: i32 = Errno::NODATA.raw_os_error();
+/// The error number of a file system that takes no writes.
+pub const EROFS: i32 = Errno::ROFS.raw_os_error();
+/// The error numbers with which a direct read of a bad sector can fail.
+pub const MEDIUM_ERRORS: [i32; 3] = [EIO, ENODATA, Errno::ILSEQ.raw_os_error()];
+/// The error numbers of a loose cable or a controller that is reset.
+pub const LINK_ERRORS: [i32; 3] =
+    [EIO, Errno::TIMEDOUT.raw_os_error(), Errno::NOLINK.raw_os_error()];
+
+/// The state of the whole file system. As with ext4, the read-only flag never shows it, and
+/// names, lengths and the free space can still be looked up.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Health {
+    Working,
+    /// An error has made the file system read-only: every change and sync fails with `EROFS`.
+    ReadOnly,
+    /// The disk fails every request: reads fail with `EIO`, and changes as in `ReadOnly`.
+    Dead,
+}
 
 /// A fault that will be injected into a future operation.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -5,11 +5,12 @@ use std::{
     io,
     ops::Range,
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 use super::{
     super::file::{DirEntry, OpenMode},
-    fault::{EIO, ENOSPC, Fault, Operation, PlannedFault, failure},
+    fault::{EIO, ENODATA, ENOSPC, EROFS, Fault, Health, Operation, PlannedFault, failure},
     inode::{Inode, SECTOR_BYTES},
     random::Random,
 };
@@ -45,6 +46,11 @@ pub(super) struct State {
     pub(super) is_stopped: bool,
     /// The number of reads that have met a bad sector.
     pub(super) failed_reads: u64,
+    /// The error number of a direct read that meets a bad sector.
+    pub(super) medium_error: i32,
+    /// The time that a read of a bad sector takes to fail.
+    pub(super) failure_delay: Duration,
+    pub(super) health: Health,
 }
 
 /// An atomic change to directory entries.
@@ -74,12 +80,19 @@ impl State {
             stop_at: None,
             is_stopped: false,
             failed_reads: 0,
+            medium_error: ENODATA,
+            failure_delay: Duration::ZERO,
+            health: Health::Working,
         }
     }
 
     /// Fails with `EIO` once the simulated machine has stopped.
     pub(super) fn alive(&self) -> io::Result<()> {
         if self.is_stopped { Err(failure(EIO)) } else { Ok(()) }
+    }
+
+    fn writable(&self) -> io::Result<()> {
+        if self.health == Health::Working { Ok(()) } else { Err(failure(EROFS)) }
     }
 
     /// Begins an operation on the file `inode`, and returns the fault that the caller must inject,
@@ -101,7 +114,11 @@ impl State {
     /// Any other planned fault is returned for the caller to inject.
     fn begin(&mut self, operation: Operation, path: &Path) -> io::Result<Option<Fault>> {
         self.alive()?;
+        if operation == Operation::Read && self.health == Health::Dead {
+            return Err(failure(EIO));
+        }
         if operation != Operation::Read {
+            self.writable()?;
             if self.stop_at == Some(self.operations.len() as u64) {
                 self.is_stopped = true;
                 return Err(failure(EIO));
@@ -156,6 +173,9 @@ impl State {
 
     pub(super) fn open(&mut self, path: &Path, mode: OpenMode) -> io::Result<usize> {
         self.alive()?;
+        if mode != OpenMode::Read && self.entries.contains_key(path) {
+            self.writable()?;
+        }
         match (self.entries.get(path), mode) {
             (Some(_), OpenMode::CreateNew) => Err(io::ErrorKind::AlreadyExists.into()),
             (Some(inode), _) => Ok(*inode),
