@@ -10,7 +10,7 @@ use crate::{
     http::{Answer, attempt},
     masters::try_submit,
     several_disks::{Disks, LIMIT, Stored, admin, assert_refused, await_whole, health},
-    strace::{can_trace, with_unreadable},
+    strace::{MEDIUM_ERRORS, can_trace, with_unreadable, with_unreadable_disk},
 };
 
 const DATABASE: &str = "raft.redb";
@@ -171,14 +171,16 @@ fn scenario_a_lone_damaged_master_is_refused_with_steps_that_bring_its_files_bac
 
 #[test]
 #[ignore = "scenario"]
-fn scenario_eio_is_damage_only_if_another_file_can_be_read() {
+fn scenario_a_read_error_is_damage_only_if_another_file_can_be_read() {
     if !can_trace() {
         return;
     }
     let dir = tempfile::tempdir().unwrap();
     let master = || Server::builder().role(Role::Master).dir(dir.path());
     assert!(master().start().terminate().success());
-    let files = [DATABASE, "read-probe"].map(|name| dir.path().join(name));
-    assert_refused(with_unreadable(master(), &files[..1]), "has a bad sector");
-    assert_refused(with_unreadable(master(), &files), "that disk's cable");
+    let database = dir.path().join(DATABASE);
+    for error in MEDIUM_ERRORS {
+        assert_refused(with_unreadable(master(), &database, error), "has a bad sector");
+        assert_refused(with_unreadable_disk(master(), error), "that disk's cable");
+    }
 }

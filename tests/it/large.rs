@@ -41,11 +41,13 @@ fn begin_upload(url: &str, sent: &[u8]) -> TcpStream {
 fn unnamed_files(server: &Server) -> usize {
     let dir = server.dir().canonicalize().unwrap();
     let open = std::fs::read_dir(format!("/proc/{}/fd", server.pid())).unwrap();
-    let targets = open.filter_map(|entry| std::fs::read_link(entry.ok()?.path()).ok());
-    let is_spool = |target: &std::path::PathBuf| {
-        target.starts_with(&dir) && target.to_string_lossy().ends_with(".spool (deleted)")
+    let is_spool = |descriptor: &std::path::PathBuf| {
+        let target = std::fs::read_link(descriptor).unwrap_or_default();
+        // The disk's test file has no name either, but only a few bytes.
+        let is_large = descriptor.metadata().is_ok_and(|file| file.len() > 4096);
+        is_large && target.starts_with(&dir) && target.to_string_lossy().ends_with(" (deleted)")
     };
-    targets.filter(is_spool).count()
+    open.filter_map(|entry| Some(entry.ok()?.path())).filter(is_spool).count()
 }
 
 fn names(server: &Server) -> Vec<String> {
@@ -80,7 +82,7 @@ fn large_needles_that_were_answered_are_there_after_kill_9_and_broken_uploads_le
     server.restart();
     needles.assert_kept(&server);
     assert_eq!(http::get(&broken.url).status, 404);
-    assert!(!names(&server).iter().any(|name| name.contains("spool")), "{:?}", names(&server));
+    assert!(!names(&server).iter().any(|name| name.contains(".tmp")), "{:?}", names(&server));
     needles.put(&server, &body(5, LEN));
     server.kill9();
     server.restart();

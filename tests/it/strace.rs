@@ -34,12 +34,21 @@ pub fn with_slow_renames(server: ServerBuilder, file: &Path) -> ServerBuilder {
     server.run_by(&[&strace[..], &delay].concat())
 }
 
-/// Makes each positional read of these files fail with `EIO`.
-pub fn with_unreadable(server: ServerBuilder, files: &[PathBuf]) -> ServerBuilder {
-    let mut strace = vec!["strace", "-Dfqq", "-o", "/dev/null"];
-    strace.extend(files.iter().flat_map(|file| ["-P", file.to_str().unwrap()]));
-    strace.extend(["-e", "trace=pread64", "-e", "inject=pread64:error=EIO"]);
-    server.run_by(&strace)
+/// The errors with which Linux reports a bad sector.
+pub const MEDIUM_ERRORS: [&str; 3] = ["EIO", "ENODATA", "EILSEQ"];
+
+/// Makes each positional read of `file` fail with `error`.
+pub fn with_unreadable(server: ServerBuilder, file: &Path, error: &str) -> ServerBuilder {
+    let strace = ["strace", "-Dfqq", "-o", "/dev/null", "-P", file.to_str().unwrap()];
+    let inject = format!("inject=pread64:error={error}");
+    server.run_by(&[&strace[..], &["-e", "trace=pread64", "-e", &inject]].concat())
+}
+
+/// Makes the positional reads of all files fail with `error`. The first four of each thread succeed,
+/// because the dynamic loader needs them.
+pub fn with_unreadable_disk(server: ServerBuilder, error: &str) -> ServerBuilder {
+    let inject = format!("inject=pread64:error={error}:when=5+");
+    server.run_by(&["strace", "-Dfqq", "-o", "/dev/null", "-e", "trace=pread64", "-e", &inject])
 }
 
 /// Blocks each thread of a server that uses certain paths, until this is dropped. A held thread also

@@ -8,6 +8,7 @@ mod cluster;
 mod commands;
 mod damage;
 mod double_faults;
+mod failed_disks;
 mod histories;
 mod records;
 mod server;

@@ -248,6 +248,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "corruption",
             "replicas",
             "staging",
+            "disk_probe",
             "disk_progress",
             "marks",
             "awaited_job",

@@ -106,7 +106,8 @@ pub trait ClusterLog: Send + Sync {
         std::future::ready(Vec::new()).boxed()
     }
 
-    /// The masters that run, but refuse the leader's entries because their disks are full or stalled.
+    /// The masters that run, but cannot store the leader's entries because their disks are full,
+    /// stalled or failed.
     fn masters_with_full_disks(&self) -> Vec<String> {
         Vec::new()
     }

@@ -43,6 +43,11 @@ impl Master {
         self.raft.disk_progress().is_stalled()
     }
 
+    /// Why this master's disk has failed, if it has.
+    pub fn disk_failure(&self) -> Option<String> {
+        self.raft.disk_failure()
+    }
+
     /// Transfers leadership if this master leads. Unlike `leave`, this waits for nothing else.
     pub async fn hand_over(&self) {
         self.raft.leave().await;

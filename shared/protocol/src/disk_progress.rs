@@ -3,8 +3,8 @@
 //!
 //! A disk *waits* while a write is running and no write finishes, or likewise for syncs. The two
 //! are tracked separately: a frozen file system still syncs, and a dead device still accepts cached
-//! writes. Test writes check an idle disk, and distinguish one long operation from a disk that
-//! finishes nothing. [`DiskStatus`] has the two stages of a long wait.
+//! writes. [Test writes](crate::disk_probe) check an idle disk, and distinguish one long operation
+//! from a disk that finishes nothing. [`DiskStatus`] has the two stages of a long wait.
 //!
 //! A disk that makes progress can still be *slow*. A long sync may just have had much to write, so it
 //! only causes test writes, and those decide.
@@ -13,24 +13,18 @@
 
 use std::{
     collections::BTreeMap,
-    fs::{self, File},
-    io,
-    os::unix::fs::{FileExt, MetadataExt},
+    fs,
+    os::unix::fs::MetadataExt,
     panic::RefUnwindSafe,
-    path::{Path, PathBuf},
+    path::Path,
     sync::{
         Arc, Weak,
         atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::SeqCst},
-        mpsc::{Receiver, SyncSender, sync_channel},
     },
-    thread,
     time::Duration,
 };
 
-use dulse_shared::{
-    clock::{BootTime, Clock},
-    platform,
-};
+use dulse_shared::clock::{BootTime, Clock};
 use parking_lot::Mutex;
 
 /// How long a disk may wait before it counts as stalled. This tolerates a sync of two seconds, and
@@ -48,12 +42,9 @@ const SLOW_TESTS: u32 = 3;
 const TEST_AFTER: Duration = Duration::from_secs(1);
 /// How long a disk may be idle before it gets a test write. Each test costs a sync.
 const IDLE_LIMIT: Duration = Duration::from_secs(2);
-/// How often the test of an idle disk writes actual data. The tests in between cause no wear: they
-/// write no bytes, and read the previous ones back from the device.
-const DATA_INTERVAL: Duration = Duration::from_secs(60);
 /// The interval at which disks are evaluated. It equals the heartbeat interval, so that an idle
 /// process does not wake more often.
-const TICK: Duration = Duration::from_millis(500);
+pub(crate) const TICK: Duration = Duration::from_millis(500);
 
 /// The disks that are in use, by device number.
 static DISKS: Mutex<BTreeMap<u64, Weak<State>>> = Mutex::new(BTreeMap::new());
@@ -86,6 +77,7 @@ struct State {
     has_slow_sync: AtomicBool,
     /// The number of consecutive test writes that were slow.
     slow_tests: AtomicU32,
+    failed_tests: AtomicU64,
     judge: Mutex<TickState>,
 }
 
@@ -102,8 +94,6 @@ struct TickState {
     writes: ObservedOperations,
     syncs: ObservedOperations,
     logged: DiskStatus,
-    /// The channel that asks the disk's test thread for a test write in a directory.
-    tester: Option<SyncSender<PathBuf>>,
 }
 
 #[derive(Debug, Default)]
@@ -192,6 +182,31 @@ impl DiskProgress {
         self.0.has_slow_sync.load(SeqCst) || self.0.slow_tests.load(SeqCst) > 0
     }
 
+    /// Whether the next test write must have data. Only that proves progress while other operations
+    /// wait for the disk.
+    pub(crate) fn needs_data(&self) -> bool {
+        let is_busy = self.0.writes.is_running() || self.0.syncs.is_running();
+        is_busy || self.is_stalled() || self.may_be_slow()
+    }
+
+    /// Runs and times a test write with data.
+    pub(crate) fn time_test<T>(&self, test: impl FnOnce() -> T) -> T {
+        let began = Clock::System.boot();
+        self.0.has_slow_sync.store(false, SeqCst);
+        let result = test();
+        self.record_test(Clock::System.since(began));
+        result
+    }
+
+    /// The number of test writes that have failed, in any directory.
+    pub(crate) fn failed_tests(&self) -> u64 {
+        self.0.failed_tests.load(SeqCst)
+    }
+
+    pub(crate) fn count_failed_test(&self) {
+        self.0.failed_tests.fetch_add(1, SeqCst);
+    }
+
     /// Records the duration of a test write with data.
     fn record_test(&self, took: Duration) {
         let slow_tests = self.0.slow_tests.load(SeqCst).saturating_add(1);
@@ -233,36 +248,16 @@ impl DiskProgress {
         }
     }
 
-    /// Periodically evaluates this disk, which holds `dir`, until the future is dropped. Calls
-    /// `on_change` whenever the disk's status changes.
-    pub async fn watch(self, dir: PathBuf, on_change: impl Fn()) {
-        let mut seen = DiskStatus::Working;
-        loop {
-            tokio::time::sleep(Clock::System.until_tick(TICK)).await;
-            self.judge(&dir);
-            let status = self.status();
-            if std::mem::replace(&mut seen, status) != status {
-                on_change();
-            }
-        }
-    }
-
-    fn judge(&self, dir: &Path) {
+    /// Evaluates this disk, which holds `dir`, unless another role has done so in this tick. Returns
+    /// whether the caller should test the disk.
+    pub(crate) fn judge(&self, dir: &Path) -> bool {
         let uptime = Clock::System.since(BootTime::default());
         let tick = (uptime + TICK / 2).as_millis() / TICK.as_millis();
         let mut judge = self.0.judge.lock();
         if std::mem::replace(&mut judge.tick, tick) == tick {
-            return;
+            return false;
         }
-        if judge.tester.is_none() {
-            judge.tester = self.spawn_tester(dir);
-        }
-        if self.tick(&mut judge)
-            && let Some(tester) = &judge.tester
-        {
-            // The send fails while the previous test is running.
-            drop(tester.try_send(dir.to_owned()));
-        }
+        let is_test_due = self.tick(&mut judge);
         let status = self.status();
         if std::mem::replace(&mut judge.logged, status) != status {
             match self.describe(dir) {
@@ -270,6 +265,7 @@ impl DiskProgress {
                 None => tracing::info!("disk {} responds in time again", dir.display()),
             }
         }
+        is_test_due
     }
 
     /// Updates the disk's wait time and stall flag for one tick. Returns whether a test write is
@@ -285,66 +281,6 @@ impl DiskProgress {
 
     fn waited(&self) -> Duration {
         TICK * self.0.waited_ticks.load(SeqCst)
-    }
-
-    /// Starts the thread that performs test writes, and returns its channel. Tests need their own
-    /// thread, because even closing the test file can hang. The thread ends with the disk's last
-    /// user.
-    fn spawn_tester(&self, dir: &Path) -> Option<SyncSender<PathBuf>> {
-        let disk = Arc::downgrade(&self.0);
-        let (sender, requests) = sync_channel(0);
-        let builder = thread::Builder::new().name("disk-test".to_owned());
-        if let Err(error) = builder.spawn(move || run_tests(&disk, requests)) {
-            tracing::error!("cannot start the thread that tests disk {}: {error}", dir.display());
-            return None;
-        }
-        Some(sender)
-    }
-
-    /// Tests the disk by overwriting and syncing an unnamed file, which changes no directory and
-    /// needs no further space.
-    fn test(&self, dir: &Path, file: &mut Option<File>, data: &[u8]) -> io::Result<()> {
-        let file = match file {
-            Some(file) => file,
-            None => file.insert(self.write(|| tempfile::tempfile_in(dir))?),
-        };
-        self.write(|| file.write_at(data, 0))?;
-        self.sync(|| {
-            file.sync_data()?;
-            // A sync without new data reaches neither a cacheless device nor a file server, so read
-            // from the device instead.
-            if data.is_empty() {
-                platform::evict(file, 0, None)?;
-                file.read_at(&mut [0], 0)?;
-            }
-            Ok(())
-        })
-    }
-}
-
-fn run_tests(disk: &Weak<State>, requests: Receiver<PathBuf>) {
-    let mut file = None;
-    let mut data_due_at = Clock::System.boot();
-    for dir in requests {
-        let Some(progress) = disk.upgrade().map(DiskProgress) else { return };
-        let began = Clock::System.boot();
-        // While other operations wait for the disk, only a test with data proves that it makes
-        // progress.
-        let is_busy = progress.0.writes.is_running() || progress.0.syncs.is_running();
-        let is_suspect = progress.is_stalled() || progress.may_be_slow();
-        let has_data = began >= data_due_at || is_suspect || is_busy;
-        if has_data {
-            progress.0.has_slow_sync.store(false, SeqCst);
-            data_due_at = began.plus(DATA_INTERVAL);
-        }
-        let data: &[u8] = if has_data { b"dulse\n" } else { b"" };
-        // Only log the error: the roles' own writes report a disk that is full or has failed.
-        if let Err(error) = progress.test(&dir, &mut file, data) {
-            tracing::debug!("a test write to {} failed: {error}", dir.display());
-        }
-        if has_data {
-            progress.record_test(Clock::System.since(began));
-        }
     }
 }
 
@@ -452,15 +388,6 @@ mod tests {
         let disk = DiskProgress::of(scratch.path());
         assert!(Arc::ptr_eq(&disk.0, &DiskProgress::of(&master).0));
         assert!(!Arc::ptr_eq(&disk.0, &DiskProgress::of_device(u64::MAX).0));
-    }
-
-    #[test]
-    fn a_test_without_data_reads_the_file() {
-        let progress = DiskProgress::default();
-        let dir = tempfile::tempdir().unwrap();
-        let mut write_only = File::create(dir.path().join("file")).ok();
-        progress.test(dir.path(), &mut write_only, b"data").unwrap();
-        progress.test(dir.path(), &mut write_only, b"").unwrap_err();
     }
 
     #[test]

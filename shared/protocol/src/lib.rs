@@ -1,5 +1,5 @@
-//! The private messages between servers, the framing of their calls, and the disk stall detection
-//! and runtimes that several crates share.
+//! The private messages between servers, the framing of their calls, and the tests of disks and
+//! the runtimes that several crates share.
 //!
 //! This crate is internal: its Rust API may change in any release. Its JSON must stay readable
 //! during a rolling upgrade, so a new field needs a default, and a new variant needs a feature
@@ -12,6 +12,7 @@ pub mod coding_poll;
 pub mod compat;
 pub mod corruption;
 pub mod dedicated_runtime;
+pub mod disk_probe;
 pub mod disk_progress;
 pub mod heartbeat;
 pub mod inventory;

@@ -58,8 +58,6 @@ impl SimulatedServer {
     /// Starts a server with an empty disk, whose random choices follow from `seed`.
     pub(super) fn join(master: &Server, seed: u64) -> Self {
         let port = free_port();
-        // The real file system lacks this path, so the test writes that detect a stalled disk fail
-        // at once.
         let dir = master.dir().with_file_name(format!("disk-{port}"));
         let config = VolumeServerConfig {
             dirs: vec![DirConfig::at(dir)],

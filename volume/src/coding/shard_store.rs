@@ -103,11 +103,10 @@ impl ShardStore {
     }
 
     /// Returns a shard that this server can read: one that it holds, is restoring, or has just
-    /// discarded.
+    /// discarded. One in a failed directory counts too, because its disk may only be read-only.
     pub(crate) fn readable(&self, id: ShardId) -> Option<Arc<ShardFile>> {
         let stored = self.shards.read().get(&id).cloned();
         stored
-            .filter(|stored| stored.dir.failure().is_none())
             .map(|stored| stored.file)
             .or_else(|| self.dirs.iter().find_map(|dir| dir.space().trash().open_shard(id)))
     }

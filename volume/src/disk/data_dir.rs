@@ -3,6 +3,7 @@
 //! One process holds a directory at a time. The identity (`dulse.json`) names the server and the
 //! cluster that own the files, whatever the server's current address.
 
+mod probe;
 mod reclaim;
 mod stall;
 
@@ -40,7 +41,7 @@ pub const IDENTITY_FILE: &str = "dulse.json";
 /// The newest directory format that this program supports. The format is the cluster's feature
 /// level, so that a program too old to enforce that level's rules refuses the directory.
 const FORMAT_VERSION: u32 = FeatureLevel::HIGHEST.0;
-/// How long a disk may keep returning errors before its directory counts as failed.
+/// How long the checks of a directory's mount may keep failing before the directory has failed.
 const ERROR_GRACE_PERIOD: Duration = Duration::from_millis(1500);
 
 /// The server and the cluster that own a directory.
@@ -123,7 +124,7 @@ pub struct DataDir {
     storing_identity: Mutex<()>,
     limits: DirLimits,
     space: Arc<DirSpace>,
-    /// When the disk began to fail its probes. `None` if the last probe succeeded.
+    /// When the checks of the mount began to fail. `None` if the last one succeeded.
     failing_since: Mutex<Option<BootTime>>,
     failure: OnceLock<String>,
     /// The moving average of the sync latency, in microseconds.
@@ -302,12 +303,12 @@ impl DataDir {
         Ok(names)
     }
 
-    /// Measures the free space, and checks that the file system is still mounted and writable.
+    /// Measures the free space, and checks that the file system is still mounted for writing.
     pub fn measure(&self, clock: &Clock) {
         if self.failure().is_some() || self.progress.is_blocked() {
             return;
         }
-        let found = self.probe();
+        let found = self.check_mount();
         let mut since = self.failing_since.lock();
         let path = self.path.display();
         let Err(reason) = found else {
@@ -321,14 +322,11 @@ impl DataDir {
             *since = None;
             return;
         }
-        self.fail(&reason);
-        tracing::error!(
-            "data directory {path} failed: {reason}; its volumes are read-only until the server \
-             restarts"
-        );
+        fail_while_serving(self, &reason);
     }
 
-    fn probe(&self) -> Result<(), String> {
+    /// Asks only the kernel, so it passes on a dead disk. Only the probe tests the disk.
+    fn check_mount(&self) -> Result<(), String> {
         let capacity = self.space.measure();
         let capacity = capacity.map_err(|error| format!("cannot access the directory: {error}"))?;
         if capacity.device != self.device() {
@@ -428,6 +426,17 @@ impl DataDir {
     pub fn try_take_room(&self, bytes: u64) -> bool {
         self.space.try_take(Work::Upload, bytes).is_ok()
     }
+}
+
+fn fail_while_serving(dir: &DataDir, reason: &str) {
+    if dir.failure().is_some() {
+        return;
+    }
+    dir.fail(reason);
+    tracing::error!(
+        "data directory {} failed: {reason}; its volumes are read-only until the server restarts",
+        dir.path.display()
+    );
 }
 
 /// Locks a directory against other processes, until the result is dropped.

@@ -9,10 +9,7 @@ use std::{
     ops::Range,
     os::unix::fs::{FileExt, MetadataExt},
     path::{Path, PathBuf},
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::Arc,
     time::UNIX_EPOCH,
 };
 
@@ -33,39 +30,15 @@ use super::{
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RealDisk;
 
-/// The smallest unit that a disk writes, at an address that suits direct I/O.
-#[repr(align(4096))]
-struct Sector([u8; 512]);
-
-impl RealDisk {
-    /// Tests a disk by overwriting and syncing one sector of the file at `path`, which is created
-    /// if it is missing. The page cache would write a whole page, so it is bypassed if possible.
-    #[doc(hidden)]
-    pub fn test_write(path: &Path) -> io::Result<()> {
-        // Not zeros, which some file systems and disks store without a write.
-        let sector = Sector([b'\n'; 512]);
-        let probe = RealFile::open(path, OpenMode::WriteOrCreate)?;
-        probe.progress.write(|| {
-            platform::overwrite_direct(&probe.file, &sector.0)
-                .unwrap_or_else(|| probe.file.write_at(&sector.0, 0))
-        })?;
-        probe.sync_data()
-    }
-}
-
 impl Disk for RealDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn VolumeFile>> {
         Ok(Arc::new(RealFile::open(path, mode)?))
     }
 
     fn spool(&self, dir: &Path) -> io::Result<Arc<dyn VolumeFile>> {
-        static NEXT: AtomicU64 = AtomicU64::new(0);
-        let number = NEXT.fetch_add(1, Ordering::Relaxed);
-        let path = dir.join(format!("{}-{number}.spool", std::process::id()));
-        // A crash may have left an empty file of this name.
-        let file = RealFile::open(&path, OpenMode::WriteOrCreate)?;
-        fs::remove_file(&path)?;
-        Ok(Arc::new(file))
+        let progress = DiskProgress::of(dir);
+        let file = progress.change_metadata(|| tempfile::tempfile_in(dir))?;
+        Ok(Arc::new(RealFile { file, fast_paths: FastPaths::default(), progress }))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {

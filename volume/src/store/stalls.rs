@@ -1,19 +1,17 @@
-//! Watches the progress of every directory's disk.
+//! Watches the disk of every directory.
 
 use dulse_shared::net::tasks::Tasks;
 
 use super::Store;
 
-/// Starts watching each disk for stalls. A change of a disk's status triggers an immediate
-/// heartbeat.
+/// Starts watching each disk for stalls and failures. A change triggers an immediate heartbeat.
 pub(crate) fn watch_disks(store: &Store, tasks: &Tasks) {
     for dir in store.0.dirs.iter().filter(|dir| dir.failure().is_none()) {
         let changed = store.0.changed.clone();
-        let report = move || changed.send_replace(());
-        tasks.spawn_loop(
-            "disk progress",
-            dir.liveness().progress().clone().watch(dir.path().into(), report),
-        );
+        let dir = dir.clone();
+        tasks.spawn_loop("disk probe", async move {
+            dir.liveness().watch(|| changed.send_replace(())).await;
+        });
     }
 }
 

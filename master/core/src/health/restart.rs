@@ -46,8 +46,12 @@ const REDUCED_REDUNDANCY: &[FindingCode] = &[
 
 /// Why no server should stop now, or `None` if one may.
 pub fn obstacle(cluster: &Cluster, assessment: &Assessment) -> Option<String> {
-    let mut findings = assessment.health.findings.iter();
-    let finding = findings.find(|finding| REDUCED_REDUNDANCY.iter().any(|code| finding.is(*code)));
+    // A failed disk counts only while it costs a vote. Its replicas have their own findings.
+    let lacks_vote = !cluster.log.masters_with_full_disks().is_empty();
+    let finding = assessment.health.findings.iter().find(|finding| {
+        REDUCED_REDUNDANCY.iter().any(|code| finding.is(*code))
+            || (lacks_vote && finding.is(FindingCode::DiskFailed))
+    });
     // The remedy is left out, because it is for a server that does not return.
     finding.map(|finding| finding.cause().to_owned()).or_else(|| {
         cluster.read(|_, topology| {

@@ -1,7 +1,7 @@
 //! The leader's monitoring of its followers: which ones lag, have a damaged catalog, fail to
-//! receive a catalog, or have a full or stalled disk. Each condition is a health finding, and is
-//! logged when it begins. Without a leader every master monitors the others, because such disks may
-//! be the reason.
+//! receive a catalog, or have a full, stalled or failed disk. Each condition is a health finding,
+//! and is logged when it begins. Without a leader every master monitors the others, because such
+//! disks may be the reason.
 //!
 //! A leader whose own catalog is damaged, or whose own disk is blocked, steps down if it finds a
 //! successor.
@@ -57,6 +57,10 @@ pub(super) struct MasterHealthReport {
     /// A message that names the master's disk, if the disk has stalled.
     #[serde(default)]
     pub(super) disk_stall: Option<String>,
+    /// A message that names the master's disk, if the disk has failed. Releases up to 0.4.0 ignore it,
+    /// and take a write that waits for such a disk for one that waits for space.
+    #[serde(default)]
+    pub(super) disk_failure: Option<String>,
     /// A message that names the master's disk, if its database was damaged there.
     #[serde(default)]
     pub(super) disk_wear: Option<String>,
@@ -191,7 +195,7 @@ pub(super) async fn watch_own_disk(raft: &Raft) {
             }
         }
     };
-    let watch = disk.clone().watch(parent(&raft.path).to_owned(), || changed.notify_one());
+    let watch = raft.storage.full_disk.watch(|| changed.notify_one());
     tokio::join!(watch, resign, damaged_files::watch(raft));
 }
 
@@ -205,8 +209,8 @@ async fn others_commit(raft: &Raft) -> bool {
 
 impl Raft {
     pub fn masters_with_full_disks(&self) -> Vec<String> {
-        let stalled = stalled_masters(self).into_iter().map(|(master, _)| master.to_string());
-        stalled.chain(full_masters(self)).collect()
+        let troubled = stalled_masters(self).into_iter().chain(failed_masters(self));
+        troubled.map(|(master, _)| master.to_string()).chain(full_masters(self)).collect()
     }
 
     /// Returns the health findings about this master's catalog, the number of voters and, on the
@@ -226,10 +230,12 @@ impl Raft {
             move |(master, message)| Finding::new(code, format!("on master {master}, {message}"))
         };
         let stalled = stalled_masters(self).into_iter().map(about(FindingCode::DiskStalled));
+        let failed = failed_masters(self).into_iter().map(about(FindingCode::DiskFailed));
         let worn = disk_messages(self, damaged_files::warning(self), |report| &report.disk_wear);
         let worn = worn.into_iter().map(about(FindingCode::DiskWorn));
         let all = own.into_iter().chain(full).chain(stalled).chain(joining::finding(self));
-        all.chain(worn)
+        all.chain(failed)
+            .chain(worn)
             .chain(stray::findings(self))
             .chain(naming::finding(self))
             .chain(follower_findings(self))
@@ -240,6 +246,21 @@ impl Raft {
 /// The masters whose disks are known to have stalled, each with its own message.
 fn stalled_masters(raft: &Raft) -> Vec<(ServerAddress, String)> {
     disk_messages(raft, raft.disk_stall(), |report| &report.disk_stall)
+}
+
+/// The masters whose disks are known to have failed, each with its own message.
+fn failed_masters(raft: &Raft) -> Vec<(ServerAddress, String)> {
+    disk_messages(raft, describe_disk_failure(raft), |report| &report.disk_failure)
+}
+
+/// A message that names this master's disk if the disk has failed, and `None` otherwise.
+pub(super) fn describe_disk_failure(raft: &Raft) -> Option<String> {
+    let why = raft.disk_failure()?;
+    Some(format!(
+        "disk {} has failed ({why}), so the master cannot vote or store changes: stop it, and \
+         repair or replace the disk",
+        parent(&raft.path).display()
+    ))
 }
 
 /// This master's `own` message and those in the other masters' reports, each with its master.
@@ -262,15 +283,27 @@ fn disk_messages(
 fn full_masters(raft: &Raft) -> Vec<String> {
     let status = &raft.status;
     let observations = raft.observations.lock();
-    let others = observations.reports.iter().filter(|(_, report)| report.is_disk_full);
+    let others = observations
+        .reports
+        .iter()
+        .filter(|(_, report)| report.is_disk_full && report.disk_failure.is_none());
     let others = others.filter_map(|(node, _)| status.address_of(*node));
-    let own = status.full_disk.is_full().then(|| status.address.clone());
+    let is_full = status.full_disk.is_full() && raft.disk_failure().is_none();
+    let own = is_full.then(|| status.address.clone());
     own.into_iter().chain(others).map(|at| at.to_string()).collect()
+}
+
+/// Returns a message about the masters whose disks are full, or else about one whose disk has failed.
+pub(super) fn unwritable_disks(raft: &Raft) -> Option<String> {
+    full_disks(raft).or_else(|| {
+        let (master, message) = failed_masters(raft).into_iter().next()?;
+        Some(format!("on master {master}, {message}"))
+    })
 }
 
 /// Returns a message that names the masters with full disks and the remedy, or `None` if there are
 /// none.
-pub(super) fn full_disks(raft: &Raft) -> Option<String> {
+fn full_disks(raft: &Raft) -> Option<String> {
     let full = full_masters(raft);
     (!full.is_empty()).then(|| {
         format!(
@@ -296,7 +329,9 @@ fn follower_findings(raft: &Raft) -> Vec<Finding> {
                 Finding::new(FindingCode::CatalogTransferFailed, message)
             }));
         }
-        let is_explained = report.is_some_and(|(_, report)| report.disk_stall.is_some());
+        let is_explained = report.is_some_and(|(_, report)| {
+            report.disk_stall.is_some() || report.disk_failure.is_some()
+        });
         if status.replicated(node) < overdue && !is_explained {
             let in_progress = !observations.has_stalled(node, Clock::System.boot());
             let message = format!(

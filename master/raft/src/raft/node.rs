@@ -125,7 +125,7 @@ impl Deref for Raft {
 impl Raft {
     /// Opens or creates the database, and starts the node. A single master becomes the leader
     /// before this returns, within milliseconds. A master with peers must find them first. If the
-    /// node fails later, it stops `tasks`. A full disk is not a failure: the node waits for space.
+    /// node fails later, it stops `tasks`. If its disk is full or takes no writes, it waits instead.
     pub async fn start(config: RaftConfig, tasks: &Tasks) -> Result<Self, RaftStartError> {
         let is_lone = config.peers.is_empty();
         let options = config.options;
@@ -178,6 +178,11 @@ impl Raft {
     /// A message that names this master's disk if the disk has stalled, and `None` otherwise.
     pub fn disk_stall(&self) -> Option<String> {
         self.disk_progress().describe(parent(&self.path))
+    }
+
+    /// Why this master's disk has failed, if it has.
+    pub fn disk_failure(&self) -> Option<String> {
+        self.storage.full_disk.failure()
     }
 
     /// The Tokio runtime of Raft's own threads, which should also serve the cluster port.
@@ -318,9 +323,9 @@ impl Raft {
             return Some("this master is a stray: `dulse status` prints the remedy".to_owned());
         }
         if self.status.leader().is_none()
-            && let Some(full) = monitor::full_disks(self)
+            && let Some(disks) = monitor::unwritable_disks(self)
         {
-            return Some(full);
+            return Some(disks);
         }
         if self.applied.is_recovering() {
             let brief =

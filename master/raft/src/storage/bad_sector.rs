@@ -1,36 +1,24 @@
 //! Tells a bad sector in a master's file from a dead disk or a loose cable, which can give the same
 //! error.
 //!
-//! A sector is bad only if it fails twice, seconds apart, and another file of its directory can be
-//! read after each failure. All I/O here is blocking.
+//! A sector is bad only if it fails twice, seconds apart, and a test file in its directory can be
+//! written and read after each failure. All I/O here is blocking.
 
-use std::{
-    fs::{self, File},
-    io,
-    os::unix::fs::FileExt,
-    path::Path,
-    thread,
-    time::Duration,
-};
+use std::{fs::File, io, os::unix::fs::FileExt, path::Path, thread, time::Duration};
 
-use dulse_shared::{
-    disk::{DiskFailure, parent},
-    platform::evict,
-};
+use dulse_protocol::disk_probe::DiskProbe;
+use dulse_shared::disk::{DiskFailure, parent};
 
 /// The time between the two reads of a sector, in which a link that was reset comes back.
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
 const BLOCK_BYTES: usize = 4_096;
-/// The file that shows that the disk works. It is written for this purpose, because a small store
-/// has no file but its Raft database.
-const PROBE_FILE: &str = "read-probe";
 
 /// The offset of the first block that a bad sector makes unreadable in the file at `path`. `None`
 /// if there is no such block, or if there is any doubt.
 pub(crate) fn find(path: &Path) -> Option<u64> {
     let file = File::open(path).ok()?;
     let read = |offset| file.read_at(&mut [0; BLOCK_BYTES], offset).map(drop);
-    let disk_works = || probe(parent(path)).is_ok();
+    let disk_works = || DiskProbe::of(parent(path)).test().is_ok();
     find_with(file.metadata().ok()?.len(), read, disk_works, || thread::sleep(RETRY_PAUSE))
 }
 
@@ -48,19 +36,6 @@ fn find_with(
     pause();
     (read(offset).is_err_and(|error| DiskFailure::Unreadable.caused(&error)) && disk_works())
         .then_some(offset)
-}
-
-/// Writes a file in `dir`, and reads it back from the disk.
-fn probe(dir: &Path) -> io::Result<()> {
-    let path = dir.join(PROBE_FILE);
-    let mut block = [1; BLOCK_BYTES];
-    fs::write(&path, block)?;
-    let read = File::open(&path).and_then(|file| {
-        file.sync_all()?;
-        evict(&file, 0, None)?;
-        file.read_exact_at(&mut block, 0)
-    });
-    read.and(fs::remove_file(&path))
 }
 
 #[cfg(test)]
@@ -105,13 +80,5 @@ mod tests {
         ] {
             assert_eq!(found(before, after), None, "{before:?}, then {after:?}");
         }
-    }
-
-    #[test]
-    fn the_probe_needs_its_directory_and_leaves_nothing_there() {
-        let dir = tempfile::tempdir().unwrap();
-        probe(dir.path()).unwrap();
-        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
-        probe(&dir.path().join("missing")).unwrap_err();
     }
 }

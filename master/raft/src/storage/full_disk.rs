@@ -1,9 +1,12 @@
-//! Lets a master's databases survive a full disk.
+//! Lets a master's databases survive a disk that is full, or takes no writes at all.
 //!
 //! redb refuses all work after one failed write, and Raft stops on any storage error. So a write
 //! that lacks space does not fail: it waits beneath redb and is retried. To redb and Raft, a full
 //! disk looks like a slow disk, and nothing is acknowledged before it is durable. Meanwhile
 //! [`FullDisk::is_full`] takes the master out of elections.
+//!
+//! A write also waits if a test write fails like it. The master can then name the failed disk, and
+//! the other roles of its process go on serving what the disk still reads.
 
 use std::{
     io,
@@ -16,7 +19,11 @@ use std::{
     time::Duration,
 };
 
-use dulse_protocol::disk_progress::DiskProgress;
+use dulse_protocol::{
+    disk_probe::{DiskProbe, blames_disk},
+    disk_progress::DiskProgress,
+};
+use dulse_shared::disk::DiskFailure;
 use parking_lot::Mutex;
 use redb::{BackendError, StorageBackend};
 
@@ -33,14 +40,30 @@ struct State {
     may_wait: AtomicBool,
     waiting: AtomicUsize,
     progress: DiskProgress,
+    probe: Option<DiskProbe>,
+    /// Why the disk refused the last attempt of a waiting write, unless that was for lack of space.
+    fault: Mutex<Option<String>>,
 }
 
 impl FullDisk {
-    pub(crate) fn on(progress: DiskProgress) -> Self {
-        Self(Arc::new(State { progress, ..State::default() }))
+    pub(crate) fn on(probe: DiskProbe) -> Self {
+        let progress = probe.progress().clone();
+        Self(Arc::new(State { progress, probe: Some(probe), ..State::default() }))
     }
 
-    /// Whether a write is waiting for space.
+    /// Why the disk has failed, if a waiting write or the probe shows that it has.
+    pub(crate) fn failure(&self) -> Option<String> {
+        self.0.fault.lock().clone().or_else(|| self.0.probe.as_ref()?.failure())
+    }
+
+    /// Tests the disk like [`DiskProbe::watch`].
+    pub(crate) async fn watch(&self, on_change: impl Fn()) {
+        if let Some(probe) = self.0.probe.clone() {
+            probe.watch(on_change).await;
+        }
+    }
+
+    /// Whether a write is waiting, for space or for a failed disk.
     pub(crate) fn is_full(&self) -> bool {
         self.0.waiting.load(Ordering::Acquire) > 0
     }
@@ -62,31 +85,54 @@ impl FullDisk {
         self.0.may_wait.store(false, Ordering::Release);
     }
 
-    /// Repeats `attempt` for as long as it fails for lack of space and waiting is allowed. This
-    /// call blocks.
+    /// Repeats `attempt` for as long as the disk is full or takes no writes, and waiting is allowed.
+    /// This call blocks.
     pub(crate) fn retry<T>(&self, mut attempt: impl FnMut() -> io::Result<T>) -> io::Result<T> {
         let mut result = attempt();
         if !self.should_retry(&result) {
             return result;
         }
         self.0.waiting.fetch_add(1, Ordering::AcqRel);
-        tracing::error!("the master's disk is full: it resumes as soon as space is freed");
-        while self.should_retry(&result) {
+        match self.failure() {
+            Some(why) => tracing::error!("the master waits for its disk, which has failed: {why}"),
+            None => {
+                tracing::error!("the master's disk is full: it resumes as soon as space is freed")
+            }
+        }
+        loop {
             thread::sleep(RETRY_PAUSE);
             result = attempt();
+            if !self.should_retry(&result) {
+                break;
+            }
         }
         self.0.waiting.fetch_sub(1, Ordering::AcqRel);
-        if result.is_ok() {
-            tracing::info!("the master's disk has free space again");
+        let fault = self.0.fault.lock().take();
+        match (&result, fault) {
+            (Ok(_), Some(_)) => tracing::info!("the master's disk works again"),
+            (Ok(_), None) => tracing::info!("the master's disk has free space again"),
+            (Err(_), _) => {}
         }
         result
     }
 
+    /// Whether a write with this `result` should wait. If so, records whether that is for a fault.
     fn should_retry<T>(&self, result: &io::Result<T>) -> bool {
-        use io::ErrorKind::{FileTooLarge, QuotaExceeded, StorageFull};
+        let Err(error) = result else { return false };
+        if !self.0.may_wait.load(Ordering::Acquire) {
+            return false;
+        }
         let lacks_space =
-            |error: &io::Error| matches!(error.kind(), StorageFull | QuotaExceeded | FileTooLarge);
-        result.as_ref().is_err_and(lacks_space) && self.0.may_wait.load(Ordering::Acquire)
+            DiskFailure::Full.caused(error) || error.kind() == io::ErrorKind::FileTooLarge;
+        let fault = match &self.0.probe {
+            Some(probe) if blames_disk(error) => probe.find_fault(),
+            _ => None,
+        };
+        let should_wait = lacks_space || fault.is_some();
+        if should_wait {
+            *self.0.fault.lock() = fault;
+        }
+        should_wait
     }
 }
 
@@ -290,7 +336,35 @@ mod tests {
     }
 
     #[test]
-    fn only_a_lack_of_space_waits_and_only_until_the_master_stops() {
+    fn a_write_waits_for_a_disk_that_takes_no_test_write_either() {
+        let is_dead = Arc::new(AtomicBool::new(false));
+        let device = is_dead.clone();
+        let probe = DiskProbe::new(DiskProgress::default(), "/data".as_ref(), move |_| {
+            if device.load(Ordering::SeqCst) {
+                return Err(io::ErrorKind::ReadOnlyFilesystem.into());
+            }
+            Ok(Box::new(tempfile::tempfile()?))
+        });
+        let full_disk = FullDisk::on(probe);
+        full_disk.allow_waiting();
+        let refusal = || Err::<(), _>(io::Error::from(rustix::io::Errno::IO));
+        assert!(full_disk.retry(refusal).is_err(), "only this write has failed");
+        is_dead.store(true, Ordering::SeqCst);
+        let mut attempts = 0;
+        let write = || {
+            attempts += 1;
+            if attempts < 3 {
+                return refusal();
+            }
+            assert!(full_disk.is_full() && full_disk.failure().is_some());
+            Ok(())
+        };
+        full_disk.retry(write).unwrap();
+        assert_eq!((full_disk.is_full(), full_disk.failure()), (false, None));
+    }
+
+    #[test]
+    fn on_a_working_disk_only_a_lack_of_space_waits_and_only_until_the_master_stops() {
         let full_disk = FullDisk::default();
         let fail = |kind: io::ErrorKind| full_disk.retry(|| Err::<(), _>(kind.into()));
         assert!(fail(io::ErrorKind::StorageFull).is_err(), "while it starts");

@@ -5,7 +5,10 @@
 
 use std::{future::pending, io, path::Path, time::Duration};
 
-use dulse_shared::{clock::Clock, disk::PinnedPath};
+use dulse_shared::{
+    clock::Clock,
+    disk::{DiskFailure, PinnedPath},
+};
 use tokio::{task::spawn_blocking, time::sleep};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -21,6 +24,8 @@ pub(crate) async fn await_loss(path: &Path) -> String {
         sleep(if has_failed { CHECK_INTERVAL } else { next_tick }).await;
         let pinned = pinned.clone();
         match spawn_blocking(move || pinned.check()).await {
+            // The disk has failed, which its probe reports.
+            Ok(Err(error)) if DiskFailure::Unreadable.caused(&error) => has_failed = false,
             Ok(Err(error)) if has_failed => return describe_loss(&error),
             checked => has_failed = matches!(checked, Ok(Err(_))),
         }

@@ -1,4 +1,4 @@
-//! The files by which a disk is identified and tested. All I/O here is blocking.
+//! The files by which a disk is identified. All I/O here is blocking.
 //!
 //! A mount point without its disk is an empty directory on another file system. Nothing is created
 //! there.
@@ -10,18 +10,20 @@ use std::{
     sync::Arc,
 };
 
+use dulse_shared::disk::DiskFailure;
 use dulse_volume::{
     DirConfig,
     disk::{
-        DataDir, Disk, IDENTITY_FILE, Identity, RealDisk, durable_replace, identity_of,
-        open_data_dirs, read_small_file,
+        DataDir, DataDirError, Disk, IDENTITY_FILE, Identity, RealDisk, durable_replace,
+        identity_of, open_data_dirs, read_small_file,
     },
 };
 
 use super::roster::{DiskRoster, ROSTER_FILE};
 use crate::roles::mounts::{self, REPLACEMENT_FILE, device_of};
 
-const PROBE_FILE: &str = "disks.probe";
+/// The file in which releases up to 0.4.0 made their test writes.
+const OLD_PROBE_FILE: &str = "disks.probe";
 
 /// What identifies the disk at a data directory: its identity file, its device number and its copy
 /// of the roster.
@@ -32,18 +34,44 @@ pub(super) struct DiskIdentity {
     pub(super) roster: Option<DiskRoster>,
 }
 
+/// Why a directory's identity and roster cannot be read.
+#[derive(Debug)]
+pub(super) struct ReadError {
+    pub(super) why: String,
+    /// Whether the process lacked descriptors or memory, which says nothing about the disk.
+    pub(super) is_shortage: bool,
+}
+
+impl ReadError {
+    fn new(why: String, source: &io::Error) -> Self {
+        let failure = DiskFailure::of(source);
+        let is_shortage =
+            matches!(failure, DiskFailure::TooManyOpenFiles | DiskFailure::OutOfMemory);
+        Self { why, is_shortage }
+    }
+}
+
+impl From<String> for ReadError {
+    fn from(why: String) -> Self {
+        Self { why, is_shortage: false }
+    }
+}
+
 /// Reads a directory's identity and roster. `None` if it has no identity file. Fails if it is
-/// inaccessible or read-only.
-pub(super) fn read(dir: &Path) -> Result<Option<DiskIdentity>, String> {
-    let Some(identity) = identity_of(dir).map_err(|error| error.to_string())? else {
-        return Ok(None);
-    };
-    let space = RealDisk.room(dir).map_err(|error| format!("cannot access it: {error}"))?;
+/// inaccessible or mounted read-only.
+pub(super) fn read(dir: &Path) -> Result<Option<DiskIdentity>, ReadError> {
+    let identity = identity_of(dir).map_err(|error| match &error {
+        DataDirError::Io { source, .. } => ReadError::new(error.to_string(), source),
+        _ => error.to_string().into(),
+    });
+    let Some(identity) = identity? else { return Ok(None) };
+    let failed = |action: &str, error| ReadError::new(format!("cannot {action}: {error}"), &error);
+    let space = RealDisk.room(dir).map_err(|error| failed("access it", error))?;
     if space.is_read_only {
-        return Err("it is mounted read-only".to_owned());
+        return Err("it is mounted read-only".to_owned().into());
     }
     let stored = read_small_file(&RealDisk, &dir.join(ROSTER_FILE));
-    let stored = stored.map_err(|error| format!("cannot read {ROSTER_FILE}: {error}"))?;
+    let stored = stored.map_err(|error| failed(&format!("read {ROSTER_FILE}"), error))?;
     let roster = stored.map(|bytes| DiskRoster::decode(&bytes)).transpose()?.flatten();
     Ok(Some(DiskIdentity { identity, device: space.device, roster }))
 }
@@ -113,7 +141,7 @@ fn list(dir: &Path) -> io::Result<Vec<String>> {
 /// that was emptied while it ran.
 fn holds_no_data(name: &str) -> bool {
     let name = name.strip_suffix(".new").unwrap_or(name);
-    let own = [REPLACEMENT_FILE, PROBE_FILE, ROSTER_FILE, IDENTITY_FILE];
+    let own = [REPLACEMENT_FILE, OLD_PROBE_FILE, ROSTER_FILE, IDENTITY_FILE];
     own.contains(&name)
         || ["catalog.lineage", "catalog.position", "scrub.json"].contains(&name)
         || name.ends_with(".dulse")
@@ -130,10 +158,4 @@ fn shares_file_system<'a>(dir: &Path, all: &'a [PathBuf]) -> Option<&'a Path> {
 
 pub(super) fn store_roster(dir: &Path, roster: &DiskRoster) -> io::Result<()> {
     durable_replace(&RealDisk, &dir.join(ROSTER_FILE), &serde_json::to_vec_pretty(roster)?)
-}
-
-/// Tests a disk by writing and syncing one sector, because a dead disk can serve reads from the
-/// kernel's cache for a long time.
-pub(super) fn probe(dir: &Path) -> io::Result<()> {
-    RealDisk::test_write(&dir.join(PROBE_FILE))
 }

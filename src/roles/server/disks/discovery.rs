@@ -39,7 +39,7 @@ pub(super) fn discover(dirs: &[PathBuf], masters: usize) -> Result<MachineState,
                 absent.push((dir, mounts::check(dir, None).err()));
             }
             Ok(Some(contents)) => found.push((dir, contents)),
-            other => absent.push((dir, other.err())),
+            other => absent.push((dir, other.err().map(|error| error.why))),
         }
     }
     refuse_mixture(&found)?;

@@ -2,12 +2,14 @@
 //!
 //! Each disk is checked only by its own monitor, one call at a time, so a disk that hangs delays no
 //! other. A stall is not a failure: the roles on the disk keep running, and report it.
+//!
+//! The roles also make the test writes of a disk in service. The monitor makes one only before it
+//! puts a disk in service, and after a role has failed there.
 
 use std::{io, path::Path, sync::Arc, time::Duration};
 
-use dulse_shared::{
-    clock::Clock, disk::DiskFailure, id::ServerId, net::tasks::Tasks, wire::FeatureLevel,
-};
+use dulse_protocol::disk_probe::{DiskProbe, blames_disk};
+use dulse_shared::{id::ServerId, net::tasks::Tasks, wire::FeatureLevel};
 use dulse_volume::disk::IDENTITY_FILE;
 use tokio::{task::spawn_blocking, time::timeout};
 
@@ -22,19 +24,14 @@ use crate::roles::{mounts, server::master_dirs::set_master_aside};
 
 /// The pause between two checks of a disk, which the kernel serves from its cache.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// The pause between two test writes to a disk, each of which costs a sync.
-const PROBE_PAUSE: Duration = Duration::from_secs(2);
 /// How long a disk's first check may take before the server starts without the disk. This equals
 /// Linux's timeout for a SCSI command.
 const START_LIMIT: Duration = Duration::from_secs(30);
 
 pub(super) async fn monitor(machine: Arc<Machine>, disk: usize, tasks: Tasks) {
-    let clock = Clock::System;
-    let mut probed = None;
     loop {
-        let is_probed = probed.is_none_or(|at| clock.since(at) >= PROBE_PAUSE);
         let shared = machine.clone();
-        let mut check = spawn_blocking(move || examine(&shared, disk, is_probed));
+        let mut check = spawn_blocking(move || examine(&shared, disk));
         let found = loop {
             tokio::select! {
                 () = tasks.stopped() => return,
@@ -47,7 +44,6 @@ pub(super) async fn monitor(machine: Arc<Machine>, disk: usize, tasks: Tasks) {
                 set_condition(&machine, disk, Err(reason));
             }
         };
-        probed = if is_probed { Some(clock.boot()) } else { probed }.filter(|_| found.is_ok());
         set_condition(&machine, disk, found);
         if !tasks.pause(POLL_INTERVAL).await {
             return;
@@ -55,14 +51,20 @@ pub(super) async fn monitor(machine: Arc<Machine>, disk: usize, tasks: Tasks) {
     }
 }
 
-/// Identifies the disk, and updates its copy of the roster. If `is_probed`, it also tests the disk
-/// with a synced write.
-fn examine(machine: &Machine, disk: usize, is_probed: bool) -> Result<Mount, String> {
+/// Identifies the disk, updates its copy of the roster, and tests it unless it is trusted.
+fn examine(machine: &Machine, disk: usize) -> Result<Mount, String> {
     let dir = &machine.dirs[disk];
     // Read the mount point before the identity, so that a disk that is unmounted in between is not
     // recorded as moved.
     let mount_point = mounts::mount_point(dir);
-    let contents = identify(machine, disk)?;
+    let stored = match directory::read(dir) {
+        Ok(stored) => stored,
+        Err(error) if error.is_shortage => {
+            return machine.state.lock().mounted(disk).map(|known| known.mount).ok_or(error.why);
+        }
+        Err(error) => return Err(error.why),
+    };
+    let contents = identify(machine, disk, stored)?;
     let mut state = machine.state.lock();
     if let Some(theirs) = contents.identity.cluster
         && *state.cluster.get_or_insert(theirs) != theirs
@@ -84,7 +86,11 @@ fn examine(machine: &Machine, disk: usize, is_probed: bool) -> Result<Mount, Str
     }
     let roster = state.roster.clone();
     let was_working = state.mounted(disk).is_some();
+    let is_suspect = std::mem::take(&mut state.disks[disk].is_suspect) || !was_working;
     drop(state);
+    if is_suspect && let Some(fault) = DiskProbe::of(dir).find_fault() {
+        return Err(fault);
+    }
     if !was_working {
         mounts::record(dir);
     }
@@ -92,22 +98,24 @@ fn examine(machine: &Machine, disk: usize, is_probed: bool) -> Result<Mount, Str
     if contents.roster.as_ref() != Some(&roster) {
         take_over_if_foreign(dir, &contents, &roster)?;
         written = directory::store_roster(dir, &roster);
-    } else if is_probed {
-        unless_full(directory::probe(dir))?;
     }
     if written.is_ok() {
         machine.state.lock().disks[disk].stored_masters = roster.masters().to_vec();
     }
-    unless_full(written)?;
+    unless_blameless(written)?;
     if let Some(master_dirs) = machine.master_dirs.as_ref().filter(|_| !was_working) {
-        unless_full(master_dirs.record_in(dir))?;
+        unless_blameless(master_dirs.record_in(dir))?;
     }
     Ok(Mount { server: contents.identity.server, device: contents.device })
 }
 
-fn identify(machine: &Machine, disk: usize) -> Result<DiskIdentity, String> {
+fn identify(
+    machine: &Machine,
+    disk: usize,
+    stored: Option<DiskIdentity>,
+) -> Result<DiskIdentity, String> {
     let dir = &machine.dirs[disk];
-    if let Some(contents) = directory::read(dir)? {
+    if let Some(contents) = stored {
         let roster = machine.state.lock().roster.clone();
         return check_mounted(dir, &contents, &roster).map(|()| contents);
     }
@@ -144,13 +152,12 @@ fn take_over_if_foreign(
     Ok(())
 }
 
-/// Ignores a write error that only means that the disk is full, because a full disk still serves
-/// reads and deletes.
-fn unless_full(written: io::Result<()>) -> Result<(), String> {
-    written.or_else(|error| match DiskFailure::of(&error) {
-        DiskFailure::Full => Ok(()),
-        _ => Err(format!("cannot write to it: {error}")),
-    })
+/// Ignores a write error that says nothing about the disk, such as a lack of space.
+fn unless_blameless(written: io::Result<()>) -> Result<(), String> {
+    match written {
+        Err(error) if blames_disk(&error) => Err(format!("cannot write to it: {error}")),
+        _ => Ok(()),
+    }
 }
 
 fn set_condition(machine: &Machine, disk: usize, found: Result<Mount, String>) {

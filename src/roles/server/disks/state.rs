@@ -34,6 +34,8 @@ pub(super) struct DiskState {
     /// Why the disk's volume server failed. Cleared when it next starts.
     pub(super) volume_failure: Option<String>,
     pub(super) master_failure: Option<String>,
+    /// Whether a role has failed on the disk since its monitor last tested it.
+    pub(super) is_suspect: bool,
     pub(super) has_volume_server: bool,
     /// The disk of each master, according to the copy of the roster on this disk.
     pub(super) stored_masters: Vec<ServerId>,

@@ -320,12 +320,24 @@ async fn serve_master(
     let reason = tokio::select! {
         reason = run.interrupted() => reason,
         reason = stay => reason,
+        why = master_disk_failure(master) => StopReason::Failed(why),
     };
     machine.live.set_master(index, None);
     // Hand over leadership before the master's port closes.
     drop(timeout(FAILED_CLOSE_LIMIT, master.hand_over()).await);
     run.close(&reason, master.stop()).await;
     reason
+}
+
+/// Waits until the master's disk has failed, and returns the cause. The master would wait for that
+/// disk, and keep it from being unmounted.
+async fn master_disk_failure(master: &Master) -> String {
+    loop {
+        if let Some(why) = master.disk_failure() {
+            return why;
+        }
+        sleep(Clock::System.until_tick(FIRST_RESTART_PAUSE)).await;
+    }
 }
 
 /// Waits until the master is a voter, then records the `spare` disk as its home. Returns `false` if
@@ -450,6 +462,9 @@ impl<'a> RoleRun<'a> {
         self.tasks.stop();
         self.metrics.withdraw();
         let StopReason::Failed(why) = reason else { return None };
+        if let Some(mounted) = self.mounted {
+            self.machine.state.lock().disks[mounted.disk].is_suspect = true;
+        }
         let dir = self.dir.display();
         tracing::error!("the {role} on {dir} has stopped, and restarts if the disk works: {why}");
         Some(format!("its {role} has stopped: {why}"))

@@ -11,7 +11,7 @@ use dulse_protocol::{
 use super::DataDir;
 
 /// A view of a data directory that tells whether its disk is working, stalled or hung.
-pub(crate) struct DiskLiveness<'a>(&'a DataDir);
+pub(crate) struct DiskLiveness<'a>(pub(super) &'a DataDir);
 
 impl DataDir {
     pub(crate) fn liveness(&self) -> DiskLiveness<'_> {

@@ -75,13 +75,6 @@ fn is_unavailable(error: &io::Error) -> bool {
     matches!(errno, Some(Errno::INVAL | Errno::OPNOTSUPP | Errno::NOENT | Errno::ACCESS))
 }
 
-/// Overwrites the start of a file with direct I/O, and returns the disk's result. `None` if the file
-/// system or the disk takes no such write.
-pub(crate) fn overwrite_direct(file: &File, bytes: &[u8]) -> Option<io::Result<usize>> {
-    Some(try_direct_write(file, bytes, 0))
-        .filter(|result| !result.as_ref().is_err_and(is_unavailable))
-}
-
 /// Reads with direct I/O, and returns the disk's result. `None` if the file system has no such read.
 pub(crate) fn read_direct(
     file: &File,
@@ -143,26 +136,4 @@ fn hint(file: &File, range: Range<u64>, advice: Advice) {
 /// requests from.
 pub(crate) fn prefer_huge_pages(buffer: &MmapMut) {
     let _ = buffer.advise(memmap2::Advice::HugePage);
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::disk::{RealDisk, count_io};
-
-    #[test]
-    fn a_test_write_reaches_the_disk_each_time_and_costs_one_sector() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("probe");
-        std::fs::write(&path, "dulse\n").unwrap();
-        let write = |_| count_io("write_bytes", || RealDisk::test_write(&path).unwrap());
-        // A write that also dirties the file's inode counts a page more.
-        let least = (0..10).map(write).min();
-        assert!(RealDisk::test_write(&dir.path().join("missing/probe")).is_err());
-        let stat = statx(File::open(&path).unwrap(), "", AtFlags::EMPTY_PATH, StatxFlags::DIOALIGN);
-        if !stat.is_ok_and(|stat| stat.stx_dio_offset_align == 512) {
-            return eprintln!("skipped: this disk takes no direct write of 512 bytes");
-        }
-        assert_eq!(least, Some(512));
-    }
 }

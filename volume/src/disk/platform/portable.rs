@@ -23,10 +23,6 @@ impl FastPaths {
     }
 }
 
-pub(crate) fn overwrite_direct(_file: &File, _bytes: &[u8]) -> Option<io::Result<usize>> {
-    None
-}
-
 pub(crate) fn read_direct(
     _file: &File,
     _buffer: &mut [u8],

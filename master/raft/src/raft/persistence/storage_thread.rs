@@ -8,7 +8,7 @@
 
 use std::{io, sync::Arc, thread};
 
-use dulse_protocol::disk_progress::DiskProgress;
+use dulse_protocol::disk_probe::DiskProbe;
 use dulse_shared::disk::parent;
 use openraft::storage::IOFlushed;
 use parking_lot::Mutex;
@@ -64,7 +64,7 @@ impl Storage {
     /// Starts the storage thread, which takes ownership of `database`.
     pub(in crate::raft) fn spawn(database: Database) -> io::Result<Self> {
         let (queue, requests) = mpsc::channel(QUEUE);
-        let full_disk = FullDisk::on(DiskProgress::of(parent(database.path())));
+        let full_disk = FullDisk::on(DiskProbe::of(parent(database.path())));
         database.retries.enable(&full_disk);
         let worker = Worker::new(database);
         let unsent = Arc::default();

@@ -38,7 +38,7 @@ use crate::{
             hello::{HELLO, Introduction, JOIN, JoinRequest, Joined},
             joining,
         },
-        monitor::MasterHealthReport,
+        monitor::{self, MasterHealthReport},
         node::Raft,
         persistence::{
             format::{FormatError, Version, decode, encode},
@@ -264,6 +264,7 @@ async fn catalog_report(
         transfer_failure,
         is_disk_full,
         disk_stall: raft.disk_stall(),
+        disk_failure: monitor::describe_disk_failure(&raft),
         disk_wear: damaged_files::warning(&raft),
         received_bytes: Some(raft.resync.received_bytes.load(std::sync::atomic::Ordering::Relaxed)),
     }))
