@@ -7,3 +7,4 @@ mod full;
 pub(crate) mod read_only;
 mod slow;
 mod slow_masters;
+mod small_files;

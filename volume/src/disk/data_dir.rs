@@ -77,6 +77,12 @@ pub enum DataDirError {
          a new server"
     )]
     Identity(PathBuf, String),
+    /// The directory's identity file has a bad sector, or its whole disk fails.
+    #[error(
+        "cannot read identity file {0}: {1}; check its disk and that disk's cable. If other files \
+         there can be read, restore it, or move it away to let the directory join as a new server"
+    )]
+    UnreadableIdentity(PathBuf, io::Error),
     /// The directory has a format that only a newer dulse supports.
     #[error(
         "data directory {dir} has format {found}, but this version supports only format \
@@ -106,6 +112,8 @@ pub enum DataDirError {
 fn remedy(error: &io::Error) -> &'static str {
     match DiskFailure::of(error) {
         DiskFailure::Full => "its disk is full, so free some space on it",
+        DiskFailure::Unreadable => "check its disk and that disk's cable",
+        DiskFailure::ReadOnly => "check its read-only file system, and mount it for writing",
         _ => "check --dir and the directory's permissions",
     }
 }
@@ -453,7 +461,10 @@ pub(super) fn read_identity(
     dir: &Path,
 ) -> Result<Option<IdentityFile>, DataDirError> {
     let path = dir.join(IDENTITY_FILE);
-    let bytes = read_small_file(files, &path).map_err(io_error("read dulse.json", dir))?;
+    let bytes = read_small_file(files, &path).map_err(|error| match DiskFailure::of(&error) {
+        DiskFailure::Unreadable => DataDirError::UnreadableIdentity(path.clone(), error),
+        _ => io_error("read dulse.json", dir)(error),
+    })?;
     let Some(bytes) = bytes else {
         return Ok(None);
     };

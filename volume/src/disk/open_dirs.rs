@@ -129,7 +129,13 @@ pub(crate) fn open_data_dirs_on(
 
 /// Whether an error is the disk's fault, and not the operator's.
 fn is_disk_trouble(error: &DataDirError) -> bool {
-    matches!(error, DataDirError::Io { .. } | DataDirError::Identity(..) | DataDirError::Missing)
+    matches!(
+        error,
+        DataDirError::Io { .. }
+            | DataDirError::Identity(..)
+            | DataDirError::UnreadableIdentity(..)
+            | DataDirError::Missing
+    )
 }
 
 /// Reads a directory's identity without modifying anything.

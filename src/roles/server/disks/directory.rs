@@ -70,8 +70,11 @@ pub(super) fn read(dir: &Path) -> Result<Option<DiskIdentity>, ReadError> {
     if space.is_read_only {
         return Err("it is mounted read-only".to_owned().into());
     }
-    let stored = read_small_file(&RealDisk, &dir.join(ROSTER_FILE));
-    let stored = stored.map_err(|error| failed(&format!("read {ROSTER_FILE}"), error))?;
+    let stored = match read_small_file(&RealDisk, &dir.join(ROSTER_FILE)) {
+        // Like an invalid roster, one with a bad sector is replaced by that of the other disks.
+        Err(error) if DiskFailure::Unreadable.caused(&error) => None,
+        stored => stored.map_err(|error| failed(&format!("read {ROSTER_FILE}"), error))?,
+    };
     let roster = stored.map(|bytes| DiskRoster::decode(&bytes)).transpose()?.flatten();
     Ok(Some(DiskIdentity { identity, device: space.device, roster }))
 }
