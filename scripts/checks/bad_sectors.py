@@ -3,9 +3,11 @@
 The disk wears twice. The first time only replicated volumes are hit: the status must name the disk, and the cluster
 must become healthy without a command. The second time unreplicated volumes are hit too, and the drain begins at once,
 so that it meets damage that nothing has found yet. Only unreplicated files on a bad sector may be lost.
+The rounds take the errors of a medium in turn, and begin with ENODATA.
 """
 
 import dataclasses
+import errno
 import re
 import subprocess
 from contextlib import ExitStack
@@ -19,7 +21,7 @@ from dulse_process import Dulse
 from file_ledger import BackgroundLoad, FidApi, File, Ledger, NotFound, RequestFailed, State, Violation, retry
 from known_needles import rng_of
 from launcher import attempt, environment, output_of, wait_until
-from loop_disks import plain_disk, worn_disk
+from loop_disks import MEDIUM_ERRORS, direct_read_error, plain_disk, worn_disk
 from process import ScriptError
 from readme_blocks import guide_command
 from servers import get_json, say
@@ -96,6 +98,7 @@ class Round:
         self.server = stack.enter_context(Dulse(self.directory / "server", *flags, ip="127.0.0.1"))
         self.ledger, self.replicated, self.unreplicated = Ledger(), WatchedApi(REPLICATED), WatchedApi(UNREPLICATED)
         self.broken_sectors = 0
+        self.error = MEDIUM_ERRORS[number % len(MEDIUM_ERRORS)]
 
     def run(self) -> None:
         self.server.admin("cluster", "wait", "--healthy", "--servers=4")
@@ -142,11 +145,14 @@ class Round:
         hit = set()
         for volume, damage in zip(volumes, DAMAGES, strict=True):
             path, offset = damage(volume, self.rng)
-            self.disk.break_sector(path, offset)
+            self.disk.break_sector(path, offset, self.error)
+            if not self.broken_sectors and (found := direct_read_error(path, offset)) != self.error:
+                raise ScriptError(f"this kernel's loop device turns error {self.error} into {found}")
             self.broken_sectors += 1
             keys = volume.live_keys_on_sector(offset) if path == volume.dat else []
             hit |= {(volume.id, key) for key in keys}
-            say(f"{damage.__name__}: {path.name} at {offset}, under {len(keys)} live files")
+            error = errno.errorcode[self.error]
+            say(f"{damage.__name__}: {error} in {path.name} at {offset}, under {len(keys)} live files")
         return hit
 
     def await_notice(self) -> None:

@@ -1,8 +1,8 @@
 """Makes one system call of a running server fail as a failing disk would, and holds it to its answers.
 
 Each round starts the server on empty directories, lets clients write needles of their own, and has
-strace, attached to the running process, fail one call on a `.dat`: a sync with EIO, a write with EIO, or
-a write with ENOSPC. Then: after a failed sync exactly one volume is read-only and `/status` says what
+strace, attached to the running process, fail one call on a `.dat`: a sync or a write with EIO, ENODATA or
+EILSEQ, or a write with ENOSPC. Then: after a failed sync exactly one volume is read-only and `/status` says what
 failed; a failed write is taken back, nothing is stored, and no volume stops. The other volumes go on.
 Every acknowledged needle reads back at once and after a restart; what was answered `write_unknown`
 reads as its old or its new state; any other error is a finding.
@@ -18,7 +18,8 @@ import time
 from known_needles import Needle, Tally, body_of, large_length, random_length, rng_of
 from servers import ScriptError, assign, get_json, say
 
-FAULTS = (("fdatasync", "EIO"), ("pwritev", "EIO"), ("pwritev", "ENOSPC"))
+FAULTS = (("fdatasync", "EIO"), ("pwritev", "EIO"), ("pwritev", "ENOSPC"), ("fdatasync", "ENODATA"),
+          ("pwritev", "ENODATA"), ("fdatasync", "EILSEQ"), ("pwritev", "EILSEQ"))
 SERVER_FLAGS = ("--volume-size-limit=2GB", "--max-volumes=24")
 # How long clients write before the fault, and after it.
 BEFORE_S, AFTER_S = 1.0, 1.5

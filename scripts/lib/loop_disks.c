@@ -1,5 +1,5 @@
-/* A FUSE file system of one file, which passes requests to an image after a delay, and has bad sectors. Each request
- * has its own thread, so the delays overlap. Seeks and transfers do not: they queue, as on a hard disk.
+/* A FUSE file system of one file, which passes requests to an image after a delay, has bad sectors, and can die.
+ * Each request has its own thread, so the delays overlap. Seeks and transfers do not: they queue, as on a hard disk.
  *
  *     loop_disks IMAGE FAULTS MOUNT_POINT
  *
@@ -38,6 +38,10 @@ struct faults {
     uint32_t seek_us;
     /* 0 if seeks and transfers take no time. */
     uint32_t bytes_per_us;
+    /* The error number of a read of a bad sector. */
+    uint32_t medium_error;
+    /* Unless it is 0, the error number of every request. */
+    uint32_t device_error;
     /* One for each sector of the image. */
     uint8_t is_bad[];
 };
@@ -89,12 +93,15 @@ static int on_getattr(const char *path, struct stat *status, struct fuse_file_in
 }
 
 static int on_read(const char *path, char *data, size_t size, off_t offset, struct fuse_file_info *file) {
+    if (faults->device_error) {
+        return -(int)faults->device_error;
+    }
     delay(faults->read_us);
     move_head(size, offset);
     for (off_t sector = offset / SECTOR_BYTES; sector * SECTOR_BYTES < offset + (off_t)size; sector++) {
         if (faults->is_bad[sector]) {
             faults->failed_reads++;
-            return -EIO;
+            return -(int)faults->medium_error;
         }
     }
     return result_of(pread(image, data, size, offset));
@@ -102,6 +109,9 @@ static int on_read(const char *path, char *data, size_t size, off_t offset, stru
 
 /* Like a disk that remaps it, this heals a bad sector only if it is wholly written. */
 static int on_write(const char *path, const char *data, size_t size, off_t offset, struct fuse_file_info *file) {
+    if (faults->device_error) {
+        return -(int)faults->device_error;
+    }
     move_head(size, offset);
     int written = result_of(pwrite(image, data, size, offset));
     off_t first = (offset + SECTOR_BYTES - 1) / SECTOR_BYTES;
@@ -112,6 +122,9 @@ static int on_write(const char *path, const char *data, size_t size, off_t offse
 }
 
 static int on_fsync(const char *path, int is_data_only, struct fuse_file_info *file) {
+    if (faults->device_error) {
+        return -(int)faults->device_error;
+    }
     delay(faults->flush_us);
     return 0;
 }

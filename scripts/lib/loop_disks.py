@@ -9,7 +9,9 @@ After `isolate`, not even a process that is killed leaves a mount or a loop devi
 """
 
 import contextlib
+import errno
 import fcntl
+import mmap
 import os
 import struct
 import tempfile
@@ -23,8 +25,11 @@ from process import ScriptError
 LATENCY_MS = 8
 HARD_DISK_MB_PER_S = 150
 SECTOR_BYTES = 4096
+# What a direct read of a bad sector returns: on NVMe and SCSI, on other disks, and after a failed protection check.
+MEDIUM_ERRORS = (errno.ENODATA, errno.EIO, errno.EILSEQ)
 # The layout of `struct faults` in loop_disks.c.
-DELAYS_OFFSET, FAILED_READS_OFFSET, SEEKS_OFFSET, IS_BAD_OFFSET = 0, 8, 12, 20
+DELAYS_OFFSET, FAILED_READS_OFFSET, SEEKS_OFFSET = 0, 8, 12
+MEDIUM_ERROR_OFFSET, DEVICE_ERROR_OFFSET, IS_BAD_OFFSET = 20, 24, 28
 # linux/fs.h: finds the block of the device that holds a block of a file.
 FIBMAP = 1
 
@@ -56,10 +61,22 @@ class SlowDisk(FuseDisk):
 class WornDisk(FuseDisk):
     """Damages files below their file system, and evicts their cached pages so that the next read meets the damage."""
 
-    def break_sector(self, file: Path, offset: int) -> None:
-        """Every read that includes the sector with this byte fails with EIO, until the sector is wholly written."""
+    def break_sector(self, file: Path, offset: int, error: int = errno.ENODATA) -> None:
+        """Every read that includes the sector with this byte fails, until the sector is wholly written.
+
+        All bad sectors of the disk get the latest `error`.
+        """
+        _overwrite(self.faults, MEDIUM_ERROR_OFFSET, struct.pack("I", error))
         _overwrite(self.faults, IS_BAD_OFFSET + device_offset(file, offset) // SECTOR_BYTES, b"\1")
         evict(file)
+
+    def kill(self, error: int = errno.EIO) -> None:
+        """Every request fails from now on. The file system learns of that only from its next one."""
+        _overwrite(self.faults, DEVICE_ERROR_OFFSET, struct.pack("I", error))
+
+    def abort(self) -> None:
+        """Makes ext4 stop all writes, as after an error. Recent kernels do not set the read-only flag for that."""
+        run("mount", "-o", "remount,abort", self.device)
 
     def rot(self, file: Path, offset: int, garbage: bytes) -> None:
         """Replaces bytes of the file, which then read without an error."""
@@ -89,6 +106,19 @@ def device_offset(file: Path, offset: int) -> int:
     if not block:
         raise ScriptError(f"{file} has no block at offset {offset}")
     return int(block) * SECTOR_BYTES + offset % SECTOR_BYTES
+
+
+def direct_read_error(file: Path, offset: int) -> int:
+    """The error number of a direct read of the sector with this byte, or 0."""
+    descriptor = os.open(file, os.O_RDONLY | os.O_DIRECT)
+    try:
+        with mmap.mmap(-1, SECTOR_BYTES) as aligned:
+            os.preadv(descriptor, [aligned], offset - offset % SECTOR_BYTES)
+    except OSError as error:
+        return error.errno or 0
+    finally:
+        os.close(descriptor)
+    return 0
 
 
 def evict(file: Path) -> None:

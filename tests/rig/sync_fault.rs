@@ -2,6 +2,7 @@
 
 use std::{
     process::{Child, Command, Stdio},
+    sync::atomic::{AtomicUsize, Ordering},
     thread::sleep,
     time::Duration,
 };
@@ -10,14 +11,18 @@ use std::{
 const ATTACHING: Duration = Duration::from_millis(300);
 /// The time that a slow sync takes, as on a busy hard disk.
 const SLOW_SYNC: Duration = Duration::from_millis(200);
+/// The errors with which Linux reports a bad sector.
+const MEDIUM_ERRORS: [&str; 3] = ["ENODATA", "EIO", "EILSEQ"];
 
 /// A fault that lasts until it is dropped.
 pub struct SyncFault(Child);
 
 impl SyncFault {
-    /// Makes every `fdatasync` fail with `EIO`.
+    /// Makes every `fdatasync` fail. The faults of a run take the errors of a medium in turn.
     pub fn fail(pid: u32) -> Self {
-        Self::inject(pid, "fdatasync", "error=EIO")
+        static FAULTS: AtomicUsize = AtomicUsize::new(0);
+        let error = MEDIUM_ERRORS[FAULTS.fetch_add(1, Ordering::Relaxed) % MEDIUM_ERRORS.len()];
+        Self::inject(pid, "fdatasync", &format!("error={error}"))
     }
 
     pub fn slow_down(pid: u32) -> Self {
