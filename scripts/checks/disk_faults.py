@@ -5,9 +5,10 @@
     Scenario       Rounds  In each round
     power-cuts     100     an ext4 is shut down under writes, without flushing its journal
     vacuum-kills   50      the server is killed during a vacuum
-    errors         12      strace fails one sync or write with EIO or ENOSPC
+    errors         14      strace fails one sync or write with EIO, ENODATA, EILSEQ or ENOSPC
     full           2       an ext4 is filled to its last block, in turn without and with a reserve
-    bad-sectors    5       one of four disks gets unreadable sectors, and is replaced by the guide under load
+    bad-sectors    6       one of four disks gets unreadable sectors, and is replaced by the guide under load
+    failed-disks   15      an idle ext4 dies or turns read-only, in turn under each kind of server
     s3-kills       100     the server is killed during S3 uploads, completions and deletes
     s3-power-cuts  20      the same with a power cut
 
@@ -15,8 +16,8 @@ Without a name, all of them run. They share --minutes equally, and begin no roun
 by default.
 
 Exit 1 unless every acknowledged change is there, and every other one is whole or absent. Only unreplicated files on a
-bad sector may be lost. `power-cuts`, `full`, `bad-sectors` and `s3-power-cuts` need root, loop devices, e2fsprogs and
-iproute2. `bad-sectors` also needs /dev/fuse, a C compiler, pkg-config and libfuse3 with its headers.
+bad sector may be lost. All but `vacuum-kills`, `errors` and `s3-kills` need root, loop devices, e2fsprogs and iproute2.
+`bad-sectors` and `failed-disks` also need /dev/fuse, a C compiler, pkg-config and libfuse3 with its headers.
 """
 
 import argparse
@@ -32,6 +33,7 @@ from typing import NamedTuple
 import bad_sectors
 import disk_errors
 import disk_full
+import failed_disks
 import power_cuts
 import s3_deaths
 import vacuum_kills
@@ -55,9 +57,10 @@ class Scenario(NamedTuple):
 SCENARIOS = {
     "power-cuts": Scenario(power_cuts.play, rounds=100, clients=64, mounts=True),
     "vacuum-kills": Scenario(vacuum_kills.play, rounds=50, clients=16),
-    "errors": Scenario(disk_errors.play, rounds=12, clients=16),
+    "errors": Scenario(disk_errors.play, rounds=14, clients=16),
     "full": Scenario(disk_full.play, rounds=2, clients=16, mounts=True),
-    "bad-sectors": Scenario(bad_sectors.play, rounds=5, clients=4, mounts=True),
+    "bad-sectors": Scenario(bad_sectors.play, rounds=6, clients=4, mounts=True),
+    "failed-disks": Scenario(failed_disks.play, rounds=len(failed_disks.CASES), clients=1, mounts=True),
     "s3-kills": Scenario(s3_deaths.play_kills, rounds=100, clients=8),
     "s3-power-cuts": Scenario(s3_deaths.play_cuts, rounds=20, clients=8, mounts=True),
 }

@@ -61,7 +61,7 @@ GROUPS = {
     "Storage engine": {
         "disk-faults": Check(
             "checks/disk_faults.py",
-            Small("power-cuts vacuum-kills errors bad-sectors s3-power-cuts --rounds 2 --clients 16"),
+            Small("power-cuts vacuum-kills errors bad-sectors failed-disks s3-power-cuts --rounds 2 --clients 16"),
             f"{FUSE_DISKS} ip strace",
             reads="docs/guide/maintenance.md",
         ),
