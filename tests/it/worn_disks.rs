@@ -10,6 +10,7 @@ mod damage;
 mod double_faults;
 mod failed_disks;
 mod histories;
+mod read_errors;
 mod records;
 mod server;
 mod verification;

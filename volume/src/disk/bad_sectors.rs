@@ -1,9 +1,13 @@
 //! Finds the bad sectors of a disk, and confines read errors to them.
 //!
 //! A read through the page cache fails for up to 2 MiB around a bad sector, and a disk takes
-//! seconds for each failure. So after an I/O error, [`SectorDisk`] reads the range sector by sector
-//! with direct I/O, and remembers the sectors that fail. Reads of those then fail at once, with an
-//! error that [`is_bad_sector`] recognizes, and reads near them bypass the page cache.
+//! seconds for each failure. So after an I/O error, [`SectorDisk`] treats that unit of the page
+//! cache as *suspect*, and reads it with direct I/O, which fails only for the bytes that are bad.
+//!
+//! A *search* reads a range sector by sector, and remembers the sectors that fail. Reads of those
+//! then fail at once, with an error that [`is_bad_sector`] recognizes, and reads near them bypass
+//! the page cache. A read that fails searches its own range, unless a client waits for it. The
+//! directory's worker searches the rest of each suspect unit.
 //!
 //! A dead disk or a loose cable must not pass for wear, because a bad sector counts as corruption
 //! and may be overwritten. A sector is therefore bad only if it fails, another file of the disk

@@ -34,6 +34,12 @@ pub trait VolumeFile: Send + Sync + Debug {
     /// Reads up to `buffer.len()` bytes at `offset`; fewer at the end of the file.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
 
+    /// Like [`VolumeFile::read_at`], for a client that waits: an error of the disk is returned at
+    /// once, without a search for bad sectors.
+    fn read_without_search(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+        self.read_at(buffer, offset)
+    }
+
     /// Reads without waiting for the disk. `None` if the bytes are not cached.
     fn read_cached_at(&self, _buffer: &mut [u8], _offset: u64) -> io::Result<Option<usize>> {
         Ok(None)
@@ -276,11 +282,29 @@ pub(crate) fn read_until_error(
     buffer: &mut [u8],
     offset: u64,
 ) -> (usize, io::Result<()>) {
+    fill_with(|buffer, offset| file.read_at(buffer, offset), buffer, offset)
+}
+
+/// Like [`read_exact_at`], through [`VolumeFile::read_without_search`].
+pub(crate) fn read_exact_without_search(
+    file: &dyn VolumeFile,
+    buffer: &mut [u8],
+    offset: u64,
+) -> io::Result<()> {
+    fill_with(|buffer, offset| file.read_without_search(buffer, offset), buffer, offset).1
+}
+
+/// Repeats `read` until `buffer` is full or an error occurs. Also returns the bytes read until then.
+fn fill_with(
+    read: impl Fn(&mut [u8], u64) -> io::Result<usize>,
+    buffer: &mut [u8],
+    offset: u64,
+) -> (usize, io::Result<()>) {
     let mut filled = 0;
     while filled < buffer.len() {
-        match file.read_at(&mut buffer[filled..], offset + filled as u64) {
+        match read(&mut buffer[filled..], offset + filled as u64) {
             Ok(0) => return (filled, Err(io::ErrorKind::UnexpectedEof.into())),
-            Ok(read) => filled += read,
+            Ok(len) => filled += len,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             Err(error) => return (filled, Err(error)),
         }

@@ -52,7 +52,7 @@ pub use file::{
     durable_replace, read_exact_at, read_small_file, replace_file, staged_path, write_all_at,
     write_file,
 };
-pub(crate) use file::{begin_reading_only, read_until_error};
+pub(crate) use file::{begin_reading_only, read_exact_without_search, read_until_error};
 pub(crate) use json_file::JsonFile;
 pub(crate) use mount_guard::MountGuard;
 pub use names::VolumeName;

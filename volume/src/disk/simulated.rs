@@ -156,9 +156,10 @@ impl SimulatedDisk {
         self.0.lock().medium_error = number;
     }
 
-    /// Makes each read of a bad sector take `delay` to fail. Other operations go on meanwhile.
-    pub fn set_failure_delay(&self, delay: Duration) {
-        self.0.lock().failure_delay = delay;
+    /// Lets only the first `count` reads of bad sectors fail. Later ones wait until the limit is
+    /// raised, as they do for seconds on a real disk. Other operations go on meanwhile.
+    pub fn limit_failed_reads(&self, count: u64) {
+        self.0.lock().max_failed_reads = count;
     }
 
     /// Sets the state of the whole file system, which lasts through crashes.
@@ -334,9 +335,10 @@ impl SimulatedFile {
             state.failed_reads += 1;
             let is_direct = unit_bytes == BAD_SECTOR_BYTES;
             let number = if is_direct { state.medium_error } else { EIO };
-            let delay = state.failure_delay;
-            drop(state);
-            std::thread::sleep(delay);
+            let ordinal = state.failed_reads;
+            while ordinal > state.max_failed_reads {
+                MutexGuard::unlocked(&mut state, || std::thread::sleep(Duration::from_millis(5)));
+            }
             return Err(failure(number));
         }
         let offset = usize::try_from(offset).map_err(io::Error::other)?;

@@ -65,6 +65,9 @@ pub struct Located {
     pub size: RowSize,
     /// Whether dulse wrote the record, so that its padding holds checksums.
     pub is_own: bool,
+    /// Whether a read returns an error of the disk without a search for bad sectors, so that
+    /// another replica can serve the client at once.
+    pub fails_fast: bool,
 }
 
 /// Consecutive map entries, in key order.
@@ -163,7 +166,7 @@ impl Published {
         let dat = self.dat.clone();
         let revision = self.revision;
         let is_own = offset >= self.own_from;
-        Located { dat, revision, offset, size, is_own }
+        Located { dat, revision, offset, size, is_own, fails_fast: false }
     }
 
     /// Drops the uncommitted version of `key` if it precedes the commit index `end`.

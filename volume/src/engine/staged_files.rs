@@ -208,8 +208,14 @@ impl StagedFiles {
         for IndexRow { key, offset, size } in found.bad.iter().map(|bad| bad.row) {
             let offset = offset.as_bytes();
             let is_own = offset >= facts.own_from;
-            let place =
-                Located { dat: files.dat.clone(), revision: facts.revision, offset, size, is_own };
+            let place = Located {
+                dat: files.dat.clone(),
+                revision: facts.revision,
+                offset,
+                size,
+                is_own,
+                fails_fast: false,
+            };
             let version = files.superblock.version;
             self.corrupt.entry(key).or_insert(CorruptRecord { place, version, is_lost: false });
         }

@@ -10,7 +10,8 @@ use tokio::{runtime::Handle, task::JoinHandle};
 
 use super::{read_buffer::ReadBuffer, response_memory::ResponseMemory};
 use crate::{
-    disk::{VolumeFile, read_exact_at},
+    disk::{VolumeFile, read_exact_at, read_exact_without_search},
+    engine::volume::Located,
     erasure::{BaseReader, Descriptor},
 };
 
@@ -23,6 +24,7 @@ pub(crate) struct FileRead {
     buffer: ReadBuffer,
     /// The number of bytes from `offset` to prefetch if the read goes to the disk.
     prefetch_bytes: u64,
+    fails_fast: bool,
 }
 
 pub(crate) enum Cached {
@@ -38,7 +40,13 @@ impl FileRead {
         held: ResponseMemory,
         len: usize,
     ) -> Self {
-        Self { file, offset, held, buffer: ReadBuffer::new(len), prefetch_bytes: 0 }
+        let buffer = ReadBuffer::new(len);
+        Self { file, offset, held, buffer, prefetch_bytes: 0, fails_fast: false }
+    }
+
+    /// Like [`FileRead::new`], in the file of a located record.
+    pub(crate) fn of(located: &Located, offset: u64, held: ResponseMemory, len: usize) -> Self {
+        Self { fails_fast: located.fails_fast, ..Self::new(located.dat.clone(), offset, held, len) }
     }
 
     /// Makes the read prefetch `bytes` bytes from its offset if it goes to the disk.
@@ -77,7 +85,8 @@ impl FileRead {
         }
         tokio::task::spawn_blocking(move || {
             self.file.begin_reading(self.offset..self.offset + self.prefetch_bytes);
-            read_exact_at(&*self.file, self.buffer.as_mut_slice(), self.offset)?;
+            let read = if self.fails_fast { read_exact_without_search } else { read_exact_at };
+            read(&*self.file, self.buffer.as_mut_slice(), self.offset)?;
             Ok(self.held.with(self.buffer))
         })
     }

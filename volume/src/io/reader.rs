@@ -166,7 +166,7 @@ pub(crate) async fn read_confirmed(
     if let Some(reason) = volume.scrubbed().reason_to_refuse(located.place()) {
         return Err(ReadContext { volume: &**volume, key }.corrupt(&reason));
     }
-    read_located(volume, key, cookie, located).await
+    read_located(volume, key, cookie, Located { fails_fast: true, ..located }).await
 }
 
 /// Reads and verifies a needle's record.
@@ -345,9 +345,7 @@ async fn read_record(located: &Located, part: Range<u64>) -> io::Result<Bytes> {
     let len = part.end.saturating_sub(part.start);
     let capacity = usize::try_from(len).map_err(io::Error::other)?;
     let offset = located.offset + part.start;
-    FileRead::new(located.dat.clone(), offset, ResponseMemory::new(capacity), capacity)
-        .finish()
-        .await
+    FileRead::of(located, offset, ResponseMemory::new(capacity), capacity).finish().await
 }
 
 fn is_expired(volume: &dyn ReadableVolume, meta: &NeedleMeta, ts: Ts) -> bool {

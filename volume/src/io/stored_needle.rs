@@ -163,7 +163,7 @@ impl StoredNeedle {
     fn read(&self, range: Range<u64>) -> FileRead {
         let offset = self.data_start + range.start;
         let len = (range.end - range.start) as usize;
-        FileRead::new(self.located.dat.clone(), offset, ResponseMemory::piece(len), len)
+        FileRead::of(&self.located, offset, ResponseMemory::piece(len), len)
     }
 
     pub(super) fn context(&self) -> ReadContext<'_> {

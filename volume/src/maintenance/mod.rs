@@ -5,6 +5,7 @@ mod expired_garbage;
 mod metrics;
 pub(crate) mod presence;
 pub(crate) mod purge;
+mod retry_schedule;
 mod scrub_file;
 mod scrub_job;
 mod scrub_schedule;

@@ -1,5 +1,5 @@
-//! Lets a directory's worker follow its disk's bad sectors: it reports and stores their count, and
-//! asks for repairs.
+//! Lets a directory's worker follow its disk's bad sectors: it searches for them, tries them
+//! again, reports and stores their count, and asks for repairs.
 
 use dulse_shared::wire::FeatureLevel;
 
@@ -7,9 +7,44 @@ use super::{
     wear::Observation,
     worker::{WEAR_TICK, Worker},
 };
-use crate::store::WornDisks;
+use crate::{
+    engine::wear::retry_failed_reads,
+    store::{ReportTable, WornDisks},
+};
 
 impl Worker {
+    /// Does the slow reads that follow a read error, so the caller must hold no volume's lock.
+    pub(super) fn follow_up_read_errors(&self) {
+        self.watch_wear();
+        while !self.is_stopping()
+            && let Some(searched) = self.dir.bad_sectors.search_suspect_unit()
+        {
+            if let Err(error) = searched {
+                let dir = self.dir.path().display();
+                tracing::warn!("cannot locate a read error on the disk of {dir}: {error}");
+            }
+            self.watch_wear();
+        }
+        self.retry_due_volumes();
+    }
+
+    /// Reads again what has failed in the volumes with corrupt needles, because the error may have
+    /// passed.
+    fn retry_due_volumes(&self) {
+        let mut volumes = ReportTable::corrupt_volumes(&self.store);
+        volumes.retain(|volume| self.has(volume));
+        let mut retries = self.retries.lock();
+        retries.keep_only(volumes.iter().map(|volume| volume.id()));
+        for volume in volumes {
+            let began = self.clock.boot();
+            let bad_needles = || volume.scrubbed().bad_needle_count();
+            if retries.is_due(volume.id(), bad_needles(), began) {
+                retry_failed_reads(&volume, &|_| !self.is_stopping());
+                retries.note_retry(volume.id(), bad_needles(), began..self.clock.boot());
+            }
+        }
+    }
+
     /// Acts on the disk's bad sectors. Every pause calls it, so it costs a healthy disk almost
     /// nothing.
     pub(super) fn watch_wear(&self) {

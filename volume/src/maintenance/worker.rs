@@ -16,6 +16,7 @@ use parking_lot::{Condvar, Mutex};
 use super::{
     expired_garbage::Estimates,
     metrics::{ScrubMetrics, VacuumMetrics},
+    retry_schedule::RetrySchedule,
     scrub_file::ScrubFile,
     vacuum_job::Vacuums,
     wear::WearCounter,
@@ -48,6 +49,7 @@ pub(super) struct Worker {
     pub(super) wear: Mutex<WearCounter>,
     /// When the volumes of a worn disk are next checked for bad sectors.
     pub(super) next_watch_at: Mutex<BootTime>,
+    pub(super) retries: Mutex<RetrySchedule>,
     state: Mutex<State>,
     wake: Condvar,
 }
@@ -83,6 +85,7 @@ impl Worker {
             next_trickle_at: Mutex::default(),
             wear: Mutex::default(),
             next_watch_at: Mutex::default(),
+            retries: Mutex::default(),
             state: Mutex::default(),
             wake: Condvar::new(),
         }
@@ -128,12 +131,16 @@ impl Worker {
         self.wake.notify_all();
     }
 
+    pub(super) fn is_stopping(&self) -> bool {
+        self.state.lock().is_stopping
+    }
+
     /// The worker's main loop. Blocks.
     pub(super) fn run(&self) {
         self.restore();
         let quiet_until = self.clock.boot().plus(self.routine.quiet_after_start);
-        while !self.state.lock().is_stopping {
-            self.watch_wear();
+        while !self.is_stopping() {
+            self.follow_up_read_errors();
             self.see();
             let is_quiet = self.clock.boot() < quiet_until;
             if let Some(job) = self.take_requested() {
@@ -230,7 +237,8 @@ impl Worker {
         if self.clock.boot() < self.state.lock().next_check_at {
             return;
         }
-        while !self.state.lock().is_stopping
+        self.follow_up_read_errors();
+        while !self.is_stopping()
             && self.headroom().is_short()
             && let Some(job) = self.due_vacuum()
         {
@@ -263,7 +271,7 @@ impl Worker {
             if !slept.timed_out() || self.headroom().is_short() {
                 return;
             }
-            self.watch_wear();
+            self.follow_up_read_errors();
         }
     }
 }

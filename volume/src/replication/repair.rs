@@ -7,7 +7,10 @@ use dulse_shared::{
     wire::Neighbour,
 };
 use parking_lot::Mutex;
-use tokio::{sync::Notify, time::sleep};
+use tokio::{
+    sync::{Notify, Semaphore},
+    time::sleep,
+};
 
 use super::{disposal::member_log, intact_records::fetch_record, send::Replicator};
 use crate::{
@@ -25,16 +28,28 @@ use crate::{
 /// needed because a server that has just started does not know the other replicas yet.
 const ATTEMPTS: u32 = 8;
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
+/// The number of suspect needles that are verified at once. Each may wait minutes for a search of
+/// bad sectors, and must leave the blocking pool to the reads of clients.
+const MAX_EXAMINED: usize = 8;
 
-/// The volumes whose repair is running, each with the signal that new damage was found.
-#[derive(Debug, Default)]
-pub(super) struct Repairs(Mutex<HashMap<VolumeId, Arc<Notify>>>);
+#[derive(Debug)]
+pub(super) struct Repairs {
+    /// The volumes whose repair is running, each with the signal that new damage was found.
+    running: Mutex<HashMap<VolumeId, Arc<Notify>>>,
+    examining: Semaphore,
+}
+
+impl Default for Repairs {
+    fn default() -> Self {
+        Self { running: Mutex::default(), examining: Semaphore::new(MAX_EXAMINED) }
+    }
+}
 
 impl Repairs {
     /// Begins a volume's repair, and returns its signal. `None` if it is running already, in which
     /// case `is_news` makes it start over.
     fn begin(&self, id: VolumeId, is_news: bool) -> Option<Arc<Notify>> {
-        let mut running = self.0.lock();
+        let mut running = self.running.lock();
         let Some(news) = running.get(&id) else {
             return Some(running.entry(id).or_default().clone());
         };
@@ -46,7 +61,7 @@ impl Repairs {
 
     /// Ends a volume's repair, unless there is news. Returns whether it did.
     fn end(&self, id: VolumeId, news: &Notify) -> bool {
-        let mut running = self.0.lock();
+        let mut running = self.running.lock();
         let has_news = futures_util::FutureExt::now_or_never(news.notified()).is_some();
         !has_news && running.remove(&id).is_some()
     }
@@ -61,6 +76,7 @@ pub(super) async fn repair_needles(
 ) {
     let mut is_news = suspect.is_none();
     if let (Some(volume), Some(key)) = (replicator.store.volume(id), suspect) {
+        let _permit = replicator.repairing.examining.acquire().await;
         is_news = on_blocking_pool(move || Ok(examine(&volume, key))).await.unwrap_or(false);
     }
     if suspect.is_some() {

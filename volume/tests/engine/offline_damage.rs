@@ -282,13 +282,14 @@ fn a_repair_never_truncates_at_a_bad_sector_that_a_valid_record_follows() {
 
 #[test]
 fn a_repair_rebuilds_an_index_with_a_bad_sector_only_if_the_disk_is_known_to_work() {
-    for has_identity in [true, false] {
+    for has_readable_file in [true, false] {
         let stored = Stored::closed();
         stored.disk.add_bad_sector(&stored.rig.idx(), SECTOR_BYTES);
-        if !has_identity {
-            stored.disk.erase(&Path::new(SIMULATED_DIR).join(IDENTITY_FILE));
+        stored.disk.erase(&Path::new(SIMULATED_DIR).join(IDENTITY_FILE));
+        if !has_readable_file {
+            stored.disk.paths().iter().for_each(|path| stored.disk.add_bad_sector(path, 0));
         }
-        assert_eq!(codes(&stored.repair()).is_empty(), has_identity);
-        assert_eq!(stored.check().is_sound(), has_identity);
+        assert_eq!(codes(&stored.repair()).is_empty(), has_readable_file);
+        assert_eq!(stored.disk.bad_sectors(&stored.rig.idx()).is_empty(), has_readable_file);
     }
 }

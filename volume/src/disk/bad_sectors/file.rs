@@ -10,17 +10,14 @@ use bytes::Bytes;
 use dulse_shared::disk::DiskFailure;
 use rustix::io::Errno;
 
-use super::{
-    BadSector,
-    registry::{BadSectors, Verdict},
-};
+use super::{BadSector, registry::BadSectors};
 use crate::disk::{
     FileStamp,
     file::{CACHED_AS_ONE_BYTES, FileIdentity, VolumeFile},
 };
 
-/// How often one read tests sectors, before it gives up on a disk whose errors keep moving.
-const MAX_TESTS: usize = 3;
+/// How often one read searches its range, before it gives up on a disk whose errors keep moving.
+const MAX_SEARCHES: usize = 3;
 
 #[derive(Debug)]
 pub(super) struct SectorFile {
@@ -75,22 +72,33 @@ impl SectorFile {
         self.geometry_if_worn().is_some_and(|geometry| {
             let start = offset.saturating_sub(CACHED_AS_ONE_BYTES);
             let end = offset.saturating_add(len).saturating_add(CACHED_AS_ONE_BYTES);
-            self.sectors.first_in(geometry.identity, start..end).is_some()
+            self.sectors.may_have_bad_sector_in(geometry.identity, start..end)
         })
     }
 
-    /// Looks for bad sectors in the whole unit of the page cache at `offset`. Until they are known,
-    /// every read of that unit would ask the disk for them again.
-    fn search_cache_unit(&self, offset: u64) -> io::Result<()> {
-        let Geometry { identity, sector_bytes } = self.geometry().ok_or(Errno::IO)?;
-        let start = offset - offset % CACHED_AS_ONE_BYTES;
-        let end = self.file.len()?.next_multiple_of(sector_bytes).min(start + CACHED_AS_ONE_BYTES);
-        self.sectors.test(&*self.file, identity, start..end)
+    /// Reads through the page cache, unless that may touch a bad sector.
+    fn read(&self, buffer: &mut [u8], offset: u64, max_searches: usize) -> io::Result<usize> {
+        let len = buffer.len() as u64;
+        if !self.is_near_bad_sector(offset, len) {
+            match self.file.read_at(buffer, offset) {
+                Err(error) if DiskFailure::Unreadable.caused(&error) => {
+                    let identity = self.geometry().ok_or(error)?.identity;
+                    self.sectors.suspect(&self.file, identity, offset..offset.saturating_add(len));
+                }
+                read => return read,
+            }
+        }
+        self.read_to_bad_sector(buffer, offset, max_searches)
     }
 
-    /// Reads with direct I/O, up to the next bad sector. An error of the disk makes it look for new
-    /// ones.
-    fn read_to_bad_sector(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+    /// Reads with direct I/O, up to the next bad sector. An error of the disk makes it search for
+    /// new ones, at most `max_searches` times.
+    fn read_to_bad_sector(
+        &self,
+        buffer: &mut [u8],
+        offset: u64,
+        max_searches: usize,
+    ) -> io::Result<usize> {
         let geometry = self.geometry().ok_or(Errno::IO)?;
         let Geometry { identity, sector_bytes } = geometry;
         let len = CACHED_AS_ONE_BYTES.min(buffer.len() as u64);
@@ -99,26 +107,22 @@ impl SectorFile {
             return Ok(0);
         }
         let wanted = geometry.sectors_of(offset..end);
-        for tests in 0..=MAX_TESTS {
-            let first = wanted.start..wanted.start + sector_bytes;
-            let suspects = match self.sectors.first_in(identity, wanted.clone()) {
-                Some((at, Verdict::Bad)) if at == first.start => {
-                    return Err(io::Error::other(BadSector(first)));
-                }
-                Some((at, Verdict::Doubtful)) if at == first.start => first,
-                known => {
-                    let intact = wanted.start..known.map_or(wanted.end, |(at, _)| at);
-                    match self.read_sectors(intact.clone(), buffer, offset) {
-                        Some(Err(error)) if DiskFailure::Unreadable.caused(&error) => intact,
-                        read => return read.ok_or(Errno::IO)?,
-                    }
-                }
-            };
-            if tests < MAX_TESTS {
-                self.sectors.test(&*self.file, identity, suspects)?;
+        let mut searches = 0;
+        loop {
+            if self.sectors.is_bad(&*self.file, identity, wanted.start)? {
+                return Err(io::Error::other(BadSector(wanted.start..wanted.start + sector_bytes)));
             }
+            let next_known = self.sectors.first_in(identity, wanted.start + 1..wanted.end);
+            let intact = wanted.start..next_known.unwrap_or(wanted.end);
+            match self.read_sectors(intact.clone(), buffer, offset) {
+                Some(Err(error))
+                    if DiskFailure::Unreadable.caused(&error) && searches < max_searches => {}
+                Some(read) => return read,
+                None => return self.file.read_at(buffer, offset),
+            }
+            searches += 1;
+            self.sectors.search(&*self.file, identity, intact)?;
         }
-        Err(Errno::IO.into())
     }
 
     /// Reads whole `sectors`, and copies those from `offset` on into `buffer`. `None` without
@@ -147,15 +151,11 @@ impl SectorFile {
 
 impl VolumeFile for SectorFile {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        if !self.is_near_bad_sector(offset, buffer.len() as u64) {
-            match self.file.read_at(buffer, offset) {
-                Err(error) if DiskFailure::Unreadable.caused(&error) => {
-                    self.search_cache_unit(offset)?
-                }
-                read => return read,
-            }
-        }
-        self.read_to_bad_sector(buffer, offset)
+        self.read(buffer, offset, MAX_SEARCHES)
+    }
+
+    fn read_without_search(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+        self.read(buffer, offset, 0)
     }
 
     fn read_cached_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<Option<usize>> {

@@ -5,7 +5,9 @@ use std::{io::IoSlice, path::Path, sync::Arc};
 use super::*;
 use crate::disk::{
     ZeroFilled, read_exact_at,
-    simulated::{BAD_SECTOR_BYTES, EIO, Fault, Operation, SimulatedDisk},
+    simulated::{
+        BAD_SECTOR_BYTES, EIO, ENODATA, Fault, Health, MEDIUM_ERRORS, Operation, SimulatedDisk,
+    },
     write_all_at,
 };
 
@@ -16,6 +18,7 @@ const PROBE: &str = "/data/dulse.json";
 /// A disk with a file of `sectors` sectors of ones.
 fn disk_with_file(sectors: u64) -> (SimulatedDisk, SectorDisk, Arc<dyn VolumeFile>) {
     let simulated = SimulatedDisk::new(1);
+    simulated.create_dir(Path::new("/data")).unwrap();
     simulated.put(Path::new(PROBE), b"{}".to_vec());
     simulated.put(Path::new(FILE), vec![1; (sectors * SECTOR) as usize]);
     let disk = SectorDisk::new(Arc::new(simulated.clone()), Some(PROBE.into()));
@@ -90,10 +93,51 @@ fn an_error_that_passes_marks_no_sector() {
 #[test]
 fn errors_of_the_whole_disk_stay_ordinary() {
     let (simulated, disk, file) = disk_with_file(1);
+    simulated.put(Path::new("/data/empty"), Vec::new());
     simulated.add_bad_sector(Path::new(FILE), 0);
     simulated.add_bad_sector(Path::new(PROBE), 0);
+    assert_eq!(read(&*file, 0..4).unwrap_err().raw_os_error(), Some(ENODATA));
+    simulated.set_health(Health::Dead);
     assert_eq!(read(&*file, 0..4).unwrap_err().raw_os_error(), Some(EIO));
     assert_eq!(disk.sectors().found(), 0);
+}
+
+#[test]
+fn a_bad_sector_under_the_probe_does_not_hide_the_others() {
+    let (simulated, _, file) = disk_with_file(2);
+    simulated.add_bad_sector(Path::new(FILE), SECTOR);
+    simulated.add_bad_sector(Path::new(PROBE), 0);
+    assert!(is_bad_sector(&read(&*file, SECTOR..SECTOR + 4).unwrap_err()));
+}
+
+#[test]
+fn every_error_of_the_medium_marks_a_sector_and_a_timeout_does_not() {
+    let timeout = rustix::io::Errno::TIMEDOUT.raw_os_error();
+    for number in MEDIUM_ERRORS.into_iter().chain([timeout]) {
+        let (simulated, _, file) = disk_with_file(1);
+        simulated.set_medium_error(number);
+        simulated.add_bad_sector(Path::new(FILE), 0);
+        let error = read(&*file, 0..4).unwrap_err();
+        assert_eq!(is_bad_sector(&error), number != timeout, "{error}");
+    }
+}
+
+#[test]
+fn a_client_does_not_search_and_its_neighbours_meet_no_further_error() {
+    let (simulated, disk, file) = disk_with_file(64);
+    (16..32).for_each(|number| simulated.add_bad_sector(Path::new(FILE), number * SECTOR));
+    file.read_without_search(&mut [0; 8], 20 * SECTOR).unwrap_err();
+    // One read went through the page cache, and one past it.
+    assert_eq!(simulated.failed_reads(), 2);
+    for number in (0..16).chain(32..64) {
+        assert_eq!(file.read_without_search(&mut [0; 8], number * SECTOR).unwrap(), 8);
+    }
+    assert_eq!((simulated.failed_reads(), disk.sectors().found()), (2, 0));
+
+    disk.sectors().search_suspect_unit().unwrap().unwrap();
+    assert!(disk.sectors().search_suspect_unit().is_none());
+    assert!(is_bad_sector(&file.read_without_search(&mut [0; 8], 20 * SECTOR).unwrap_err()));
+    assert_eq!((simulated.failed_reads(), disk.sectors().found()), (2 + 2 * 16, 16));
 }
 
 #[test]

@@ -5,7 +5,6 @@ use std::{
     io,
     ops::Range,
     path::{Path, PathBuf},
-    time::Duration,
 };
 
 use super::{
@@ -48,8 +47,8 @@ pub(super) struct State {
     pub(super) failed_reads: u64,
     /// The error number of a direct read that meets a bad sector.
     pub(super) medium_error: i32,
-    /// The time that a read of a bad sector takes to fail.
-    pub(super) failure_delay: Duration,
+    /// The number of reads of bad sectors that may return.
+    pub(super) max_failed_reads: u64,
     pub(super) health: Health,
 }
 
@@ -81,7 +80,7 @@ impl State {
             is_stopped: false,
             failed_reads: 0,
             medium_error: ENODATA,
-            failure_delay: Duration::ZERO,
+            max_failed_reads: u64::MAX,
             health: Health::Working,
         }
     }

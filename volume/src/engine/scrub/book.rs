@@ -88,7 +88,12 @@ impl ScrubBook {
 
     /// Whether some live needle is known to be corrupt or unreadable.
     pub fn has_bad_needles(&self) -> bool {
-        self.bad_count.load(Ordering::Acquire) > 0
+        self.bad_needle_count() > 0
+    }
+
+    /// The number of live needles that are known to be corrupt or unreadable.
+    pub(crate) fn bad_needle_count(&self) -> usize {
+        self.bad_count.load(Ordering::Acquire)
     }
 
     /// Whether some live needle is known to be corrupt or unreadable, or the list of those has
@@ -129,6 +134,13 @@ impl ScrubBook {
     /// The keys of the needles that are known to be corrupt or unreadable.
     pub fn bad_keys(&self) -> Vec<NeedleKey> {
         self.state.lock().bad.values().map(|(key, _)| *key).collect()
+    }
+
+    /// The keys of the needles whose read failed for another cause than a bad sector.
+    pub(in crate::engine) fn unreadable_keys(&self) -> Vec<NeedleKey> {
+        let state = self.state.lock();
+        let bad = state.bad.values();
+        bad.filter(|(_, it)| matches!(it, NeedleDefect::Unreadable(_))).map(|it| it.0).collect()
     }
 
     /// The first `limit` needles that are known to be corrupt or unreadable, in file order.

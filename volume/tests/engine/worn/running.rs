@@ -1,11 +1,14 @@
 //! Damage that appears while a volume is open.
 
 use dulse_shared::wire::Condition;
-use dulse_volume::engine::{
-    compact::CompactionError,
-    log::WriteError,
-    scrub::ScrubEnd,
-    wear::{repair_sectors, repair_unwritable_index},
+use dulse_volume::{
+    engine::{
+        compact::CompactionError,
+        log::{WriteError, bad_record},
+        scrub::ScrubEnd,
+        wear::{repair_sectors, repair_unwritable_index},
+    },
+    reader::ReadError,
 };
 
 use super::{
@@ -24,9 +27,12 @@ fn scrub(rig: &Rig) -> Vec<u64> {
 fn reads_fail_only_for_the_needles_on_a_bad_sector_and_ask_the_disk_once() {
     let (disk, rig) = at_rest();
     let hit = hit_by(&rig, &Damage::BadSector.apply(&disk, &rig.dat(), record(&rig, 50).start));
+    // The read does not wait for the search, which the server then starts.
+    assert!(matches!(rig.read(50), Err(ReadError::Io { .. })));
+    assert!(bad_record(&rig.volume, key(50)).is_some());
     assert_eq!(corrupt_needles(&rig), hit);
     let failed_reads = disk.failed_reads();
-    assert!(failed_reads <= 4, "{failed_reads}");
+    assert!(failed_reads <= 5, "{failed_reads}");
     assert_eq!(corrupt_needles(&rig), hit);
     assert_eq!(disk.failed_reads(), failed_reads);
 }
