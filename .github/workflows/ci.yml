@@ -16,8 +16,6 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          # semver reads the last release's commit.
-          fetch-depth: 0
           persist-credentials: false
       # As root it installs what is missing, and runs the fault tests in network namespaces.
       - run: sudo env "PATH=$PATH" "HOME=$HOME" .ci/run

@@ -1,7 +1,7 @@
 //! A program written against release 26a5cf9d of `dulse-client`.
 //!
 //! It uses the public items that were added since 6194be87, with the types of their fields, parameters and
-//! results, which `scripts/check semver` does not compare. If it stops compiling, fix the library, not this file.
+//! results. If it stops compiling, fix the library, not this file.
 //!
 //! Run it with `cargo run -p dulse-client --example api_26a5cf9d`.
 

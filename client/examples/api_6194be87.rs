@@ -1,7 +1,7 @@
 //! A program written against release 0.1.1 (6194be87) of `dulse-client`.
 //!
 //! It uses the public items that were added since 3f9cc79b, with the types of their fields, parameters and
-//! results, which `scripts/check semver` does not compare. If it stops compiling, fix the library, not this file.
+//! results. If it stops compiling, fix the library, not this file.
 //!
 //! Run it with `cargo run -p dulse-client --example api_6194be87 -- BACKUP_DIR`.
 

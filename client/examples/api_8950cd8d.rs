@@ -1,7 +1,7 @@
 //! A program written against release 8950cd8d of `dulse-client`.
 //!
 //! It uses the public items that were added since 26a5cf9d, with the types of their fields, parameters and
-//! results, which `scripts/check semver` does not compare. If it stops compiling, fix the library, not this file.
+//! results. If it stops compiling, fix the library, not this file.
 //!
 //! Run it with `cargo run -p dulse-client --example api_8950cd8d`.
 

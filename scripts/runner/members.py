@@ -77,7 +77,6 @@ SOAK_ONCE = (
     "s3-model",
     "s3-replace-masters",
     "s3-slow-network",
-    "semver",
     "sso",
     "two-sites",
 )

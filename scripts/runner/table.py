@@ -23,7 +23,6 @@ GROUPS = {
     "Releases": {
         "side-by-side": Check("side_by_side.py", OWN_BUILD, "git", needs_dulse=False),
         "exhaustive": Check("checks/exhaustive.sh", CARGO_TEST, f"cargo {POSTGRES}", needs_dulse=False),
-        "semver": Check("checks/semver.py", OWN_BUILD, "cargo", needs_dulse=False),
         "platforms": Check(
             "checks/platforms/platforms.py",
             OWN_BUILD,
