@@ -8,8 +8,8 @@ from launcher import run
 from programs import executable
 from servers import say
 
-# The commit of the last release, 0.3.0.
-RELEASE = "43702c69"
+# The commit of the last release, 0.4.0.
+RELEASE = "53608ee2"
 BUILDS = ("released", "current")
 BUILD_LIMIT_S = 3 * 3600
 

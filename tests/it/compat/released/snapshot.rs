@@ -12,8 +12,10 @@ use super::{codes, command_line, responses};
 pub(super) type Names = BTreeSet<String>;
 
 /// One complete list for each release, and the names added since.
-const LISTS: [&str; 8] =
-    ["9d282af", "dfcfa25", "d99a105", "3f9cc79b", "26a5cf9d", "8950cd8d", "43702c69", "current"];
+const LISTS: [&str; 9] = [
+    "9d282af", "dfcfa25", "d99a105", "3f9cc79b", "26a5cf9d", "8950cd8d", "43702c69", "53608ee2",
+    "current",
+];
 
 fn path(list: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/interfaces/{list}.txt"))
