@@ -4,6 +4,7 @@ mod fixtures;
 mod release_26a5cf9d;
 mod release_3f9cc79b;
 mod release_43702c69;
+mod release_53608ee2;
 mod release_6194be87;
 mod release_8950cd8d;
 mod release_d99a105;

@@ -1,12 +1,12 @@
 //! Data that the release 43702c69 wrote at feature level 7 opens without loss, and no upgrade step
 //! moves a volume.
 //!
-//! `tests/fixtures/write_clusters.py` packs each store with the responses of the release.
+//! `write_clusters.py` and `write_layouts.py` in `tests/fixtures` pack each store with the responses of
+//! the release.
 
-mod master_dir;
-mod no_master;
-
-use crate::compat::release_stores::{Unpacked, mirror::verify_upgrade_with_mirror};
+use crate::compat::release_stores::{
+    Unpacked, master_dir, mirror::verify_upgrade_with_mirror, no_master,
+};
 
 const RELEASE: &str = "43702c69";
 const RELEASE_LEVEL: u64 = 7;
@@ -28,4 +28,25 @@ fn a_cluster_opens_whole_and_continues_its_mirror() {
 #[ignore = "needs DULSE_TEST_POSTGRES"]
 fn an_s3_catalog_in_postgres_opens_whole_and_continues_its_mirror() {
     verify_upgrade_with_mirror(&Unpacked::new(RELEASE, "postgres"), RELEASE_LEVEL);
+}
+
+#[test]
+fn a_server_needs_its_master_dir_and_opens_whole_with_it() {
+    master_dir::verify_upgrade(RELEASE);
+}
+
+#[test]
+fn a_master_starts_from_its_stored_page_checksums() {
+    master_dir::verify_page_checksums(RELEASE);
+}
+
+#[test]
+fn a_backup_keeps_its_deferred_generations_until_the_deferral_ends() {
+    master_dir::verify_deferral(RELEASE);
+}
+
+#[test]
+#[cfg_attr(target_os = "macos", ignore = "needs loopback addresses other than 127.0.0.1")]
+fn a_machine_with_several_disks_and_no_master_opens_whole() {
+    no_master::verify_upgrade(RELEASE, RELEASE_LEVEL, 1);
 }

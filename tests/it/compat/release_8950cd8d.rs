@@ -18,8 +18,9 @@ fn scenario_a_server_with_several_disks_opens_whole_and_continues_its_mirror() {
 }
 
 #[test]
-#[cfg_attr(target_os = "macos", ignore = "needs loopback addresses other than 127.0.0.1")]
-fn a_cluster_opens_whole_and_continues_its_mirror() {
+#[cfg(not(target_os = "macos"))] // It needs loopback addresses other than 127.0.0.1.
+#[ignore = "scenario"]
+fn scenario_a_cluster_opens_whole_and_continues_its_mirror() {
     verify_upgrade_with_mirror(&Unpacked::new(RELEASE, "cluster"), RELEASE_LEVEL);
 }
 

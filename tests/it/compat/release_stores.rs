@@ -2,7 +2,9 @@
 //! release that wrote it.
 
 pub mod identities;
+pub mod master_dir;
 pub mod mirror;
+pub mod no_master;
 pub mod upgrade;
 
 use std::{
@@ -93,7 +95,12 @@ pub struct Unpacked {
 
 impl Unpacked {
     pub fn new(release: &str, name: &str) -> Self {
-        let lock = std::env::temp_dir().join(format!("dulse-fixture-{release}-{name}.lock"));
+        Self::at_addresses_of(release, name, &format!("{release}-{name}"))
+    }
+
+    /// Unpacks a store that continues the store `origin`, which is named `RELEASE-NAME`.
+    pub fn at_addresses_of(release: &str, name: &str, origin: &str) -> Self {
+        let lock = std::env::temp_dir().join(format!("dulse-fixture-{origin}.lock"));
         let lock = fs::File::open(&lock).or_else(|_| fs::File::create(&lock)).unwrap();
         lock.lock().unwrap();
 
@@ -116,6 +123,11 @@ impl Unpacked {
 
     pub fn path(&self) -> &Path {
         self.dir.path()
+    }
+
+    /// The URL of the schema with the store's catalog, or one that selects the masters' catalog.
+    pub fn catalog_url(&self) -> &str {
+        &self.catalog_url
     }
 
     pub fn expected<T: DeserializeOwned>(&self) -> T {

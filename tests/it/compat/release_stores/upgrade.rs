@@ -162,7 +162,7 @@ impl Features {
         let url = send(Method::GET, &url, &[], Vec::new()).header("location").unwrap();
         let range = |range| send(Method::GET, &url, &[("range", range)], Vec::new());
         let text = all.files[&self.large_fid].as_ref().unwrap();
-        assert_eq!(range("bytes=65530-65549").text(), text[65_530..65_550]);
+        assert_eq!(range("bytes=65530-65549").body, text.as_bytes()[65_530..65_550]);
         range("bytes=500000-500001").error(500, "corrupt");
     }
 

@@ -7,12 +7,8 @@ use std::{collections::BTreeSet, fs, path::Path};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{RELEASE, RELEASE_LEVEL};
-use crate::{
-    compat::release_stores::{Expected, LIMIT, Unpacked, crash, feature_level},
-    harness::eventually,
-    masters::try_submit,
-};
+use super::{Expected, LIMIT, Unpacked, crash, feature_level};
+use crate::{harness::eventually, masters::try_submit};
 
 #[derive(Deserialize)]
 struct Machine {
@@ -21,9 +17,9 @@ struct Machine {
 }
 
 impl Machine {
-    /// Asserts that the release ran the disks as one volume server without a master, and that the
+    /// Asserts that the release ran the disks as `volume_servers` without a master, and that the
     /// cluster cannot do without any of them.
-    fn assert_stored_layout(&self, root: &Path, expected: &Expected) {
+    fn assert_stored_layout(&self, root: &Path, expected: &Expected, volume_servers: usize) {
         assert_eq!(self.disks.len(), 3);
         let mut ids = BTreeSet::new();
         for dir in self.disks.iter().map(|disk| root.join(disk)) {
@@ -33,36 +29,36 @@ impl Machine {
             let names: Vec<_> =
                 fs::read_dir(&dir).unwrap().map(|it| it.unwrap().file_name()).collect();
             let has_file = |end: &str| names.iter().any(|it| it.to_string_lossy().ends_with(end));
-            assert!(!has_file("master") && !has_file("disks.json"), "{names:?}");
+            assert!(!has_file("master"), "{names:?}");
+            assert_eq!(has_file("disks.json"), volume_servers > 1, "{names:?}");
             let has_only_replica = expected.volumes.iter().any(|(volume, placement)| {
                 placement.replicas == [id.as_str()] && has_file(&format!("_{volume}.dat"))
             });
             assert!(has_only_replica, "{names:?}");
             ids.insert(id);
         }
-        assert_eq!(ids.len(), 1, "{ids:?}");
-        let id = ids.first().unwrap();
+        assert_eq!(ids.len(), volume_servers, "{ids:?}");
+        let is_here = |holders: &[String]| holders.iter().any(|id| ids.contains(id));
         let placements = || expected.volumes.values();
-        assert!(placements().any(|it| it.shards.contains(id)));
+        assert!(placements().any(|it| is_here(&it.shards)));
         assert!(
             placements()
-                .any(|it| it.replication != "000" && it.code.is_none() && it.replicas.contains(id))
+                .any(|it| it.replication != "000" && it.code.is_none() && is_here(&it.replicas))
         );
     }
 }
 
-#[test]
-#[cfg_attr(target_os = "macos", ignore = "needs loopback addresses other than 127.0.0.1")]
-fn a_machine_with_several_disks_and_no_master_opens_whole() {
-    let unpacked = Unpacked::new(RELEASE, "no-master");
+/// `volume_servers` is the number of servers as which the release ran the three disks.
+pub fn verify_upgrade(release: &str, release_level: u64, volume_servers: usize) {
+    let unpacked = Unpacked::new(release, "no-master");
     let mut expected: Expected = unpacked.expected();
     let machine: Machine = unpacked.expected();
-    machine.assert_stored_layout(unpacked.path(), &expected);
+    machine.assert_stored_layout(unpacked.path(), &expected, volume_servers);
 
     let servers = unpacked.start(&expected.commands);
     expected.verify(&servers[0]);
-    assert!(servers[3].stderr().contains("belong to one volume server"));
-    assert_eq!(feature_level(&servers[0]), RELEASE_LEVEL);
+    assert_eq!(servers[3].stderr().contains("belong to one volume server"), volume_servers == 1);
+    assert_eq!(feature_level(&servers[0]), release_level);
     unpacked.finalize(&servers[0]);
     let upload = || try_submit(&servers[0].master_url(), "upgraded").ok();
     let fid = eventually("an upload", LIMIT, upload);

@@ -8,9 +8,8 @@ use dulse_shared::clock::Clock;
 use serde::Deserialize;
 use serde_json::{Value, json, value::RawValue};
 
-use super::RELEASE;
+use super::{Expected, LIMIT, Unpacked, assert_same_rows, crash};
 use crate::{
-    compat::release_stores::{Expected, LIMIT, Unpacked, assert_same_rows, crash},
     harness::{Server, eventually},
     masters::try_submit,
     s3_postgres::{NO_URL, URL},
@@ -37,8 +36,8 @@ struct Manifest {
 }
 
 /// An upgrade leaves the `--master-dir` where it was, so the record must name its present path.
-fn unpack() -> (Unpacked, Expected) {
-    let unpacked = Unpacked::new(RELEASE, "master-dir");
+fn unpack(release: &str) -> (Unpacked, Expected) {
+    let unpacked = Unpacked::new(release, "master-dir");
     let path = unpacked.path().join("data/master");
     let text = fs::read_to_string(&path).unwrap();
     let record: Value = serde_json::from_str(&text).unwrap();
@@ -49,9 +48,8 @@ fn unpack() -> (Unpacked, Expected) {
     (unpacked, expected)
 }
 
-#[test]
-fn a_server_needs_its_master_dir_and_opens_whole_with_it() {
-    let (unpacked, mut expected) = unpack();
+pub fn verify_upgrade(release: &str) {
+    let (unpacked, mut expected) = unpack(release);
     let mut without_flag = expected.commands[0].clone();
     without_flag.retain(|word| !word.starts_with("--master-dir"));
     let refusal = unpacked.builder(&without_flag).env(URL, NO_URL).run_to_exit();
@@ -70,9 +68,8 @@ fn a_server_needs_its_master_dir_and_opens_whole_with_it() {
     assert!(unpacked.path().join("data/master").is_file());
 }
 
-#[test]
-fn a_master_starts_from_its_stored_page_checksums() {
-    let (unpacked, expected) = unpack();
+pub fn verify_page_checksums(release: &str) {
+    let (unpacked, expected) = unpack(release);
     let path = unpacked.path().join("ssd/catalog.checksums");
     let stored = fs::read(&path).unwrap();
     assert!(stored.starts_with(b"DULSECK1"));
@@ -92,9 +89,8 @@ fn a_master_starts_from_its_stored_page_checksums() {
     assert!(server.stderr().contains(VERIFYING), "{}", server.stderr());
 }
 
-#[test]
-fn a_backup_keeps_its_deferred_generations_until_the_deferral_ends() {
-    let (unpacked, expected) = unpack();
+pub fn verify_deferral(release: &str) {
+    let (unpacked, expected) = unpack(release);
     let backup: Backup = unpacked.expected();
     let generations = || {
         let words = ["cluster", "generations", "backup", "--json"];
