@@ -8,5 +8,7 @@ mod release_53608ee2;
 mod release_6194be87;
 mod release_8950cd8d;
 mod release_d99a105;
+#[cfg(not(target_os = "macos"))] // It needs loopback addresses other than 127.0.0.1.
+mod release_dfcfa25;
 pub(crate) mod release_stores;
 mod released;

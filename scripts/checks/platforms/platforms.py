@@ -53,6 +53,7 @@ CLUSTERS = (
     "release_6194be87::",
     "release_3f9cc79b::",
     "release_d99a105::",
+    "release_dfcfa25::",
 )
 
 # Cargo's build scripts pass the target in Apple's spelling, which Zig rejects.
