@@ -7,6 +7,7 @@
 mod compression;
 #[cfg(not(target_os = "macos"))] // It needs loopback addresses other than 127.0.0.1.
 mod level_7;
+mod rollbacks;
 
 use crate::compat::release_stores::{
     Unpacked, master_dir, mirror::verify_upgrade_with_mirror, no_master,
