@@ -74,7 +74,7 @@ impl CatalogFile {
         Self::open_on_disk(file, checksums, Pool::CatalogCache.bytes() as usize)
     }
 
-    fn open_on_disk(
+    pub(super) fn open_on_disk(
         file: DiskFile,
         checksums: PageChecksums,
         cache_bytes: usize,

@@ -14,6 +14,9 @@ const RECENT: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub(super) struct DiskFile {
     file: File,
+    /// Reads from the page cache only. Tests replace it, because they cannot make the kernel miss:
+    /// a non-blocking read starts the disk's read, and succeeds if that ends before it returns.
+    pub(super) read_cached: fn(&File, &mut [u8], u64) -> bool,
     pub(super) misses: CacheMisses,
 }
 
@@ -38,7 +41,7 @@ impl DiskFile {
 
     pub(super) fn open(path: &Path, may_create: bool) -> io::Result<Self> {
         let file = File::options().read(true).write(true).create(may_create).open(path)?;
-        Ok(Self { file, misses: CacheMisses::default() })
+        Ok(Self { file, read_cached, misses: CacheMisses::default() })
     }
 }
 
@@ -48,7 +51,7 @@ impl redb::StorageBackend for DiskFile {
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        if read_cached(&self.file, out, offset) {
+        if (self.read_cached)(&self.file, out, offset) {
             return Ok(());
         }
         *self.misses.0.lock() = Some(Clock::System.boot());

@@ -1,12 +1,24 @@
 //! Catalogs that start from stored checksums, and so meet damage only when they read it.
 
-use std::{fs, io, os::unix::fs::FileExt, path::PathBuf};
+use std::{
+    fs, io,
+    os::unix::fs::FileExt,
+    path::PathBuf,
+    sync::atomic::{AtomicBool, Ordering},
+};
 
-use dulse_shared::{platform, wire::FeatureLevel};
+use dulse_shared::wire::FeatureLevel;
 use rand::{RngExt, SeedableRng, rngs::SmallRng};
 
 use super::{PAGE_BYTES, ROWS, Stored, all, has, key, put, value};
-use crate::catalog::{Catalog, database::checksums_path, is_corrupt};
+use crate::catalog::{
+    Catalog,
+    database::{CatalogFile, checksums_path},
+    disk_file::DiskFile,
+    is_corrupt,
+    page_checksums::PageChecksums,
+    view::View,
+};
 
 const LEVEL: FeatureLevel = FeatureLevel::STORED_PAGE_CHECKSUMS;
 
@@ -217,11 +229,21 @@ fn a_file_that_replaces_another_takes_over_the_checksum_file() {
 
 #[test]
 fn a_read_that_waits_for_the_disk_is_noticed() {
+    static IS_CACHED: AtomicBool = AtomicBool::new(true);
     let stored = Stored::with_checksums();
-    let catalog = stored.start();
-    platform::evict(&fs::File::open(&stored.path).unwrap(), 0, None).unwrap();
-    all(&catalog).unwrap();
-    assert!(catalog.has_recent_misses());
+    let mut file = DiskFile::open_locked(&stored.path).unwrap();
+    file.read_cached = |file, out, offset| {
+        IS_CACHED.load(Ordering::Relaxed) && file.read_exact_at(out, offset).is_ok()
+    };
+    let checksums = PageChecksums::compute(&file).unwrap();
+    let file = CatalogFile::open_on_disk(file, checksums, 0).unwrap();
+    let catalog = Catalog::new(stored.path.clone(), View::of(file).unwrap());
+
+    for is_cached in [true, false] {
+        IS_CACHED.store(is_cached, Ordering::Relaxed);
+        assert_eq!(all(&catalog).unwrap(), stored.rows);
+        assert_eq!(catalog.has_recent_misses(), !is_cached);
+    }
 }
 
 #[test]
