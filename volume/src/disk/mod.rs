@@ -58,8 +58,6 @@ pub(crate) use mount_guard::MountGuard;
 pub use names::VolumeName;
 pub(crate) use open_dirs::open_data_dirs_on;
 pub use open_dirs::{cluster_of, identity_of, open_data_dirs, share_a_server};
-#[cfg(test)]
-pub(crate) use platform::thread_io::count_io;
 pub use presence::FileStamp;
 pub(crate) use probe_schedule::ProbeSchedule;
 pub use real::{RealDisk, RealFile};

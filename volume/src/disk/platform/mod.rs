@@ -7,8 +7,6 @@
 mod linux;
 #[cfg(any(not(target_os = "linux"), feature = "portable-io"))]
 mod portable;
-#[cfg(test)]
-pub(super) mod thread_io;
 
 #[cfg(all(target_os = "linux", not(feature = "portable-io")))]
 pub(super) use linux::*;

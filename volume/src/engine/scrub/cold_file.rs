@@ -155,73 +155,98 @@ impl VolumeFile for ColdFile<'_> {
 
 #[cfg(test)]
 mod tests {
-    use std::{ops::Range, sync::atomic::AtomicUsize};
+    use std::ops::Range;
 
     use super::*;
-    use crate::disk::{RealFile, count_io, read_exact_at, write_all_at};
+    use crate::disk::read_exact_at;
 
-    /// A file of zeros, in the page cache or not, that counts how often some of it is dropped.
-    #[derive(Debug)]
-    struct Counting {
+    const LEN: u64 = 3 * BLOCK_BYTES;
+    const PAGE_BYTES: u64 = 4 << 10;
+    /// Linux's default read-ahead, at which it also cuts off a hint.
+    const READ_AHEAD_BYTES: u64 = 128 << 10;
+
+    #[derive(Clone, Debug)]
+    struct Page {
         is_cached: bool,
-        dropped: AtomicUsize,
+        disk_reads: u32,
     }
 
-    impl VolumeFile for Counting {
-        fn read_at(&self, buffer: &mut [u8], _offset: u64) -> io::Result<usize> {
+    /// A file of zeros behind a model of Linux's page cache. The real one keeps and drops pages as
+    /// the machine's other work demands.
+    #[derive(Debug)]
+    struct CachedFile(Mutex<Vec<Page>>);
+
+    impl CachedFile {
+        /// Returns the pages after a scrub of a file that was wholly in the cache, or not at all.
+        fn scrubbed(is_cached: bool) -> Vec<Page> {
+            let page = Page { is_cached, disk_reads: 0 };
+            let file = Self(Mutex::new(vec![page; (LEN / PAGE_BYTES) as usize]));
+            let cold = ColdFile::new(&file, LEN, &|_| true);
+            read_exact_at(&cold, &mut vec![1; LEN as usize], 0).unwrap();
+            file.0.into_inner()
+        }
+
+        /// Brings `range` into the cache, and returns whether it was there already.
+        fn load(&self, range: Range<u64>) -> bool {
+            let mut was_cached = true;
+            for page in self.0.lock()[pages_of(range)].iter_mut().filter(|page| !page.is_cached) {
+                page.is_cached = true;
+                page.disk_reads += 1;
+                was_cached = false;
+            }
+            was_cached
+        }
+    }
+
+    fn pages_of(range: Range<u64>) -> Range<usize> {
+        (range.start / PAGE_BYTES) as usize..range.end.min(LEN).div_ceil(PAGE_BYTES) as usize
+    }
+
+    impl VolumeFile for CachedFile {
+        fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+            let end = offset + buffer.len() as u64;
+            if !self.load(offset..end) {
+                self.load(end..end + READ_AHEAD_BYTES);
+            }
             buffer.fill(0);
             Ok(buffer.len())
         }
 
         fn read_cached_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<Option<usize>> {
-            if self.is_cached { self.read_at(buffer, offset).map(Some) } else { Ok(None) }
+            buffer.fill(0);
+            Ok(self.load(offset..offset + buffer.len() as u64).then_some(buffer.len()))
         }
 
-        fn forget_cached(&self, _range: Range<u64>) -> io::Result<()> {
-            self.dropped.fetch_add(1, Ordering::Relaxed);
+        fn begin_reading(&self, range: Range<u64>) {
+            self.load(range.start..range.end.min(range.start + READ_AHEAD_BYTES));
+        }
+
+        fn forget_cached(&self, range: Range<u64>) -> io::Result<()> {
+            self.0.lock()[pages_of(range)].iter_mut().for_each(|page| page.is_cached = false);
             Ok(())
         }
 
         fn len(&self) -> io::Result<u64> {
-            Ok(3 * BLOCK_BYTES)
+            Ok(LEN)
         }
     }
 
     #[test]
-    fn what_was_not_in_the_cache_before_is_not_left_there() {
-        for (is_cached, expected) in [(false, 2), (true, 1)] {
-            let file = Counting { is_cached, dropped: AtomicUsize::new(0) };
-            let cold = ColdFile::new(&file, 3 * BLOCK_BYTES, &|_| true);
-            for block in 1..=3 {
-                read_exact_at(&cold, &mut [1; 100], (block - 1) * BLOCK_BYTES).unwrap();
-                let dropped = file.dropped.load(Ordering::Relaxed) as u64;
-                assert_eq!(dropped, expected * block, "cached: {is_cached}");
-            }
+    fn a_scrub_leaves_in_the_cache_only_what_was_there_before() {
+        for is_cached in [false, true] {
+            let pages = CachedFile::scrubbed(is_cached);
+            assert!(pages.iter().all(|page| page.is_cached == is_cached), "cached: {is_cached}");
         }
     }
 
     #[test]
     fn every_byte_is_read_from_the_disk_once_whether_it_is_cached_or_not() {
-        const LEN: u64 = 8 * BLOCK_BYTES;
-        let mut bytes = vec![0; LEN as usize];
-        rand::fill(&mut bytes[..]);
-        let file = RealFile::from(tempfile::tempfile().unwrap());
-        write_all_at(&file, &mut [io::IoSlice::new(&bytes)], 0).unwrap();
-        file.sync_data().unwrap();
-        file.forget_cached(0..LEN).unwrap();
-        for is_cached in [false, true] {
-            if is_cached {
-                read_exact_at(&file, &mut bytes, 0).unwrap();
-            }
-            let cold = ColdFile::new(&file, LEN, &|_| true);
-            let read = count_io("read_bytes", || read_exact_at(&cold, &mut bytes, 0).unwrap());
-            if (read == 0 && !is_cached) || cfg!(feature = "portable-io") {
-                return eprintln!("skipped: reads from this disk are not counted, or not hinted");
-            }
-            assert!(
-                (LEN..LEN + LEN / 20).contains(&read),
-                "{read} bytes were read for {LEN}; cached: {is_cached}"
-            );
+        // Finding that a block is not cached reads one of its pages.
+        for (is_cached, probes) in [(false, LEN / BLOCK_BYTES), (true, 0)] {
+            let pages = CachedFile::scrubbed(is_cached);
+            assert!(pages.iter().all(|page| page.disk_reads > 0), "cached: {is_cached}");
+            let reads: u64 = pages.iter().map(|page| u64::from(page.disk_reads)).sum();
+            assert_eq!(reads, LEN / PAGE_BYTES + probes, "cached: {is_cached}");
         }
     }
 }
