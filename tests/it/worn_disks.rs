@@ -6,6 +6,7 @@
 mod cases;
 mod cluster;
 mod commands;
+mod cookies;
 mod damage;
 mod double_faults;
 mod failed_disks;

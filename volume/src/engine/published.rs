@@ -6,7 +6,7 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use dulse_shared::id::{LogIndex, NeedleKey};
+use dulse_shared::id::{Cookie, LogIndex, NeedleKey};
 
 use super::{
     counters::Counters,
@@ -82,6 +82,12 @@ impl Located {
     /// The record's location, which stays unambiguous across compactions.
     pub fn place(&self) -> Place {
         Place { revision: self.revision, offset: self.offset }
+    }
+
+    /// Whether `cookie`, from the record's header, may have been overwritten by zeros. No checksum
+    /// shows that in an imported or restored record.
+    pub(crate) fn is_erased(&self, cookie: Cookie) -> bool {
+        cookie == Cookie(0) && !self.is_own
     }
 
     /// The body length according to the index; 0 for a tombstone.

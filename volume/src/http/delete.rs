@@ -20,6 +20,7 @@ use super::{
     manifest,
     needle_path::{self, NeedlePath},
     query::Query,
+    replaced::{check_cookie, intact_copy},
     s3_guard::S3Guard,
     state::PublicPort,
     write::refuse_replica_traffic,
@@ -27,6 +28,7 @@ use super::{
 use crate::{
     engine::volume::Volume,
     io::{
+        large_needle::LargeNeedle,
         reader::{ReadError, read_ends},
         writer,
     },
@@ -43,13 +45,17 @@ pub(super) async fn delete(state: &PublicPort, request: &Parts) -> Result<Respon
     let id = path.fid.volume;
     let store = &state.settings.store;
     let volume = store.volume(id).ok_or_else(|| volume_not_here(store, id))?;
+    let copy = intact_copy(state, &volume, path.fid).await?;
     if let Some(guard) = S3Guard::of(state, &volume, path.fid)
-        && let Err(problem) = guard.check_change().await
+        && let Err(problem) = guard.check_change(copy.as_ref()).await
     {
         return refused(problem);
     }
+    if let Err(problem) = check_cookie(copy.as_ref(), path.fid) {
+        return refused(problem);
+    }
     if !query.wants_raw_manifest()?
-        && let Some(chunks) = chunks(&volume, path.fid).await?
+        && let Some(chunks) = chunks(&volume, path.fid, copy).await?
     {
         let checked = volume.check_takes_deletes();
         checked.map_err(|refusal| write_problem(path.fid, &refusal.into()))?;
@@ -61,9 +67,18 @@ pub(super) async fn delete(state: &PublicPort, request: &Parts) -> Result<Respon
     }
 }
 
-/// The chunks that a needle lists, if it is a manifest.
-async fn chunks(volume: &Arc<Volume>, fid: Fid) -> Result<Option<Vec<Fid>>, Problem> {
-    match read_ends(volume, fid.key, fid.cookie).await {
+/// The chunks that a needle lists, if it is a manifest. Another replica's `copy` stands for a
+/// damaged record.
+async fn chunks(
+    volume: &Arc<Volume>,
+    fid: Fid,
+    copy: Option<LargeNeedle>,
+) -> Result<Option<Vec<Fid>>, Problem> {
+    let needle = match copy {
+        Some(copy) => Ok(copy),
+        None => read_ends(volume, fid.key, fid.cookie).await,
+    };
+    match needle {
         Ok(needle) if needle.meta().is_chunk_manifest => {
             manifest::listed_fids(needle).await.map(Some)
         }

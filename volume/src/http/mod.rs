@@ -32,6 +32,7 @@ mod properties;
 mod query;
 mod read;
 mod read_retry;
+mod replaced;
 mod router;
 mod s3_guard;
 mod small_reads;

@@ -19,7 +19,10 @@ use super::{error::read_problem, state::PublicPort, upload};
 use crate::{
     engine::volume::Volume,
     format::NeedleMeta,
-    io::reader::{ReadError, describe},
+    io::{
+        large_needle::LargeNeedle,
+        reader::{ReadError, describe},
+    },
 };
 
 /// The pair in which a gateway records the object that a needle belongs to.
@@ -56,19 +59,27 @@ impl<'a> S3Guard<'a> {
         }
     }
 
-    pub(super) async fn check_write(&self, headers: &HeaderMap) -> Result<(), Problem> {
+    pub(super) async fn check_write(
+        &self,
+        headers: &HeaderMap,
+        copy: Option<&LargeNeedle>,
+    ) -> Result<(), Problem> {
         if has_s3_pair(&upload::pairs(headers)) {
             return Err(self.refusal("the header Seaweed-S3 is reserved in the collection s3"));
         }
-        self.check_change().await.map_err(|problem| match problem.code {
+        self.check_change(copy).await.map_err(|problem| match problem.code {
             Code::NotFound => self.refusal("the fid is reserved for S3: assign a new one"),
             _ => problem,
         })
     }
 
     /// Succeeds if the fid certainly belongs to a plain file. Fails with [`Code::NotFound`] if it
-    /// is unused, and a gateway may still write to it.
-    pub(super) async fn check_change(&self) -> Result<(), Problem> {
+    /// is unused, and a gateway may still write to it. Another replica's `copy` stands for a damaged
+    /// record.
+    pub(super) async fn check_change(&self, copy: Option<&LargeNeedle>) -> Result<(), Problem> {
+        if let Some(copy) = copy {
+            return self.check_stored(copy.meta());
+        }
         match describe(self.volume, self.fid.key).await {
             Ok(needle) => self.check_stored(needle.meta()),
             Err(_) if self.fid.key.as_u64() & PLAIN_KEY_BIT != 0 => Ok(()),

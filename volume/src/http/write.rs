@@ -27,6 +27,7 @@ use super::{
     manifest_upload,
     needle_path::{self, NeedlePath},
     query::Query,
+    replaced::{check_cookie, intact_copy},
     s3_guard::S3Guard,
     state::PublicPort,
     upload::{self, Upload},
@@ -63,7 +64,7 @@ async fn store(
 ) -> Result<Response, FailedWrite> {
     let path = needle_path::decode(request.uri.path()).map_err(Problem::from)?;
     let (path, volume, options) = target(state, request, &path)?;
-    guard_s3(state, &volume, path.fid, request).await?;
+    check_access(state, &volume, path.fid, request).await?;
     let mode = options.put_mode(&volume, path.fid).await?;
     let may_compress = state.may_compress();
     let mut ahead =
@@ -81,8 +82,8 @@ async fn store(
         problem,
         body: data.map(|data| upload::replay(&request.headers, part.as_deref(), data)),
     };
-    // The feature level may have been raised while the body arrived.
-    if let Err(problem) = guard_s3(state, &volume, path.fid, request).await {
+    // The feature level may have been raised, or the record damaged, while the body arrived.
+    if let Err(problem) = check_access(state, &volume, path.fid, request).await {
         return Err(failed(problem, Some(upload.data)));
     }
     let mut meta = options.meta(&upload, &request.headers, &volume);
@@ -125,16 +126,18 @@ fn restore_conflict(fid: Fid) -> Problem {
     Problem::new(Code::Conflict, text)
 }
 
-async fn guard_s3(
+/// The checks of the needle that an upload would replace, as far as the log cannot make them.
+async fn check_access(
     state: &PublicPort,
     volume: &Arc<Volume>,
     fid: Fid,
     request: &Parts,
 ) -> Result<(), Problem> {
-    match S3Guard::of(state, volume, fid) {
-        Some(guard) => Box::pin(guard.check_write(&request.headers)).await,
-        None => Ok(()),
+    let copy = intact_copy(state, volume, fid).await?;
+    if let Some(guard) = S3Guard::of(state, volume, fid) {
+        Box::pin(guard.check_write(&request.headers, copy.as_ref())).await?;
     }
+    check_cookie(copy.as_ref(), fid)
 }
 
 /// Stores a needle in a task of its own, which holds the upload's `charge` until the write ends,

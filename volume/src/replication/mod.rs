@@ -33,4 +33,5 @@ pub(crate) use self::{
     disposal::{member_log, remove_surplus},
     exhausted::warn_primaries,
     receive::routes,
+    repair::copy_from_members,
 };

@@ -9,18 +9,19 @@ use dulse_shared::{
 use parking_lot::Mutex;
 use tokio::{
     sync::{Notify, Semaphore},
-    time::sleep,
+    time::{sleep, timeout},
 };
 
 use super::{disposal::member_log, intact_records::fetch_record, send::Replicator};
 use crate::{
     engine::{
-        log::{BadRecord, RecordBytes, bad_record, repair_record},
+        log::{BadRecord, RecordBytes, bad_record, locate_copy, repair_record},
         salvage::{Landmarks, Successor, shared_end_after, successor_of},
         scrub::scrub_neighbours,
-        volume::{Volume, needs_repair},
+        volume::{Located, Volume, needs_repair},
         wear::{repair_sectors, repair_unwritable_index},
     },
+    format::record_len,
     io::blocking::on_blocking_pool,
 };
 
@@ -31,6 +32,9 @@ const FIRST_PAUSE: Duration = Duration::from_millis(500);
 /// The number of suspect needles that are verified at once. Each may wait minutes for a search of
 /// bad sectors, and must leave the blocking pool to the reads of clients.
 const MAX_EXAMINED: usize = 8;
+/// How long a client's write waits for a member's copy of the record that it replaces. That is enough
+/// for the largest needle at the default repair rate.
+const COPY_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
 pub(super) struct Repairs {
@@ -184,6 +188,50 @@ async fn repair_needle(
         }
     }
     Ok(())
+}
+
+/// Fetches a member's intact copy of the live record of `key`, and repairs the local one with it if
+/// its sector allows that. `None` only if every member has responded that it has none.
+pub(crate) async fn copy_from_members(
+    replicator: &Replicator,
+    volume: &Arc<Volume>,
+    key: NeedleKey,
+) -> io::Result<Option<Located>> {
+    let Some(local) = volume.locate(key) else { return Ok(None) };
+    let len = record_len(local.body_len(), volume.version());
+    let bad = BadRecord { key, len, ts: None, epoch: volume.config().epoch };
+    let (others, count) = replicator.store.neighbours().others(volume);
+    let mut failure = (others.len() < count).then(|| io::Error::other("its address is not known"));
+    for other in others {
+        let fetch =
+            fetch_record(replicator, &other, volume.id(), volume.dir(), &bad, Landmarks::default());
+        match timeout(COPY_TIMEOUT, fetch).await.unwrap_or_else(|late| Err(late.into())) {
+            Ok(record) => {
+                let volume = volume.clone();
+                let repair = move || {
+                    repair_in_place(&volume, &bad, &local, &record);
+                    Ok(Some(locate_copy(local, &record)))
+                };
+                return on_blocking_pool(repair).await;
+            }
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => failure = Some(error),
+        }
+    }
+    failure.map_or(Ok(None), Err)
+}
+
+/// Repairs the record at `local`, unless a write has replaced it since its copy was requested.
+fn repair_in_place(volume: &Volume, bad: &BadRecord, local: &Located, copy: &RecordBytes) {
+    let key = bad.key;
+    if bad_record(volume, key).is_some()
+        && volume.locate(key).is_some_and(|now| now.place() == local.place())
+        && let Err(error) = repair_record(volume, bad, copy)
+    {
+        tracing::warn!(volume = %volume.id(), %key, "cannot repair the needle: {error}");
+    }
+    // The repair of a bad sector needs the other records on it.
+    volume.ask_to_mend(None);
 }
 
 /// Fetches an intact copy of `bad`. A former member may have left before the record's successor was

@@ -6,7 +6,8 @@
 //! A corrupt needle is lost, and overwriting or deleting it is the remedy. Its cookie still
 //! protects it, allowing for one flipped bit, unless the record is gone or another one is in its
 //! place. A read error may be transient, so an unreadable needle can be replaced only if it lies on a
-//! bad sector, or after a scrub has marked it.
+//! bad sector, or after a scrub has marked it. The caller has first asked the other replicas, because
+//! a needle is not lost while one of them has it intact.
 
 use std::io;
 
@@ -70,6 +71,9 @@ impl Volume {
             return Ok(None);
         };
         let failure = match read_ends(self, key, &record) {
+            Ok(existing) if record.is_erased(existing.cookie) => {
+                return Ok(Some(ExistingVersion { cookie, ..existing }));
+            }
             Ok(existing) => return Ok(Some(existing)),
             Err(RecordError::Disk(error)) if !is_lost(self, &record, &error) => {
                 return Err(error);

@@ -59,7 +59,7 @@ pub(crate) use self::{
     increment::{Committed, Increment, Tolerance},
     index_file::surviving_rows,
     progress::report_receiving,
-    repair::is_current_for,
+    repair::{is_current_for, locate_copy},
     thread::enqueue_restore,
     write::RestoreCondition,
 };

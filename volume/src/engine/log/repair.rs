@@ -1,7 +1,7 @@
 //! Repairs a corrupt record in place. A record's bytes are identical on every replica, so any
 //! intact one can overwrite it.
 
-use std::{io, ops::Range};
+use std::{io, ops::Range, sync::Arc};
 
 use super::{append::RecordBytes, buffered::BufferedRecords, existing::read_ends, outbox::Records};
 use crate::{
@@ -95,6 +95,11 @@ pub fn repair_record(volume: &Volume, bad: &BadRecord, record: &RecordBytes) -> 
         })?;
     }
     Ok(bad_record(volume, bad.key).is_none())
+}
+
+/// Makes `copy` readable in place of the local record `found`.
+pub(crate) fn locate_copy(found: Located, copy: &RecordBytes) -> Located {
+    Located { dat: Arc::new(BufferedRecords::new(found.offset, [copy])), ..found }
 }
 
 /// Overwrites the corrupt record of `key` at `place` with `record`, which must verify, and reads it
