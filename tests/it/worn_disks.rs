@@ -3,6 +3,7 @@
 //! The volume servers run in this process, on simulated disks. The master and the commands are the
 //! real program. With `RUST_LOG` set, the volume servers log to the standard error.
 
+mod advice;
 mod cases;
 mod cluster;
 mod commands;

@@ -330,13 +330,13 @@ fn scenario_a_bad_last_sector_does_not_stop_uploads() {
 
 #[test]
 #[ignore = "scenario"]
-fn scenario_a_bad_last_sector_with_a_lost_file_stops_uploads_until_the_drain() {
+fn scenario_a_bad_last_sector_with_a_lost_file_is_kept_through_writes_and_a_drain() {
     let mut fixture = Fixture::damaged(&[(1, LastSector, BadSectors)]);
-    let Fixture { cluster, volumes, .. } = &fixture;
-    let refusal = volumes[0].try_write(&cluster.address(WORN), 200, Some(b"new")).unwrap_err();
-    assert!(refusal.contains("nothing was stored"), "{refusal}");
-    fixture.verify();
-    assert!(volumes[0].ends_in_kept_sector(cluster, WORN), "the sector was overwritten");
+    let Fixture { cluster, volumes, .. } = &mut fixture;
+    let key = volumes[0].new_key();
+    volumes[0].write(cluster, key, Some(b"new".to_vec())).unwrap();
+    volumes[0].verify(cluster).unwrap();
+    assert_eq!(volumes[0].dat(cluster, WORN).bad_sectors.len(), 1, "the sector was overwritten");
     fixture.drain();
     fixture.write();
     fixture.verify();

@@ -21,6 +21,7 @@ use tokio::sync::oneshot;
 
 use super::{
     append::RecordBytes,
+    last_sector::skip_bad_last_sector,
     queue::{Client, Incoming, Outcome, QueuedWrite},
     validate::Batch,
     volume_log::Log,
@@ -102,6 +103,7 @@ impl Log {
         let (writes, clients): (Vec<_>, Vec<Client>) =
             writes.into_iter().map(|it| ((it.write, it.restore), it.client)).unzip();
         self.probe_files_if_due(volume);
+        skip_bad_last_sector(self, volume);
         let (batch, mut outcomes) = Batch::validate(volume, self, writes);
         if volume.reads(false) == Reads::Refused {
             refuse_stale_outcomes(volume, &batch, &mut outcomes);
@@ -145,6 +147,9 @@ impl Log {
             if volume.obstacle.condition() == Some(Condition::Damaged) && needs_files(&message) {
                 self.replace_damaged_files(volume, from, &message);
                 continue;
+            }
+            if records.is_some() {
+                skip_bad_last_sector(self, volume);
             }
             let payload = records.map_or(Payload::Nothing, Payload::Replicated);
             let event = Event::Received { from, message };

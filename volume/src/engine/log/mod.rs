@@ -13,8 +13,8 @@
 //!
 //! `volume_log` is the state that all of these share. `checkpoint` stores it in the [`sidecar`].
 //! `buffered` lets replication read new records from memory. `snapshot` exposes the files for a
-//! transfer, `follow` reads the log for the change feed and `increment` for backups, and
-//! `repair` overwrites a corrupt record.
+//! transfer, `follow` reads the log for the change feed and `increment` for backups.
+//! `repair` overwrites a corrupt record, and `last_sector` moves the log's end past a bad sector.
 
 mod append;
 mod batching;
@@ -26,6 +26,7 @@ mod fill;
 mod follow;
 mod increment;
 mod index_file;
+mod last_sector;
 mod outbox;
 mod pending;
 mod progress;

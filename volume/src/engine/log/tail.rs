@@ -430,8 +430,7 @@ impl Log {
 fn report_bad_last_sector(volume: &Volume) {
     tracing::error!(
         volume = %volume.id(),
-        "cannot append to {}: it ends in a bad sector, which is repaired once its files have intact \
-         copies; otherwise drain this disk",
+        "cannot append to {}: it ends in a bad sector; if later writes fail too, drain this disk",
         volume.name.dat(volume.dir.path()).display()
     );
     volume.ask_to_mend(None);

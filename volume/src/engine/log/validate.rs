@@ -98,7 +98,9 @@ impl Batch {
                 }
                 if let Some(restore) = restore {
                     check_restore(volume, key, existing, restore)?;
-                } else if existing.is_some() && !condition.takes_uploads() {
+                } else if !condition.takes_uploads()
+                    && existing.is_some_and(|existing| !is_corrupt(volume, key, existing))
+                {
                     // Otherwise clients' overwrites could grow a full volume without limit.
                     return Err(volume.refusal(condition).into());
                 }
@@ -145,6 +147,13 @@ fn check_restore(
     let is_unchanged = existing.is_none_or(|existing| existing.is_committed)
         && volume.locate(key).map(|located| located.place()) == restore.seen;
     if is_unchanged { Ok(()) } else { Err(WriteError::NotFound) }
+}
+
+/// Whether `existing` is a live needle that is known to be corrupt, for which an overwrite is the
+/// remedy.
+fn is_corrupt(volume: &Volume, key: NeedleKey, existing: ExistingVersion) -> bool {
+    existing.is_committed
+        && volume.locate(key).is_some_and(|live| volume.scrubbed.has_bad_needle_at(live.place()))
 }
 
 /// The time with which to stamp a write. A needle's TTL runs from it.

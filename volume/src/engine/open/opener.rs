@@ -106,7 +106,11 @@ impl Opener {
             let config = unclaimed(name, &files.superblock, dir);
             Sidecar::new(ours.unwrap_or(ClusterId::from(0)), config, facts)
         });
-        let facts = facts.unwrap_or(sidecar.file);
+        let mut facts = facts.unwrap_or(sidecar.file);
+        if recovered.damage.is_none() {
+            // A crash may have interrupted the step past a bad last sector.
+            facts.log.offset = facts.log.offset.min(recovered.end);
+        }
         if let Some(stub) = files.dat.stub() {
             stub.follow(&sidecar.config);
         }

@@ -176,16 +176,14 @@ fn a_fid_whose_tombstone_is_on_a_bad_sector_can_be_written_again() {
 }
 
 #[test]
-fn uploads_wait_for_the_repair_of_a_bad_last_sector_without_failing_the_volume() {
+fn only_the_upload_that_finds_a_bad_last_sector_fails() {
     for volume in [at_rest, filled] {
         let (disk, rig) = volume();
         disk.add_bad_sector(&rig.dat(), record(&rig, KEYS.end - 1).end - 1);
-        for _ in 0..2 {
-            assert!(matches!(rig.put(KEYS.end, b"new"), Err(WriteError::NotStored(_))));
-            rig.volume.rest().unwrap();
-        }
-        repair(&rig, |_| true);
+        assert!(matches!(rig.put(KEYS.end, b"new"), Err(WriteError::NotStored(_))));
+        rig.volume.rest().unwrap();
         rig.put(KEYS.end, b"new").unwrap();
+        repair(&rig, |_| true);
         assert_eq!(corrupt_needles(&rig), [].into());
     }
 }
