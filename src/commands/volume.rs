@@ -74,7 +74,7 @@ pub(crate) enum VolumeCommand {
     /// Compare the replicas of a volume, or choose the authoritative one.
     ///
     /// Missing replicas are replaced automatically. Use this command when replicas have diverged, or when
-    /// `dulse status` names a replica that is stale, unassigned or set aside.
+    /// `dulse status` names a replica that is stale, unassigned, set aside or partly destroyed.
     #[command(before_help = "Examples:\n  \
         dulse volume repair 3\n  \
         dulse volume repair 3 --from 10.0.0.2:8080\n  \

@@ -11,6 +11,7 @@ mod cookies;
 mod damage;
 mod double_faults;
 mod failed_disks;
+mod gaps;
 mod histories;
 mod read_errors;
 mod records;

@@ -119,6 +119,10 @@ pub const OF_OTHER_CLUSTER: &str = "the volume belongs to cluster";
 /// The phrase by which [`UnservedCause::of`] recognizes write-protected files.
 pub const NOT_WRITABLE: &str = "cannot be opened for writing";
 
+/// The phrase by which masters recognize a replica with a gap, which [`NamedReplica::skips_gaps`]
+/// puts in service. Servers that cannot do that use other words.
+pub const HAS_GAP: &str = "intact records follow destroyed ones";
+
 /// Why a server does not serve a volume, as far as masters tell the causes apart.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum UnservedCause {
@@ -169,6 +173,10 @@ pub struct NamedReplica {
     pub volume: VolumeId,
     /// The name of a replica that is set aside; `None` for the server's present replica.
     pub set_aside: Option<String>,
+    /// Whether the operator gives up the destroyed records of a chosen replica that reports
+    /// [`HAS_GAP`].
+    #[serde(default)]
+    pub skips_gaps: bool,
 }
 
 impl NamedReplica {

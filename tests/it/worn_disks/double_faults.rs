@@ -90,8 +90,8 @@ fn scenario_a_former_member_repairs_the_last_record_that_it_got() {
 
 #[test]
 #[ignore = "scenario"]
-fn scenario_records_that_a_power_cut_sends_to_the_trash_repair_the_other_replica() {
-    let (mut cluster, mut volume) = pair("torn tail");
+fn scenario_the_records_after_a_gap_repair_the_other_replica() {
+    let (mut cluster, mut volume) = pair("gap");
     cluster.restart(0, Ending::Stop);
     let keys = [(); 4].map(|()| {
         let key = volume.new_key();
@@ -99,7 +99,7 @@ fn scenario_records_that_a_power_cut_sends_to_the_trash_repair_the_other_replica
         volume.write(&cluster, key, Some(data)).unwrap();
         key
     });
-    // Rot before them makes the last three records look like part of a torn write.
+    // Only the replica with the gap has the third record.
     for (server, key) in [(0, keys[0]), (1, keys[2])] {
         let dat = volume.dat(&cluster, server);
         let range = dat.records.iter().find(|record| record.key == key).unwrap().range.clone();

@@ -189,6 +189,17 @@ pub(crate) fn is_other_import(
     Ok(is_imported && tip == member.tip() && report.digest != digest)
 }
 
+/// Detaches a replica with gaps from its files, so that they can be opened again. Returns `false`,
+/// and does nothing, for any other replica.
+pub(crate) fn release_if_it_has_gaps(volume: &Volume) -> bool {
+    if volume.has_gaps {
+        // The lock waits for a write of the sidecar, and the condition prevents later ones.
+        let _log = volume.log();
+        volume.obstacle.set(Condition::Deleted, None);
+    }
+    volume.has_gaps
+}
+
 /// Takes the replica out of service like [`Volume::withdraw`], but keeps its files under
 /// `set-aside/` instead of in the trash. Returns their directory.
 pub(crate) fn set_aside(volume: &Volume) -> io::Result<PathBuf> {

@@ -21,6 +21,7 @@ mod index_entry;
 mod needle;
 mod offset;
 mod own_pairs;
+mod stamp;
 mod superblock;
 pub mod vif;
 
@@ -34,4 +35,5 @@ pub use needle::{
     NewNeedle, Record, TOMBSTONE_LEN, Tail, Version, encode_tombstone, record_len,
 };
 pub use offset::{Offset, OffsetWidth};
+pub(crate) use stamp::{had_at_most_uncommitted, stamp_after};
 pub use superblock::{SUPERBLOCK_LEN, Superblock};

@@ -169,7 +169,7 @@ fn not_here() -> io::Error {
 }
 
 /// Describes the log of the replica that an operator has chosen for a reset. A set-aside replica is
-/// first put back.
+/// first put back, and one with gaps is opened past them.
 pub(crate) fn choose(store: &Store, named: &NamedReplica) -> io::Result<ChosenReplica> {
     let _changing = store.0.changing.lock(named.volume);
     if let Some(name) = &named.set_aside {
@@ -177,8 +177,40 @@ pub(crate) fn choose(store: &Store, named: &NamedReplica) -> io::Result<ChosenRe
         let _setting_aside = store.0.setting_aside.lock();
         list_set_aside(store);
         result?;
+    } else if named.skips_gaps {
+        open_past_gaps(store, named.volume)?;
     }
     marks::describe_log(&*store.open_volume(named.volume).ok_or_else(not_here)?)
+}
+
+/// Opens the replica again, unless an earlier request has already taken it past its gaps.
+fn open_past_gaps(store: &Store, id: VolumeId) -> io::Result<()> {
+    let old = store.open_volume(id);
+    let mut found = Vec::new();
+    for dir in store.0.dirs.iter().filter(|dir| dir.failure().is_none()) {
+        let names = dir.volume_names().map_err(io::Error::other)?;
+        found.extend(names.into_iter().filter(|name| name.id == id).map(|name| (dir, name)));
+    }
+    let [(dir, name)] = found.as_slice() else { return Err(not_here()) };
+    if store.0.replaced.lock().contains(&id) {
+        return Err(io::Error::other("other files of the volume are arriving"));
+    }
+    if let Some(old) = old {
+        if !marks::release_if_it_has_gaps(&old) {
+            return Ok(());
+        }
+        store.0.unserved.lock().note(name, "it is being opened again");
+        store.remove(&old);
+        close(&old);
+    }
+    let opened = store.0.opener.open_past_gaps(dir, name).map(|volume| store.insert(volume));
+    let mut unserved = store.0.unserved.lock();
+    unserved.remove(id);
+    if let Err(error) = &opened {
+        unserved.note(name, &error.to_string());
+    }
+    store.0.changed.send_replace(());
+    opened.map_err(io::Error::other)
 }
 
 fn put_back(store: &Store, id: VolumeId, name: &str) -> io::Result<()> {

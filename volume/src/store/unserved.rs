@@ -61,6 +61,10 @@ impl Unserved {
         Ok(())
     }
 
+    pub(crate) fn remove(&mut self, id: VolumeId) {
+        self.0.retain(|volume| volume.id != id);
+    }
+
     pub(crate) fn has(&self, id: VolumeId) -> bool {
         self.0.iter().any(|volume| volume.id == id)
     }

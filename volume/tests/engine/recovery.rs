@@ -154,7 +154,7 @@ fn an_index_rebuild_skips_a_corrupt_checkpointed_record_only_if_its_length_is_in
     disk.put(&rig.idx(), Vec::new());
     let refused = rig.opener.open(&rig.dir, &name()).unwrap_err();
     assert!(
-        refused.reason.contains(&format!("corrupt record at offset {}:", ends[1])),
+        refused.reason.contains(&format!("destroyed ones at offset {},", ends[1])),
         "{refused}"
     );
     assert_eq!(disk.contents(&rig.dat()).unwrap(), dat);

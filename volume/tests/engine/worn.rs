@@ -1,5 +1,6 @@
 //! One replica on a worn disk: damage costs only the records that it hit.
 
+mod gaps;
 mod lost_files;
 mod restart;
 mod running;

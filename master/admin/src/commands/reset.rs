@@ -10,9 +10,9 @@ use dulse_master_core::{
     control::replication::configure_requests,
     placement::is_forgotten,
     topology::{
-        Topology,
+        Topology, VolumeServer,
         addresses::{find_holder, no_such_volume},
-        replicas::{FoundReplica, absent_holders, find_replicas, find_set_aside},
+        replicas::{FoundReplica, absent_holders, find_replicas, find_set_aside, has_gap},
     },
 };
 use dulse_master_raft::cluster_state::{
@@ -44,6 +44,7 @@ pub(super) struct ResetChoice {
     base: Option<GenerationId>,
     is_current: bool,
     is_second_copy: bool,
+    has_gap: bool,
 }
 
 impl ResetChoice {
@@ -57,7 +58,39 @@ impl ResetChoice {
             base: replica.contents.base,
             is_current: replica.is_current(),
             is_second_copy: replica.set_aside().is_some_and(|it| it.differences.is_some()),
+            has_gap: false,
         }
+    }
+
+    /// The choice of a replica with a gap. It is refused while a current replica can replace it.
+    fn past_gap(
+        volume: VolumeId,
+        server: &VolumeServer,
+        others: &[FoundReplica<'_>],
+        may_lose: bool,
+    ) -> Result<Self, Problem> {
+        let name = server.url.clone();
+        let problem =
+            format!("some records of the replica of volume {volume} on {name} are destroyed");
+        if let Some(current) = others.iter().find(|other| other.is_current()) {
+            return Err(conflict(format!("{problem}: it is copied again from {current}")));
+        }
+        if !may_lose {
+            return Err(conflict(format!(
+                "{problem}: pass --may-lose to accept that the uploads and deletes among them are lost"
+            )));
+        }
+        Ok(Self {
+            volume,
+            name,
+            server: server.id,
+            cluster_url: server.cluster_url.clone(),
+            set_aside: None,
+            base: None,
+            is_current: false,
+            is_second_copy: false,
+            has_gap: true,
+        })
     }
 
     pub(super) const fn volume(&self) -> VolumeId {
@@ -87,6 +120,7 @@ impl ResetChoice {
             cluster: cluster.cluster_id()?,
             volume: *volume,
             set_aside: self.set_aside.clone(),
+            skips_gaps: self.has_gap,
         };
         let response = peers.post(&self.cluster_url, route, &request, REQUEST_LIMIT).await;
         response.map_err(|error| {
@@ -108,6 +142,9 @@ pub(super) async fn continue_with(
     let choice = cluster.read_marks(|state, topology, marks| {
         let config = marks.config(state, id).ok_or_else(|| no_such_volume(id))?;
         let found = find_replicas(state, topology, config);
+        if let Ok(server) = find_holder(topology, name, id) && server.is_alive && has_gap(server, id) {
+            return ResetChoice::past_gap(id, server, &found, may_lose);
+        }
         let chosen = select(topology, &found, id, name)?;
         if chosen.is_current() && is_in_sync {
             return Err(conflict(format!("volume {id} needs no repair: all replicas are present and identical")));

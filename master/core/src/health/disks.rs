@@ -12,7 +12,7 @@ use dulse_shared::{
     wire::{Condition, FindingCode, UnservedVolume, VolumeConfig, Warning, bounded_sentence},
 };
 
-use crate::topology::{Topology, VolumeServer};
+use crate::topology::{Topology, VolumeServer, replicas::has_gap};
 
 /// The maximum number of findings of one kind for each server. The server's own page lists them
 /// all.
@@ -47,7 +47,7 @@ pub(crate) fn findings(
             findings.extend(warnings);
         }
         findings.extend(of_slow_disks(server));
-        findings.extend(of_troubled_volumes(server));
+        findings.extend(of_troubled_volumes(server, &need));
         findings.extend(of_unserved_volumes(server, &need));
     }
     findings
@@ -120,15 +120,18 @@ fn of_slow_disks(server: &VolumeServer) -> impl Iterator<Item = Finding> {
     })
 }
 
-fn of_troubled_volumes(server: &VolumeServer) -> impl Iterator<Item = Finding> {
-    let troubled = server.volumes.values().filter_map(|report| {
+fn of_troubled_volumes(
+    server: &VolumeServer,
+    need: impl Fn(VolumeId) -> FileImportance,
+) -> impl Iterator<Item = Finding> {
+    let troubled = server.volumes.values().filter_map(move |report| {
         // Skip a hung disk, which has one finding for all its volumes. Earlier releases report each
         // volume.
         let trouble = report.trouble.as_deref().filter(|_| !server.has_hung_replica(report.id))?;
         let is_damaged = report.condition == Condition::Damaged;
         let code = if is_damaged { FindingCode::VolumeDamaged } else { FindingCode::VolumeFailed };
         let sentence = format!("volume {} on {}: {trouble}", report.id, server.url);
-        Some(Finding::new(code, sentence))
+        Some(finding_about(server, report.id, need(report.id), code, sentence))
     });
     troubled.take(MAX_NAMED)
 }
@@ -151,8 +154,26 @@ fn of_unserved_volumes(
         let UnservedVolume { id, reason, .. } = volume;
         let hint = if UnservedCause::of(volume) == UnservedCause::OtherCluster { "" } else { hint };
         let sentence = format!("volume {id} on {} is not served: {reason}{hint}", server.url);
-        Finding::new(FindingCode::VolumeNotServed, sentence).at_most(verdict)
+        finding_about(server, *id, need(*id), FindingCode::VolumeNotServed, sentence)
+            .at_most(verdict)
     })
+}
+
+/// A finding about a replica. If it is the last one and has a gap, adds the command that serves it.
+fn finding_about(
+    server: &VolumeServer,
+    id: VolumeId,
+    importance: FileImportance,
+    code: FindingCode,
+    sentence: String,
+) -> Finding {
+    if !matches!(importance, FileImportance::LastReplica) || !has_gap(server, id) {
+        return Finding::new(code, sentence);
+    }
+    let repair = format!("dulse volume repair {id} --from {} --may-lose", shell_word(&server.url));
+    let sentence =
+        format!("{sentence}; to serve its intact files under their fids, run `{repair}`");
+    Finding::new(code, sentence).with_commands([repair])
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use dulse_master_raft::{
     cluster_state::{ClusterState, marks::Marks},
     finding::{Finding, Verdict, named, shell_word},
 };
-use dulse_protocol::replicas::UnservedCause;
+use dulse_protocol::replicas::{HAS_GAP, UnservedCause};
 use dulse_shared::{
     id::VolumeId,
     wire::{FeatureLevel, FindingCode, VolumeConfig},
@@ -57,7 +57,7 @@ pub(super) fn examine(
     unconfirmed: &BTreeSet<VolumeId>,
 ) -> BTreeSet<VolumeId> {
     report.extend(replaced_servers(cluster_view, marks));
-    let mut explained = with_unwritable_files(cluster_view);
+    let mut explained = with_usable_files(cluster_view);
     if cluster_view.state.feature_level >= FeatureLevel::MARKS {
         report.extend(second_copy_findings(cluster_view));
         explained.extend(examine_standings(report, cluster_view, marks, is_leader, unconfirmed));
@@ -136,11 +136,14 @@ fn examine_standings(
     explained
 }
 
-/// The volumes that a running server does not serve because it cannot write their files.
-fn with_unwritable_files(cluster_view: ClusterView<'_>) -> BTreeSet<VolumeId> {
+/// The volumes that a running server does not serve although their files can be used: they are
+/// write-protected, or have a gap.
+fn with_usable_files(cluster_view: ClusterView<'_>) -> BTreeSet<VolumeId> {
     let unserved = cluster_view.topology.alive().flat_map(|server| &server.unserved);
-    let read_only = unserved.filter(|it| UnservedCause::of(it) == UnservedCause::NotWritable);
-    read_only.map(|it| it.id).collect()
+    let usable = unserved.filter(|it| {
+        UnservedCause::of(it) == UnservedCause::NotWritable || it.reason.contains(HAS_GAP)
+    });
+    usable.map(|it| it.id).collect()
 }
 
 /// Whether the volume's current replicas are on hung disks. Those disks have their own finding, and

@@ -8,7 +8,7 @@ use std::{
 };
 
 use dulse_master_raft::cluster_state::{ClusterState, marks::Marks};
-use dulse_protocol::replicas::{ReplicaContents, SetAsideReplica};
+use dulse_protocol::replicas::{HAS_GAP, ReplicaContents, SetAsideReplica};
 use dulse_shared::{
     id::VolumeId,
     plural::counted,
@@ -133,6 +133,12 @@ pub fn find_set_aside(topology: &Topology, id: VolumeId) -> Vec<FoundReplica<'_>
         replicas.map(|replica| FoundReplica::of_set_aside(server, replica))
     });
     of_each.collect()
+}
+
+/// Whether a server's replica is out of service only because it lacks some destroyed records.
+pub fn has_gap(server: &VolumeServer, id: VolumeId) -> bool {
+    let trouble = server.volumes.get(&id).and_then(|report| report.trouble.as_deref());
+    trouble.or_else(|| server.unserved_reason(id)).is_some_and(|reason| reason.contains(HAS_GAP))
 }
 
 /// The addresses of the servers that may have current replicas of these volumes, but are unreachable or cannot use them.

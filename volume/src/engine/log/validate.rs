@@ -21,6 +21,7 @@ use crate::{
     engine::{moving::is_handing_over, space::are_uploads_paused, volume::Volume},
     format::{
         CURRENT_VERSION, IndexRow, Offset, RowSize, TOMBSTONE_LEN, encode_tombstone, record_len,
+        stamp_after,
     },
 };
 
@@ -90,7 +91,9 @@ impl Batch {
             None => volume.existing(key, write.cookie()).map_err(WriteError::Unreadable)?,
         };
         self.waits[index] = existing.is_some_and(|existing| !existing.is_committed);
-        let ts = Ts::next(wall_ns_for(volume, &write), log.last_ts);
+        let appended = log.replica.log().end.after(self.records.len() as u64);
+        let uncommitted = appended.0.saturating_sub(log.replica.committed().0);
+        let ts = stamp_after(Ts::next(wall_ns_for(volume, &write), log.last_ts), uncommitted);
         let (bytes, size, cookie, written) = match write {
             Write::Put(needle) => {
                 if existing.is_some_and(|existing| existing.cookie != needle.cookie) {

@@ -47,6 +47,7 @@ pub(super) fn open_damaged(
         dir: dir.to_owned(),
         write_denial: None,
         is_superblock_derived: true,
+        skips_gaps: false,
     };
     let (map, counters, _) = search_records(&files)?.into_map(CURRENT_VERSION);
     let recovered = Recovered {

@@ -46,6 +46,8 @@ pub struct Files {
     pub(super) write_denial: Option<String>,
     /// Whether the file's own superblock is destroyed, and `superblock` comes from the sidecar.
     pub(super) is_superblock_derived: bool,
+    /// Whether recovery follows the log past [gaps](super::gaps), because an operator has asked.
+    pub(super) skips_gaps: bool,
 }
 
 impl Files {
@@ -111,6 +113,7 @@ impl Files {
                     dir: dir.to_owned(),
                     write_denial: None,
                     is_superblock_derived: true,
+                    skips_gaps: false,
                 }));
             }
         }
@@ -153,6 +156,7 @@ impl Files {
             dir: parent(dat_path).to_owned(),
             write_denial: None,
             is_superblock_derived: false,
+            skips_gaps: false,
         })
     }
 
@@ -208,6 +212,7 @@ impl Files {
             dir: dir.to_owned(),
             write_denial: None,
             is_superblock_derived: false,
+            skips_gaps: false,
         })
     }
 

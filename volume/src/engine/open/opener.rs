@@ -24,19 +24,20 @@ use super::{
     files::{Files, width_in_vif, write_denial},
     leftovers::{remove_leftovers, stray_names},
     recover::{AFTER_FOREIGN, Recovered},
+    sidecar::{read_sidecar, set_unreadable_sidecar_aside},
     walk::BadRecord,
 };
 use crate::{
     disk::{
-        DataDir, Disk, OpenMode, VolumeName, is_bad_sector, read_small_file, replace_file,
-        staged_path, write_file, write_unless_bad_edges,
+        DataDir, Disk, OpenMode, VolumeName, replace_file, staged_path, write_file,
+        write_unless_bad_edges,
     },
     engine::{
         compact::finish_swap,
         displaced::Displacement,
         log::{
             FillAhead, Log, Pending, Progress, Queue, Snapshot,
-            sidecar::{Checkpoint, FileFacts, Found, LogStart, Sidecar, read_standing},
+            sidecar::{Checkpoint, FileFacts, LogStart, Sidecar, read_standing},
         },
         marks::{learn_mark, recover_standing},
         move_order::MoveOrder,
@@ -48,7 +49,7 @@ use crate::{
         volume::{ServingState, Shared, Volume},
     },
     format::{CURRENT_VERSION, OffsetWidth, Superblock, vif},
-    replica::{Event, LogExtent, Replica},
+    replica::{Event, LogExtent, Replica, StoredStanding},
 };
 
 /// Opens and creates the volumes of one server.
@@ -73,6 +74,35 @@ impl Opener {
     /// Opens and recovers the volume `name`. Without a sidecar it is *foreign*, and is not served
     /// until the masters adopt it.
     pub fn open(&self, dir: &Arc<DataDir>, name: &VolumeName) -> Result<Arc<Volume>, OpenError> {
+        self.open_with(dir, name, false)
+    }
+
+    /// Opens a replica with [gaps](super::gaps), and gives up the records in them. Its log no longer
+    /// matches that of any other replica, so it is stale until a reset makes it the volume's.
+    pub(crate) fn open_past_gaps(
+        &self,
+        dir: &Arc<DataDir>,
+        name: &VolumeName,
+    ) -> Result<Arc<Volume>, OpenError> {
+        let disk = &**dir.files();
+        let path = name.sidecar(dir.path());
+        let sidecar = read_sidecar(disk, dir.path(), name)?;
+        let sidecar = sidecar.ok_or_else(|| OpenError::at(&path)("the file is missing"))?;
+        let stored = read_standing(disk, dir.path(), name).map_err(OpenError::at(&path))?;
+        let stale = StoredStanding { was_stale: true, ..stored.unwrap_or_default() };
+        sidecar.write_with(Some(stale), disk, dir.path(), name).map_err(OpenError::at(&path))?;
+        let volume = self.open_with(dir, name, true)?;
+        // Only the new index rows lead past the gaps.
+        volume.checkpoint().map_err(OpenError::at(&path))?;
+        Ok(volume)
+    }
+
+    fn open_with(
+        &self,
+        dir: &Arc<DataDir>,
+        name: &VolumeName,
+        skips_gaps: bool,
+    ) -> Result<Arc<Volume>, OpenError> {
         let sidecar = read_sidecar(&**dir.files(), dir.path(), name)?;
         let ours = dir.identity().cluster;
         let theirs = sidecar.as_ref().map(|sidecar| sidecar.cluster);
@@ -94,7 +124,7 @@ impl Opener {
             set_unreadable_sidecar_aside(&**dir.files(), &name.sidecar(dir.path()))?;
         }
         let Opened { files, facts, mut recovered, has_gaps } = self
-            .recover(dir, name, sidecar.as_ref())
+            .recover(dir, name, sidecar.as_ref(), skips_gaps)
             .or_else(|error| self.open_to_copy_again(dir, name, sidecar.as_ref(), error))?;
         let sidecar = sidecar.unwrap_or_else(|| {
             // Any bytes that remain after the last record are not ours either.
@@ -138,9 +168,11 @@ impl Opener {
         dir: &DataDir,
         name: &VolumeName,
         sidecar: Option<&Sidecar>,
+        skips_gaps: bool,
     ) -> Result<Opened, OpenError> {
         let files =
             Files::open_to_serve(dir.files(), dir.path(), name, self.default_width, sidecar)?;
+        let files = Files { skips_gaps, ..files };
         require_writable_if_needed(&files, sidecar)?;
         let facts = sidecar.map(|sidecar| files.check_superblock(sidecar)).transpose()?;
         let recovered = files.recover(facts, &dir.trash(), self.shared.clock.wall_ns())?;
@@ -438,16 +470,6 @@ fn unclaimed(name: &VolumeName, superblock: &Superblock, dir: &DataDir) -> Volum
     }
 }
 
-/// Renames a sidecar that lies on a bad sector, so that the next one does not destroy it.
-fn set_unreadable_sidecar_aside(disk: &dyn Disk, path: &Path) -> Result<(), OpenError> {
-    if !read_small_file(disk, path).is_err_and(|error| is_bad_sector(&error)) {
-        return Ok(());
-    }
-    let aside = path.with_extension("dulse.unreadable");
-    tracing::warn!("renaming {} to {}", path.display(), aside.display());
-    replace_file(disk, path, &aside).map_err(OpenError::at(path))
-}
-
 /// Removes a staged file that a crash left. The file that it was to replace is intact.
 fn remove_stray(disk: &dyn Disk, path: &Path) {
     match disk.remove(path) {
@@ -456,30 +478,5 @@ fn remove_stray(disk: &dyn Disk, path: &Path) {
         Err(error)
             if error.kind() == io::ErrorKind::NotFound || DiskFailure::ReadOnly.caused(&error) => {}
         Err(error) => tracing::warn!("cannot remove {}: {error}", path.display()),
-    }
-}
-
-/// The volume's sidecar, unless it is missing, invalid, or belongs to another volume.
-pub fn read_sidecar(
-    disk: &dyn Disk,
-    dir: &Path,
-    name: &VolumeName,
-) -> Result<Option<Sidecar>, OpenError> {
-    let path = name.sidecar(dir);
-    match Sidecar::read(disk, dir, name).map_err(OpenError::at(&path))? {
-        Found::Sidecar(sidecar) => Ok(Some(*sidecar)),
-        Found::Newer(found) => {
-            let reason = format!("unsupported sidecar format {found}: install a newer dulse");
-            Err(OpenError::at(&path)(reason))
-        }
-        Found::Absent(reason) => {
-            if let Some(reason) = reason {
-                tracing::warn!(
-                    "ignoring invalid volume metadata file {}: {reason}",
-                    path.display()
-                );
-            }
-            Ok(None)
-        }
     }
 }

@@ -4,9 +4,8 @@
 //! The rules are those of a write-ahead log. A record that a checkpoint covers or an index row
 //! names was durable once, and is never truncated: if it is corrupt, its needle reads as an error
 //! until it is replaced. Any other invalid record ends the log, and the tail from there goes to the
-//! trash. Only checkpoints sync the index, so after a power loss that tail can begin with an
-//! acknowledged record that was corrupted later: see [`super::tail`]. In a file that dulse may not have written, only
-//! zeros are truncated.
+//! trash, unless it shows that the log went on: see [`super::tail`]. In a file that dulse may not have
+//! written, only zeros are truncated.
 
 use std::{collections::BTreeMap, io, sync::Arc};
 
@@ -18,6 +17,7 @@ use dulse_shared::{
 use super::{
     error::OpenError,
     files::Files,
+    gaps::walk_past_gaps,
     walk::{BadRecord, IndexRows, Subject, Walked, walk},
 };
 use crate::{
@@ -186,6 +186,7 @@ impl Files {
         let from = dat_len.max(subject.first());
         self.sync_and_evict(from).map_err(OpenError::at(&dat_path))?;
         let index_rows = IndexRows { from: idx_len, is_sure: true };
+        let walk = if self.skips_gaps { walk_past_gaps } else { walk };
         let walked = walk(subject, walked, from, index_rows, &mut keep);
         let mut walked = walked.map_err(OpenError::at(&dat_path))?;
         walked.bad.extend(self.lost_last_records(facts).map_err(OpenError::at(&dat_path))?);
@@ -264,6 +265,7 @@ impl Files {
         };
         self.sync_and_evict(subject.first()).map_err(OpenError::at(&dat_path))?;
         let index_rows = IndexRows { from: 0, is_sure: is_transferred };
+        let walk = if self.skips_gaps { walk_past_gaps } else { walk };
         let walked = walk(subject, Walked::default(), subject.first(), index_rows, &mut write);
         let walked = walked.map_err(OpenError::at(&dat_path))?;
         self.require_whole_file(subject, &walked)?;
@@ -294,8 +296,9 @@ impl Files {
             Some(facts) => facts.checkpoint.dat_len,
             None => self.indexed_end().map_err(OpenError::at(&self.name.idx(&self.dir)))?,
         };
+        self.require_end_of_log(subject, walked)?;
         if walked.end >= indexed_end {
-            return self.require_end_of_log(subject, walked);
+            return Ok(());
         }
         let reason = format!(
             "cannot rebuild the index past the corrupt record at offset {}: restore the volume, \

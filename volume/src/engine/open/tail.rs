@@ -6,9 +6,12 @@
 
 use std::{io, ops::Range};
 
+use dulse_protocol::replicas::HAS_GAP;
+
 use super::{
     error::OpenError,
     files::Files,
+    later_records::{first_after, was_committed},
     walk::{Subject, Walked},
 };
 use crate::{
@@ -19,8 +22,9 @@ use crate::{
     },
 };
 
-/// Whether the log may go on after the invalid record at `end`: a later record has an index row,
-/// which is written only after a sync, or lies beyond a bad sector.
+/// Whether the log may go on after the invalid record at `end`: a later record shows that it was
+/// committed, has an index row, which is written only after a sync, or lies beyond a bad sector. Before
+/// the checkpoint, any later record counts.
 pub(crate) fn continues_after(subject: &Subject<'_>, end: u64) -> io::Result<bool> {
     let Subject { dat, dat_len, idx, width, superblock, .. } = *subject;
     let rest = end..end_of_data(dat, end, dat_len)?;
@@ -32,6 +36,12 @@ pub(crate) fn continues_after(subject: &Subject<'_>, end: u64) -> io::Result<boo
         Err(error) if is_bad_sector(&error) => return Ok(scanner.search_from(end)?.is_some()),
         read => read?,
     };
+    if end < subject.covered().dat_len {
+        return Ok(first_after(&mut scanner, end)?.is_some());
+    }
+    if end >= subject.own_from() && was_committed(&mut scanner, end)? {
+        return Ok(true);
+    }
     let mut is_indexed = Ok(false);
     surviving_rows(idx, width, 0..idx.len()?, |row| {
         if row.offset.as_bytes() > end && matches!(is_indexed, Ok(false)) {
@@ -57,8 +67,8 @@ impl Files {
             return Ok(());
         }
         let reason = format!(
-            "the records at offset {end} are destroyed and have no index rows, so deletes may be \
-             missing: restore the volume, or salvage the remaining needles with `dulse export`"
+            "{HAS_GAP} at offset {end}, so uploads and deletes may be missing: restore the volume, \
+             or salvage the remaining needles with `dulse export`"
         );
         Err(OpenError::at(&dat_path)(reason).with_damage(true))
     }

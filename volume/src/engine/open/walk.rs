@@ -1,11 +1,13 @@
 //! Scans a volume's records, for recovery, checks and repairs.
 //!
-//! An invalid record ends the scan, unless a checkpoint or an index row shows that it was durable.
+//! An invalid record ends the scan, unless a checkpoint, an index row or a later record shows that
+//! it was durable.
 
 use std::{collections::HashSet, io};
 
 use dulse_shared::id::Ts;
 
+use super::later_records::was_committed;
 use crate::{
     disk::{Stub, VolumeFile},
     engine::{
@@ -147,8 +149,8 @@ pub fn walk(
     Ok(walked)
 }
 
-/// The row of the invalid record at `position`, if it was durable once: the index names it, or a
-/// checkpoint covers it and its header leads to the next valid record.
+/// The row of the invalid record at `position`, if it was durable once: the index names it, or its
+/// header leads to the next valid record, and a checkpoint or a later record vouches for it.
 fn durable_record(
     subject: &Subject<'_>,
     rows: &mut RowsByOffset<'_>,
@@ -168,7 +170,10 @@ fn durable_record(
     let end = position + head.record_len();
     let covered =
         subject.facts.map_or(u64::MAX, |facts| facts.checkpoint.dat_len).min(subject.dat_len);
-    let leads_on = end == covered || (end < covered && scanner.record_at(end)?.is_ok());
+    let leads_on = end == covered
+        || (scanner.record_at(end)?.is_ok()
+            && (end < covered
+                || (position >= subject.own_from() && was_committed(scanner, position)?)));
     let header = head.header();
     let offset = Offset::from_bytes(position).unwrap_or_default();
     let row = IndexRow { key: header.key, offset, size: RowSize::of_log(header.size) };

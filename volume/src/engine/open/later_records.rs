@@ -1,0 +1,31 @@
+//! What the valid records after an invalid one tell about it.
+//!
+//! A power cut can tear only uncommitted records, and each stamp counts those before it.
+
+use std::io;
+
+use crate::{
+    engine::records::{Scanned, Scanner},
+    format::{TOMBSTONE_LEN, had_at_most_uncommitted},
+};
+
+/// Whether a later record proves that the invalid one at `offset` was committed, and so durable.
+pub(super) fn was_committed(scanner: &mut Scanner<'_>, offset: u64) -> io::Result<bool> {
+    let mut found = first_after(scanner, offset)?;
+    let mut between = 0;
+    while let Some(record) = found {
+        if had_at_most_uncommitted(record.ts, between) {
+            return Ok(true);
+        }
+        between += 1;
+        found = scanner.search_from(record.offset + record.len)?;
+    }
+    Ok(false)
+}
+
+/// The first valid record after the invalid one at `offset`. If that one still has its head, its
+/// data is not searched, because data may look like records.
+pub(super) fn first_after(scanner: &mut Scanner<'_>, offset: u64) -> io::Result<Option<Scanned>> {
+    let data_end = scanner.head_at(offset)?.map_or(0, |head| head.tail_start());
+    scanner.search_from(offset + data_end.next_multiple_of(8).max(TOMBSTONE_LEN as u64))
+}
