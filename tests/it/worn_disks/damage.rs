@@ -79,14 +79,6 @@ impl Volume {
         dat.bad_sectors.iter().filter(may_hold_lost_file).cloned().collect()
     }
 
-    /// Whether a replica ends in a bad sector that is kept. Its volume then takes no writes until
-    /// the disk is drained.
-    pub(super) fn ends_in_kept_sector(&self, cluster: &Cluster, server: usize) -> bool {
-        let sectors = self.kept_sectors(&self.dat(cluster, server));
-        let end = self.size_bytes(cluster, server).unwrap_or(0);
-        sectors.iter().any(|sector| sector.start < end && end < sector.end)
-    }
-
     /// The live files of which one of these servers' replicas has an intact copy.
     pub(super) fn intact_keys_on(&self, cluster: &Cluster, servers: &[usize]) -> BTreeSet<u64> {
         servers.iter().flat_map(|server| self.intact_keys(&self.dat(cluster, *server))).collect()

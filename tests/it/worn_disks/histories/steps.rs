@@ -263,13 +263,6 @@ impl History {
     }
 
     fn write(&mut self) -> Result<(), Stopped> {
-        for member in self.volume.await_members(&self.cluster)? {
-            if self.volume.ends_in_kept_sector(&self.cluster, member) {
-                self.note("drain for a bad last sector", format!("of {member}"));
-                self.rewrite_lost_index()?;
-                self.drain(member)?;
-            }
-        }
         for _ in 0..self.random.random_range(1..=4) {
             let is_coded = self.volume.is_coded(&self.cluster);
             let live = self.volume.live_keys();
