@@ -23,7 +23,7 @@ from worn_volumes import StoredVolume, fill, volume_and_key
 from dulse_process import Admin, Dulse, new_secret
 from file_ledger import FidApi, File, Ledger, Violation, retry
 from known_needles import rng_of
-from launcher import wait_until
+from launcher import Process, environment, wait_until
 from loop_disks import MEDIUM_ERRORS, plain_disk, worn_disk
 from process import ScriptError
 from servers import get_json, say
@@ -173,7 +173,9 @@ class Round:
 
         say(wait_until("the status names the disk", self.finding, NOTICE_LIMIT_S))
         say(f"named after {time.monotonic() - began:.0f} s")
-        if build is not only_server:
+        if build is only_server:
+            self.make_master_wait()
+        else:
             self.try_to_stop_partner(volumes)
         if volumes:
             left_s = began + NOTICE_LIMIT_S - time.monotonic()
@@ -199,7 +201,8 @@ class Round:
         """Volumes with a replica on the failing disk."""
         collection = query.split("&")[0].removeprefix("collection=")
         while len(paths := sorted(self.site.failing_dir.glob(f"{collection}_*.dat"))) < count:
-            get_json(self.site.master, f"/vol/grow?count=1&{query}&dataNode={self.site.failing_server}")
+            path = f"/vol/grow?count=1&{query}&dataNode={self.site.failing_server}"
+            retry(partial(get_json, self.site.master, path))
         return [StoredVolume(path) for path in paths]
 
     def wear_only_replica(self) -> list[File]:
@@ -234,6 +237,15 @@ class Round:
             return
         if self.case.build in (server, *WITH_ONLY_A_MASTER) or not self.are_replaced(volumes):
             raise ScriptError(f"prepare-stop lets {self.site.partner} stop")
+
+    def make_master_wait(self) -> None:
+        """Asks for a change that the only master cannot store. Lookups must go on."""
+        only = self.site.processes[0]
+        command = [only.binary, "cluster", "maintenance", only.volume, "--for=1m", f"--master={only.master}"]
+        change = Process(self.site.directory / "change.log", command, environment() | self.site.settings)
+        self.site.stack.callback(change.kill9)
+        change.launch()
+        only.wait_until("the master waits", lambda: "the master waits for its disk" in only.output())
 
     def back_up(self, intact: list[File]) -> None:
         """Both commands exit with 1 because of the files on the bad sector."""
