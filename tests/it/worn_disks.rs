@@ -9,6 +9,7 @@ mod cluster;
 mod commands;
 mod cookies;
 mod damage;
+mod discards;
 mod double_faults;
 mod failed_disks;
 mod gaps;

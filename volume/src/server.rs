@@ -271,6 +271,8 @@ impl VolumeServer {
             redundancy: Arc::default(),
             upkeep: Arc::default(),
             is_beside_master: options.is_beside_master,
+            repair_rate: config.repair_rate,
+            is_draining: Arc::default(),
         };
         tasks.spawn("masters", report_to_all(reports));
     }

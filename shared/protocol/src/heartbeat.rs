@@ -18,6 +18,7 @@ use crate::{
     marks::{CommitReport, VolumeMark},
     pending_copies::CopyState,
     replicas::{SetAsideReplica, SurplusReplica},
+    verification::{Verification, VerificationOrders},
 };
 
 /// The heartbeat route: `POST` on a master's cluster port. Takes a [`HeartbeatRequest`], and
@@ -50,6 +51,13 @@ pub struct ServerFacts {
     /// `None`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub copies: Option<Vec<CopyState>>,
+    /// The ordered verifications that this server runs or has run. Releases up to 0.4.0 send `None`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub verifications: Option<Vec<Verification>>,
+    /// The volumes that have records in the server's trash. `None` unless the server knows that it is
+    /// being drained.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub trashed: Option<Vec<VolumeId>>,
     /// The highest timeline (branch of the masters' history) that the server has stored.
     pub timeline: Timeline,
     /// The roster generation of the latest token that the server knows the masters to have recorded
@@ -135,6 +143,12 @@ pub struct Orders {
     /// have a list of their own, because earlier releases would discard a log tail that looks
     /// uncommitted.
     pub surplus_if_contained: Vec<SurplusReplica>,
+    /// `None` leaves the earlier orders in force.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub verify: Option<VerificationOrders>,
+    /// Whether the server is being drained, and is to report [`ServerFacts::trashed`].
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_draining: bool,
     pub feature_level: FeatureLevel,
     pub timeline: Timeline,
     /// Whether full volumes are erasure-coded when `--erasure-coding` is not given; `None` if the

@@ -24,4 +24,5 @@ pub mod replicas;
 pub mod server_state;
 pub mod staging;
 pub mod status;
+pub mod verification;
 pub mod wrong_port;

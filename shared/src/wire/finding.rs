@@ -295,4 +295,7 @@ finding_codes! {
         "Run the backup with all three `--keep` flags";
     S3LogDropping = "S3_LOG_DROPPING", Notice,
         "Free space on its file system, or move the log to another";
+    // Former replicas
+    VolumeVerifying = "VOLUME_VERIFYING", AtRisk,
+        "Wait, unless the message names a step";
 }

@@ -113,7 +113,8 @@ pub(crate) enum ClusterCommand {
     },
     /// Move all replicas off a machine or volume server, to retire it.
     ///
-    /// The drain continues if this command is interrupted; run it again to see progress.
+    /// The drain continues if this command is interrupted; run it again to see progress. It fails if
+    /// the remaining servers have no intact copy of some files, and names them.
     #[command(before_help = "Examples:\n  \
         dulse cluster drain 10.0.0.2\n  \
         dulse cluster drain 10.0.0.2 --cancel")]

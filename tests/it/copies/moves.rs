@@ -367,7 +367,7 @@ fn scenario_a_copy_that_fails_blocks_the_drain_and_leaves_the_volume_open() {
 
 #[test]
 #[ignore = "scenario"]
-fn scenario_a_drain_ends_and_names_a_file_that_has_no_intact_copy() {
+fn scenario_a_drain_fails_and_names_a_file_that_has_no_intact_copy() {
     for replication in ["000", "001"] {
         let site = Site::new(replication, "100MB", 3, 1);
         let holders = site.holders();
@@ -375,7 +375,10 @@ fn scenario_a_drain_ends_and_names_a_file_that_has_no_intact_copy() {
             crate::scrubs::damage(&site.servers[*holder], &body(1, FILE_BYTES));
         }
         let drained = site.address(holders[0]);
-        let output = site.command(&["cluster", "drain", &drained]);
+        let master = site.master().master_address();
+        let output = run(dulse().args(["cluster", "drain", &drained]).env("DULSE_MASTER", master));
+        assert_eq!(output.status.code(), Some(1), "{output:?}");
+        let output = String::from_utf8(output.stderr).unwrap();
         let name = format!("{}????????", &site.fids[1][..site.fids[1].len() - 8]);
         assert!(output.contains("Keep its disk") && output.contains(&name), "{output}");
         eventually("the status names the file", LIMIT, || {

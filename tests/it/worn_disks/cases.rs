@@ -5,7 +5,7 @@ use dulse_volume::disk::simulated::BAD_SECTOR_BYTES;
 
 use super::{
     cluster::Cluster,
-    commands::{Outcome, drain_words},
+    commands::Outcome,
     damage::{
         Damage,
         Kind::{self, BadSectors, Garbage, Zeros},
@@ -124,8 +124,7 @@ impl Fixture {
 
     /// Drains the worn server, and stops it. Returns what the command printed.
     fn drain(&mut self) -> String {
-        let words = drain_words(&self.cluster, WORN);
-        let text = self.volumes[0].complete(&self.cluster, &words).unwrap();
+        let text = self.volumes[0].drain(&self.cluster, WORN).unwrap();
         self.cluster.servers[WORN].end(Ending::Stop);
         text
     }
@@ -229,8 +228,8 @@ fn scenario_a_move_with_lost_files_ends_and_keeps_the_original_until_its_drain()
     let Fixture { cluster, volumes, .. } = &fixture;
     let first = volumes[0].move_words(cluster, WORN, 2);
     let second = volumes[0].move_words(cluster, 2, 3);
-    let text = volumes[0].complete(cluster, &first).unwrap();
-    assert!(text.contains("keeps its old one"), "{text}");
+    let text = volumes[0].fail(cluster, &first);
+    assert!(text.contains("keeps its old one") && text.contains("????????"), "{text}");
     assert_eq!(volumes[0].move_or_refuse(cluster, 2, 3).unwrap(), Outcome::Refused);
     assert_eq!(volumes[0].dat(cluster, WORN).bad_sectors.len(), 1);
     fixture.drain();

@@ -44,6 +44,14 @@ impl Volume {
         self.repeat(cluster, words, |end| (end.is_success == Some(true)).then(|| end.text()))
     }
 
+    /// Runs `dulse WORDS` once, which must fail. Returns all that it printed.
+    pub(super) fn fail(&self, cluster: &Cluster, words: &str) -> String {
+        let (is_success, text) =
+            self.repeat(cluster, words, |end| Some((end.is_success, end.text()))).unwrap();
+        assert_eq!(is_success, Some(false), "{}: {text}", self.label);
+        text
+    }
+
     /// Repeats `dulse WORDS` until it succeeds, or names only needles that have no intact copy.
     pub(super) fn complete_or_refuse(
         &self,
@@ -57,6 +65,38 @@ impl Volume {
             let keys = named_keys(&end.text());
             let is_justified = !keys.is_empty() && keys.iter().all(|key| self.is_lost(*key));
             is_justified.then_some(Outcome::Refused)
+        })
+    }
+
+    /// Repeats a drain until it releases its server, or names files that have no intact copy. Returns
+    /// all that it printed then.
+    pub(super) fn drain(&self, cluster: &Cluster, server: usize) -> Result<String, Stopped> {
+        self.repeat(cluster, &drain_words(cluster, server), |end| {
+            (end.is_success == Some(true) || self.names_unrepaired_files(end)).then(|| end.text())
+        })
+    }
+
+    /// Whether a drain or a move has failed because files are lost.
+    fn names_unrepaired_files(&self, end: &Progress) -> bool {
+        self.has_losses() && end.is_success == Some(false) && end.stderr.contains("????????")
+    }
+
+    /// Repeats a command that sets the replication, and waits until the volume has that many members. A
+    /// volume with lost files may refuse.
+    pub(super) fn set_replicas(
+        &self,
+        cluster: &Cluster,
+        words: &str,
+        replicas: usize,
+    ) -> Result<Outcome, Stopped> {
+        let outcome = self.repeat(cluster, words, |end| match end.is_success {
+            Some(true) => Some(Outcome::Done),
+            _ => self.has_losses().then_some(Outcome::Refused),
+        })?;
+        self.wait(cluster, &format!("the volume has {replicas} members"), || {
+            let members = self.members(cluster);
+            let is_set = members.len() == replicas || outcome == Outcome::Refused;
+            is_set.then_some(outcome).ok_or_else(|| format!("{members:?}"))
         })
     }
 
@@ -75,7 +115,8 @@ impl Volume {
             let members = self.members(cluster);
             let is_overtaken =
                 !members.contains(&from) || end.stderr.contains("already has a replica");
-            (end.is_success == Some(true) || is_overtaken).then_some(Outcome::Done)
+            let has_ended = end.is_success == Some(true) || self.names_unrepaired_files(end);
+            (has_ended || is_overtaken).then_some(Outcome::Done)
         })
     }
 

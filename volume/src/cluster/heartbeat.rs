@@ -277,6 +277,7 @@ impl Reporter {
             self.context.numbers.note_received(response.acknowledged);
             *self.context.masters.applied_index.lock() = orders.applied_index;
             self.context.masters.note_reachability(orders.unreachable);
+            self.context.follow_verifications(orders.verify, orders.is_draining);
         }
         self.apply_volume_orders(response, is_ready).await;
         if let Some(position) = orders.catalog_position {

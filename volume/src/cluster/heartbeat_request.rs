@@ -43,6 +43,8 @@ pub(super) fn facts(context: &ReportContext, heartbeat: &Heartbeat) -> ServerFac
         corrupt: corrupt_replicas(store),
         vacuumed: vacuums.map(|job| job.volume).collect(),
         copies: Some(copy_states(store)),
+        verifications: Some(context.maintenance.verifications()),
+        trashed: context.trashed_volumes(),
         timeline: store.level().timeline(),
         generation: tokens.generation,
         tokens: tokens.values,

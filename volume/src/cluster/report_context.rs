@@ -1,8 +1,16 @@
 //! What the reports to all masters are built from.
 
-use std::sync::Arc;
+use std::{
+    num::NonZeroU64,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
 
+use dulse_protocol::verification::VerificationOrders;
 use dulse_shared::{
+    id::VolumeId,
     net::{peer::PeerClient, public_tls::PublicTls, tasks::Tasks},
     traffic::TrafficCounter,
     wire::Incarnation,
@@ -57,4 +65,29 @@ pub(crate) struct ReportContext {
     pub(crate) redundancy: Arc<RedundancyCheck>,
     pub(crate) upkeep: Arc<Upkeep>,
     pub(crate) is_beside_master: bool,
+    pub(crate) repair_rate: NonZeroU64,
+    /// Whether the leader has last said that this server is being drained.
+    pub(crate) is_draining: Arc<AtomicBool>,
+}
+
+impl ReportContext {
+    /// Follows the leader's orders about former replicas, here and elsewhere.
+    pub(super) fn follow_verifications(
+        &self,
+        orders: Option<VerificationOrders>,
+        is_draining: bool,
+    ) {
+        self.is_draining.store(is_draining, Ordering::Relaxed);
+        if let Some(VerificationOrders { volumes, donors }) = orders {
+            self.store.neighbours().meet(donors);
+            self.maintenance.verify(&volumes, self.repair_rate);
+        }
+    }
+
+    /// The volumes that have records in the trash, if this server is being drained.
+    pub(super) fn trashed_volumes(&self) -> Option<Vec<VolumeId>> {
+        let dirs = self.store.data_dirs().iter();
+        let list = || dirs.flat_map(|dir| dir.space().trash().volumes()).collect();
+        self.is_draining.load(Ordering::Relaxed).then(list)
+    }
 }

@@ -12,6 +12,8 @@ mod scrub_schedule;
 mod server;
 mod vacuum_job;
 mod vacuum_schedule;
+mod verification_job;
+mod verifications;
 mod wear;
 mod wear_watch;
 mod worker;

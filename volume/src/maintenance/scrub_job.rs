@@ -1,7 +1,7 @@
 //! Scrubs as jobs of a directory's worker: picks the due volume, runs the scrub, and saves its
 //! result.
 
-use std::sync::Arc;
+use std::{num::NonZeroU64, sync::Arc};
 
 use dulse_shared::{
     id::{NeedleKey, VolumeId},
@@ -74,19 +74,29 @@ impl Worker {
         Some((JobKind::Scrub, volume))
     }
 
-    /// Scrubs a volume, and starts over if a compaction replaces its file.
-    pub(super) fn scrub(&self, volume: &Arc<Volume>) {
-        let pacer = Pacer::new(self.routine.scrub_bytes_per_sec);
+    /// Scrubs a volume at `rate` bytes per second, and starts over if a compaction replaces its file.
+    /// Returns the findings, or `None` if the scrub was stopped or is no longer wanted.
+    pub(super) fn scrub(
+        &self,
+        volume: &Arc<Volume>,
+        rate: NonZeroU64,
+        is_wanted: &(dyn Fn() -> bool + Sync),
+    ) -> Option<ScrubFindings> {
+        let pacer = Pacer::new(rate);
         let step = |bytes| {
-            let goes_on = self.step(volume, bytes, || pacer.wait(bytes, self.clock.boot()));
+            let goes_on =
+                is_wanted() && self.step(volume, bytes, || pacer.wait(bytes, self.clock.boot()));
             self.metrics.bytes.inc_by(if goes_on { bytes } else { 0 });
             goes_on
         };
         loop {
             self.starts(bytes_to_scrub(volume));
             match volume.scrub(&step) {
-                ScrubEnd::Complete(findings) => return self.complete(volume, &findings),
-                ScrubEnd::Stopped => return,
+                ScrubEnd::Complete(findings) => {
+                    self.complete(volume, &findings);
+                    return Some(findings);
+                }
+                ScrubEnd::Stopped => return None,
                 ScrubEnd::Replaced => {}
             }
         }

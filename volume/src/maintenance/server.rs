@@ -1,14 +1,15 @@
 //! The background work of a server, with one worker per data directory, so that disks do not wait
 //! for each other.
 
-use std::sync::Arc;
+use std::{num::NonZeroU64, sync::Arc};
 
+use dulse_protocol::verification::Verification;
 use dulse_shared::{
     clock::Clock,
     id::VolumeId,
     net::{metrics::Metrics, tasks::Tasks},
     wire::{
-        JobKind, JobPhase, JobProgress, ScrubReport, StartVacuum, VacuumReport, VolumeJob,
+        Epoch, JobKind, JobPhase, JobProgress, ScrubReport, StartVacuum, VacuumReport, VolumeJob,
         VolumeScrub, VolumeVacuum,
     },
 };
@@ -59,6 +60,16 @@ impl Maintenance {
     /// The progress of the scrubs and vacuums that are running.
     pub fn running(&self) -> Vec<JobProgress> {
         self.workers.iter().flat_map(|worker| worker.running()).collect()
+    }
+
+    /// Follows the leader's orders to verify volumes, in place of all earlier ones. A drain waits for
+    /// them as for its copies, so they may run at the `repair_rate`.
+    pub(crate) fn verify(&self, orders: &[(VolumeId, Epoch)], repair_rate: NonZeroU64) {
+        self.workers.iter().for_each(|worker| worker.follow_orders(orders, repair_rate));
+    }
+
+    pub(crate) fn verifications(&self) -> Vec<Verification> {
+        self.workers.iter().flat_map(|worker| worker.verifications()).collect()
     }
 
     /// Queues a scrub of one volume, or of all, ahead of automatic work. The returned report has

@@ -1,10 +1,11 @@
 //! The background worker of one data directory: a thread that runs one job at a time.
 //!
-//! An operator's request preempts an automatic scrub, and so does a vacuum when space is short.
+//! An operator's request and a verification preempt an automatic scrub, and so does a vacuum when space
+//! is short.
 //! Nothing interrupts a vacuum, which holds a claim on disk space. Every pause ends at once when
 //! the server stops. Each kind of job has its own file, and an arm in [`Worker::perform`].
 
-use std::{collections::VecDeque, sync::Arc, time::Duration};
+use std::{collections::VecDeque, num::NonZeroU64, sync::Arc, time::Duration};
 
 use dulse_shared::{
     clock::{BootTime, Clock},
@@ -19,6 +20,7 @@ use super::{
     retry_schedule::RetrySchedule,
     scrub_file::ScrubFile,
     vacuum_job::Vacuums,
+    verifications::Verifications,
     wear::WearCounter,
 };
 use crate::{config::Routine, disk::DataDir, engine::volume::Volume, store::Store};
@@ -50,15 +52,20 @@ pub(super) struct Worker {
     /// When the volumes of a worn disk are next checked for bad sectors.
     pub(super) next_watch_at: Mutex<BootTime>,
     pub(super) retries: Mutex<RetrySchedule>,
-    state: Mutex<State>,
-    wake: Condvar,
+    pub(super) state: Mutex<State>,
+    pub(super) wake: Condvar,
 }
 
 #[derive(Debug, Default)]
-struct State {
+pub(super) struct State {
     requested: VecDeque<Job>,
     /// A stack of jobs: the last one runs, and has preempted those before it.
-    running: Vec<JobProgress>,
+    pub(super) running: Vec<JobProgress>,
+    pub(super) verifications: Verifications,
+    /// The rate of verifications in bytes per second, if that of scrubs is lower.
+    pub(super) verification_rate: Option<NonZeroU64>,
+    /// When a job has last begun or taken a step.
+    pub(super) worked_at: BootTime,
     /// When a scrub next checks for an urgent vacuum.
     next_check_at: BootTime,
     is_stopping: bool,
@@ -145,15 +152,18 @@ impl Worker {
             let is_quiet = self.clock.boot() < quiet_until;
             if let Some(job) = self.take_requested() {
                 self.perform(job);
-            } else if let Some(job) = self.due(is_quiet) {
-                self.begin(&mut self.state.lock(), job, false);
-                self.perform(job);
-            } else {
-                self.sleep();
+            } else if !self.verify_next() {
+                self.perform_due_or_sleep(is_quiet);
             }
             self.save_bad_needles();
         }
         self.watch_wear();
+    }
+
+    fn perform_due_or_sleep(&self, is_quiet: bool) {
+        let Some(job) = self.due(is_quiet) else { return self.sleep() };
+        self.begin(&mut self.state.lock(), job, false);
+        self.perform(job);
     }
 
     /// The automatic job that is due. Vacuums go first because they free space. If space is short,
@@ -176,7 +186,8 @@ impl Worker {
         Some(job)
     }
 
-    fn begin(&self, state: &mut State, (kind, volume): Job, is_asked_for: bool) {
+    pub(super) fn begin(&self, state: &mut State, (kind, volume): Job, is_asked_for: bool) {
+        state.worked_at = self.clock.boot();
         state.running.push(JobProgress {
             kind,
             volume,
@@ -193,7 +204,9 @@ impl Worker {
         let volume = self.store.volume(volume).filter(|volume| self.has(volume));
         if let Some(volume) = volume {
             match kind {
-                JobKind::Scrub => self.scrub(&volume),
+                JobKind::Scrub => {
+                    drop(self.scrub(&volume, self.routine.scrub_bytes_per_sec, &|| true))
+                }
                 JobKind::Vacuum => self.vacuum(&volume),
             }
         }
@@ -229,10 +242,12 @@ impl Worker {
     /// Runs the jobs that preempt the current scrub.
     fn give_way(&self) {
         let is_asked_for = || self.state.lock().running.last().is_some_and(|at| at.is_asked_for);
-        while !is_asked_for()
-            && let Some(requested) = self.take_requested()
-        {
-            self.perform(requested);
+        while !is_asked_for() {
+            if let Some(requested) = self.take_requested() {
+                self.perform(requested);
+            } else if !self.verify_next() {
+                break;
+            }
         }
         if self.clock.boot() < self.state.lock().next_check_at {
             return;
@@ -257,6 +272,7 @@ impl Worker {
             left -= part;
             let mut state = self.state.lock();
             self.wake.wait_while_for(&mut state, |state| !state.is_stopping, part);
+            state.worked_at = self.clock.boot();
             if state.is_stopping || left.is_zero() {
                 return !state.is_stopping;
             }
@@ -265,7 +281,9 @@ impl Worker {
 
     /// Sleeps until there is something to do.
     fn sleep(&self) {
-        let is_idle = |state: &mut State| state.requested.is_empty() && !state.is_stopping;
+        let is_idle = |state: &mut State| {
+            state.requested.is_empty() && !state.verifications.has_due() && !state.is_stopping
+        };
         for _ in 0..TICK.as_secs() / TICK_WHEN_SHORT.as_secs() {
             let slept = self.wake.wait_while_for(&mut self.state.lock(), is_idle, TICK_WHEN_SHORT);
             if !slept.timed_out() || self.headroom().is_short() {

@@ -114,6 +114,7 @@ async fn repair_with_retries(replicator: &Replicator, id: VolumeId, news: &Notif
     loop {
         let Some(volume) = replicator.store.volume(id) else { return };
         let repaired = repair_once(replicator, &volume).await;
+        volume.scrubbed().note_repair_attempt();
         if let Err(error) = &repaired {
             tracing::warn!(volume = %id, "cannot repair the volume's files: {error}");
         }

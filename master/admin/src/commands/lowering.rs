@@ -67,7 +67,8 @@ pub(super) async fn set_replication(
     let mut summary = format!("new volumes get {}", counted(placement.copies(), "replica"));
     if !volumes.is_empty() {
         let ids = named(volumes.iter().map(|lowering| lowering.id).collect());
-        summary += &format!("; the spare replicas of {ids} go to the trash");
+        summary +=
+            &format!("; the spare replicas of {ids} go to the trash once the volumes are verified");
     }
     let is_lowering = !volumes.is_empty() || placement.copies() < before.copies();
     // The consent to fewer replicas is none to fewer racks.

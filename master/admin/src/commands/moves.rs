@@ -16,10 +16,12 @@ use dulse_master_core::{
     topology::{
         Topology, VolumeServer,
         addresses::{find_holder, find_servers, no_such_volume},
-        corruption::{corrupt_on_all_members, may_repair_members},
+        corruption::{has_unlisted_needles, named_files},
     },
+    volume_layout::former_replicas::{is_verifying_move, unrepaired_keys, verification},
 };
 use dulse_master_raft::cluster_state::{ClusterState, Command, Move, desired::DesiredChange};
+use dulse_protocol::verification::VerificationProgress;
 use dulse_shared::{
     id::{ServerId, VolumeId},
     plural::counted,
@@ -74,7 +76,8 @@ fn other_disk_type(
     (is_other && config.coding.is_none()).then(|| first.disk.clone())
 }
 
-/// Reports the progress of a move. Fails if it has ended without a replica on its target.
+/// Reports the progress of a move. Fails if it has ended without a replica on its target, or with files
+/// of which no member has an intact copy.
 pub(crate) fn move_progress(
     cluster: &Cluster,
     id: VolumeId,
@@ -84,17 +87,27 @@ pub(crate) fn move_progress(
     cluster.read(|state, topology| {
         let config = state.volume(id).ok_or_else(|| no_such_volume(id))?;
         let target = find_target(state, topology, id, to)?;
-        let cause = match state.moves.get(&id).filter(|moved| moved.to == target) {
-            Some(moved) if keeps_source_for_lost_files(topology, config, moved) => {
-                return Ok(completed(format!(
-                    "{to} has a replica of volume {id}. {} keeps its old one, because some files \
-                     have no intact copy: see `dulse status`",
-                    topology.name_of(moved.from)
-                )));
-            }
+        let moved = state.moves.get(&id).filter(|moved| moved.to == target);
+        if let Some(moved) = moved
+            && let Some(files) = unrepaired_files(state, topology, config, moved)
+        {
+            let message = format!(
+                "{to} has a replica of volume {id}, but no replica in service has an intact copy of \
+                 {files}. {} keeps its old one, which repairs them if it can be read again: see \
+                 `dulse status`",
+                topology.name_of(moved.from)
+            );
+            return Err(Problem::new(Code::Conflict, message));
+        }
+        let cause = match moved {
             Some(moved) if topology.live_report(moved.from, id).is_some() => {
                 let mut result = describe_move(id, to, true);
                 result.done += &with_figures(cluster.progress.figures().moves);
+                if is_verifying_move(state, topology, id) {
+                    result.done += "; the volume is verified before the old replica is removed";
+                } else if verification(topology, config) == Some(VerificationProgress::Stalled) {
+                    result.done += "; the volume cannot be verified: see `dulse status`";
+                }
                 return Ok(result);
             }
             _ if config.has_member(target) => return Ok(describe_move(id, to, false)),
@@ -108,14 +121,18 @@ pub(crate) fn move_progress(
     })
 }
 
-/// Whether a move has ended, except that its source keeps its replica. That lasts while a member has
-/// corrupt needles, so it needs an operator if the source cannot repair them.
-fn keeps_source_for_lost_files(topology: &Topology, config: &VolumeConfig, moved: &Move) -> bool {
-    let Some((source, _)) = topology.live_report(moved.from, config.id) else { return false };
-    config.state == VolumeState::Writable
-        && !config.has_member(moved.from)
-        && !corrupt_on_all_members(topology, config).is_empty()
-        && !may_repair_members(topology, config, source)
+/// Names the files for which the source of a move keeps its replica, although it cannot repair them.
+fn unrepaired_files(
+    state: &ClusterState,
+    topology: &Topology,
+    config: &VolumeConfig,
+    moved: &Move,
+) -> Option<String> {
+    let (source, _) = topology.live_report(moved.from, config.id)?;
+    let keys = unrepaired_keys(state, topology, config, source);
+    let files: Vec<_> = keys.into_iter().map(|key| (config.id, key)).collect();
+    (config.state == VolumeState::Writable && !files.is_empty())
+        .then(|| named_files(&files, has_unlisted_needles(topology, config)))
 }
 
 fn describe_move(id: VolumeId, to: &str, is_under_way: bool) -> CopiesChanged {
@@ -247,11 +264,13 @@ fn unfinished_move(
         return None;
     }
     let source = topology.name_of(old.from);
-    Some(if keeps_source_for_lost_files(topology, config, old) {
+    Some(if unrepaired_files(state, topology, config, old).is_some() {
         format!(
             "{source} keeps its replica from an earlier move, because some files have no intact \
              copy; upload those again or delete them, or drain that server and stop it"
         )
+    } else if is_verifying_move(state, topology, config.id) {
+        format!("{source} keeps its old replica until the volume is verified; wait for that")
     } else {
         format!(
             "{source} has not yet deleted its replica from an earlier move; start that server, or \
@@ -290,9 +309,10 @@ pub(crate) async fn continue_balance(cluster: &Cluster) -> Result<CopiesChanged,
 async fn balance_round(cluster: &Cluster, is_dry_run: bool) -> Result<CopiesChanged, Problem> {
     let survey = cluster.coding.survey();
     let (under_way, planned) = cluster.read(|state, topology| {
-        // A move whose source is no longer a member only waits for that server to delete its
-        // replica.
-        let counts = |(id, moved): &(&VolumeId, &Move)| state.has_member(**id, moved.from);
+        // A source that keeps its replica for another reason may do so for ever.
+        let counts = |(id, moved): &(&VolumeId, &Move)| {
+            state.has_member(**id, moved.from) || is_verifying_move(state, topology, **id)
+        };
         let under_way = state.moves.iter().filter(counts).count();
         (
             under_way,

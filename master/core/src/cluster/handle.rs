@@ -416,8 +416,12 @@ impl Cluster {
     /// not be treated as lost.
     pub fn awaits_members(&self, state: &ClusterState, topology: &Topology) -> bool {
         let mut members = state.volumes.values().flat_map(|config| &config.members);
+        self.has_just_started() && members.any(|member| !topology.has_reported(member.server))
+    }
+
+    /// Whether running servers may have yet to send their first report to this master.
+    pub fn has_just_started(&self) -> bool {
         self.clock.since(self.started) < JOIN_WINDOW
-            && members.any(|member| !topology.has_reported(member.server))
     }
 
     fn rebuild_within_budget(&self, topology: &Topology) {

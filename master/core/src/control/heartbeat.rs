@@ -25,7 +25,7 @@ use futures_util::future::join_all;
 
 use super::{
     enrollment, marks,
-    surplus::{must_be_contained, removal_order, surplus_replicas},
+    surplus::{must_be_contained, removal_order, surplus_replicas, verification_orders},
 };
 use crate::{
     cluster::Cluster,
@@ -124,6 +124,7 @@ fn add_volume_orders(
     response: &mut HeartbeatResponse,
 ) {
     let HeartbeatResponse { answer, orders } = response;
+    let layouts = cluster.layouts();
     cluster.read_marks(|state, topology, marks| {
         let Some(server) = topology.server(server) else { return };
         let unsettled = cluster.unsettled(state, server);
@@ -137,6 +138,10 @@ fn add_volume_orders(
             let may_go =
                 |id| state.volume(id).is_some_and(|c| survey.may_drop_replica(c, server.id));
             answer.surplus.retain(|(id, _)| may_go(*id));
+            // A master that has just started may not have heard of the former replicas yet.
+            orders.verify = (!cluster.has_just_started())
+                .then(|| verification_orders(state, topology, &layouts, server.id));
+            orders.is_draining = state.leaving.contains(&server.id);
         }
         if state.feature_level >= FeatureLevel::MARKS {
             let surplus = answer.surplus.drain(..);

@@ -1,13 +1,24 @@
 //! Finds the replicas that their volumes no longer need. Does no I/O.
 
+use std::collections::BTreeSet;
+
 use dulse_master_raft::cluster_state::{ClusterState, marks::Marks};
-use dulse_protocol::replicas::SurplusReplica;
+use dulse_protocol::{
+    replicas::SurplusReplica,
+    verification::{VerificationOrders, VerificationProgress},
+};
 use dulse_shared::{
     id::{ServerId, VolumeId},
     wire::{Epoch, ForeignVolume, VolumeReport, VolumeState},
 };
 
-use crate::topology::{Topology, VolumeServer, contradiction::is_removable, has_healthy_replica};
+use crate::{
+    topology::{Topology, VolumeServer, contradiction::is_removable, has_healthy_replica},
+    volume_layout::{
+        Layouts,
+        former_replicas::{has_former_replica, verification},
+    },
+};
 
 /// The maximum number of surplus replicas in one heartbeat response. A server removes only a few at
 /// a time.
@@ -39,9 +50,31 @@ pub(super) fn must_be_contained(state: &ClusterState, id: VolumeId, server: Serv
     is_unreplicated && !state.is_leaving(id, server)
 }
 
-/// The replicas that a server may remove, each with the epoch of that decision:
-/// - a non-member's, once all members report intact replicas in the current, writable epoch;
-/// - one that lost its sidecar, while a member has a healthy replica to copy from.
+/// The volumes that `server` is to verify and repair as a member.
+pub(super) fn verification_orders(
+    state: &ClusterState,
+    topology: &Topology,
+    layouts: &Layouts,
+    server: ServerId,
+) -> VerificationOrders {
+    let mut volumes = Vec::new();
+    let mut donors = BTreeSet::<ServerId>::new();
+    for (id, servers) in &layouts.to_verify {
+        if let Some(config) = state.volume(*id).filter(|config| config.has_member(server)) {
+            volumes.push((*id, config.epoch));
+            donors.extend(servers);
+        }
+    }
+    let donors = donors.into_iter().filter_map(|id| topology.server(id));
+    VerificationOrders { volumes, donors: donors.map(VolumeServer::as_neighbour).collect() }
+}
+
+/// The replicas that a server may remove, each with the epoch of that decision. Every command and loop
+/// that ends a membership leaves the removal to this function.
+/// - A non-member's, once the first member is verified and no member reports corruption, in the
+///   current, writable epoch.
+/// - One that lost its sidecar, while a member has a healthy replica to copy from. Its server has that
+///   member scrubbed, and sets the replica aside if it is needed.
 pub(super) fn surplus_replicas(
     state: &ClusterState,
     topology: &Topology,
@@ -55,6 +88,9 @@ pub(super) fn surplus_replicas(
                 && !config.has_member(server.id)
                 && is_removable(state, config, server.id, report)
                 && report.epoch == config.epoch
+                && (!has_former_replica(state, topology, config, server)
+                    || verification(topology, config)
+                        .is_none_or(|progress| progress == VerificationProgress::Intact))
                 && members.all(|member| {
                     // A needle that is corrupt on a member may be intact here. A report from an
                     // earlier epoch may predate the transfer that brought the corruption.
@@ -93,6 +129,7 @@ mod tests {
     use std::sync::Arc;
 
     use dulse_master_raft::cluster_state::Command;
+    use dulse_protocol::{heartbeat::ServerFacts, verification::Verification};
     use dulse_shared::{
         clock::Clock,
         wire::{FeatureLevel, Incarnation},
@@ -106,8 +143,9 @@ mod tests {
         testing::{InMemoryLog, LIMIT, heartbeat, plain_layout, report_of, server, volume},
     };
 
-    #[test]
-    fn a_surplus_replica_stays_until_every_member_reports_no_corruption_in_this_epoch() {
+    /// Whether server 3 may remove its replica of a volume whose members are servers 1 and 2. `second`
+    /// edits the report of server 2.
+    fn may_remove(verifications: Option<Vec<Verification>>, second: fn(&mut VolumeReport)) -> bool {
         let log = Arc::new(InMemoryLog::founded(true));
         let layout = plain_layout();
         log.apply(&Command::CreateVolumes {
@@ -117,27 +155,46 @@ mod tests {
             disk: layout.disk,
             members: vec![vec![(server(1), Incarnation(1)), (server(2), Incarnation(1))]],
         });
-        let surplus = |second: fn(&mut VolumeReport)| {
-            let cluster = Cluster::new(log.clone(), Some(LIMIT), Clock::manual(1));
-            for n in 1..=3 {
-                let mut report =
-                    cluster.read(|state, _| report_of(state.volume(volume(1)).unwrap()));
-                if n == 2 {
-                    second(&mut report);
-                }
-                let beat = heartbeat(n, vec![report]);
-                cluster.update_topology(|topology, now| {
-                    ((), topology.receive(beat, now).unwrap().change)
-                });
+        let cluster = Cluster::new(log, Some(LIMIT), Clock::manual(1));
+        for n in 1..=3 {
+            let mut report = cluster.read(|state, _| report_of(state.volume(volume(1)).unwrap()));
+            report.live_needles = 1;
+            if n == 2 {
+                second(&mut report);
             }
-            cluster.read(|state, topology| {
-                let third = topology.server(server(3)).unwrap();
-                surplus_replicas(state, topology, third, &cluster.unsettled(state, third))
-            })
-        };
-        assert_eq!(surplus(|_| {}), [(volume(1), Epoch(1))]);
-        assert_eq!(surplus(|report| report.has_bad_needles = true), []);
-        assert_eq!(surplus(|report| report.epoch = Epoch(0)), []);
+            let beat = heartbeat(n, vec![report]);
+            cluster
+                .update_topology(|topology, now| ((), topology.receive(beat, now).unwrap().change));
+        }
+        let facts = ServerFacts { verifications, ..ServerFacts::default() };
+        cluster.update_topology(|topology, _| ((), topology.note_replicas(server(1), &facts)));
+        cluster.read(|state, topology| {
+            let third = topology.server(server(3)).unwrap();
+            surplus_replicas(state, topology, third, &cluster.unsettled(state, third))
+                == [(volume(1), Epoch(1))]
+        })
+    }
+
+    fn verified(epoch: u64, progress: VerificationProgress) -> Option<Vec<Verification>> {
+        Some(vec![Verification { volume: volume(1), epoch: Epoch(epoch), progress }])
+    }
+
+    #[test]
+    fn a_surplus_replica_stays_until_every_member_reports_no_corruption_in_this_epoch() {
+        for verifications in [None, verified(1, VerificationProgress::Intact)] {
+            assert!(may_remove(verifications.clone(), |_| {}));
+            assert!(!may_remove(verifications.clone(), |report| report.has_bad_needles = true));
+            assert!(!may_remove(verifications, |report| report.epoch = Epoch(0)));
+        }
+    }
+
+    #[test]
+    fn a_surplus_replica_stays_until_the_first_member_is_verified_in_this_epoch() {
+        use VerificationProgress::{Corrupt, Intact, Running, Stalled};
+        assert!(!may_remove(Some(Vec::new()), |_| {}));
+        for (epoch, progress) in [(0, Intact), (1, Running), (1, Stalled), (1, Corrupt)] {
+            assert!(!may_remove(verified(epoch, progress), |_| {}), "{epoch} {progress:?}");
+        }
     }
 
     /// What the leader does about a replica of an unreplicated volume on a server that is not its member.

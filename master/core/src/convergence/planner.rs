@@ -23,7 +23,7 @@ use crate::{
     coding::{ClusterView, StalledDecoding, has_shard_work, is_membership_stable},
     control::replication::is_being_created,
     placement::{TargetFinder, can_place, capacities},
-    volume_layout::Layouts,
+    volume_layout::{Layouts, former_replicas::is_verifying_move},
 };
 
 /// The pause after a successful move, in which heartbeats report the freed space.
@@ -130,7 +130,8 @@ impl ConvergencePlanner {
     }
 }
 
-/// Whether a replica is being moved or repaired, or is about to be.
+/// Whether a replica is being moved or repaired, or is about to be. A move has freed no space until its
+/// verification has ended.
 fn is_copying(cluster_view: ClusterView<'_>, layouts: &Layouts) -> bool {
     let ClusterView { state, topology } = cluster_view;
     let mut finder = TargetFinder::new(state, topology, std::iter::empty());
@@ -145,8 +146,10 @@ fn is_copying(cluster_view: ClusterView<'_>, layouts: &Layouts) -> bool {
             && topology.has_replica(config)
             && !is_being_created(state, topology, config)
     };
-    state.moves.iter().any(|(id, moved)| state.has_member(*id, moved.from))
-        || state.configs().filter(is_doubtful).any(is_repairable)
+    let is_under_way = |(id, moved): (&VolumeId, &Move)| {
+        state.has_member(*id, moved.from) || is_verifying_move(state, topology, *id)
+    };
+    state.moves.iter().any(is_under_way) || state.configs().filter(is_doubtful).any(is_repairable)
 }
 
 fn separate_replicas(

@@ -25,6 +25,7 @@ use crate::{
         Topology, VolumeServer,
         failed_copies::{failed_copy, stuck_copy},
     },
+    volume_layout::former_replicas::is_awaiting_members,
 };
 
 const ADD_CAPACITY: &str = "add a volume server or delete files";
@@ -43,9 +44,10 @@ impl DrainStage {
         if !state.leaving.contains(&server) {
             return None;
         }
-        let keeps_files =
-            topology.server(server).is_some_and(|it| !left_behind(state, it).is_empty());
-        let is_needed = keeps_files || state.configs().any(|it| needs(topology, it, server));
+        let keeps_files = topology
+            .server(server)
+            .is_some_and(|it| it.has_unlisted_trash() || !left_behind(state, it).is_empty());
+        let is_needed = keeps_files || state.configs().any(|it| needs(state, topology, it, server));
         Some(if is_needed { Self::Draining } else { Self::Drained })
     }
 
@@ -70,12 +72,20 @@ pub fn left_behind(state: &ClusterState, server: &VolumeServer) -> BTreeSet<Volu
 }
 
 /// Whether a volume still needs `server`. A failover releases a member only once it is replaced.
-fn needs(topology: &Topology, config: &VolumeConfig, server: ServerId) -> bool {
+fn needs(
+    state: &ClusterState,
+    topology: &Topology,
+    config: &VolumeConfig,
+    server: ServerId,
+) -> bool {
     let has_files =
         || topology.server(server).is_some_and(|it| it.volumes.contains_key(&config.id));
     config.holders().any(|holder| holder.server == server)
         || config.has_shard_on(server)
         || (config.members.len() < config.log_copies() && has_files())
+        || topology
+            .server(server)
+            .is_some_and(|it| is_awaiting_members(state, topology, config, it))
 }
 
 /// Adds the findings about the drains of running servers, and returns the volumes that cannot move.
@@ -92,7 +102,7 @@ pub(super) fn examine(
         let mut finder = TargetFinder::new(state, topology, std::iter::empty());
         let types = DiskTypes::new(state, topology, patience);
         let held: Vec<&VolumeConfig> =
-            state.configs().filter(|config| needs(topology, config, server.id)).collect();
+            state.configs().filter(|config| needs(state, topology, config, server.id)).collect();
         let blocked = held.iter().filter(|config| config.state == VolumeState::Writable);
         let blocked = blocked.filter_map(|config| {
             let lasting = if config.has_shard_on(server.id) {

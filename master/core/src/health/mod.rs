@@ -7,6 +7,7 @@
 //! - `masters`, `servers`, `outages`, `disks`, `s3_status`, `volumes`, `uploads`, `progress`,
 //!   `machines`, `tolerance`, `processes`, `replicas`, `racks`, `backups`, `corruption`: the checks.
 //! - `repairs`, `drains`, `moves`: whether copies advance, and the words that pages show for them.
+//! - `verifications`: whether the scrubs advance that former replicas wait for.
 //! - `starting`: holds back the findings that are premature on a master that has just started.
 //! - `report`: their findings. `assessment`: runs them all. `assessor`: how any master obtains the
 //!   result.
@@ -55,6 +56,7 @@ mod starting;
 mod tests;
 mod tolerance;
 mod uploads;
+mod verifications;
 mod volumes;
 #[cfg(test)]
 mod worn_disk_tests;

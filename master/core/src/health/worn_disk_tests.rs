@@ -6,7 +6,11 @@ use dulse_master_raft::{
     cluster_state::Command,
     finding::{Finding, Verdict},
 };
-use dulse_protocol::{corruption::CorruptReplica, heartbeat::ServerFacts};
+use dulse_protocol::{
+    corruption::CorruptReplica,
+    heartbeat::ServerFacts,
+    verification::{Verification, VerificationProgress},
+};
 use dulse_shared::{
     id::NeedleKey,
     wire::{FindingCode, Heartbeat, VolumeReport},
@@ -120,4 +124,23 @@ fn a_failed_copy_is_not_blamed_on_a_lack_of_servers() {
     let (_, cluster) = cluster_of("001");
     hear(&cluster, heartbeat(2, Vec::new()));
     assert_names_the_copy(&cluster, FindingCode::VolumeUnderReplicated);
+}
+
+#[test]
+fn a_verification_is_work_in_progress_until_it_stalls() {
+    let (_, cluster) = cluster_of("001");
+    let former = VolumeReport { live_needles: 1, ..replica(&cluster) };
+    let epoch = former.epoch;
+    hear(&cluster, heartbeat(3, vec![former]));
+    let shown = |progress| {
+        let verifications = Some(vec![Verification { volume: volume(1), epoch, progress }]);
+        let facts = ServerFacts { verifications, ..ServerFacts::default() };
+        cluster.update_topology(|topology, _| ((), topology.note_replicas(server(1), &facts)));
+        let assessment = assessed(&cluster);
+        let mut all = assessment.health.findings.into_iter().chain(assessment.notices);
+        all.find(|it| it.is(FindingCode::VolumeVerifying)).map(|it| (it.verdict, it.in_progress))
+    };
+    assert_eq!(shown(VerificationProgress::Running), Some((Verdict::Healthy, true)));
+    assert_eq!(shown(VerificationProgress::Stalled), Some((Verdict::AtRisk, false)));
+    assert_eq!(shown(VerificationProgress::Intact), None);
 }

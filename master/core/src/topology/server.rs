@@ -15,6 +15,7 @@ use dulse_protocol::{
     heartbeat::DiskState,
     replicas::SetAsideReplica,
     server_state::{DEFAULT_DATA_CENTER, DEFAULT_RACK},
+    verification::Verification,
 };
 use dulse_shared::{
     capacity::Work,
@@ -96,6 +97,12 @@ pub struct VolumeServer {
     pub(crate) corrupt: BTreeMap<VolumeId, CorruptReplica>,
     /// The volumes whose replica here is being vacuumed. Earlier releases do not report them.
     pub(crate) vacuumed: Vec<VolumeId>,
+    /// The server's verifications. `None` if its release runs none.
+    pub(crate) verifications: Option<BTreeMap<VolumeId, Verification>>,
+    /// The volumes that have records in the trash. `None` until a drained server has listed them.
+    pub(crate) trashed: Option<BTreeSet<VolumeId>>,
+    /// The volumes that were verified since this server was declared dead, and so do not need it.
+    pub(crate) released: BTreeSet<VolumeId>,
     /// Volume files that belong to no cluster.
     pub foreign: Vec<ForeignVolume>,
     /// The volumes whose files the server has but cannot serve.
@@ -155,6 +162,9 @@ impl VolumeServer {
             set_aside: Vec::new(),
             corrupt: BTreeMap::new(),
             vacuumed: Vec::new(),
+            verifications: None,
+            trashed: None,
+            released: BTreeSet::new(),
             foreign: Vec::new(),
             unserved: Vec::new(),
             warnings: Vec::new(),
@@ -169,6 +179,11 @@ impl VolumeServer {
             withdrawn: BTreeSet::new(),
             unsettled: None,
         }
+    }
+
+    /// Whether the server runs, and lists its trash during a drain, but has yet to do so.
+    pub fn has_unlisted_trash(&self) -> bool {
+        self.is_alive && self.verifications.is_some() && self.trashed.is_none()
     }
 
     /// Creates the entry for a server that is in the roster, but has not reported to this master.

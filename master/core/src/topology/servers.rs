@@ -12,7 +12,10 @@ use std::{
 };
 
 use dulse_master_raft::cluster_state::{ClusterState, roster::Roster};
-use dulse_protocol::heartbeat::{DiskState, ServerFacts};
+use dulse_protocol::{
+    heartbeat::{DiskState, ServerFacts},
+    verification::VerificationProgress,
+};
 use dulse_shared::{
     clock::BootTime,
     id::{ServerId, VolumeId},
@@ -238,10 +241,33 @@ impl Topology {
         server.set_aside.clone_from(&facts.set_aside);
         server.corrupt = facts.corrupt.iter().map(|it| (it.volume, it.clone())).collect();
         let stale = facts.stale.iter().copied().collect();
-        let is_same = server.stale == stale && server.vacuumed == facts.vacuumed;
+        let verifications =
+            facts.verifications.as_ref().map(|all| all.iter().map(|it| (it.volume, *it)).collect());
+        let trashed = facts.trashed.as_ref().map(|ids| ids.iter().copied().collect());
+        let is_same = server.stale == stale
+            && server.vacuumed == facts.vacuumed
+            && server.verifications == verifications
+            && server.trashed == trashed;
         server.stale = stale;
         server.vacuumed.clone_from(&facts.vacuumed);
-        if is_same { TopologyChange::None } else { TopologyChange::Layout }
+        server.verifications = verifications;
+        server.trashed = trashed;
+        server.released.clear();
+        let has_released = self.release_dead_servers(facts);
+        if is_same && !has_released { TopologyChange::None } else { TopologyChange::Layout }
+    }
+
+    /// Notes that the volumes which `facts` reports as intact need no dead server. A drained server
+    /// stays down, and would otherwise have them verified in every epoch. Returns whether that is news.
+    fn release_dead_servers(&mut self, facts: &ServerFacts) -> bool {
+        let mut is_news = false;
+        let verifications = facts.verifications.iter().flatten();
+        for intact in verifications.filter(|it| it.progress == VerificationProgress::Intact) {
+            for server in self.servers.values_mut().filter(|server| !server.is_alive) {
+                is_news |= server.released.insert(intact.volume);
+            }
+        }
+        is_news
     }
 
     pub(crate) fn note_disks(

@@ -15,7 +15,8 @@ use dulse_shared::{
 
 use super::{
     Capacity, DiskId, LayoutKey, Layouts, PlacedVolume, RepairProgressTotals, ServerLocation,
-    VolumeLayout, VolumeStatus, WritableVolume, writable::WritableBuilder,
+    VolumeLayout, VolumeStatus, WritableVolume, former_replicas::volumes_to_verify,
+    writable::WritableBuilder,
 };
 use crate::{
     placement::{
@@ -54,6 +55,7 @@ impl Layouts {
             layouts: HashMap::new(),
             built: Self {
                 contradictions: find_contradictions(state, topology),
+                to_verify: volumes_to_verify(state, topology),
                 volumes: HashMap::with_capacity(state.volumes.len()),
                 placements: state.placements.clone(),
                 default_disk: default_disk(topology, state),

@@ -6,7 +6,7 @@ use std::{
 };
 
 use dulse_shared::{
-    id::{Collection, ReplicaPlacement, VolumeId},
+    id::{Collection, ReplicaPlacement, ServerId, VolumeId},
     wire::{Condition, DiskType, Epoch},
 };
 use serde::Serialize;
@@ -152,6 +152,8 @@ pub struct Layouts {
     pub layouts: HashMap<LayoutKey, VolumeLayout>,
     /// The volume reports that contradict the cluster state.
     pub contradictions: Vec<Contradiction>,
+    /// The volumes that are verified, each with the servers of its [former replicas](super::former_replicas).
+    pub(crate) to_verify: BTreeMap<VolumeId, Vec<ServerId>>,
     /// The number of volumes with each status.
     pub(super) status_counts: BTreeMap<VolumeStatus, usize>,
     /// The number of volumes in layouts that were never written. The spare volumes of other layouts

@@ -8,6 +8,7 @@
 mod build;
 mod capacity;
 mod expected;
+pub mod former_replicas;
 mod key;
 mod layouts;
 mod location;

@@ -4,7 +4,7 @@
 //! directory or the last purge has failed.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     io,
     sync::{
         Arc,
@@ -12,7 +12,7 @@ use std::{
     },
 };
 
-use dulse_shared::{clock::BootTime, wire::ShardId};
+use dulse_shared::{clock::BootTime, id::VolumeId, wire::ShardId};
 use parking_lot::Mutex;
 
 use super::{
@@ -31,6 +31,8 @@ pub(crate) struct TrashLedger {
     /// The size of each purgeable file. Files in the trash do not change.
     sizes: Mutex<BTreeMap<String, u64>>,
     purgeable_bytes: AtomicU64,
+    /// The volumes that have a replica or a truncated tail here, as of the last recount.
+    volumes: Mutex<BTreeSet<VolumeId>>,
     is_abandoned: AtomicBool,
     /// Discarded shards that are kept open for readers, keyed by their names in the trash. A purge
     /// closes them, or it would free nothing.
@@ -40,7 +42,13 @@ pub(crate) struct TrashLedger {
 impl TrashLedger {
     pub(in crate::disk) fn new(trash: Trash) -> Self {
         let (moving, sizes, purgeable_bytes, is_abandoned, open_shards) = Default::default();
-        Self { trash, moving, sizes, purgeable_bytes, is_abandoned, open_shards }
+        let volumes = Mutex::default();
+        Self { trash, moving, sizes, purgeable_bytes, volumes, is_abandoned, open_shards }
+    }
+
+    /// The volumes whose records a repair may find in this trash. It does not wait for the disk.
+    pub(crate) fn volumes(&self) -> BTreeSet<VolumeId> {
+        self.volumes.lock().clone()
     }
 
     pub(crate) fn purgeable_bytes(&self) -> u64 {
@@ -84,7 +92,9 @@ impl TrashLedger {
     /// until the next recount.
     pub(in crate::disk) fn recount(&self) {
         let mut sizes = self.sizes.lock();
-        let entries = self.entries().into_iter().filter(|entry| entry.kind != EntryKind::Evidence);
+        let entries = self.entries();
+        *self.volumes.lock() = entries.iter().filter_map(Entry::volume).collect();
+        let entries = entries.into_iter().filter(|entry| entry.kind != EntryKind::Evidence);
         let size_of = |name: &str| {
             let file = self.trash.disk.open(&self.trash.path.join(name), OpenMode::Read);
             file.and_then(|file| file.len()).ok()

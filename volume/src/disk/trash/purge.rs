@@ -7,7 +7,10 @@
 
 use std::{collections::BTreeMap, io, time::Duration};
 
+use dulse_shared::id::VolumeId;
+
 use super::{SHARD, TORN, Trash, TrashFileName};
+use crate::disk::VolumeName;
 
 /// How long a deleted volume is kept while there is free space.
 const KEEP_VOLUME: Duration = Duration::from_secs(24 * 3600);
@@ -72,6 +75,15 @@ impl Trash {
 }
 
 impl Entry {
+    /// The volume of a replica or a truncated tail.
+    pub(super) fn volume(&self) -> Option<VolumeId> {
+        if self.kind == EntryKind::Shard {
+            return None;
+        }
+        let stem = TrashFileName::parse(self.names.first()?)?.what;
+        VolumeName::parse_dat(&format!("{stem}.dat")).map(|name| name.id)
+    }
+
     /// Whether the entry should be purged at `now_ns`. One with a timestamp in the future counts as
     /// new: the clock was wrong then, or is now.
     pub(super) fn is_due(&self, now_ns: u64, is_low: &mut dyn FnMut() -> bool) -> bool {

@@ -8,7 +8,7 @@
 use std::{
     collections::BTreeMap,
     fmt,
-    sync::atomic::{AtomicBool, AtomicUsize, Ordering},
+    sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
 };
 
 use dulse_shared::{id::NeedleKey, wire::ScrubFinding};
@@ -44,6 +44,9 @@ pub struct ScrubBook {
     bad_count: AtomicUsize,
     /// Whether a bad needle was left out because the list was full.
     has_overflowed: AtomicBool,
+    /// Whether read errors have ended the last scrub early.
+    was_aborted: AtomicBool,
+    repair_attempts: AtomicU64,
     state: Mutex<State>,
     /// The flag of the book's volume, if it has one.
     dirty: Option<DirtyFlag>,
@@ -96,10 +99,27 @@ impl ScrubBook {
         self.bad_count.load(Ordering::Acquire)
     }
 
+    pub(crate) fn has_overflowed(&self) -> bool {
+        self.has_overflowed.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn was_aborted(&self) -> bool {
+        self.was_aborted.load(Ordering::Acquire)
+    }
+
+    /// The number of attempts to repair the bad needles that have ended, with any result.
+    pub(crate) fn repair_attempts(&self) -> u64 {
+        self.repair_attempts.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn note_repair_attempt(&self) {
+        self.repair_attempts.fetch_add(1, Ordering::Release);
+    }
+
     /// Whether some live needle is known to be corrupt or unreadable, or the list of those has
     /// overflowed and no scrub has completed it since.
     pub(in crate::engine) fn may_have_bad_needles(&self) -> bool {
-        self.has_bad_needles() || self.has_overflowed.load(Ordering::Acquire)
+        self.has_bad_needles() || self.has_overflowed()
     }
 
     /// Whether a needle was unreadable for another cause than a bad sector, as on a failing disk.
@@ -111,8 +131,13 @@ impl ScrubBook {
     /// Records that a scrub has read every live needle, and found `bad` of them corrupt or
     /// unreadable.
     pub(in crate::engine) fn note_all_read(&self, bad: u64) {
+        self.was_aborted.store(false, Ordering::Release);
         self.has_overflowed.store(bad > MAX_BAD as u64, Ordering::Release);
         self.dirty.iter().for_each(DirtyFlag::set);
+    }
+
+    pub(super) fn note_aborted(&self) {
+        self.was_aborted.store(true, Ordering::Release);
     }
 
     /// The reason to refuse a read of the record at `place`, if it is known to be corrupt.

@@ -139,7 +139,7 @@ impl ScrubbedFile {
         match halt {
             Err(ScrubHalt::Replaced) => return ScrubEnd::Replaced,
             Err(ScrubHalt::Stopped) => return ScrubEnd::Stopped,
-            Err(ScrubHalt::Unreadable) => {}
+            Err(ScrubHalt::Unreadable) => volume.scrubbed.note_aborted(),
             Ok(()) => volume.scrubbed.note_all_read(findings.len()),
         }
         ScrubEnd::Complete(findings)

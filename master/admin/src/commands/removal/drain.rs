@@ -1,5 +1,5 @@
 //! Drains a server, or all servers of a machine. A drain ends only when each affected volume has
-//! opened with enough other members.
+//! opened with enough other members and is verified. It fails if they lack an intact copy of a file.
 
 use std::collections::BTreeSet;
 
@@ -12,16 +12,16 @@ use dulse_master_core::{
     topology::{
         Topology,
         addresses::find_servers,
-        corruption::{
-            corrupt_on_all_members, has_unlisted_needles, may_repair_members, named_files,
-        },
+        corruption::{has_unlisted_needles, named_files},
         replicas::has_current_replica,
     },
+    volume_layout::former_replicas::{is_awaiting_members, unrepaired_keys, verification},
 };
 use dulse_master_raft::{
     cluster_state::{ClusterState, Command},
     finding::named,
 };
+use dulse_protocol::verification::VerificationProgress;
 use dulse_shared::{
     id::ServerId,
     net::peer::PeerClient,
@@ -103,7 +103,7 @@ async fn report(
     address: &str,
 ) -> Result<CopiesChanged, Problem> {
     let patience = cluster.patience();
-    let (left, obstacles) = cluster.read(|state, topology| {
+    let (left, obstacles, is_known, lost) = cluster.read(|state, topology| {
         let is_there = |config: &&VolumeConfig| {
             servers.iter().any(|server| depends_on(state, topology, config, *server))
         };
@@ -111,22 +111,22 @@ async fn report(
         let obstacles = if cluster.awaits_members(state, topology) {
             Vec::new()
         } else {
-            let corruption = corruption_obstacle(state, topology, servers);
-            all_obstacles(state, topology, servers, patience)
-                .into_iter()
-                .chain(corruption)
-                .collect()
+            let awaited = awaited_members(state, topology, servers);
+            all_obstacles(state, topology, servers, patience).into_iter().chain(awaited).collect()
         };
-        (state.configs().filter(is_there).count(), obstacles)
+        let is_known = |server: &ServerId| match topology.server(*server) {
+            Some(server) if server.is_alive => !server.has_unlisted_trash(),
+            _ => !cluster.has_just_started(),
+        };
+        let left = state.configs().filter(is_there).count();
+        (left, obstacles, servers.iter().all(is_known), unrepaired_files(state, topology, servers))
     });
+    if left == 0 && !is_known {
+        let summary = format!("draining {address}: waiting for the list of its trash");
+        return Ok(CopiesChanged { left: 1, ..completed(summary) });
+    }
     if left == 0 {
-        let mut result = conclude(cluster, peers, servers, address).await?;
-        let warning =
-            cluster.read(|state, topology| corrupt_files_warning(state, topology, servers));
-        if let Some(warning) = warning {
-            result.done += &format!(". {warning}");
-        }
-        return Ok(result);
+        return conclude(cluster, peers, servers, address, lost).await;
     }
     let mut summary = format!("draining {address}: {} remaining", counted(left, "volume"));
     let figures = cluster.progress.figures().moves;
@@ -198,21 +198,23 @@ fn all_obstacles(
     servers.iter().flat_map(|server| obstacles(state, topology, *server, patience)).collect()
 }
 
-/// Names the volumes whose corrupt needles keep the drain from ending, if there are any.
-fn corruption_obstacle(
+/// Names the volumes that have left the servers, but whose verification or repair is overdue.
+fn awaited_members(
     state: &ClusterState,
     topology: &Topology,
     servers: &[ServerId],
 ) -> Option<String> {
     let is_held_back = |config: &&VolumeConfig| {
-        topology.reports_of(config).any(|(_, member)| member.has_bad_needles)
-            && servers.iter().any(|server| may_have_last_intact_records(topology, config, *server))
+        let mut drained = servers.iter().filter_map(|server| topology.server(*server));
+        drained.any(|server| is_awaiting_members(state, topology, config, server))
+            && (verification(topology, config) != Some(VerificationProgress::Running)
+                || topology.reports_of(config).count() < config.members.len())
     };
     let ids: Vec<_> = state.configs().filter(is_held_back).map(|config| config.id).collect();
     (!ids.is_empty()).then(|| {
         format!(
-            "it is still needed to repair the corrupt needles of {}: if that does not end, see \
-             `dulse status`",
+            "it is still needed until the other replicas of {} are verified and repaired: if that does \
+             not end, see `dulse status`",
             named(ids)
         )
     })
@@ -234,47 +236,27 @@ fn depends_on(
     config.holders().any(|holder| holder.server == server)
         || config.has_shard_on(server)
         || (has_files && !is_replaced())
-        || may_have_last_intact_records(topology, config, server)
+        || topology
+            .server(server)
+            .is_some_and(|it| is_awaiting_members(state, topology, config, it))
 }
 
-/// Whether a running former member may have records that are corrupt on the members. A copy takes
-/// over its source's corruption, which is repaired only afterwards, and reported in the new epoch.
-fn may_have_last_intact_records(
-    topology: &Topology,
-    config: &VolumeConfig,
-    server: ServerId,
-) -> bool {
-    let Some((former, own)) = topology.live_report(server, config.id) else { return false };
-    let is_origin = own.has_bad_needles && config.placement.copies() == 1;
-    let opened = config.last_writable.as_ref().map(|last| last.epoch).unwrap_or_default();
-    let mut members = topology.reports_of(config).map(|(_, report)| report);
-    !config.has_member(server)
-        && (members.any(|member| member.epoch < opened)
-            || (!is_origin && may_repair_members(topology, config, former)))
-}
-
-/// Names the files that the drain has copied although they are corrupt, if there are any.
-fn corrupt_files_warning(
+/// Names the files of the servers' volumes that have no intact copy elsewhere, if there are any.
+fn unrepaired_files(
     state: &ClusterState,
     topology: &Topology,
     servers: &[ServerId],
 ) -> Option<String> {
-    let mut files = Vec::new();
+    let mut files = BTreeSet::new();
     let mut may_be_more = false;
-    for config in state.configs() {
-        if servers.iter().any(|server| topology.live_report(*server, config.id).is_some()) {
-            let keys = corrupt_on_all_members(topology, config);
+    for server in servers.iter().filter_map(|server| topology.server(*server)) {
+        for config in state.configs() {
+            let keys = unrepaired_keys(state, topology, config, server);
             may_be_more |= !keys.is_empty() && has_unlisted_needles(topology, config);
             files.extend(keys.into_iter().map(|key| (config.id, key)));
         }
     }
-    (!files.is_empty()).then(|| {
-        format!(
-            "Keep its disk: these files were copied although they are corrupt, with zeros for bad \
-             sectors, and ddrescue may still read them: {}. `dulse volume scrub` lists them all",
-            named_files(&files, may_be_more)
-        )
-    })
+    (!files.is_empty()).then(|| named_files(&Vec::from_iter(files), may_be_more))
 }
 
 /// Fails if the server has out-of-service files that await an operator's decision, because a drain
@@ -328,14 +310,16 @@ pub(crate) fn preview_drain(cluster: &Cluster, address: &str) -> Result<String, 
 }
 
 /// Builds the response for a drain that has moved all volumes, which says whether the server can be
-/// shut down.
+/// shut down. Fails if there are `unrepaired` files.
 async fn conclude(
     cluster: &Cluster,
     peers: &PeerClient,
     servers: &[ServerId],
     address: &str,
+    unrepaired: Option<String>,
 ) -> Result<CopiesChanged, Problem> {
     servers.iter().try_for_each(|server| require_no_kept_files(cluster, *server, address))?;
+    let mut remaining = None;
     for &server in servers {
         match departure(cluster, peers, server).await? {
             ShutdownEffect::Unaffected => {}
@@ -345,11 +329,24 @@ async fn conclude(
                 return Ok(CopiesChanged { left: 1, ..completed(summary) });
             }
             ShutdownEffect::Remains(why) | ShutdownEffect::Blocked(why) => {
-                return Ok(completed(format!("{address} has no volumes left, but {why}")));
+                remaining = Some(why);
+                break;
             }
         }
     }
-    Ok(completed(format!("{address} is drained and can be shut down")))
+    let Some(files) = unrepaired else {
+        return Ok(completed(match remaining {
+            Some(why) => format!("{address} has no volumes left, but {why}"),
+            None => format!("{address} is drained and can be shut down"),
+        }));
+    };
+    let message = format!(
+        "{address} has no volumes left, but the remaining servers have no intact copy of these files: \
+         {files}. Keep its disk: it repairs them if it reads again while its server runs, and ddrescue \
+         may still read them. `dulse volume scrub` lists them all{}",
+        remaining.map(|why| format!(". Also, {why}")).unwrap_or_default()
+    );
+    Err(Problem::new(Code::Conflict, message))
 }
 
 fn is_narrowing(cluster: &Cluster, servers: &[ServerId]) -> bool {
@@ -374,7 +371,7 @@ mod tests {
     use super::*;
 
     /// Volume 1 has left server 1 for the next servers. `corrupt` has each server's corrupt keys.
-    /// Returns whether the drain waits, and its warning.
+    /// Returns whether the drain waits, and the files that it names.
     fn outcome(corrupt: &[&[u64]]) -> (bool, Option<String>) {
         let mut state = ClusterState::default();
         let layout = plain_layout();
@@ -389,7 +386,8 @@ mod tests {
         let config = state.volume(volume(1)).unwrap();
         let mut topology = Topology::default();
         for (n, keys) in (1..).zip(corrupt) {
-            let report = VolumeReport { has_bad_needles: !keys.is_empty(), ..report_of(config) };
+            let has_bad_needles = !keys.is_empty();
+            let report = VolumeReport { has_bad_needles, live_needles: 9, ..report_of(config) };
             topology.receive(heartbeat(n, vec![report]), BootTime::default()).unwrap();
             let keys: Vec<_> = keys.iter().filter_map(|key| NeedleKey::new(*key)).collect();
             let count = keys.len();
@@ -399,7 +397,7 @@ mod tests {
         }
         (
             depends_on(&state, &topology, config, server(1)),
-            corrupt_files_warning(&state, &topology, &[server(1)]),
+            unrepaired_files(&state, &topology, &[server(1)]),
         )
     }
 
@@ -407,11 +405,8 @@ mod tests {
     fn a_drain_ends_and_names_the_files_that_have_no_intact_copy() {
         let lost: &[u64] = &[1, 0x1a2];
         for corrupt in [&[lost, lost][..], &[lost, lost, lost], &[lost, lost, &[1, 2, 0x1a2]]] {
-            let (waits, warning) = outcome(corrupt);
-            assert!(!waits, "{corrupt:?}");
-            let warning = warning.unwrap();
-            assert!(warning.starts_with("Keep its disk"), "{warning}");
-            assert!(warning.contains(": 1,01????????, 1,01a2????????. "), "{warning}");
+            let files = "1,01????????, 1,01a2????????".to_owned();
+            assert_eq!(outcome(corrupt), (false, Some(files)), "{corrupt:?}");
         }
     }
 
