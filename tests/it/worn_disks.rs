@@ -17,5 +17,6 @@ mod histories;
 mod read_errors;
 mod records;
 mod server;
+mod unreadable;
 mod verification;
 mod volume;

@@ -44,6 +44,10 @@ pub struct ServerFacts {
     /// The server's replicas that have corrupt needles. Releases up to 0.3.0 do not send them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub corrupt: Vec<CorruptReplica>,
+    /// The volumes whose replica has a lasting read error, and so cannot be copied. Releases up to 0.4.0
+    /// do not send them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unreadable: Vec<VolumeId>,
     /// The volumes that the server is vacuuming. Releases up to 0.3.0 do not send them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub vacuumed: Vec<VolumeId>,

@@ -41,6 +41,7 @@ pub(super) fn facts(context: &ReportContext, heartbeat: &Heartbeat) -> ServerFac
         stale: stopped.filter_map(|volume| Some((volume.id(), stale_in(&volume)?))).collect(),
         set_aside: set_aside(store),
         corrupt: corrupt_replicas(store),
+        unreadable: context.replicator.failed_reads.unreadable_volumes(),
         vacuumed: vacuums.map(|job| job.volume).collect(),
         copies: Some(copy_states(store)),
         verifications: Some(context.maintenance.verifications()),

@@ -22,7 +22,7 @@ const HEAD_BYTES: usize = 12;
 /// The maximum size of a replication message. A message with a full epoch history is 40 KB.
 const MAX_MESSAGE_BYTES: usize = 1 << 20;
 /// The size of the pieces in which records are read from the file.
-const PIECE_BYTES: u64 = 256 << 10;
+pub(super) const PIECE_BYTES: u64 = 256 << 10;
 
 /// A [`Message`] on the wire.
 #[derive(Serialize, Deserialize)]

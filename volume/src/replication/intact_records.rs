@@ -82,12 +82,14 @@ pub(super) async fn send_record(
     Query(query): Query<RecordQuery>,
 ) -> Result<Body, Problem> {
     let store = replicator.store.clone();
-    let found = on_blocking_pool(move || Ok(find_record(&store, query))).await;
+    let is_unreadable = replicator.failed_reads.is_unreadable(query.volume);
+    let found = on_blocking_pool(move || Ok(find_record(&store, query, is_unreadable))).await;
     let record = found.map_err(|error| Problem::new(Code::Internal, error.to_string()))??;
-    Ok(stream_files(None, vec![(record.dat, record.range)], Some(replicator.rate)))
+    Ok(stream_files(None, vec![(record.dat, record.range)], Some(replicator.rate), drop))
 }
 
-fn find_record(store: &Store, query: RecordQuery) -> Result<Records, Problem> {
+/// A read error is no reason to ask again if the replica `is_unreadable`.
+fn find_record(store: &Store, query: RecordQuery, is_unreadable: bool) -> Result<Records, Problem> {
     let RecordQuery { volume: id, key, len, ts, epoch, next_key, next_ts, shared_end } = query;
     let bad = BadRecord { key, len, ts, epoch };
     let open = store.open_volume(id);
@@ -108,7 +110,9 @@ fn find_record(store: &Store, query: RecordQuery) -> Result<Records, Problem> {
     if let Some(record) = former_record(former, store.data_dirs(), id, &bad, landmarks) {
         return Ok(record);
     }
-    own.map_err(|error| Problem::new(Code::Corrupt, error.to_string()))?;
+    if !is_unreadable {
+        own.map_err(|error| Problem::new(Code::Corrupt, error.to_string()))?;
+    }
     // The epoch or the needle may have changed during the search.
     let (code, reason) = match current.filter(|volume| is_current_for(volume, key, epoch)) {
         Some(_) => (Code::NotFound, "this replica has no intact copy of it"),

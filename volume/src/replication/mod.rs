@@ -9,6 +9,7 @@
 //! - `staging`, `catch_up`: copy a volume to the target of a move, while it takes writes.
 //! - `backup`, `restore`: send a volume to a backup, and receive one from it.
 //! - `repair`, `intact_records`: fetch intact records for corrupt ones, and serve them.
+//! - `unreadable`: finds the replicas that cannot be copied, because a read keeps failing.
 //! - `disposal`: removes surplus replicas, and serves an operator's choice between replicas.
 //! - `exhausted`: tells primaries that a follower's disk is full.
 
@@ -26,6 +27,7 @@ mod restore;
 mod send;
 mod staging;
 mod transfer;
+mod unreadable;
 
 pub use self::send::Replicator;
 pub(crate) use self::{

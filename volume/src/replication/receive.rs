@@ -218,8 +218,7 @@ async fn send_file(
     Query(query): Query<transfer::FileQuery>,
 ) -> Result<Body, Problem> {
     let volume = find(&replicator.store, query.volume)?;
-    let body =
-        on_blocking_pool(move || transfer::stream_volume(&volume, &query, replicator.rate)).await;
+    let body = on_blocking_pool(move || transfer::stream_volume(replicator, &volume, &query)).await;
     body.map_err(|error| Problem::new(Code::Internal, error.to_string()))
 }
 

@@ -12,7 +12,12 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::{disposal::member_log, intact_records::fetch_record, send::Replicator};
+use super::{
+    disposal::member_log,
+    intact_records::fetch_record,
+    send::Replicator,
+    unreadable::{FailedRead, watch},
+};
 use crate::{
     engine::{
         log::{BadRecord, RecordBytes, bad_record, locate_copy, repair_record},
@@ -113,6 +118,9 @@ async fn repair_with_retries(replicator: &Replicator, id: VolumeId, news: &Notif
     let mut failures = 0;
     loop {
         let Some(volume) = replicator.store.volume(id) else { return };
+        if let Some(read) = FailedRead::of_needle(&volume) {
+            watch(replicator, id, read);
+        }
         let repaired = repair_once(replicator, &volume).await;
         volume.scrubbed().note_repair_attempt();
         if let Err(error) = &repaired {

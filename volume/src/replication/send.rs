@@ -21,6 +21,7 @@ use super::{
     member_scrub::MemberScrubs,
     repair::{Repairs, repair_needles},
     transfer::{InProgress, transfer_volume},
+    unreadable::{FailedRead, FailedReads, watch},
 };
 use crate::{
     disk::ZeroFilled,
@@ -55,6 +56,7 @@ pub struct Replicator {
     pub(crate) tasks: Tasks,
     pub(super) transferring: Arc<InProgress>,
     pub(super) repairing: Arc<Repairs>,
+    pub(crate) failed_reads: Arc<FailedReads>,
     /// The scrubs that foreign replicas await. Held while surplus replicas are removed.
     pub(super) removing: Arc<tokio::sync::Mutex<MemberScrubs>>,
     /// The rate limit for repair traffic.
@@ -76,6 +78,7 @@ impl Replicator {
             tasks,
             transferring,
             repairing,
+            failed_reads: Arc::default(),
             removing,
             rate,
             buffers: Buffers::default(),
@@ -186,7 +189,10 @@ struct OutgoingStream {
 impl OutgoingStream {
     async fn next(mut self) -> io::Result<Option<(Bytes, Self)>> {
         if let Some(Records { dat, mut range }) = self.records.take() {
-            let piece = frame::next_piece(dat.clone(), &mut range).await?;
+            let piece = frame::next_piece(dat.clone(), &mut range).await.inspect_err(|_| {
+                let records = Records { dat: dat.clone(), range: range.clone() };
+                watch(&self.replicator, self.queue.volume, FailedRead::of_piece(records));
+            })?;
             self.records = (!range.is_empty()).then_some(Records { dat, range });
             return Ok(Some((piece, self)));
         }

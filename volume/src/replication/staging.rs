@@ -31,6 +31,7 @@ use super::{
     receive::find,
     send::Replicator,
     transfer::{Download, download, length_prefixed, stream_files},
+    unreadable::{FailedRead, watch},
 };
 use crate::{
     engine::{
@@ -370,11 +371,15 @@ pub(super) async fn send_committed(
     Query(query): Query<CommittedQuery>,
 ) -> Result<Body, Problem> {
     let volume = find(&replicator.store, query.volume)?;
+    let id = query.volume;
     let stream = move || {
+        if replicator.failed_reads.is_awaited(id) {
+            return Err(io::Error::new(io::ErrorKind::WouldBlock, "a read of it has failed"));
+        }
         if query.idx == 0 {
             // The first call fails while the copy has to wait, without a read of the whole index.
             source_files(&volume)?;
-            verify_index(&volume)?;
+            verify_index(&volume).inspect_err(|_| watch(&replicator, id, FailedRead::Index))?;
         }
         let (source, [mut dat, idx]) = source_files(&volume)?;
         if query.zero_fill {
@@ -384,8 +389,9 @@ pub(super) async fn send_committed(
             (idx, query.idx..source.snapshot.idx_len),
             (dat, query.dat..source.snapshot.dat_len),
         ];
-        let rate = query.is_paced.then_some(replicator.rate);
-        Ok(stream_files(Some(length_prefixed(&source)?), files, rate))
+        let rate = query.is_paced.then(|| replicator.rate.clone());
+        let on_failure = move |read| watch(&replicator, id, read);
+        Ok(stream_files(Some(length_prefixed(&source)?), files, rate, on_failure))
     };
     on_blocking_pool(stream).await.map_err(|error| {
         let must_wait = error.kind() == io::ErrorKind::WouldBlock;

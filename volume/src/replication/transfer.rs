@@ -18,11 +18,12 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use super::{
     frame::{self, Frames},
     send::Replicator,
+    unreadable::{FailedRead, watch},
 };
 use crate::{
     disk::{Claim, OpenMode, VolumeFile, staged_path},
     engine::{
-        log::Snapshot,
+        log::{Records, Snapshot},
         space::{claim_for_repair, release_repair_claim},
         staged_files,
         volume::Volume,
@@ -231,13 +232,14 @@ pub(super) struct FileQuery {
 /// Streams a volume in the form that [`fetch`] reads. A replica, which asks for `pending_rows`,
 /// gets a stub as it is stored. A backup gets the ordinary volume that the stub stands for.
 pub(super) fn stream_volume(
+    replicator: Replicator,
     volume: &Volume,
     query: &FileQuery,
-    rate: Arc<Pacer>,
 ) -> io::Result<Body> {
     let FileQuery { pending_rows, snapshot_only, zero_fill, .. } = *query;
+    let id = volume.id();
     if !snapshot_only {
-        verify_index(volume)?;
+        verify_index(volume).inspect_err(|_| watch(&replicator, id, FailedRead::Index))?;
     }
     let (mut snapshot, [mut dat, idx]) =
         if pending_rows { Snapshot::with_pending_rows(volume)? } else { volume.snapshot()? };
@@ -256,7 +258,14 @@ pub(super) fn stream_volume(
         return Ok(first.into());
     }
     let files = vec![(idx, 0..snapshot.idx_len), (dat, 0..snapshot.dat_len)];
-    Ok(stream_files(Some(first), files, Some(rate)))
+    let rate = Some(replicator.rate.clone());
+    // A backup may read shards, whose errors are not this replica's.
+    let on_failure = move |read| {
+        if pending_rows {
+            watch(&replicator, id, read);
+        }
+    };
+    Ok(stream_files(Some(first), files, rate, on_failure))
 }
 
 /// Encodes a header as JSON, prefixed with its length as a big-endian `u32`.
@@ -266,28 +275,32 @@ pub(super) fn length_prefixed(header: &impl Serialize) -> io::Result<Bytes> {
     Ok([&len.to_be_bytes()[..], &json].concat().into())
 }
 
-/// Streams `first`, and then the files in reverse order, at the given rate if there is one.
+/// Streams `first`, and then the files in reverse order, at the given rate if there is one. A read that
+/// fails ends the stream, and is passed to `on_failure`.
 pub(super) fn stream_files(
     first: Option<Bytes>,
     files: Vec<(Arc<dyn VolumeFile>, Range<u64>)>,
     rate: Option<Arc<Pacer>>,
+    on_failure: impl Fn(FailedRead) + Send + 'static,
 ) -> Body {
-    let state = (first, files, rate);
-    Body::from_stream(stream::try_unfold(state, async |(first, mut files, rate)| {
+    let state = (first, files, rate, on_failure);
+    Body::from_stream(stream::try_unfold(state, async |(first, mut files, rate, on_failure)| {
         if let Some(first) = first {
-            return Ok(Some((first, (None, files, rate))));
+            return Ok(Some((first, (None, files, rate, on_failure))));
         }
         while let Some((file, mut range)) = files.pop() {
             if range.is_empty() {
                 continue;
             }
+            let attempt = FailedRead::of_piece(Records { dat: file.clone(), range: range.clone() });
             let read = move || frame::piece(&*file, &mut range).map(|piece| (piece, file, range));
-            let (piece, file, range) = on_blocking_pool(read).await?;
+            let read = on_blocking_pool(read).await;
+            let (piece, file, range) = read.inspect_err(|_| on_failure(attempt))?;
             files.push((file, range));
             if let Some(rate) = &rate {
                 rate.take(piece.len() as u64).await;
             }
-            return Ok::<_, io::Error>(Some((piece, (None, files, rate))));
+            return Ok::<_, io::Error>(Some((piece, (None, files, rate, on_failure))));
         }
         Ok(None)
     }))

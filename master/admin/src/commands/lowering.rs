@@ -268,13 +268,13 @@ impl Planner<'_> {
     }
 
     fn choose_spare(&self, config: &VolumeConfig) -> Result<Move, String> {
-        let is_doubtful =
-            self.topology.reports_of(config).any(|(_, report)| report.has_bad_needles)
-                || self
-                    .layouts
-                    .volumes
-                    .get(&config.id)
-                    .is_some_and(|it| it.status == VolumeStatus::Diverged);
+        let is_doubtful = self.topology.reports_of(config).any(|(server, report)| {
+            report.has_bad_needles || server.unreadable.contains(&config.id)
+        }) || self
+            .layouts
+            .volumes
+            .get(&config.id)
+            .is_some_and(|it| it.status == VolumeStatus::Diverged);
         if is_doubtful {
             return Err("has corrupt or diverged replicas: see `dulse status`".to_owned());
         }

@@ -81,6 +81,13 @@ pub(super) fn surplus_replicas(
     server: &VolumeServer,
     unsettled: &[&VolumeReport],
 ) -> Vec<(VolumeId, Epoch)> {
+    // An unreadable member is not repaired but replaced, which this replica must not hold up.
+    let awaits_repair = |member: &VolumeServer, replica: &VolumeReport| {
+        let is_replaced = member.unreadable.contains(&replica.id)
+            && state.volume(replica.id).and_then(|config| verification(topology, config))
+                == Some(VerificationProgress::Intact);
+        replica.has_bad_needles && !is_replaced
+    };
     let is_surplus = |report: &&VolumeReport| {
         state.volume(report.id).is_some_and(|config| {
             let mut members = config.members.iter().map(|member| member.server);
@@ -97,7 +104,7 @@ pub(super) fn surplus_replicas(
                     let member = topology.live_report(member, report.id);
                     member.is_some_and(|(server, replica)| {
                         replica.epoch >= config.epoch
-                            && !replica.has_bad_needles
+                            && !awaits_repair(server, replica)
                             && !server.is_stale(config)
                             && has_healthy_replica(server, replica.id)
                     })

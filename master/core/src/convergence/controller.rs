@@ -55,7 +55,8 @@ async fn commit(cluster: &Cluster, step: Step) -> Result<(), ProposeError> {
             let (from, to) = cluster
                 .read(|_, topology| (topology.name_of(moved.from), topology.name_of(moved.to)));
             tracing::info!(
-                "moving data of volume {} from {from} to {to}, to free capacity or separate its replicas",
+                "moving data of volume {} from {from} to {to}, to free capacity, separate its replicas or \
+                 replace an unreadable one",
                 item.volume()
             );
             match item {

@@ -6,7 +6,8 @@
 //! - `raise`: adds replicas to volumes that were created under a lower default.
 //! - `separation`: separates replicas that are too close together.
 //! - `space`: moves replicas and shards when that lets a layout grow.
-//! - `planner`: decides which of these is due, and moves a stub that has no space to be decoded.
+//! - `planner`: decides which of these is due, and moves an unreadable replica, or a stub that has no
+//!   space to be decoded.
 //! - `controller`: the loop.
 
 mod controller;

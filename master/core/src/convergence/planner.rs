@@ -1,7 +1,7 @@
 //! Decides which automatic data movement is due. It performs no I/O.
 //!
-//! One volume moves at a time. Nothing moves while a repair can proceed, or after a server has just
-//! failed.
+//! One volume moves at a time. Nothing moves while a repair can proceed. After a server has just
+//! failed, only unreadable replicas do.
 
 use std::time::Duration;
 
@@ -23,6 +23,7 @@ use crate::{
     coding::{ClusterView, StalledDecoding, has_shard_work, is_membership_stable},
     control::replication::is_being_created,
     placement::{TargetFinder, can_place, capacities},
+    topology::unreadable::{has_readable_member, unreadable_members},
     volume_layout::{Layouts, former_replicas::is_verifying_move},
 };
 
@@ -70,10 +71,14 @@ impl ConvergencePlanner {
                 return None;
             }
             self.await_last_move(cluster_view, &survey, now);
-            if self.is_moving(now)
+            if self.is_moving(now) {
+                return None;
+            }
+            let replacement = replace_unreadable(cluster_view, &layouts);
+            if replacement.is_some()
                 || !is_membership_stable(cluster_view, cluster.coding.settings(), now)
             {
-                return None;
+                return replacement;
             }
             let raise = desired.default_replication.and_then(|default| {
                 next_raise(
@@ -150,6 +155,21 @@ fn is_copying(cluster_view: ClusterView<'_>, layouts: &Layouts) -> bool {
         state.has_member(*id, moved.from) || is_verifying_move(state, topology, *id)
     };
     state.moves.iter().any(is_under_way) || state.configs().filter(is_doubtful).any(is_repairable)
+}
+
+/// Plans the move of a replica that has a lasting read error. Another member is its source.
+fn replace_unreadable(cluster_view: ClusterView<'_>, layouts: &Layouts) -> Option<Step> {
+    let ClusterView { state, topology } = cluster_view;
+    let mut finder = TargetFinder::new(state, topology, std::iter::empty());
+    let mut due = unreadable_members(state, topology).filter(|(config, server)| {
+        !state.moves.contains_key(&config.id)
+            && !state.leaving.contains(&server.id)
+            && layouts.volumes.get(&config.id).is_some_and(|volume| volume.is_in_sync)
+            && has_readable_member(topology, config)
+    });
+    due.find_map(|(config, server)| {
+        Some(Step::Move(Movable::Replica(config.id), finder.automatic_move(config, server.id)?))
+    })
 }
 
 fn separate_replicas(

@@ -17,7 +17,7 @@ use super::{
     Health, Report, backups, copies, disks, event_targets, machines, masters, mirrors, outages,
     processes, progress, protection::ProtectionFacts, rack_loss::RackLoss, racks, repairs::Repairs,
     replicas, report::Redundancy, role::AssessorRole, s3_status, servers, tolerance::Tolerance,
-    uploads, verifications, volumes,
+    unreadable, uploads, verifications, volumes,
 };
 use crate::{
     cluster::{Cluster, upgrade},
@@ -161,6 +161,7 @@ fn examine_placement(
     progress::examine(report, cluster, cluster_view, desired);
     machines::examine(report, cluster_view, desired, &cluster.coding.survey(), &layouts);
     racks::examine(report, cluster_view, served);
+    unreadable::examine(report, cluster_view);
     verifications::examine(report, cluster_view, &layouts);
 }
 

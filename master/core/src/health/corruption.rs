@@ -61,7 +61,11 @@ pub(super) fn findings(cluster_view: ClusterView<'_>, ids: &[VolumeId]) -> Vec<F
         let is_only = all_replicas(topology, config).is_some_and(|all| all.len() == 1);
         for (server, _) in topology.reports_of(config).filter(|(_, report)| is_corrupt(report)) {
             let replica = server.corrupt.get(&config.id);
-            if !is_only && replica.is_none_or(|replica| replica.keys.len() > lost.len()) {
+            // An unreadable replica is not repaired, and has its own finding.
+            if !is_only
+                && !server.unreadable.contains(&config.id)
+                && replica.is_none_or(|replica| replica.keys.len() > lost.len())
+            {
                 repairable.add(config.id, server);
             }
             if is_only || !lost.is_empty() {

@@ -5,7 +5,8 @@
 //! names a cause and a remedy.
 //!
 //! - `masters`, `servers`, `outages`, `disks`, `s3_status`, `volumes`, `uploads`, `progress`,
-//!   `machines`, `tolerance`, `processes`, `replicas`, `racks`, `backups`, `corruption`: the checks.
+//!   `machines`, `tolerance`, `processes`, `replicas`, `racks`, `backups`, `corruption`,
+//!   `unreadable`: the checks.
 //! - `repairs`, `drains`, `moves`: whether copies advance, and the words that pages show for them.
 //! - `verifications`: whether the scrubs advance that former replicas wait for.
 //! - `starting`: holds back the findings that are premature on a master that has just started.
@@ -55,6 +56,7 @@ mod starting;
 #[cfg(test)]
 mod tests;
 mod tolerance;
+mod unreadable;
 mod uploads;
 mod verifications;
 mod volumes;

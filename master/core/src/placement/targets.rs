@@ -143,6 +143,15 @@ impl<'a> TargetFinder<'a> {
             && self.find(config, Some(moved), |_| false) != ReplicaTarget::Nowhere
     }
 
+    /// An automatic move of the replica on `from`, to the allowed server with the most free space.
+    pub(crate) fn automatic_move(&mut self, config: &VolumeConfig, from: ServerId) -> Option<Move> {
+        let mut targets = capacities(self.topology, self.state, &config.disk).unwrap_or_default();
+        targets.retain(|it| !self.topology.staged.failures.contains(&(config.id, it.server)));
+        targets.sort_by_key(|target| std::cmp::Reverse(target.new_replica_bytes));
+        let mut moves = targets.iter().map(|target| Move { from, to: target.server });
+        moves.find(|moved| self.allows_automatic(config, moved))
+    }
+
     /// Finds a server for one more replica, among those that have not recently refused it. For a
     /// move, only its destination qualifies. A flapping server is the last choice. A repair that has
     /// no other target replaces a damaged replica in place.

@@ -21,6 +21,7 @@ mod servers;
 mod staged;
 mod stalls;
 mod ticks;
+pub(crate) mod unreadable;
 mod unsettled;
 
 pub use change::TopologyChange;

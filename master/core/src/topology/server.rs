@@ -95,6 +95,8 @@ pub struct VolumeServer {
     pub set_aside: Vec<SetAsideReplica>,
     /// The corrupt needles of the server's replicas. Earlier releases do not report them.
     pub(crate) corrupt: BTreeMap<VolumeId, CorruptReplica>,
+    /// The volumes whose replica here has a lasting read error, and so cannot be copied.
+    pub unreadable: Vec<VolumeId>,
     /// The volumes whose replica here is being vacuumed. Earlier releases do not report them.
     pub(crate) vacuumed: Vec<VolumeId>,
     /// The server's verifications. `None` if its release runs none.
@@ -161,6 +163,7 @@ impl VolumeServer {
             stale: BTreeMap::new(),
             set_aside: Vec::new(),
             corrupt: BTreeMap::new(),
+            unreadable: Vec::new(),
             vacuumed: Vec::new(),
             verifications: None,
             trashed: None,

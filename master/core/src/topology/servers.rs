@@ -247,7 +247,9 @@ impl Topology {
         let is_same = server.stale == stale
             && server.vacuumed == facts.vacuumed
             && server.verifications == verifications
-            && server.trashed == trashed;
+            && server.trashed == trashed
+            && server.unreadable == facts.unreadable;
+        server.unreadable.clone_from(&facts.unreadable);
         server.stale = stale;
         server.vacuumed.clone_from(&facts.vacuumed);
         server.verifications = verifications;

@@ -124,8 +124,13 @@ impl ScrubBook {
 
     /// Whether a needle was unreadable for another cause than a bad sector, as on a failing disk.
     pub(super) fn has_unreadable_needles(&self) -> bool {
+        self.first_unreadable_key().is_some()
+    }
+
+    pub(crate) fn first_unreadable_key(&self) -> Option<NeedleKey> {
         let state = self.state.lock();
-        state.bad.values().any(|(_, defect)| matches!(defect, NeedleDefect::Unreadable(_)))
+        let mut bad = state.bad.values();
+        bad.find(|(_, defect)| matches!(defect, NeedleDefect::Unreadable(_))).map(|(key, _)| *key)
     }
 
     /// Records that a scrub has read every live needle, and found `bad` of them corrupt or

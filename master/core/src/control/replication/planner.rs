@@ -39,7 +39,10 @@ use crate::{
         replication::{CopyView, VolumeView, plan_epoch_with_stale},
         staging::target_for_epoch,
     },
-    topology::{StagedCopies, Topology, TopologyChange, has_healthy_replica},
+    topology::{
+        StagedCopies, Topology, TopologyChange, has_healthy_replica,
+        unreadable::{needs_other_primary, put_unreadable_last, unreadable_members},
+    },
     volume_layout::Layouts,
 };
 
@@ -148,7 +151,7 @@ impl RepairPlanner {
 
     fn find_degraded(&mut self, now: BootTime) {
         let layouts = self.cluster.layouts();
-        let found: BTreeSet<VolumeId> = self.cluster.log.read(|state| {
+        let found: BTreeSet<VolumeId> = self.cluster.read(|state, topology| {
             let are_some_moved = !state.leaving.is_empty() || !state.moves.is_empty();
             // A volume that is in sync matters only if it is being moved.
             let doubtful = layouts.volumes.iter().filter(|(_, v)| are_some_moved || !v.is_in_sync);
@@ -157,7 +160,9 @@ impl RepairPlanner {
                 let is_moving = has_leaving(state, config) || state.moves.contains_key(id);
                 (is_moving || (config.is_shared() && !volume.is_in_sync)).then_some(*id)
             });
-            degraded.collect()
+            let unreadable = unreadable_members(state, topology).map(|(config, _)| config);
+            let demoted = unreadable.filter(|config| needs_other_primary(topology, config));
+            degraded.chain(demoted.map(|config| config.id)).collect()
         });
         self.degraded.retain(|id, degraded| {
             let is_degraded = found.contains(id);
@@ -340,12 +345,12 @@ impl RepairPlanner {
                 .unwrap_or_else(|| self.find_target(config, state, &mut finder));
             let Some(degraded) = self.degraded.get(&config.id) else { continue };
             let replicas = self.views(config, state, topology, degraded, now);
-            let is_stuck = is_stuck(config, topology);
+            let is_stuck = is_stuck(config, topology) || needs_other_primary(topology, config);
             let mut view = VolumeView { config, copies: replicas, room: replacement, is_stuck };
             if is_staged(state, config) {
                 view.room = target_for_epoch(&view, self.staged.is_ready(config.id, topology));
             }
-            let Some(change) = plan_epoch_with_stale(&view, &degraded.stale_servers()) else {
+            let Some(mut change) = plan_epoch_with_stale(&view, &degraded.stale_servers()) else {
                 let has_ended = state.moves.get(&config.id).is_some_and(|moved| {
                     is_move_complete(moved, config, state, topology)
                         || is_move_impossible(moved, config, state, replacement)
@@ -353,6 +358,7 @@ impl RepairPlanner {
                 ended.extend(has_ended.then_some(config.id));
                 continue;
             };
+            put_unreadable_last(topology, &mut change);
             // Open only once heartbeats list every member's replica. Otherwise the next round would
             // treat that member as lost.
             let is_known = |server| topology.live_report(server, config.id).is_some();
