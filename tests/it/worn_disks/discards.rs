@@ -34,14 +34,6 @@ fn await_discard(cluster: &Cluster, volume: &Volume, server: usize) {
     });
 }
 
-/// Asserts that these servers' disks have every live file between them.
-fn assert_intact_on(cluster: &Cluster, volume: &Volume, servers: &[usize]) {
-    let intact = volume.intact_keys_on(cluster, servers);
-    let missing: Vec<_> =
-        volume.live_keys().into_iter().filter(|key| !intact.contains(key)).collect();
-    assert!(missing.is_empty(), "{}: {servers:?} lack {missing:x?}", volume.label);
-}
-
 fn keep_words(cluster: &Cluster, server: usize) -> String {
     format!("cluster set-replication 000 --keep {} --yes", cluster.address(server))
 }
@@ -53,7 +45,7 @@ fn a_lowered_replication_repairs_the_replica_that_stays_before_it_discards_the_o
         damage(&cluster, &mut volume, kept, &[1 - kept], Kind::Garbage);
         volume.complete(&cluster, &keep_words(&cluster, kept)).unwrap();
         await_discard(&cluster, &volume, 1 - kept);
-        assert_intact_on(&cluster, &volume, &[kept]);
+        volume.assert_intact_on(&cluster, &[kept]);
     }
 }
 
@@ -66,7 +58,7 @@ fn scenario_a_drain_after_a_lowering_releases_its_server_only_once_the_other_has
         volume.complete(&cluster, "cluster set-replication 000 --yes").unwrap();
         let text = volume.drain(&cluster, 1).unwrap();
         assert!(text.contains("can be shut down"), "{text}");
-        assert_intact_on(&cluster, &volume, &[0]);
+        volume.assert_intact_on(&cluster, &[0]);
     }
 }
 
@@ -82,7 +74,7 @@ fn scenario_a_drain_waits_while_its_trash_has_the_only_intact_copy() {
     cluster.servers[0].start();
     let text = volume.drain(&cluster, 1).unwrap();
     assert!(text.contains("can be shut down"), "{text}");
-    assert_intact_on(&cluster, &volume, &[0]);
+    volume.assert_intact_on(&cluster, &[0]);
 }
 
 #[test]
@@ -96,7 +88,7 @@ fn scenario_a_server_that_returns_keeps_its_replica_until_the_members_are_repair
     damage(&cluster, &mut volume, 2, &[0], Kind::Zeros);
     cluster.servers[0].start();
     await_discard(&cluster, &volume, 0);
-    assert_intact_on(&cluster, &volume, &[1]);
+    volume.assert_intact_on(&cluster, &[1]);
     // The request for those files has made the second member verify its own copies.
     volume.expect(&cluster, "the second member is repaired", || {
         let intact = volume.intact_keys_on(&cluster, &[2]).len();
@@ -118,7 +110,7 @@ fn scenario_a_verification_outlasts_power_cuts_of_both_servers() {
     cluster.restart(0, Ending::PowerCut);
     cluster.restart(1, Ending::PowerCut);
     await_discard(&cluster, &volume, 1);
-    assert_intact_on(&cluster, &volume, &[0]);
+    volume.assert_intact_on(&cluster, &[0]);
 }
 
 #[test]
@@ -136,5 +128,5 @@ fn scenario_a_drain_during_read_errors_fails_and_its_files_follow_once_the_disk_
     volume.lost.clear();
     let text = volume.complete(&cluster, &drain_words(&cluster, 0)).unwrap();
     assert!(text.contains("can be shut down"), "{text}");
-    assert_intact_on(&cluster, &volume, &[1]);
+    volume.assert_intact_on(&cluster, &[1]);
 }

@@ -3,6 +3,7 @@
 //! A seed determines the steps, but not the placement of replicas or the timing of the servers.
 //! `DULSE_WORN_SEEDS=FIRST..END` chooses the seeds.
 
+mod discards;
 mod steps;
 mod wear;
 

@@ -139,6 +139,14 @@ impl Volume {
         assert!(unreadable.is_empty(), "{}: the backup lacks {unreadable:x?}", self.label);
     }
 
+    /// Asserts that the replicas on these servers have an intact copy of every live file between them.
+    pub(super) fn assert_intact_on(&self, cluster: &Cluster, servers: &[usize]) {
+        let intact = self.intact_keys_on(cluster, servers);
+        let missing: Vec<_> =
+            self.live_keys().into_iter().filter(|it| !intact.contains(it)).collect();
+        assert!(missing.is_empty(), "{}: servers {servers:?} lack {missing:x?}", self.label);
+    }
+
     /// Asserts that some file of some disk still has an intact copy of each file that is not lost.
     pub(super) fn assert_kept(&self, cluster: &Cluster) {
         let mut keys: BTreeSet<u64> = self.live_keys().into_iter().collect();

@@ -23,7 +23,7 @@ const ROUNDS: usize = 3;
 const BLOCK_BYTES: u64 = 512;
 
 /// What the exhaustive seeds must reach.
-pub(super) const EVENTS: [&str; 29] = [
+pub(super) const EVENTS: [&str; 35] = [
     "bad sectors",
     "garbage",
     "zeros",
@@ -45,6 +45,12 @@ pub(super) const EVENTS: [&str; 29] = [
     "refusal",
     "move",
     "drain",
+    "lower",
+    "raise",
+    "balance",
+    "balanced replica",
+    "late return",
+    "discard",
     "encode",
     "decode",
     "backup",
@@ -56,10 +62,10 @@ pub(super) const EVENTS: [&str; 29] = [
 ];
 
 pub(super) struct History {
-    seed: u64,
+    pub(super) seed: u64,
     random: StdRng,
-    cluster: Cluster,
-    volume: Volume,
+    pub(super) cluster: Cluster,
+    pub(super) volume: Volume,
     wear: Wear,
     /// The number of the shard that was damaged since the volume was last verified. The code has one
     /// parity shard, so no other may be damaged.
@@ -138,13 +144,13 @@ impl History {
         Ok(())
     }
 
-    fn note(&mut self, event: &'static str, detail: String) {
+    pub(super) fn note(&mut self, event: &'static str, detail: String) {
         tracing::info!("seed {}: {event} {detail}", self.seed);
         self.events.push(event);
         self.log.push(format!("{event} {detail}"));
     }
 
-    fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
+    pub(super) fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
         // One draw, whatever the number of choices, keeps the later steps of a seed the same.
         choices[self.random.random::<u32>() as usize % choices.len()]
     }
@@ -160,9 +166,19 @@ impl History {
             return self.restart();
         }
         let is_coded = self.volume.is_coded(&self.cluster);
-        let conversion = if is_coded { Command::Decode } else { Command::Encode };
-        let others = [Command::Scrub, Command::Vacuum, Command::Move, Command::Drain];
-        let commands = [&others[..], &[conversion, Command::Backup]].concat();
+        let mut commands =
+            vec![Command::Scrub, Command::Vacuum, Command::Move, Command::Drain, Command::Backup];
+        commands.extend(match (is_coded, self.volume.await_members(&self.cluster)?.len()) {
+            (true, _) => &[Command::Decode][..],
+            (false, 1) => &[Command::Encode, Command::Balance, Command::Raise, Command::Raise],
+            (false, _) => &[
+                Command::Encode,
+                Command::Balance,
+                Command::Return,
+                Command::Lower,
+                Command::Lower,
+            ],
+        });
         let command = *commands.choose(&mut self.random).unwrap();
         self.operate(command)
     }
@@ -333,14 +349,20 @@ impl History {
             Command::Vacuum => ("vacuum", self.volume.vacuum_words()),
             Command::Move => ("move", self.volume.move_words(&self.cluster, source, target)),
             Command::Drain => ("drain", drain_words(&self.cluster, source)),
+            Command::Lower => ("lower", self.replication_words(1, source)),
+            Command::Raise => ("raise", self.replication_words(2, source)),
+            Command::Balance => ("balance", "cluster balance".to_owned()),
+            Command::Return => ("late return", "status".to_owned()),
             Command::Encode => ("encode", self.volume.encode_words()),
             Command::Decode => ("decode", "volume decode 1".to_owned()),
             Command::Backup => ("backup", backup_words(self.backup.path())),
         };
         self.note(event, format!("members {members:?}, source {source}, target {target}: {words}"));
-        if self.random.random_bool(0.2) {
+        let mut interrupted = None;
+        if self.random.random_bool(0.2) && command != Command::Return {
             let server = self.pick(&[&members[..], &[target]].concat());
             self.interrupt(&words, server, &members);
+            interrupted = Some(server);
         }
         let Self { cluster, volume, .. } = self;
         match command {
@@ -354,8 +376,17 @@ impl History {
             Command::Decode => drop(volume.complete(cluster, &words)?),
             Command::Drain => self.drain(source)?,
             Command::Backup => self.back_up(&words)?,
+            Command::Lower => self.set_replicas(&words, 1)?,
+            Command::Raise => self.set_replicas(&words, 2)?,
+            Command::Balance => self.balance(source)?,
+            // A replica that might not open again would be no surplus one.
+            Command::Return if self.wear.has_any(source) || self.volume.may_stop => {}
+            Command::Return => self.return_late(source)?,
         }
-        Ok(())
+        // A member that was replaced during a restart may have files that do not open.
+        let former: Vec<usize> =
+            members.into_iter().filter(|it| Some(*it) != interrupted).collect();
+        self.await_discards(&former)
     }
 
     /// A server without a replica. A former member may keep one, and cannot receive a move then.
@@ -370,7 +401,7 @@ impl History {
 
     /// Drains a server, and replaces it by an empty one.
     fn drain(&mut self, server: usize) -> Result<(), Stopped> {
-        self.volume.complete(&self.cluster, &drain_words(&self.cluster, server))?;
+        self.volume.drain(&self.cluster, server)?;
         self.cluster.servers[server].end(Ending::Stop);
         self.cluster.add_server();
         Ok(())
@@ -433,6 +464,11 @@ enum Command {
     Vacuum,
     Move,
     Drain,
+    Lower,
+    Raise,
+    Balance,
+    /// No command: a member returns after it was replaced.
+    Return,
     Encode,
     Decode,
     Backup,

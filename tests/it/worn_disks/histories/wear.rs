@@ -44,6 +44,10 @@ impl Wear {
         self.0.contains(&(server, part))
     }
 
+    pub(super) fn has_any(&self, server: usize) -> bool {
+        self.0.iter().any(|(worn, _)| *worn == server)
+    }
+
     /// Whether a replica has damage in both `.dat` and `.idx`. Only the index locates the record
     /// after a damaged one, so it may be impossible to rebuild.
     pub(super) fn has_lost_index(&self, cluster: &Cluster, volume: &Volume, server: usize) -> bool {
