@@ -169,10 +169,13 @@ class Round:
             self.tally.find(f"{error}\n{self.findings()}")
 
     def replace_disk(self) -> None:
-        drained = output_of(self.follow_guide("dulse cluster drain"))
-        say(drained)
-        if "can be shut down" not in drained:
-            self.tally.find(f"the drain does not release the disk: {drained}")
+        drained = self.follow_guide("dulse cluster drain")
+        text = (drained.stdout + drained.stderr).strip()
+        say(text)
+        # Unreplicated files on a bad sector make the drain fail, after it has moved everything.
+        names_lost_files = drained.returncode == 1 and "Keep its disk" in text and "????????" in text
+        if not names_lost_files and "can be shut down" not in output_of(drained):
+            self.tally.find(f"the drain does not release the disk: {text}")
         with (self.directory / "new.img").open("wb") as image:
             image.truncate(DISK_BYTES)
         output_of(self.follow_guide("umount"))
