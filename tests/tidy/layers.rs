@@ -244,6 +244,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "wrong_port",
             "json_request",
             "heartbeat",
+            "verification",
             "pending_copies",
             "corruption",
             "replicas",

@@ -93,30 +93,13 @@ impl Worker {
             self.starts(bytes_to_scrub(volume));
             match volume.scrub(&step) {
                 ScrubEnd::Complete(findings) => {
-                    self.complete(volume, &findings);
+                    record_result(self, volume, &findings);
                     return Some(findings);
                 }
                 ScrubEnd::Stopped => return None,
                 ScrubEnd::Replaced => {}
             }
         }
-    }
-
-    fn complete(&self, volume: &Volume, findings: &ScrubFindings) {
-        self.metrics.corrupt.inc_by(findings.len());
-        match findings.len() {
-            0 => tracing::info!(volume = %volume.id(), "scrub found no errors"),
-            1 => {
-                tracing::error!(volume = %volume.id(), "scrub found 1 corrupt record in the volume file: see `dulse volume scrub`")
-            }
-            count => {
-                tracing::error!(volume = %volume.id(), "scrub found {count} corrupt records in the volume file: see `dulse volume scrub`")
-            }
-        }
-        let (completed_at_secs, _) = volume.scrubbed().last();
-        self.file.lock().complete(volume.id(), completed_at_secs, findings);
-        self.save();
-        volume.ask_to_mend(None);
     }
 
     pub(super) fn save(&self) {
@@ -126,4 +109,21 @@ impl Worker {
             tracing::warn!("cannot save the scrub results in {dir}: {error}");
         }
     }
+}
+
+fn record_result(worker: &Worker, volume: &Volume, findings: &ScrubFindings) {
+    worker.metrics.corrupt.inc_by(findings.len());
+    match findings.len() {
+        0 => tracing::info!(volume = %volume.id(), "scrub found no errors"),
+        1 => {
+            tracing::error!(volume = %volume.id(), "scrub found 1 corrupt record in the volume file: see `dulse volume scrub`")
+        }
+        count => {
+            tracing::error!(volume = %volume.id(), "scrub found {count} corrupt records in the volume file: see `dulse volume scrub`")
+        }
+    }
+    let (completed_at_secs, _) = volume.scrubbed().last();
+    worker.file.lock().complete(volume.id(), completed_at_secs, findings);
+    worker.save();
+    volume.ask_to_mend(None);
 }

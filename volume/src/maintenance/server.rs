@@ -20,6 +20,7 @@ use super::{
     metrics::{ScrubMetrics, VacuumMetrics},
     presence,
     vacuum_schedule::{DEFAULT_THRESHOLD, is_above},
+    verification_job,
     worker::Worker,
 };
 use crate::{
@@ -65,11 +66,13 @@ impl Maintenance {
     /// Follows the leader's orders to verify volumes, in place of all earlier ones. A drain waits for
     /// them as for its copies, so they may run at the `repair_rate`.
     pub(crate) fn verify(&self, orders: &[(VolumeId, Epoch)], repair_rate: NonZeroU64) {
-        self.workers.iter().for_each(|worker| worker.follow_orders(orders, repair_rate));
+        self.workers
+            .iter()
+            .for_each(|worker| verification_job::follow_orders(worker, orders, repair_rate));
     }
 
     pub(crate) fn verifications(&self) -> Vec<Verification> {
-        self.workers.iter().flat_map(|worker| worker.verifications()).collect()
+        self.workers.iter().flat_map(|worker| verification_job::verifications(worker)).collect()
     }
 
     /// Queues a scrub of one volume, or of all, ahead of automatic work. The returned report has

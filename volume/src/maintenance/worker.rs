@@ -20,6 +20,7 @@ use super::{
     retry_schedule::RetrySchedule,
     scrub_file::ScrubFile,
     vacuum_job::Vacuums,
+    verification_job::verify_next,
     verifications::Verifications,
     wear::WearCounter,
 };
@@ -152,18 +153,17 @@ impl Worker {
             let is_quiet = self.clock.boot() < quiet_until;
             if let Some(job) = self.take_requested() {
                 self.perform(job);
-            } else if !self.verify_next() {
-                self.perform_due_or_sleep(is_quiet);
+            } else if !verify_next(self) {
+                if let Some(job) = self.due(is_quiet) {
+                    self.begin(&mut self.state.lock(), job, false);
+                    self.perform(job);
+                } else {
+                    self.sleep();
+                }
             }
             self.save_bad_needles();
         }
         self.watch_wear();
-    }
-
-    fn perform_due_or_sleep(&self, is_quiet: bool) {
-        let Some(job) = self.due(is_quiet) else { return self.sleep() };
-        self.begin(&mut self.state.lock(), job, false);
-        self.perform(job);
     }
 
     /// The automatic job that is due. Vacuums go first because they free space. If space is short,
@@ -245,7 +245,7 @@ impl Worker {
         while !is_asked_for() {
             if let Some(requested) = self.take_requested() {
                 self.perform(requested);
-            } else if !self.verify_next() {
+            } else if !verify_next(self) {
                 break;
             }
         }

@@ -25,7 +25,7 @@ use crate::{
         Topology, VolumeServer,
         failed_copies::{failed_copy, stuck_copy},
     },
-    volume_layout::former_replicas::is_awaiting_members,
+    volume_layout::former_replicas::{has_unlisted_trash, is_awaiting_members},
 };
 
 const ADD_CAPACITY: &str = "add a volume server or delete files";
@@ -46,7 +46,7 @@ impl DrainStage {
         }
         let keeps_files = topology
             .server(server)
-            .is_some_and(|it| it.has_unlisted_trash() || !left_behind(state, it).is_empty());
+            .is_some_and(|it| has_unlisted_trash(it) || !left_behind(state, it).is_empty());
         let is_needed = keeps_files || state.configs().any(|it| needs(state, topology, it, server));
         Some(if is_needed { Self::Draining } else { Self::Drained })
     }

@@ -1,6 +1,8 @@
 //! What a volume server reports that no placement depends on.
 
-use dulse_protocol::pending_copies::CopyState;
+use std::collections::{BTreeMap, BTreeSet};
+
+use dulse_protocol::{pending_copies::CopyState, verification::Verification};
 use dulse_shared::id::VolumeId;
 
 /// Facts about a volume server for the status. Earlier releases report none of them.
@@ -22,4 +24,15 @@ impl ServerDetails {
     pub(crate) fn copy_state(&self, id: VolumeId) -> Option<&CopyState> {
         self.copies.as_ref()?.iter().find(|copy| copy.volume == id)
     }
+}
+
+/// A volume server's part in the verifications that former replicas wait for.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct VerificationFacts {
+    /// The server's own verifications. `None` if its release runs none.
+    pub(crate) reported: Option<BTreeMap<VolumeId, Verification>>,
+    /// The volumes that have records in the trash. `None` until a drained server has listed them.
+    pub(crate) trashed: Option<BTreeSet<VolumeId>>,
+    /// The volumes that were verified since the server was declared dead, and so do not need it.
+    pub(crate) released: BTreeSet<VolumeId>,
 }

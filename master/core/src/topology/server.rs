@@ -15,7 +15,6 @@ use dulse_protocol::{
     heartbeat::DiskState,
     replicas::SetAsideReplica,
     server_state::{DEFAULT_DATA_CENTER, DEFAULT_RACK},
-    verification::Verification,
 };
 use dulse_shared::{
     capacity::Work,
@@ -33,7 +32,7 @@ use dulse_shared::{
 };
 
 use super::change::TopologyChange;
-use super::details::ServerDetails;
+use super::details::{ServerDetails, VerificationFacts};
 
 /// The heartbeat timeout: four heartbeat intervals.
 pub(crate) const SILENCE_LIMIT: Duration = Duration::from_secs(2);
@@ -99,12 +98,7 @@ pub struct VolumeServer {
     pub unreadable: Vec<VolumeId>,
     /// The volumes whose replica here is being vacuumed. Earlier releases do not report them.
     pub(crate) vacuumed: Vec<VolumeId>,
-    /// The server's verifications. `None` if its release runs none.
-    pub(crate) verifications: Option<BTreeMap<VolumeId, Verification>>,
-    /// The volumes that have records in the trash. `None` until a drained server has listed them.
-    pub(crate) trashed: Option<BTreeSet<VolumeId>>,
-    /// The volumes that were verified since this server was declared dead, and so do not need it.
-    pub(crate) released: BTreeSet<VolumeId>,
+    pub(crate) verification: VerificationFacts,
     /// Volume files that belong to no cluster.
     pub foreign: Vec<ForeignVolume>,
     /// The volumes whose files the server has but cannot serve.
@@ -165,9 +159,7 @@ impl VolumeServer {
             corrupt: BTreeMap::new(),
             unreadable: Vec::new(),
             vacuumed: Vec::new(),
-            verifications: None,
-            trashed: None,
-            released: BTreeSet::new(),
+            verification: VerificationFacts::default(),
             foreign: Vec::new(),
             unserved: Vec::new(),
             warnings: Vec::new(),
@@ -182,11 +174,6 @@ impl VolumeServer {
             withdrawn: BTreeSet::new(),
             unsettled: None,
         }
-    }
-
-    /// Whether the server runs, and lists its trash during a drain, but has yet to do so.
-    pub fn has_unlisted_trash(&self) -> bool {
-        self.is_alive && self.verifications.is_some() && self.trashed.is_none()
     }
 
     /// Creates the entry for a server that is in the roster, but has not reported to this master.

@@ -246,15 +246,15 @@ impl Topology {
         let trashed = facts.trashed.as_ref().map(|ids| ids.iter().copied().collect());
         let is_same = server.stale == stale
             && server.vacuumed == facts.vacuumed
-            && server.verifications == verifications
-            && server.trashed == trashed
+            && server.verification.reported == verifications
+            && server.verification.trashed == trashed
             && server.unreadable == facts.unreadable;
         server.unreadable.clone_from(&facts.unreadable);
         server.stale = stale;
         server.vacuumed.clone_from(&facts.vacuumed);
-        server.verifications = verifications;
-        server.trashed = trashed;
-        server.released.clear();
+        server.verification.reported = verifications;
+        server.verification.trashed = trashed;
+        server.verification.released.clear();
         let has_released = self.release_dead_servers(facts);
         if is_same && !has_released { TopologyChange::None } else { TopologyChange::Layout }
     }
@@ -266,7 +266,7 @@ impl Topology {
         let verifications = facts.verifications.iter().flatten();
         for intact in verifications.filter(|it| it.progress == VerificationProgress::Intact) {
             for server in self.servers.values_mut().filter(|server| !server.is_alive) {
-                is_news |= server.released.insert(intact.volume);
+                is_news |= server.verification.released.insert(intact.volume);
             }
         }
         is_news

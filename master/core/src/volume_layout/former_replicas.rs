@@ -35,15 +35,21 @@ pub fn has_former_replica(
     let id = config.id;
     let is_open = server.volumes.get(&id).is_some_and(|report| may_hold_files(config, report));
     // No shard is repaired from the trash.
-    let is_trashed =
-        config.coding.is_none() && server.trashed.as_ref().is_some_and(|ids| ids.contains(&id));
+    let is_trashed = config.coding.is_none()
+        && server.verification.trashed.as_ref().is_some_and(|ids| ids.contains(&id));
     if !(is_open || is_trashed) || config.has_member(server.id) {
         return false;
     }
     if !state.leaving.contains(&server.id) {
         return is_open && server.is_alive;
     }
-    !server.released.contains(&id) && !is_forgotten(state, topology, server.id)
+    !server.verification.released.contains(&id) && !is_forgotten(state, topology, server.id)
+}
+
+/// Whether a drained server runs, and has yet to list its trash. Releases up to 0.4.0 never do.
+pub fn has_unlisted_trash(server: &VolumeServer) -> bool {
+    let facts = &server.verification;
+    server.is_alive && facts.reported.is_some() && facts.trashed.is_none()
 }
 
 fn may_hold_files(config: &VolumeConfig, report: &VolumeReport) -> bool {
@@ -64,7 +70,7 @@ pub(super) fn volumes_to_verify(
     };
     let mut volumes = BTreeMap::<_, Vec<_>>::new();
     for server in topology.servers() {
-        let ids = server.volumes.keys().chain(server.trashed.iter().flatten());
+        let ids = server.volumes.keys().chain(server.verification.trashed.iter().flatten());
         for config in ids.filter_map(|id| state.volume(*id)) {
             if has_opened(config) && has_former_replica(state, topology, config, server) {
                 volumes.entry(config.id).or_default().push(server.id);
@@ -79,7 +85,7 @@ pub(super) fn volumes_to_verify(
 pub fn verification(topology: &Topology, config: &VolumeConfig) -> Option<VerificationProgress> {
     let first = config.members.first().and_then(|it| topology.live_report(it.server, config.id));
     let Some((first, _)) = first else { return Some(Running) };
-    let reported = first.verifications.as_ref()?.get(&config.id);
+    let reported = first.verification.reported.as_ref()?.get(&config.id);
     Some(reported.filter(|it| it.epoch == config.epoch).map_or(Running, |it| it.progress))
 }
 

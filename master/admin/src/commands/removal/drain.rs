@@ -15,7 +15,9 @@ use dulse_master_core::{
         corruption::{has_unlisted_needles, named_files},
         replicas::has_current_replica,
     },
-    volume_layout::former_replicas::{is_awaiting_members, unrepaired_keys, verification},
+    volume_layout::former_replicas::{
+        has_unlisted_trash, is_awaiting_members, unrepaired_keys, verification,
+    },
 };
 use dulse_master_raft::{
     cluster_state::{ClusterState, Command},
@@ -115,7 +117,7 @@ async fn report(
             all_obstacles(state, topology, servers, patience).into_iter().chain(awaited).collect()
         };
         let is_known = |server: &ServerId| match topology.server(*server) {
-            Some(server) if server.is_alive => !server.has_unlisted_trash(),
+            Some(server) if server.is_alive => !has_unlisted_trash(server),
             _ => !cluster.has_just_started(),
         };
         let left = state.configs().filter(is_there).count();
