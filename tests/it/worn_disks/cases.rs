@@ -4,7 +4,7 @@
 use dulse_volume::disk::simulated::BAD_SECTOR_BYTES;
 
 use super::{
-    cluster::Cluster,
+    cluster::{Cluster, Progress},
     commands::Outcome,
     damage::{
         Damage,
@@ -233,7 +233,8 @@ fn scenario_a_move_with_lost_files_ends_and_keeps_the_original_until_its_drain()
     assert_eq!(volumes[0].move_or_refuse(cluster, 2, 3).unwrap(), Outcome::Refused);
     assert_eq!(volumes[0].dat(cluster, WORN).bad_sectors.len(), 1);
     fixture.drain();
-    fixture.volumes[0].complete(&fixture.cluster, &second).unwrap();
+    let has_moved = |end: &Progress| end.stderr.contains("keeps its old one").then_some(());
+    fixture.volumes[0].repeat(&fixture.cluster, &second, has_moved).unwrap();
     fixture.verify();
 }
 
