@@ -4,6 +4,7 @@
 //! `DULSE_WORN_SEEDS=FIRST..END` chooses the seeds.
 
 mod discards;
+mod failed_disks;
 mod steps;
 mod wear;
 

@@ -2,7 +2,9 @@
 
 use std::{ops::Range, path::PathBuf, thread, time::Duration};
 
-use dulse_volume::disk::simulated::{BAD_SECTOR_BYTES, EIO, Fault, Operation};
+use dulse_volume::disk::simulated::{
+    BAD_SECTOR_BYTES, Fault, Health, LINK_ERRORS, MEDIUM_ERRORS, Operation,
+};
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use tempfile::TempDir;
 
@@ -23,7 +25,7 @@ const ROUNDS: usize = 3;
 const BLOCK_BYTES: u64 = 512;
 
 /// What the exhaustive seeds must reach.
-pub(super) const EVENTS: [&str; 35] = [
+pub(super) const EVENTS: [&str; 38] = [
     "bad sectors",
     "garbage",
     "zeros",
@@ -36,6 +38,9 @@ pub(super) const EVENTS: [&str; 35] = [
     "both replicas damaged",
     "lost files",
     "passing errors",
+    "dead disk",
+    "read-only replica",
+    "read-only only replica",
     "stop",
     "kill",
     "power cut",
@@ -165,6 +170,9 @@ impl History {
         if self.random.random_bool(0.25) {
             return self.restart();
         }
+        if self.random.random_bool(0.12) && !self.volume.is_coded(&self.cluster) {
+            return self.fail_disk();
+        }
         let is_coded = self.volume.is_coded(&self.cluster);
         let mut commands =
             vec![Command::Scrub, Command::Vacuum, Command::Move, Command::Drain, Command::Backup];
@@ -193,6 +201,10 @@ impl History {
             Kind::Zeros => "zeros",
         };
         self.events.push(event);
+        let medium_error = self.pick(&MEDIUM_ERRORS);
+        for server in &self.cluster.servers {
+            server.disk.set_medium_error(medium_error);
+        }
         if is_coded && self.random.random_bool(0.4) {
             self.damage_shard(kind);
             return Ok(());
@@ -271,11 +283,34 @@ impl History {
         let server = self.pick(&members);
         let first = self.random.random_range(0..6);
         let count = self.random.random_range(1..=3);
+        let number = self.pick(&[LINK_ERRORS, MEDIUM_ERRORS].concat());
         for nth in [first, 0, 0].into_iter().take(count) {
-            self.cluster.servers[server].disk.plan(Operation::Read, None, nth, Fault::Fails(EIO));
+            self.cluster.servers[server].disk.plan(
+                Operation::Read,
+                None,
+                nth,
+                Fault::Fails(number),
+            );
         }
-        self.note("passing errors", format!("on {server}: {count} after {first} reads"));
+        self.note(
+            "passing errors",
+            format!("on {server}: {count} of number {number} after {first} reads"),
+        );
         Ok(())
+    }
+
+    fn fail_disk(&mut self) -> Result<(), Stopped> {
+        self.rewrite_lost_index()?;
+        let members = self.volume.await_members(&self.cluster)?;
+        let server = self.pick(&members);
+        let health = self.pick(&[Health::Dead, Health::ReadOnly]);
+        let detail = format!("on {server}; members {members:?}");
+        if members.len() == 1 {
+            self.note("read-only only replica", detail);
+            return self.back_up_read_only_replica(server);
+        }
+        self.note(if health == Health::Dead { "dead disk" } else { "read-only replica" }, detail);
+        self.fail_replica(server, health)
     }
 
     fn write(&mut self) -> Result<(), Stopped> {
@@ -307,7 +342,7 @@ impl History {
         Ok(())
     }
 
-    fn end_and_start(&mut self, server: usize, ending: Ending, members: &[usize]) {
+    pub(super) fn end_and_start(&mut self, server: usize, ending: Ending, members: &[usize]) {
         let event = match ending {
             Ending::Stop => "stop",
             Ending::Kill => "kill",
