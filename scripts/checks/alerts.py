@@ -218,11 +218,11 @@ def disk_low(cluster):
 
 @contextmanager
 def mirror_stopped(cluster):
-    command, master = [os.environ["DULSE"], "cluster"], f"--master={cluster.peers}"
+    command, master = [os.environ["DULSE"], "backup"], f"--master={cluster.peers}"
     mirror = ["mirror", f"{cluster.masters[0].directory}.mirror", "--once", "--name=standby", "--max-age=1s"]
     subprocess.run([*command, *mirror, master], check=True, capture_output=True)
     yield
-    subprocess.run([*command, "forget-mirror", "standby", master], check=True, capture_output=True)
+    subprocess.run([*command, "retire", "standby", master], check=True, capture_output=True)
 
 
 @contextmanager
@@ -249,7 +249,7 @@ def queue_full(cluster):
     flags = ["--ip=127.0.0.1", f"--s3-port={GATEWAY_PORT}", "--s3-gc-grace=2s"]
     gateway = subprocess.Popen([*command, master, *flags], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     try:
-        key = json.loads(administer("add-key", "--bucket=*", "--right=all", "--json"))
+        key = json.loads(administer("key", "add", "--bucket=*", "--right=all", "--json"))
         s3 = S3(f"127.0.0.1:{GATEWAY_PORT}", key["access_key"], key["secret_key"])
         cluster.wait_until("the gateway creates a bucket", lambda: creates_bucket(s3))
         administer("target", "add", "full", "--webhook=http://hook.invalid/", "--max-backlog=1")

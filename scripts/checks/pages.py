@@ -210,7 +210,7 @@ def files(pages, directory):
         browser.wait("a preview", "return document.querySelector('#preview img')?.naturalWidth")
         pages.picture("file")
         browser.look()
-        keys = [DULSE, "s3", "keys", "--json", f"--master={server.master}"]
+        keys = [DULSE, "s3", "key", "list", "--json", f"--master={server.master}"]
         key = json.loads(subprocess.run(keys, capture_output=True, check=True).stdout.splitlines()[0])
         browser.open(f"http://{server.master}/ui/files")
         browser.type("[name=access]", key["access_key"])

@@ -74,7 +74,7 @@ def run(kind, options, catalog_flags=()):
         if kind == "dulse":
             for user in USERS[1:]:
                 key = json.loads(subprocess.run(
-                    [os.environ["DULSE"], "s3", "add-key", "--json", f"--master={server.master}", *flags],
+                    [os.environ["DULSE"], "s3", "key", "add", "--json", f"--master={server.master}", *flags],
                     check=True, stdout=subprocess.PIPE,
                 ).stdout)
                 users[user] = key["access_key"], key["secret_key"]
@@ -86,7 +86,7 @@ def run(kind, options, catalog_flags=()):
 def create_key_file():
     path = os.path.join(os.environ["SCRATCH"], "master-keys")
     for name in MASTER_KEYS:
-        command = [os.environ["DULSE"], "s3", "add-master-key", f"--key-file={path}", name]
+        command = [os.environ["DULSE"], "s3", "master-key", "add", f"--key-file={path}", name]
         subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
     return path
 

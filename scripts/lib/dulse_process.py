@@ -26,7 +26,7 @@ def new_secret(path: Path) -> dict[str, str]:
 def new_master_keys(path: Path, *names: str) -> dict[str, str]:
     """Creates a key file with the key of SSE-S3 and those named, and returns its setting."""
     for name in ("default", *names):
-        run(os.environ["DULSE"], "s3", "add-master-key", f"--key-file={path}", name)
+        run(os.environ["DULSE"], "s3", "master-key", "add", f"--key-file={path}", name)
     return {"DULSE_S3_KEY_FILE": str(path)}
 
 

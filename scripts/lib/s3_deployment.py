@@ -55,7 +55,7 @@ class Deployment(contextlib.ExitStack):
         for server in self.servers:
             server.launch()
         self.wait_until_whole()
-        key = wait_until("the first key exists", lambda: self.admin.rows("s3", "keys"))[0]
+        key = wait_until("the first key exists", lambda: self.admin.rows("s3", "key", "list"))[0]
         self.key = key["access_key"], key["secret_key"]
         for host in self.hosts:
             host.key = self.key

@@ -45,7 +45,7 @@ use crate::{
 
 fn back_up_to(server: &Server, dir: &Path) -> Output {
     let mut command = dulse();
-    command.args(["cluster", "backup"]).arg(dir);
+    command.args(["backup", "create"]).arg(dir);
     run(command.env("DULSE_MASTER", server.master_address()))
 }
 

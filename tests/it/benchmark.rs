@@ -153,7 +153,7 @@ fn an_explicit_endpoint_and_key_need_no_master_and_a_wrong_secret_is_reported() 
     let scratch = tempfile::tempdir().unwrap();
     let caller = Caller::new(
         &server,
-        &serde_json::from_str(&s3(&server, &["add-key", "--json"]).1).unwrap(),
+        &serde_json::from_str(&s3(&server, &["key", "add", "--json"]).1).unwrap(),
     );
     eventually("the key works", LIMIT, || (caller.get("/").status == 200).then_some(()));
     let with_secret = |secret| {

@@ -109,7 +109,7 @@ fn a_backup_is_restored_in_place_with_its_master_elsewhere() {
     let disks = Disks::choose();
     let mut server = with_ssds(&disks, &[2], &[1]).start();
     Stored::on(&server);
-    let output = admin(&server, &["cluster", "backup", disks.dir(1).to_str().unwrap()]);
+    let output = admin(&server, &["backup", "create", disks.dir(1).to_str().unwrap()]);
     assert!(output.status.success(), "{output:?}");
     assert!(server.terminate().success());
     assert_refused(with_ssds(&disks, &[1], &[1]), "the restore of a backup needs a new master");

@@ -95,7 +95,8 @@ fn scenario_requests_without_permission_are_refused() {
     let stranger = Caller { secret_key: "guessed".to_owned(), ..caller.clone() };
     assert_eq!(stranger.get("/private/a").status, 403);
 
-    let (_, reader) = s3(&server, &["add-key", "--json", "--bucket", "private", "--right", "read"]);
+    let (_, reader) =
+        s3(&server, &["key", "add", "--json", "--bucket", "private", "--right", "read"]);
     let reader = Caller::new(&server, &serde_json::from_str(&reader).unwrap());
     assert_eq!(reader.get("/private/a").body, b"a");
     assert_eq!(reader.send(Method::PUT, "/private/a", &[], Vec::new()).status, 403);
@@ -103,13 +104,13 @@ fn scenario_requests_without_permission_are_refused() {
     assert_eq!(reader.send(Method::PUT, "/own", &[], Vec::new()).status, 403);
     assert_eq!(elements(&reader.get("/").text(), "Name"), ["private"]);
     // What a key makes is its own.
-    let (_, maker) = s3(&server, &["add-key", "--json"]);
+    let (_, maker) = s3(&server, &["key", "add", "--json"]);
     let maker = Caller::new(&server, &serde_json::from_str(&maker).unwrap());
     maker.put("/own", Vec::new());
     maker.put("/own/a", Vec::new());
     assert_eq!(maker.get("/private").status, 403);
     assert_eq!(elements(&maker.get("/").text(), "Name"), ["own"]);
-    assert!(s3(&server, &["delete-key", &reader.access_key]).0);
+    assert!(s3(&server, &["key", "delete", &reader.access_key]).0);
     eventually("the key is forgotten", LIMIT, || {
         (reader.get("/private/a").status == 403).then_some(())
     });
@@ -148,7 +149,7 @@ fn a_locked_version_stays_however_it_was_uploaded() {
     caller.put("/locked?object-lock", rule.to_vec());
     caller.put("/locked/whole", b"a".to_vec());
     caller.put_parts("/locked/parts", &[body(1, PART_BYTES), body(2, 10)]);
-    let words = ["add-key", "--json", "--bucket", "locked", "--right", "write"];
+    let words = ["key", "add", "--json", "--bucket", "locked", "--right", "write"];
     let writer = Caller::new(&server, &serde_json::from_str(&s3(&server, &words).1).unwrap());
     for key in ["whole", "parts"] {
         let found = caller.get(&format!("/locked/{key}"));

@@ -36,14 +36,14 @@ fn scenario_the_command_line_confines_a_user_explains_decisions_and_rotates_keys
         \"Allow\", \"Action\": \"s3:*Object\", \"Resource\": \"arn:aws:s3:::photos/${aws:username}/*\",\r\n\
         \"Condition\": {\"IpAddress\": {\"aws:SourceIp\": \"127.0.0.0/8\"}}}}\r\n";
     fs::write(&file, policy.replace("s3:*Object", "s3:GetObjekt")).unwrap();
-    let add_user = ["add-user", "app", "--policy", file.to_str().unwrap()];
+    let add_user = ["user", "add", "app", "--policy", file.to_str().unwrap()];
     let (is_success, output) = s3(&server, &add_user);
     assert!(!is_success && output.contains("statement 1: the action \"s3:GetObjekt\""), "{output}");
     fs::write(&file, policy).unwrap();
     ok(&server, &add_user);
-    assert_eq!(ok(&server, &["users"]).trim(), "app  policy default");
+    assert_eq!(ok(&server, &["user", "list"]).trim(), "app  policy default");
 
-    let old = new_key(&server, &["add-key", "--user", "app"]);
+    let old = new_key(&server, &["key", "add", "--user", "app"]);
     old.put("/photos/app/a", b"text".to_vec());
     assert_eq!(old.send(Method::PUT, "/photos/other", &[], Vec::new()).status, 403);
     let question = ["can-i", "--user", &old.access_key, "s3:GetObject", "photos/app/a"];
@@ -53,13 +53,13 @@ fn scenario_the_command_line_confines_a_user_explains_decisions_and_rotates_keys
 
     assert!(s3(&server, &["can-i", "s3:GetObject", "/photos/a"]).1.contains("invalid resource"));
     for bucket in ["photos/app", "photos*"] {
-        assert!(s3(&server, &["add-key", "--bucket", bucket]).1.contains("requires a policy"));
+        assert!(s3(&server, &["key", "add", "--bucket", bucket]).1.contains("requires a policy"));
     }
 
-    let new = new_key(&server, &["rotate-key", &old.access_key, "--grace", "0"]);
+    let new = new_key(&server, &["key", "rotate", &old.access_key, "--grace", "0"]);
     assert_eq!(new.get("/photos/app/a").text(), "text");
     // The rotated root key must not be the one that `env` hands out.
-    let successor = new_key(&server, &["rotate-key", &root.access_key]);
+    let successor = new_key(&server, &["key", "rotate", &root.access_key]);
     assert!(ok(&server, &["env"]).contains(&successor.secret_key));
     eventually("the old key expires", LIMIT, || {
         (old.get("/photos/app/a").status == 403).then_some(())

@@ -20,8 +20,14 @@ impl Caller {
     /// A caller with the cluster's first key, which has full permissions.
     pub fn of(server: &Server) -> Self {
         let keys = || {
-            let output =
-                run(dulse().args(["s3", "keys", "--json", "--master", &server.master_address()]));
+            let output = run(dulse().args([
+                "s3",
+                "key",
+                "list",
+                "--json",
+                "--master",
+                &server.master_address(),
+            ]));
             serde_json::from_slice::<serde_json::Value>(
                 output.stdout.split(|byte| *byte == b'\n').next()?,
             )

@@ -53,7 +53,7 @@ impl KeyFile {
     /// Adds a version of a master key, and returns its fingerprint.
     fn add(&self, name: &str) -> String {
         let added =
-            run(dulse().args(["s3", "add-master-key", name, "--key-file"]).arg(self.path()));
+            run(dulse().args(["s3", "master-key", "add", name, "--key-file"]).arg(self.path()));
         assert!(added.status.success(), "{added:?}");
         String::from_utf8(added.stdout).unwrap().split(' ').nth(2).unwrap().to_owned()
     }

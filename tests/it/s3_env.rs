@@ -20,15 +20,15 @@ fn env_never_prints_the_secret_of_a_named_user() {
         output
     };
     let first = Caller::of(&server);
-    ok(&["add-user", "admin", "--bucket=*", "--right=all"]);
-    ok(&["add-key", "--user=admin"]);
+    ok(&["user", "add", "admin", "--bucket=*", "--right=all"]);
+    ok(&["key", "add", "--user=admin"]);
     // The user's key lasts longer than this one.
-    let shared = ok(&["add-key", "--bucket=*", "--right=all", "--expires-in=1d", "--json"]);
+    let shared = ok(&["key", "add", "--bucket=*", "--right=all", "--expires-in=1d", "--json"]);
     let shared = Caller::new(&server, &shared.parse().unwrap());
-    ok(&["delete-key", &first.access_key]);
+    ok(&["key", "delete", &first.access_key]);
     assert!(ok(&["env"]).contains(&shared.secret_key));
 
-    ok(&["delete-key", &shared.access_key]);
+    ok(&["key", "delete", &shared.access_key]);
     let (is_success, output) = s3(&server, &["env"]);
     assert!(!is_success && output.contains("dulse s3 key add"), "{output}");
 }

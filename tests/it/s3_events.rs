@@ -71,7 +71,7 @@ fn scenario_a_webhook_gets_the_documented_record_over_tls_with_a_sealed_token() 
     let dir = tempfile::tempdir().unwrap();
     let [keys, token, ca] =
         ["keys", "token", "ca"].map(|name| format!("{}/{name}", dir.path().display()));
-    assert!(run(dulse().args(["s3", "add-master-key", "--key-file", &keys])).status.success());
+    assert!(run(dulse().args(["s3", "master-key", "add", "--key-file", &keys])).status.success());
     fs::write(&token, "hunter2\n").unwrap();
     let s3_port = free_port();
     let hook = Hook::with_tls(&ca);

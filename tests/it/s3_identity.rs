@@ -137,7 +137,7 @@ fn identities_and_sessions_survive_a_restore_and_a_promotion() {
 
     let restored = Server::builder().start();
     administer(&restored, "s3 group add strangers");
-    succeeds(&restored, "cluster restore", backup.path());
+    succeeds(&restored, "backup restore-cluster", backup.path());
     team.await_declared_access(&restored);
     let groups = administer(&restored, "s3 group list");
     assert!(groups.contains("readers") && !groups.contains("strangers"), "{groups}");

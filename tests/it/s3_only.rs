@@ -42,7 +42,7 @@ fn scenario_the_fid_api_is_closed_while_s3_and_administration_work() {
         &["volume", "scrub"],
         &["volume", "vacuum"],
         &["s3", "check"],
-        &["cluster", "backup", dir.path().to_str().unwrap()],
+        &["backup", "create", dir.path().to_str().unwrap()],
     ];
     for args in commands {
         let output = run(dulse().args(args).env("DULSE_MASTER", server.master_address()));

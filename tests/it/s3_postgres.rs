@@ -37,7 +37,7 @@ pub fn s3(server: &Server, url: &str, words: &str, code: i32) -> String {
 }
 
 pub fn caller(server: &Server, url: &str) -> Caller {
-    let keys = s3(server, url, "keys --json", 0);
+    let keys = s3(server, url, "key list --json", 0);
     Caller::new(server, &serde_json::from_str(keys.lines().next().unwrap()).unwrap())
 }
 
@@ -61,9 +61,11 @@ fn an_invalid_url_is_a_usage_error_that_does_not_repeat_the_password() {
         assert_eq!(output.status.code(), Some(2));
         assert!(text(&output).contains("sslmode must be") && !text(&output).contains("hunter2"));
     }
-    for misplaced in
-        [&["users"][..], &["catalog", "migrate", "--to"], &["users", "--catalog-url-file"]]
-    {
+    for misplaced in [
+        &["user", "list"][..],
+        &["catalog", "migrate", "--to"],
+        &["user", "list", "--catalog-url-file"],
+    ] {
         let output = text(&run(dulse()
             .arg("s3")
             .args(misplaced)
@@ -86,7 +88,7 @@ fn scenario_an_unreachable_database_gives_503_and_a_finding_while_files_are_serv
     assert_eq!(get(&format!("{}/readyz", server.s3_url())).status, 503);
     await_finding(&server, "S3_CATALOG_UNAVAILABLE", true);
     assert_eq!(get(&format!("{}/dir/assign", server.master_url())).status, 200);
-    for output in [server.stderr(), s3(&server, &url, "keys", 1)] {
+    for output in [server.stderr(), s3(&server, &url, "key list", 1)] {
         assert!(output.contains("Connection refused") && !output.contains("hunter2"), "{output}");
     }
 }
@@ -120,7 +122,7 @@ fn a_catalog_migrates_there_and_back_once_its_gateway_has_the_url() {
             stored.push(key);
         };
         store(format!("before-{to}"));
-        s3(&running, to_url, "keys", i32::from(to_url == NO_URL));
+        s3(&running, to_url, "key list", i32::from(to_url == NO_URL));
         let migrated = s3(&running, &url, &format!("catalog migrate --to {to}"), 0);
         assert!(migrated.contains("digest"), "{migrated}");
         store(format!("after-{to}"));
@@ -195,7 +197,7 @@ fn an_emptied_database_is_refused_until_it_is_replaced_and_rebuilt() {
     await_finding(&server, "S3_CATALOG_OUTDATED", true);
     s3(&server, &url, "rebuild --replace", 0);
     await_finding(&server, "S3_CATALOG_", false);
-    s3(&server, &url, "add-key --bucket * --permission all", 0);
+    s3(&server, &url, "key add --bucket * --permission all", 0);
     let after = caller(&server, &url);
     eventually("the object", LIMIT, || (after.get("/bucket/key").text() == "kept").then_some(()));
     assert_eq!(await_deleted(&server, 0), 0);
@@ -207,7 +209,7 @@ fn a_restore_refuses_the_old_clusters_database_and_works_with_an_empty_one() {
     let backup = tempfile::tempdir().unwrap();
     let cluster = |server: &Server, url: &str, verb: &str| {
         let mut command = dulse();
-        command.args(["cluster", verb]).arg(backup.path());
+        command.args(["backup", verb]).arg(backup.path());
         run(command.env("DULSE_MASTER", server.master_address()).env(URL, url))
     };
     let old_url = new_schema();
@@ -215,7 +217,7 @@ fn a_restore_refuses_the_old_clusters_database_and_works_with_an_empty_one() {
     let writer = caller(&old, &old_url);
     writer.put("/bucket", Vec::new());
     writer.put("/bucket/key", b"backed up".to_vec());
-    let backed_up = cluster(&old, &old_url, "backup");
+    let backed_up = cluster(&old, &old_url, "create");
     assert!(backed_up.status.success(), "{}", text(&backed_up));
     assert!(old.terminate().success());
     let rows = || sql(&old_url, "SELECT key, value FROM dulse_rows ORDER BY key");
@@ -223,7 +225,7 @@ fn a_restore_refuses_the_old_clusters_database_and_works_with_an_empty_one() {
 
     let dir = tempfile::tempdir().unwrap();
     let mut new = server(&old_url).dir(dir.path()).start();
-    let refused = cluster(&new, &old_url, "restore");
+    let refused = cluster(&new, &old_url, "restore-cluster");
     assert_eq!(refused.status.code(), Some(1), "{}", text(&refused));
     assert!(text(&refused).contains("belongs to another cluster"), "{}", text(&refused));
     assert!(new.terminate().success());
@@ -231,7 +233,7 @@ fn a_restore_refuses_the_old_clusters_database_and_works_with_an_empty_one() {
 
     let empty_url = new_schema();
     let new = server(&empty_url).dir(dir.path()).start();
-    let restored = cluster(&new, &empty_url, "restore");
+    let restored = cluster(&new, &empty_url, "restore-cluster");
     assert!(restored.status.success(), "{}", text(&restored));
     let reader = caller(&new, &empty_url);
     eventually("the object is served", LIMIT, || {

@@ -66,7 +66,7 @@ fn administer(master: &Server, url: &str, words: &[&str]) -> Option<String> {
 /// A client of the gateway on this port.
 fn caller(master: &Server, url: &str, port: u16) -> Caller {
     let key = eventually("the first key", LIMIT, || {
-        let keys = administer(master, url, &["s3", "keys", "--json"])?;
+        let keys = administer(master, url, &["s3", "key", "list", "--json"])?;
         serde_json::from_str::<serde_json::Value>(keys.lines().next()?).ok()
     });
     let [access_key, secret_key] =
@@ -136,7 +136,7 @@ fn an_open_serializable_transaction_of_another_application_holds_up_nothing() {
 
     write_and_read(&[&caller]);
     let backup = tempfile::tempdir().unwrap();
-    administer(&server, &url, &["cluster", "backup", backup.path().to_str().unwrap()]).unwrap();
+    administer(&server, &url, &["backup", "create", backup.path().to_str().unwrap()]).unwrap();
     // Each request would leave some behind, until the server has no more.
     let locks = "SELECT count(*) FROM pg_locks WHERE mode = 'SIReadLock' AND locktype = 'tuple'
         AND relation = 'dulse_rows'::regclass";
@@ -157,7 +157,7 @@ fn two_gateways_and_a_backup_share_four_connections() {
     let (_gateway, second) = gateway(&server, &url);
     write_and_read(&[&first, &second]);
     let backup = tempfile::tempdir().unwrap();
-    administer(&server, &url, &["cluster", "backup", backup.path().to_str().unwrap()]).unwrap();
+    administer(&server, &url, &["backup", "create", backup.path().to_str().unwrap()]).unwrap();
 }
 
 #[test]

@@ -15,13 +15,13 @@
 
     cost         after a full backup, each round times one run, and counts the bytes of another with strace
     generations  the space of seven generations of a store that only grows, beside that of a new backup; and the
-                 start, peak memory and writes of `serve-backup`, while a client lists the oldest or the latest
+                 start, peak memory and writes of `backup serve`, while a client lists the oldest or the latest
     object       the time and peak memory of `dulse restore` for one deleted object, with the files cached
     off-site     the bytes that restic uploads to a second store in each of three nights, beside its first copy
     upgrade      a series that the release began goes on; left out with --filled-by current
     restore      a backup with increments restores into either back end
 
-The changes are new keys, overwrites and deletes, all over the bucket. A mirror round is `cluster mirror --once`. The
+The changes are new keys, overwrites and deletes, all over the bucket. A mirror round is `backup mirror --once`. The
 time is the median, and the bytes are those of the round with the most catalog. Catalog is all that the command
 exchanges with the masters and the database, and reads or writes in any file but a volume's: rows, references, the
 manifest and temporary files. What the server and the database read shows only in their CPU time.

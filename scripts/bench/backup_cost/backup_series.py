@@ -15,9 +15,9 @@ from s3_sample import call
 
 # The last one goes on with generations, and so would every command after it in the same directory.
 COMMANDS = {
-    "backup": ("cluster", "backup"),
-    "mirror": ("cluster", "mirror", "--once", "--name=standby"),
-    "named": ("cluster", "backup", "--name=nightly"),
+    "backup": ("backup", "create"),
+    "mirror": ("backup", "mirror", "--once", "--name=standby"),
+    "named": ("backup", "create", "--name=nightly"),
 }
 SINGLE_GENERATION_COMMANDS = ("backup", "mirror")
 CHANGES = 100
@@ -52,8 +52,8 @@ class Series:
         self._changed |= changes
 
     def verify(self) -> None:
-        """An outdated backup would pass `verify-backup`, so this also looks for every change."""
-        run(self.store.server.binary, "cluster", "verify-backup", self.directory)
+        """An outdated backup would pass `backup verify`, so this also looks for every change."""
+        run(self.store.server.binary, "backup", "verify", self.directory)
         objects, found = 0, {}
         for key, value in backup_catalog.rows(self.directory):
             if key.startswith(f"o{BUCKET}\0"):

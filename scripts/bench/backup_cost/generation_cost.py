@@ -35,7 +35,7 @@ class GenerationCost(NamedTuple):
 
 def complete_generations(store: Store, directory: Path) -> list[int]:
     """Their numbers, oldest first."""
-    listed = json.loads(run(store.server.binary, "cluster", "generations", directory, "--json"))["generations"]
+    listed = json.loads(run(store.server.binary, "backup", "generations", directory, "--json"))["generations"]
     return [generation["number"] for generation in listed if generation["state"] == "complete"]
 
 
@@ -45,13 +45,13 @@ def measure_generations(store: Store, objects: int, growth_percent: float) -> Ge
     for turn in range(GENERATIONS):
         if turn:
             s3_bulk.store(store.server.s3, BUCKET, added, first=objects + (turn - 1) * added)
-        store.admin("cluster", "backup", directory, "--name=nightly", f"--keep-last={GENERATIONS}")
+        store.admin("backup", "create", directory, "--name=nightly", f"--keep-last={GENERATIONS}")
     numbers = complete_generations(store, directory)
     if len(numbers) != GENERATIONS:
         raise ScriptError(f"{GENERATIONS} runs left the complete generations {numbers}")
-    run(store.server.binary, "cluster", "verify-backup", directory)
+    run(store.server.binary, "backup", "verify", directory)
     single = store.directory / "single"
-    store.admin("cluster", "backup", single)
+    store.admin("backup", "create", single)
     store.server.stop()
     oldest = _serve(store, directory, numbers[0], objects)
     latest = _serve(store, directory, numbers[-1], objects + (GENERATIONS - 1) * added)
@@ -60,7 +60,7 @@ def measure_generations(store: Store, objects: int, growth_percent: float) -> Ge
 
 def _serve(store: Store, directory: Path, generation: int, objects: int) -> Serving:
     """Lists the whole bucket, and downloads a sample of it."""
-    command = (store.server.binary, "cluster", "serve-backup", directory, f"--at={generation}")
+    command = (store.server.binary, "backup", "serve", directory, f"--at={generation}")
     server = Process(
         store.directory / f"serve-{generation}.log", command, environment() | {"TMPDIR": str(store.directory)}
     )

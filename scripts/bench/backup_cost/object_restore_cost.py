@@ -12,7 +12,7 @@ RESTORE_LIMIT_S = 600
 def measure_object_restore(store: Store, objects: int) -> tuple[float, int]:
     """Returns the seconds and the peak memory of `dulse restore`, for an object in the middle of the bucket."""
     server, directory = store.server, store.directory / "backup"
-    store.admin("cluster", "backup", directory, "--name=nightly")
+    store.admin("backup", "create", directory, "--name=nightly")
     path = s3_bulk.object_path(BUCKET, objects // 2)
     call(server.s3, "DELETE", path, b"")
     command = (server.binary, "restore", f"s3://{path}", f"--from={directory}", f"--master={server.master}")

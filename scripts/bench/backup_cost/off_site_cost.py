@@ -27,7 +27,7 @@ def measure_off_site(store: Store, second: Store, objects: int, growth_percent: 
     for night in range(NIGHTS + 1):
         if night:
             s3_bulk.store(store.server.s3, BUCKET, added, first=objects + (night - 1) * added)
-        store.admin("cluster", "backup", directory, "--name=nightly")
+        store.admin("backup", "create", directory, "--name=nightly")
         run("flock", directory, "restic", "backup", directory, env=env)
         uploads.append(second.usage()[REPOSITORY]["bytes"] - sum(uploads))
     return uploads

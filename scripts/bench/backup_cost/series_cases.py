@@ -19,7 +19,7 @@ def check_upgrade(stores: FilledStores, backend: str) -> None:
         # Only commands use it until the restart, at which a single server finalizes the upgrade by itself.
         store.server.binary = binary_of("current")
         _continue(series, "while the server is of the last release")
-        run(binary_of("released"), "cluster", "verify-backup", series.directory)
+        run(binary_of("released"), "backup", "verify", series.directory)
         store.start_on(backend)
         store.finalize_upgrade()
         _continue(series, "after the upgrade")
@@ -44,7 +44,7 @@ def check_restore(stores: FilledStores, backend: str) -> None:
             with stores.temporary("current") as restored:
                 restored.start_on(destination)
                 restored.admin("cluster", "wait", "--servers=1")
-                restored.admin("cluster", "restore", series.directory)
+                restored.admin("backup", "restore-cluster", series.directory)
                 series.require_restored(restored.server.s3)
                 if (found := restored.usage()) != (expected := store.usage()):
                     raise ScriptError(f"the restored usage is {found}, and the original {expected}")

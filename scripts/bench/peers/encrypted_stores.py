@@ -32,7 +32,7 @@ class EncryptingStore(Store):
 class EncryptingDulse(EncryptingStore, DulseStore):
     def server_flags(self) -> list[str]:
         key_file = self.directory / "master-keys"
-        self.run("s3", "add-master-key", f"--key-file={key_file}")
+        self.run("s3", "master-key", "add", f"--key-file={key_file}")
         return [*super().server_flags(), f"--s3-key-file={key_file}"]
 
 

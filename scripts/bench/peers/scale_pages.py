@@ -137,7 +137,7 @@ def _during_backup(deployment: CountedDeployment, targets: Iterator[str]) -> tup
     """The pages of a PUT while a first backup is suspended in its export, and from then until it ends."""
     destination = deployment.directory / "backup"
     export = destination / "backup.next" / "catalog.jsonl"
-    command = [deployment.program, "cluster", "backup", str(destination), f"--master={deployment.master}"]
+    command = [deployment.program, "backup", "create", str(destination), f"--master={deployment.master}"]
     backup = Process(deployment.directory / "backup.log", command, deployment.environment())
     backup.launch()
     try:
@@ -157,5 +157,5 @@ def _during_backup(deployment: CountedDeployment, targets: Iterator[str]) -> tup
         raise ScriptError(f"the backup exited with {code}:\n{backup.log_tail(20)}")
     if exported_bytes * 2 > (destination / export.name).stat().st_size:
         raise ScriptError("the backup was suspended too late in its export: raise --objects")
-    deployment.run("cluster", "verify-backup", str(destination))
+    deployment.run("backup", "verify", str(destination))
     return suspended, resumed

@@ -58,7 +58,7 @@ def running_cluster(directory: Path, tls: bool) -> Iterator[ApplicationCluster]:
         endpoints = [f"{'https' if tls else 'http'}://{host}:{S3_PORT}" for host in hosts]
         for endpoint in endpoints:
             wait_until(f"{endpoint} is ready", partial(responds, f"{endpoint}/readyz", files), START_LIMIT_S)
-        key = wait_until("the first key exists", lambda: deployment.admin.rows("s3", "keys"), START_LIMIT_S)[0]
+        key = wait_until("the first key exists", lambda: deployment.admin.rows("s3", "key", "list"), START_LIMIT_S)[0]
         administrator = Credentials(key["access_key"], key["secret_key"])
         yield ApplicationCluster(directory, endpoints, administrator, files.ca if files else None, access_logs)
 

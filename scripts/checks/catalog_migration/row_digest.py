@@ -26,7 +26,7 @@ class RowDigest(NamedTuple):
 def embedded_rows(cluster: CatalogDeployment) -> Iterator[Row]:
     """A backup is the documented way to read these rows."""
     backup = cluster.directory / "backup"
-    cluster.admin("cluster", "backup", backup)
+    cluster.admin("backup", "create", backup)
     for key, value in backup_catalog.rows(backup):
         yield key.encode(), value.encode()
     shutil.rmtree(backup)

@@ -124,7 +124,7 @@ class Gateway:
 
     def create_read_only_key(self) -> S3:
         """A key with the built-in permission `*:read`."""
-        key = self.admin.rows("s3", "add-key", "--bucket=*")[0]
+        key = self.admin.rows("s3", "key", "add", "--bucket=*")[0]
         return self._when_known(key["access_key"], key["secret_key"])
 
     def _when_known(self, access_key: str, secret_key: str) -> S3:

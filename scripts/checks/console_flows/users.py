@@ -41,7 +41,7 @@ def add_policy(page: Page, **fields: str) -> str:
 
 def users(page: Page, gateway: Gateway) -> None:
     built_in = iam_name()
-    gateway.admin("s3", "add-user", built_in, "--bucket=photos", f"--bucket={bucket_name()}")
+    gateway.admin("s3", "user", "add", built_in, "--bucket=photos", f"--bucket={bucket_name()}")
     page.press("#tabs", "Users")
     page.require_text("#rows", "photos:read")
     page.press("#view", built_in, built_in)

@@ -143,7 +143,7 @@ class MirrorHistory:
         """Follows the advice of each refusal, until a round without any flag is complete."""
         flags: list[str] = []
         for _ in range(MAX_REMEDIES):
-            outcome = self.site.run("cluster", "mirror", self.mirror, "--once", *flags)
+            outcome = self.site.run("backup", "mirror", self.mirror, "--once", *flags)
             self.journal.note(f"mirror {' '.join(flags)}: exit code {outcome.code}")
             if outcome.code == 0 and not flags:
                 return
@@ -174,7 +174,7 @@ class MirrorHistory:
         self.stack.enter_context(site.volume_server(self.directory / "new-second"))
         if not is_promotion:
             site.admin("cluster", "wait", "--servers=2")
-            self.journal.note(site.run("cluster", "restore", self.mirror).output.strip())
+            self.journal.note(site.run("backup", "restore-cluster", self.mirror).output.strip())
         # The loss of S3 data has to be accepted again.
         within_limit(lambda: site.run("s3", "check", "--may-lose") and self.is_healthy(site))
         site.await_health()

@@ -227,7 +227,7 @@ def check_backup() -> None:
     resources = render({**CLUSTER, "catalog": MINE, "backup": backup})
     pod = resources["CronJob/dulse-backup"]["spec"]["jobTemplate"]["spec"]["template"]["spec"]
     [container] = pod["containers"]
-    command = "dulse cluster backup /backup/dulse --name=nightly --max-age=2d --keep-daily=14"
+    command = "dulse backup create /backup/dulse --name=nightly --max-age=2d --keep-daily=14"
     expect("the backup's command", container["command"], command.split())
     expect("the backup's claim", pod["volumes"][0]["persistentVolumeClaim"], {"claimName": "mine"})
     variables = {variable["name"] for variable in container["env"]}

@@ -185,7 +185,7 @@ def check_existing() -> None:
     access.write_text("host all all all scram-sha-256\n")
     database = Postgres(SCRATCH / "postgres", {"listen_addresses": "*", "hba_file": str(access)})
     run(builds.BINARY, "cluster", "new-secret", SCRATCH / "cluster.secret")
-    run(builds.BINARY, "s3", "add-master-key", "--key-file", SCRATCH / "master.keys")
+    run(builds.BINARY, "s3", "master-key", "add", "--key-file", SCRATCH / "master.keys")
     uses = ("clusterSecret", "rootKey", "encryption", "catalog", "adminToken", "changesToken")
     release = Release("existing", buckets=BUCKETS, **{use: {"existingSecret": "mine"} for use in uses})
     with database:

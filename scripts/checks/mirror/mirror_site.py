@@ -82,7 +82,7 @@ class Site:
         self.directory.mkdir()
 
     def s3(self) -> S3:
-        key = json.loads(self.admin("s3 keys --json").splitlines()[0])
+        key = json.loads(self.admin("s3 key list --json").splitlines()[0])
         return S3(f"{self.ip}:{S3_PORT}", key["access_key"], key["secret_key"])
 
     def manifest(self, name: str = "backup.json") -> Any:

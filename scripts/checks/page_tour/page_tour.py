@@ -72,7 +72,7 @@ def check(minutes: float, looks: list[str], pictures: Path | None) -> None:
         if is_new:
             # The status does not count a backup on the servers' file system.
             with tempfile.TemporaryDirectory(dir="/dev/shm") as backup:
-                servers[0].admin("cluster", "backup", backup)
+                servers[0].admin("backup", "create", backup)
         traffic.run(minutes * 60)
         say(f"{traffic.requests} requests, {len(traffic.failures)} failed")
         with contextlib.closing(Browser()) as browser:

@@ -39,7 +39,7 @@ class Upgrade:
         self.s3_api.create_bucket()
         self.store_files(self.fid_api, self.s3_api)
         print(f"before: {len(self.disks.holders())} volumes, {len(self.disks.on_one_machine())} on one machine")
-        self.cluster.admin("cluster", "backup", str(self.cluster.directory / "backup"))
+        self.cluster.admin("backup", "create", str(self.cluster.directory / "backup"))
         with self.disks:
             with ExitStack() as running:
                 self.start_loads(running)

@@ -67,7 +67,7 @@ fn scenario_only_an_administrators_key_works_with_several_disks_and_s3_only() {
     let server = disks.server(&[1, 2, 3]).flag("--s3-only").start();
     let request = maintenance(&disks.address(2));
     let add_key = |flags: &str| -> Value {
-        serde_json::from_str(&command(&server, &format!("s3 add-key --json {flags}"))).unwrap()
+        serde_json::from_str(&command(&server, &format!("s3 key add --json {flags}"))).unwrap()
     };
     let status_with = |key: &Value| {
         let [access, secret] = ["access_key", "secret_key"].map(|it| key[it].as_str().unwrap());
@@ -82,7 +82,7 @@ fn scenario_only_an_administrators_key_works_with_several_disks_and_s3_only() {
     std::fs::write(&policy, json!({"Version": "2012-10-17", "Statement": [deny]}).to_string())
         .unwrap();
     let path = policy.path().display();
-    command(&server, &format!("s3 add-user suspended --bucket * --right all --policy {path}"));
+    command(&server, &format!("s3 user add suspended --bucket * --right all --policy {path}"));
     let administrator = add_key("--bucket * --right all");
     for key in [
         add_key("--bucket * --right write"),

@@ -58,7 +58,7 @@ fn scenario_missing_needles_are_accepted_once_and_a_later_loss_is_refused_again(
         fails(&server, &format!("{ROUND} --may-lose"), dir.path(), message);
         assert_ne!(fs::read(dir.path().join("backup.json")).unwrap(), before);
         succeeds(&server, ROUND, dir.path());
-        succeeds(&server, "cluster backup", dir.path());
+        succeeds(&server, "backup create", dir.path());
         assert_intact(dir.path());
     }
 }
@@ -75,9 +75,9 @@ fn scenario_pruning_frees_the_space_that_the_round_needs() {
     administer(&server, "collection delete large --yes");
     let script = r#"set -e
         mount -t tmpfs -o size=6m dulse-test "$2" && cp -r "$1"/. "$2"
-        if "$0" cluster mirror --once "$2"; then exit 1; fi
-        "$0" cluster mirror --once --prune "$2"
-        "$0" cluster verify-backup "$2""#;
+        if "$0" backup mirror --once "$2"; then exit 1; fi
+        "$0" backup mirror --once --prune "$2"
+        "$0" backup verify "$2""#;
     let mut shell = run_by(&server, "unshare");
     shell.args(["--mount", "sh", "-c", script]).arg(program());
     let done = run(shell.args([dir.path(), disk.path()]));

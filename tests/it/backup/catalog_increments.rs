@@ -30,7 +30,7 @@ fn backed_up() -> (Server, Caller, TempDir) {
 }
 
 fn copies_everything(server: &Server, dir: &Path) -> bool {
-    let output = run(command(server, "cluster backup").arg(dir));
+    let output = run(command(server, "backup create").arg(dir));
     assert!(output.status.success(), "{output:?}");
     assert_intact(dir);
     String::from_utf8_lossy(&output.stderr).contains(FULL_COPY)
@@ -50,7 +50,7 @@ fn increments_restore_and_leave_the_base_alone() {
     assert_eq!(manifest["backup"]["catalog"]["references"], 21);
 
     let restored = Server::builder().start();
-    succeeds(&restored, "cluster restore", dir.path());
+    succeeds(&restored, "backup restore-cluster", dir.path());
     assert_eq!(at(&restored, &root).get("/photos/cat").text(), "second cat");
     assert_eq!(at(&restored, &root).get("/photos/dog").status, 404);
 }
@@ -77,8 +77,8 @@ fn scenario_the_loss_of_a_needle_whose_row_is_unchanged_does_not_reach_the_backu
         call_master(&server, "/leader/catalog/rows", &json!([entry]))[0].is_null().then_some(())
     });
     for words in [
-        "cluster backup".to_owned(),
-        format!("cluster backup --accept {}", volume_with(dir.path(), b"first cat")),
+        "backup create".to_owned(),
+        format!("backup create --accept {}", volume_with(dir.path(), b"first cat")),
     ] {
         fails(&server, &words, dir.path(), "1 of 22 needles");
         assert_intact(dir.path());
@@ -109,7 +109,7 @@ fn scenario_the_log_does_not_grow_in_a_cluster_without_a_gateway() {
     let dir = back_up(&master);
     let scan = json!({"from": "#changes/", "to": "#changes0", "limit": 100});
     let records_after_a_run = || {
-        succeeds(&master, "cluster backup", dir.path());
+        succeeds(&master, "backup create", dir.path());
         call_master(&master, "/leader/catalog/scan", &scan)["items"].as_array().unwrap().len()
     };
     let counts = [(); 3].map(|()| records_after_a_run());

@@ -19,7 +19,7 @@ use crate::{
     test_database::catalog_variable,
 };
 
-pub const ROUND: &str = "cluster mirror --once";
+pub const ROUND: &str = "backup mirror --once";
 
 /// Asserts an exit code; returns all that was printed.
 #[track_caller]
@@ -82,7 +82,7 @@ pub fn assert_failure(output: Output, message: &str) {
 }
 
 pub fn verify(dir: &Path) -> Output {
-    run(dulse().args(["cluster", "verify-backup"]).arg(dir))
+    run(dulse().args(["backup", "verify"]).arg(dir))
 }
 
 #[track_caller]
@@ -102,7 +102,7 @@ impl Background {
 
     /// A backup that has exported the catalog and is copying volumes.
     pub fn copying(server: &Server, dir: &Path) -> Self {
-        let backup = Self::start(server, "cluster backup", dir);
+        let backup = Self::start(server, "backup create", dir);
         await_file(&dir.join("backup.next/.dulse-part-volume"));
         backup
     }
@@ -144,7 +144,7 @@ pub fn give_up_history(dir: &Path) {
 #[track_caller]
 pub fn back_up(server: &Server) -> TempDir {
     let dir = tempfile::tempdir().unwrap();
-    succeeds(server, "cluster backup", dir.path());
+    succeeds(server, "backup create", dir.path());
     dir
 }
 

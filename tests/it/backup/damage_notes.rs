@@ -38,7 +38,7 @@ fn the_next_run_copies_again_what_verification_found_damaged() {
     before.insert(NOTE.to_owned(), fs::read(dir.path().join(NOTE)).unwrap());
     assert!(published_files(dir.path()) == before, "verification wrote more than its note");
 
-    assert!(succeeds(&server, "cluster backup", dir.path()).contains(" 1 of them copied"));
+    assert!(succeeds(&server, "backup create", dir.path()).contains(" 1 of them copied"));
     assert!(!dir.path().join(NOTE).exists());
     assert_intact(dir.path());
 }
@@ -51,16 +51,16 @@ fn scenario_damage_is_traced_to_its_generations_and_fails_each_run_that_cannot_r
     let dir = tempfile::tempdir().unwrap();
     for data in ["first file", "second file", "third file"] {
         files.put(&server, data.as_bytes());
-        succeeds(&server, "cluster backup --keep-last=5", dir.path());
+        succeeds(&server, "backup create --keep-last=5", dir.path());
     }
     flip(&find(dir.path(), b"second file"));
-    let report = run(dulse().args(["cluster", "verify-backup", "--json"]).arg(dir.path()));
+    let report = run(dulse().args(["backup", "verify", "--json"]).arg(dir.path()));
     let report: Value = serde_json::from_slice(&report.stdout).unwrap();
     assert_eq!(report["damaged_generations"], json!([2, 3]));
-    succeeds(&server, "cluster backup", dir.path());
+    succeeds(&server, "backup create", dir.path());
     assert_eq!(states(dir.path()), "1 complete, 2 damaged, 3 damaged, 4 complete");
     assert_failure(verify(dir.path()), "--forget 2,3");
-    succeeds(&server, "cluster generations --forget=2,3", dir.path());
+    succeeds(&server, "backup generations --forget=2,3", dir.path());
     assert_intact(dir.path());
 
     let volume = volume_with(dir.path(), b"third file");
@@ -68,9 +68,9 @@ fn scenario_damage_is_traced_to_its_generations_and_fails_each_run_that_cannot_r
     flip(&find(dir.path(), b"third file"));
     assert_failure(verify(dir.path()), "checksum mismatch");
     for _ in 0..2 {
-        fails(&server, "cluster backup", dir.path(), "the cluster no longer has it");
+        fails(&server, "backup create", dir.path(), "the cluster no longer has it");
     }
-    succeeds(&server, "cluster backup --prune", dir.path());
+    succeeds(&server, "backup create --prune", dir.path());
     assert_eq!(states(dir.path()), "1 complete, 4 damaged, 5 damaged, 6 damaged, 7 complete");
 }
 
@@ -81,13 +81,13 @@ fn a_file_that_returns_or_a_manifests_copy_undoes_the_damage() {
     let dir = tempfile::tempdir().unwrap();
     let path = |name: &str| dir.path().join(name);
     for text in ["purr", "hiss", "growl"] {
-        succeeds(&server, "cluster backup --keep-last=5", dir.path());
+        succeeds(&server, "backup create --keep-last=5", dir.path());
         root.put("/photos/cat", text.into());
     }
     fs::rename(path("backup.generations/1.json"), path("away")).unwrap();
     assert_failure(verify(dir.path()), "(in generation 1)");
     fs::rename(path("away"), path("backup.generations/1.json")).unwrap();
-    succeeds(&server, "cluster backup", dir.path());
+    succeeds(&server, "backup create", dir.path());
     assert_eq!(states(dir.path()), "1 damaged, 2 complete, 3 complete, 4 complete");
     assert_intact(dir.path());
 
@@ -95,7 +95,7 @@ fn a_file_that_returns_or_a_manifests_copy_undoes_the_damage() {
     let advice = "copy backup.copy.json over it";
     assert_failure(verify(dir.path()), advice);
     fs::copy(path("backup.generations/2.json"), path("backup.json")).unwrap();
-    fails(&server, "cluster backup", dir.path(), advice);
+    fails(&server, "backup create", dir.path(), advice);
     fs::copy(path("backup.copy.json"), path("backup.json")).unwrap();
     assert_eq!(states(dir.path()), "1 complete, 2 complete, 3 complete, 4 complete");
     assert_intact(dir.path());
@@ -111,7 +111,7 @@ fn no_use_of_hard_links_from_during_a_run_truncates_the_backup() {
     let old_layers = published_files(dir.path()).into_iter().filter(|it| it.0.ends_with(".jsonl"));
     let old_layers: Vec<_> = old_layers.collect();
     files.put(&server, b"appended while the links were made");
-    succeeds(&server, "cluster backup", dir.path());
+    succeeds(&server, "backup create", dir.path());
     let live = published_files(dir.path());
     // The links of the volumes have the run's records, and the other files are from before it.
     let overlapping_copy = || {
@@ -129,7 +129,7 @@ fn no_use_of_hard_links_from_during_a_run_truncates_the_backup() {
     let before = published_files(copy.path());
     assert_intact(copy.path());
     assert!(published_files(copy.path()) == before);
-    succeeds(&server, "cluster backup", copy.path());
+    succeeds(&server, "backup create", copy.path());
     let copy = overlapping_copy();
     drop(Server::builder().dir(copy.path()).start());
     assert!(published_files(dir.path()) == live);

@@ -21,8 +21,8 @@ use crate::{
     scrubs::damage,
 };
 
-const NIGHTLY: &str = "cluster backup --name nightly";
-const OFFSITE: &str = "cluster backup --name offsite";
+const NIGHTLY: &str = "backup create --name nightly";
+const OFFSITE: &str = "backup create --name offsite";
 
 /// A directory on another file system than the test servers' data.
 pub fn other_file_system() -> Option<TempDir> {
@@ -47,9 +47,9 @@ pub(super) fn await_state(server: &Server, name: &str, state: &str) -> Value {
 fn a_url_or_a_path_on_a_host_is_refused_and_creates_nothing() {
     let scratch = tempfile::tempdir().unwrap();
     let master = format!("--master=127.0.0.1:{}", free_port());
-    for verb in ["backup", "mirror"] {
+    for verb in ["create", "mirror"] {
         for dir in ["s3://offsite/dulse", "nas:/backup"] {
-            let done = run(dulse().args(["cluster", verb, dir, &master]).current_dir(&scratch));
+            let done = run(dulse().args(["backup", verb, dir, &master]).current_dir(&scratch));
             assert_failure(done, "`flock DIR restic backup DIR`");
         }
     }
@@ -75,8 +75,8 @@ fn one_destination_s_success_does_not_hide_another_s_failure() {
     let metrics = get(&format!("{}/metrics", server.master_url())).text();
     assert!(metrics.contains("dulse_mirror_max_age_seconds{mirror=\"nightly\"} 691200"));
 
-    administer(&server, "cluster forget-mirror offsite");
-    let output = succeeds(&server, "cluster backup", &disk.path().join("unnamed"));
+    administer(&server, "backup retire offsite");
+    let output = succeeds(&server, "backup create", &disk.path().join("unnamed"));
     assert!(output.contains("to keep more, pass --name"), "{output}");
     let health = eventually("no warning is left", LIMIT, || {
         Some(ask(&server, "/cluster/health")).filter(|it| it["safety"]["backup"]["level"] == "info")
@@ -114,14 +114,14 @@ fn scenario_a_disk_that_is_no_longer_mounted_is_refused_whatever_is_beneath_it()
         let mut command = command(&server, words);
         run(command.arg(dir).env_remove("XDG_STATE_HOME").env("HOME", scratch.path()))
     };
-    assert!(back_up("cluster backup", &dir).status.success());
+    assert!(back_up("backup create", &dir).status.success());
     let stale = fs::read(dir.join("backup.json")).unwrap();
     let Some(mount) = Mount::new(&point) else { return };
     assert!(back_up(NIGHTLY, &dir).status.success());
 
     mount.detach();
     let dated = point.join("2027-01-01");
-    for (words, dir) in [(NIGHTLY, &dir), (ROUND, &dir), ("cluster backup", &dated)] {
+    for (words, dir) in [(NIGHTLY, &dir), (ROUND, &dir), ("backup create", &dated)] {
         assert_failure(back_up(words, dir), "nothing is mounted at");
     }
     assert!(fs::read(dir.join("backup.json")).unwrap() == stale && !dated.exists());
@@ -143,7 +143,7 @@ fn scenario_a_disk_that_is_no_longer_mounted_is_refused_whatever_is_beneath_it()
 #[test]
 #[ignore = "scenario"]
 fn scenario_a_damaged_backup_does_not_count_until_a_run_has_repaired_it() {
-    for words in [NIGHTLY, "cluster backup"] {
+    for words in [NIGHTLY, "backup create"] {
         let Some(dir) = other_file_system() else { return };
         let server = Server::builder().start();
         let data = b"rots in both places";
@@ -190,22 +190,22 @@ fn scenario_below_level_6_names_and_retention_are_refused_and_other_runs_count_a
     let admin = |words: &str| {
         unpacked.admin(&servers[0].master_address(), &Vec::from_iter(words.split(' ')))
     };
-    for words in ["cluster backup unnamed", "cluster mirror mirror --name=standby --once"] {
+    for words in ["backup create unnamed", "backup mirror mirror --name=standby --once"] {
         eventually(words, LIMIT, || admin(words).status.success().then_some(()));
     }
     assert_eq!(await_state(&servers[0], "standby", "current")["shares_file_system"], false);
     assert_eq!(await_answer(&servers[0], "backup", " s old.")["backup"]["level"], "info");
 
-    for words in ["backup --name=nightly", "backup --keep-last=2", "mirror --keep-daily=2"] {
-        assert_failure(admin(&format!("cluster {words} refused")), "finalize-upgrade");
+    for words in ["create --name=nightly", "create --keep-last=2", "mirror --keep-daily=2"] {
+        assert_failure(admin(&format!("backup {words} refused")), "finalize-upgrade");
     }
     assert!(!unpacked.path().join("refused").exists());
     assert_eq!(ask(&servers[0], "/cluster/health")["mirrors"].as_array().unwrap().len(), 1);
 
     // The earlier runs were beside the data too, and stop counting once that is known.
     unpacked.finalize(&servers[0]);
-    assert!(admin("cluster forget-mirror standby").status.success());
-    eventually("a run", LIMIT, || admin("cluster backup unnamed").status.success().then_some(()));
+    assert!(admin("backup retire standby").status.success());
+    eventually("a run", LIMIT, || admin("backup create unnamed").status.success().then_some(()));
     let safety = await_answer(&servers[0], "backup", "shares a file system");
     assert_eq!(safety["backup"]["level"], "warning");
     assert!(!safety["backup"].to_string().contains("elsewhere"), "{safety}");

@@ -22,7 +22,7 @@ fn scenario_a_served_and_a_restored_backup_have_the_dialect_of_their_store() {
     let of_minio = back_up(&minio);
     assert_eq!(Served::start(of_minio.path(), None).get_object("photos", "/cat").unwrap(), b"cat");
     let restored = Server::builder().start();
-    succeeds(&restored, "cluster restore", of_minio.path());
+    succeeds(&restored, "backup restore-cluster", of_minio.path());
     assert_eq!(Caller::of(&restored).get("/photos//cat").body, b"cat");
 
     administer(&restored, "s3 dialect aws --yes");
@@ -35,7 +35,7 @@ fn scenario_an_earlier_store_keeps_its_dialect_until_its_operator_changes_it() {
     let earlier = Server::builder().start();
     store_cat(&earlier, b"cat").put("/photos//dog", b"dog".to_vec());
     let server = start_as_minio();
-    succeeds(&server, "cluster restore", back_up(&earlier).path());
+    succeeds(&server, "backup restore-cluster", back_up(&earlier).path());
     let root = Caller::of(&server);
     assert_eq!(root.get("/photos//cat").status, 404);
     assert_failure(run(&mut command(&server, "s3 dialect minio --yes")), "could reach \"/dog\"");

@@ -71,10 +71,10 @@ fn deleted_and_overwritten_files_come_back_under_their_fids() {
     let fids = [&*notes, &dated, &nameless, &brief, &whole];
     let before = fids.map(|fid| described(&server, fid));
     let dir = tempfile::tempdir().unwrap();
-    succeeds(&server, "cluster backup --keep-last 2", dir.path());
+    succeeds(&server, "backup create --keep-last 2", dir.path());
     fids.iter().for_each(|fid| delete(&server, fid));
     assert_eq!(status(&server, &chunks[0]), 404);
-    succeeds(&server, "cluster backup", dir.path());
+    succeeds(&server, "backup create", dir.path());
 
     let restore = format!("volume restore {}", fids.join(" "));
     fails(&server, &format!("{restore} --from"), dir.path(), "not in this generation");

@@ -44,7 +44,7 @@ fn a_backup_of_format_1_restores_and_is_continued() {
     let in_place = Server::builder().dir(copy.path()).start();
     let uploaded = Server::builder().start();
     assert!(in_place.stderr().contains("no S3 catalog"));
-    fails(&uploaded, "cluster restore", dir.path(), "no S3 catalog");
+    fails(&uploaded, "backup restore-cluster", dir.path(), "no S3 catalog");
     for server in [&in_place, &uploaded] {
         administer(server, "s3 rebuild");
         assert_eq!(Caller::of(server).get("/photos/cat").text(), "meow");
@@ -52,7 +52,7 @@ fn a_backup_of_format_1_restores_and_is_continued() {
     // This cluster stands in for the one that the fixture is a backup of.
     let cluster = call_master(&in_place, "/admin/inventory", &json!(null))["cluster"].take();
     edit_manifest(dir.path(), |manifest| manifest["cluster"] = cluster);
-    succeeds(&in_place, "cluster backup --keep-last=2", dir.path());
+    succeeds(&in_place, "backup create --keep-last=2", dir.path());
     assert_intact(dir.path());
     assert_eq!(states(dir.path()), "1 incomplete, 2 complete");
     give_up_history(dir.path());
@@ -75,7 +75,9 @@ fn a_backup_of_format_4_restores_once() {
     restores_once(4);
     let dir = fixture(4);
     let server = Server::builder().start();
-    assert!(succeeds(&server, "cluster restore", dir.path()).contains("leaves out 1 volume"));
+    assert!(
+        succeeds(&server, "backup restore-cluster", dir.path()).contains("leaves out 1 volume")
+    );
 }
 
 #[test]
@@ -89,7 +91,7 @@ fn a_backup_of_format_6_restores_once_and_has_its_older_generation() {
     let dir = fixture(6);
     assert_eq!(states(dir.path()), "1 complete, 3 complete");
     let server = Server::builder().start();
-    let restored = succeeds(&server, "cluster restore --at=1", dir.path());
+    let restored = succeeds(&server, "backup restore-cluster --at=1", dir.path());
     assert!(restored.contains("with 2 volumes"), "{restored}");
     assert_eq!(get(&format!("{}/photos/cat", server.s3_url())).text(), "meow");
 }
@@ -116,12 +118,12 @@ fn a_backup_of_format_2_gets_cursors_without_being_copied_again() {
         manifest["backup"].as_object_mut().unwrap().remove("decisions").unwrap();
         manifest["crc32c"] = json!(crc32c::crc32c(manifest["backup"].to_string().as_bytes()));
     });
-    let continued = succeeds(&server, "cluster backup --keep-last=3", dir.path());
+    let continued = succeeds(&server, "backup create --keep-last=3", dir.path());
     assert!(continued.contains(" 0 of them copied"), "{continued}");
     let dat = fs::File::open(dir.path().join("s3_1.dat")).unwrap();
     let before = dat.metadata().unwrap().len();
     root.put("/photos/dog", "woof".into());
-    succeeds(&server, "cluster backup", dir.path());
+    succeeds(&server, "backup create", dir.path());
     assert!(dat.metadata().unwrap().len() > before);
     assert_eq!(states(dir.path()), "1 complete, 2 complete, 3 complete");
     assert_intact(dir.path());
@@ -155,7 +157,12 @@ fn a_backup_of_a_higher_feature_level_or_format_is_refused() {
         manifest["backup"]["settings"]["feature_level"] = json!(99);
         manifest["crc32c"] = json!(crc32c::crc32c(manifest["backup"].to_string().as_bytes()));
     });
-    fails(&Server::builder().start(), "cluster restore", dir.path(), "needs feature level 99");
+    fails(
+        &Server::builder().start(),
+        "backup restore-cluster",
+        dir.path(),
+        "needs feature level 99",
+    );
     edit_manifest(dir.path(), |manifest| manifest["format"] = json!(8));
     assert_failure(verify(dir.path()), "format 8 is unknown");
     assert_failure(Server::builder().dir(dir.path()).run_to_exit(), "format 8 is unknown");

@@ -28,7 +28,7 @@ use crate::{
     needles::{Needles, body},
 };
 
-const NIGHTLY: &str = "cluster backup --name=nightly";
+const NIGHTLY: &str = "backup create --name=nightly";
 
 /// A user with a state directory, which the other tests' commands lack.
 struct User(TempDir);
@@ -104,7 +104,7 @@ fn scenario_below_level_7_a_manifest_has_only_the_fields_of_its_release() {
     let unpacked = Unpacked::new("8950cd8d", "several-disks");
     let servers = unpacked.start(&unpacked.expected::<Expected>().commands);
     let new_fields_after = |keep: &str| {
-        let words = ["cluster", "backup", "dated", keep];
+        let words = ["backup", "create", "dated", keep];
         eventually("a run", LIMIT, || {
             unpacked.admin(&servers[0].master_address(), &words).status.success().then_some(())
         });
@@ -112,7 +112,7 @@ fn scenario_below_level_7_a_manifest_has_only_the_fields_of_its_release() {
         ["ended_ms", "deferral"].map(|field| manifest.contains(field))
     };
     assert_eq!(["--keep-last=8", "--keep-last=9"].map(new_fields_after), [[false; 2]; 2]);
-    let fewer = ["cluster", "backup", "dated", "--keep-monthly=12"];
+    let fewer = ["backup", "create", "dated", "--keep-monthly=12"];
     assert_failure(unpacked.admin(&servers[0].master_address(), &fewer), "pass all three");
     unpacked.finalize(&servers[0]);
     assert_eq!(new_fields_after("--keep-last=7"), [true; 2]);
@@ -137,7 +137,7 @@ fn generations_whose_files_have_vanished_are_a_notice_until_they_are_forgotten()
     let server = Server::builder().start();
     store_cat(&server, b"meow");
     let dir = tempfile::tempdir().unwrap();
-    let words = "cluster backup --name=nightly --keep-last=9";
+    let words = "backup create --name=nightly --keep-last=9";
     for _ in 0..3 {
         succeeds(&server, words, dir.path());
     }
@@ -149,7 +149,7 @@ fn generations_whose_files_have_vanished_are_a_notice_until_they_are_forgotten()
     }
     assert!(administer(&server, "status").contains("MIRROR_FAILING"));
 
-    succeeds(&server, "cluster generations --forget=1,2", dir.path());
+    succeeds(&server, "backup generations --forget=1,2", dir.path());
     assert!(!succeeds(&server, words, dir.path()).contains("vanished"));
     await_state(&server, "nightly", "current");
     assert_intact(dir.path());
@@ -217,7 +217,7 @@ fn a_failed_verification_reaches_the_status_without_a_run() {
     Needles::default().put(&server, b"rots in the backup");
     user.back_up(&server, dir.path());
     flip(&find(dir.path(), b"rots in the backup"));
-    let verify = |server: &Server, dir: &Path| user.run(server, "cluster verify-backup", dir);
+    let verify = |server: &Server, dir: &Path| user.run(server, "backup verify", dir);
 
     let copy = copy_of(dir.path());
     assert_failure(verify(&server, copy.path()), "does not show this failure");
@@ -232,7 +232,7 @@ fn a_failed_verification_reaches_the_status_without_a_run() {
     await_state(&server, "nightly", "current");
 
     // A run without the name does not change where a verification reports.
-    assert!(user.run(&server, "cluster backup", dir.path()).status.success());
+    assert!(user.run(&server, "backup create", dir.path()).status.success());
     assert_failure(verify(&server, dir.path()), "checksum mismatch");
     await_failure(&server, "verification has found damage in an older generation");
 }
@@ -244,11 +244,11 @@ fn a_failed_verification_reaches_the_status_after_the_name_is_forgotten() {
     let user = User::new();
     Needles::default().put(&server, b"rots in the backup");
     user.back_up(&server, dir.path());
-    administer(&server, "cluster forget-mirror nightly");
-    assert!(user.run(&server, "cluster backup", dir.path()).status.success());
+    administer(&server, "backup retire nightly");
+    assert!(user.run(&server, "backup create", dir.path()).status.success());
     flip(&find(dir.path(), b"rots in the backup"));
 
-    assert_failure(user.run(&server, "cluster verify-backup", dir.path()), "checksum mismatch");
+    assert_failure(user.run(&server, "backup verify", dir.path()), "checksum mismatch");
     await_answer(&server, "backup", "None is recorded. A backup without a name is damaged");
 }
 
@@ -284,7 +284,7 @@ fn scenario_a_first_backup_copies_the_volumes_before_it_pauses_garbage_collectio
         call_master(&server, "/leader/catalog/scan", &json!({"from": "h", "to": "i", "limit": 9}));
     let has_staged_the_volume = dir.path().join("backup.next/1.receipt").exists();
     assert!(holds["items"] == json!([]) || has_staged_the_volume, "{holds}");
-    succeeds(&server, "cluster backup", dir.path());
+    succeeds(&server, "backup create", dir.path());
     assert_intact(dir.path());
 }
 
@@ -340,14 +340,14 @@ fn a_run_is_refused_while_another_machine_has_locked_the_share() {
     // Of another machine's two locks, a share shows only this one.
     let lock = File::open(dir.path().join("backup.lock")).unwrap();
     lock.lock().unwrap();
-    for words in ["cluster backup", "cluster generations --forget=1"] {
+    for words in ["backup create", "backup generations --forget=1"] {
         fails(&server, words, dir.path(), "a backup command on another machine");
     }
     lock.unlock().unwrap();
-    succeeds(&server, "cluster backup", dir.path());
+    succeeds(&server, "backup create", dir.path());
 
     let unrelated = tempfile::tempdir().unwrap();
     fs::write(unrelated.path().join("notes"), "").unwrap();
-    fails(&server, "cluster backup", unrelated.path(), "it has other files");
+    fails(&server, "backup create", unrelated.path(), "it has other files");
     assert_eq!(fs::read_dir(unrelated.path()).unwrap().count(), 1);
 }

@@ -85,7 +85,7 @@ fn scenario_a_copy_grows_across_vacuums_until_it_is_overtaken_or_mostly_garbage(
         inode(&dir) == before
     };
     delete(&mut files, &small);
-    assert!(is_appended("cluster backup"));
+    assert!(is_appended("backup create"));
     administer(&server, VACUUM);
     overwrite(&mut files, &other, b"at another offset in the copy");
     files.put(&server, b"");
@@ -134,7 +134,7 @@ fn scenario_hard_links_to_a_backup_are_not_changed_by_the_next_run() {
     );
     let before = published_files(dated.path());
     files.put(&server, b"second");
-    succeeds(&server, "cluster backup", dir.path());
+    succeeds(&server, "backup create", dir.path());
     assert!(published_files(dated.path()) == before);
     assert_restores(&dir, &files);
 }
@@ -172,7 +172,7 @@ fn scenario_a_rolled_back_volume_replaces_its_copy_only_when_that_is_accepted() 
     replace_volume(&mut server, Some(old.path()));
     let assert_refused = || {
         fails(&server, ROUND, intact.path(), "--accept 1");
-        fails(&server, "cluster backup", damaged.path(), "--accept 1");
+        fails(&server, "backup create", damaged.path(), "--accept 1");
         assert_eq!([dat(&intact), dat(&damaged)], before);
     };
     assert_refused();
@@ -207,7 +207,7 @@ fn scenario_a_server_that_is_rolled_back_and_rewritten_or_wiped_changes_nothing(
     overwrite(&mut Needles::default(), &file, b"version 3");
     let refusal = catalog_url(&server).map_or("the catalog has lost", |_| "were rolled back");
     fails(&server, ROUND, dir.path(), refusal);
-    fails(&Server::builder().start(), "cluster mirror", dir.path(), "another cluster");
+    fails(&Server::builder().start(), "backup mirror", dir.path(), "another cluster");
     assert!(published_files(dir.path()) == before);
     assert_restores(&dir, &files);
 
@@ -269,7 +269,7 @@ fn scenario_a_deleted_volume_stays_until_it_is_pruned_or_has_expired() {
         fs::File::open(path).unwrap().set_modified(UNIX_EPOCH).unwrap();
     }
     assert_eq!(left_after(ROUND), [true, false]);
-    assert_eq!(left_after("cluster backup --prune"), [false, false]);
+    assert_eq!(left_after("backup create --prune"), [false, false]);
     assert_intact(dir.path());
 }
 
@@ -284,15 +284,15 @@ fn scenario_a_full_disk_keeps_the_backup_and_the_next_round_catches_up() {
     let script = r#"set -e
         mount -t tmpfs -o size=2m dulse-test "$2" && cp -r "$1"/. "$2"
         refused() {
-            if "$0" cluster mirror --once --may-lose "$2"; then exit 1; fi
-            "$0" cluster verify-backup "$2"
+            if "$0" backup mirror --once --may-lose "$2"; then exit 1; fi
+            "$0" backup verify "$2"
             cmp "$1/backup.json" "$2/backup.json"
         }
         refused "$@"
         head -c 3M /dev/zero >"$2/filler" || refused "$@"
         mount -o remount,size=16m "$2"
-        "$0" cluster mirror --once "$2"
-        "$0" cluster verify-backup "$2""#;
+        "$0" backup mirror --once "$2"
+        "$0" backup verify "$2""#;
     let mut shell = super::commands::run_by(&server, "unshare");
     shell.args(["--mount", "sh", "-c", script]).arg(crate::process::program());
     let done = crate::process::run(shell.args([dir.path(), disk.path()]));

@@ -44,7 +44,7 @@ fn scenario_a_killed_run_leaves_the_previous_backup_and_the_next_run_reuses_what
     let staged = try_assign(&server, "collection=new").ok().unwrap();
     add_ballast(&server);
     let changed = super::volume_of(&staged.fid);
-    let backup = Background::start(&server, "cluster backup", dir.path());
+    let backup = Background::start(&server, "backup create", dir.path());
     await_file(&dir.path().join(format!("backup.next/{changed}.receipt")));
     drop(backup);
     assert_eq!(cat_in(dir.path(), &root), "first cat");
@@ -57,7 +57,7 @@ fn scenario_a_killed_run_leaves_the_previous_backup_and_the_next_run_reuses_what
             .unwrap()
     };
     let staged = written("backup.next");
-    succeeds(&server, "cluster backup", dir.path());
+    succeeds(&server, "backup create", dir.path());
     assert_eq!(written("."), staged);
     assert_eq!(cat_in(dir.path(), &root), "second cat");
 }
@@ -70,7 +70,7 @@ fn scenario_a_run_that_dies_after_publishing_is_completed_by_whoever_opens_the_d
     let dir = back_up(&server);
     root.put("/photos/cat", "second cat".into());
     let staging = dir.path().join("backup.next");
-    succeeds(&server, "cluster backup", &staging);
+    succeeds(&server, "backup create", &staging);
     fs::rename(staging.join("catalog.jsonl"), dir.path().join("catalog.jsonl")).unwrap();
     assert_eq!(cat_in(dir.path(), &root), "second cat");
 }

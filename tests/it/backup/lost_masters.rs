@@ -45,7 +45,7 @@ fn scenario_an_older_catalog_does_not_replace_a_backup_even_after_a_rebuild() {
     let catalog = || fs::read(dir.path().join("backup.json")).unwrap();
     let before = catalog();
     roll_back(&mut server, &old);
-    fails(&server, "cluster backup --may-lose", dir.path(), "into a new directory");
+    fails(&server, "backup create --may-lose", dir.path(), "into a new directory");
     let (is_success, output) = s3(&server, &["rebuild"]);
     assert!(!is_success && output.contains("cluster recover"), "{output}");
 
@@ -53,11 +53,11 @@ fn scenario_an_older_catalog_does_not_replace_a_backup_even_after_a_rebuild() {
     administer(&server, "cluster wait --healthy");
     assert!(administer(&server, "s3 rebuild").contains("bucket photos was recreated without"));
     assert_eq!(root.get("/photos/cat").text(), "meow");
-    fails(&server, "cluster backup", dir.path(), "into a new directory");
+    fails(&server, "backup create", dir.path(), "into a new directory");
     assert_eq!(catalog(), before);
     assert_intact(dir.path());
-    succeeds(&server, "cluster backup --accept catalog", dir.path());
-    succeeds(&server, "cluster backup", dir.path());
+    succeeds(&server, "backup create --accept catalog", dir.path());
+    succeeds(&server, "backup create", dir.path());
 }
 
 #[test]
@@ -71,10 +71,10 @@ fn scenario_an_old_master_directory_reuses_no_volume_id_and_its_backup_is_incomp
     let assigned = get(&format!("{}/dir/assign?collection=new", server.master_url()));
     assert_eq!(assigned.status, 200, "{}", assigned.text());
     let dir = tempfile::tempdir().unwrap();
-    fails(&server, "cluster backup", dir.path(), "unknown to the masters");
+    fails(&server, "backup create", dir.path(), "unknown to the masters");
     recover(&server);
     files.assert_kept(&server);
-    succeeds(&server, "cluster backup", dir.path());
+    succeeds(&server, "backup create", dir.path());
 }
 
 #[test]

@@ -35,7 +35,7 @@ fn scenario_a_mirror_reports_a_failure_recovers_and_ends_when_its_directory_is_p
     let mut files = Needles::default();
     let rotten = files.put(&server, b"rots before it is mirrored");
     crate::scrubs::damage(&server, b"rots before it is mirrored");
-    let mirror = Background::start(&server, "cluster mirror --interval 10s", dir.path());
+    let mirror = Background::start(&server, "backup mirror --interval 10s", dir.path());
     await_state(&server, "failing");
     assert!(administer(&server, "status").contains("MIRROR_FAILING"));
     files.put(&server, b"for the second round");
@@ -65,8 +65,8 @@ fn scenario_the_age_of_a_stopped_mirror_grows_until_it_is_forgotten() {
         .lines()
         .find_map(|it| it.strip_prefix("dulse_mirror_age_seconds{mirror=\"site-b\"} "));
     assert!(age.unwrap().parse::<u64>().unwrap() > 1);
-    fails(&server, "cluster forget-mirror", "site-c".as_ref(), "there is no mirror site-c");
-    administer(&server, "cluster forget-mirror site-b");
+    fails(&server, "backup retire", "site-c".as_ref(), "there is no mirror site-c");
+    administer(&server, "backup retire site-b");
     eventually("no mirror", LIMIT, || health(&server)["mirrors"].is_null().then_some(()));
 
     let rows = [["#mirrors", include_str!("../../fixtures/mirrors-1.json")]];
@@ -94,7 +94,7 @@ fn contradictory_flags_are_refused() {
     let dir = tempfile::tempdir().unwrap();
     let master = format!("--master=127.0.0.1:{}", crate::harness::free_port());
     for flag in ["--prune", "--accept=1", "--interval=9s", "--interval=1h", "--name=a\"b"] {
-        let done = run(dulse().args(["cluster", "mirror", flag, &master]).arg(dir.path()));
+        let done = run(dulse().args(["backup", "mirror", flag, &master]).arg(dir.path()));
         assert_eq!(done.status.code(), Some(2), "{flag}: {done:?}");
     }
 }

@@ -65,9 +65,9 @@ const EVENTS: [Event; 10] = [
 const ON_A_FULL_DISK: &str = r#"set -e
     mount -t tmpfs -o size=$(($(du -sk "$1" | cut -f1) + 512))k dulse-test "$2"
     cp -a "$1" "$2/backup"
-    if "$0" cluster backup --keep-last=1 "$2/backup"; then exit 1; fi
+    if "$0" backup create --keep-last=1 "$2/backup"; then exit 1; fi
     if cat /dev/zero >"$2/filler"; then exit 1; fi
-    [ -z "$3" ] || "$0" cluster generations "$2/backup" --forget "$3"
+    [ -z "$3" ] || "$0" backup generations "$2/backup" --forget "$3"
     rm -r "$1"
     cp -a "$2/backup" "$1""#;
 
@@ -129,7 +129,7 @@ impl History {
 
     fn back_up(&mut self, flags: &str) {
         self.store.change(&mut self.random);
-        let words = format!("cluster backup{}{flags}", self.retention_flags());
+        let words = format!("backup create{}{flags}", self.retention_flags());
         succeeds(self.server(), &words, &self.directory.path());
         self.directory.add_complete(self.store.contents.clone());
         self.directory.assert_as_expected();
@@ -147,7 +147,7 @@ impl History {
 
     fn forget(&mut self) {
         let Some(number) = self.directory.older().choose(&mut self.random).copied() else { return };
-        let words = format!("cluster generations --forget={number}");
+        let words = format!("backup generations --forget={number}");
         succeeds(self.server(), &words, &self.directory.path());
         self.directory.forget(number);
         self.directory.assert_as_expected();
@@ -199,7 +199,7 @@ impl History {
         }
         self.store.change(&mut self.random);
         administer(self.server(), "volume vacuum --garbage-threshold=0");
-        let words = format!("cluster backup --keep-last={}", self.directory.keep_last);
+        let words = format!("backup create --keep-last={}", self.directory.keep_last);
         let before = self.directory.generations();
         let states = crash_states(self.server(), &words, &self.directory.path());
         self.directory.add_complete(self.store.contents.clone());

@@ -61,12 +61,12 @@ fn scenario_everything_returns_from_restic_after_the_cluster_and_its_backup_are_
     let mut files = Needles::default();
     let deleted = files.put(&source, b"only in the first generation");
     let dir = path("/mnt/backup/dulse");
-    succeeds(&source, "cluster backup --name=nightly", &dir);
+    succeeds(&source, "backup create --name=nightly", &dir);
     assert!(run_block(there, machine.path()));
     succeeds(&source, "delete", deleted.fid.as_ref());
     files.note_deleted(&deleted.fid);
     files.put(&source, b"from the second night");
-    succeeds(&source, "cluster backup --name=nightly", &dir);
+    succeeds(&source, "backup create --name=nightly", &dir);
     let nightly = "/usr/local/sbin/dulse-off-site";
     assert!(run_block(nightly, machine.path()));
 
@@ -87,7 +87,7 @@ fn scenario_everything_returns_from_restic_after_the_cluster_and_its_backup_are_
     succeeds(&interim, "restore s3://photos/cat --from", &dir);
     assert_eq!(Caller::of(&interim).get("/photos/cat").text(), "meow");
     let restored = Server::builder().start();
-    succeeds(&restored, "cluster restore", &dir);
+    succeeds(&restored, "backup restore-cluster", &dir);
     files.assert_kept(&restored);
     assert_eq!(at(&restored, &root).get("/photos/cat").text(), "meow");
 }

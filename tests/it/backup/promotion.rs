@@ -55,7 +55,7 @@ fn scenario_the_default_replication_is_restored_in_both_ways() {
     let promoted = Server::builder().dir(copy.path()).start();
     let uploaded = Server::builder().start();
     let _others = [&promoted, &uploaded].map(|server| server.volume_server().start());
-    succeeds(&uploaded, "cluster restore", dir.path());
+    succeeds(&uploaded, "backup restore-cluster", dir.path());
     for server in [&promoted, &uploaded] {
         administer(server, "cluster wait --healthy --servers 2");
         files.assert_kept(server);
@@ -101,7 +101,9 @@ fn scenario_a_deleted_collection_stays_deleted_and_a_volume_that_was_given_up_re
     let copy = copy_of(dir.path());
     let promoted = Server::builder().dir(copy.path()).start();
     let uploaded = Server::builder().start();
-    assert!(succeeds(&uploaded, "cluster restore", dir.path()).contains("leaves out 1 volume"));
+    assert!(
+        succeeds(&uploaded, "backup restore-cluster", dir.path()).contains("leaves out 1 volume")
+    );
     let status = |server: &Server| get(&format!("{}/{deleted}", server.volume_url())).status;
     for server in [&promoted, &uploaded] {
         administer(server, "cluster wait --healthy");
@@ -136,7 +138,7 @@ fn scenario_a_coded_volume_is_coded_again_however_small_it_is() {
     administer(&source, &format!("volume encode {volume} --code 2+1"));
     let dir = back_up(&source);
     let (restored, servers) = cluster();
-    succeeds(&restored, "cluster restore", dir.path());
+    succeeds(&restored, "backup restore-cluster", dir.path());
     assert_eq!(
         call_master(&restored, "/admin/intent", &json!([]))["codes"],
         json!({volume: "2+1"})

@@ -77,7 +77,7 @@ fn exhaustive_a_backup_during_overwrites_that_outlasts_the_grace_period_restores
     let expected = observe(&source, &root);
     let started = Clock::System.boot();
     let mut next = BUSY_KEYS;
-    let mut backup = Background::start(&source, "cluster backup", dir.path());
+    let mut backup = Background::start(&source, "backup create", dir.path());
     while backup.is_running() && Clock::System.since(started) < LIMIT {
         overwrite(&root, next);
         next += 1;
@@ -96,7 +96,7 @@ fn exhaustive_a_backup_during_overwrites_that_outlasts_the_grace_period_restores
     let copy = copy_of(dir.path());
     let one = vec![Server::builder().dir(copy.path()).flag(GRACE_FLAG).start()];
     let three = three_servers(&[GRACE_FLAG]);
-    let report = succeeds(&three[0], "cluster restore --replication 001", dir.path());
+    let report = succeeds(&three[0], "backup restore-cluster --replication 001", dir.path());
     assert!(report.contains("quarantined") && !report.contains("\n0 needles"), "{report}");
     let volume = volume_with(dir.path(), &body(1, 64));
     for (servers, replicas) in [(one, 1), (three, 2)] {
@@ -127,8 +127,8 @@ fn scenario_replication_is_restored_and_one_server_has_to_be_asked_for() {
     drop((source, second));
 
     let one = Server::builder().flag("--s3-only").start();
-    fails(&one, "cluster restore", dir.path(), "pass --replication");
-    succeeds(&one, "cluster restore --replication 000", dir.path());
+    fails(&one, "backup restore-cluster", dir.path(), "pass --replication");
+    succeeds(&one, "backup restore-cluster --replication 000", dir.path());
     at(&one, &root).put("/photos/dog", "new".into());
     assert_intact(back_up(&one).path());
 
@@ -136,7 +136,7 @@ fn scenario_replication_is_restored_and_one_server_has_to_be_asked_for() {
     let copy = copy_of(dir.path());
     let _servers =
         [master.volume_server().start(), master.volume_server().dir(copy.path()).start()];
-    assert!(administer(&master, "s3 keys").contains(&root.access_key));
+    assert!(administer(&master, "s3 key list").contains(&root.access_key));
     let inventory = call_master(&master, "/admin/inventory", &json!(null));
     assert_eq!(inventory["settings"]["replication"], json!({"s3": "001"}));
     let volume = volume_with(dir.path(), b"two replicas");
@@ -150,9 +150,9 @@ fn a_cluster_with_data_of_its_own_is_refused() {
     let dir = back_up(&source);
     let used = Server::builder().start();
     Needles::default().put(&used, b"its own");
-    fails(&used, "cluster restore", dir.path(), "has a volume 1 of its own");
+    fails(&used, "backup restore-cluster", dir.path(), "has a volume 1 of its own");
     let own = store_cat(&used, b"its own");
-    fails(&used, "cluster restore", dir.path(), "S3 data of its own");
+    fails(&used, "backup restore-cluster", dir.path(), "S3 data of its own");
     fails(&used, "volume restore 1 --from", dir.path(), "another cluster");
     assert_failure(used.volume_server().dir(dir.path()).run_to_exit(), "S3 data of its own");
     assert_eq!(own.get("/photos/cat").text(), "its own");
@@ -171,20 +171,20 @@ fn scenario_a_restore_that_stops_half_way_locks_s3_and_resumes() {
     let generated = Caller::of(&target);
     let damage = find(dir.path(), b"in a later volume");
     flip(&damage);
-    fails(&target, "cluster restore", dir.path(), "checksum mismatch");
+    fails(&target, "backup restore-cluster", dir.path(), "checksum mismatch");
     target.kill9();
     target.restart();
     assert_eq!(generated.send(Method::PUT, "/photos", &[], Vec::new()).status, 503);
-    fails(&target, "cluster restore", other.path(), "unfinished");
-    fails(&target, "cluster backup", tempfile::tempdir().unwrap().path(), "unfinished");
+    fails(&target, "backup restore-cluster", other.path(), "unfinished");
+    fails(&target, "backup create", tempfile::tempdir().unwrap().path(), "unfinished");
 
     flip(&damage);
-    succeeds(&target, "cluster restore", dir.path());
+    succeeds(&target, "backup restore-cluster", dir.path());
     files.assert_kept(&target);
     let root = at(&target, &root);
     assert_eq!(root.get("/photos/cat").text(), "in a later volume");
     root.put("/photos/cat", "newer".into());
-    fails(&target, "cluster restore", dir.path(), "already restored");
+    fails(&target, "backup restore-cluster", dir.path(), "already restored");
     fails(&target, "volume restore 1 --from", other.path(), "restored from an earlier generation");
     assert_eq!(root.get("/photos/cat").text(), "newer", "a finished restore is not applied again");
 }

@@ -44,11 +44,11 @@ pub fn populate(server: &Server) -> Caller {
         response.text()
     };
     let put = |target: &str, body: &str| send(Method::PUT, target, &[], body);
-    administer(server, "s3 add-key --bucket plain --right read");
+    administer(server, "s3 key add --bucket plain --right read");
     put("/plain", "");
     put("/plain?tagging", TAGS);
-    administer(server, "s3 add-user app --bucket versions --right read");
-    administer(server, "s3 add-key --user app --expires-in 30d");
+    administer(server, "s3 user add app --bucket versions --right read");
+    administer(server, "s3 key add --user app --expires-in 30d");
     administer(server, "s3 set-quota plain --versions 1000");
     let policy =
         format!("Action=PutUserPolicy&UserName=app&PolicyName=p&PolicyDocument={USER_POLICY}");
@@ -106,8 +106,9 @@ fn describe(response: &Answer) -> String {
 /// Reads all S3 state except the contents of the bucket `busy`.
 pub fn observe(server: &Server, root: &Caller) -> S3State {
     let root = at(server, root);
-    let listed = |name: &str| (name.to_owned(), administer(server, &format!("s3 {name} --json")));
-    let mut state = S3State::from(["keys", "users"].map(listed));
+    let listed =
+        |name: &str| (name.to_owned(), administer(server, &format!("s3 {name} list --json")));
+    let mut state = S3State::from(["key", "user"].map(listed));
     let mut read = |target: String| {
         let signed = root.get(&target);
         let anonymous = get(&format!("{}{target}", server.s3_url()));
@@ -157,7 +158,7 @@ pub fn assert_restored(server: &Server, root: &Caller, expected: &S3State) {
     assert_eq!(found["anonymous /plain/private"], "403");
     assert_eq!(found["anonymous /plain/public"], "200");
     let mut keys =
-        found["keys"].lines().map(|line| serde_json::from_str::<serde_json::Value>(line).unwrap());
+        found["key"].lines().map(|line| serde_json::from_str::<serde_json::Value>(line).unwrap());
     let app = Caller::new(server, &keys.find(|key| key["user"] == "app").unwrap());
     assert_eq!(["/plain/zero", "/plain/private"].map(|target| app.get(target).status), [200, 403]);
     for locked in ["/locked/retained", "/locked/held"] {

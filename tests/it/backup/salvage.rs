@@ -25,7 +25,7 @@ use crate::{
 #[track_caller]
 fn salvage(dir: &Path) -> (Server, String) {
     let server = Server::builder().start();
-    let output = run(command(&server, "cluster restore --may-lose").arg(dir));
+    let output = run(command(&server, "backup restore-cluster --may-lose").arg(dir));
     assert!(String::from_utf8_lossy(&output.stdout).contains("is restored"), "{output:?}");
     assert_eq!(output.status.code(), Some(1), "{output:?}");
     (server, String::from_utf8(output.stderr).unwrap())
@@ -47,9 +47,9 @@ fn one_bad_bit_in_a_volume_costs_one_file_on_request() {
     flip(&find(dir.path(), b"rots in the backup"));
 
     let target = Server::builder().start();
-    fails(&target, "cluster restore", dir.path(), "add --may-lose");
+    fails(&target, "backup restore-cluster", dir.path(), "add --may-lose");
     let lost = format!("the file {} is lost", rotten.fid);
-    fails(&target, "cluster restore --may-lose", dir.path(), &lost);
+    fails(&target, "backup restore-cluster --may-lose", dir.path(), &lost);
     files.assert_kept(&target);
     assert_eq!(status_of(&target, &rotten.fid), 500);
     assert_eq!(at(&target, &root).get("/photos/cat").text(), "meow");
@@ -65,7 +65,7 @@ fn scenario_a_damaged_index_costs_nothing_and_a_truncated_or_missing_volume_only
     let other = submit_to(&source, "other");
     let root = store_cat(&source, b"meow");
     let intact = back_up(&source);
-    succeeds(&Server::builder().start(), "cluster restore --may-lose", intact.path());
+    succeeds(&Server::builder().start(), "backup restore-cluster --may-lose", intact.path());
 
     for extension in ["idx", "vif"] {
         let dir = copy_of(intact.path());
@@ -97,7 +97,7 @@ fn scenario_the_volumes_of_a_backup_without_an_intact_catalog_are_restored_for_a
     store_cat(&source, b"meow");
     let dir = back_up(&source);
     flip(&find(dir.path(), b"secret_key"));
-    fails(&source, "cluster restore", dir.path(), "no generation has an intact S3 catalog");
+    fails(&source, "backup restore-cluster", dir.path(), "no generation has an intact S3 catalog");
     let (restored, losses) = salvage(dir.path());
     assert!(losses.contains("the S3 catalog is left out"), "{losses}");
     await_finding(&restored, "S3_CATALOG_OUTDATED", "dulse s3 rebuild");
@@ -116,16 +116,16 @@ fn the_next_run_exports_a_catalog_again_that_a_reader_has_found_damaged() {
     }
     let dir = tempfile::tempdir().unwrap();
     for _ in 0..2 {
-        succeeds(&server, "cluster backup --keep-last=5", dir.path());
+        succeeds(&server, "backup create --keep-last=5", dir.path());
     }
     flip(&find(dir.path(), b"secret_key"));
     drop(Served::start(dir.path(), Some(1)));
     assert_eq!(states(dir.path()), "1 damaged, 2 damaged");
 
-    let repaired = succeeds(&server, "cluster backup", dir.path());
+    let repaired = succeeds(&server, "backup create", dir.path());
     assert!(repaired.contains("verification has found its copy damaged"), "{repaired}");
     assert_eq!(states(dir.path()), "1 damaged, 2 damaged, 3 complete");
-    let refused = run(command(&server, "cluster restore --at=2").arg(dir.path()));
+    let refused = run(command(&server, "backup restore-cluster --at=2").arg(dir.path()));
     assert_failure(refused, "an intact S3 catalog is 3: pass `--at 3`");
     assert_eq!(Served::start(dir.path(), None).list_keys("photos").len(), 21);
 }

@@ -43,7 +43,7 @@ impl Served {
     }
 
     fn with_flags(dir: &Path, flags: impl IntoIterator<Item = String>) -> Self {
-        let words = ["cluster", "serve-backup", dir.to_str().unwrap()].map(str::to_owned);
+        let words = ["backup", "serve", dir.to_str().unwrap()].map(str::to_owned);
         let args = words.into_iter().chain(flags).collect();
         let mut process = Process::new(tempfile::tempdir().unwrap(), args);
         process.spawn();
@@ -299,7 +299,7 @@ fn scenario_an_object_a_prefix_and_a_bucket_come_back_from_an_earlier_generation
     let (keys, _) = KeyFile::with(["default"]);
     let server = Server::builder().flag(keys.flag()).start();
     let root = eventually("the first key", LIMIT, || {
-        let (_, listed) = s3(&server, &["keys", "--json", &keys.flag()]);
+        let (_, listed) = s3(&server, &["key", "list", "--json", &keys.flag()]);
         Some(Caller::new(&server, &serde_json::from_str(listed.lines().next()?).ok()?))
     });
     let versioning = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
@@ -316,12 +316,12 @@ fn scenario_an_object_a_prefix_and_a_bucket_come_back_from_an_earlier_generation
         (response.status == 200).then_some(())
     });
     let dir = tempfile::tempdir().unwrap();
-    succeeds(&server, "cluster backup --keep-last 3", dir.path());
+    succeeds(&server, "backup create --keep-last 3", dir.path());
     for key in ["2026/film", "2026/secret"] {
         root.send(Method::DELETE, &format!("/photos/{key}"), &[], Vec::new());
     }
     root.put("/photos/cat", "a mistake".into());
-    succeeds(&server, "cluster backup", dir.path());
+    succeeds(&server, "backup create", dir.path());
 
     assert_eq!(Served::start(dir.path(), None).list_keys("photos"), ["cat"]);
     let keyless = Served::start(dir.path(), Some(1));
@@ -330,7 +330,7 @@ fn scenario_an_object_a_prefix_and_a_bucket_come_back_from_an_earlier_generation
     let served = Served::with_flags(dir.path(), ["--at=1".to_owned(), keys.flag()]);
     // These runs expire the generation that is being served.
     for _ in 0..2 {
-        succeeds(&server, "cluster backup", dir.path());
+        succeeds(&server, "backup create", dir.path());
     }
     assert_eq!(served.list_keys("photos"), ["2026/film", "2026/secret", "cat"]);
     let folders = served.caller.get("/photos?list-type=2&delimiter=%2F").text();

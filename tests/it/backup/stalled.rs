@@ -21,7 +21,7 @@ fn scenario_garbage_that_a_hung_backup_holds_is_reported_and_the_run_survives_a_
     let server = Server::builder().flag("--repair-rate=1MB").flag("--s3-gc-grace=1s").start();
     let dir = point.join("dulse");
     // A first run would copy the volume before it pauses garbage collection.
-    succeeds(&server, "cluster backup", &dir);
+    succeeds(&server, "backup create", &dir);
     Needles::default().put(&server, &body(7, 6 << 20));
     let backup = Background::copying(&server, &dir);
     eventually("the large volume is being written", LIMIT, || {

@@ -49,9 +49,9 @@ fn a_run_that_lacks_a_referenced_needle_is_published_only_on_request() {
     let dir = back_up(&server);
     root.put("/photos/cat", "second cat".into());
     damage(&server, b"second cat");
-    fails(&server, "cluster backup", dir.path(), "the previous backup is kept");
+    fails(&server, "backup create", dir.path(), "the previous backup is kept");
     assert_intact(dir.path());
-    fails(&server, "cluster backup --may-lose", dir.path(), "1 of 1 needles");
+    fails(&server, "backup create --may-lose", dir.path(), "1 of 1 needles");
     assert_failure(verify(dir.path()), "1 of 1 needles");
 }
 
@@ -63,7 +63,7 @@ fn corrupt_metadata_does_not_replace_its_intact_backup() {
     let dir = back_up(&server);
     Needles::default().put(&server, b"changes the volume");
     damage(&server, headers[0].1.as_bytes());
-    let output = succeeds(&server, "cluster backup --accept 1", dir.path());
+    let output = succeeds(&server, "backup create --accept 1", dir.path());
     assert!(output.contains("the backup keeps its own copy"), "{output}");
     assert_eq!(volume_with(dir.path(), headers[0].1.as_bytes()).to_string(), "1");
 }
@@ -77,7 +77,7 @@ fn scenario_the_last_copy_of_a_volume_is_not_dropped_for_a_missing_index() {
     let volume = volume_with(dir.path(), b"only in the backup");
     administer(&server, &format!("volume delete {volume} --yes"));
     fs::remove_file(dir.path().join(format!("{volume}.idx"))).unwrap();
-    fails(&server, "cluster backup", dir.path(), "to a safe place");
+    fails(&server, "backup create", dir.path(), "to a safe place");
     fs::remove_file(dir.path().join(format!("{volume}.dat"))).unwrap();
-    succeeds(&server, "cluster backup", dir.path());
+    succeeds(&server, "backup create", dir.path());
 }

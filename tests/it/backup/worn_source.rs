@@ -84,7 +84,7 @@ fn assert_has(dir: &Path, files: &Needles) {
 #[track_caller]
 fn restore_incomplete(dir: &Path) -> Server {
     let target = Server::builder().start();
-    fails(&target, "cluster restore", dir, "is absent, older or has corrupt files");
+    fails(&target, "backup restore-cluster", dir, "is absent, older or has corrupt files");
     target
 }
 
@@ -135,10 +135,10 @@ fn scenario_a_first_run_gets_past_rot_in_the_superblock_the_index_and_a_file() {
     Rot::at(damage(&server, b"rots before it is copied"), 0, 8);
     Rot::at(server.dir().join("1.idx"), 32, 16);
     let dir = tempfile::tempdir().unwrap();
-    fails(&server, "cluster backup", dir.path(), &format!("1 file ({})", rotten.fid));
+    fails(&server, "backup create", dir.path(), &format!("1 file ({})", rotten.fid));
     let before = inode(dir.path());
     delete(&mut files, &rotten);
-    succeeds(&server, "cluster backup", dir.path());
+    succeeds(&server, "backup create", dir.path());
     assert_eq!(inode(dir.path()), before);
     assert_has(dir.path(), &files);
 }

@@ -48,10 +48,10 @@ fn a_mirror_is_intact_and_is_restored_with_its_increments() {
     let manifest = mirror_manifest(&unpacked);
     assert_eq!(manifest["format"], 5);
     assert_eq!(manifest["backup"]["increments"]["catalog"].as_array().unwrap().len(), 2);
-    unpacked.succeed("", &["cluster", "verify-backup", "mirror"]);
+    unpacked.succeed("", &["backup", "verify", "mirror"]);
 
     let server = unpacked.new_server().start();
-    let restore = ["cluster", "restore", "mirror", "--replication=000"];
+    let restore = ["backup", "restore-cluster", "mirror", "--replication=000"];
     unpacked.succeed(&server.master_address(), &restore);
     unpacked.expected::<Expected>().verify_data(&server);
     unpacked.expected::<Identities>().verify(&unpacked, &server);

@@ -65,7 +65,7 @@ fn a_mirror_is_intact_and_can_be_promoted() {
     let expected: Expected = unpacked.expected();
     let manifest = fs::read(unpacked.path().join("mirror/backup.json")).unwrap();
     assert_eq!(serde_json::from_slice::<Value>(&manifest).unwrap()["format"], 3);
-    let verified = unpacked.admin("", &["cluster", "verify-backup", "mirror"]);
+    let verified = unpacked.admin("", &["backup", "verify", "mirror"]);
     assert!(verified.status.success(), "{verified:?}");
 
     let keys = unpacked.path().join("master.keys");

@@ -60,7 +60,7 @@ fn a_mirror_is_restored_and_promoted_without_its_deleted_volumes() {
     assert_eq!(manifest["format"], 4);
     let volumes = manifest["backup"]["volumes"].as_array().unwrap();
     assert!(volumes.iter().any(|volume| volume["collection"] == "deleted"));
-    let verified = unpacked.admin("", &["cluster", "verify-backup", "mirror"]);
+    let verified = unpacked.admin("", &["backup", "verify", "mirror"]);
     assert!(verified.status.success(), "{verified:?}");
     let verify = |server: Server| {
         unpacked.expected::<Expected>().verify_data(&server);
@@ -68,7 +68,7 @@ fn a_mirror_is_restored_and_promoted_without_its_deleted_volumes() {
     };
 
     let server = unpacked.new_server().start();
-    let restore = ["cluster", "restore", "mirror", "--replication=000"];
+    let restore = ["backup", "restore-cluster", "mirror", "--replication=000"];
     let restored = unpacked.admin(&server.master_address(), &restore);
     assert!(restored.status.success(), "{restored:?}");
     verify(server);

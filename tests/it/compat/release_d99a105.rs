@@ -43,13 +43,13 @@ fn upgrade(name: &str) {
     expected.write(&servers[0], "before");
     let backup = unpacked.path().join("backup");
     let backup_format = || {
-        let back_up = || admin(&["cluster", "backup", backup.to_str().unwrap()]).status.success();
+        let back_up = || admin(&["backup", "create", backup.to_str().unwrap()]).status.success();
         eventually("a complete backup", LIMIT, || back_up().then_some(()));
         let manifest = fs::read(backup.join("backup.json")).unwrap();
         serde_json::from_slice::<Value>(&manifest).unwrap()["format"].take()
     };
     assert_eq!(backup_format(), 2, "the release can restore it");
-    let refused = admin(&["cluster", "mirror", backup.to_str().unwrap()]);
+    let refused = admin(&["backup", "mirror", backup.to_str().unwrap()]);
     assert!(String::from_utf8_lossy(&refused.stderr).contains("finalize-upgrade"));
     let root = Caller::new(&servers[0], &expected.keys["root"]);
     assert!(try_new_action(&root).text().contains("finalize-upgrade"));

@@ -54,7 +54,7 @@ pub struct Expected {
     pub files: BTreeMap<String, Option<String>>,
     /// The credentials, by user.
     pub keys: BTreeMap<String, Value>,
-    /// The lines of `dulse s3 users --json`.
+    /// The lines of `dulse s3 user list --json`.
     users: Vec<Value>,
     exchanges: Vec<Exchange>,
     pub volumes: BTreeMap<u64, Placement>,
@@ -387,7 +387,10 @@ impl Expected {
 
     /// Asserts that the users are unchanged, and that every object has its data.
     pub fn verify_catalog(&self, unpacked: &Unpacked, master: &str) {
-        assert_same_rows(&unpacked.json_lines(master, &["s3", "users", "--json"]), &self.users);
+        assert_same_rows(
+            &unpacked.json_lines(master, &["s3", "user", "list", "--json"]),
+            &self.users,
+        );
         let checked = unpacked.admin(master, &["s3", "check"]);
         assert!(checked.status.success(), "{checked:?}");
     }

@@ -109,7 +109,7 @@ fn a_declaration_with_one_error_changes_nothing() {
         assert!(output.contains(error) && !output.contains("hunter2"), "{addition}: {output}");
     }
     assert_eq!(root.get("/photos").status, 404);
-    assert_eq!(s3(&site.0, &["users"]), (true, String::new()));
+    assert_eq!(s3(&site.0, &["user", "list"]), (true, String::new()));
 }
 
 #[test]

@@ -100,9 +100,9 @@ fn scenario_the_only_replica_is_served_and_backed_up_from_a_read_only_mount() {
         needles.assert_kept(master);
         send(Method::DELETE, &kept.url, &[], Vec::new()).error(503, "volume_read_only");
         let backup = scratch.path().join(format!("backup{round}"));
-        let copied = admin(master, &["cluster", "backup", backup.to_str().unwrap()]);
+        let copied = admin(master, &["backup", "create", backup.to_str().unwrap()]);
         assert!(copied.status.success(), "{copied:?}");
-        let verified = run(dulse().args(["cluster", "verify-backup"]).arg(&backup));
+        let verified = run(dulse().args(["backup", "verify"]).arg(&backup));
         assert!(verified.status.success(), "{verified:?}");
         assert!(server.terminate().success());
         await_finding(master, "SERVER_GONE");

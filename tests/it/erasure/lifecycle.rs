@@ -100,11 +100,11 @@ fn scenario_an_emptied_coded_volume_takes_uploads_again_and_its_backup_revives_n
     cluster.encode();
     let backup = tempfile::tempdir().unwrap();
     let path = backup.path().to_str().unwrap();
-    cluster.run(&["cluster", "backup", path], 0);
+    cluster.run(&["backup", "create", path], 0);
 
     fids.iter().for_each(|fid| cluster.delete(fid));
     eventually("no shard is left", LIMIT, || cluster.all_files(".shard").is_empty().then_some(()));
-    cluster.run(&["cluster", "backup", path], 0);
+    cluster.run(&["backup", "create", path], 0);
     let backed_up: u64 =
         files_in(backup.path(), ".dat").iter().map(|file| file.metadata().unwrap().len()).sum();
     assert!(backed_up < 100_000, "{backed_up} bytes");

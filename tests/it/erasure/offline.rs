@@ -55,8 +55,8 @@ fn scenario_a_volume_that_lost_too_many_shards_is_restored_from_its_backup() {
     cluster.encode();
     cluster.delete(&fids[2]);
     let backup = scratch.path().join("backup");
-    cluster.run(&["cluster", "backup", text(&backup)], 0);
-    cluster.run(&["cluster", "verify-backup", text(&backup)], 0);
+    cluster.run(&["backup", "create", text(&backup)], 0);
+    cluster.run(&["backup", "verify", text(&backup)], 0);
 
     let member = cluster.members()[0];
     let lost: Vec<usize> =

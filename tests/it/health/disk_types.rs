@@ -58,7 +58,7 @@ fn scenario_a_move_a_drain_and_a_restore_change_the_type_and_say_so() {
     let file = upload_to_ssd(&machines);
     let id = file.0.split_once(',').unwrap().0;
     let backup = machines.dir(4).join("backup").display().to_string();
-    machines.succeed(&["cluster", "backup", &backup]);
+    machines.succeed(&["backup", "create", &backup]);
     for (n, disk) in [(2, "hdd"), (1, "ssd")] {
         let said = machines.succeed(&["volume", "move", id, "--to", &machines.volume(n)]);
         assert!(said.contains(&format!("its disk type becomes {disk}")), "{said}");
@@ -75,7 +75,7 @@ fn scenario_a_move_a_drain_and_a_restore_change_the_type_and_say_so() {
     let new = Machines::new();
     let _master = new.only_master().start();
     let _hdd = new.volume_server(1, 1).start();
-    let said = new.succeed(&["cluster", "restore", &backup]);
+    let said = new.succeed(&["backup", "restore-cluster", &backup]);
     assert!(said.contains("onto a disk of type hdd, instead of ssd"), "{said}");
     new.await_readable(&[file]);
 }

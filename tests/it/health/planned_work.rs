@@ -101,11 +101,11 @@ fn scenario_the_check_fails_for_a_late_backup_and_for_a_lost_server() {
     assert!(check(&server).0);
 
     let dir = tempfile::tempdir().unwrap();
-    succeeds(&server, "cluster backup --name nightly --max-age 1s", dir.path());
+    succeeds(&server, "backup create --name nightly --max-age 1s", dir.path());
     let text = eventually("a late backup", LIMIT, || Some(check(&server)).filter(|it| !it.0)).1;
     assert!(text.starts_with("MIRROR_LATE: the backup nightly"), "{text}");
     assert_eq!(health(&server)["verdict"], "healthy");
-    administer(&server, "cluster forget-mirror nightly");
+    administer(&server, "backup retire nightly");
     assert!(check(&server).0);
 
     other.kill9();

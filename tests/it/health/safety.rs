@@ -48,7 +48,7 @@ fn the_status_leads_with_one_copy_and_no_backup_until_a_backup_is_elsewhere() {
         "{safety}"
     );
 
-    succeeds(&server, "cluster backup", elsewhere.path());
+    succeeds(&server, "backup create", elsewhere.path());
     let _does_not_displace_it = back_up(&server);
     server.kill9();
     server.restart();
@@ -74,11 +74,11 @@ fn scenario_the_newest_backup_or_mirror_round_counts() {
         "{safety}"
     );
 
-    succeeds(&server, "cluster mirror --once --name site-b", dir.path());
+    succeeds(&server, "backup mirror --once --name site-b", dir.path());
     assert_eq!(await_answer(&server, "backup", "mirror round")["backup"]["level"], "info");
-    administer(&server, "cluster forget-mirror site-b");
+    administer(&server, "backup retire site-b");
     await_answer(&server, "backup", "days old");
-    succeeds(&server, "cluster mirror --once", dir.path());
+    succeeds(&server, "backup mirror --once", dir.path());
     await_answer(&server, "backup", " s old");
 }
 
@@ -88,7 +88,7 @@ fn scenario_an_incomplete_backup_or_mirror_round_does_not_count() {
     let server = Server::builder().start();
     submit(&server.master_url(), "the only copy");
     damage(&server, b"the only copy");
-    for words in ["cluster backup", "cluster mirror --once --name site-b"] {
+    for words in ["backup create", "backup mirror --once --name site-b"] {
         fails(&server, words, tempfile::tempdir().unwrap().path(), "volume");
     }
     assert!(await_answer(&server, "backup", "None")["next_step"].is_string());

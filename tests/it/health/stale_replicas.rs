@@ -308,7 +308,7 @@ fn scenario_a_backup_replaces_a_stale_replica_only_after_that_is_discarded() {
     files.push(upload_beside(&machines, &files[0]));
     let volume = volume_of(&files[0]);
     let backup = machines.dir(4).display().to_string();
-    machines.succeed(&["cluster", "backup", &backup]);
+    machines.succeed(&["backup", "create", &backup]);
     upload_beside(&machines, &files[0]);
     assert!(server.terminate().success());
     copy_volume(volume, &VOLUME_FILES, &machines.dir(1), &machines.dir(3));
@@ -344,7 +344,7 @@ fn scenario_a_restore_waits_while_a_slow_disk_sets_the_stale_replica_aside() {
     files.push(upload_beside(&machines, &files[0]));
     let volume = volume_of(&files[0]);
     let backup = machines.dir(4).display().to_string();
-    machines.succeed(&["cluster", "backup", &backup]);
+    machines.succeed(&["backup", "create", &backup]);
     assert!(server.terminate().success());
     roll_back(&machines.dir(1), &machines.dir(2));
     let data_file = machines.dir(1).join(format!("{volume}.dat"));

@@ -63,7 +63,7 @@ fn scenario_no_directory_has_plaintext_or_a_key_and_a_backup_is_served_with_the_
     refused(store.signed("PUT /bucket/rejected", &rejected, SECRET), 400, "BadDigest");
     store.ok("PUT /bucket/plain", &[], "a public sentence");
     let mut command = dulse();
-    command.args(["cluster", "backup", "--master", &store.server.master_address()]).arg(&backup);
+    command.args(["backup", "create", "--master", &store.server.master_address()]).arg(&backup);
     assert!(run(command.env("TMPDIR", scratch.path())).status.success());
     store.server.kill9();
     if let Some(url) = catalog_url(&store.server) {

@@ -15,7 +15,7 @@ use crate::{
 
 fn await_status(store: &Store, fingerprint: &str, state: &str, missing_on: &[&str]) {
     eventually(&format!("{fingerprint} is {state}, and missing on {missing_on:?}"), LIMIT, || {
-        let listed = s3(&store.server, &["master-keys", "--json"]).1;
+        let listed = s3(&store.server, &["master-key", "list", "--json"]).1;
         let key: Value = listed.lines().find(|line| line.contains(fingerprint))?.parse().ok()?;
         (key["state"] == state && key["missing_on"] == json!(missing_on)).then_some(())
     });
@@ -91,7 +91,7 @@ fn a_start_with_another_key_file_activates_nothing() {
     fs::write(keys.path(), right_file).unwrap();
     await_readiness(&store.caller.host, 200);
     await_status(&store, &right, "active", &[]);
-    let (is_success, output) = s3(&store.server, &["master-keys", "--replace", &right]);
+    let (is_success, output) = s3(&store.server, &["master-key", "list", "--replace", &right]);
     assert!(!is_success && output.contains("a live gateway has this version"), "{output}");
     store.ok("PUT /bucket/a", SSE_S3, "text");
 }

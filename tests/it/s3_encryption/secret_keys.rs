@@ -33,20 +33,20 @@ fn scenario_secrets_need_the_key_file_and_a_new_file_restores_access_after_its_l
     let flag = keys.flag();
     let builder = Server::builder().flag("--s3-gc-grace=1s");
     let server = builder.flag(&flag).start();
-    let caller = Caller::new(&server, &first_key(&server, &["keys", &flag]));
+    let caller = Caller::new(&server, &first_key(&server, &["key", "list", &flag]));
     let mut store = Store { server, caller };
     store.ok("PUT /bucket", &[], "");
     store.ok("PUT /bucket/encrypted", SSE_S3, "text");
     store.ok("PUT /bucket/plain", &[], "text");
     let access_key = store.caller.access_key.clone();
 
-    assert_eq!(first_key(&store.server, &["keys"])["secret_key"], Value::Null);
-    for command in [&["env"][..], &["add-key"], &["rotate-key", &access_key]] {
+    assert_eq!(first_key(&store.server, &["key", "list"])["secret_key"], Value::Null);
+    for command in [&["env"][..], &["key", "add"], &["key", "rotate", &access_key]] {
         let (is_success, output) = s3(&store.server, command);
         assert!(!is_success && output.contains("--s3-key-file"), "{command:?}: {output}");
     }
     assert!(s3(&store.server, &["env", &flag]).1.contains(&store.caller.secret_key));
-    let rotated = first_key(&store.server, &["rotate-key", &access_key, &flag]);
+    let rotated = first_key(&store.server, &["key", "rotate", &access_key, &flag]);
     let rotated = Caller::new(&store.server, &rotated);
     assert_eq!(rotated.get("/bucket/encrypted").text(), "text");
     store.server.terminate();
@@ -59,17 +59,17 @@ fn scenario_secrets_need_the_key_file_and_a_new_file_restores_access_after_its_l
     assert!(message.contains(&lost), "{message}");
     await_finding(&store.server, true);
     eventually("the lost key is replaced", LIMIT, || {
-        s3(&store.server, &["master-keys", "--replace", &lost]).0.then_some(())
+        s3(&store.server, &["master-key", "list", "--replace", &lost]).0.then_some(())
     });
     eventually("the gateway is ready", LIMIT, || {
         (get(&format!("{}/readyz", store.server.s3_url())).status == 200).then_some(())
     });
-    let new = first_key(&store.server, &["add-key", "--bucket=*", "--right=all", &flag]);
+    let new = first_key(&store.server, &["key", "add", "--bucket=*", "--right=all", &flag]);
     store.caller = Caller::new(&store.server, &new);
     assert!(s3(&store.server, &["env", &flag]).1.contains(&store.caller.secret_key));
     assert_eq!(store.text("/bucket/plain"), "text");
     refused(store.signed("GET /bucket/encrypted", &[], ""), 503, "ServiceUnavailable");
-    assert!(s3(&store.server, &["delete-key", &access_key]).0);
-    assert!(s3(&store.server, &["master-keys", "--forget", &lost]).0);
+    assert!(s3(&store.server, &["key", "delete", &access_key]).0);
+    assert!(s3(&store.server, &["master-key", "list", "--forget", &lost]).0);
     await_finding(&store.server, false);
 }

@@ -47,7 +47,7 @@ fn scenario_a_restored_cluster_sends_nothing_until_it_is_told_to() {
     store.server.kill9();
     hook.redirect(None);
     let remote = Server::builder().start();
-    succeeds(&remote, "cluster restore", backup.path());
+    succeeds(&remote, "backup restore-cluster", backup.path());
     let in_place = Server::builder().dir(backup.path()).start();
     for server in [&remote, &in_place] {
         assert_eq!(sink(server)["paused_by"], "restore");

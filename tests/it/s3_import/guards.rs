@@ -49,7 +49,7 @@ fn scenario_a_tenants_bucket_must_be_named_and_its_quota_holds() {
         assert!(is_done, "{text}");
     };
     stores.expect(&["--owner=tenant"], 1, &["tenant", "does not exist"]);
-    admin(&["add-user", "tenant", "--bucket=other", "--right=all"]);
+    admin(&["user", "add", "tenant", "--bucket=other", "--right=all"]);
     stores.import(&["--owner=tenant"]);
     for key in ["a", "b", "c", "d"] {
         stores.put(key, "text");

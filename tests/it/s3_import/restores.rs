@@ -31,7 +31,7 @@ struct ServedBackup {
 
 impl ServedBackup {
     fn start(dir: &Path, keys: &KeyFile) -> Self {
-        let args = ["cluster", "serve-backup", dir.to_str().unwrap(), &keys.flag()];
+        let args = ["backup", "serve", dir.to_str().unwrap(), &keys.flag()];
         let args = args.map(str::to_owned).to_vec();
         let mut process = process(tempfile::tempdir().unwrap(), args, Vec::new());
         process.spawn();
@@ -61,7 +61,7 @@ impl ServedBackup {
 fn start_encrypting(keys: &KeyFile) -> Store {
     let server = Server::builder().flag(keys.flag()).start();
     let key = eventually("the first key", LIMIT, || {
-        let (_, listing) = s3(&server, &["keys", "--json", &keys.flag()]);
+        let (_, listing) = s3(&server, &["key", "list", "--json", &keys.flag()]);
         serde_json::from_str::<serde_json::Value>(listing.lines().next()?).ok()
     });
     let store = Store { caller: Caller::new(&server, &key), server };

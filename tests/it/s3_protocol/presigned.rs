@@ -23,7 +23,7 @@ fn headers_in_the_query_are_applied_and_authorized() {
     refused(store.unsigned(&request, &[("x-amz-meta-a", "3")], ""), 400, "InvalidRequest");
 
     let (_, key) =
-        s3(&store.server, &["add-key", "--bucket", "locked", "--right", "write", "--json"]);
+        s3(&store.server, &["key", "add", "--bucket", "locked", "--right", "write", "--json"]);
     store.caller = Caller::new(&store.server, &serde_json::from_str(&key).unwrap());
     let message = refused(
         store.unsigned(&store.presign("PUT /locked/b", &query), &[], ""),

@@ -34,7 +34,7 @@ fn scenario_lists_of_addresses_may_have_spaces() {
         builder.port("port", port).port("cluster-port", cluster).spawn()
     });
     masters.iter_mut().for_each(|master| master.await_ready());
-    let output = run(dulse().args(["cluster", "status", "--json", "--master", &peers]));
+    let output = run(dulse().args(["status", "--json", "--master", &peers]));
     let status: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!(status["masters"].as_array().map(Vec::len), Some(3), "{status}");
 }

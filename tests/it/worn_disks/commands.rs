@@ -150,7 +150,7 @@ pub(super) fn drain_words(cluster: &Cluster, server: usize) -> String {
 }
 
 pub(super) fn backup_words(dir: &Path) -> String {
-    format!("cluster backup {}", dir.display())
+    format!("backup create {}", dir.display())
 }
 
 /// The keys that a message names, as `needle KEY` or by their fids.

@@ -125,7 +125,7 @@ impl Volume {
     pub(super) fn verify_backup(&self, cluster: &Cluster, dir: &Path) {
         let server = Server::builder().start();
         let mut restore = dulse();
-        restore.args(["cluster", "restore", "--replication=000"]).arg(dir);
+        restore.args(["backup", "restore-cluster", "--replication=000"]).arg(dir);
         if self.has_losses() {
             restore.arg("--may-lose");
         }

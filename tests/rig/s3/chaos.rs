@@ -114,7 +114,8 @@ fn poll<T>(what: &str, mut probe: impl FnMut() -> Option<T>) -> T {
 /// Returns a client for each gateway, once the gateway accepts the cluster's first key.
 fn connect(cluster: &Cluster, stopwatch: &Stopwatch) -> Vec<Client> {
     let key: Value = poll("the first key", || {
-        serde_json::from_str(cluster.command(&["s3", "keys", "--json"]).1.lines().next()?).ok()
+        serde_json::from_str(cluster.command(&["s3", "key", "list", "--json"]).1.lines().next()?)
+            .ok()
     });
     let text = |name: &str| key[name].as_str().unwrap().to_owned();
     let connect = |(gateway, host)| {

@@ -162,7 +162,7 @@ impl Directory {
         for (number, (contents, _)) in &self.generations {
             contents.assert_served_by(&Served::start(&self.path(), Some(*number)));
             let server = Server::builder().start();
-            let words = format!("cluster restore --replication=000 --at={number}");
+            let words = format!("backup restore-cluster --replication=000 --at={number}");
             succeeds(&server, &words, &self.path());
             contents.assert_restored_in(&server, root);
         }

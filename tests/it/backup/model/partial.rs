@@ -89,7 +89,7 @@ impl History {
         let mut outcomes = BTreeSet::new();
         for _ in 0..ROUNDS {
             history.change(12, 0.1);
-            succeeds(&history.store.server, "cluster backup --keep-last=20", history.dir.path());
+            succeeds(&history.store.server, "backup create --keep-last=20", history.dir.path());
             history.generations.push(history.state());
             history.change(8, 0.5);
             for _ in 0..2 {

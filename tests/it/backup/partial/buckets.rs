@@ -201,7 +201,7 @@ fn scenario_a_partly_restored_or_empty_bucket_does_not_lose_its_history() {
             store.ok("PUT /bucket/a", &[], content);
             store.ok("PUT /bucket/b", &[], content);
         }
-        succeeds(&store.server, "cluster backup --keep-last=3", dir.path());
+        succeeds(&store.server, "backup create --keep-last=3", dir.path());
     }
     let ids = || elements(&store.text("/bucket?versions"), "VersionId");
     let before = ids();

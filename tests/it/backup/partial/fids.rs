@@ -45,10 +45,10 @@ fn a_deleted_file_returns_and_an_overwritten_one_only_with_overwrite() {
     let chunk = store(&server, "", &[], b"chunk");
     let whole = store(&server, "cm=true", &[], &manifest(&[(&chunk, 5)]));
     let dir = tempfile::tempdir().unwrap();
-    succeeds(&server, "cluster backup --keep-last=2", dir.path());
+    succeeds(&server, "backup create --keep-last=2", dir.path());
     delete(&server, &deleted);
     delete(&server, &whole);
-    succeeds(&server, "cluster backup", dir.path());
+    succeeds(&server, "backup create", dir.path());
     request(&server, Method::PUT, &changed, b"newer");
     let expect =
         |words: &str, code, phrases: &[&str]| restore(&server, dir.path(), words, code, phrases);

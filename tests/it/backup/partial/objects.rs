@@ -69,10 +69,10 @@ fn only_the_deleted_keys_of_a_versioned_prefix_return() {
     let described = [("x-amz-acl", "public-read"), ("x-amz-meta-a", "b"), ("x-amz-tagging", "c=d")];
     store.ok("PUT /bucket/docs/gone", &described, "old");
     let dir = tempfile::tempdir().unwrap();
-    succeeds(&store.server, "cluster backup --keep-last=3", dir.path());
+    succeeds(&store.server, "backup create --keep-last=3", dir.path());
     delete_all(&store, &["docs/gone", "other"]);
     put_all(&store, &["docs/edited"], "new");
-    succeeds(&store.server, "cluster backup", dir.path());
+    succeeds(&store.server, "backup create", dir.path());
     let expect =
         |words, code, phrases: &[&str]| restore(&store.server, dir.path(), words, code, phrases);
 

@@ -93,10 +93,10 @@ fn server_with_websites() -> ServerBuilder {
         .flag("--s3-website=0")
 }
 
-/// Runs `dulse cluster COMMAND BACKUP FLAGS`, which has to succeed, and returns its output.
+/// Runs `dulse backup COMMAND BACKUP FLAGS`, which has to succeed, and returns its output.
 #[track_caller]
 fn succeed(command: &str, backup: &Path, flags: &[&str]) -> String {
-    let output = run(dulse().env(URL, NO_URL).args(["cluster", command]).arg(backup).args(flags));
+    let output = run(dulse().env(URL, NO_URL).args(["backup", command]).arg(backup).args(flags));
     assert!(output.status.success(), "{command}: {output:?}");
     String::from_utf8(output.stdout).unwrap()
 }
@@ -108,7 +108,7 @@ fn listing(backup: &Path) -> Value {
 fn restore(backup: &Path, number: usize) -> Server {
     let server = server_with_websites().start();
     let flags = ["--master", &server.master_address(), "--at", &number.to_string()];
-    succeed("restore", backup, &flags);
+    succeed("restore-cluster", backup, &flags);
     server
 }
 
@@ -117,7 +117,7 @@ fn every_generation_is_restored_with_its_websites_and_its_dialect() {
     let unpacked = Unpacked::new(RELEASE, "generations");
     let expected: Expected = unpacked.expected();
     let backup = unpacked.path().join("backup");
-    succeed("verify-backup", &backup, &[]);
+    succeed("verify", &backup, &[]);
     let rows = |listing: &Value| listing["generations"].as_array().unwrap().clone();
     assert_same_rows(&rows(&listing(&backup)), &rows(&expected.listing));
 
@@ -142,8 +142,8 @@ fn a_store_keeps_its_websites_and_its_dialect_and_continues_its_backup() {
 
     // Without its stored `--keep-last 4`, a named backup would expire the first generation.
     let backup = unpacked.path().join("backup");
-    succeed("backup", &backup, &["--master", &server.master_address(), "--name=nightly"]);
-    succeed("verify-backup", &backup, &[]);
+    succeed("create", &backup, &["--master", &server.master_address(), "--name=nightly"]);
+    succeed("verify", &backup, &[]);
     assert_eq!(listing(&backup)["retention"], expected.listing["retention"]);
     expected.verify(&restore(&backup, 1), 1);
     let latest = restore(&backup, 4);

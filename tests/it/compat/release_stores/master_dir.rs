@@ -93,7 +93,7 @@ pub fn verify_deferral(release: &str) {
     let (unpacked, expected) = unpack(release);
     let backup: Backup = unpacked.expected();
     let generations = || {
-        let words = ["cluster", "generations", "backup", "--json"];
+        let words = ["backup", "generations", "backup", "--json"];
         unpacked.json_lines("", &words)[0]["generations"].as_array().unwrap().clone()
     };
     assert_same_rows(&generations(), backup.listing["generations"].as_array().unwrap());
@@ -105,8 +105,8 @@ pub fn verify_deferral(release: &str) {
     expected.verify(&server);
     let numbers_after_run = |until_ms: u64| {
         move_end_of_deferral(&unpacked.path().join("backup"), until_ms);
-        unpacked.succeed(&master, &["cluster", "backup", "backup"]);
-        unpacked.succeed(&master, &["cluster", "verify-backup", "backup"]);
+        unpacked.succeed(&master, &["backup", "create", "backup"]);
+        unpacked.succeed(&master, &["backup", "verify", "backup"]);
         Value::from_iter(generations().iter().map(|it| it["number"].clone()))
     };
     let now_ms = Clock::System.wall_secs() * 1000;
@@ -121,7 +121,7 @@ pub fn verify_deferral(release: &str) {
 fn restore(unpacked: &Unpacked, number: u64) -> Server {
     let secret = format!("--cluster-secret-file={}/cluster.secret", unpacked.path().display());
     let server = Server::builder().env(URL, NO_URL).flag(secret).start();
-    let words = ["cluster", "restore", "backup", "--at", &number.to_string()];
+    let words = ["backup", "restore-cluster", "backup", "--at", &number.to_string()];
     unpacked.succeed(&server.master_address(), &words);
     server
 }

@@ -66,9 +66,9 @@ pub fn verify_upgrade(
 
     unpacked.finalize(&servers[0]);
     expected.write(&servers[0], WRITES[1]);
-    succeeds(&["cluster", "mirror", "mirror", "--name=standby", "--once", "--keep-last=2"]);
-    succeeds(&["cluster", "verify-backup", "mirror"]);
-    let listing = unpacked.json_lines("", &["cluster", "generations", "mirror", "--json"]);
+    succeeds(&["backup", "mirror", "mirror", "--name=standby", "--once", "--keep-last=2"]);
+    succeeds(&["backup", "verify", "mirror"]);
+    let listing = unpacked.json_lines("", &["backup", "generations", "mirror", "--json"]);
     let release = &listing[0]["generations"][0];
     assert_eq!((&release["number"], &release["state"]), (&1.into(), &"complete".into()));
     sleep(WATCH);

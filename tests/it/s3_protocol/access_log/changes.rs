@@ -80,7 +80,7 @@ const AFTER_A_LOSS: &str = "backup restore-cluster, cluster accept-copy, cluster
 const HARMLESS: &str = "backup create, backup generations, backup mirror, backup retire, backup serve, \
     backup verify, cluster balance, cluster drain, cluster events, cluster maintenance, cluster masters add, \
     cluster masters list, cluster masters transfer, cluster new-secret, cluster prepare-stop, \
-    cluster status, cluster wait, collection list, collection replication, s3 can-i, \
+    cluster wait, collection list, collection replication, s3 can-i, \
     s3 catalog migrate, s3 catalog status, s3 catalog test, s3 env, s3 group list, s3 key list, s3 master-key add, \
     s3 policy list, s3 provider list, s3 replication check, s3 role list, s3 target list, s3 target test, s3 usage, \
     s3 user list, volume decode, volume encode, volume move, volume restore, volume scrub, volume shards, \
@@ -167,7 +167,7 @@ fn scenario_every_change_by_a_command_has_a_line_and_every_destructive_one_an_ev
     root.put("/source", Vec::new());
     root.put("/source/a", b"text".to_vec());
     fs::write(site.dir.path().join("root"), &root.secret_key).unwrap();
-    site.run("cluster backup backup").unwrap();
+    site.run("backup create backup").unwrap();
     site.run("put secret --collection=logs").unwrap();
     let fid = site.run("put secret --collection=other").unwrap();
     let fill = |text: &str| {
