@@ -27,8 +27,8 @@ pub(crate) struct RestoreDataArgs {
     /// One of s3://BUCKET/KEY, s3://BUCKET/PREFIX/ and s3://BUCKET, or any number of fids.
     #[arg(value_name = "TARGET", required_unless_present = "fids_file", value_parser = parse_target)]
     targets: Vec<Named>,
-    /// File with fids to restore, one to a line, of at most 64 MiB. It may be a table with a header
-    /// row and other columns.
+    /// File with fids to restore, of at most 64 MiB: one to a line, or a CSV table with a column
+    /// named fid. Lines that begin with # are skipped.
     #[arg(long, value_name = "FILE")]
     fids_file: Option<PathBuf>,
     /// The backup directory.
