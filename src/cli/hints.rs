@@ -7,8 +7,9 @@ use clap::{
     error::{ContextKind, ErrorKind},
 };
 
-/// Words that other programs use for a job, after `dulse`, and the commands that do it here.
-const SYNONYMS: [(&[&str], &[&str]); 23] = [
+/// Words that other programs or earlier releases use for a job, after `dulse`, and the commands that
+/// do it here.
+const SYNONYMS: &[(&[&str], &[&str])] = &[
     (&["upload", "submit"], &["dulse put"]),
     (&["download", "fetch", "cat"], &["dulse get"]),
     (&["cp", "copy"], &["dulse put", "dulse get"]),
@@ -25,7 +26,22 @@ const SYNONYMS: [(&[&str], &[&str]); 23] = [
     (&["fsck", "heal"], &["dulse volume scrub", "dulse check"]),
     (&["backup restore"], &["dulse restore", "dulse backup restore-cluster"]),
     (&["backup list", "backup ls"], &["dulse backup generations"]),
-    (&["s3 user create"], &["dulse s3 user add"]),
+    (&["cluster backup"], &["dulse backup create"]),
+    (&["cluster verify-backup"], &["dulse backup verify"]),
+    (&["cluster serve-backup"], &["dulse backup serve"]),
+    (&["cluster restore"], &["dulse backup restore-cluster"]),
+    (&["cluster forget-mirror"], &["dulse backup retire"]),
+    (&["s3 keys"], &["dulse s3 key list"]),
+    (&["s3 add-key"], &["dulse s3 key add"]),
+    (&["s3 rotate-key"], &["dulse s3 key rotate"]),
+    (&["s3 delete-key"], &["dulse s3 key delete"]),
+    (&["s3 users"], &["dulse s3 user list"]),
+    (&["s3 delete-user"], &["dulse s3 user delete"]),
+    (&["s3 set-policy"], &["dulse s3 user set-policy"]),
+    (&["s3 delete-policy"], &["dulse s3 user delete-policy"]),
+    (&["s3 master-keys"], &["dulse s3 master-key list"]),
+    (&["s3 add-master-key"], &["dulse s3 master-key add"]),
+    (&["s3 user create", "s3 add-user"], &["dulse s3 user add"]),
     (&["ls", "list", "s3 ls"], &["aws s3 ls"]),
     (&["mb", "s3 mb"], &["aws s3 mb"]),
     (&["s3 cp"], &["aws s3 cp"]),
@@ -104,6 +120,12 @@ mod tests {
             ("dulse serve", "`dulse server`?"),
             ("dulse s3 mb s3://photos", "`aws s3 mb`?"),
             ("dulse cluster vacuum", "`dulse volume vacuum`?"),
+            ("dulse cluster backup /mnt/backup", "`dulse backup create`?"),
+            ("dulse cluster restore /mnt/backup", "`dulse backup restore-cluster`?"),
+            ("dulse cluster mirror /mnt/mirror", "`dulse backup mirror`?"),
+            ("dulse cluster generations /mnt/backup", "`dulse backup generations`?"),
+            ("dulse cluster status", "`dulse status`?"),
+            ("dulse s3 add-key", "`dulse s3 key add`?"),
         ] {
             assert_eq!(hint(typed).as_deref(), Some(real), "{typed}");
         }

@@ -171,17 +171,6 @@ pub(super) fn flags_of(command: &Command) -> impl Iterator<Item = &Arg> {
     })
 }
 
-/// The commands that had another name, whose variables still apply.
-const FORMER_NAMES: [(&str, &str); 7] = [
-    ("dulse backup create", "dulse cluster backup"),
-    ("dulse backup generations", "dulse cluster generations"),
-    ("dulse backup verify", "dulse cluster verify-backup"),
-    ("dulse backup serve", "dulse cluster serve-backup"),
-    ("dulse backup restore-cluster", "dulse cluster restore"),
-    ("dulse backup mirror", "dulse cluster mirror"),
-    ("dulse backup retire", "dulse cluster forget-mirror"),
-];
-
 /// The names of a flag's environment variables, in order of precedence. A flag that declares none
 /// has one for its name and one for each alias, like `DULSE_CLUSTER_WAIT_TIMEOUT` for `--timeout` of
 /// `dulse cluster wait`.
@@ -190,8 +179,6 @@ pub(super) fn variables_of(command: &str, flag: &Arg) -> Vec<String> {
         return vec![declared.to_string_lossy().into_owned()];
     }
     let names = flag.get_long().into_iter().chain(flag.get_all_aliases().unwrap_or_default());
-    let former = FORMER_NAMES.iter().filter(|(now, _)| *now == command).map(|(_, former)| *former);
-    let commands: Vec<&str> = [command].into_iter().chain(former).collect();
-    let words = names.flat_map(|name| commands.iter().map(move |it| format!("{it} {name}")));
+    let words = names.map(|name| format!("{command} {name}"));
     words.map(|words| words.replace([' ', '-'], "_").to_ascii_uppercase()).collect()
 }

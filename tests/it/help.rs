@@ -41,20 +41,9 @@ fn common_commands_come_first_and_recovery_commands_stand_apart() {
 }
 
 #[test]
-fn second_spellings_are_hidden() {
-    for (command, shown, hidden) in [
-        ("cluster", "\n  wait ", "\n  status "),
-        ("cluster", "\n  drain ", "\n  backup "),
-        ("cluster", "\n  drain ", "\n  restore "),
-        ("volume restore", "Volume ids", "fids"),
-        ("backup create", "--may-lose", "--allow-missing"),
-        ("s3", "\n  key ", "\n  add-key "),
-        ("s3 check", "--may-lose", "--accept-loss"),
-        ("s3 key add", "--right", "--permission"),
-    ] {
-        let help = help_of(command);
-        assert!(help.contains(shown) && !help.contains(hidden), "{help}");
-    }
+fn the_second_spelling_of_a_flag_is_hidden() {
+    let help = help_of("s3 key add");
+    assert!(help.contains("--right") && !help.contains("--permission"), "{help}");
 }
 
 #[test]

@@ -44,7 +44,7 @@ pub const OUTDATED: &str =
 #[derive(Debug, Args)]
 pub struct LossArgs {
     /// Replace the previous backup even if the data of some S3 objects is missing. Later runs accept that loss.
-    #[arg(long, alias = "allow-missing")]
+    #[arg(long)]
     may_lose: bool,
     /// Replace these volumes, or with `catalog` the S3 catalog, even if they have lost writes that the backup has.
     #[arg(long, value_name = "ID", value_delimiter = ',')]

@@ -239,21 +239,6 @@ fn the_command_line_overrides_the_environment_which_overrides_the_file() {
 }
 
 #[test]
-fn the_older_spellings_of_may_lose_work_as_flags_variables_and_keys() {
-    for (command, older, variable) in [
-        ("dulse backup create dir", "allow-missing", "DULSE_CLUSTER_BACKUP_ALLOW_MISSING"),
-        ("dulse backup mirror dir", "allow-missing", "DULSE_CLUSTER_MIRROR_ALLOW_MISSING"),
-        ("dulse s3 check", "accept-loss", "DULSE_S3_CHECK_ACCEPT_LOSS"),
-    ] {
-        let expected = effect(&format!("{command} --may-lose")).unwrap();
-        assert_ne!(effect(command).unwrap(), expected);
-        assert_eq!(effect(&format!("{command} --{older}")).unwrap(), expected);
-        assert_eq!(effect_with_file(command, &format!("{older} = true")).unwrap(), expected);
-        assert_eq!(effects_with_variable(variable, "true", &[command]), [expected]);
-    }
-}
-
-#[test]
 fn an_unknown_key_is_an_error_whatever_its_value() {
     for value in ["false", "[]", "1"] {
         let error = effect_with_file("dulse server", &format!("s3-onyl = {value}")).unwrap_err();

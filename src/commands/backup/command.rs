@@ -30,25 +30,6 @@ pub(crate) enum BackupCommand {
     Retire(ForgetMirrorArgs),
 }
 
-/// The same commands under their released names, as hidden subcommands of `dulse cluster`.
-#[derive(Debug, Subcommand)]
-pub(crate) enum FormerBackupCommand {
-    #[command(hide = true)]
-    Backup(BackupArgs),
-    #[command(hide = true)]
-    Generations(GenerationsArgs),
-    #[command(hide = true)]
-    VerifyBackup(VerifyArgs),
-    #[command(hide = true)]
-    ServeBackup(ServeArgs),
-    #[command(hide = true)]
-    Restore(RestoreArgs),
-    #[command(hide = true)]
-    Mirror(MirrorArgs),
-    #[command(hide = true)]
-    ForgetMirror(ForgetMirrorArgs),
-}
-
 impl BackupCommand {
     pub(crate) async fn run(self) -> Result<(), Exit> {
         to_exit(Ok(match self {
@@ -60,19 +41,5 @@ impl BackupCommand {
             Self::Mirror(args) => args.run().await?,
             Self::Retire(args) => args.run().await?,
         }))
-    }
-}
-
-impl From<FormerBackupCommand> for BackupCommand {
-    fn from(command: FormerBackupCommand) -> Self {
-        match command {
-            FormerBackupCommand::Backup(args) => Self::Create(args),
-            FormerBackupCommand::Generations(args) => Self::Generations(args),
-            FormerBackupCommand::VerifyBackup(args) => Self::Verify(args),
-            FormerBackupCommand::ServeBackup(args) => Self::Serve(args),
-            FormerBackupCommand::Restore(args) => Self::RestoreCluster(args),
-            FormerBackupCommand::Mirror(args) => Self::Mirror(args),
-            FormerBackupCommand::ForgetMirror(args) => Self::Retire(args),
-        }
     }
 }

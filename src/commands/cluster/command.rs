@@ -16,10 +16,7 @@ use super::{
     survivor::{self, Consent},
 };
 use crate::{
-    commands::{
-        backup::{BackupCommand, FormerBackupCommand},
-        runtime::to_exit,
-    },
+    commands::runtime::to_exit,
     flags::{AdminArgs, ClientArgs, ConfirmArgs, OutputArgs, parse_interval},
 };
 
@@ -170,8 +167,6 @@ pub(crate) enum ClusterCommand {
         #[command(flatten)]
         confirm: ConfirmArgs,
     },
-    #[command(flatten)]
-    Backup(FormerBackupCommand),
     /// Recover a cluster that has lost a majority of its masters.
     ///
     /// If one master's directory is left, stop that master and name it with --survivor. It becomes
@@ -218,14 +213,6 @@ pub(crate) enum ClusterCommand {
     #[command(before_help = "Example:\n  dulse cluster finalize-upgrade --master a:9333")]
     FinalizeUpgrade(AdminOutputArgs),
     NewSecret(NewSecretArgs),
-    /// Deprecated: use `dulse status`.
-    #[command(hide = true, before_help = "Example:\n  dulse cluster status --json")]
-    Status {
-        #[command(flatten)]
-        output: OutputArgs,
-        #[command(flatten)]
-        master: ClientArgs,
-    },
 }
 
 impl ClusterCommand {
@@ -268,7 +255,6 @@ impl ClusterCommand {
                     ChangeCluster::SetReplication { collection: None, placement, keep, is_sure };
                 command::change_cluster(&confirm.admin.connect()?, &change).await
             }
-            Self::Backup(command) => return BackupCommand::from(command).run().await,
             Self::Recover { survivor: Some(dir), yes, dry_run, admin, .. } => {
                 let consent = Consent::of(dry_run, yes);
                 return survivor::continue_alone(&dir, consent, &admin.peers()?).await;
@@ -282,10 +268,6 @@ impl ClusterCommand {
                 command::finalize_upgrade(&flags.admin.connect()?, flags.output.json).await
             }
             Self::NewSecret(args) => return args.run(),
-            #[expect(deprecated, reason = "the command is deprecated too")]
-            Self::Status { output, master } => {
-                command::cluster_status(&master.connect(None)?, output.json).await
-            }
         })
     }
 }

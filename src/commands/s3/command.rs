@@ -15,7 +15,6 @@ use super::{
     master_keys::MasterKeyCommand,
     replication::{self, ReplicationCommand},
     targets::{self, TargetCommand},
-    ungrouped::UngroupedCommand,
     usage::{self, UsageCommand},
     users::{self, UserCommand},
 };
@@ -79,8 +78,6 @@ pub(crate) enum S3Command {
     Usage(UsageCommand),
     #[command(subcommand)]
     MasterKey(MasterKeyCommand),
-    #[command(flatten)]
-    Ungrouped(UngroupedCommand),
     #[command(subcommand)]
     Catalog(CatalogCommand),
     #[command(subcommand)]
@@ -98,7 +95,7 @@ pub(crate) enum S3Command {
         quarantine: bool,
         /// Clear the finding S3_DATA_LOST even if some objects, such as locked versions, still lack
         /// their data.
-        #[arg(long, alias = "accept-loss")]
+        #[arg(long)]
         may_lose: bool,
         #[command(flatten)]
         data: S3DataArgs,
@@ -168,7 +165,6 @@ impl S3Command {
             S3Command::Usage(command) => usage::run(command).await?,
             S3Command::MasterKey(MasterKeyCommand::List(args)) => args.run().await?,
             S3Command::MasterKey(MasterKeyCommand::Add(args)) => args.run()?,
-            S3Command::Ungrouped(command) => Box::pin(command.grouped().run()).await?,
             S3Command::Catalog(command) => catalog::run(command).await?,
             S3Command::Target(command) => targets::run(command).await?,
             S3Command::Replication(command) => replication::run(command).await?,

@@ -15,7 +15,6 @@ mod migration_progress;
 mod output;
 mod replication;
 mod targets;
-mod ungrouped;
 mod usage;
 mod users;
 

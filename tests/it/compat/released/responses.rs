@@ -87,13 +87,13 @@ const COMMANDS: &[&str] = &[
     "cluster masters list",
     "cluster finalize-upgrade",
     "cluster recover --dry-run --from={server}",
-    "cluster verify-backup {scratch}/backup",
+    "backup verify {scratch}/backup",
     "volume scrub",
     "delete {fid}",
     "volume vacuum --volume={volume} --garbage-threshold=0",
     "restore {fid} --from={scratch}/backup --dry-run",
-    "s3 add-key --bucket=photos",
-    "s3 keys",
+    "s3 key add --bucket=photos",
+    "s3 key list",
     "benchmark --count=1",
     "benchmark --count=1 --s3 --keep",
 ];
@@ -142,7 +142,7 @@ impl Scenario {
         let volume = self.server.volume_url();
         self.requests("master", &master, &[COMMON_REQUESTS, MASTER_REQUESTS].concat());
         self.requests("volume", &volume, &[COMMON_REQUESTS, VOLUME_REQUESTS].concat());
-        self.stdout_of("cluster backup {scratch}/backup");
+        self.stdout_of("backup create {scratch}/backup");
         for command in COMMANDS {
             self.command(command);
         }
@@ -184,7 +184,6 @@ impl Scenario {
             &["GET /cluster/health", "GET /ui/status.json"],
         );
         self.command("status");
-        self.command("cluster status");
     }
 
     fn expand(&self, template: &str) -> String {
