@@ -15,20 +15,18 @@ use axum::{
     response::Response,
 };
 use dulse_backup_directory::Generation;
-use dulse_client::Client;
 use dulse_protocol::needle_restore::RestoreMode;
 use dulse_s3::HttpTransport;
 use dulse_shared::{
     id::{Fid, Ttl, VolumeId},
-    net::token::TokenKeys,
     size::ByteSize,
-    wire::Code,
+    wire::{Code, Problem},
 };
 use dulse_volume::{http::archive::DAMAGE_ADVICE, reader::Found};
 use futures_util::TryStreamExt;
 
 use super::{
-    cluster_access::{ClusterAccess, Refusal},
+    cluster_access::ClusterAccess,
     upload::{NeedleRequest, upload_of},
     volumes::BackupFiles,
 };
@@ -41,7 +39,7 @@ pub enum Restored {
     /// Nothing was written, because the cluster already has the backup's content.
     Unchanged,
     /// The file was written. Its TTL, if it has one, starts again now.
-    Written { ttl: Ttl, has_replaced: bool },
+    Written { has_replaced: bool },
 }
 
 /// Why a file was not restored.
@@ -63,8 +61,6 @@ pub struct FidRestore {
     coded: BTreeSet<VolumeId>,
     /// Whether to overwrite a needle whose content differs from the backup's.
     may_overwrite: bool,
-    /// Whether to write a file even if it has the backup's content, which restores its metadata.
-    rewrites: bool,
     /// Whether to decide as usual, but write nothing.
     pub is_dry_run: bool,
 }
@@ -93,36 +89,20 @@ struct Failure {
 }
 
 impl FidRestore {
-    /// Restores through the public fid API, at any feature level.
-    pub fn new(
-        generation: Arc<Generation>,
-        client: Client,
-        tokens: TokenKeys,
-        may_overwrite: bool,
-    ) -> Self {
-        let cluster = ClusterAccess::Public { client: Box::new(client), tokens: Box::new(tokens) };
-        Self { rewrites: may_overwrite, ..Self::with(generation, cluster, may_overwrite) }
-    }
-
     /// Restores through the cluster ports of `volumes`, also into full volumes, and never over a
     /// concurrent upload. The cluster must have feature level 7.
-    pub fn on_cluster_ports(
+    pub fn new(
         generation: Arc<Generation>,
         volumes: Arc<dyn HttpTransport>,
         coded: BTreeSet<VolumeId>,
         may_overwrite: bool,
     ) -> Self {
-        Self { coded, ..Self::with(generation, ClusterAccess::ClusterPort(volumes), may_overwrite) }
-    }
-
-    fn with(generation: Arc<Generation>, cluster: ClusterAccess, may_overwrite: bool) -> Self {
         Self {
             files: BackupFiles::of(generation.clone()),
             generation,
-            cluster,
-            coded: BTreeSet::new(),
+            cluster: ClusterAccess(volumes),
+            coded,
             may_overwrite,
-            rewrites: false,
             is_dry_run: false,
         }
     }
@@ -132,7 +112,6 @@ impl FidRestore {
         let chunks = self.files.0.chunks(fid).await;
         let chunks = chunks.map_err(|problem| NotRestored::Failed(problem.message))?;
         let file = self.compare(fid).await.map_err(|failure| failure.cause)?;
-        let ttl = file.ttl;
         let mut listed = HashSet::from([fid]);
         let mut needles = Vec::new();
         for chunk in chunks.into_iter().filter(|chunk| listed.insert(*chunk)) {
@@ -148,21 +127,17 @@ impl FidRestore {
         if let Some(conflict) = conflict.filter(|_| !self.may_overwrite) {
             return Err(conflict);
         }
-        if !self.rewrites && needles.iter().all(|needle| needle.current == ClusterContent::Same) {
+        if needles.iter().all(|needle| needle.current == ClusterContent::Same) {
             return Ok(Restored::Unchanged);
         }
         // Also rewrite unchanged chunks that have a TTL, which would otherwise expire before their
         // manifest.
-        needles.retain(|needle| {
-            needle.current != ClusterContent::Same
-                || !needle.ttl.is_none()
-                || (needle.fid == fid && self.rewrites)
-        });
+        needles.retain(|needle| needle.current != ClusterContent::Same || !needle.ttl.is_none());
         needles.iter().try_for_each(|needle| self.refuse_coded(needle.fid.volume))?;
         if !self.is_dry_run {
             self.write_all(&needles).await?;
         }
-        Ok(Restored::Written { ttl, has_replaced })
+        Ok(Restored::Written { has_replaced })
     }
 
     fn refuse_coded(&self, id: VolumeId) -> Result<(), NotRestored> {
@@ -188,8 +163,8 @@ impl FidRestore {
         let current = match self.cluster.send(Method::GET, fid, request).await {
             Ok(response) if has_content_of(&response, &needle) => ClusterContent::Same,
             Ok(_) => ClusterContent::Different,
-            Err(Refusal { code: Some(Code::Corrupt), .. }) => ClusterContent::Corrupt,
-            Err(Refusal { code: Some(Code::NotFound), .. }) => ClusterContent::Absent,
+            Err(Problem { code: Code::Corrupt, .. }) => ClusterContent::Corrupt,
+            Err(Problem { code: Code::NotFound, .. }) => ClusterContent::Absent,
             Err(refusal) => return Err(Failure::of_cluster(fid, &refusal)),
         };
         Ok(ComparedNeedle { fid, current, ttl: needle.meta().ttl })
@@ -213,7 +188,7 @@ impl FidRestore {
         Ok(())
     }
 
-    async fn delete_created(&self, written: &[ComparedNeedle]) -> Result<(), Refusal> {
+    async fn delete_created(&self, written: &[ComparedNeedle]) -> Result<(), Problem> {
         for chunk in written.iter().filter(|it| it.current == ClusterContent::Absent) {
             self.cluster.send(Method::DELETE, chunk.fid, NeedleRequest::for_itself()).await?;
         }
@@ -246,19 +221,6 @@ impl FidRestore {
     }
 }
 
-impl Display for NotRestored {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Differs(fid) | Self::Corrupt(fid) => write!(
-                f,
-                "needle {fid} has other content now, or is corrupt: replace it with --may-lose, or \
-                 {UNDER_A_NEW_FID}"
-            ),
-            Self::Failed(message) => f.write_str(message),
-        }
-    }
-}
-
 impl Failure {
     fn lasting(message: String) -> Self {
         Self { cause: NotRestored::Failed(message), keeps_chunks: false }
@@ -272,33 +234,29 @@ impl Failure {
         Self::lasting(format!("{cause}; {DAMAGE_ADVICE}"))
     }
 
-    fn of_cluster(fid: Fid, refusal: &Refusal) -> Self {
+    fn of_cluster(fid: Fid, refusal: &Problem) -> Self {
         let volume = fid.volume;
         let message = &refusal.message;
         Self::lasting(match refusal.code {
-            Some(Code::Conflict) => {
+            Code::Conflict => {
                 return Self { cause: NotRestored::Differs(fid), keeps_chunks: true };
             }
-            Some(Code::VolumeNotFound) => format!(
+            Code::VolumeNotFound => format!(
                 "the cluster has no volume {volume}: bring all of it back with `dulse volume \
                  restore {volume}`, or {UNDER_A_NEW_FID}"
             ),
-            Some(Code::VolumeFull) => format!(
-                "volume {volume} takes no writes, because it or its disk is full, or it is \
-                 erasure-coded. `dulse restore` needs only free disk space; otherwise \
+            Code::VolumeFull => format!(
+                "the disk of volume {volume} is full: free space and repeat the command, or \
                  {UNDER_A_NEW_FID}"
             ),
-            Some(Code::VolumeReadOnly) => format!(
+            Code::VolumeReadOnly => format!(
                 "volume {volume} is read-only: see `dulse volume show {volume}` and repeat the \
                  command once it takes writes, or {UNDER_A_NEW_FID}"
             ),
-            Some(Code::CookieMismatch) => {
+            Code::CookieMismatch => {
                 format!("the key of needle {fid} now belongs to another file: {UNDER_A_NEW_FID}")
             }
-            Some(Code::Unauthorized) => "the cluster requires tokens: give its keys with \
-                                         --jwt-signing-key-file and --jwt-read-signing-key-file"
-                .to_owned(),
-            _ if refusal.is_transient => {
+            _ if refusal.code.status() >= 500 => {
                 return Self::transient(format!("{message}; repeat the command to resume"));
             }
             _ => format!("{message}; {UNDER_A_NEW_FID}"),

@@ -1,11 +1,10 @@
-//! `dulse volume restore`: puts whole volumes or single files of a backup into a running cluster.
+//! `dulse volume restore`: puts whole volumes of a backup into a running cluster.
 
-use std::{path::PathBuf, sync::Arc};
+use std::path::PathBuf;
 
 use clap::Args;
 use dulse_backup_directory::Generation;
 use dulse_backup_rounds::{GenerationArgs, Kinship, await_served, kinship, require_inventory};
-use dulse_backup_server::{FidRestore, Restored};
 use dulse_catalog::Catalog;
 use dulse_client::{
     Client,
@@ -14,12 +13,12 @@ use dulse_client::{
 };
 use dulse_process::Exit;
 use dulse_shared::{
-    id::{Fid, VolumeId},
+    id::VolumeId,
     wire::{RestoreTarget, RestoreVolume},
 };
 
 use super::upload::{request_for, send_volume};
-use crate::flags::{S3DataArgs, parse_fid};
+use crate::flags::S3DataArgs;
 
 /// Restore lost or deleted volumes from a backup.
 ///
@@ -31,9 +30,8 @@ use crate::flags::{S3DataArgs, parse_fid};
     dulse volume restore 3 7 --from /mnt/backup --may-lose")]
 pub(crate) struct RestoreVolumeArgs {
     /// Volume ids.
-    // Fids are accepted too, as in earlier releases.
-    #[arg(value_name = "ID", required = true, value_parser = parse_target)]
-    targets: Vec<Target>,
+    #[arg(value_name = "ID", required = true, value_parser = parse_id)]
+    volumes: Vec<VolumeId>,
     /// The backup directory.
     #[arg(long, value_name = "DIR")]
     from: PathBuf,
@@ -47,40 +45,24 @@ pub(crate) struct RestoreVolumeArgs {
     data: S3DataArgs,
 }
 
-#[derive(Clone, Copy, Debug)]
-enum Target {
-    Volume(VolumeId),
-    File(Fid),
-}
-
-fn parse_target(text: &str) -> Result<Target, String> {
+fn parse_id(text: &str) -> Result<VolumeId, String> {
     if text.contains(',') {
-        return parse_fid(text).map(Target::File);
+        return Err("this is a fid: restore a single file with `dulse restore`".to_owned());
     }
-    text.parse::<VolumeId>().map(Target::Volume).map_err(|error| error.to_string())
+    text.parse::<VolumeId>().map_err(|error| error.to_string())
 }
 
 impl RestoreVolumeArgs {
     pub(crate) async fn run(&self) -> Result<Outcome, Exit> {
         let generation = self.generation.open(&self.from)?;
-        let mut volumes = Vec::new();
-        let mut fids = Vec::new();
-        for target in &self.targets {
-            match *target {
-                Target::File(fid) => fids.push(fid),
-                Target::Volume(id) => volumes.push(self.entry_of(&generation, id)?),
-            }
-        }
+        let volumes = self.volumes.iter().map(|id| self.entry_of(&generation, *id));
+        let volumes = volumes.collect::<Result<Vec<_>, _>>()?;
         let admin = &self.data.admin;
         let client = admin.cluster.connect()?;
         check_origin(&client, &*admin.catalog()?, &generation.manifest).await?;
-        // Volumes first, because a file may be in one of them.
         let mut is_complete = true;
         for volume in volumes {
             is_complete &= self.restore_volume(&client, &generation, volume).await?;
-        }
-        if !fids.is_empty() {
-            is_complete &= self.restore_files(client, generation, &fids).await?;
         }
         Ok(if is_complete { Outcome::Done } else { Outcome::Partial })
     }
@@ -123,31 +105,6 @@ impl RestoreVolumeArgs {
             println!("run `dulse s3 check --quarantine` for objects that changed since the backup");
         }
         Ok(true)
-    }
-
-    /// Restores single files by fid, and returns whether all of them now match the backup.
-    async fn restore_files(
-        &self,
-        client: Client,
-        generation: Arc<Generation>,
-        fids: &[Fid],
-    ) -> Result<bool, Exit> {
-        let files = FidRestore::new(generation, client, self.data.tokens.keys()?, self.may_lose);
-        let mut is_complete = true;
-        for fid in fids {
-            match files.restore(*fid).await {
-                Ok(Restored::Unchanged) => println!("{fid} already has the backup's content"),
-                Ok(Restored::Written { ttl, .. }) if ttl.is_none() => println!("{fid} is restored"),
-                Ok(Restored::Written { ttl, .. }) => {
-                    println!("{fid} is restored, and its TTL of {ttl} starts again");
-                }
-                Err(cause) => {
-                    eprintln!("{fid} is not restored: {cause}");
-                    is_complete = false;
-                }
-            }
-        }
-        Ok(is_complete)
     }
 }
 

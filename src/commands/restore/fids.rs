@@ -26,8 +26,8 @@ pub(super) async fn restore(
         }
         let outcome = match restore.restore(fid).await {
             Ok(Restored::Unchanged) => Outcome::Unchanged,
-            Ok(Restored::Written { has_replaced: true, .. }) => Outcome::Replaced,
-            Ok(Restored::Written { has_replaced: false, .. }) => Outcome::Restored,
+            Ok(Restored::Written { has_replaced: true }) => Outcome::Replaced,
+            Ok(Restored::Written { has_replaced: false }) => Outcome::Restored,
             Err(NotRestored::Differs(_)) => Outcome::Differs,
             Err(NotRestored::Corrupt(needle)) => Outcome::Failed(format!(
                 "needle {needle} is corrupt, and may be newer than the backup's: pass --overwrite \
@@ -54,8 +54,7 @@ async fn connect(
     let cluster = &args.data.admin.cluster;
     let client = cluster.connect()?;
     if require_inventory(&client).await?.settings.feature_level < FeatureLevel::NEEDLE_RESTORES {
-        let text = "restoring fids needs feature level 7: run `dulse cluster finalize-upgrade`, or \
-                    use `dulse volume restore FID`";
+        let text = "restoring fids needs feature level 7: run `dulse cluster finalize-upgrade`";
         return Err(Exit::Failed(text.to_owned()));
     }
     let coding = client.erasure_coding(None).await.map_err(failed)?;
@@ -63,7 +62,7 @@ async fn connect(
     let volumes =
         remote::cluster(client, cluster.http()?, cluster.masters(), Some(tasks)).await?.volumes;
     let generation = source.generation.clone();
-    let mut restore = FidRestore::on_cluster_ports(generation, volumes, coded, args.overwrite);
+    let mut restore = FidRestore::new(generation, volumes, coded, args.overwrite);
     restore.is_dry_run = args.dry_run;
     Ok(restore)
 }

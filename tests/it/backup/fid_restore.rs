@@ -10,8 +10,7 @@ use crate::{
         serving::{fid_of_object, gzip, manifest, store},
         volume_of,
     },
-    copies::LIMIT,
-    harness::{Server, eventually},
+    harness::Server,
     http::{Answer, get, send},
     needles::body,
 };
@@ -76,46 +75,40 @@ fn deleted_and_overwritten_files_come_back_under_their_fids() {
     assert_eq!(status(&server, &chunks[0]), 404);
     succeeds(&server, "backup create", dir.path());
 
-    let restore = format!("volume restore {}", fids.join(" "));
-    fails(&server, &format!("{restore} --from"), dir.path(), "not in this generation");
-    let restore = format!("{restore} --at 1 --from");
-    assert!(succeeds(&server, &restore, dir.path()).contains("its TTL of 1h starts again"));
+    let restore = format!("restore {} --at 1 --from", fids.join(" "));
+    assert!(succeeds(&server, &restore, dir.path()).contains("5 restored"));
     assert!(fids.map(|fid| described(&server, fid)) == before);
-    let repeated = succeeds(&server, &restore, dir.path());
-    assert_eq!(repeated.matches("already has the backup's content").count(), fids.len());
+    assert!(succeeds(&server, &restore, dir.path()).contains("5 unchanged"));
 
     request(&server, Method::PUT, &notes, b"a mistake");
     delete(&server, &chunks[1]);
-    fails(&server, &restore, dir.path(), "replace it with --may-lose");
+    assert!(succeeds(&server, &restore, dir.path()).contains("1 different"));
     assert_eq!(described(&server, &notes).0, b"a mistake");
     assert!(described(&server, &whole) == before[4], "one refusal does not stop the others");
-    succeeds(&server, &format!("volume restore {notes} --may-lose --at 1 --from"), dir.path());
+    succeeds(&server, &format!("restore {notes} --overwrite --at 1 --from"), dir.path());
     assert_eq!(described(&server, &notes), before[0]);
 }
 
 #[test]
 #[ignore = "scenario"]
 fn scenario_a_file_that_cannot_come_back_leaves_nothing_and_says_what_works() {
-    // An automatic vacuum would make the full volume writable again.
-    let server =
-        Server::builder().flag("--volume-size-limit=1MB").flag("--garbage-threshold=1").start();
+    let server = Server::builder().start();
     let root = store_cat(&server, b"meow");
     let reused = store(&server, "", &[], b"its key is reused");
     let corrupt = store(&server, "", &[], b"corrupt in the backup");
     let of_deleted_volume = store(&server, "collection=gone", &[], b"gone");
     let first = store(&server, "", &[], b"first");
-    let last = store(&server, "collection=full", &[], &body(1, 1_200_000));
-    let whole = store(&server, "cm=true", &[], &manifest(&[(&first, 5), (&last, 1_200_000)]));
+    let whole = store(&server, "cm=true", &[], &manifest(&[(&first, 5), (&reused, 17)]));
     let dir = back_up(&server);
     let refused = |fid: &str, message: &str| {
-        fails(&server, &format!("volume restore {fid} --from"), dir.path(), message);
+        fails(&server, &format!("restore {fid} --from"), dir.path(), message);
     };
 
     root.send(Method::DELETE, "/photos/cat", &[], Vec::new());
     refused(&fid_of_object(dir.path()), "belongs to an S3 object");
     fails(
         &Server::builder().start(),
-        &format!("volume restore {first} --from"),
+        &format!("restore {first} --from"),
         dir.path(),
         "another cluster",
     );
@@ -133,18 +126,15 @@ fn scenario_a_file_that_cannot_come_back_leaves_nothing_and_says_what_works() {
     refused(&reused, "now belongs to another file");
     assert_eq!(described(&server, &other_cookie).0, b"another file");
 
+    // The first chunk is written before the second is refused.
+    delete(&server, &format!("{whole}?cm=false"));
+    delete(&server, &first);
+    refused(&whole, "store it under a new fid");
+    assert_eq!([&first, &whole].map(|fid| status(&server, fid)), [404, 404]);
+
     let volume = volume_of(&of_deleted_volume);
     administer(&server, &format!("volume delete {volume} --yes"));
     refused(&of_deleted_volume, &format!("`dulse volume restore {volume}`"));
-
-    // The last chunk has filled its volume, which the server knows once it has the size limit.
-    let url = format!("{}/{last}", server.volume_url());
-    eventually("the volume is full", LIMIT, || {
-        (send(Method::PUT, &url, &[], body(rand::random(), 1_200_000)).status == 507).then_some(())
-    });
-    delete(&server, &whole);
-    refused(&whole, "store it under a new fid");
-    assert_eq!([&first, &whole].map(|fid| status(&server, fid)), [404, 404]);
 }
 
 #[test]
@@ -165,7 +155,6 @@ fn a_chunked_file_comes_back_into_a_cluster_that_requires_tokens() {
     let whole = store_signed("cm=true", &manifest(&[(&chunk, 6)]));
     let dir = back_up(&server);
     administer(&server, &format!("delete {whole}"));
-    fails(&server, &format!("volume restore {whole} --from"), dir.path(), "--jwt-signing-key-file");
-    succeeds(&server, &format!("volume restore {whole} {flag} --from"), dir.path());
+    succeeds(&server, &format!("restore {whole} --from"), dir.path());
     assert_eq!(described(&server, &whole).0, b"signed");
 }
