@@ -25,19 +25,10 @@
 pub mod backup;
 #[cfg(feature = "commands")]
 pub mod command;
-#[cfg(feature = "commands")]
-mod compat;
 
 pub use bytes::Bytes;
 #[cfg(feature = "commands")]
 pub use dulse_client_core::admin::catalog::S3Catalog;
-#[expect(deprecated, reason = "released names stay exported")]
-pub use dulse_client_core::admin::volume_work::WorkAt;
-#[expect(deprecated, reason = "released names stay exported")]
-pub use dulse_client_core::compat::{
-    Assigned, ClusterMasters, ClusterStatus, DiskStatus, MAX_NEEDLE_BYTES, MasterRole,
-    ServerStatus, UnservedStatus, VolumeState, VolumeStatus,
-};
 pub use dulse_client_core::{
     admin::{
         cluster_health::{ClusterHealth, Finding, HealthyServer},

@@ -8,10 +8,17 @@ mod streams;
 
 use std::{io, net::TcpListener, time::Duration};
 
-use dulse_client::{Client, ErrorKind, Fid, Source, Timeouts, UploadOptions};
+use dulse_client::{Client, ErrorKind, Fid, NeedleInfo, Source, Timeouts, UploadOptions};
 use futures_util::{FutureExt, TryStreamExt, stream};
+use reqwest::Method;
+use serde_json::json;
 
-use crate::{harness::Server, http::get, under_load::in_runtime};
+use crate::{
+    harness::Server,
+    http::{get, runtime, send},
+    needles::assign,
+    under_load::in_runtime,
+};
 
 const CHUNK_BYTES: usize = 4 << 20;
 
@@ -124,4 +131,25 @@ fn scenario_a_silent_server_fails_a_read_with_the_chosen_timeout() {
         assert_eq!(error.kind(), ErrorKind::TimedOut, "{error}");
         assert!(error.to_string().contains("after 7ms"), "{error}");
     });
+}
+
+#[test]
+fn downloads_report_the_metadata_of_plain_and_chunked_files() {
+    let server = Server::builder().start();
+    let client = client_of(&server);
+    let info = |fid| runtime().block_on(client.read(fid)).unwrap().info().clone();
+    let name = Some("grüße.bin".to_owned());
+    let mime = Some("image/x-test".to_owned());
+    let options = UploadOptions { name: name.clone(), mime: mime.clone(), ..Default::default() };
+    let fid = runtime().block_on(client.upload(&Source::from("hello"), &options)).unwrap().fid;
+    let plain = NeedleInfo { name, mime, size: Some(5), crc: Some(crc32c::crc32c(b"hello")) };
+    assert_eq!(info(fid), plain);
+
+    let chunks = [json!({"fid": fid, "offset": 0, "size": 5})];
+    let manifest = json!({"name": plain.name, "mime": plain.mime, "size": 5, "chunks": chunks});
+    let target = assign(&server);
+    let stored =
+        send(Method::PUT, &format!("{}?cm=true", target.url), &[], manifest.to_string().into());
+    assert_eq!(stored.status, 201, "{}", stored.text());
+    assert_eq!(info(target.fid.parse().unwrap()), NeedleInfo { crc: None, ..plain });
 }

@@ -60,4 +60,4 @@ pub use reference_spool::ReferenceSpool;
 pub use retention::{Deferral, GenerationInfo, GenerationState, Retention, time_text};
 pub use selection::At;
 pub use upload::{upload_files, upload_volume};
-pub use writer::{BackupWriter, CopySummary, Verify};
+pub use writer::{BackupWriter, CopySummary};

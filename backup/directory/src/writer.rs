@@ -32,9 +32,6 @@ use super::{
     volume_set::VolumeSet,
 };
 
-/// A function that verifies the volume in a directory. Its error describes the corruption.
-pub type Verify = fn(&Path) -> Result<(), String>;
-
 /// Writes one backup run, which takes effect only when it is published.
 #[derive(Debug)]
 pub struct BackupWriter {
@@ -294,13 +291,10 @@ impl BackupWriter {
 
     /// Lists the cluster's volumes and copies what changed. The failure of a single volume is
     /// printed to stderr. The call can be repeated to catch up.
-    pub async fn copy_volumes(&mut self, verify: Verify) -> Result<CopySummary, ClientError> {
-        self.copy_volumes_with(move |_, dir| verify(dir)).await
-    }
-
-    /// Like [`Self::copy_volumes`]. `verify` also gets the volume's entry, whose snapshot header says which
+    ///
+    /// `verify` gets the volume's entry, whose snapshot header says which
     /// records have checksums of their metadata.
-    pub async fn copy_volumes_with(
+    pub async fn copy_volumes(
         &mut self,
         verify: impl Fn(&VolumeEntry, &Path) -> Result<(), String> + Send + Sync + 'static,
     ) -> Result<CopySummary, ClientError> {

@@ -170,7 +170,7 @@ impl Rounds {
     /// Copies the volumes before garbage collection is paused, so that little is left to copy
     /// during the pause.
     pub async fn prefetch(&mut self, writer: &mut BackupWriter) -> Result<(), Exit> {
-        writer.copy_volumes_with(verify_volume).await.map_err(failed)?;
+        writer.copy_volumes(verify_volume).await.map_err(failed)?;
         // The copying may have taken days, and a rollback to any time within it must be detected.
         self.continue_series(writer).await
     }
@@ -375,7 +375,7 @@ async fn stage(
     reader: Reader<'_>,
 ) -> Result<(CatalogCopy, CopySummary), Exit> {
     let copy = catalog_export::stage(writer, reader).await?;
-    Ok((copy, writer.copy_volumes_with(verify_volume).await.map_err(failed)?))
+    Ok((copy, writer.copy_volumes(verify_volume).await.map_err(failed)?))
 }
 
 /// Whether publishing would give up S3 data that the previous backup may have. An object that is

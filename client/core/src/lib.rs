@@ -3,7 +3,6 @@
 #![cfg_attr(not(feature = "commands"), allow(dead_code, reason = "the commands use the rest"))]
 
 pub mod admin;
-pub mod compat;
 pub mod error;
 pub mod files;
 #[cfg(feature = "commands")]

@@ -1,23 +1,12 @@
-//! Backs up the volumes of a running cluster, and reports on a backup run.
+//! Reports on a backup run.
 
 use std::path::Path;
 
-use dulse_backup_directory::{BackupWriter, CopySummary, Manifest, Verify};
-use dulse_client_core::{error::ClientError, files::client::Client};
+use dulse_backup_directory::{CopySummary, Manifest};
+use dulse_client_core::error::ClientError;
 use dulse_shared::plural::counted;
 
 use super::{Outcome, say};
-
-/// Copies every volume into a directory, except those that are unchanged since the last run.
-///
-/// The S3 catalog is not included, and a directory whose backup has one is refused. `dulse backup create`
-/// includes it.
-pub async fn backup(client: &Client, dir: &Path, verify: Verify) -> Result<Outcome, ClientError> {
-    let mut writer = BackupWriter::open(client, dir).await?;
-    writer.allow_volumes_only()?;
-    let summary = writer.copy_volumes(verify).await?;
-    report_backup(dir, &writer.publish(None)?, summary)
-}
 
 /// Prints a summary of a published backup, and warns of anything that is missing from it.
 pub fn report_backup(

@@ -23,18 +23,18 @@ mod prepare_stop;
 mod put;
 mod recover;
 mod request_bar;
-pub(crate) mod say;
+mod say;
 mod scrub;
-pub(crate) mod server_rows;
-pub(crate) mod status;
+mod server_rows;
+mod status;
 mod status_check;
-pub(crate) mod table;
+mod table;
 mod utc;
 mod vacuum;
 mod volume_detail;
 mod work;
 
-pub use backup::{backup, report_backup};
+pub use backup::report_backup;
 pub use changes::{ChangesRequest, changes};
 pub use cluster_events::cluster_events;
 pub use cluster_wait::{Wanted, cluster_wait};
@@ -42,7 +42,6 @@ pub use coding::{change_coding, shards};
 pub use collections::list_collections;
 pub use copies::{change_cluster, change_copies, repair};
 pub use delete::delete;
-pub use dulse_backup_directory::Verify;
 pub use dulse_client_core::progress_bar::Bar;
 pub use finalize_upgrade::finalize_upgrade;
 pub use get::{GetRequest, get};
@@ -59,6 +58,3 @@ pub use status_check::status_check;
 pub use table::add_table;
 pub use vacuum::vacuum;
 pub use volume_detail::show_volume;
-
-#[expect(deprecated, reason = "released names stay exported")]
-pub use crate::compat::cluster_status::cluster_status;

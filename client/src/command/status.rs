@@ -1,8 +1,7 @@
 //! `dulse status`: whether the data is safe, the health findings, and tables of the machines.
 
 use dulse_client_core::{
-    admin::cluster_health::{self, ClusterHealth, Finding, HealthReport, Tolerance},
-    compat::status_json,
+    admin::cluster_health::{self, ClusterHealth, HealthReport, Tolerance},
     error::ClientError,
     files::client::Client,
 };
@@ -15,6 +14,7 @@ use dulse_shared::{
     size::ByteSize,
     wire::{FindingCode, S3Status},
 };
+use serde_json::{Value, json};
 
 use super::{
     Outcome, coding,
@@ -31,11 +31,20 @@ use super::{
 pub async fn status(client: &Client, json: bool) -> Result<Outcome, ClientError> {
     let cluster = cluster_health::fetch(client).await?;
     if json {
-        say::json(&status_json(client, &cluster).await)?;
+        say::json(&status_json(&cluster))?;
     } else {
         say::data(render(&cluster, add_machines).trim_end())?;
     }
     Ok(Outcome::Done)
+}
+
+/// The report as JSON, with the findings and notices as the master sent them.
+fn status_json(report: &HealthReport) -> Value {
+    let mut output = json!(report);
+    for (name, value) in &report.verbatim {
+        output[name] = value.clone();
+    }
+    output
 }
 
 /// Like [`status`], with a row for each master, volume server and gateway instead of each machine.
@@ -149,11 +158,11 @@ fn safety_lines(state: HealthState, safety: &Safety) -> String {
     text
 }
 
-pub(crate) fn verdict_line(health: &ClusterHealth) -> String {
+fn verdict_line(health: &ClusterHealth) -> String {
     format!("health    {}\n", health.verdict.replace('_', " "))
 }
 
-pub(crate) fn leader_and_volumes(health: &ClusterHealth) -> String {
+fn leader_and_volumes(health: &ClusterHealth) -> String {
     let leader = match health.leader.as_str() {
         "" => "none: fids cannot be assigned until a leader is elected".to_owned(),
         leader => format!("{leader}, in term {}", health.term),
@@ -164,10 +173,6 @@ pub(crate) fn leader_and_volumes(health: &ClusterHealth) -> String {
         counts => counts,
     };
     format!("leader    {leader}\nvolumes   {volumes}\n")
-}
-
-pub(crate) fn finding_line(finding: &Finding) -> String {
-    format!("{}: {}\n", finding.code, finding.sentence)
 }
 
 fn tolerance_line(Tolerance { losses, of }: &Tolerance) -> String {
@@ -199,6 +204,7 @@ fn s3_line(status: &S3Status) -> String {
 
 #[cfg(test)]
 mod tests {
+    use dulse_client_core::admin::cluster_health::Finding;
     use dulse_shared::wire::{FeatureLevel, MasterReport, MasterRole};
 
     use super::*;

@@ -142,7 +142,7 @@ impl BackupArgs {
         );
         writer.set_options(self.losses.copy_options());
         writer.allow_volumes_only().map_err(failed)?;
-        let summary = writer.copy_volumes_with(verify_volume).await.map_err(failed)?;
+        let summary = writer.copy_volumes(verify_volume).await.map_err(failed)?;
         let manifest = writer.publish(None).map_err(failed)?;
         let outcome = report_backup(&self.dir, &manifest, summary).map_err(failed)?;
         Ok(if manifest.lacks_catalog() { Outcome::Partial } else { outcome })

@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path};
 
-use dulse_client::{Client, command};
+use dulse_client::{Client, backup::BackupWriter};
 use serde_json::json;
 
 use crate::{
@@ -111,18 +111,20 @@ fn scenario_a_run_that_loses_its_hold_is_not_published() {
 }
 
 #[test]
-fn the_library_backs_up_volumes_but_never_replaces_a_backup_that_has_a_catalog() {
+fn a_backup_of_volumes_alone_never_replaces_a_backup_that_has_a_catalog() {
     let server = Server::builder().start();
     let mut files = Needles::default();
     files.put(&server, b"a plain file");
     let client = Client::new(&[server.master_address()]).unwrap();
     let run = |dir: &Path| {
-        let backup: futures_util::future::BoxFuture<'_, _> =
-            Box::pin(command::backup(&client, dir, |_| Ok(())));
-        runtime().block_on(backup)
+        runtime().block_on(async {
+            let mut writer = BackupWriter::open(&client, dir).await?;
+            writer.copy_volumes(|_, _| Ok(())).await?;
+            writer.publish(None).map(drop)
+        })
     };
     let dir = tempfile::tempdir().unwrap();
-    assert_eq!(run(dir.path()).unwrap(), command::Outcome::Done);
+    run(dir.path()).unwrap();
     let restored = Server::builder().dir(dir.path()).start();
     administer(&restored, "cluster wait --healthy");
     files.assert_kept(&restored);

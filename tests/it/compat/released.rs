@@ -1,6 +1,5 @@
 //! Released interfaces keep working. `tests/interfaces/README.md` describes the snapshot.
 
-mod client_adapters;
 mod codes;
 mod command_line;
 mod master_routes;

@@ -11,8 +11,8 @@ use dulse_shared::{
     id::VolumeId,
     net::peer::PeerError,
     wire::{
-        FindingCode, JobPhase, JobReport, StartScrub, StartVacuum, VolumeJob, VolumeScrub,
-        VolumeVacuum, route,
+        FindingCode, JobReport, StartScrub, StartVacuum, VolumeJob, VolumeScrub, VolumeVacuum,
+        route,
     },
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -46,13 +46,6 @@ pub trait VolumeWork: DeserializeOwned + Serialize + Clone {
 
     /// The job's progress.
     fn job(&self) -> &VolumeJob;
-
-    /// The job's progress, without the volume's collection.
-    #[deprecated(note = "use `VolumeWork::job`")]
-    #[expect(deprecated, reason = "it returns the deprecated type")]
-    fn at(&self) -> WorkAt {
-        self.job().into()
-    }
 }
 
 impl VolumeWork for VolumeScrub {
@@ -294,33 +287,9 @@ impl Client {
     }
 }
 
-/// The progress of a scrub or vacuum of one volume.
-#[deprecated(note = "use `dulse_shared::wire::VolumeJob`")]
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct WorkAt {
-    /// The id of the volume.
-    pub volume: VolumeId,
-    /// Whether a job is queued or running.
-    pub phase: JobPhase,
-    /// The number of jobs that have ended since the server started.
-    pub completed: u64,
-    /// Bytes that the running job has processed.
-    pub done_bytes: u64,
-    /// Bytes to process in total.
-    pub total_bytes: u64,
-}
-
-#[expect(deprecated, reason = "it is the deprecated type's own")]
-impl From<&VolumeJob> for WorkAt {
-    fn from(job: &VolumeJob) -> Self {
-        let VolumeJob { volume, phase, completed, done_bytes, total_bytes, .. } = *job;
-        Self { volume, phase, completed, done_bytes, total_bytes }
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use dulse_shared::id::Collection;
+    use dulse_shared::{id::Collection, wire::JobPhase};
 
     use super::*;
 
