@@ -17,10 +17,6 @@ pub use dulse_s3_admin::{
 pub use dulse_s3_gateway::{
     admin::{Admin, NeedleInfo, OrphanAction, OrphanScan, check_rows, gc_lease_holder},
     api::{AccessLog, PortConfig, TrustedProxies, check_bucket_name},
-    compat::{
-        Catalog, Cluster, GatewaySettings, Orphans, Rebuild, gateway_on_duty, identities,
-        remove_identity, set_identity,
-    },
     gateway::{Gateway, GatewayConfig},
     import::{Import, ImportCounts, ImportFinding, ImportOptions, ImportSource},
     rebuild::{OnConflict, RebuildReport, RebuildRun},
@@ -33,14 +29,14 @@ pub use dulse_s3_gateway::{
 pub use dulse_s3_store::remote::request::signed_request;
 pub use dulse_s3_store::{
     data::{
-        http_needles::{COLLECTION, HttpTransport, HttpTransport as Door},
+        http_needles::{COLLECTION, HttpTransport},
         spool::check_spool_directory,
     },
     metadata::{
         access::{
             access_keys::{Identity, Keys, delete_access_key, list_access_keys, put_access_key},
             identity::IdentityKind,
-            permissions::{Permission, Permission as Right},
+            permissions::Permission,
         },
         encryption::{
             activation::{

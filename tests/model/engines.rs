@@ -37,7 +37,7 @@ use dulse_volume::{
         volume::{Shared, Volume},
     },
     format::{NeedleMeta, NewNeedle, OffsetWidth},
-    reader::{Found, ReadError, read_needle},
+    io::reader::{Found, ReadError, read_needle},
     replica::Reads,
     store::Store,
 };

@@ -15,9 +15,9 @@ use dulse_shared::{
     id::{Cookie, NeedleKey},
 };
 use dulse_volume::{
+    engine::needle_data::NeedleData,
     engine::{log::Write, volume::Volume},
     format::{NeedleMeta, NewNeedle},
-    needle_data::NeedleData,
 };
 
 const MIN_BYTES: u64 = 1 << 10;

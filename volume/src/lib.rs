@@ -2,7 +2,6 @@
 //!
 //! Its layers, top first. Each imports only from those below it.
 //!
-//! - `compat`: the released paths of modules that have moved.
 //! - [`server`]: assembles, starts and stops a volume server.
 //! - [`offline`]: checks, repairs, exports and imports a directory that no server has open.
 //! - [`http`]: the public port.
@@ -10,7 +9,7 @@
 //! - `coding`: erasure coding jobs, and shard traffic between servers.
 //! - `replication`: log streams, file transfers and needle repairs between replicas.
 //! - [`maintenance`]: scrubs, vacuums and purges of the trash.
-//! - `io`: async reads and writes of needles, in bounded memory.
+//! - [`io`]: async reads and writes of needles, in bounded memory.
 //! - [`store`]: all volumes and directories of a server.
 //! - [`engine`]: one volume: its log, map, recovery and compaction.
 //! - [`replica`]: the replication protocol, as a pure state machine.
@@ -21,14 +20,13 @@
 
 mod cluster;
 mod coding;
-mod compat;
 pub mod config;
 pub mod disk;
 pub mod engine;
 mod erasure;
 pub mod format;
 pub mod http;
-mod io;
+pub mod io;
 pub mod maintenance;
 pub mod offline;
 pub mod replica;
@@ -36,6 +34,7 @@ mod replication;
 pub mod server;
 pub mod store;
 
-pub use compat::*;
+pub use cluster::masters::Masters;
 pub use config::{DirConfig, DirLimits, VolumeServerConfig, check_volume_size_limit};
+pub use replication::Replicator;
 pub use server::{VolumeOptions, VolumeServer, VolumeStartError};

@@ -22,7 +22,7 @@ use dulse_shared::{
     size::ByteSize,
     wire::{Code, Problem},
 };
-use dulse_volume::{http::archive::DAMAGE_ADVICE, reader::Found};
+use dulse_volume::{http::archive::DAMAGE_ADVICE, io::reader::Found};
 use futures_util::TryStreamExt;
 
 use super::{

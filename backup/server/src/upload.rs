@@ -8,7 +8,7 @@ use axum::{
 };
 use dulse_volume::{
     format::NeedleMeta,
-    reader::{Found, ReadError},
+    io::reader::{Found, ReadError},
 };
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 

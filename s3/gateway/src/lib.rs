@@ -12,7 +12,6 @@
 
 pub mod admin;
 pub mod api;
-pub mod compat;
 #[cfg(test)]
 mod encryption_tests;
 pub mod gateway;

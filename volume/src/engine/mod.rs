@@ -30,7 +30,7 @@ pub(crate) mod marks;
 pub mod metrics;
 mod move_order;
 pub(crate) mod moving;
-pub(crate) mod needle_data;
+pub mod needle_data;
 mod obstacle;
 pub mod open;
 mod published;

@@ -34,7 +34,7 @@ use super::{
     records::Scanner,
     scrub::ScrubBook,
     tracked::Tracked,
-    verified::VerifiedLately,
+    verified::VerificationLocks,
 };
 use crate::{
     config::check_volume_size_limit,
@@ -113,7 +113,7 @@ pub struct Volume {
     /// Allows one compaction at a time.
     pub(super) compaction: Mutex<()>,
     /// Lets one reader at a time compute the block checksums of a needle.
-    pub(crate) verified: VerifiedLately,
+    pub(crate) verified: VerificationLocks,
     pub(super) scrubbed: ScrubBook,
     /// The bytes received so far of a file transfer that will replace this replica.
     pub(super) arrived_bytes: Tracked<u64>,

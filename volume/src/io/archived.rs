@@ -10,7 +10,7 @@ use crate::{
         log::sidecar::FileFacts,
         map::{Entry, NeedleMap},
         open::Files,
-        verified::VerifiedLately,
+        verified::VerificationLocks,
         volume::Located,
     },
     format::{RowSize, Version},
@@ -25,7 +25,7 @@ pub struct ArchivedVolume {
     map: NeedleMap,
     /// The time against which TTLs are checked, in seconds since 1970.
     now_secs: u64,
-    verified: VerifiedLately,
+    verified: VerificationLocks,
 }
 
 impl ArchivedVolume {
@@ -38,7 +38,7 @@ impl ArchivedVolume {
     ) -> io::Result<Self> {
         let map = files.load_map(facts, idx_crc32c)?;
         let own_from = facts.map_or(u64::MAX, |facts| facts.own_from);
-        Ok(Self { files, own_from, map, now_secs, verified: VerifiedLately::default() })
+        Ok(Self { files, own_from, map, now_secs, verified: VerificationLocks::default() })
     }
 
     /// The number of keys in the map, tombstones included.
@@ -82,7 +82,7 @@ impl ReadableVolume for ArchivedVolume {
         self.now_secs
     }
 
-    fn verified(&self) -> &VerifiedLately {
+    fn verified(&self) -> &VerificationLocks {
         &self.verified
     }
 

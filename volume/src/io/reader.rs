@@ -19,7 +19,7 @@ use crate::{
     disk::is_bad_sector,
     engine::{
         needle_data::NeedleData,
-        verified::VerifiedLately,
+        verified::VerificationLocks,
         volume::{Located, Volume},
     },
     erasure::LOST,
@@ -47,7 +47,7 @@ pub(crate) trait ReadableVolume: Debug + Send + Sync + 'static {
     /// The time against which TTLs are checked, in seconds since 1970.
     fn now_secs(&self) -> u64;
 
-    fn verified(&self) -> &VerifiedLately;
+    fn verified(&self) -> &VerificationLocks;
 
     /// Reports a needle that is corrupt or unreadable.
     fn note_suspect(&self, key: NeedleKey);
@@ -66,7 +66,7 @@ impl ReadableVolume for Volume {
         self.clock().wall_secs()
     }
 
-    fn verified(&self) -> &VerifiedLately {
+    fn verified(&self) -> &VerificationLocks {
         &self.verified
     }
 

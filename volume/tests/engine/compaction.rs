@@ -8,12 +8,12 @@ use std::{
 use dulse_shared::{clock::Clock, wire::Condition};
 use dulse_volume::{
     disk::simulated::{EIO, Fault, Operation, SimulatedDisk},
+    engine::needle_data::NeedleData,
     engine::{
         compact::{Compacted, CompactionError},
         log::Write,
     },
     format::NewNeedle,
-    needle_data::NeedleData,
 };
 
 use crate::harness::{COOKIE, NOW_NS, Rig, key, needle, opener_at, read_of};

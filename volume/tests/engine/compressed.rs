@@ -6,7 +6,7 @@ use base64::{Engine, engine::general_purpose::STANDARD_NO_PAD as BASE64};
 use dulse_volume::{
     disk::simulated::SimulatedDisk,
     engine::log::Write,
-    reader::{Found, ReadError, read_needle},
+    io::reader::{Found, ReadError, read_needle},
 };
 use flate2::read::{GzDecoder, GzEncoder};
 use futures_util::TryStreamExt;

@@ -11,8 +11,8 @@ use dulse_shared::clock::Clock;
 use dulse_volume::{
     disk::{Disk, simulated::SimulatedDisk},
     engine::log::{Write, close},
+    engine::needle_data::NeedleData,
     format::{NeedleMeta, NewNeedle},
-    needle_data::NeedleData,
     offline::{
         directory::OfflineError,
         export::{ExportOptions, ExportReport, export_dir},

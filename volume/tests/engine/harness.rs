@@ -20,6 +20,7 @@ use dulse_volume::{
         DataDir, Disk, OpenMode, RealDisk, VolumeName, open_data_dirs, read_small_file,
         simulated::SimulatedDisk, write_all_at,
     },
+    engine::needle_data::{NeedleData, Spool},
     engine::{
         check::{Finding, check_files},
         clock_trust::ClockTrust,
@@ -31,8 +32,7 @@ use dulse_volume::{
         volume::{Shared, Volume},
     },
     format::{Needle, NeedleMeta, NewNeedle, OffsetWidth, RowSize},
-    needle_data::{NeedleData, Spool},
-    reader::{Found, ReadError, read_needle},
+    io::reader::{Found, ReadError, read_needle},
 };
 use tempfile::TempDir;
 

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use dulse_volume::{
     disk::simulated::{Operation, SimulatedDisk},
     engine::log::Write,
-    large_needle::LargeNeedle,
-    reader::{Found, ReadError, WHOLE_BODY_BYTES, read_needle},
+    io::large_needle::LargeNeedle,
+    io::reader::{Found, ReadError, WHOLE_BODY_BYTES, read_needle},
 };
 use futures_util::TryStreamExt;
 use proptest::prelude::*;

@@ -15,8 +15,8 @@ use dulse_volume::{
     config::{DirConfig, DirLimits},
     disk::{Disk, open_data_dirs, simulated::SimulatedDisk},
     engine::log::Write,
+    io::reader::ReadError,
     maintenance::{Maintenance, Routine},
-    reader::ReadError,
     store::Store,
 };
 

@@ -7,7 +7,7 @@ use dulse_shared::id::ClusterId;
 use dulse_volume::{
     disk::{OpenMode, read_exact_at, simulated::SimulatedDisk, staged_path, write_all_at},
     engine::log::{BadRecord, RecordBytes, bad_record, intact_record, repair_record},
-    reader::ReadError,
+    io::reader::ReadError,
 };
 
 use crate::harness::{Rig, key, read_of};

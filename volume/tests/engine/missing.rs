@@ -11,8 +11,8 @@ use dulse_volume::{
     config::{DirConfig, DirLimits},
     disk::{DataDir, DataDirError, Disk, IDENTITY_FILE, open_data_dirs, simulated::SimulatedDisk},
     engine::log::Write,
+    io::writer,
     store::{Store, StoreError},
-    writer,
 };
 
 use crate::harness::{needle, open_dir, opener_at, real_disk, volume_config};

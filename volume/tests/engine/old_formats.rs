@@ -10,11 +10,11 @@ use dulse_volume::{
         volume::Volume,
     },
     format::Version,
+    io::reader::ReadError,
     offline::{
         check::{DirReport, check_dir},
         export::{ExportOptions, export_dir},
     },
-    reader::ReadError,
 };
 
 use crate::harness::{

@@ -7,7 +7,7 @@ use dulse_shared::{
 use dulse_volume::{
     disk::{VolumeName, simulated::SimulatedDisk},
     engine::log::{Write, WriteError, close},
-    reader::ReadError,
+    io::reader::ReadError,
 };
 
 use crate::harness::{Rig, check, name, needle};

@@ -23,7 +23,7 @@ use dulse_volume::{
         volume::{Shared, Volume},
     },
     format::record_len,
-    reader::ReadError,
+    io::reader::ReadError,
     store::{Store, StoreError},
 };
 use tokio::sync::mpsc::UnboundedReceiver;

@@ -17,7 +17,7 @@ use dulse_volume::{
         scrub::{ScrubEnd, ScrubFindings},
     },
     format::{CURRENT_VERSION, record_len},
-    reader::ReadError,
+    io::reader::ReadError,
 };
 use proptest::prelude::*;
 

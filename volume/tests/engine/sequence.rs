@@ -10,7 +10,7 @@ use dulse_volume::{
         check::Finding,
         log::{Write, close},
     },
-    reader::ReadError,
+    io::reader::ReadError,
 };
 
 use crate::{

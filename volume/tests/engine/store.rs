@@ -18,7 +18,7 @@ use dulse_volume::{
         scrub::{ScrubEnd, ScrubFindings},
         volume::Volume,
     },
-    reader::{Found, ReadError, read_needle},
+    io::reader::{Found, ReadError, read_needle},
     store::{Store, StoreError},
 };
 use serde_json::Value;

@@ -14,7 +14,7 @@ use dulse_volume::{
         wear::repair_sectors,
     },
     format::record_len,
-    reader::ReadError,
+    io::reader::ReadError,
 };
 
 use crate::{

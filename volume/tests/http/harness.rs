@@ -20,8 +20,8 @@ use dulse_shared::{
     wire::{DiskType, Epoch, Incarnation, Member, VolumeConfig, VolumeState},
 };
 use dulse_volume::{
+    Masters, Replicator,
     config::{DirConfig, DirLimits, ReadMode},
-    copies::Links,
     disk::{Disk, RealDisk, open_data_dirs},
     engine::{
         clock_trust::ClockTrust, lease::Lease, log::Outbox, metrics::EngineMetrics, open::Opener,
@@ -29,10 +29,9 @@ use dulse_volume::{
     },
     format::{NeedleMeta, NewNeedle, OffsetWidth},
     http::{HttpSettings, PublicPort},
+    io::writer::{self, PutOutcome},
     maintenance::{Maintenance, Routine},
-    masters::Masters,
     store::Store,
-    writer::{self, PutOutcome},
 };
 use reqwest::{Client, Method, RequestBuilder, StatusCode, header::HeaderMap};
 use serde_json::Value;
@@ -154,7 +153,12 @@ impl Server {
         maintenance.spawn(&tasks);
         let port = PublicPort::new(HttpSettings {
             store: store.clone(),
-            links: Links::new(store.clone(), PeerClient::new(None), tasks.clone(), NonZeroU64::MAX),
+            links: Replicator::new(
+                store.clone(),
+                PeerClient::new(None),
+                tasks.clone(),
+                NonZeroU64::MAX,
+            ),
             maintenance: maintenance.clone(),
             clock: clock.clone(),
             metrics,

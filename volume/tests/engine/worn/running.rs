@@ -8,7 +8,7 @@ use dulse_volume::{
         scrub::ScrubEnd,
         wear::{repair_sectors, repair_unwritable_index},
     },
-    reader::ReadError,
+    io::reader::ReadError,
 };
 
 use super::{
