@@ -12,19 +12,16 @@ const PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Deserialize)]
 struct EventList {
-    events: Vec<NumberedEvent>,
+    events: Vec<ListedEvent>,
 }
 
 #[derive(Serialize, Deserialize)]
-struct NumberedEvent {
+struct ListedEvent {
     at_ms: u64,
     /// The event's kind, kept as a string because a newer master may have more kinds.
     kind: String,
     server: String,
     text: String,
-    /// The event's sequence number. Masters of release dfcfa25 do not send it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    number: Option<u64>,
 }
 
 /// Prints the events that a master retains. With `follow`, keeps polling for new ones until interrupted.
@@ -36,9 +33,9 @@ pub async fn cluster_events(
     let mut seen_ms = 0;
     let mut told = fetch(client, seen_ms).await?;
     loop {
-        for numbered in &told.events {
-            print(numbered, json)?;
-            seen_ms = numbered.at_ms;
+        for event in &told.events {
+            print(event, json)?;
+            seen_ms = event.at_ms;
         }
         if !follow {
             return Ok(Outcome::Done);
@@ -67,7 +64,7 @@ async fn next(client: &Client, seen_ms: u64) -> EventList {
     }
 }
 
-fn print(event: &NumberedEvent, json: bool) -> Result<(), ClientError> {
+fn print(event: &ListedEvent, json: bool) -> Result<(), ClientError> {
     let at = to_second(event.at_ms / 1_000).unwrap_or_default();
     say::result(json, event, &format!("{at}  {:<15}  {}", event.kind.replace('_', " "), event.text))
 }

@@ -6,7 +6,7 @@ from typing import Any
 
 import schemathesis
 
-MAX_NEW_VOLUMES, MAX_WAIT_S = 2, 0.01
+MAX_NEW_VOLUMES = 2
 
 
 def lowered(value: Any, most: float, limit: float) -> Any:
@@ -23,10 +23,6 @@ def before_call(context: Any, case: Any, kwargs: dict[str, Any]) -> None:
     bounds: dict[str, tuple[float, float]] = {"writableVolumeCount": (MAX_NEW_VOLUMES, 2**64)}
     if case.path == "/vol/grow":
         bounds["count"] = MAX_NEW_VOLUMES, 1000
-    if case.path in ("/cluster/events", "/cluster/map"):
-        bounds["wait"] = MAX_WAIT_S, 30
-        if case.query.get("since") and case.query.get("wait") in (None, "", [], {}):
-            case.query["wait"] = MAX_WAIT_S
     # A random digest never matches, so the upload would not get far.
     if re.fullmatch("[A-Za-z0-9+/]{22}==", str(case.headers.get("Content-MD5"))):
         del case.headers["Content-MD5"]

@@ -83,7 +83,7 @@ def degraded(master: Api, volume: Api, servers: list[Dulse], contents: Contents)
         return any(server["url"] == west.volume and server["state"] == "gone" for server in reported)
 
     wait_until("the master reports the killed server", is_gone)
-    for operation in ("getHealth", "getErasureCoding", "listCollections", "getTopology", "getVolumeMap"):
+    for operation in ("getHealth", "getErasureCoding", "listCollections", "getTopology"):
         master.expect(200, operation)
     master.expect(200, "listEvents", query={"kinds": "all"})
     for volume_id in (coded, lost.split(",")[0]):

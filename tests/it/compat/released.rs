@@ -2,6 +2,5 @@
 
 mod codes;
 mod command_line;
-mod master_routes;
 mod responses;
 mod snapshot;

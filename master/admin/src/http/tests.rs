@@ -1223,8 +1223,10 @@ async fn health_and_events_report_the_leader_the_servers_and_the_findings() {
     let last = &events[events.len() - 1]["at_ms"];
     let newer = rig.fetch(&format!("/cluster/events?since={last}")).await.unwrap();
     assert_eq!(newer["events"], json!([]));
-    let refused = rig.fetch("/cluster/events?since=x").await.unwrap_err();
-    assert_eq!(refused.code, Code::BadRequest);
+    for query in ["since=x", "since=1f.5", "wait=30"] {
+        let refused = rig.fetch(&format!("/cluster/events?{query}")).await.unwrap_err();
+        assert_eq!(refused.code, Code::BadRequest, "{query}");
+    }
     let page = rig.fetch("/ui/status.json").await.unwrap();
     assert_eq!(page["events"][0]["kind"], "joined");
 }

@@ -1,6 +1,6 @@
 //! `/cluster/events`: the events that this master has observed.
 
-use axum::{Extension, extract::State};
+use axum::extract::State;
 use serde::Serialize;
 
 use super::{
@@ -8,25 +8,20 @@ use super::{
     render::Reply,
     state::HttpState,
 };
-use crate::cluster::boards::{EventScope, NumberedEvent};
-use crate::compat::{event_cursor::EventCursors, long_poll::LongPoll};
+use crate::cluster::boards::{EventScope, ListedEvent};
 
 #[derive(Serialize)]
 struct EventsResponse {
-    events: Vec<NumberedEvent>,
-    cursor: String,
+    events: Vec<ListedEvent>,
 }
 
-/// Returns the events after `since`, in milliseconds since 1970, or all that are retained. A
-/// request with a cursor as `since`, or with `wait`, is held until there is an event.
-pub(super) async fn events(
-    State(state): State<HttpState>,
-    Extension((long_poll, cursors)): Extension<(LongPoll, EventCursors)>,
-    params: Params,
-) -> Reply {
+/// Returns the events after `since`, in milliseconds since 1970, or all that are retained.
+pub(super) async fn events(State(state): State<HttpState>, params: Params) -> Reply {
+    if params.has("wait") {
+        return Err(bad_request("wait is not supported: poll with `since`".to_owned()));
+    }
     let since = params.value("since").unwrap_or("0");
-    let cursor_ms = cursors.parse(since);
-    let since_ms = cursor_ms.or_else(|| since.parse().ok()).ok_or_else(|| {
+    let since_ms = since.parse().map_err(|_| {
         bad_request(format!(
             "invalid since={since}: expected the `at_ms` of the last event received"
         ))
@@ -36,11 +31,5 @@ pub(super) async fn events(
         Some("all") => EventScope::All,
         Some(kinds) => return Err(bad_request(format!("invalid kinds={kinds}: expected `all`"))),
     };
-    let board = &state.cluster.events;
-    if cursor_ms.is_some() || params.has("wait") {
-        long_poll.wait(&params, || !board.since(since_ms, scope).is_empty()).await?;
-    }
-    let events = board.since(since_ms, scope);
-    let cursor = cursors.format(events.last().map_or(since_ms, |last| last.at_ms));
-    params.reply(&EventsResponse { events, cursor })
+    params.reply(&EventsResponse { events: state.cluster.events.since(since_ms, scope) })
 }

@@ -12,7 +12,6 @@ use super::{
     view::{StatusView, all_volumes, health_view, status_view},
 };
 use crate::cluster::boards::EventScope;
-use crate::compat::fields::{with_address, with_layouts};
 
 pub(super) async fn healthz(params: Params) -> Reply {
     params.reply(&json!({ "status": "alive" }))
@@ -47,7 +46,6 @@ pub(super) async fn cluster_health(
 ) -> Reply {
     let mut view = health_view(&state).await;
     adapt_to_client(&mut view.information.servers, &headers);
-    let view = with_address(&state, view);
     params.reply(&view)
 }
 
@@ -71,5 +69,5 @@ pub(super) async fn status_json(State(state): State<HttpState>, params: Params) 
         volumes: all_volumes(&state),
         ..status_view(&state, EventScope::Released).await
     };
-    params.reply(&with_layouts(&state, view))
+    params.reply(&view)
 }

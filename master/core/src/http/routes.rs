@@ -1,7 +1,7 @@
 //! The routes of the public port. `master/openapi/master.json` describes all but the pages.
 
 use axum::{
-    Extension, Router,
+    Router,
     extract::{DefaultBodyLimit, Request, State},
     handler::Handler,
     http::{Method, Uri},
@@ -16,11 +16,6 @@ use dulse_shared::{
 };
 
 use super::{assign, events, health, lookup, render::no_route, state::HttpState, status, submit};
-use crate::compat::{
-    event_cursor::EventCursors,
-    long_poll::LongPoll,
-    volume_map::{self, MapCache},
-};
 
 pub fn public_router(state: HttpState, administration: Router<HttpState>) -> Router {
     let for_s3_clients = from_fn_with_state(state.clone(), name_s3_port);
@@ -35,7 +30,7 @@ pub fn public_router(state: HttpState, administration: Router<HttpState>) -> Rou
         .route("/cluster/health", get(health::cluster_health))
         .route("/cluster/erasure-coding", get(health::erasure_coding))
         .route("/ui/status.json", get(health::status_json))
-        .merge(long_polling(&state))
+        .route("/cluster/events", get(events::events))
         .route("/healthz", get(health::healthz))
         .route("/readyz", get(health::readyz))
         .route("/cluster/healthz", get(health::readyz))
@@ -46,16 +41,6 @@ pub fn public_router(state: HttpState, administration: Router<HttpState>) -> Rou
         // Handlers that read a body limit it themselves.
         .layer(DefaultBodyLimit::disable())
         .with_state(state)
-}
-
-/// The routes that can hold a request until something changes.
-fn long_polling(state: &HttpState) -> Router<HttpState> {
-    let long_poll = LongPoll::new(state.tasks.clone());
-    let for_events = Extension((long_poll.clone(), EventCursors::random()));
-    let for_map = Extension((long_poll, MapCache::default()));
-    Router::new()
-        .route("/cluster/events", get(events::events).route_layer(for_events))
-        .route("/cluster/map", get(volume_map::map).route_layer(for_map))
 }
 
 /// The routes that issue tokens or bypass them. If clients need tokens, these refuse requests from

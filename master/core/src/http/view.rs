@@ -29,7 +29,7 @@ use self::volumes::count_by_state;
 pub use self::volumes::{VolumeView, all_volumes, collection_label, volume_view};
 use super::{disk_usage::DiskUsageView, overview::Overview, state::HttpState, status};
 use crate::{
-    cluster::boards::{EventScope, GatewayView, NumberedEvent},
+    cluster::boards::{EventScope, GatewayView, ListedEvent},
     health::{Assessment, Health, Tolerance, absences, drains::DrainStage, moves, processes},
     placement::{has_left, is_forgotten},
     plan::admission::{Admission, plan_admission},
@@ -143,8 +143,6 @@ pub struct ServerView {
     pub location: String,
     pub version: String,
     pub is_alive: bool,
-    /// Deprecated in favour of `state`.
-    is_stopping: bool,
     pub state: ServerState,
     /// A description of the server's drain or maintenance period, or an empty string if it has
     /// neither.
@@ -172,7 +170,7 @@ pub struct ServerView {
 #[derive(Serialize)]
 pub struct EventView {
     #[serde(flatten)]
-    pub event: NumberedEvent,
+    pub event: ListedEvent,
     pub(super) secs_ago: u64,
 }
 
@@ -202,9 +200,9 @@ pub fn event_views(state: &HttpState, most: usize, scope: EventScope) -> Vec<Eve
     with_ages(state, state.cluster.events.newest(most, scope))
 }
 
-fn with_ages(state: &HttpState, events: Vec<NumberedEvent>) -> Vec<EventView> {
+fn with_ages(state: &HttpState, events: Vec<ListedEvent>) -> Vec<EventView> {
     let now_ms = state.cluster.clock.wall_ns() / 1_000_000;
-    let view = |event: NumberedEvent| EventView {
+    let view = |event: ListedEvent| EventView {
         secs_ago: now_ms.saturating_sub(event.at_ms) / 1_000,
         event,
     };
@@ -313,7 +311,6 @@ fn server_views(replicated: &ClusterState, topology: &Topology, clock: &Clock) -
         location: server.named_location(),
         version: server.version.clone(),
         is_alive: server.is_alive,
-        is_stopping: server.stopping,
         state: match (server.is_alive, server.stopping) {
             (true, false) if server.is_avoided => ServerState::Unreachable,
             (true, false) => ServerState::Alive,

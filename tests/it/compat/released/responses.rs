@@ -40,7 +40,6 @@ const MASTER_REQUESTS: &[&str] = &[
     "GET /cluster/events",
     "GET /cluster/health",
     "GET /cluster/healthz",
-    "GET /cluster/map",
     "GET /cluster/status",
     "GET /dir/assign",
     "POST /dir/assign",

@@ -39,21 +39,19 @@ enum Kind {
     Activity(Activity),
 }
 
-/// An event with its sequence number. Its JSON is a superset of that of [`ClusterEvent`].
+/// An event in one of the lists. Its JSON is that of [`ClusterEvent`], with more kinds.
 #[derive(Clone, Serialize)]
-pub struct NumberedEvent {
+pub struct ListedEvent {
     pub(crate) at_ms: u64,
     kind: Kind,
     server: String,
     pub text: String,
-    /// The event's sequence number in its list. Numbers restart at 1 when the master starts.
-    number: u64,
     /// The number of volumes that the event is about.
     #[serde(skip)]
     volumes: usize,
 }
 
-impl NumberedEvent {
+impl ListedEvent {
     fn batch(&self) -> Option<(Activity, &'static str)> {
         match self.kind {
             Kind::Activity(kind) => kind.batch(),
@@ -71,8 +69,8 @@ impl NumberedEvent {
 
 #[derive(Default)]
 struct Lists {
-    released: VecDeque<NumberedEvent>,
-    activity: VecDeque<NumberedEvent>,
+    released: VecDeque<ListedEvent>,
+    activity: VecDeque<ListedEvent>,
     last_ms: u64,
 }
 
@@ -83,11 +81,10 @@ impl Lists {
             Kind::Released(_) => &mut self.released,
             Kind::Activity(_) => &mut self.activity,
         };
-        let number = list.back().map_or(1, |last| last.number + 1);
         if list.len() >= MAX_EVENTS {
             list.pop_front();
         }
-        list.push_back(NumberedEvent { at_ms: self.last_ms, kind, server, text, number, volumes });
+        list.push_back(ListedEvent { at_ms: self.last_ms, kind, server, text, volumes });
     }
 }
 
@@ -130,7 +127,7 @@ impl EventBoard {
     }
 
     /// The events after `at_ms`, oldest first.
-    pub fn since(&self, at_ms: u64, scope: EventScope) -> Vec<NumberedEvent> {
+    pub fn since(&self, at_ms: u64, scope: EventScope) -> Vec<ListedEvent> {
         let lists = self.lists.lock();
         let included =
             [Some(&lists.released), (scope == EventScope::All).then_some(&lists.activity)];
@@ -138,23 +135,23 @@ impl EventBoard {
             .into_iter()
             .flatten()
             .flat_map(|list| list.range(list.partition_point(|event| event.at_ms <= at_ms)..));
-        let mut events: Vec<NumberedEvent> = newer.cloned().collect();
+        let mut events: Vec<ListedEvent> = newer.cloned().collect();
         events.sort_by_key(|event| event.at_ms);
         events
     }
 
     /// Returns the last `count` events, newest first.
-    pub(crate) fn newest(&self, count: usize, scope: EventScope) -> Vec<NumberedEvent> {
+    pub(crate) fn newest(&self, count: usize, scope: EventScope) -> Vec<ListedEvent> {
         self.since(0, scope).into_iter().rev().take(count).collect()
     }
 
     /// Like [`Self::newest`], with one line for all repairs between two events of servers, and one for
     /// all moves. The failure that has caused them then stays in view.
-    pub(crate) fn newest_batched(&self, count: usize, scope: EventScope) -> Vec<NumberedEvent> {
+    pub(crate) fn newest_batched(&self, count: usize, scope: EventScope) -> Vec<ListedEvent> {
         let all = self.newest(usize::MAX, scope);
         let mut lines = Vec::new();
         for period in all.split_inclusive(|event| matches!(event.kind, Kind::Released(_))) {
-            let mut batches = BTreeMap::<Activity, Vec<&NumberedEvent>>::new();
+            let mut batches = BTreeMap::<Activity, Vec<&ListedEvent>>::new();
             for event in period {
                 match event.batch() {
                     Some((batch, _)) => batches.entry(batch).or_default().push(event),
@@ -170,7 +167,7 @@ impl EventBoard {
 }
 
 /// One line for `events`, which are newest first.
-fn sum_up(batch: Activity, events: &[&NumberedEvent]) -> NumberedEvent {
+fn sum_up(batch: Activity, events: &[&ListedEvent]) -> ListedEvent {
     if let [only] = events {
         return (*only).clone();
     }
@@ -184,7 +181,7 @@ fn sum_up(batch: Activity, events: &[&NumberedEvent]) -> NumberedEvent {
     }
     let parts = counts.iter().map(|(label, count)| format!("{} {label}", counted(count, "volume")));
     let text = parts.collect::<Vec<_>>().join(", ");
-    NumberedEvent { kind: Kind::Activity(batch), text, ..events[0].clone() }
+    ListedEvent { kind: Kind::Activity(batch), text, ..events[0].clone() }
 }
 
 fn log(ClusterEvent { kind, text, .. }: &ClusterEvent) {
@@ -207,8 +204,8 @@ mod tests {
             let leadership = Leadership { is_leader: false, term: 1, leader };
             board.record(board.observe_leader(&leadership), 7);
         }
-        let times = |events: Vec<NumberedEvent>| -> Vec<u64> {
-            events.iter().map(|numbered| numbered.at_ms).collect()
+        let times = |events: Vec<ListedEvent>| -> Vec<u64> {
+            events.iter().map(|event| event.at_ms).collect()
         };
         assert_eq!(times(board.since(0, EventScope::All)), (10..=1_009).collect::<Vec<u64>>());
         assert_eq!(times(board.since(1_007, EventScope::All)), [1_008, 1_009]);
@@ -228,7 +225,7 @@ mod tests {
             lines[0].text,
             "40 volumes began to be copied, 40 volumes regained all replicas"
         );
-        assert!(matches!(lines[1..], [NumberedEvent { kind: Kind::Released(_), .. }]));
+        assert!(matches!(lines[1..], [ListedEvent { kind: Kind::Released(_), .. }]));
     }
 
     #[test]

@@ -22,7 +22,7 @@ pub(crate) use commits::CommitBoard;
 pub(crate) use convergence::{ConvergenceBoard, ConvergenceSettings};
 pub(crate) use discrepancies::DiscrepancyBoard;
 pub use events::EventScope;
-pub(crate) use events::{EventBoard, NumberedEvent};
+pub(crate) use events::{EventBoard, ListedEvent};
 pub(crate) use gateways::GatewayBoard;
 pub use gateways::GatewayView;
 pub(crate) use masters::MasterBoard;
