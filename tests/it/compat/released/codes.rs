@@ -1,9 +1,6 @@
 //! Collects error codes and health finding codes from the source, because most are slow to provoke.
 
-use std::{
-    env, fs,
-    path::{Path, PathBuf},
-};
+use std::{fs, path::Path};
 
 use super::snapshot::Names;
 
@@ -23,8 +20,7 @@ const SOURCES: [&str; 10] = [
 const PLACEHOLDERS: [&str; 2] = ["BUCKET", "NAME"];
 
 pub(super) fn names() -> Names {
-    let root = env::var_os("DULSE_INTERFACE_SOURCE");
-    let root = root.map_or_else(|| env!("CARGO_MANIFEST_DIR").into(), PathBuf::from);
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut names = error_codes(&root.join("shared/src/wire/problem.rs"));
     for dir in SOURCES.map(|dir| root.join(dir)) {
         add_finding_codes(&dir, &mut names);

@@ -9,16 +9,11 @@ use crate::{
 /// Every command inherits these, so they are recorded once.
 const GLOBAL_FLAGS: [&str; 4] = ["--config", "--log-format", "--help", "-h"];
 
-/// Collects the command line's names. Help does not list hidden commands and second spellings of
-/// flags, so those in `recorded` are tried by name.
+/// Collects the command line's names. Help does not list second spellings of flags, so
+/// those in `recorded` are tried by name.
 pub(super) fn names(recorded: &Names) -> Names {
     let mut names = Names::new();
     visit("dulse", &mut names);
-    for name in recorded {
-        if let Some(command) = name.strip_prefix("command ").filter(|_| !names.contains(name)) {
-            visit(command, &mut names);
-        }
-    }
     for name in recorded {
         if !names.contains(name) && name.strip_prefix("flag ").is_some_and(is_accepted) {
             names.insert(name.clone());
@@ -27,7 +22,7 @@ pub(super) fn names(recorded: &Names) -> Names {
     names
 }
 
-/// Whether the program knows the flag at the end of `line`, such as `dulse s3 check --accept-loss`.
+/// Whether the program knows the flag at the end of `line`, such as `dulse s3 key add --permission`.
 fn is_accepted(line: &str) -> bool {
     let output = run(dulse().args(line.split(' ').skip(1)).arg("--help"));
     output.status.success()

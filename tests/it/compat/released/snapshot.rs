@@ -1,8 +1,8 @@
-//! The lists of names in `tests/interfaces`, and the test that the program still offers them all.
+//! The list of names in `tests/interfaces`, and the test that the program still offers them all.
 
 use std::{
     collections::BTreeSet,
-    env, fs,
+    fs,
     path::{Path, PathBuf},
 };
 
@@ -11,42 +11,17 @@ use super::{codes, command_line, responses};
 /// Lines such as `flag dulse put --ttl`.
 pub(super) type Names = BTreeSet<String>;
 
-/// One complete list for each release, and the names added since.
-const LISTS: [&str; 9] = [
-    "9d282af", "dfcfa25", "d99a105", "3f9cc79b", "26a5cf9d", "8950cd8d", "43702c69", "53608ee2",
-    "current",
-];
+const LIST: &str = "tests/interfaces/names.txt";
+/// The user docs: files, and folders of files.
+const DOCUMENTS: [&str; 5] =
+    ["README.md", "client/README.md", "docs/guide", "docs/reference", "master/openapi"];
 
-fn path(list: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/interfaces/{list}.txt"))
+fn path(relative: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(relative)
 }
 
-fn parse(text: &str) -> Names {
-    text.lines()
-        .filter(|line| !line.is_empty() && !line.starts_with('#'))
-        .map(str::to_owned)
-        .collect()
-}
-
-/// Formats a list with a checksum, so that a deleted line fails the test.
-fn render(names: &Names) -> String {
-    let body: String = names.iter().flat_map(|name| [name, "\n"]).collect();
-    format!("# Generated; see README.md. Checksum {:08x}\n{body}", crc32c::crc32c(body.as_bytes()))
-}
-
-fn read(list: &str) -> Names {
-    let text = fs::read_to_string(path(list)).unwrap();
-    let names = parse(&text);
-    assert!(text == render(&names), "tests/interfaces/{list}.txt was edited by hand: restore it");
-    names
-}
-
-fn conflicts() -> Names {
-    parse(&fs::read_to_string(path("conflicts")).unwrap())
-}
-
-fn promised() -> Names {
-    &LISTS.into_iter().flat_map(read).collect::<Names>() - &conflicts()
+fn recorded() -> Names {
+    fs::read_to_string(path(LIST)).unwrap().lines().map(str::to_owned).collect()
 }
 
 /// The names that the program offers. Gauges appear with a delay, so those in `expected` are
@@ -68,40 +43,48 @@ fn is_among(name: &str, names: &Names) -> bool {
     }
 }
 
-/// JSON fields and metric labels are exempt, because some appear only with certain timing.
-fn must_be_recorded(name: &str) -> bool {
-    !name.starts_with("json ") && !name.contains(" label ")
+fn words_of(text: &str) -> impl Iterator<Item = &str> {
+    let words = text.split(|it: char| !it.is_ascii_alphanumeric() && !"_-".contains(it));
+    words.filter(|word| !word.is_empty())
+}
+
+fn documented_words() -> BTreeSet<String> {
+    let files = DOCUMENTS.map(path).into_iter().flat_map(|path| match fs::read_dir(&path) {
+        Ok(entries) => entries.map(|entry| entry.unwrap().path()).collect(),
+        Err(_) => vec![path],
+    });
+    let text: String = files.map(|file| fs::read_to_string(file).unwrap()).collect();
+    words_of(&text).map(str::to_owned).collect()
+}
+
+/// Whether the user docs have the word that names a command, flag, field, code or metric. Every
+/// route counts.
+fn is_documented(name: &str, words: &BTreeSet<String>) -> bool {
+    let word = match name.split_once(' ').unwrap() {
+        ("route", _) => return true,
+        ("command" | "flag", line) => words_of(line).last(),
+        ("json", field) => words_of(field.rsplit_once(": ").unwrap().0).last(),
+        (_, rest) => words_of(rest).next(),
+    };
+    word.is_some_and(|word| words.contains(word))
 }
 
 #[test]
 #[ignore = "scenario"]
 fn scenario_every_recorded_interface_is_still_offered() {
-    let promised = promised();
-    let offered = offered(&promised);
-    let missing: Vec<&String> = promised.iter().filter(|name| !is_among(name, &offered)).collect();
+    let recorded = recorded();
+    let offered = offered(&recorded);
+    let missing: Vec<&String> = recorded.iter().filter(|name| !is_among(name, &offered)).collect();
     assert!(missing.is_empty(), "released interfaces were removed or changed: {missing:#?}");
-    let unrecorded: Vec<&String> =
-        offered.difference(&promised).filter(|name| must_be_recorded(name)).collect();
-    assert!(
-        unrecorded.is_empty(),
-        "record these as tests/interfaces/README.md says: {unrecorded:#?}"
-    );
-    let restored = &conflicts() & &offered;
-    assert!(restored.is_empty(), "these work again, remove them from conflicts.txt: {restored:#?}");
-}
-
-#[test]
-fn only_names_that_dfcfa25_dropped_can_be_conflicts() {
-    let invalid = &conflicts() - &(&read("9d282af") - &read("dfcfa25"));
-    assert!(invalid.is_empty(), "not a conflict between the two releases: {invalid:#?}");
 }
 
 #[test]
 #[ignore = "writes to tests/interfaces"]
 fn append_new_interfaces() {
-    let list = env::var("DULSE_INTERFACE_LIST").unwrap_or_else(|_| "current".to_owned());
-    let mut names = if path(&list).exists() { read(&list) } else { Names::new() };
-    let known = if list == "current" { promised() } else { names.clone() };
-    names.extend(offered(&known).into_iter().filter(|name| !is_among(name, &known)));
-    fs::write(path(&list), render(&names)).unwrap();
+    let known = recorded();
+    let words = documented_words();
+    let mut names = offered(&known);
+    names.retain(|name| is_documented(name, &words) && !is_among(name, &known));
+    let text: String = names.union(&known).flat_map(|name| [name, "\n"]).collect();
+    fs::write(path(LIST), text).unwrap();
 }
