@@ -27,6 +27,7 @@ impl History {
         })?;
         volume.verify(cluster)?;
         cluster.servers[server].end(Ending::Kill);
+        volume.complete(cluster, &format!("cluster forget {} --yes", cluster.address(server)))?;
         cluster.add_server();
         Ok(())
     }
