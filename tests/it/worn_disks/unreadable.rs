@@ -106,3 +106,18 @@ fn scenario_the_intact_replica_moves_away_from_an_unreadable_one_which_is_replac
     volume.complete(&cluster, &volume.move_words(&cluster, OTHER, target)).unwrap();
     verify_replaced(cluster, &volume);
 }
+
+#[test]
+#[ignore = "scenario"]
+fn scenario_a_replica_whose_repair_needs_its_lost_index_is_replaced() {
+    let mut cluster = Cluster::start(2, 0);
+    let mut volume = Volume::create(&cluster, 1, 2, "records and index".to_owned());
+    for (extension, sectors) in [("dat", 2), ("idx", 1)] {
+        let range = 0..sectors * BAD_SECTOR_BYTES;
+        let damage = Damage { server: WORN, extension, kind: Kind::BadSectors, range };
+        volume.damage(&cluster, &[WORN, OTHER], &damage);
+    }
+    cluster.add_server();
+    volume.scrub(&cluster).unwrap();
+    verify_replaced(cluster, &volume);
+}

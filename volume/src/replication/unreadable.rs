@@ -3,7 +3,12 @@
 //!
 //! A failed read is repeated until it succeeds, or the replica has left its volume.
 
-use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    io,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use dulse_shared::{disk::DiskFailure, id::VolumeId};
 use parking_lot::Mutex;
@@ -31,6 +36,9 @@ const LONG_PAUSE: Duration = Duration::from_secs(10);
 pub(super) enum FailedRead {
     Bytes(Records),
     Index,
+    /// Records on bad sectors, and the index rows that their repair needs. Only a vacuum could rewrite
+    /// that index, and it needs those records.
+    RecordsAndIndex,
 }
 
 impl FailedRead {
@@ -40,8 +48,11 @@ impl FailedRead {
         Self::Bytes(records)
     }
 
-    /// The read of a needle that the replica knows to be unreadable, if it has one.
+    /// The failed read that prevents the repair of a needle, if there is one.
     pub(super) fn of_needle(volume: &Volume) -> Option<Self> {
+        if lacks_records_and_index(volume) {
+            return Some(Self::RecordsAndIndex);
+        }
         let found = volume.locate(volume.scrubbed().first_unreadable_key()?)?;
         let range = found.offset..found.offset + record_len(found.body_len(), volume.version());
         Some(Self::Bytes(Records { dat: found.dat, range }))
@@ -53,12 +64,25 @@ impl FailedRead {
             Self::Bytes(records) => read_past_bad_sectors(records).err()?,
             // An index that reads, but cannot be rebuilt, is left to a vacuum.
             Self::Index => verify_index(volume).err().filter(|it| it.raw_os_error().is_some())?,
+            Self::RecordsAndIndex if lacks_records_and_index(volume) => {
+                io::Error::other("its index and its records on bad sectors are both lost")
+            }
+            Self::RecordsAndIndex => return None,
         };
         let is_of_disk =
             matches!(DiskFailure::of(&error), DiskFailure::Unreadable | DiskFailure::Other)
                 && error.kind() != io::ErrorKind::UnexpectedEof;
         is_of_disk.then_some(error)
     }
+}
+
+/// Whether a replica can be neither repaired nor vacuumed, although another may have its files. An
+/// only replica is vacuumed once its operator has deleted them.
+fn lacks_records_and_index(volume: &Volume) -> bool {
+    volume.has_lost_index.load(Ordering::Relaxed)
+        && volume.scrubbed().has_bad_needles()
+        && volume.published().has_bad_sectors()
+        && volume.config().members.len() > 1
 }
 
 fn read_past_bad_sectors(Records { dat, mut range }: Records) -> io::Result<()> {
