@@ -44,7 +44,6 @@ pub trait Catalog: Send + Sync {
     fn export(&self) -> BoxFuture<'_, Result<Export, Problem>>;
 
     /// Whether the back end can keep a change log, which the crate `dulse-catalog-changes` describes.
-    #[doc(hidden)]
     fn logs_changes(&self) -> BoxFuture<'_, Result<bool, Problem>> {
         Box::pin(async { Ok(false) })
     }
@@ -52,7 +51,6 @@ pub trait Catalog: Send + Sync {
     /// Streams, from one consistent state and in any order, the change log's slots, its records
     /// from the given segment onward, and the rows that they name. Without a segment, streams every
     /// row in key order, including the log's own rows.
-    #[doc(hidden)]
     fn export_changes(&self, _since: Option<u64>) -> BoxFuture<'_, Result<Export, Problem>> {
         Box::pin(async { Err(Problem::new(Code::Internal, "this catalog has no change log")) })
     }
@@ -60,7 +58,6 @@ pub trait Catalog: Send + Sync {
     /// Reads the rows with these keys, and one page of each scan, from one consistent state. A page
     /// is empty only at the end of its range. Only a back end that suffers from long exports offers
     /// this, and the others return `None`.
-    #[doc(hidden)]
     fn read_together<'a>(
         &'a self,
         _keys: &'a [String],
@@ -99,7 +96,6 @@ pub const PRIVATE_DETAIL: &str = "; database error: ";
 pub type Export = BoxStream<'static, Result<(Arc<str>, Row), Problem>>;
 
 /// The row of each key and the page of each scan, in the order in which they were requested.
-#[doc(hidden)]
 pub type RowsAndPages = (Vec<Option<Row>>, Vec<Page>);
 
 /// The result of a commit that was sent.

@@ -15,7 +15,6 @@ pub const PREFIX: char = '#';
 pub const PLACEMENT_KEY: &str = "#placement";
 /// The key of a row that the source of a migration has, unless the migration pauses writes
 /// throughout.
-#[doc(hidden)]
 pub const MIGRATION_KEY: &str = "#migration";
 /// The key of the latest [`Fault`], in the embedded catalog.
 pub const FAULT_KEY: &str = "#fault";
@@ -25,11 +24,9 @@ pub const DATA_LOSS_KEY: &str = "#data-loss";
 
 /// The error code by which a process tells a migration's pause, which it waits out, from a failure.
 /// No back end returns this code, and it is never sent to another process.
-#[doc(hidden)]
 pub const PAUSED: Code = Code::VolumeReadOnly;
 
 /// The error of a call that met a migration's pause, or a placement row that has just changed.
-#[doc(hidden)]
 pub fn paused() -> Problem {
     Problem::new(PAUSED, "S3 writes are paused while the catalog is migrated: try again later")
 }

@@ -25,7 +25,6 @@ pub const COMMITS: &str = "/leader/catalog/commits";
 pub const EXPORT: &str = "/leader/catalog/export";
 /// The route for the change log: `GET` it with `/SEGMENT` appended, for a row stream of the changes
 /// since that segment. Exists from feature level 5.
-#[doc(hidden)]
 pub const CHANGES: &str = "/leader/catalog/changes";
 /// The route that returns the cluster's feature level for an empty `POST`.
 pub const LEVEL: &str = "/leader/catalog/level";
@@ -36,7 +35,6 @@ pub const CLUSTER: &str = "/leader/catalog/cluster";
 pub const SALVAGE: &str = "/leader/catalog/salvage";
 
 /// The maximum size of a request. The leader closes the connection of a larger framed call.
-#[doc(hidden)]
 pub const MAX_REQUEST_BYTES: usize = 512 << 10;
 
 /// The message with which a leader that supports only feature level 1 reports an unknown outcome,

@@ -20,7 +20,6 @@ mod code;
 mod error;
 mod field;
 mod kernel;
-#[doc(hidden)]
 pub mod md5;
 
 pub use code::{Code, Coder};

@@ -11,12 +11,10 @@ pub use dulse_master_admin::http::console_routes;
 pub use dulse_master_core::{
     catalog_service::CatalogService, cluster::boards::Colocation, placement::check_copies,
 };
-#[doc(hidden)]
 pub use dulse_master_raft::raft::UnusedCluster;
 pub use dulse_master_raft::{
     config::{MasterConfig, MasterOptions, VolumesBeside},
     raft::{Survivor, SurvivorError},
 };
-#[doc(hidden)]
 pub use server::BoundMaster;
 pub use server::{Master, MasterStartError};

@@ -25,7 +25,6 @@ pub use dulse_s3_gateway::{
         replication::check::ReplicationReport,
     },
 };
-#[doc(hidden)]
 pub use dulse_s3_store::remote::request::signed_request;
 pub use dulse_s3_store::{
     data::{

@@ -28,7 +28,6 @@ impl S3Port {
     }
 
     /// Lets a website port serve this port's gateway.
-    #[doc(hidden)]
     pub fn share_with(&self, website: &WebsitePort) {
         website.hand_over(self.0.clone());
     }

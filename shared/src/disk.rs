@@ -20,7 +20,6 @@ pub fn fsync_dir(dir: &Path) -> io::Result<()> {
 
 /// Replaces a file durably, by renaming `PATH.tmp` over it. After a crash, the file has either its
 /// old or its new contents.
-#[doc(hidden)]
 pub fn replace_file(path: &Path, contents: &[u8]) -> io::Result<()> {
     let staged = path.with_added_extension("tmp");
     let mut file = File::create(&staged)?;

@@ -110,7 +110,6 @@ impl History {
     }
 
     /// The Unix time at which the latest interval with a request ended.
-    #[doc(hidden)]
     pub fn last_request_secs(&self) -> Option<u64> {
         self.0.iter().find_map(|series| {
             let series = series.lock();
@@ -120,7 +119,6 @@ impl History {
 
     /// Inserts the samples of an earlier process, given oldest first, before those of this process.
     /// Skips samples that are outside the span or out of order.
-    #[doc(hidden)]
     pub fn restore(
         &self,
         span: Span,

@@ -10,7 +10,6 @@
 //! - [`clock`]: the only place that reads a clock.
 
 mod address;
-#[doc(hidden)]
 pub mod backoff;
 pub mod capacity;
 pub mod clock;
@@ -19,13 +18,10 @@ pub mod history;
 pub mod id;
 pub mod memory;
 pub mod net;
-#[doc(hidden)]
 pub mod pacer;
-#[doc(hidden)]
 pub mod platform;
 pub mod plural;
 mod runtime;
-#[doc(hidden)]
 pub mod shell;
 pub mod size;
 pub mod text_file;

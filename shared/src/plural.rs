@@ -11,7 +11,6 @@ pub fn counted(count: impl Display, noun: &str) -> String {
 }
 
 /// Formats a list such as `a, b and 3 more`, with at most `limit` items spelled out.
-#[doc(hidden)]
 pub fn listed(items: &[impl Display], limit: usize, separator: &str) -> String {
     let first: Vec<String> = items.iter().take(limit).map(ToString::to_string).collect();
     match items.len() - first.len() {

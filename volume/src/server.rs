@@ -90,7 +90,6 @@ pub struct VolumeOptions {
     /// Whether new files are stored as they are, even if they could be compressed.
     pub is_compression_off: bool,
     /// Whether `/startupz` fails until [`VolumeServer::note_own_master`] is called.
-    #[doc(hidden)]
     pub awaits_own_master: bool,
     feed_token: Option<FeedToken>,
 }
@@ -150,7 +149,6 @@ impl VolumeServer {
     ///
     /// This is not an `async fn`, because the crate that awaits one would compile it, along with
     /// every task that it spawns.
-    #[doc(hidden)]
     pub fn start_on(
         disk: Arc<dyn Disk>,
         config: VolumeServerConfig,
@@ -317,7 +315,6 @@ impl VolumeServer {
 
     /// The routes of the public port, for a caller in this process. Its requests count in the
     /// port's metrics.
-    #[doc(hidden)]
     pub fn metered_routes(&self) -> Option<Metered<PublicPort>> {
         self.metered_routes.clone()
     }
@@ -328,7 +325,6 @@ impl VolumeServer {
     }
 
     /// Records that the master in this process has begun to serve.
-    #[doc(hidden)]
     pub fn note_own_master(&self) {
         self.masters.note_own_master();
     }
@@ -360,7 +356,6 @@ impl VolumeServer {
     }
 
     /// Sends a report to the leader immediately, and waits up to a second for its acknowledgement.
-    #[doc(hidden)]
     pub async fn flush_reports(&self) {
         self.report_numbers.flush().await;
     }
@@ -374,7 +369,6 @@ impl VolumeServer {
 
     /// Whether the disk of a data directory is slow or hangs, so that other servers should be
     /// preferred.
-    #[doc(hidden)]
     pub fn has_stalled_disk(&self) -> bool {
         self.store.data_dirs().iter().any(|dir| dir.liveness().is_stalled())
     }

@@ -78,7 +78,6 @@ pub async fn reserve_ids(client: &Client, ids: NextIds) -> Result<(), ClientErro
 }
 
 /// Updates a mirror's entry in the cluster's status.
-#[doc(hidden)]
 pub async fn report_mirror(client: &Client, report: &MirrorReport) -> Result<(), ClientError> {
     client.post_to_the_leader(route::MIRROR, report, CALL_LIMIT).await
 }
@@ -86,7 +85,6 @@ pub async fn report_mirror(client: &Client, report: &MirrorReport) -> Result<(),
 /// Records in the cluster's status that a complete backup, which took this long, has just been published.
 ///
 /// The commands no longer call it, but a release has exported it.
-#[doc(hidden)]
 pub async fn record_backup(client: &Client, took: Duration) -> Result<(), ClientError> {
     let report = BackupReport { round_ms: took.as_millis() as u64, ..BackupReport::default() };
     match client.post_to_the_leader(BackupReport::ROUTE, &report, CALL_LIMIT).await {

@@ -59,11 +59,9 @@ pub struct CopyOptions {
     pub index_tail: Option<IndexTail>,
     /// Whether `index_tail` returns only the change to the digest, which it can compute without a
     /// map of all needles.
-    #[doc(hidden)]
     pub is_digest_relative: bool,
     /// The functions that get past corrupt records. They need `is_digest_relative`. If `None`, a
     /// corrupt record fails its volume.
-    #[doc(hidden)]
     pub engine: Option<RecordEngine>,
     /// Volumes that are copied in full, even if they have lost records.
     pub accept: BTreeSet<VolumeId>,

@@ -112,7 +112,6 @@ impl GenerationInfo {
 
 impl Retention {
     /// Whether replacing these rules by `other` can expire a generation.
-    #[doc(hidden)]
     pub fn keeps_more_than(self, other: Self) -> bool {
         self.union(other) != other
     }

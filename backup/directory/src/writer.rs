@@ -126,32 +126,27 @@ impl BackupWriter {
 
     /// The retention that is stored in the directory, or was set for this run. `None` if the
     /// directory keeps only one generation.
-    #[doc(hidden)]
     pub fn retention(&self) -> Option<Retention> {
         self.retention
     }
 
     /// Makes the directory keep generations. The cluster must be at feature level 6.
-    #[doc(hidden)]
     pub fn set_retention(&mut self, retention: Retention) {
         self.retention = Some(retention);
     }
 
     /// Applies the retention in this run. Otherwise the rules that it replaces keep their
     /// generations for seven more days.
-    #[doc(hidden)]
     pub fn apply_retention_at_once(&mut self) {
         self.is_retention_immediate = true;
     }
 
     /// Makes downloads leave this much free space, besides what the run needs for publishing.
-    #[doc(hidden)]
     pub fn leave_free(&mut self, bytes: u64) {
         self.set.left_free_bytes = bytes;
     }
 
     /// Describes the damage that verification has found in the previous backup, which this run copies again.
-    #[doc(hidden)]
     pub fn known_damage(&self) -> Option<String> {
         self.damage.describe()
     }
@@ -201,7 +196,6 @@ impl BackupWriter {
     }
 
     /// The live needles whose records are corrupt in the backup.
-    #[doc(hidden)]
     pub fn corrupt_needles(&self) -> NeedleSet {
         let scans = self.set.scans.iter().filter(|(_, scan)| !scan.corrupt.is_empty());
         scans
@@ -210,7 +204,6 @@ impl BackupWriter {
     }
 
     /// The backup's directory.
-    #[doc(hidden)]
     pub fn path(&self) -> &Path {
         self.dir.path()
     }
@@ -266,7 +259,6 @@ impl BackupWriter {
 
     /// Opens the catalog state that the previous run left for incremental updates. `None` if it
     /// left none.
-    #[doc(hidden)]
     pub fn previous_catalog_state(&self) -> Option<io::Result<CatalogState>> {
         let PublishedState { manifest, extras, .. } = self.previous.as_ref()?;
         let base = manifest.catalog?;
@@ -278,13 +270,11 @@ impl BackupWriter {
     }
 
     /// Opens the catalog state of a new export that [`Self::write_catalog`] has staged.
-    #[doc(hidden)]
     pub fn new_catalog_state(&self, base: &CatalogEntry) -> io::Result<CatalogState> {
         CatalogState::open(&self.dir, &self.staging(), base, Increments::default())
     }
 
     /// Sets the files that are published as the catalog.
-    #[doc(hidden)]
     pub fn set_catalog_state(&mut self, state: CatalogState) {
         self.catalog_state = Some(state);
     }

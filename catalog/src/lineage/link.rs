@@ -153,7 +153,6 @@ impl<'a> Link<'a> {
 
     /// Like [`Self::anchor`] for the database alone, which saves one of its commits. The caller then anchors the
     /// masters in the volume servers.
-    #[doc(hidden)]
     pub async fn anchor_database(&self) -> Result<bool, Problem> {
         self.anchor_ends(false).await
     }

@@ -18,7 +18,6 @@ mod witnesses;
 
 pub use link::{LINK_KEY, Link, LinkEnd};
 pub use receipt::{ReceiptSweeper, commit_anchored, commit_anchored_lazily};
-#[doc(hidden)]
 pub use renewal::{RENEWAL_KEY, is_renewal};
 pub use rounds::SharedRounds;
 pub use row::{marker_revision, marker_row};

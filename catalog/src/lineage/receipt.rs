@@ -30,7 +30,6 @@ pub async fn commit_anchored(
 
 /// Like [`commit_anchored`]. If `spent` is given, this call's receipt row is added to that list for
 /// a later call to delete, which saves a commit.
-#[doc(hidden)]
 pub async fn commit_anchored_lazily(
     catalog: &dyn Catalog,
     commit: &Commit,

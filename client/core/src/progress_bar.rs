@@ -33,7 +33,6 @@ impl Bar {
     }
 
     /// Adds to the number of bytes transferred so far.
-    #[doc(hidden)]
     pub fn add(&self, bytes: u64) {
         if let Some(bar) = &self.0 {
             bar.inc(bytes);
@@ -41,7 +40,6 @@ impl Bar {
     }
 
     /// Returns an upload progress callback that updates this bar, or `None` if the bar is hidden.
-    #[doc(hidden)]
     pub fn as_progress(&self) -> Option<Progress> {
         let bar = self.0.clone().filter(|bar| !bar.is_hidden())?;
         Some(Arc::new(move |done| bar.set_position(done)))

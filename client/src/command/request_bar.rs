@@ -24,7 +24,6 @@ impl RequestBar {
 
     /// Sets the count and the total. The first count is left out of the rate, because it was
     /// reached before the bar was created.
-    #[doc(hidden)]
     pub fn set(&self, count: u64, total: u64) {
         let is_first = self.0.position() == 0;
         self.0.set_length(total);

@@ -39,7 +39,6 @@ pub enum Verdict {
 }
 
 impl Verdict {
-    #[doc(hidden)]
     pub fn is_healthy(&self) -> bool {
         *self == Self::Healthy
     }

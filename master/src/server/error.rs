@@ -33,7 +33,6 @@ pub enum MasterStartError {
 
 impl MasterStartError {
     /// Whether the disk is at fault, so that a later attempt may succeed with the same flags and files.
-    #[doc(hidden)]
     pub const fn is_disk_failure(&self) -> bool {
         matches!(
             self,

@@ -46,7 +46,6 @@ pub struct Master {
 
 /// A master whose ports are bound, and whose replicated state is not open yet. Connections wait
 /// until it is.
-#[doc(hidden)]
 pub struct BoundMaster {
     config: MasterConfig,
     /// The address that this master advertises.
@@ -218,7 +217,6 @@ impl Master {
     }
 
     /// Lets `/submit` call the volume server in this process, whose address is `url`, without a connection.
-    #[doc(hidden)]
     pub fn attach_volume_server(&self, url: &str, public_routes: impl Answer) {
         self.http.relay.attach(LocalServer::new(url, public_routes));
     }

@@ -67,7 +67,6 @@ pub trait Database: Catalog {
     }
 
     /// Why the last upgrade of the schema failed, if it did.
-    #[doc(hidden)]
     fn upgrade_error(&self) -> Option<Problem> {
         None
     }

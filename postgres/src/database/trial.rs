@@ -15,7 +15,6 @@ use super::{
 /// `report`. Stops early if `stop` resolves. A failed assertion also reaches the panic hook.
 ///
 /// An error means that the database cannot be tested, or that gateways would refuse its tables.
-#[doc(hidden)]
 pub async fn test_database(
     url: DatabaseUrl,
     report: &mut dyn FnMut(&str, Result<(), String>),

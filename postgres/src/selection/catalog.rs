@@ -65,7 +65,6 @@ impl SelectedCatalog {
     /// Makes calls fail after a migration, instead of following it to the new back end. A migration
     /// changes every revision, so work that compares the revisions of two passes would see every
     /// row as changed.
-    #[doc(hidden)]
     pub fn pinned(mut self) -> Self {
         self.selector.pinned = Some(OnceLock::new());
         self

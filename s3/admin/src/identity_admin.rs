@@ -139,7 +139,6 @@ impl AccessAdmin {
 
     /// Like [`Self::import_users`], but updates the identities that an earlier run copied. Use it
     /// only on a store that has not served requests yet.
-    #[doc(hidden)]
     pub async fn import_users_before_cut_over(
         &self,
         source: &ImportSource,

@@ -99,16 +99,11 @@ impl GatewayConfig {
 /// An S3 gateway. Cheap to clone.
 #[derive(Clone)]
 pub struct Gateway {
-    #[doc(hidden)]
     pub storage: Arc<Storage>,
-    #[doc(hidden)]
     pub identities: Arc<Identities>,
-    #[doc(hidden)]
     pub provider_keys: Arc<KeyCache>,
-    #[doc(hidden)]
     pub opened_at: BootTime,
     pub(crate) lifecycle_rules: Arc<RuleCache>,
-    #[doc(hidden)]
     pub policies: Arc<PolicyCache>,
     /// The volume server in this process.
     pub(crate) local_volumes: Option<Arc<dyn LocalVolumes>>,
@@ -155,7 +150,6 @@ impl Gateway {
 
     /// Opens a gateway that serves a backup's catalog and needles. Its port allows only reads that
     /// are signed with `keys`.
-    #[doc(hidden)]
     pub fn open_backup(config: GatewayConfig, keys: Keys) -> Self {
         let identities = Arc::new(Identities::exclusive(keys));
         Self { identities, serves_backup: true, ..Self::open(config) }
@@ -207,7 +201,6 @@ impl Gateway {
         }
     }
 
-    #[doc(hidden)]
     pub fn store(&self) -> &Store {
         &self.storage.store
     }

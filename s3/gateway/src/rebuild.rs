@@ -144,7 +144,6 @@ pub struct RebuildRun {
 }
 
 impl RebuildRun {
-    #[doc(hidden)]
     pub async fn begin(store: &Store, on_conflict: OnConflict) -> Result<Self> {
         Ok(Self {
             on_conflict,
@@ -158,7 +157,6 @@ impl RebuildRun {
         })
     }
 
-    #[doc(hidden)]
     pub async fn finish(&self, storage: &Storage) -> Result<RebuildReport> {
         let store = &storage.store;
         restore::require_finished(&mut store.begin()).await?;

@@ -56,7 +56,6 @@ impl Pool {
 
     /// Returns the process-wide semaphore with one permit for each byte of [`Pool::Relay`]. Masters
     /// and S3 gateways share it.
-    #[doc(hidden)]
     pub fn relay_permits() -> Arc<Semaphore> {
         static PERMITS: LazyLock<Arc<Semaphore>> =
             LazyLock::new(|| Arc::new(Semaphore::new(Pool::Relay.bytes() as usize)));

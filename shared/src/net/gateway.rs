@@ -98,7 +98,6 @@ pub trait SpoolSpace: Send {
     fn take(&mut self, bytes: u64) -> Result<(), Problem>;
 
     /// Resolves once the directory's disk is known to have stalled.
-    #[doc(hidden)]
     fn stalled(&self) -> BoxFuture<'static, ()> {
         Box::pin(std::future::pending())
     }

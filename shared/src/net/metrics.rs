@@ -63,7 +63,6 @@ impl Metrics {
     }
 
     /// Adds the metrics that `encode` computes for each scrape.
-    #[doc(hidden)]
     pub fn compute(
         &self,
         encode: impl Fn(&mut DescriptorEncoder) -> fmt::Result + Send + Sync + 'static,
@@ -125,7 +124,6 @@ fn merge_families(text: &str) -> String {
 }
 
 /// Encodes a gauge without labels.
-#[doc(hidden)]
 pub fn encode_gauge(
     encoder: &mut DescriptorEncoder,
     name: &str,

@@ -9,14 +9,12 @@ pub mod cluster_secret;
 mod cluster_trust;
 pub mod conditional;
 pub mod connection_threads;
-#[doc(hidden)]
 pub mod disposition;
 pub mod feature_level;
 pub mod gateway;
 mod head_timer;
 pub mod incoming;
 pub mod listening;
-#[doc(hidden)]
 pub mod metered;
 pub mod metrics;
 pub mod origin;
@@ -37,6 +35,5 @@ pub mod table;
 pub mod tasks;
 pub mod telemetry;
 pub mod token;
-#[doc(hidden)]
 pub mod wildcard;
 mod write_limit;

@@ -128,7 +128,6 @@ impl Frame {
 }
 
 /// The [`Frame`] of a page at a known path, to which it dereferences.
-#[doc(hidden)]
 #[derive(Clone, Debug)]
 pub struct PageFrame {
     /// The relative URL of the server's `/`, without the final slash.
@@ -165,7 +164,6 @@ pub fn asset(path: &str) -> Option<Response> {
 }
 
 /// Like `asset`, but searches `assets`, whose entries are a path, a content type and the contents.
-#[doc(hidden)]
 pub fn asset_among(assets: &'static [(&str, &str, &str)], path: &str) -> Option<Response> {
     let (_, kind, contents) = assets.iter().find(|(known, ..)| *known == path)?;
     // Cache briefly, because an upgrade changes the assets but not their URLs.

@@ -24,7 +24,6 @@ use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::timeout;
 
 pub use self::error::{CallError, PeerError};
-#[doc(hidden)]
 pub use self::resolution::Resolution;
 use self::{
     connector::Connector,
@@ -187,7 +186,6 @@ impl PeerClient {
 
     /// Tells the owner of an upgraded connection to `address` when to replace it. Call this before
     /// the connection is opened. `None` for an IP address.
-    #[doc(hidden)]
     pub fn resolution(&self, address: &str) -> Option<Arc<Resolution>> {
         self.http.pools(address).resolution().cloned()
     }

@@ -74,7 +74,6 @@ impl PublicTls {
 
     /// Loads a certificate chain and its key without verifying the chain. Use this for ports that
     /// no other server calls, where only clients verify it.
-    #[doc(hidden)]
     pub fn read_unverified(
         chain_file: PathBuf,
         key_file: PathBuf,

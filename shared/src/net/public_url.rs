@@ -36,13 +36,11 @@ pub fn with_host(address: &str, host: &str) -> String {
 }
 
 /// Whether a public URL has a path, and so names a proxy instead of a server.
-#[doc(hidden)]
 pub fn is_proxy_location(public_url: &str) -> bool {
     public_url.contains('/')
 }
 
 /// The address at which a client can send any request to a server with these two URLs.
-#[doc(hidden)]
 pub fn direct_address<'a>(url: &'a str, public_url: &'a str) -> &'a str {
     if is_proxy_location(public_url) { url } else { public_url }
 }

@@ -15,7 +15,6 @@ const EMPTY_TRUST_STORE: &str = "this machine's trust store is empty: install th
     or name a file of CA certificates in SSL_CERT_FILE";
 
 /// The cryptography of all TLS connections.
-#[doc(hidden)]
 pub fn crypto_provider() -> CryptoProvider {
     #[expect(
         deprecated,

@@ -23,12 +23,10 @@ pub struct Column<R: 'static> {
 }
 
 impl<R> Column<R> {
-    #[doc(hidden)]
     pub const fn text(title: &'static str, compare: fn(&R, &R) -> Ordering) -> Self {
         Self { title, is_number: false, compare }
     }
 
-    #[doc(hidden)]
     pub const fn number(title: &'static str, compare: fn(&R, &R) -> Ordering) -> Self {
         Self { title, is_number: true, compare }
     }

@@ -22,7 +22,6 @@ pub fn evict(file: &File, offset: u64, len: Option<NonZeroU64>) -> io::Result<()
 
 /// Fills `buffer` from the page cache without waiting for the disk, and returns whether that was
 /// possible.
-#[doc(hidden)]
 pub fn read_cached(file: &File, buffer: &mut [u8], offset: u64) -> bool {
     let len = buffer.len();
     preadv2(file, &mut [IoSliceMut::new(buffer)], offset, ReadWriteFlags::NOWAIT) == Ok(len)

@@ -11,7 +11,6 @@ pub fn evict(_file: &File, _offset: u64, _len: Option<NonZeroU64>) -> io::Result
 }
 
 /// Reads nothing, because any read might wait for the disk.
-#[doc(hidden)]
 pub fn read_cached(_file: &File, _buffer: &mut [u8], _offset: u64) -> bool {
     false
 }

@@ -53,7 +53,6 @@ pub(crate) fn begin_shared_work() -> Arc<()> {
     SHARED_WORK.with(Arc::clone)
 }
 
-#[doc(hidden)]
 pub fn note_request(connection: u64) {
     LAST.set(LAST.get().map(|last| match last {
         (known, count) if known == connection => (known, count.saturating_add(1)),
@@ -69,7 +68,6 @@ pub fn is_alone() -> bool {
 
 /// Runs blocking disk I/O inline, on a thread for which [`is_alone`] holds. Meanwhile new
 /// connections go to other threads, because the disk may hang.
-#[doc(hidden)]
 pub fn block_alone<T>(io: impl FnOnce() -> T) -> T {
     IS_BLOCKED.with(|flag| {
         let is_blocked = flag.get_or_init(Arc::default);

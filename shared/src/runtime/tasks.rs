@@ -69,7 +69,6 @@ impl Tasks {
     }
 
     /// Like [`Tasks::spawn`], for a loop that is safe to drop at any await. It is dropped when the tasks stop.
-    #[doc(hidden)]
     pub fn spawn_loop(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
         self.spawn(name, self.stopping.clone().run_until_cancelled_owned(task.boxed()).map(drop));
     }
@@ -132,7 +131,6 @@ impl Tasks {
     }
 
     /// Like [`Tasks::fail`], for an error that starting again repairs.
-    #[doc(hidden)]
     pub fn fail_for_restart(&self, reason: String) {
         self.stop_for(Failure { reason, needs_restart: true });
     }
@@ -150,7 +148,6 @@ impl Tasks {
     }
 
     /// Whether the first fatal error came from [`Tasks::fail_for_restart`].
-    #[doc(hidden)]
     pub fn needs_restart(&self) -> bool {
         self.failure.get().is_some_and(|failure| failure.needs_restart)
     }

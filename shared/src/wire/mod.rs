@@ -21,14 +21,12 @@ mod lineage;
 mod lookup;
 mod masters;
 mod member;
-#[doc(hidden)]
 pub mod mirror;
 mod problem;
 mod recovery;
 mod replica;
 mod restart;
 mod roster;
-#[doc(hidden)]
 pub mod route;
 mod s3_status;
 mod scrub;

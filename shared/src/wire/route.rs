@@ -5,7 +5,6 @@
 pub const CHANGE_REPLICAS: &str = "/admin/copies";
 /// The route at which a gateway asks whether an upload to `volumeId` should restart under a new
 /// fid, because a disk has stalled.
-#[doc(hidden)]
 pub const DETOUR: &str = "/dir/detour";
 pub const INTENT: &str = "/admin/intent";
 pub const INVENTORY: &str = "/admin/inventory";

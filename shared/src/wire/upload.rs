@@ -56,11 +56,9 @@ pub const FILE_STORE: HeaderName = HeaderName::from_static("x-file-store");
 
 /// The header that carries the client's query string on an upload that `/submit` relays. The fields
 /// of the upload's form must not contradict that query.
-#[doc(hidden)]
 pub const SUBMIT_QUERY: HeaderName = HeaderName::from_static("dulse-submit-query");
 
 /// A boolean parameter of the fid API, in the spellings and letter cases that clients send.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub struct QueryFlag(pub bool);
 

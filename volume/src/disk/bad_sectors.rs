@@ -36,7 +36,6 @@ use super::{
 struct BadSector(Range<u64>);
 
 /// Whether a read failed because of a bad sector, and not because of the whole disk.
-#[doc(hidden)]
 pub fn is_bad_sector(error: &io::Error) -> bool {
     bad_sector_of(error).is_some()
 }

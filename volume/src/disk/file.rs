@@ -47,25 +47,21 @@ pub trait VolumeFile: Send + Sync + Debug {
 
     /// Reads from the disk, past the page cache. The offset and the buffer's length must be
     /// multiples of [`VolumeFile::direct_alignment`]. `None` if the file has no direct I/O.
-    #[doc(hidden)]
     fn read_direct_at(&self, _buffer: &mut [u8], _offset: u64) -> Option<io::Result<usize>> {
         None
     }
 
     /// How long to wait after a failed read, before another failure shows that the sector is bad.
-    #[doc(hidden)]
     fn retry_delay(&self) -> Duration {
         RETRY_DELAY
     }
 
     /// The ranges of the sectors that were found to be bad, and have not been read since, in order.
-    #[doc(hidden)]
     fn bad_sectors(&self) -> Vec<Range<u64>> {
         Vec::new()
     }
 
     /// Makes the next read of each bad sector that begins in `range` ask the disk again.
-    #[doc(hidden)]
     fn retry_bad_sectors(&self, _range: Range<u64>) {}
 
     /// Returns a non-empty prefix of `range` without copying, if this process holds those bytes in
@@ -76,7 +72,6 @@ pub trait VolumeFile: Send + Sync + Debug {
 
     /// The address of the upload buffer whose data is stored at `offset`, if this process still
     /// holds the buffer. The address serves as the buffer's identity.
-    #[doc(hidden)]
     fn buffer_address(&self, _offset: u64) -> Option<usize> {
         None
     }
@@ -137,7 +132,6 @@ pub trait VolumeFile: Send + Sync + Debug {
     }
 
     /// What all descriptors of this file have in common, and no other file that exists.
-    #[doc(hidden)]
     fn identity(&self) -> Option<(u64, u64)> {
         self.stamp().map(FileStamp::inode)
     }

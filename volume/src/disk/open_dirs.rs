@@ -37,7 +37,6 @@ pub fn identity_of(dir: &Path) -> Result<Option<Identity>, DataDirError> {
 }
 
 /// Whether one volume server has run on several of these directories, of which some may be missing now.
-#[doc(hidden)]
 pub fn share_a_server(dirs: &[PathBuf]) -> bool {
     let files: Vec<_> =
         dirs.iter().map(|dir| read_identity(&RealDisk, dir).ok().flatten()).collect();

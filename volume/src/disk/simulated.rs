@@ -31,7 +31,6 @@ use state::State;
 use super::file::{CACHED_AS_ONE_BYTES, Capacity, DirEntry, Disk, Lock, OpenMode, VolumeFile};
 
 /// The size of a sector that [`SimulatedDisk::add_bad_sector`] makes unreadable.
-#[doc(hidden)]
 pub const BAD_SECTOR_BYTES: u64 = 4096;
 
 /// A simulated disk in memory. Clones share the same disk.
@@ -64,7 +63,6 @@ impl SimulatedDisk {
     /// Simulates the death of the process that uses the disk. Returns the disk, with its page cache,
     /// for the next process. This handle, its clones and their files fail from now on, so that the
     /// threads of the dead process change nothing.
-    #[doc(hidden)]
     #[must_use]
     pub fn kill_process(&self) -> Self {
         Self(Arc::new(Mutex::new(self.0.lock().hand_over())))
@@ -136,7 +134,6 @@ impl SimulatedDisk {
 
     /// Makes the sector at `offset` of a file unreadable, until it is written whole or freed. As on
     /// Linux, reads through the cache also fail around it, and so do partial writes of it.
-    #[doc(hidden)]
     pub fn add_bad_sector(&self, path: &Path, offset: u64) {
         if let Some(inode) = self.0.lock().inode_mut(path) {
             inode.add_bad_sector(offset);
@@ -168,26 +165,22 @@ impl SimulatedDisk {
     }
 
     /// The offsets of a file's bad sectors.
-    #[doc(hidden)]
     pub fn bad_sectors(&self, path: &Path) -> Vec<u64> {
         let state = self.0.lock();
         state.inode(path).iter().flat_map(|inode| &inode.bad_sectors).copied().collect()
     }
 
     /// The number of reads that have met a bad sector.
-    #[doc(hidden)]
     pub fn failed_reads(&self) -> u64 {
         self.0.lock().failed_reads
     }
 
     /// Replaces `range` of a file by random bytes, as far as the file has it. Reads succeed.
-    #[doc(hidden)]
     pub fn fill_with_garbage(&self, path: &Path, range: Range<u64>) {
         self.0.lock().overwrite(path, range, |random| random.below(256) as u8);
     }
 
     /// Replaces `range` of a file by zeros, as far as the file has it. Reads succeed.
-    #[doc(hidden)]
     pub fn fill_with_zeros(&self, path: &Path, range: Range<u64>) {
         self.0.lock().overwrite(path, range, |_| 0);
     }

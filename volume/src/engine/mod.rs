@@ -42,5 +42,4 @@ pub(crate) mod staged_files;
 mod tracked;
 pub mod verified;
 pub mod volume;
-#[doc(hidden)]
 pub mod wear;

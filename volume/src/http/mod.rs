@@ -4,7 +4,6 @@
 //! `read`, `write` and `delete` act on it, and `forward` hands it to another server. `error`
 //! converts the errors of the lower layers. `archive` serves the same reads from a backup's files.
 
-#[doc(hidden)]
 pub mod archive;
 mod byte_ranges;
 mod changes;

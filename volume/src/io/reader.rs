@@ -94,7 +94,6 @@ impl Found {
     }
 
     /// Whether `crc` is the CRC-32C of the needle's data.
-    #[doc(hidden)]
     pub fn has_checksum(&self, crc: u32) -> bool {
         match self {
             Self::Whole(needle) => needle.checksum == crc,

@@ -105,7 +105,6 @@ impl LogExtent {
 
     /// The position at log index `end`, with the epoch and the primary's run of the record before
     /// it. Imported records have epoch 0.
-    #[doc(hidden)]
     pub fn position_at(&self, end: LogIndex) -> Position {
         let entry = self.history.segment_before(end);
         let (epoch, writer) =
@@ -114,7 +113,6 @@ impl LogExtent {
     }
 
     /// Whether this log is known to have all records before `position`, though they may be compacted.
-    #[doc(hidden)]
     pub fn contains(&self, position: Position) -> bool {
         let own = self.position_at(position.tip.end.min(self.end));
         let is_forgotten = own.tip.epoch == Epoch::default()

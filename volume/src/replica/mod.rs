@@ -37,7 +37,6 @@ mod state;
 
 pub use event::{Action, Event, Message, MessageBody};
 pub use history::{EpochHistory, LogExtent, Segment};
-#[doc(hidden)]
 pub use standing::{Disposal, StoredStanding};
 pub use state::{Reads, Replica};
 

@@ -13,7 +13,6 @@ use super::history::LogExtent;
 
 /// The part of a [`MarkState`] that the sidecar stores: whether the replica was stale, and how far
 /// its log is known to be committed.
-#[doc(hidden)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct StoredStanding {
     /// Whether the replica was stale when its repair began, and no epoch has made it a member
@@ -24,7 +23,6 @@ pub struct StoredStanding {
 }
 
 /// What becomes of a replica's files when another log replaces them.
-#[doc(hidden)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Disposal {
     /// The files go to the trash, because no committed record is lost.

@@ -57,7 +57,6 @@ pub struct Replica {
 impl Replica {
     /// Restores the stored staleness and commit index after [`Replica::recovered`]. Called from
     /// feature level 5 on.
-    #[doc(hidden)]
     pub fn recover_standing(&mut self, stored: StoredStanding) {
         let committed = stored.committed.max(self.committed).min(self.log.end);
         self.standing =
@@ -66,25 +65,21 @@ impl Replica {
 
     /// The staleness and commit index that [`Action::Fence`] and checkpoints must store. `None`
     /// below feature level 5.
-    #[doc(hidden)]
     pub fn stored_standing(&self) -> Option<StoredStanding> {
         self.standing.map(|standing| standing.stored)
     }
 
     /// Records the volume's mark: its last position known to be acknowledged. Call this before
     /// stepping the configuration that came with the mark.
-    #[doc(hidden)]
     pub fn learn_mark(&mut self, mark: VolumeMark) {
         let stored = StoredStanding { was_stale: false, committed: self.committed };
         self.standing.get_or_insert(MarkState { stored, mark: None }).learn(mark);
     }
 
-    #[doc(hidden)]
     pub fn mark(&self) -> Option<VolumeMark> {
         self.standing?.mark
     }
 
-    #[doc(hidden)]
     pub fn is_stale(&self) -> bool {
         self.lacks_mark() || self.standing.is_some_and(|standing| standing.stored.was_stale)
     }
@@ -101,7 +96,6 @@ impl Replica {
 
     /// The committed position that this replica reports to the masters, to raise the mark. `None`
     /// unless it is the first member and is not stale.
-    #[doc(hidden)]
     pub fn committed_position(&self) -> Option<Position> {
         let is_first = self.members.first() == Some(&self.me) && !self.is_stale();
         is_first.then(|| self.log.position_at(self.committed))
@@ -110,7 +104,6 @@ impl Replica {
     /// Decides whether this replica's files may be discarded, or must be set aside, if a member
     /// with the log `member` replaces it. `None` if that member is stale, or the mark is not known
     /// yet.
-    #[doc(hidden)]
     pub fn disposal(&self, member: &LogExtent) -> Option<Disposal> {
         let Some(standing) = self.standing else { return Some(Disposal::Trash) };
         let is_current = !self.awaits_mark() && !standing.is_missing_in(member);
@@ -120,7 +113,6 @@ impl Replica {
     /// Whether the log `member` is known to contain all of this replica's log. If only this log
     /// records which run wrote its last record, the result is `false`, because restored masters
     /// reuse epoch numbers.
-    #[doc(hidden)]
     pub fn is_prefix_of(&self, member: &LogExtent) -> bool {
         let last = self.log.position_at(self.log.end);
         member.contains(last)

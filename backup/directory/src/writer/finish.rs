@@ -24,7 +24,6 @@ impl BackupWriter {
     }
 
     /// Like [`Self::publish`]. Unless `is_catalog_complete`, the new generation counts as incomplete.
-    #[doc(hidden)]
     pub fn publish_generation(
         mut self,
         catalog: Option<CatalogEntry>,

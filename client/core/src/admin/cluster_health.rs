@@ -184,20 +184,17 @@ pub struct HealthyServer {
 
 impl HealthyServer {
     /// Whether the server takes new requests.
-    #[doc(hidden)]
     pub fn is_alive(&self) -> bool {
         self.state == ServerState::Alive.as_str()
     }
 
     /// Whether the server still responds: it is alive, or finishes its requests before it stops.
-    #[doc(hidden)]
     pub fn is_running(&self) -> bool {
         self.is_alive() || self.state == ServerState::Stopping.as_str()
     }
 
     /// Whether a lookup result refers to this server. Allows for a lookup having replaced a
     /// loopback host with the host of the request.
-    #[doc(hidden)]
     pub fn is_at(&self, location: &Location) -> bool {
         let own = host_of(&self.url);
         let named = host_of(&location.url);

@@ -47,7 +47,6 @@ impl Client {
     }
 
     /// Asks for the progress of the operation that `change` has started. Fails if it was cancelled.
-    #[doc(hidden)]
     pub async fn progress_of(&self, change: &ChangeCopies) -> Result<CopiesChanged, ClientError> {
         match self.post_to_the_leader(PROGRESS_ROUTE, change, CHANGE_LIMIT).await {
             // Earlier releases report progress only in response to the request itself.

@@ -58,7 +58,6 @@ impl Client {
         Ok(self.recover_with_notices(asked).await?.report)
     }
 
-    #[doc(hidden)]
     pub async fn recover_with_notices(
         &self,
         asked: &StartRecovery,
@@ -67,7 +66,6 @@ impl Client {
     }
 
     /// Posts to the leader, and retries with backoff while there is none.
-    #[doc(hidden)]
     pub async fn post_to_the_leader<Q: Serialize + Sync, A: DeserializeOwned>(
         &self,
         route: &str,

@@ -173,7 +173,6 @@ impl<W: VolumeWork> Work<W> {
     }
 
     /// Returns a message for each server or group of replicas that the jobs skipped.
-    #[doc(hidden)]
     pub fn omissions(&self) -> Vec<String> {
         let of_server = |server| match self.volume {
             Some(id) => format!(

@@ -123,12 +123,10 @@ impl Client {
         Self { timeouts, ..self }
     }
 
-    #[doc(hidden)]
     pub fn http(&self) -> &PeerClient {
         &self.inner.http
     }
 
-    #[doc(hidden)]
     pub fn url_of(&self, server: &str, fid: Fid) -> String {
         self.http().url(server, format_args!("/{fid}"))
     }
@@ -187,7 +185,6 @@ impl Client {
     }
 
     /// Looks up a volume's locations at a master, bypassing the cache, and caches the result.
-    #[doc(hidden)]
     pub async fn ask(&self, volume: VolumeId) -> Result<Locations, ClientError> {
         let now = self.inner.clock.boot();
         let path = format!("/dir/lookup?volumeId={volume}");
@@ -220,7 +217,6 @@ impl Client {
     }
 
     /// Sends a GET with `query`, without client-side chunk handling.
-    #[doc(hidden)]
     pub async fn open(&self, fid: Fid, query: &str) -> Result<Download, ClientError> {
         let opened = self.at_each_location(fid.volume, |server| async move {
             let response = self.ask_for(Method::GET, &server, fid, query, None).await?;
@@ -305,7 +301,6 @@ impl Client {
         self.fetch_from_master(&format!("/cluster/events?since={since_ms}")).await
     }
 
-    #[doc(hidden)]
     pub async fn fetch_from_master<T: DeserializeOwned>(
         &self,
         path: &str,

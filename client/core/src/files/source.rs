@@ -65,13 +65,11 @@ impl Source {
 
     /// Creates a source from the first `len` bytes of an open file. `name` appears in error
     /// messages.
-    #[doc(hidden)]
     pub fn from_file(file: File, len: u64, name: &str) -> Self {
         Self { kind: Kind::File(Arc::new(file)), start: 0, len, name: name.into() }
     }
 
     /// Returns a source for up to `len` bytes of this one, starting at `offset`.
-    #[doc(hidden)]
     pub fn part(&self, offset: u64, len: u64) -> Self {
         let len = len.min(self.len.saturating_sub(offset));
         Self { start: self.start + offset, len, ..self.clone() }
@@ -88,7 +86,6 @@ impl Source {
     }
 
     /// Streams exactly [`Source::len`] bytes, and records their checksum and progress in `attempt_state`.
-    #[doc(hidden)]
     pub fn stream(
         &self,
         attempt_state: Arc<AttemptState>,

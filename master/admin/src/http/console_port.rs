@@ -33,7 +33,6 @@ struct ConsolePage {
 }
 
 /// The routes of a console whose gateway listens on `s3_port`.
-#[doc(hidden)]
 pub fn console_routes(s3_port: u16) -> Router {
     let assets = Router::new()
         .route("/ui/{asset}", get(assets::assets))

@@ -32,7 +32,6 @@ type Answer<T> = Result<Json<T>, Problem>;
 
 impl CatalogService {
     /// Returns the catalog's routes on the cluster port, which followers and gateways call.
-    #[doc(hidden)]
     pub fn routes(&self) -> Router {
         Router::new()
             .route(ROWS, post(rows).get(rows_calls))

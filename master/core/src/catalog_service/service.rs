@@ -50,7 +50,6 @@ struct Parts {
 }
 
 impl CatalogService {
-    #[doc(hidden)]
     pub fn start(
         raft: Raft,
         cluster: Arc<Cluster>,
@@ -150,7 +149,6 @@ impl CatalogService {
 
     /// Waits briefly until the volume servers have recorded the catalog's latest position, so that
     /// a rollback is detectable. Called before a leader stops without a successor.
-    #[doc(hidden)]
     pub async fn await_witness(&self) {
         if self.0.lineage.is_in_force() {
             self.0.lineage.anchor_last_commits().await

@@ -84,7 +84,6 @@ pub fn plan_epoch(view: &VolumeView<'_>) -> Option<VolumeChange> {
 
 /// The next epoch of a volume, if one is due. `stale` lists the servers that have reported their
 /// replicas as stale.
-#[doc(hidden)]
 pub fn plan_epoch_with_stale(volume: &VolumeView<'_>, stale: &[ServerId]) -> Option<VolumeChange> {
     let view = View { volume, stale };
     let is_writable = view.config.state == VolumeState::Writable;

@@ -53,11 +53,8 @@ pub struct PortConfig {
     pub serves_metrics: bool,
     /// The task group that runs copies that outlive their connections.
     pub tasks: Tasks,
-    #[doc(hidden)]
     pub default_cors: DefaultCors,
-    #[doc(hidden)]
     pub console: Option<ConsoleLocation>,
-    #[doc(hidden)]
     pub website_hosts: Option<WebsiteHosts>,
 }
 

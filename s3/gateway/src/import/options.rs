@@ -10,7 +10,7 @@ pub(super) const MAX_PARTS: u32 = 10_000;
 pub(super) const CONCURRENT_PARTS: usize = 4;
 
 /// The store to copy from.
-pub struct ImportSource(#[doc(hidden)] pub Source);
+pub struct ImportSource(pub Source);
 
 impl ImportSource {
     /// Creates a source for an S3 endpoint, and validates the settings without connecting.
@@ -61,24 +61,20 @@ pub struct ImportOptions {
     pub retries: u16,
     /// Whether `Import::cut_over` will follow this import, which therefore postpones the lifecycle
     /// and notification rules.
-    #[doc(hidden)]
     pub precedes_cut_over: bool,
     /// Whether to verify each version in MinIO's directory before copying it, so that a corrupt one
     /// leaves no garbage.
-    #[doc(hidden)]
     pub reads_before_writing: bool,
 }
 
 impl ImportOptions {
     /// Whether the import is a restore: it has a prefix or a destination, or overwrites. A restore
     /// keeps what was added to the local bucket since.
-    #[doc(hidden)]
     pub fn restores(&self) -> bool {
         self.prefix.is_some() || self.destination.is_some() || self.overwrites
     }
 
     /// Rejects the options and sources that cannot be combined with a restore.
-    #[doc(hidden)]
     pub fn validate(&self, source: &ImportSource, buckets: &[String]) -> Result<(), String> {
         if !self.restores() {
             return Ok(());

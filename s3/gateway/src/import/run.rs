@@ -80,7 +80,6 @@ impl Import {
 
     /// Like [`Self::run`], but calls `may_copy` once all buckets have their settings and before any
     /// object is copied. Its error stops the import.
-    #[doc(hidden)]
     pub async fn run_if(
         &self,
         buckets: &[String],
@@ -93,7 +92,6 @@ impl Import {
     }
 
     /// Installs the source's quotas and lifecycle rules. No further import may follow.
-    #[doc(hidden)]
     pub async fn cut_over(&self, buckets: &[String]) -> Result<(), String> {
         for name in buckets {
             let job = self.job(name, 0);

@@ -38,7 +38,6 @@ pub struct BucketUsage {
 }
 
 impl BucketUsage {
-    #[doc(hidden)]
     pub fn new(name: &str, bucket: &Bucket, usage: Option<Usage>) -> Self {
         let field = |of: fn(Usage) -> i64| usage.map(|usage| of(usage).max(0).unsigned_abs());
         Self {

@@ -145,7 +145,6 @@ impl Request {
 
 /// Builds a signed request for `dulse benchmark`. Its payload is unsigned, so that hashing does not
 /// limit the throughput.
-#[doc(hidden)]
 pub fn signed_request(
     keys: &Keys,
     method: Method,

@@ -49,7 +49,6 @@ impl RecordBytes {
     /// Assembles a replicated record from `ends`, which is its head followed by its tail, and from
     /// `data` that the primary streamed earlier. `None` if `ends` is too short. Like any replicated
     /// record, it is verified by the checksums in its tail before it is appended.
-    #[doc(hidden)]
     pub fn around(ends: &[u8], data: NeedleData, checksum: u32) -> Option<Self> {
         let (head, tail) = ends.split_first_chunk()?;
         Some(Self::Put { record: Record { head: *head, data, tail: tail.to_vec() }, checksum })

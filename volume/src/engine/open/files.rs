@@ -138,7 +138,6 @@ impl Files {
 
     /// Wraps a `.dat` and an `.idx` that are already open, such as a backup's. `dat_path` is only
     /// for error messages.
-    #[doc(hidden)]
     pub fn read_only(
         dat_path: &Path,
         name: &VolumeName,

@@ -16,68 +16,47 @@ use crate::{
 
 #[derive(Serialize)]
 pub struct VolumeView {
-    #[doc(hidden)]
     pub id: u32,
-    #[doc(hidden)]
     pub collection: String,
-    #[doc(hidden)]
     pub replication: String,
     /// The code and the stage of an erasure-coded volume, in words.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[doc(hidden)]
     pub erasure_coding: Option<String>,
-    #[doc(hidden)]
     pub ttl: String,
-    #[doc(hidden)]
     pub disk: String,
-    #[doc(hidden)]
     pub state: &'static str,
-    #[doc(hidden)]
     pub reason: String,
     /// The CSS class that sets the colour of the volume's state.
     #[serde(skip)]
-    #[doc(hidden)]
     pub css_class: &'static str,
     /// The number of replicas on live servers.
-    #[doc(hidden)]
     pub copies: usize,
     /// The number of replicas that the volume should have. After a failover it has fewer members
     /// than this.
     #[serde(skip)]
-    #[doc(hidden)]
     pub wanted_copies: usize,
     /// Whether any server has reported the volume to this master. The sizes and counts come from
     /// the last report.
-    #[doc(hidden)]
     pub is_known: bool,
-    #[doc(hidden)]
     pub epoch: u64,
-    #[doc(hidden)]
     pub size_bytes: u64,
-    #[doc(hidden)]
     pub live_needles: u64,
-    #[doc(hidden)]
     pub live_bytes: u64,
-    #[doc(hidden)]
     pub garbage_bytes: u64,
-    #[doc(hidden)]
     pub servers: Vec<String>,
 }
 
 impl VolumeView {
-    #[doc(hidden)]
     pub fn collection_label(&self) -> &str {
         collection_label(&self.collection)
     }
 
     /// The volume's state for display, with spaces instead of underscores.
-    #[doc(hidden)]
     pub fn state_words(&self) -> String {
         self.state.replace('_', " ")
     }
 
     /// The percentage of the file that is garbage.
-    #[doc(hidden)]
     pub fn garbage_percent(&self) -> u64 {
         let scaled = u128::from(self.garbage_bytes) * 100;
         let percent = scaled.checked_div(u128::from(self.size_bytes)).unwrap_or(0);

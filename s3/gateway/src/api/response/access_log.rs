@@ -205,7 +205,6 @@ pub struct AccessLog {
     all: Option<LogWriter>,
     /// The writer of a second copy of the lines that have changes.
     changes: Option<LogWriter>,
-    #[doc(hidden)]
     pub dropped: Counter,
 }
 
@@ -215,7 +214,6 @@ impl AccessLog {
         Self::start(Output::open(path)?)
     }
 
-    #[doc(hidden)]
     pub fn writing_to(output: impl Write + Send + 'static) -> io::Result<Self> {
         Self::start(Output::Stream(Box::new(output)))
     }
@@ -226,7 +224,6 @@ impl AccessLog {
     }
 
     /// Returns a log that appends the lines with changes to `path`, besides what `log` writes.
-    #[doc(hidden)]
     pub fn with_change_log(log: Option<Self>, path: &Path) -> io::Result<Self> {
         let (all, dropped) = log.map(|log| (log.all, log.dropped)).unwrap_or_default();
         let changes = Some(LogWriter::start(Output::open(path)?, dropped.clone())?);
@@ -239,30 +236,25 @@ impl AccessLog {
 
     /// Keeps lines without changes out of the reserve of a data directory, if the log shares its
     /// file system.
-    #[doc(hidden)]
     pub fn leave_reserve(&self, dir: &Path, reserve_of: impl Fn(u64) -> u64) {
         self.all.iter().for_each(|writer| writer.leave_reserve(dir, &reserve_of));
     }
 
     /// Whether the log is a file, which [`Self::reopen`] opens again.
-    #[doc(hidden)]
     pub fn is_file(&self) -> bool {
         self.writers().any(|writer| writer.path.is_some())
     }
 
     /// Continues in the file that now has the log's path, as after a rotation.
-    #[doc(hidden)]
     pub fn reopen(&self) {
         self.writers().for_each(LogWriter::reopen);
     }
 
     /// Waits, for a limited time, until the queued lines are written. Blocks the thread.
-    #[doc(hidden)]
     pub fn flush(&self) {
         self.writers().for_each(LogWriter::flush);
     }
 
-    #[doc(hidden)]
     pub fn write(&self, entry: &Entry) {
         let has_changes = !entry.changes.is_empty();
         for writer in self.all.iter().chain(self.changes.iter().filter(|_| has_changes)) {
@@ -293,7 +285,6 @@ impl AccessLog {
     }
 
     /// A recorder for the gateway's background work, which logs a line for each commit.
-    #[doc(hidden)]
     pub fn recorder(&self) -> Arc<dyn Recorder> {
         Arc::new(OwnWork(self.clone()))
     }

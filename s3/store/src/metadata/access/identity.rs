@@ -45,13 +45,10 @@ pub enum IdentityKind {
 }
 
 impl IdentityKind {
-    #[doc(hidden)]
     pub const ALL: [Self; 5] = [Self::User, Self::Group, Self::Role, Self::Policy, Self::Provider];
     /// The kinds of identities that are stored as an [`Entity`].
-    #[doc(hidden)]
     pub const ENTITIES: [Self; 3] = [Self::User, Self::Group, Self::Role];
 
-    #[doc(hidden)]
     pub fn table(self) -> Table {
         match self {
             Self::User => Table::Users,
@@ -62,7 +59,6 @@ impl IdentityKind {
         }
     }
 
-    #[doc(hidden)]
     pub fn key(self, name: &str) -> String {
         self.table().key(name)
     }

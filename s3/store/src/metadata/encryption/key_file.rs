@@ -43,10 +43,8 @@ pub struct KeyVersion {
 /// The master keys that a key file contained when it was read.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct KeyFile {
-    #[doc(hidden)]
     pub path: PathBuf,
     /// The key versions with their secrets, oldest first.
-    #[doc(hidden)]
     pub keys: Vec<(KeyVersion, Secret)>,
 }
 
@@ -72,7 +70,6 @@ impl KeyFile {
 
     /// Builds the key set from `MINIO_KMS_SECRET_KEY`. Its key becomes the default master key, and
     /// is also available under its own name if that is valid.
-    #[doc(hidden)]
     pub fn of_variable(name: &str, secret: [u8; 32]) -> io::Result<Self> {
         let secret = Secret(secret);
         let own_name = Some(name).filter(|it| *it != DEFAULT_MASTER_KEY && check_name(it).is_ok());
@@ -84,7 +81,6 @@ impl KeyFile {
     }
 
     /// Whether the keys come from an environment variable, so that there is no file to read again.
-    #[doc(hidden)]
     pub fn is_from_variable(&self) -> bool {
         self.path.as_os_str().is_empty()
     }
@@ -116,7 +112,6 @@ impl KeyFile {
         self.keys.iter().any(|(own, _)| own == version)
     }
 
-    #[doc(hidden)]
     pub fn versions(&self) -> Vec<KeyVersion> {
         self.keys.iter().map(|(version, _)| version.clone()).collect()
     }

@@ -94,7 +94,6 @@ impl Keyring {
 impl Keyring {
     /// Installs keys for a test, each consisting of one repeated byte. The first of each name is
     /// active, whatever the catalog says.
-    #[doc(hidden)]
     pub fn use_keys(&self, keys: &[(&str, u8)]) {
         let key = |&(name, byte): &(&str, u8)| {
             let secret = Secret([byte; 32]);

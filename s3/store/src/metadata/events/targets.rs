@@ -201,7 +201,6 @@ impl TargetSettings {
 
 impl TargetEndpoint {
     /// Returns the endpoint's URL and its NATS subject, if any, for display to operators.
-    #[doc(hidden)]
     pub fn into_url_and_subject(self) -> (String, Option<String>) {
         match self {
             Self::Webhook { url } => (url, None),
@@ -211,7 +210,6 @@ impl TargetEndpoint {
     }
 
     /// Returns the name of the endpoint's kind, as in MinIO's ARNs.
-    #[doc(hidden)]
     pub fn kind(&self) -> &'static str {
         match self {
             Self::Webhook { .. } => "webhook",
@@ -220,7 +218,6 @@ impl TargetEndpoint {
         }
     }
 
-    #[doc(hidden)]
     pub fn s3(&self) -> Option<&S3Endpoint> {
         match self {
             Self::S3(endpoint) => Some(endpoint),
