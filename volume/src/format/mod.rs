@@ -35,5 +35,5 @@ pub use needle::{
     NewNeedle, Record, TOMBSTONE_LEN, Tail, Version, encode_tombstone, record_len,
 };
 pub use offset::{Offset, OffsetWidth};
-pub(crate) use stamp::{had_at_most_uncommitted, stamp_after};
+pub(crate) use stamp::{are_counts, had_at_most_uncommitted, stamp_after};
 pub use superblock::{SUPERBLOCK_LEN, Superblock};

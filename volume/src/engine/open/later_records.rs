@@ -6,7 +6,7 @@ use std::io;
 
 use crate::{
     engine::records::{Scanned, Scanner},
-    format::{TOMBSTONE_LEN, had_at_most_uncommitted},
+    format::{TOMBSTONE_LEN, are_counts, had_at_most_uncommitted},
 };
 
 /// Whether a later record proves that the invalid one at `offset` was committed, and so durable.
@@ -18,7 +18,9 @@ pub(super) fn was_committed(scanner: &mut Scanner<'_>, offset: u64) -> io::Resul
             return Ok(true);
         }
         between += 1;
-        found = scanner.search_from(record.offset + record.len)?;
+        let end = record.offset + record.len;
+        found =
+            scanner.search_from(end)?.filter(|it| it.offset > end || are_counts(record.ts, it.ts));
     }
     Ok(false)
 }

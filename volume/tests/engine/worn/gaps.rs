@@ -1,16 +1,18 @@
 //! Damage after the checkpoint, whose index rows a power cut has lost.
 
-use dulse_shared::wire::Condition;
+use dulse_shared::{id::Ts, wire::Condition};
 use dulse_volume::{
     disk::simulated::SimulatedDisk,
     engine::{
         log::{BadRecord, Write},
         salvage::trashed_record,
     },
+    format::{TOMBSTONE_LEN, encode_tombstone},
 };
+use rand::{RngExt, SeedableRng, rngs::SmallRng};
 
 use super::{DAMAGES, among_deleted, corrupt_needles, filled, record, text};
-use crate::harness::{Rig, key, needle};
+use crate::harness::{COOKIE, Rig, key, needle};
 
 #[test]
 fn recovery_never_truncates_at_damage_that_a_later_batch_follows() {
@@ -47,6 +49,28 @@ fn a_power_cut_within_a_batch_never_stops_the_volume() {
         rig.try_start(&rig.volume.config()).unwrap();
         assert_eq!(rig.volume.condition(), Condition::Writable, "seed {seed}");
     }
+}
+
+#[test]
+fn a_torn_batch_with_the_clock_s_bits_in_its_stamps_hardly_ever_stops_the_volume() {
+    let stops = |seed: &u64| {
+        let disk = SimulatedDisk::new(*seed);
+        let mut rig = Rig::on(&disk);
+        rig.put(1, &text(1)).unwrap();
+        let mut dat = disk.contents(&rig.dat()).unwrap();
+        dat.truncate(record(&rig, 1).end as usize);
+        dat.extend([0; TOMBSTONE_LEN]);
+        let mut rng = SmallRng::seed_from_u64(*seed);
+        let mut ts = rig.read(1).unwrap().ts;
+        for number in 2..40 {
+            ts = Ts(ts.0 + rng.random_range(1_000..10_000));
+            dat.extend(encode_tombstone(key(number), COOKIE, ts));
+        }
+        disk.put(&rig.dat(), dat);
+        rig.try_start(&rig.volume.config()).is_err()
+    };
+    let stopped = (0..200).filter(stops).count();
+    assert!(stopped <= 6, "{stopped} of 200");
 }
 
 #[test]
