@@ -128,9 +128,7 @@ impl ScrubBook {
     }
 
     pub(crate) fn first_unreadable_key(&self) -> Option<NeedleKey> {
-        let state = self.state.lock();
-        let mut bad = state.bad.values();
-        bad.find(|(_, defect)| matches!(defect, NeedleDefect::Unreadable(_))).map(|(key, _)| *key)
+        self.unreadable_keys().first().copied()
     }
 
     /// Records that a scrub has read every live needle, and found `bad` of them corrupt or
