@@ -105,8 +105,9 @@ pub(super) fn adopt(
     }
     if let Some(name) = names.iter().find(|name| !holds_no_data(name)) {
         return Err(format!(
-            "{IDENTITY_FILE} is missing, but the directory is not empty ({name}); empty it to have it \
-             refilled"
+            "{IDENTITY_FILE} is missing, but the directory has files ({name}) that may be the only \
+             copies; restore it (see docs/reference/disks.md), or move them elsewhere to have the \
+             disk refilled"
         ));
     }
     check_own_file_system(dir, all)?;
