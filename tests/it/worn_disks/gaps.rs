@@ -1,5 +1,7 @@
 //! Acknowledged records that are destroyed after a power cut has lost their index rows.
 
+use std::ops::Range;
+
 use dulse_volume::disk::simulated::BAD_SECTOR_BYTES;
 
 use super::{
@@ -12,6 +14,19 @@ use super::{
 /// Writes 30 files and deletes two, cuts the first server's power before a checkpoint or a mark has
 /// them, and destroys a sector under the fourth.
 fn cut_power_and_damage(cluster: &mut Cluster, volume: &mut Volume, kind: Kind) {
+    cut_power_and_damage_at(cluster, volume, kind, |record| {
+        let start = record - record % BAD_SECTOR_BYTES;
+        start..start + BAD_SECTOR_BYTES
+    });
+}
+
+/// Like [`cut_power_and_damage`], for the `range` that belongs to the fourth file's offset.
+fn cut_power_and_damage_at(
+    cluster: &mut Cluster,
+    volume: &mut Volume,
+    kind: Kind,
+    range: fn(u64) -> Range<u64>,
+) {
     let members = volume.await_members(cluster).unwrap();
     let first = volume.new_key();
     let idx = cluster.servers[0].path(volume.id, "idx");
@@ -31,9 +46,7 @@ fn cut_power_and_damage(cluster: &mut Cluster, volume: &mut Volume, kind: Kind) 
     }
     let dat = volume.dat(cluster, 0);
     let start = dat.records.iter().find(|record| record.key == first + 3).unwrap().range.start;
-    let start = start - start % BAD_SECTOR_BYTES;
-    let damage =
-        Damage { server: 0, extension: "dat", kind, range: start..start + BAD_SECTOR_BYTES };
+    let damage = Damage { server: 0, extension: "dat", kind, range: range(start) };
     volume.damage(cluster, &members, &damage);
 }
 
@@ -102,16 +115,48 @@ fn scenario_a_gap_needs_no_operator_if_another_replica_has_the_records() {
     await_health(&cluster, &volume);
 }
 
-#[test]
-#[ignore = "scenario"]
-fn scenario_one_command_serves_the_files_after_a_gap_in_the_last_of_two_replicas() {
-    let mut cluster = Cluster::start(2, 0);
-    let mut volume = Volume::create(&cluster, 1, 2, "last of two".to_owned());
-    cut_power_and_damage(&mut cluster, &mut volume, Kind::Zeros);
+/// A volume with a gap of one record on the first server, whose second server is down. Its two logs
+/// are equally long once the gap is accepted.
+fn with_gap_in_the_last_of_two(cluster: &mut Cluster) -> Volume {
+    let mut volume = Volume::create(cluster, 1, 2, "last of two".to_owned());
+    cut_power_and_damage_at(cluster, &mut volume, Kind::Zeros, |record| record..record + 64);
     cluster.servers[1].end(Ending::Kill);
-    let left = volume.intact_keys_on(&cluster, &[0]);
+    let left = volume.intact_keys_on(cluster, &[0]);
     volume.lost = volume.live_keys().into_iter().filter(|key| !left.contains(key)).collect();
     cluster.servers[0].start();
+    volume
+}
+
+#[test]
+#[ignore = "scenario"]
+fn scenario_the_finding_about_a_gap_first_asks_for_the_server_that_is_down() {
+    let mut cluster = Cluster::start(2, 0);
+    let mut volume = with_gap_in_the_last_of_two(&mut cluster);
+    let advice = format!("bring back {} instead", cluster.address(1));
+    volume.expect(&cluster, "the finding names the other server", || {
+        let findings = cluster.findings().concat();
+        if findings.contains(&advice) { Ok(()) } else { Err(findings) }
+    });
+    cluster.servers[1].start();
+    volume.lost.clear();
+    volume.verify(&cluster).unwrap();
+}
+
+#[test]
+#[ignore = "scenario"]
+fn scenario_a_replica_that_returns_after_a_gap_was_accepted_is_set_aside() {
+    let mut cluster = Cluster::start(2, 0);
+    let mut volume = with_gap_in_the_last_of_two(&mut cluster);
     cluster.add_server();
     accept_gap(&cluster, &mut volume);
+    cluster.servers[1].start();
+    let returned = &cluster.servers[1];
+    let moved = volume.expect(&cluster, "the replica is taken out", || {
+        let mut dats = returned.disk.paths();
+        dats.retain(|path| path.extension().is_some_and(|it| it == "dat"));
+        let moved = dats.iter().find(|path| **path != returned.path(volume.id, "dat"));
+        moved.cloned().ok_or_else(|| format!("{dats:?}"))
+    });
+    assert!(moved.starts_with(returned.dir().join("set-aside")), "{}", moved.display());
+    volume.verify(&cluster).unwrap();
 }

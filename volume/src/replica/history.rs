@@ -52,6 +52,12 @@ impl EpochHistory {
         self.0.iter_mut().for_each(|Entry(_, _, writer)| *writer = None);
     }
 
+    /// Attributes every epoch to `run`, which has changed the log's records. No other replica's log
+    /// then passes for a part of it.
+    pub(crate) fn claim_for(&mut self, run: Incarnation) {
+        self.0.iter_mut().for_each(|Entry(_, _, writer)| *writer = Some(run));
+    }
+
     /// Drops the epochs that begin at or after `end`.
     fn cut(&mut self, end: LogIndex) {
         while self.0.last().is_some_and(|Entry(_, first, _)| *first >= end) {

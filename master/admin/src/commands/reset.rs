@@ -12,7 +12,10 @@ use dulse_master_core::{
     topology::{
         Topology, VolumeServer,
         addresses::{find_holder, no_such_volume},
-        replicas::{FoundReplica, absent_holders, find_replicas, find_set_aside, has_gap},
+        replicas::{
+            FoundReplica, absent_holders, bring_back_instead, find_replicas, find_set_aside,
+            has_gap,
+        },
     },
 };
 use dulse_master_raft::cluster_state::{
@@ -67,6 +70,7 @@ impl ResetChoice {
         volume: VolumeId,
         server: &VolumeServer,
         others: &[FoundReplica<'_>],
+        absent: &[String],
         may_lose: bool,
     ) -> Result<Self, Problem> {
         let name = server.url.clone();
@@ -77,7 +81,8 @@ impl ResetChoice {
         }
         if !may_lose {
             return Err(conflict(format!(
-                "{problem}: pass --may-lose to accept that the uploads and deletes among them are lost"
+                "{problem}: pass --may-lose to accept that the uploads and deletes among them are lost{}",
+                bring_back_instead(absent, server)
             )));
         }
         Ok(Self {
@@ -143,7 +148,8 @@ pub(super) async fn continue_with(
         let config = marks.config(state, id).ok_or_else(|| no_such_volume(id))?;
         let found = find_replicas(state, topology, config);
         if let Ok(server) = find_holder(topology, name, id) && server.is_alive && has_gap(server, id) {
-            return ResetChoice::past_gap(id, server, &found, may_lose);
+            let absent = absent_holders(topology, [config]);
+            return ResetChoice::past_gap(id, server, &found, &absent, may_lose);
         }
         let chosen = select(topology, &found, id, name)?;
         if chosen.is_current() && is_in_sync {
@@ -230,16 +236,12 @@ fn alternative(
     found: &[FoundReplica<'_>],
     chosen: &FoundReplica<'_>,
 ) -> String {
-    let mut text = match found.iter().find(|other| other.name() != chosen.name()) {
+    let text = match found.iter().find(|other| other.name() != chosen.name()) {
         Some(other) if other.is_current() => format!("the one in service is on {other}"),
         Some(other) => format!("the best other one is on {other}"),
         None => "no other one can be used now".to_owned(),
     };
-    let absent = absent_holders(topology, [config]);
-    if !absent.is_empty() {
-        text += &format!("; bring back {} instead if you can", absent.join(" or "));
-    }
-    text
+    text + &bring_back_instead(&absent_holders(topology, [config]), chosen.server)
 }
 
 /// Resets each volume to the log of its chosen replica. The caller holds [`Cluster::decisions`].

@@ -23,7 +23,7 @@ use crate::{
     cluster::{Cluster, upgrade},
     coding::{self, ClusterView},
     convergence::{ServedLayout, served_layouts},
-    topology::contradiction::Contradiction,
+    topology::{contradiction::Contradiction, replicas::absent_holders},
     volume_layout::Layouts,
 };
 
@@ -264,7 +264,10 @@ fn examine_storage(
     let need = |id| match layouts.volumes.get(&id) {
         Some(volume) if !volume.holders.is_empty() => disks::FileImportance::Replica,
         None if cluster_view.state.deleted.contains(id) => disks::FileImportance::None,
-        _ => disks::FileImportance::LastReplica,
+        _ => {
+            let config = marks.config(cluster_view.state, id);
+            disks::FileImportance::LastReplica(absent_holders(cluster_view.topology, config))
+        }
     };
     let is_leader = matches!(vantage, AssessorRole::Leader { .. });
     if is_leader && !unconfirmed.is_empty() {

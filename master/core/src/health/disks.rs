@@ -12,17 +12,19 @@ use dulse_shared::{
     wire::{Condition, FindingCode, UnservedVolume, VolumeConfig, Warning, bounded_sentence},
 };
 
-use crate::topology::{Topology, VolumeServer, replicas::has_gap};
+use crate::topology::{
+    Topology, VolumeServer,
+    replicas::{bring_back_instead, has_gap},
+};
 
 /// The maximum number of findings of one kind for each server. The server's own page lists them
 /// all.
 const MAX_NAMED: usize = 10;
 
 /// How much the cluster still needs the files of a volume that a server does not serve.
-#[derive(Clone, Copy)]
 pub(crate) enum FileImportance {
-    /// No other server has the volume.
-    LastReplica,
+    /// No other server serves the volume. Has the addresses of its holders that are absent.
+    LastReplica(Vec<String>),
     Replica,
     /// The volume was deleted.
     None,
@@ -149,7 +151,7 @@ fn of_unserved_volumes(
                 Verdict::AtRisk,
                 "; other servers have replicas, so its remaining files can be moved away",
             ),
-            FileImportance::LastReplica => (Verdict::Unavailable, ""),
+            FileImportance::LastReplica(_) => (Verdict::Unavailable, ""),
         };
         let UnservedVolume { id, reason, .. } = volume;
         let hint = if UnservedCause::of(volume) == UnservedCause::OtherCluster { "" } else { hint };
@@ -167,12 +169,16 @@ fn finding_about(
     code: FindingCode,
     sentence: String,
 ) -> Finding {
-    if !matches!(importance, FileImportance::LastReplica) || !has_gap(server, id) {
-        return Finding::new(code, sentence);
-    }
+    let instead = match importance {
+        FileImportance::LastReplica(absent) if has_gap(server, id) => {
+            bring_back_instead(&absent, server)
+        }
+        _ => return Finding::new(code, sentence),
+    };
     let repair = format!("dulse volume repair {id} --from {} --may-lose", shell_word(&server.url));
-    let sentence =
-        format!("{sentence}; to serve its intact files under their fids, run `{repair}`");
+    let sentence = format!(
+        "{sentence}{instead}; to serve this replica's intact files under their fids, run `{repair}`"
+    );
     Finding::new(code, sentence).with_commands([repair])
 }
 
@@ -205,7 +211,8 @@ mod tests {
         let mut topology = Topology::default();
         topology.receive(heartbeat, BootTime::default()).unwrap();
         let found =
-            findings(&topology, &BTreeSet::new(), |_| FileImportance::LastReplica).into_iter();
+            findings(&topology, &BTreeSet::new(), |_| FileImportance::LastReplica(Vec::new()))
+                .into_iter();
         let found: Vec<(String, String)> = found.map(|f| (f.code.into(), f.sentence)).collect();
         let expected = [
             (

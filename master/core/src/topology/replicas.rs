@@ -161,6 +161,17 @@ pub fn absent_holders<'a>(
     absent.collect::<BTreeSet<_>>().into_iter().map(|id| topology.name_of(id)).collect()
 }
 
+/// The clause that asks for the `absent` holders before the replica on `server` is chosen. Empty if
+/// there are no others.
+pub fn bring_back_instead(absent: &[String], server: &VolumeServer) -> String {
+    let others: Vec<&str> =
+        absent.iter().map(String::as_str).filter(|it| *it != server.url).collect();
+    if others.is_empty() {
+        return String::new();
+    }
+    format!("; bring back {} instead if you can", others.join(" or "))
+}
+
 fn in_place<'a>(
     state: &ClusterState,
     server: &'a VolumeServer,

@@ -78,7 +78,8 @@ impl Opener {
     }
 
     /// Opens a replica with [gaps](super::gaps), and gives up the records in them. Its log no longer
-    /// matches that of any other replica, so it is stale until a reset makes it the volume's.
+    /// matches that of any other replica, so it gets a history of its own, and is stale until a reset
+    /// makes it the volume's.
     pub(crate) fn open_past_gaps(
         &self,
         dir: &Arc<DataDir>,
@@ -87,7 +88,8 @@ impl Opener {
         let disk = &**dir.files();
         let path = name.sidecar(dir.path());
         let sidecar = read_sidecar(disk, dir.path(), name)?;
-        let sidecar = sidecar.ok_or_else(|| OpenError::at(&path)("the file is missing"))?;
+        let mut sidecar = sidecar.ok_or_else(|| OpenError::at(&path)("the file is missing"))?;
+        sidecar.history.claim_for(self.shared.run);
         let stored = read_standing(disk, dir.path(), name).map_err(OpenError::at(&path))?;
         let stale = StoredStanding { was_stale: true, ..stored.unwrap_or_default() };
         sidecar.write_with(Some(stale), disk, dir.path(), name).map_err(OpenError::at(&path))?;
