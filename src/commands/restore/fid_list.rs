@@ -3,7 +3,8 @@
 //! - A list: one fid or file URL to a line.
 //! - A table, as a spreadsheet or a database exports it: its first row has a column `fid`.
 //!
-//! Both skip empty rows, and lines that begin with `#`.
+//! Both skip empty rows, and lines that begin with `#`. In a table, such a line with a fid is refused,
+//! because it may as well be a row whose first cell begins so.
 
 use std::{fs::File, io::Read, path::Path};
 
@@ -56,8 +57,10 @@ fn parse_table(text: &str, delimiter: u8) -> Option<Result<Vec<Fid>, String>> {
     let mut builder = ReaderBuilder::new();
     builder.delimiter(delimiter).has_headers(false).flexible(true).trim(Trim::All);
     let rows = builder.from_reader(text.as_bytes()).into_records();
-    let mut rows = rows.filter(|row| !row.as_ref().is_ok_and(is_skipped));
-    let header = rows.next()?.ok()?;
+    let mut rows = rows.filter(|row| !row.as_ref().is_ok_and(|row| row.iter().all(str::is_empty)));
+    let names_column = |row: &StringRecord| row.iter().any(|it| it.eq_ignore_ascii_case(COLUMN));
+    let header =
+        rows.by_ref().map_while(Result::ok).find(|row| names_column(row) || !is_comment(row))?;
     let mut columns = (0..header.len()).filter(|at| header[*at].eq_ignore_ascii_case(COLUMN));
     let column = columns.next()?;
     if columns.next().is_some() {
@@ -73,6 +76,14 @@ fn parse_table(text: &str, delimiter: u8) -> Option<Result<Vec<Fid>, String>> {
     let parse = |row: csv::Result<StringRecord>| {
         let row = row.map_err(|error| error.to_string())?;
         let number = row.position().map_or(0, csv::Position::line);
+        if is_comment(&row) && row.get(column).and_then(parse_entry).is_some() {
+            return Err(format!(
+                "line {number} begins with #, but has a fid: delete the line, or the # to restore it"
+            ));
+        }
+        if is_comment(&row) {
+            return Ok(None);
+        }
         if row.len() != header.len() {
             return Err(format!(
                 "line {number} has {} columns, but the first row has {}: a fid has a comma, so put \
@@ -81,15 +92,15 @@ fn parse_table(text: &str, delimiter: u8) -> Option<Result<Vec<Fid>, String>> {
                 header.len()
             ));
         }
-        parse_entry(&row[column]).ok_or_else(|| {
+        parse_entry(&row[column]).map(Some).ok_or_else(|| {
             format!("line {number} has no fid, such as 3,01637037d6, in the column `{COLUMN}`")
         })
     };
-    Some(rows.map(parse).collect())
+    Some(rows.map(parse).filter_map(Result::transpose).collect())
 }
 
-fn is_skipped(row: &StringRecord) -> bool {
-    row.iter().all(str::is_empty) || row.get(0).is_some_and(|first| first.starts_with('#'))
+fn is_comment(row: &StringRecord) -> bool {
+    row.get(0).is_some_and(|first| first.starts_with('#'))
 }
 
 /// Parses a fid or a file's URL, unless the text may hold more than one.
@@ -116,6 +127,7 @@ mod tests {
             "fid\n3,01637037d6\n\"4,02637037d6\"\n",
             "FID,name\n\"3,01637037d6\",\"a\ncat\"\n,\n\"4,02637037d6\",a dog.jpg\n,\n",
             "Size,Time,fid\r\n512,1767225600,\"3,01637037d6\"\r\n7,1767225600,\"4,02637037d6\"\r\n",
+            "#,fid\n1,\"3,01637037d6\"\n2,\"4,02637037d6\"\n",
             ";\nname;fid\ncat.jpg;3,01637037d6\ndog.jpg;4,02637037d6\n",
             "fid\tnote\n3,01637037d6\treplaces 5,03637037d6\n4,02637037d6\t\n",
         ] {
@@ -131,7 +143,7 @@ mod tests {
     fn a_fid_that_is_commented_out_is_not_restored() {
         for text in [
             "3,01637037d6\n# 5,03637037d6\n  #http://host/6,04637037d6\n4,02637037d6\n",
-            "# lost today\nname;fid\na;3,01637037d6\n# b;5,03637037d6\nc;4,02637037d6\n",
+            "# lost today\nname;fid\na;3,01637037d6\n# and yesterday\nc;4,02637037d6\n",
         ] {
             assert_eq!(parse_fids(text.as_bytes()).unwrap(), both(), "{text:?}");
         }
@@ -149,6 +161,7 @@ mod tests {
             ("fid\nfid\n4,02637037d6\n", "line 2 is not one fid"),
             ("fid,name\n3,01637037d6,cat.jpg\n", "line 2 has 3 columns"),
             ("fid,name\n\"3,01637037d6\",cat.jpg\n,dog.jpg\n", "line 3 has no fid"),
+            ("name;fid\n#1.jpg;3,01637037d6\n", "line 2 begins with #"),
             ("fid;fid\n3,01637037d6;4,02637037d6\n", "several columns"),
             ("\n", "lists no fid"),
             ("fid\n", "lists no fid"),
