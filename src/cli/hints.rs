@@ -62,7 +62,7 @@ pub(super) fn for_unknown_command(
     }
     let word = error.get(ContextKind::InvalidSubcommand)?.to_string();
     let before = args.iter().skip(1).map(|arg| arg.to_string_lossy()).take_while(|it| *it != word);
-    let group = before.collect::<Vec<_>>().join(" ");
+    let group = group_named_by(root, before);
     let typed = format!("{group} {word}");
     let commands = match SYNONYMS.iter().find(|(words, _)| words.contains(&typed.trim_start())) {
         Some((_, real)) => real.iter().map(|&real| real.to_owned()).collect(),
@@ -74,6 +74,19 @@ pub(super) fn for_unknown_command(
         return None;
     }
     Some(format!("unrecognized subcommand '{word}': did you mean `{}`?", commands.join("` or `")))
+}
+
+/// The words that name a group of commands, without the flags and values among them.
+fn group_named_by(root: &Command, words: impl Iterator<Item = impl AsRef<str>>) -> String {
+    let mut command = root;
+    let mut names = Vec::new();
+    for word in words {
+        if let Some(child) = command.find_subcommand(word.as_ref()) {
+            names.push(child.get_name());
+            command = child;
+        }
+    }
+    names.join(" ")
 }
 
 /// The full names of the listed commands called `word` that are nearest to the root.
@@ -124,6 +137,7 @@ mod tests {
             ("dulse cluster restore /mnt/backup", "`dulse backup restore-cluster`?"),
             ("dulse cluster mirror /mnt/mirror", "`dulse backup mirror`?"),
             ("dulse cluster generations /mnt/backup", "`dulse backup generations`?"),
+            ("dulse --config c.toml cluster backup dir", "`dulse backup create`?"),
             ("dulse cluster status", "`dulse status`?"),
             ("dulse s3 add-key", "`dulse s3 key add`?"),
         ] {
