@@ -11,7 +11,7 @@ use dulse_master_core::{
     convergence::flags_of_others,
     placement::{allows, check_servers, has_left, is_forgotten, satisfies},
     topology::{Topology, VolumeServer, addresses::find_servers},
-    volume_layout::{Layouts, VolumeStatus},
+    volume_layout::{Layouts, VolumeStatus, former_replicas::runs_verifications},
 };
 use dulse_master_raft::{
     cluster_state::{ClusterState, Move, Outcome, desired::DesiredChange, lowering::Lowering},
@@ -279,6 +279,12 @@ impl Planner<'_> {
             return Err("has corrupt or diverged replicas: see `dulse status`".to_owned());
         }
         let members: Vec<&VolumeServer> = self.topology.reports_of(config).map(|it| it.0).collect();
+        if let Some(old) = members.iter().find(|server| !runs_verifications(server)) {
+            let url = &old.url;
+            return Err(format!(
+                "has a replica on {url}, which cannot verify it: upgrade that server"
+            ));
+        }
         let candidates = members.iter().filter_map(|spare| {
             let rest: Vec<_> = members.iter().copied().filter(|it| it.id != spare.id).collect();
             let machines: BTreeSet<&str> = rest.iter().map(|it| host_of(&it.url)).collect();

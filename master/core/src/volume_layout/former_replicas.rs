@@ -46,10 +46,14 @@ pub fn has_former_replica(
     !server.verification.released.contains(&id) && !is_forgotten(state, topology, server.id)
 }
 
+/// Whether a server verifies its replicas when the leader asks. Releases up to 0.4.0 do not.
+pub fn runs_verifications(server: &VolumeServer) -> bool {
+    server.verification.reported.is_some()
+}
+
 /// Whether a drained server runs, and has yet to list its trash. Releases up to 0.4.0 never do.
 pub fn has_unlisted_trash(server: &VolumeServer) -> bool {
-    let facts = &server.verification;
-    server.is_alive && facts.reported.is_some() && facts.trashed.is_none()
+    server.is_alive && runs_verifications(server) && server.verification.trashed.is_none()
 }
 
 fn may_hold_files(config: &VolumeConfig, report: &VolumeReport) -> bool {
