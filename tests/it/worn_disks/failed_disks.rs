@@ -49,6 +49,10 @@ fn scenario_an_idle_dead_disk_is_named_and_its_partner_may_not_stop_before_it_is
     });
     volume.await_members(&cluster).unwrap();
     assert_readable(&cluster, &volume);
+    volume.expect(&cluster, "nothing is reported as unavailable", || {
+        let health = cluster.ask_master("/cluster/health");
+        if health["verdict"] == "at_risk" { Ok(()) } else { Err(health.to_string()) }
+    });
 }
 
 #[test]

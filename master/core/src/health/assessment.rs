@@ -23,7 +23,7 @@ use crate::{
     cluster::{Cluster, upgrade},
     coding::{self, ClusterView},
     convergence::{ServedLayout, served_layouts},
-    topology::{contradiction::Contradiction, replicas::absent_holders},
+    topology::{VolumeServer, contradiction::Contradiction, replicas::absent_holders},
     volume_layout::Layouts,
 };
 
@@ -290,7 +290,10 @@ fn examine_storage(
         volumes::examine(report, cluster_view, layouts, erasure_coding, &knowledge, &mut repairs);
     report.pending.repairs = repairs.figures();
     let long_stalled = cluster.progress.long_stalled.lock().clone();
-    report.extend(disks::findings(cluster_view.topology, &long_stalled, need));
+    let is_member = |server: &VolumeServer| {
+        cluster_view.state.configs().any(|config| config.holders().any(|it| it.server == server.id))
+    };
+    report.extend(disks::findings(cluster_view.topology, is_member, &long_stalled, need));
     counts
 }
 

@@ -31,15 +31,21 @@ pub(crate) enum FileImportance {
 }
 
 /// Returns the findings about the disks of all live servers. Those in `long_stalled` have a disk that
-/// was stalled for most of the last two minutes.
+/// was stalled for most of the last two minutes, and `is_member` tells whether a volume still counts
+/// on a server.
 pub(crate) fn findings(
     topology: &Topology,
+    is_member: impl Fn(&VolumeServer) -> bool,
     long_stalled: &BTreeSet<ServerId>,
     need: impl Fn(VolumeId) -> FileImportance,
 ) -> Vec<Finding> {
     let mut findings = Vec::new();
     for server in topology.alive() {
-        findings.extend(of_dirs(server));
+        findings.extend(of_dirs(server).map(|finding| {
+            // Once its replicas are replaced, a failed directory keeps nothing out of service.
+            let is_needed = is_member(server) || topology.alive().count() == 1;
+            if is_needed { finding } else { finding.at_most(Verdict::AtRisk) }
+        }));
         let warnings = server.warnings.iter().take(MAX_NAMED).map(|it| of_warning(server, it));
         if long_stalled.contains(&server.id) {
             findings
@@ -210,9 +216,13 @@ mod tests {
         };
         let mut topology = Topology::default();
         topology.receive(heartbeat, BootTime::default()).unwrap();
-        let found =
-            findings(&topology, &BTreeSet::new(), |_| FileImportance::LastReplica(Vec::new()))
-                .into_iter();
+        let found = findings(
+            &topology,
+            |_| true,
+            &BTreeSet::new(),
+            |_| FileImportance::LastReplica(Vec::new()),
+        )
+        .into_iter();
         let found: Vec<(String, String)> = found.map(|f| (f.code.into(), f.sentence)).collect();
         let expected = [
             (
@@ -225,8 +235,10 @@ mod tests {
             ("VOLUME_NOT_SERVED", "volume 4 on 127.0.0.1:8081 is not served: 4.dat is missing"),
         ];
         assert_eq!(found, expected.map(|(code, text)| (code.to_owned(), text.to_owned())));
-        let of_deleted =
-            findings(&topology, &BTreeSet::new(), |_| FileImportance::None).pop().unwrap().sentence;
+        let of_deleted = findings(&topology, |_| true, &BTreeSet::new(), |_| FileImportance::None)
+            .pop()
+            .unwrap()
+            .sentence;
         assert!(of_deleted.ends_with("was deleted, so its remaining files can be moved away"));
     }
 }
