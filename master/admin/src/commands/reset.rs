@@ -164,7 +164,14 @@ pub(super) async fn continue_with(
         }
         Ok(ResetChoice::of(id, chosen))
     })?;
+    let has_gap = choice.has_gap;
     reset_all(cluster, peers, &[choice]).await?;
+    if has_gap {
+        return Ok(format!(
+            "volume {id} now serves the intact files on {name}. The uploads among its destroyed records \
+             are lost, and files that those deleted or overwrote are back. With S3, run `dulse s3 check`"
+        ));
+    }
     Ok(format!(
         "volume {id} now uses the replica on {name}; the other replicas are rebuilt from it, and any \
          with writes that it lacks are set aside"

@@ -346,7 +346,7 @@ async fn conclude(
         "{address} has no volumes left, but the remaining servers have no intact copy of these files: \
          {files}. Keep its disk: it repairs them if it reads again while its server runs, and ddrescue \
          may still read them. `dulse volume scrub` lists them all{}",
-        remaining.map(|why| format!(". Also, {why}")).unwrap_or_default()
+        remaining.map(|why| format!(". Besides, {why}")).unwrap_or_default()
     );
     Err(Problem::new(Code::Conflict, message))
 }
