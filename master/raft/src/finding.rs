@@ -143,9 +143,11 @@ impl Finding {
     }
 
     /// The message without its next step. Masters of other releases send only the whole message, so
-    /// it is split at the colon.
+    /// it is split at the first colon outside parentheses, which may quote an error.
     pub fn cause(&self) -> &str {
-        self.sentence.split_once(": ").map_or(&self.sentence, |(cause, _)| cause)
+        let mut causes = self.sentence.match_indices(": ").map(|(at, _)| &self.sentence[..at]);
+        let is_closed = |cause: &&str| cause.matches('(').count() <= cause.matches(')').count();
+        causes.find(is_closed).unwrap_or(&self.sentence)
     }
 
     pub fn summary(&self) -> FindingSummary<'_> {

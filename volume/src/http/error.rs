@@ -59,8 +59,8 @@ pub(super) fn read_problem(fid: Fid, error: &ReadError) -> Problem {
         ReadError::Corrupt { .. } => Problem::new(
             Code::Corrupt,
             format!(
-                "{error}; this file is corrupt on the disk: restore it from a backup, upload it \
-                 again under its fid or S3 key, or delete it"
+                "{error}; this file is corrupt on the disk: unless `dulse status` names another \
+                 copy, restore it from a backup, upload it again under its fid or S3 key, or delete it"
             ),
         ),
         ReadError::Io { source, .. } if source.kind() == UNAVAILABLE => Problem::new(

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use dulse_master_raft::finding::{Finding, named};
+use dulse_master_raft::finding::{Finding, named, shell_word};
 use dulse_shared::{
     id::{NeedleKey, VolumeId},
     wire::{Condition, FindingCode, VolumeConfig, VolumeReport},
@@ -11,10 +11,11 @@ use dulse_shared::{
 
 use crate::{
     coding::ClusterView,
+    placement::is_forgotten,
     plan::new_volumes::listed,
     topology::{
         Topology, VolumeServer,
-        corruption::{all_replicas, has_unlisted_needles, lost_keys, named_files},
+        corruption::{all_replicas, has_unlisted_needles, lost_keys, named_files, reports},
     },
 };
 
@@ -56,7 +57,14 @@ pub(super) fn findings(cluster_view: ClusterView<'_>, ids: &[VolumeId]) -> Vec<F
     let ClusterView { state, topology } = cluster_view;
     let mut repairable = Affected::default();
     let mut losses = Losses::default();
+    let mut awaiting_donors = Affected::default();
     for config in ids.iter().filter_map(|id| state.volume(*id)) {
+        let donors = stopped_donors(cluster_view, config);
+        if !donors.is_empty() {
+            awaiting_donors.volumes.insert(config.id);
+            awaiting_donors.disks.extend(donors);
+            continue;
+        }
         let lost = lost_keys(topology, config);
         let is_only = all_replicas(topology, config).is_some_and(|all| all.len() == 1);
         for (server, _) in topology.reports_of(config).filter(|(_, report)| is_corrupt(report)) {
@@ -77,7 +85,33 @@ pub(super) fn findings(cluster_view: ClusterView<'_>, ids: &[VolumeId]) -> Vec<F
             losses.add_files(topology, config, &lost);
         }
     }
-    losses.finding().into_iter().chain(repair_finding(repairable)).collect()
+    let findings = [losses.finding(), donor_finding(awaiting_donors), repair_finding(repairable)];
+    findings.into_iter().flatten().collect()
+}
+
+/// The stopped former members that may have a needle intact which every member lacks.
+fn stopped_donors(cluster_view: ClusterView<'_>, config: &VolumeConfig) -> Vec<String> {
+    let ClusterView { state, topology } = cluster_view;
+    let lacking = lost_keys(topology, config);
+    let may_help = |server: &&VolumeServer| {
+        !server.is_alive
+            && server.volumes.contains_key(&config.id)
+            && !server.verification.released.contains(&config.id)
+            && !is_forgotten(state, topology, server.id)
+            && lacking.iter().any(|key| !reports(server, config.id, *key))
+    };
+    topology.servers().filter(may_help).map(|server| server.url.clone()).collect()
+}
+
+fn donor_finding(Affected { volumes, disks: servers }: Affected) -> Option<Finding> {
+    let forget = format!("dulse cluster forget {}", shell_word(servers.first()?));
+    let sentence = format!(
+        "files of {} are corrupt, and an old replica on {} may have intact copies: keep the files, and \
+         start that server. If it is permanently lost, run `{forget}`",
+        named(Vec::from_iter(volumes)),
+        listed(Vec::from_iter(servers))
+    );
+    Some(Finding::new(FindingCode::VolumeCorrupt, sentence))
 }
 
 impl Losses {

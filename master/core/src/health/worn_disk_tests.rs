@@ -99,6 +99,26 @@ fn files_without_an_intact_copy_are_named_with_the_disk_that_they_came_from() {
 }
 
 #[test]
+fn files_that_a_stopped_former_member_may_have_are_not_given_up() {
+    let (_, cluster) = cluster_of("000");
+    let former = heartbeat(3, vec![replica(&cluster)]);
+    let run = former.incarnation;
+    hear(&cluster, former);
+    cluster.update_topology(|topology, _| ((), topology.declare_dead(server(3), run)));
+    report_corrupt(&cluster, 1, &[1]);
+    let [sentence] = &sentences(&cluster, FindingCode::VolumeCorrupt)[..] else { panic!() };
+    assert!(sentence.contains("127.0.0.1:8083 may have intact copies"), "{sentence}");
+    assert!(!sentence.contains("delete"), "{sentence}");
+}
+
+#[test]
+fn the_cause_of_a_finding_keeps_an_error_that_it_quotes() {
+    let finding =
+        Finding::new(FindingCode::DiskFailed, "it failed (cannot write: EIO): stop it".to_owned());
+    assert_eq!(finding.cause(), "it failed (cannot write: EIO)");
+}
+
+#[test]
 fn an_only_replica_is_not_promised_a_repair() {
     let (_, cluster) = cluster_of("000");
     report_corrupt(&cluster, 1, &[]);

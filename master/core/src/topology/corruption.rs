@@ -17,7 +17,7 @@ use super::{Topology, VolumeServer};
 const MAX_NAMED: usize = 10;
 
 /// Whether `server` reports this needle as corrupt.
-fn reports(server: &VolumeServer, id: VolumeId, key: NeedleKey) -> bool {
+pub(crate) fn reports(server: &VolumeServer, id: VolumeId, key: NeedleKey) -> bool {
     server.corrupt.get(&id).is_some_and(|replica| replica.keys.binary_search(&key).is_ok())
 }
 
