@@ -21,11 +21,12 @@ use crate::{
     io::blocking::on_blocking_pool,
 };
 
-/// The number of failed repetitions after which an error counts as lasting.
-const LASTING_FAILURES: u32 = 4;
+/// The number of failed repetitions after which an error counts as lasting. A reset of the disk's
+/// link is shorter.
+const LASTING_FAILURES: u32 = 10;
 /// The number of failed repetitions during which staged copies wait. The masters then have time to
 /// choose another primary, before a target fails for its source's fault.
-const AWAITED_FAILURES: u32 = 15;
+const AWAITED_FAILURES: u32 = 20;
 /// The pause between repetitions, and the longer one after [`AWAITED_FAILURES`], because each wears the
 /// disk.
 const PAUSE: Duration = Duration::from_secs(1);
