@@ -250,9 +250,9 @@ class Round:
     def back_up(self, intact: list[File]) -> None:
         """Both commands exit with 1 because of the files on the bad sector."""
         backup = self.site.directory / "backup"
-        printed = self.admin.attempt("cluster", "backup", backup)
+        printed = self.admin.attempt("backup", "create", backup)
         with Dulse(self.site.directory / "restored", ip=RESTORED, settings=self.site.settings) as restored:
-            restore = restored.admin.attempt("cluster", "restore", backup, "--replication=000", "--may-lose")
+            restore = restored.admin.attempt("backup", "restore-cluster", backup, "--replication=000", "--may-lose")
             api = FidApi(lambda: [restored.master])
             try:
                 for file in intact:
