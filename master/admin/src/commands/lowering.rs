@@ -207,8 +207,10 @@ fn plan(cluster: &Cluster, request: &Request<'_>) -> Result<Vec<Lowering>, Probl
         let planner =
             Planner { state, topology, layouts: &layouts, placement: request.placement, keep };
         let is_meant = |config: &&VolumeConfig| request.covers(state, config);
-        let is_above =
-            |config: &&VolumeConfig| config.placement.copies() > request.placement.copies();
+        let is_above = |config: &&VolumeConfig| {
+            config.placement.copies() > request.placement.copies()
+                || (config.placement == request.placement && has_extra_member(state, config))
+        };
         let lowering = |config: &VolumeConfig| match planner.spare_of(config) {
             Ok(spare) => Ok(Lowering { id: config.id, epoch: config.epoch, spare }),
             Err(why) => {
@@ -218,6 +220,15 @@ fn plan(cluster: &Cluster, request: &Request<'_>) -> Result<Vec<Lowering>, Probl
         };
         state.configs().filter(is_meant).filter(is_above).map(lowering).collect()
     })
+}
+
+/// Whether a volume has a member too many, which nothing removes. A repair that was planned just
+/// before an earlier lowering leaves one.
+fn has_extra_member(state: &ClusterState, config: &VolumeConfig) -> bool {
+    config.state == VolumeState::Writable
+        && config.coding.is_none()
+        && config.members.len() > config.placement.copies()
+        && config.members.iter().all(|member| !state.is_leaving(config.id, member.server))
 }
 
 struct Planner<'a> {
