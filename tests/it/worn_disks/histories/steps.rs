@@ -356,20 +356,27 @@ impl History {
         self.cluster.restart(server, ending);
     }
 
-    /// A replica with damage in both `.dat` and `.idx` may be served, but not copied. A scrub must
-    /// then say so, and advise a vacuum. This follows the advice.
+    /// A replica with damage in both `.dat` and `.idx` may be served, but not copied. It is then
+    /// vacuumed or replaced by itself, once its lost files are deleted. A scrub advises that, and this
+    /// follows the advice.
     fn rewrite_lost_index(&mut self) -> Result<(), Stopped> {
         let Self { cluster, volume, wear, .. } = self;
         let members = volume.await_members(cluster)?;
         if !members.iter().any(|member| wear.has_lost_index(cluster, volume, *member)) {
             return Ok(());
         }
-        if !volume.scrub(cluster)?.contains(&format!("`dulse {}`", volume.vacuum_words())) {
+        let is_lost = |report: String| report.contains("the volume file are both damaged");
+        if !volume.has_losses() || !is_lost(volume.scrub(cluster)?) {
             return Ok(());
         }
-        let outcome = volume.complete_or_refuse(cluster, &volume.vacuum_words())?;
-        self.note("vacuum for a lost index", format!("{outcome:?}"));
-        if outcome == Outcome::Done { Ok(()) } else { Err(Stopped) }
+        for key in volume.lost.clone() {
+            volume.write(cluster, key, None)?;
+        }
+        volume.repeat(cluster, &volume.scrub_words(), |end| {
+            (volume.scrubs_in(cluster, &end.stdout).is_some() && !is_lost(end.text())).then_some(())
+        })?;
+        self.note("vacuum for a lost index", String::new());
+        Ok(())
     }
 
     fn operate(&mut self, command: Command) -> Result<(), Stopped> {
