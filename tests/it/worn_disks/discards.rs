@@ -89,11 +89,9 @@ fn scenario_a_server_that_returns_keeps_its_replica_until_the_members_are_repair
     cluster.servers[0].start();
     await_discard(&cluster, &volume, 0);
     volume.assert_intact_on(&cluster, &[1]);
-    // The request for those files has made the second member verify its own copies.
-    volume.expect(&cluster, "the second member is repaired", || {
-        let intact = volume.intact_keys_on(&cluster, &[2]).len();
-        (intact == volume.live_keys().len()).then_some(()).ok_or_else(|| intact.to_string())
-    });
+    // Only the first member was read, so the other needs a scrub, and no longer the old replica.
+    cluster.servers[0].end(Ending::Stop);
+    volume.verify(&cluster).unwrap();
 }
 
 #[test]
