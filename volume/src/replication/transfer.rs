@@ -68,7 +68,10 @@ pub(super) async fn transfer_volume(replicator: Replicator, id: VolumeId, from: 
         tracing::warn!("cannot copy volume {id} from server {from}, will retry: {error}");
         note_copy_error(&replicator.store, id, &error);
         tokio::time::sleep(PAUSE).await;
-        if epoch() == before {
+        // A later repair's request for a transfer was dropped while this one ran, and is not repeated.
+        let is_repairing =
+            |volume: Arc<Volume>| matches!(volume.config().state, VolumeState::Repairing { .. });
+        if epoch() == before || replicator.store.volume(id).is_some_and(is_repairing) {
             replicator.store.note_stuck(id, from);
         }
     }
