@@ -23,7 +23,7 @@ pub(crate) fn had_at_most_uncommitted(stamp: Ts, count: u64) -> bool {
 /// Whether two adjacent records can both have a count. It grows by at most one with each record, unlike
 /// the clock's bits that releases up to 0.4.0 left there.
 pub(crate) fn are_counts(stamp: Ts, next: Ts) -> bool {
-    next.0 & COUNT_MASK <= (stamp.0 & COUNT_MASK) + 1
+    next.0 & COUNT_MASK <= (stamp.0 & COUNT_MASK).saturating_add(1)
 }
 
 #[cfg(test)]

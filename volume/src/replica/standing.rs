@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::history::LogExtent;
 
-/// The part of a [`MarkState`] that the sidecar stores: whether the replica was stale, and how far
+/// The part of a `MarkState` that the sidecar stores: whether the replica was stale, and how far
 /// its log is known to be committed.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct StoredStanding {
