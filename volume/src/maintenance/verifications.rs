@@ -19,7 +19,7 @@ const MAX_PAUSE: Duration = Duration::from_secs(3_600);
 /// The number of incomplete scrubs after which a verification needs an operator.
 const MAX_FAILURES: u32 = 2;
 /// The number of attempts to repair after which needles count as unrepaired. The first may have begun
-/// before the scrub ended, and a passing error may spoil another.
+/// before the scrub ended, and a passing error may interrupt another.
 const REPAIR_ATTEMPTS: u64 = 3;
 
 /// What a replica knows about its corrupt needles.

@@ -36,6 +36,10 @@ impl History {
     /// Makes the disk of the member `source` so small that a balance moves its replica.
     pub(super) fn balance(&mut self, source: usize) -> Result<(), Stopped> {
         let Self { cluster, volume, .. } = self;
+        // During a repair of the volume, the balance would move the ballast instead.
+        if !volume.await_members(cluster)?.contains(&source) {
+            return Ok(());
+        }
         // A balance never takes a server's last volume, because the target would then be fuller.
         let query =
             format!("collection=ballast&replication=000&dataNode={}", cluster.address(source));
