@@ -108,7 +108,11 @@ impl Volume {
         to: usize,
     ) -> Result<Outcome, Stopped> {
         self.repeat(cluster, &self.move_words(cluster, from, to), |end| {
-            if self.has_losses() && end.stderr.contains("keeps its replica from an earlier move") {
+            // The target of an interrupted move keeps its replica too, while files are lost.
+            let is_kept = end.stderr.contains("keeps its replica from an earlier move")
+                || (end.stderr.contains("still has an old replica")
+                    && !self.dat(cluster, to).bytes.is_empty());
+            if self.has_losses() && is_kept {
                 return Some(Outcome::Refused);
             }
             // A repair overtakes the move if a member's restart takes longer than the repair delay.
