@@ -30,7 +30,8 @@ fn damage(cluster: &Cluster, volume: &mut Volume, server: usize, others: &[usize
 
 fn await_discard(cluster: &Cluster, volume: &Volume, server: usize) {
     volume.expect(cluster, "the replica is discarded", || {
-        volume.dat(cluster, server).bytes.is_empty().then_some(()).ok_or_else(String::new)
+        let is_gone = volume.dat(cluster, server).bytes.is_empty();
+        is_gone.then_some(()).ok_or_else(|| volume.detail(cluster).to_string())
     });
 }
 
@@ -105,6 +106,8 @@ fn scenario_a_verification_outlasts_power_cuts_of_both_servers() {
     }
     damage(&cluster, &mut volume, 0, &[1], Kind::Garbage);
     volume.set_replicas(&cluster, &keep_words(&cluster, 0), 1).unwrap();
+    // Until the new epoch has opened, the volume would fail over to the other server.
+    assert_eq!(volume.await_members(&cluster).unwrap(), [0]);
     cluster.restart(0, Ending::PowerCut);
     cluster.restart(1, Ending::PowerCut);
     await_discard(&cluster, &volume, 1);
