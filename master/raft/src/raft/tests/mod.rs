@@ -9,6 +9,7 @@ mod golden;
 mod partitions;
 mod power_cuts;
 mod reopen;
+mod replay;
 mod single;
 mod slow_disks;
 mod storage_model;
