@@ -5,7 +5,7 @@ use std::fmt;
 
 use dulse_shared::{
     net::peer::PeerError,
-    wire::{Code, Problem, ProblemBody},
+    wire::{Code, Problem},
 };
 use serde::{Deserialize, Serialize};
 
@@ -17,18 +17,14 @@ pub const ROWS: &str = "/leader/catalog/rows";
 pub const SCAN: &str = "/leader/catalog/scan";
 /// The route for commits: `POST` a commit, and get whether its conditions held.
 pub const COMMIT: &str = "/leader/catalog/commit";
-/// The route for batches: `POST` several independent commits, and get a [`CommitResult`] for each,
-/// in order. An error of the whole call means the same as for [`COMMIT`]. Exists from feature level
-/// 2.
-pub const COMMITS: &str = "/leader/catalog/commits";
 /// The route for exports: `GET` the whole catalog as a [row stream](crate::row_stream).
 pub const EXPORT: &str = "/leader/catalog/export";
 /// The route for the change log: `GET` it with `/SEGMENT` appended, for a row stream of the changes
-/// since that segment. Exists from feature level 5.
+/// since that segment.
 pub const CHANGES: &str = "/leader/catalog/changes";
 /// The route that returns the cluster's feature level for an empty `POST`.
 pub const LEVEL: &str = "/leader/catalog/level";
-/// The route that returns the cluster's id for an empty `POST`. Exists from feature level 2.
+/// The route that returns the cluster's id for an empty `POST`.
 pub const CLUSTER: &str = "/leader/catalog/cluster";
 /// The route that salvages a damaged catalog on an empty `POST`. It returns a [`Salvage`], or
 /// `null` if the catalog is healthy.
@@ -37,20 +33,16 @@ pub const SALVAGE: &str = "/leader/catalog/salvage";
 /// The maximum size of a request. The leader closes the connection of a larger framed call.
 pub const MAX_REQUEST_BYTES: usize = 512 << 10;
 
-/// The message with which a leader that supports only feature level 1 reports an unknown outcome,
-/// under the code `no_leader`.
-const LEVEL_1_UNKNOWN: &str = "the change may or may not have been made";
-
 /// Whether a commit may be applied even though its call failed with this error. If so, it must not
 /// be resent.
 pub fn may_be_applied(error: &PeerError) -> bool {
     match error {
         PeerError::Unreachable { source, .. } => !source.is_connect(),
         PeerError::Distrust { .. } => false,
-        PeerError::Refused { code: Some(Code::NoLeader), message, .. } => {
-            message.starts_with(LEVEL_1_UNKNOWN)
-        }
-        PeerError::Refused { code: Some(Code::Overloaded | Code::Corrupt), .. } => false,
+        PeerError::Refused {
+            code: Some(Code::NoLeader | Code::Overloaded | Code::Corrupt),
+            ..
+        } => false,
         PeerError::Refused { status, .. } => *status >= 500,
         PeerError::Unreadable { .. } => true,
     }
@@ -74,9 +66,6 @@ pub fn commit_outcome(response: Result<bool, Problem>) -> Result<CommitOutcome, 
         Err(problem) => Err(problem),
     }
 }
-
-/// What [`COMMIT`] would have returned for one commit of [`COMMITS`].
-pub type CommitResult = Result<bool, ProblemBody>;
 
 /// What was recovered from a damaged catalog.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]

@@ -5,8 +5,6 @@
 //! ["key",17,"value"]         one line per row, in key order
 //! {"rows":1,"sum":34012}     the end marker: the digest of all rows
 //! ```
-//!
-//! Masters that support only feature level 1 send a bare number first, and no end marker.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -29,42 +27,29 @@ const MAX_LINE_BYTES: usize = 1 << 20;
 const IDLE_LIMIT: Duration = Duration::from_secs(30);
 
 #[derive(Serialize, Deserialize)]
-#[serde(untagged)]
-enum Header {
-    Verified { applied: u64 },
-    Unverified(u64),
+struct Header {
+    applied: u64,
 }
 
 /// Encodes catalog rows as a byte stream.
 #[derive(Debug)]
 pub struct RowWriter {
     buffer: Vec<u8>,
-    /// The digest of the rows written so far. `None` if the stream has no end marker.
-    digest: Option<Digest>,
+    /// The digest of the rows written so far.
+    digest: Digest,
 }
 
 impl RowWriter {
     /// Starts a stream of the state after log entry `applied`.
     pub fn new(applied: u64) -> io::Result<Self> {
-        Self::start(&Header::Verified { applied }, Some(Digest::default()))
-    }
-
-    /// Starts a stream for a master that supports only feature level 1.
-    pub fn without_end_marker(applied: u64) -> io::Result<Self> {
-        Self::start(&Header::Unverified(applied), None)
-    }
-
-    fn start(header: &Header, digest: Option<Digest>) -> io::Result<Self> {
-        let mut writer = Self { buffer: Vec::new(), digest };
-        writer.line(header)?;
+        let mut writer = Self { buffer: Vec::new(), digest: Digest::default() };
+        writer.line(&Header { applied })?;
         Ok(writer)
     }
 
     /// Appends the next row.
     pub fn push(&mut self, key: &str, row: &Row) -> io::Result<()> {
-        if let Some(digest) = &mut self.digest {
-            digest.add(row_checksum(key.as_bytes(), row.revision, row.value.as_bytes()));
-        }
+        self.digest.add(row_checksum(key.as_bytes(), row.revision, row.value.as_bytes()));
         self.line(&(key, row.revision, &row.value))
     }
 
@@ -75,9 +60,8 @@ impl RowWriter {
 
     /// Ends the stream, and returns its remaining bytes, including the end marker.
     pub fn finish(mut self) -> io::Result<Bytes> {
-        if let Some(digest) = self.digest {
-            self.line(&digest)?;
-        }
+        let digest = self.digest;
+        self.line(&digest)?;
         Ok(self.buffer.into())
     }
 
@@ -108,17 +92,12 @@ impl RowReader {
 
     /// The index of the last Raft log entry that changed the stream's rows.
     pub fn applied(&self) -> u64 {
-        let (Header::Verified { applied } | Header::Unverified(applied)) = self.header;
-        applied
+        self.header.applied
     }
 
     /// The next row, or `None` once the stream is complete.
     pub async fn next_row(&mut self) -> io::Result<Option<(Arc<str>, Row)>> {
-        let line = match (self.lines.next().await?, &self.header) {
-            (Some(line), _) => line,
-            (None, Header::Unverified(_)) => return Ok(None),
-            (None, Header::Verified { .. }) => return Err(truncated()),
-        };
+        let line = self.lines.next().await?.ok_or_else(truncated)?;
         if line.starts_with(b"{") {
             let sent: Digest = serde_json::from_slice(&line)?;
             let received = self.digest;

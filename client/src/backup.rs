@@ -3,5 +3,5 @@
 pub use dulse_backup_directory::{
     BackupDir, BackupWriter, CatalogEntry, CatalogRows, CopyOptions, CopySummary, Decisions,
     FileEntry, IndexTail, Manifest, NeedleSet, ReferenceSpool, Series, VolumeEntry, assign_volume,
-    inventory, record_backup, report_mirror, reserve_ids, restore_settings, upload_volume,
+    inventory, report_mirror, reserve_ids, restore_settings, upload_volume,
 };

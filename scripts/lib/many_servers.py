@@ -19,8 +19,6 @@ from servers import get_json
 CLUSTER = f"{0xC1:032x}"
 INTERVAL_S = 0.5
 LEVELS_ROUTE = "/feature-level"
-# A master of a lower feature level takes the report alone.
-FACTS_LEVEL = 5
 ACKNOWLEDGED = re.compile(rb'"acknowledged":(\d+)')
 
 
@@ -158,12 +156,9 @@ class _Voice:
     def report(self, connection):
         self.seq += 1
         said = self.brief if self.base else self.full
-        route, report = "/heartbeat", f'{said},"seq":{self.seq},"since":{self.base}}}'
-        if self.level >= FACTS_LEVEL:
-            route, report = "/v2/heartbeat", f'{{"facts":{self.facts},"report":{report}}}'
-        body = report.encode()
+        body = f'{{"facts":{self.facts},"report":{said},"seq":{self.seq},"since":{self.base}}}}}'.encode()
         self.facts = "{}" if self.base else self.commits
-        head = f"POST {route} HTTP/1.1\r\nHost: localhost\r\nDulse-Feature-Level: {self.level}\r\nContent-Type: application/json\r\nContent-Length: {len(body)}\r\n\r\n"
+        head = f"POST /v2/heartbeat HTTP/1.1\r\nHost: localhost\r\nDulse-Feature-Level: {self.level}\r\nContent-Type: application/json\r\nContent-Length: {len(body)}\r\n\r\n"
         connection.sendall(head.encode() + body)
         status, answer = _answer(connection)
         self.base = self.seq

@@ -47,9 +47,7 @@ impl S3Data {
         tasks: Option<&Tasks>,
     ) -> Result<Self, Exit> {
         let client = admin.cluster.connect()?;
-        let mut config =
-            remote::cluster(client.clone(), admin.cluster.http()?, admin.cluster.masters(), tasks)
-                .await?;
+        let mut config = remote::cluster(client.clone(), admin.cluster.masters(), tasks).await?;
         let current_catalog = match tasks {
             Some(_) => admin.catalog()?,
             None => admin.pinned_catalog()?,

@@ -11,7 +11,7 @@ use dulse_s3::{AccessAdmin, Gateway, GatewayConfig, S3Port, check_spool_director
 use dulse_s3_admin::provisioning::Provisioning;
 use dulse_s3_gateway::audit::{self, Source};
 use dulse_shared::net::{
-    address::master_address, listening::Listening, metrics::Metrics, peer::PeerClient, tasks::Tasks,
+    address::master_address, listening::Listening, metrics::Metrics, tasks::Tasks,
 };
 
 use super::{
@@ -49,11 +49,10 @@ pub(crate) fn run_gateway(args: GatewayArgs) -> Result<(), Exit> {
         let authorities = at.tls.as_ref().map(|tls| &tls.authorities);
         let client = Client::with_trust(&args.master, at.identity.as_ref(), authorities);
         let client = client.map_err(|error| Exit::Usage(one_line(&error)))?;
-        let http = PeerClient::for_public_ports(authorities);
         let metrics = Metrics::default();
         let listener = S3Listener::open(&at, &settings, &metrics, tasks).await?;
         let requests = listener.requests.clone();
-        let config = wait_for_cluster(client, http, args.master.clone(), tasks).await;
+        let config = wait_for_cluster(client, args.master.clone(), tasks).await;
         let masters = args.master.iter().filter_map(|master| master_address(master).ok());
         let masters = masters.map(|master| master.cluster()).collect();
         let host = GatewayHost { config, masters, is_server: false, minio: MinioDirs::default() };

@@ -16,8 +16,8 @@ pub(crate) use gateway::run_gateway;
 pub(crate) use listening::{is_this_machine, is_unspecified};
 pub(crate) use master::run_master;
 pub(crate) use mounts::{
-    MASTER_DATABASE, backup_record_path, check_backup_disk, has_volume_files, is_initialized,
-    is_unmounted, record_backup_disk,
+    _disk, MASTER_DATABASE, backup_record_path, check_backup_disk, has_volume_files,
+    is_initialized, is_unmounted,
 };
 pub(crate) use server::{MasterDirs, is_listed_on, run_server};
 pub(crate) use volume::run_volume;

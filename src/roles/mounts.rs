@@ -234,7 +234,7 @@ pub(super) fn complete_move(dir: &Path) {
 
 /// Records the mount point of a backup directory. One record covers all directories on that disk,
 /// such as one for each day.
-pub(crate) fn record_backup_disk(dir: &Path) -> Result<(), String> {
+pub(crate) fn _disk(dir: &Path) -> Result<(), String> {
     mount_point(dir).map_or(Ok(()), |point| try_record(&point))
 }
 

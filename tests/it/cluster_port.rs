@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use dulse_master::{Master, MasterConfig};
+use dulse_master::{Master, MasterConfig, MasterOptions};
 use dulse_shared::net::server_verifier::crypto_provider;
 use dulse_shared::{
     clock::Clock,
@@ -23,7 +23,7 @@ use dulse_shared::{
         tasks::Tasks,
     },
 };
-use dulse_volume::{config::VolumeServerConfig, server::VolumeServer};
+use dulse_volume::{config::VolumeServerConfig, disk::MountGuard, server::VolumeServer};
 use reqwest::Method;
 use rustls::{
     ClientConfig, ClientConnection, DigitallySignedStruct, SignatureScheme, StreamOwned,
@@ -41,7 +41,6 @@ const LIMIT: Duration = Duration::from_secs(20);
 
 /// The routes of the master's cluster port.
 const MASTER_ROUTES: &[Route] = &[
-    (Method::POST, "/heartbeat"),
     (Method::POST, "/v2/heartbeat"),
     (Method::GET, "/watch"),
     (Method::GET, "/lookup"),
@@ -50,7 +49,6 @@ const MASTER_ROUTES: &[Route] = &[
     (Method::POST, "/admin/masters"),
     (Method::POST, "/admin/copies"),
     (Method::POST, "/admin/recover"),
-    (Method::POST, "/leader/assign"),
     (Method::POST, "/leader/grow"),
     (Method::POST, "/raft/hello"),
     (Method::POST, "/admin/finalize-upgrade"),
@@ -106,12 +104,16 @@ impl Store {
             volume_size_limit_bytes: None,
             default_replication: ReplicaPlacement::default(),
             repair_delay: Duration::from_secs(10),
+            options: MasterOptions::default(),
             max_needle_bytes: 1 << 20,
         };
         let master = Master::start(config, clock.clone(), metrics.clone(), &tasks).await.unwrap();
         let config = volume_config(&dir.join("volumes"), &master);
         let config = VolumeServerConfig { listening, ..config };
-        let volume = VolumeServer::start(config, clock, metrics, &tasks).await.unwrap();
+        let volume =
+            VolumeServer::start(Arc::new(MountGuard::default()), config, clock, metrics, &tasks)
+                .await
+                .unwrap();
         volume.ready().await;
         Self { master, volume, tasks }
     }

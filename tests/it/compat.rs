@@ -1,6 +1,8 @@
 //! What earlier releases stored still opens, and their interfaces keep working.
 
 mod fixtures;
+#[cfg(target_os = "linux")]
+mod raise;
 mod release_26a5cf9d;
 mod release_3f9cc79b;
 mod release_43702c69;

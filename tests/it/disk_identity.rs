@@ -12,9 +12,7 @@ use self::mount::Mount;
 use crate::{
     harness::{Role, Server, ServerBuilder, eventually, run},
     masters::try_submit,
-    several_disks::{
-        Disks, LIMIT, Stored, admin, assert_refused, await_finding, await_whole, health,
-    },
+    several_disks::{Disks, LIMIT, Stored, assert_refused, await_finding, await_whole, health},
 };
 
 fn roster(dir: &Path) -> Value {
@@ -89,7 +87,7 @@ fn scenario_disks_of_a_dead_machine_bring_their_volumes_but_neither_its_master_n
 
 #[test]
 #[ignore = "scenario"]
-fn scenario_the_roster_keeps_its_released_format_until_the_upgrade_is_finalized() {
+fn scenario_a_server_of_an_old_level_grows_to_three_disks_with_one_roster() {
     let disks = Disks::choose();
     let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/level-2.tar.gz");
     fs::create_dir(disks.dir(1)).unwrap();
@@ -101,12 +99,6 @@ fn scenario_the_roster_keeps_its_released_format_until_the_upgrade_is_finalized(
         let voters =
             health["masters"].as_array()?.iter().filter(|found| found["role"] != "learner");
         (voters.count() == 3).then_some(())
-    });
-    let stored = roster(&disks.dir(2));
-    let fields: Vec<_> = stored.as_object().unwrap().keys().cloned().collect();
-    assert_eq!((fields.len(), &stored["version"]), (5, &1.into()), "{stored}");
-    eventually("the upgrade is finalized", LIMIT, || {
-        admin(&server, &["cluster", "finalize-upgrade"]).status.success().then_some(())
     });
     eventually("format 2 with one owner", LIMIT, || {
         let [a, b, c] = [1, 2, 3].map(|disk| roster(&disks.dir(disk)));

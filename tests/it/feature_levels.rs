@@ -4,10 +4,6 @@ use std::{
     fs,
     io::{BufRead, BufReader, Read, Write},
     net::TcpStream,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
     time::Duration,
 };
 
@@ -22,7 +18,7 @@ use dulse_shared::{
         port::Port,
         tasks::Tasks,
     },
-    wire::{Code, Problem, ServerLevels},
+    wire::ServerLevels,
 };
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -31,23 +27,34 @@ use crate::{
     harness::{Role, Server, dulse, eventually, run},
     http::{Answer, attempt, get, runtime, send},
     masters::{Addresses, ready},
-    needles::{grow, try_assign},
+    needles::grow,
 };
 
 const LIMIT: Duration = Duration::from_secs(30);
-const HIGHEST: u32 = 8;
+const LOWEST: u32 = 8;
+const HIGHEST: u32 = 9;
 const SOME_ID: &str = "00000000000000000000000000000007";
 
 /// A cluster port on loopback that simulates a server of another version.
-struct MockServer {
+pub struct MockServer {
     address: String,
     tasks: Tasks,
 }
 
 impl MockServer {
     fn start(routes: Router) -> Self {
+        Self::start_at("127.0.0.1", 0, routes)
+    }
+
+    /// A server whose release supports levels up to `level`.
+    pub fn supporting(level: u32, host: &str, port: u16) -> Self {
+        let levels = Json(json!({"active": level, "supported": level}));
+        Self::start_at(host, port, Router::new().route(ServerLevels::ROUTE, routing::get(levels)))
+    }
+
+    fn start_at(host: &str, port: u16, routes: Router) -> Self {
         runtime().block_on(async {
-            let port = Port::open("127.0.0.1", 0, "mock").await.unwrap();
+            let port = Port::open(host, port, "mock").await.unwrap();
             let tasks = Tasks::new();
             let address = port.address.to_string();
             let metrics = RequestMetrics::register(&Metrics::default(), "mock");
@@ -56,7 +63,7 @@ impl MockServer {
         })
     }
 
-    /// Reports to `master` as a volume server that states no level.
+    /// Reports to `master` as a volume server of the previous release.
     fn heartbeat(&self, master: &Server) -> Answer {
         let heartbeat = json!({
             "server": SOME_ID, "incarnation": 1, "cluster": null, "version": "0.1.0",
@@ -64,12 +71,12 @@ impl MockServer {
             "data_center": "", "rack": "", "seq": Clock::System.wall_ns(), "since": 0, "dirs": [],
             "volumes": [], "gone": [], "foreign": [], "max_key": 0, "stopping": false,
         });
-        let url = format!("http://{}/heartbeat", master.master_cluster_address());
+        let url = format!("http://{}/v2/heartbeat", master.master_cluster_address());
         send(
             Method::POST,
             &url,
-            &[("content-type", "application/json")],
-            heartbeat.to_string().into(),
+            &[("content-type", "application/json"), ("dulse-feature-level", &LOWEST.to_string())],
+            json!({"report": heartbeat, "facts": {}}).to_string().into(),
         )
     }
 }
@@ -165,7 +172,7 @@ fn a_new_cluster_starts_at_the_highest_level_and_refuses_older_servers() {
     let server = Server::builder().role(Role::Master).start();
     assert!(finalize(&server).unwrap().contains(&format!("already at feature level {HIGHEST}")));
     let refusal = MockServer::start(Router::new()).heartbeat(&server).error(403, "forbidden");
-    assert!(refusal.contains("supports only level 1"), "{refusal}");
+    assert!(refusal.contains("supports only level 8"), "{refusal}");
     // What an older master asks first in a recovery.
     let volume = server.volume_server().start();
     get(&format!("http://{}/admin/volumes", volume.volume_cluster_address()))
@@ -173,57 +180,41 @@ fn a_new_cluster_starts_at_the_highest_level_and_refuses_older_servers() {
 }
 
 #[test]
-fn a_lone_server_raises_the_level_by_itself() {
+fn a_lone_server_raises_the_level_only_to_that_of_the_previous_release() {
     let mut alone = [Server::builder().start()];
     recover_from(&mut alone, &[1]);
-    assert_eq!(level(&alone[0]), HIGHEST);
+    assert_eq!(level(&alone[0]), LOWEST);
+    alone[0].terminate();
+    alone[0].restart();
+    assert!(command(&alone[0].master_address(), &["status"]).unwrap().contains("finalize-upgrade"));
+    assert!(finalize(&alone[0]).unwrap().contains(&format!("from {LOWEST} to {HIGHEST}")));
+    assert!(
+        !command(&alone[0].master_address(), &["status"]).unwrap().contains("finalize-upgrade")
+    );
 }
 
 #[test]
 #[ignore = "scenario"]
 fn scenario_recovery_keeps_the_highest_level_of_the_volume_servers() {
-    assert_eq!(level(&pair_at([1, 2])[0]), 2);
-}
-
-#[test]
-#[ignore = "scenario"]
-fn scenario_finalizing_protects_the_needles_of_older_gateways_and_keeps_plain_files() {
-    let [server, _volume] = pair_at([1, 1]);
-    let master = server.master_address();
-    command(&master, &["cluster", "wait", "--healthy"]).unwrap();
-    assert!(command(&master, &["status"]).unwrap().contains("dulse cluster finalize-upgrade"));
-    let [object, plain, unwritten] =
-        [(); 3].map(|()| try_assign(&server, "collection=s3").unwrap().url);
-    assert_eq!(send(Method::PUT, &object, &[("seaweed-s3", "{}")], b"object".to_vec()).status, 201);
-    assert_eq!(send(Method::PUT, &plain, &[], b"plain".to_vec()).status, 201);
-    assert_eq!(get(&object).text(), "object");
-    get(&format!("{}/col/delete?collection=s3", server.master_url())).error(403, "forbidden");
-
-    assert!(finalize(&server).unwrap().contains(&format!("from 1 to {HIGHEST}")));
-    get(&object).error(403, "forbidden");
-    send(Method::PUT, &unwritten, &[], b"squatter".to_vec()).error(403, "forbidden");
-    assert_eq!(get(&plain).text(), "plain");
-    assert_eq!(send(Method::PUT, &plain, &[], b"changed".to_vec()).status, 201);
-    assert_eq!(send(Method::DELETE, &plain, &[], Vec::new()).status, 202);
-    assert!(!command(&master, &["status"]).unwrap().contains("finalize-upgrade"));
+    assert_eq!(level(&pair_at([1, HIGHEST])[0]), HIGHEST);
 }
 
 #[test]
 #[ignore = "scenario"]
 fn scenario_finalizing_refuses_an_older_gateway_on_its_open_connections() {
-    let [server, _volume] = pair_at([5, 5]);
-    assert_eq!(level(&server), 5);
-    let mut connections = [ROWS, COMMIT].map(|route| CallConnection::open(&server, route, 5));
+    let [server, _volume] = pair_at([LOWEST; 2]);
+    assert_eq!(level(&server), LOWEST);
+    let mut connections = [ROWS, COMMIT].map(|route| CallConnection::open(&server, route, LOWEST));
     for connection in &mut connections {
         let error = connection.call();
         assert!(error.contains("invalid message"), "{error}");
     }
 
     let output = eventually("the upgrade is finalized", LIMIT, || finalize(&server).ok());
-    assert!(output.contains(&format!("from 5 to {HIGHEST}")), "{output}");
+    assert!(output.contains(&format!("from {LOWEST} to {HIGHEST}")), "{output}");
     for connection in &mut connections {
         let error = connection.call();
-        assert!(error.contains("supports only level 5"), "{error}");
+        assert!(error.contains("supports only level 8"), "{error}");
     }
 }
 
@@ -233,7 +224,7 @@ fn scenario_finalizing_is_refused_while_a_server_is_unreachable_or_old() {
     let addresses = Addresses::choose();
     let mut servers = ready((0..3).map(|n| addresses.both(n, &[])).collect());
     assert_eq!(level(&servers[0]), HIGHEST);
-    recover_from(&mut servers, &[1, 1, 1]);
+    recover_from(&mut servers, &[LOWEST; 3]);
     let refused_for = |server: &Server, reason: &str| {
         finalize(server).unwrap_err().contains(reason).then_some(())
     };
@@ -244,12 +235,12 @@ fn scenario_finalizing_is_refused_while_a_server_is_unreachable_or_old() {
         eventually(&reason, LIMIT, || refused_for(&servers[0], &reason));
     }
     servers[2].restart();
-    let old = MockServer::start(Router::new());
+    let old = MockServer::supporting(LOWEST, "127.0.0.1", 0);
     eventually("the old server is named", LIMIT, || {
         servers.iter().for_each(|master| assert_eq!(old.heartbeat(master).status, 200));
-        refused_for(&servers[0], &format!("volume server {} is still at level 1", old.address))
+        refused_for(&servers[0], &format!("volume server {} is still at level 8", old.address))
     });
-    assert_eq!(level(&servers[0]), 1);
+    assert_eq!(level(&servers[0]), LOWEST);
     let forget = || command(&addresses.peers, &["cluster", "forget", &old.address]).ok();
     eventually("the old server is forgotten", LIMIT, forget);
     finalize(&servers[0]).unwrap();
@@ -258,11 +249,12 @@ fn scenario_finalizing_is_refused_while_a_server_is_unreachable_or_old() {
 
 #[test]
 fn a_volume_server_refuses_a_level_above_its_own() {
-    let answer = Json(json!({
+    let answer = json!({
         "cluster": SOME_ID, "is_leader": true, "acknowledged": 0, "configs": [], "refused": [],
-        "volume_size_limit_bytes": 1 << 30, "feature_level": HIGHEST + 1,
-    }));
-    let master = MockServer::start(Router::new().route("/heartbeat", routing::post(answer)));
+        "volume_size_limit_bytes": 1 << 30,
+    });
+    let reply = Json(json!({"Ok": {"answer": answer, "orders": {"feature_level": HIGHEST + 1}}}));
+    let master = MockServer::start(Router::new().route("/v2/heartbeat", routing::post(reply)));
     let port = master.address.rsplit(':').next().unwrap();
     let flag = format!("--master={}.{port}", master.address);
     let output = Server::builder().role(Role::Volume).flag(flag).run_to_exit();
@@ -272,24 +264,10 @@ fn a_volume_server_refuses_a_level_above_its_own() {
 }
 
 #[test]
-fn a_gateway_follows_a_rollback_and_never_takes_it_for_a_missing_needle() {
-    let is_new = Arc::new(AtomicBool::new(true));
-    let levels = async move || {
-        if is_new.swap(false, Ordering::Relaxed) {
-            Ok(Json(json!({"active": 1, "supported": 2})))
-        } else {
-            Err(Problem::new(Code::NoRoute, "no such route"))
-        }
-    };
-    let cluster = MockServer::start(Router::new().route(ServerLevels::ROUTE, routing::get(levels)));
-    let public = MockServer::start(Router::new().route("/{fid}", routing::get("data")));
-    let ports =
-        ServerPorts { public: public.address.clone(), cluster: Some(cluster.address.clone()) };
-    let client = GatewayClient::new(PeerClient::new(None), PeerClient::new(None));
-    let read = || {
-        let request = Request::get("/3,01637037d6").body(Body::empty()).unwrap();
-        runtime().block_on(client.send(&ports, request))
-    };
-    assert!(read().unwrap_err().to_string().contains("gateway's request with status 404"));
-    assert_eq!(read().unwrap().status(), 200);
+fn a_gateway_never_takes_a_missing_route_for_a_missing_needle() {
+    let other = MockServer::start(Router::new());
+    let ports = ServerPorts { public: other.address.clone(), cluster: other.address.clone() };
+    let request = Request::get("/3,01637037d6").body(Body::empty()).unwrap();
+    let read = runtime().block_on(GatewayClient::new(PeerClient::new(None)).send(&ports, request));
+    assert!(read.unwrap_err().to_string().contains("gateway's request with status 404"));
 }

@@ -187,7 +187,7 @@ fn a_restarted_volume_server_protects_s3_needles_before_it_reaches_a_master() {
     identity["version"] = json!(1);
     fs::write(path, identity.to_string()).unwrap();
     volume.spawn();
-    first_read().error(503, "not_ready");
+    first_read().error(403, "forbidden");
     assert_eq!(get(&plain.url).text(), "plain");
     master.restart();
     volume.await_ready();

@@ -242,10 +242,7 @@ impl<'a> Copier<'a> {
         entry: &VolumeEntry,
         tolerance: Tolerance,
     ) -> io::Result<TailOutcome> {
-        let Some((header, download)) = Download::tail(self.client, url, request, tolerance).await?
-        else {
-            return Ok(TailOutcome::NeedsWhole);
-        };
+        let (header, download) = Download::tail(self.client, url, request, tolerance).await?;
         let TailHeader::Records { bytes, cursor, volume_bytes } = header else {
             return Ok(if header == TailHeader::Diverged {
                 TailOutcome::Diverged
@@ -308,14 +305,10 @@ impl<'a> Copier<'a> {
     async fn replace(&mut self, url: &str, spec: &VolumeSpec, unchanged: Unchanged) -> Transferred {
         let id = spec.id;
         let request = self.request(spec.id, true);
-        let ((snapshot, download), cursor) =
-            match Download::tail(self.client, url, &request, self.tolerance()).await? {
-                Some((TailHeader::Whole { snapshot, cursor }, body)) => {
-                    ((snapshot, body), Some(cursor))
-                }
-                Some(_) => return Err(diverged(id)),
-                None => (Download::snapshot(self.client, url, id).await?, None),
-            };
+        let tail = Download::tail(self.client, url, &request, self.tolerance()).await?;
+        let (TailHeader::Whole { snapshot, cursor }, download) = tail else {
+            return Err(diverged(id));
+        };
         let header: SnapshotHeader = serde_json::from_str(&snapshot)?;
         let mut entry = VolumeEntry::new(id, spec.collection.clone());
         entry.snapshot = Some(snapshot);
@@ -323,14 +316,14 @@ impl<'a> Copier<'a> {
             && request.copy.is_some()
             && self.has_same_snapshot(&entry, &header)
         {
-            self.set.cursors.extend(cursor.map(|cursor| (id, cursor)));
+            self.set.cursors.insert(id, cursor);
             return Ok(0);
         }
         let bytes = header.dat_len.saturating_add(header.idx_len);
         self.set.require_space(bytes)?;
         fs::create_dir(self.set.part())?;
         entry.files = download.save(&header, &entry, &self.set.part()).await?;
-        self.stage_verified(entry, cursor).await?;
+        self.stage_verified(entry, Some(cursor)).await?;
         self.options.accept.remove(&id);
         Ok(bytes)
     }

@@ -18,7 +18,7 @@ use dulse_shared::{
     id::VolumeId,
     net::peer::PeerError,
     wire::{
-        Code, Epoch, FileDigest,
+        Epoch, FileDigest,
         mirror::{TailHeader, TailRequest},
         route,
     },
@@ -48,7 +48,7 @@ const SYNC_INTERVAL_BYTES: u64 = 256 << 20;
 /// KB.
 const MAX_HEADER_BYTES: u32 = 1 << 20;
 
-/// What a request accepts besides intact bytes. Servers of earlier releases ignore it.
+/// What a request accepts besides intact bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Tolerance {
     None,
@@ -87,14 +87,13 @@ pub(crate) async fn replica_epoch(
 }
 
 impl Download {
-    /// Requests a volume's new records or its whole file, and reads the response's header. Returns
-    /// `None` if the server's version lacks the route.
+    /// Requests a volume's new records or its whole file, and reads the response's header.
     pub(crate) async fn tail(
         client: &Client,
         cluster_url: &str,
         request: &TailRequest,
         tolerance: Tolerance,
-    ) -> io::Result<Option<(TailHeader, Self)>> {
+    ) -> io::Result<(TailHeader, Self)> {
         let query = match tolerance {
             Tolerance::None => "",
             Tolerance::Zeros => "?zeros=true",
@@ -103,17 +102,15 @@ impl Download {
         let post = Request::post(format!("{}{query}", route::REPLICA_TAIL))
             .header(CONTENT_TYPE, "application/json");
         let post = post.body(serde_json::to_vec(request)?.into());
-        let body = match client.peers().send(cluster_url, post, IDLE_LIMIT).await {
-            Err(PeerError::Refused { status: 404, code, .. })
-                if code != Some(Code::VolumeNotFound) =>
-            {
-                return Ok(None);
-            }
-            response => response.map_err(io::Error::other)?.into_body(),
-        };
+        let body = client
+            .peers()
+            .send(cluster_url, post, IDLE_LIMIT)
+            .await
+            .map_err(io::Error::other)?
+            .into_body();
         let (header, download) = Self::begin(body).await?;
         let HeaderExtension { rows } = serde_json::from_str(&header)?;
-        Ok(Some((serde_json::from_str(&header)?, Self { rows, ..download })))
+        Ok((serde_json::from_str(&header)?, Self { rows, ..download }))
     }
 
     /// Requests an intact copy of a record from a replica that is in `epoch`. Without a timestamp,
@@ -136,18 +133,6 @@ impl Download {
             Err(PeerError::Refused { .. }) => Ok(None),
             body => body.map(|body| Some(Self::of(body))),
         }
-    }
-
-    /// Requests a whole volume, by a route that servers of all versions have. Returns the snapshot
-    /// header and the rest of the download.
-    pub(crate) async fn snapshot(
-        client: &Client,
-        cluster_url: &str,
-        id: VolumeId,
-    ) -> io::Result<(String, Self)> {
-        let body =
-            client.peers().download(cluster_url, &format!("/replica/file?volume={id}")).await;
-        Self::begin(body.map_err(io::Error::other)?).await
     }
 
     fn of(body: Body) -> Self {

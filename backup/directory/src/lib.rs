@@ -42,9 +42,7 @@ pub use append::IndexTail;
 pub use backup_file::{BackupFile, FileReader};
 pub use catalog_state::CatalogState;
 pub use checksums::{AllGenerations, Mismatch};
-pub use cluster_calls::{
-    assign_volume, inventory, record_backup, report_mirror, reserve_ids, restore_settings,
-};
+pub use cluster_calls::{assign_volume, inventory, report_mirror, reserve_ids, restore_settings};
 pub use copier::CopyOptions;
 pub use corrupt_records::{CorruptRecord, OlderCopy, RecordEngine, Scan, ServerRows};
 pub use damage::Damage;

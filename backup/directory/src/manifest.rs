@@ -10,7 +10,7 @@ use std::{
 
 use dulse_shared::{
     id::VolumeId,
-    wire::{ClusterIntent, ClusterSettings, FeatureLevel, mirror::TailCursor},
+    wire::{ClusterIntent, ClusterSettings, mirror::TailCursor},
 };
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -23,21 +23,12 @@ use super::{
     retention::{GenerationInfo, GenerationState},
 };
 
-/// The format whose volumes may have compressed needles, which earlier releases would misread.
+/// The format that is written.
 const FORMAT: u32 = 7;
-/// The newest format that the release before feature level 8 can read.
-const FORMAT_WITHOUT_COMPRESSION: u32 = 6;
-/// The newest format that the release before feature level 6 can read.
-const FORMAT_WITHOUT_HISTORY: u32 = 5;
-/// The newest format that the release before feature level 5 can read.
-const FORMAT_WITHOUT_INCREMENTS: u32 = 4;
-/// The newest format that the release before feature level 4 can read.
-const FORMAT_WITHOUT_DECISIONS: u32 = 3;
-/// The newest format that the release before feature level 3 can read. In this format, files are
-/// never longer than the manifest says.
-const FORMAT_WITHOUT_CURSORS: u32 = 2;
+/// The oldest format with an envelope. Later ones only added fields, or allow compressed needles.
+const FIRST_ENVELOPE_FORMAT: u32 = 2;
 
-/// Each volume's log position in the backup. Servers of earlier releases provide no cursors.
+/// Each volume's log position in the backup.
 pub(crate) type Cursors = BTreeMap<VolumeId, TailCursor>;
 
 /// The description of a backup: its cluster, settings, catalog and volumes.
@@ -182,18 +173,7 @@ impl Manifest {
     pub(crate) fn encode(&self, extras: &ManifestExtras) -> io::Result<String> {
         let backup = serde_json::to_string_pretty(&Written { manifest: self, extras })?;
         let checksum = crc32c::crc32c(backup.as_bytes());
-        let level = self.settings.as_ref().map(|settings| settings.feature_level);
-        let format = match extras.decisions {
-            _ if level >= Some(FeatureLevel::COMPRESSION) => FORMAT,
-            _ if extras.history.is_some() => FORMAT_WITHOUT_COMPRESSION,
-            _ if extras.increments.as_ref().is_some_and(|it| !it.catalog.is_empty()) => {
-                FORMAT_WITHOUT_HISTORY
-            }
-            Some(_) => FORMAT_WITHOUT_INCREMENTS,
-            None if extras.cursors.is_empty() => FORMAT_WITHOUT_CURSORS,
-            None => FORMAT_WITHOUT_DECISIONS,
-        };
-        Ok(format!("{{\"format\": {format}, \"crc32c\": {checksum}, \"backup\": {backup}}}\n"))
+        Ok(format!("{{\"format\": {FORMAT}, \"crc32c\": {checksum}, \"backup\": {backup}}}\n"))
     }
 
     pub(crate) fn decode(text: &[u8], dir: &Path) -> io::Result<(Self, ManifestExtras)> {
@@ -203,7 +183,7 @@ impl Manifest {
                     manifest_1::decode(text, dir)?;
                 Ok((Self { cluster, volumes, ..Self::default() }, ManifestExtras::default()))
             }
-            Some(FORMAT_WITHOUT_CURSORS..=FORMAT) => {
+            Some(FIRST_ENVELOPE_FORMAT..=FORMAT) => {
                 let Envelope { crc32c, backup } = serde_json::from_slice(text)?;
                 check_checksum(crc32c, crc32c::crc32c(backup.get().as_bytes()))?;
                 Ok((serde_json::from_str(backup.get())?, serde_json::from_str(backup.get())?))

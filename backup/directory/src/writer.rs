@@ -10,19 +10,17 @@ use std::{
 };
 
 use dulse_catalog::Export;
-use dulse_client_core::{
-    admin::cluster_health::ClusterHealth, error::ClientError, files::client::Client,
-};
+use dulse_client_core::{error::ClientError, files::client::Client};
 use dulse_shared::{
     clock::Clock,
     id::VolumeId,
-    wire::{FeatureLevel, Inventory, VolumeSpec},
+    wire::{Inventory, VolumeSpec},
 };
 
 use super::{
     BackupDir, CatalogEntry, Decisions, Manifest, NeedleSet, Series, VolumeEntry, catalog_file,
     catalog_state::CatalogState,
-    cluster_calls::{intent, inventory, volumes_of_servers},
+    cluster_calls::{intent, inventory},
     copier::{Copier, CopyOptions, Transferred},
     damage::Damage,
     manifest::{Increments, ManifestExtras, MasterKeyEntry},
@@ -55,8 +53,8 @@ pub struct BackupWriter {
     /// The error of each volume that the last pass could not copy.
     errors: BTreeMap<VolumeId, io::Error>,
     master_keys: Vec<MasterKeyEntry>,
-    /// The operator decisions to store in the manifest. `None` before feature level 4.
-    decisions: Option<Decisions>,
+    /// The operator decisions to store in the manifest.
+    decisions: Decisions,
     /// The catalog's base file and increments. `None` if the catalog is a single staged export.
     catalog_state: Option<CatalogState>,
 }
@@ -109,7 +107,7 @@ impl BackupWriter {
             received: BTreeMap::new(),
             errors: BTreeMap::new(),
             master_keys: Vec::new(),
-            decisions,
+            decisions: decisions.unwrap_or_default(),
             catalog_state: None,
         })
     }
@@ -130,7 +128,7 @@ impl BackupWriter {
         self.retention
     }
 
-    /// Makes the directory keep generations. The cluster must be at feature level 6.
+    /// Makes the directory keep generations.
     pub fn set_retention(&mut self, retention: Retention) {
         self.retention = Some(retention);
     }
@@ -160,19 +158,18 @@ impl BackupWriter {
 
     /// The missing needles whose loss an earlier run has accepted.
     pub fn accepted_missing(&self) -> NeedleSet {
-        self.decisions.as_ref().map(|it| it.accepted_missing.clone()).unwrap_or_default()
+        self.decisions.accepted_missing.clone()
     }
 
     /// Replaces the set of needles whose loss is accepted. A volume that could not be copied keeps
     /// its previous set, because its needles may still exist.
     pub fn accept_missing(&mut self, mut needles: NeedleSet) {
-        if let Some(Decisions { accepted_missing, .. }) = &mut self.decisions {
-            for id in &self.next.failed_volumes {
-                needles.remove(id);
-                needles.extend(accepted_missing.remove_entry(id));
-            }
-            *accepted_missing = needles;
+        let accepted_missing = &mut self.decisions.accepted_missing;
+        for id in &self.next.failed_volumes {
+            needles.remove(id);
+            needles.extend(accepted_missing.remove_entry(id));
         }
+        *accepted_missing = needles;
     }
 
     /// Sets the run's place in its series.
@@ -221,7 +218,7 @@ impl BackupWriter {
         if self.retention.is_some() && !gives_up_latest {
             return Ok(());
         }
-        let Some(listed) = inventory(&self.client).await? else { return Ok(()) };
+        let listed = inventory(&self.client).await?;
         self.check_cluster(&listed)?;
         let spared = self.volumes().filter(|(entry, _)| entry.collection.is_s3() && !includes_s3);
         let kept = spared.map(|(entry, _)| entry.id).chain(ids_of(&listed)).collect();
@@ -291,13 +288,8 @@ impl BackupWriter {
         self.next.failed_volumes.clear();
         self.errors.clear();
         let listed = inventory(&self.client).await?;
-        // Until an upgrade is finalized, the previous release must be able to restore the backup.
-        let has_cursors = listed
-            .as_ref()
-            .is_some_and(|it| it.settings.feature_level >= FeatureLevel::CONVERGENCE);
-        self.options.index_tail.take_if(|_| !has_cursors);
         let health = self.client.health().await?;
-        let (specs, unlisted) = self.select_volumes(listed, &health).await?;
+        let specs = self.select_volumes(listed)?;
         let copier = Copier {
             client: &self.client,
             cluster: self
@@ -314,21 +306,15 @@ impl BackupWriter {
             self.record_transfer(id, transferred);
         }
         self.fail_damaged_without_source(&specs);
-        if !has_cursors {
-            self.set.cursors.clear();
-        }
         self.refuse_dropping_volumes().map_err(sink(self.dir.path()))?;
         // Read the settings last, so that their next ids are above all ids that were copied.
-        if let Some(listed) = inventory(&self.client).await? {
-            self.check_cluster(&listed)?;
-            if listed.settings.feature_level >= FeatureLevel::VERIFIED_COPIES {
-                self.record_intent(&ids_of(&listed).collect()).await?;
-            }
-            self.next.settings = Some(listed.settings);
-        }
+        let listed = inventory(&self.client).await?;
+        self.check_cluster(&listed)?;
+        self.record_intent(&ids_of(&listed).collect()).await?;
+        self.next.settings = Some(listed.settings);
         let total = self.set.copies.len();
         let current = specs.iter().filter(|spec| self.set.copies.contains_key(&spec.id)).count();
-        let failed = self.next.failed_volumes.len() + unlisted;
+        let failed = self.next.failed_volumes.len();
         let copied = self.received.len();
         let bytes = self.received.values().sum();
         Ok(CopySummary { total, copied, retained: total - current, failed, bytes })
@@ -376,41 +362,28 @@ impl BackupWriter {
         let entries = self.volumes().map(|(entry, _)| entry);
         let retained = entries.filter(|it| !listed.contains(&it.id) && !it.collection.is_s3());
         let intent = intent(&self.client, retained.map(|entry| entry.id).collect()).await?;
-        self.decisions.get_or_insert_default().intent = intent;
+        self.decisions.intent = intent;
         Ok(())
     }
 
-    /// Returns the volumes to copy, and how many more of the cluster's volumes could not be listed.
-    /// Also prunes the copies of volumes that the cluster no longer has.
-    async fn select_volumes(
-        &mut self,
-        listed: Option<Inventory>,
-        health: &ClusterHealth,
-    ) -> Result<(Vec<VolumeSpec>, usize), ClientError> {
-        let (specs, unlisted) = match listed {
-            Some(listed) => {
-                self.check_cluster(&listed)?;
-                let pruned = self.set.prune(&ids_of(&listed).collect(), self.options.prune);
-                pruned.map_err(sink(self.dir.path()))?;
-                for id in listed.unknown {
-                    eprintln!(
-                        "volume {id} is not backed up: it is unknown to the masters; run `dulse cluster recover`"
-                    );
-                    self.next.failed_volumes.push(id);
-                }
-                (listed.volumes, 0)
-            }
-            None if self.options.prune => {
-                return Err(self.refusal("the leader's version cannot list the volumes to prune"));
-            }
-            None => volumes_of_servers(&self.client, health).await,
-        };
+    /// Returns the volumes to copy, and prunes the copies of those that the cluster no longer has.
+    fn select_volumes(&mut self, listed: Inventory) -> Result<Vec<VolumeSpec>, ClientError> {
+        self.check_cluster(&listed)?;
+        let pruned = self.set.prune(&ids_of(&listed).collect(), self.options.prune);
+        pruned.map_err(sink(self.dir.path()))?;
+        for id in listed.unknown {
+            eprintln!(
+                "volume {id} is not backed up: it is unknown to the masters; run `dulse cluster recover`"
+            );
+            self.next.failed_volumes.push(id);
+        }
+        let specs = listed.volumes;
         match self.options.accept.iter().find(|id| specs.iter().all(|spec| spec.id != **id)) {
             Some(id) => {
                 let message = format!("cannot accept volume {id}: the cluster does not have it");
                 Err(self.refusal(&message))
             }
-            None => Ok((specs, unlisted)),
+            None => Ok(specs),
         }
     }
 
@@ -445,17 +418,6 @@ impl BackupWriter {
                     dat.display()
                 )));
             }
-        }
-        Ok(())
-    }
-
-    /// Checks that a backup without a catalog may be written. Fails if the previous backup has a
-    /// catalog, because newer volumes might lack the needles that it references.
-    pub fn allow_volumes_only(&self) -> Result<(), ClientError> {
-        if self.previous().is_some_and(|previous| previous.catalog.is_some()) {
-            let message = "the existing backup has an S3 catalog and the new one would not: \
-                           specify a new directory";
-            return Err(self.refusal(message));
         }
         Ok(())
     }

@@ -91,7 +91,7 @@ impl Restore {
         let refused = |why: String| Err(Exit::Failed(format!("nothing was restored: {why}")));
         let Inventory { settings, volumes, unknown, .. } = require_inventory(&self.client).await?;
         let of_backup = self.manifest.settings.as_ref().map(|settings| settings.feature_level);
-        let needed = of_backup.unwrap_or_default().max(FeatureLevel::VERIFIED_COPIES);
+        let needed = of_backup.unwrap_or_default();
         let level = settings.feature_level.min(FeatureLevel::HIGHEST);
         if level < needed {
             return refused(format!(
@@ -129,9 +129,7 @@ fn with_margin(NextIds { needle_key, volume_id }: NextIds) -> NextIds {
 }
 
 pub async fn require_inventory(client: &Client) -> Result<Inventory, Exit> {
-    let message =
-        "the leader runs a version that cannot restore backups: upgrade the cluster first";
-    inventory(client).await.map_err(failed)?.ok_or_else(|| Exit::Failed(message.to_owned()))
+    inventory(client).await.map_err(failed)
 }
 
 pub async fn await_served(client: &Client, id: VolumeId) -> Result<(), Exit> {

@@ -145,7 +145,7 @@ impl Rounds {
         }
     }
 
-    /// Sets the retention of generations, which needs feature level 6. Without flags, a named
+    /// Sets the retention of generations. Without flags, a named
     /// backup gets a default retention.
     pub fn keeping(self, flags: &RetentionArgs, is_named_backup: bool) -> Self {
         let default_retention = is_named_backup.then_some(NAMED_DEFAULT);
@@ -206,8 +206,7 @@ impl Rounds {
             writer.require_master_key(&version.name, &version.fingerprint);
         }
         let is_catalog_complete = report.newly_missing == 0 && !is_outdated;
-        let (manifest, retained) =
-            writer.publish_generation(Some(export), is_catalog_complete).map_err(failed)?;
+        let (manifest, retained) = writer.publish(export, is_catalog_complete).map_err(failed)?;
         // Gateways trim the change log too, but a cluster may have no gateway.
         if position.is_some()
             && let Err(error) = reader.keep_only(position).and_then(|()| trim(catalog)).await

@@ -90,7 +90,7 @@ struct Failure {
 
 impl FidRestore {
     /// Restores through the cluster ports of `volumes`, also into full volumes, and never over a
-    /// concurrent upload. The cluster must have feature level 7.
+    /// concurrent upload.
     pub fn new(
         generation: Arc<Generation>,
         volumes: Arc<dyn HttpTransport>,

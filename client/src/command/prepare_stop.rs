@@ -35,12 +35,6 @@ pub async fn prepare_stop(
                 reason
             }
             Ok(Err(error)) if error.code() == Some(Code::BadRequest) => return Err(error),
-            Ok(Err(error)) if error.code() == Some(Code::NoRoute) => {
-                eprintln!(
-                    "error: the leader runs an older version: use `dulse cluster wait --healthy`"
-                );
-                return Ok(Outcome::Partial);
-            }
             Ok(Err(error)) => error.to_string(),
             Err(_) => "no master responds".to_owned(),
         };

@@ -35,7 +35,7 @@ use super::{
 use crate::{
     assign::{Assigner, forward::ASSIGN},
     catalog_service::CatalogService,
-    cluster::{Cluster, boards::ConvergenceSettings, revision::RoundGate},
+    cluster::{Cluster, boards::ConvergenceSettings, revision::RoundGate, upgrade},
     coding::{self, Coordinator},
     control::{
         cleanup, growth::Provisioner, liveness::Watches, marks, master_probes, progress,
@@ -121,6 +121,8 @@ pub fn serving(
 
 pub fn spawn_loops(http: &HttpState, raft: &Raft, tasks: &Tasks) {
     tasks.spawn_loop("applied changes", follow_applied(http.cluster.clone(), raft.clone()));
+    let raise = upgrade::keep_at_lowest(http.cluster.clone(), raft.clone(), http.peers.clone());
+    tasks.spawn_loop("feature level", raise);
     let cluster = http.cluster.clone();
     gauges::register(&http.metrics, cluster.clone(), http.assessor.clone());
     tasks.spawn_loop("master tick", async move {

@@ -17,15 +17,12 @@
 //! - `volume_layout`: where each volume is, and which are writable.
 //! - `placement`: chooses servers for replicas.
 //! - `topology`: what the volume servers report.
-//!
-//! `compat` has the deprecated routes, and the rules of old feature levels.
 
 pub mod assembly;
 pub mod assign;
 pub mod catalog_service;
 pub mod cluster;
 pub mod coding;
-pub mod compat;
 pub mod control;
 pub mod convergence;
 mod gauges;

@@ -29,7 +29,7 @@ pub trait ClusterLog: Send + Sync {
     fn propose(&self, command: Command) -> BoxFuture<'_, Result<Outcome, ProposeError>>;
 
     /// Commits and applies a change of the desired state, and returns its outcome. Fails unless
-    /// this master leads. Requires feature level 3.
+    /// this master leads.
     fn propose_desired(
         &self,
         change: DesiredChange,

@@ -12,7 +12,7 @@ use std::{
 
 use dulse_shared::{
     id::{ClusterId, ServerId, VolumeId},
-    wire::{ChangeMasters, Code, Problem},
+    wire::{ChangeMasters, Code, FeatureLevel, Problem},
 };
 use futures_util::{FutureExt, future::BoxFuture};
 use parking_lot::Mutex;
@@ -41,7 +41,13 @@ pub struct InMemoryLog {
 impl InMemoryLog {
     /// Creates the log of a founded cluster without volumes.
     pub fn founded(is_leader: bool) -> Self {
+        Self::founded_at(FeatureLevel::HIGHEST, is_leader)
+    }
+
+    /// Like [`Self::founded`], for a cluster whose volumes a later raise treats as inherited.
+    pub fn founded_at(level: FeatureLevel, is_leader: bool) -> Self {
         let mut state = ClusterState::default();
+        state.apply(&Command::RaiseFeatureLevel { level });
         state.apply(&Command::FoundCluster { cluster: cluster() });
         let applied = AtomicU64::new(1);
         let term = AtomicU64::new(1);

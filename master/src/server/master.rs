@@ -10,7 +10,6 @@ use dulse_master_admin::{
 use dulse_master_core::{
     assembly::{serve, serving, spawn_loops},
     catalog_service::CatalogService,
-    cluster::upgrade,
     convergence,
     http::{HttpState, LocalServer, lookup::detour_route, public_router},
 };
@@ -199,15 +198,9 @@ impl Master {
         self.public_routes.clone().merge(detour).layer(Extension(Caller::Gateway))
     }
 
-    /// Raises the feature level if this master and the volume server in its process are the whole cluster.
-    /// Call it once that server is ready.
-    pub async fn finalize_upgrade_if_alone(&self) {
-        if let Err(problem) = upgrade::finalize_if_alone(&self.http.cluster, &self.http.peers).await
-        {
-            tracing::warn!("cannot finalize the upgrade: {problem}");
-        }
-        // Record the default before the first upload, so that its volume gets more replicas if the
-        // server gains peers.
+    /// Records the default replication, if this master leads. Call it before the first upload, so
+    /// that its volume gets more replicas if the server gains peers.
+    pub async fn record_default_replication(&self) {
         convergence::record_default(&self.http.cluster, &self.http.peers).await;
     }
 
@@ -240,15 +233,17 @@ impl Master {
         // Record the default now, so that a single master's changed flag applies to the first
         // upload.
         if self.raft.status.is_lone_leader() {
-            convergence::record_default(&self.http.cluster, &self.http.peers).await;
+            self.record_default_replication().await;
         }
     }
 
-    /// Whether this master has the cluster's state and knows a leader.
+    /// Whether this master has the cluster's state at a supported feature level, and knows a leader.
     pub fn is_ready(&self) -> bool {
         let leadership = self.raft.status.leadership();
         let has_leader = leadership.is_leader || leadership.leader.is_some();
-        has_leader && self.raft.applied.read(|state| state.cluster.is_some())
+        has_leader
+            && self.raft.applied.read(|state| state.cluster.is_some())
+            && !self.raft.applied.awaits_raise()
     }
 
     /// Transfers leadership, if this master leads. Call this before stopping the master.

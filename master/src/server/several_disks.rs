@@ -86,21 +86,6 @@ impl Master {
         response
     }
 
-    /// Adds the masters in `all` that are not yet members. Does nothing unless this master leads
-    /// and every current member is in `all`.
-    pub async fn add_missing_masters(&self, all: &[ServerAddress]) -> Result<(), Problem> {
-        let members = self.raft.status.masters();
-        let members: BTreeSet<String> = members.into_iter().map(|master| master.address).collect();
-        let (present, missing): (Vec<_>, Vec<_>) =
-            all.iter().partition(|address| members.contains(&address.to_string()));
-        if self.is_leader() && present.len() == members.len() {
-            for address in missing {
-                self.raft.members.add(address).await?;
-            }
-        }
-        Ok(())
-    }
-
     /// The collections that have volumes with a single replica.
     pub fn unreplicated_collections(&self) -> BTreeSet<Collection> {
         self.raft.applied.read(|state| {

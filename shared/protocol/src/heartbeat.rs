@@ -1,7 +1,4 @@
 //! The heartbeat that a volume server sends to every master, and its response.
-//!
-//! The request and the response each embed a released message, which cannot gain fields. New fields
-//! go into [`ServerFacts`] and [`Orders`].
 
 use dulse_shared::{
     id::VolumeId,
@@ -41,18 +38,17 @@ pub struct ServerFacts {
     /// with.
     pub stale: Vec<(VolumeId, Epoch)>,
     pub set_aside: Vec<SetAsideReplica>,
-    /// The server's replicas that have corrupt needles. Releases up to 0.3.0 do not send them.
+    /// The server's replicas that have corrupt needles.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub corrupt: Vec<CorruptReplica>,
     /// The volumes whose replica has a lasting read error, and so cannot be copied. Releases up to 0.4.0
     /// do not send them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unreadable: Vec<VolumeId>,
-    /// The volumes that the server is vacuuming. Releases up to 0.3.0 do not send them.
+    /// The volumes that the server is vacuuming.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub vacuumed: Vec<VolumeId>,
-    /// The copies that the server receives, or that have recently failed. Releases up to 0.3.0 send
-    /// `None`.
+    /// The copies that the server receives, or that have recently failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub copies: Option<Vec<CopyState>>,
     /// The ordered verifications that this server runs or has run. Releases up to 0.4.0 send `None`.
@@ -70,9 +66,13 @@ pub struct ServerFacts {
     /// The tokens by which the server proves its identity: the latest that it knows to be in the
     /// masters' roster, and those that it has generated since.
     pub tokens: Vec<u64>,
-    /// The volumes whose files are older than those that the server previously had. Used at feature
-    /// level 4.
+    /// The volumes whose files are older than those that the server previously had, according to
+    /// a directory of feature level 4.
     pub outdated_volumes: Vec<VolumeId>,
+    /// Whether the server's directories are from before marks, so that only its token shows whether
+    /// they are current.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub predates_marks: bool,
     /// While the masters refuse this server: the volumes for which a member was found to have every
     /// record of this server's replica.
     pub redundant_volumes: Vec<VolumeId>,
@@ -140,12 +140,9 @@ pub struct Orders {
     /// The marks (acknowledged log positions) of the volumes that get a configuration in this
     /// response. After a full report, the marks of all the server's volumes.
     pub marks: Vec<VolumeMark>,
-    /// The replicas that their volumes no longer need. From feature level 5 on, this replaces
-    /// `HeartbeatAnswer::surplus`.
+    /// The replicas that their volumes no longer need.
     pub surplus_replicas: Vec<SurplusReplica>,
-    /// Surplus replicas that go to the trash only if the named member has all their records. They
-    /// have a list of their own, because earlier releases would discard a log tail that looks
-    /// uncommitted.
+    /// Surplus replicas that go to the trash only if the named member has all their records.
     pub surplus_if_contained: Vec<SurplusReplica>,
     /// `None` leaves the earlier orders in force.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -166,7 +163,7 @@ pub struct Orders {
     /// detected.
     pub catalog_position: Option<CatalogPosition>,
     /// The master's applied Raft index. A server that joins, moves or is forgotten changes it, so
-    /// the list of servers need not be fetched while it stays. Earlier releases do not send it.
+    /// the list of servers need not be fetched while it stays.
     pub applied_index: Option<u64>,
 }
 

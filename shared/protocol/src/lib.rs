@@ -9,7 +9,6 @@ pub mod awaited_job;
 pub mod body_custody;
 pub mod call;
 pub mod coding_poll;
-pub mod compat;
 pub mod corruption;
 pub mod dedicated_runtime;
 pub mod disk_probe;

@@ -73,7 +73,7 @@ impl Primaries {
         };
         let locations = found.map(|found| found.locations).unwrap_or_default();
         if let Some((_, primary)) = self.entries.lock().get_mut(&volume) {
-            *primary = locations.into_iter().next().and_then(|first| first.cluster_url);
+            *primary = locations.into_iter().next().map(|first| first.cluster_url);
         }
     }
 }

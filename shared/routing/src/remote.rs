@@ -15,7 +15,6 @@ use dulse_shared::{
     net::{
         address::{ServerAddress, master_address},
         gateway::{GatewayClient, ServerPorts},
-        peer::PeerClient,
         tasks::Tasks,
     },
     wire::{Code, Problem},
@@ -58,8 +57,7 @@ impl ServerPool {
     fn route(&self, path: &str) -> Vec<ServerPorts> {
         let mut addresses = self.addresses.lock().clone();
         if let Some(primary) = self.primaries.as_ref().and_then(|known| known.find(path))
-            && let Some(position) =
-                addresses.iter().position(|it| it.cluster.as_ref() == Some(&primary))
+            && let Some(position) = addresses.iter().position(|it| it.cluster == primary)
         {
             addresses[..=position].rotate_right(1);
         }
@@ -79,7 +77,7 @@ impl ServerPool {
     async fn await_death(&self, server: &ServerPorts) {
         loop {
             tokio::time::sleep(OVERDUE_INTERVAL).await;
-            if server.cluster.as_ref().is_some_and(|port| self.dead.lock().contains(port)) {
+            if self.dead.lock().contains(&server.cluster) {
                 return;
             }
             self.overdue.notify_one();
@@ -103,9 +101,8 @@ impl HttpTransport for ServerPool {
                     Ok(response) => return response,
                     Err(error) => last = Some(error),
                 }
-                if let Some((known, server)) = self.primaries.as_ref().zip(address.cluster.as_ref())
-                {
-                    known.suspend(server);
+                if let Some(known) = &self.primaries {
+                    known.suspend(&address.cluster);
                 }
                 let mut addresses = self.addresses.lock();
                 if addresses.first() == Some(&address) {
@@ -126,25 +123,23 @@ impl HttpTransport for ServerPool {
 /// With `tasks`, servers that join later are found too.
 pub async fn cluster(
     client: Client,
-    http: PeerClient,
     masters: Vec<String>,
     tasks: Option<&Tasks>,
 ) -> Result<GatewayConfig, Exit> {
     let health = client.health().await.map_err(|error| Exit::Failed(one_line(&error)))?;
-    Ok(connect(client, http, masters, &health, tasks))
+    Ok(connect(client, masters, &health, tasks))
 }
 
 fn connect(
     client: Client,
-    http: PeerClient,
     masters: Vec<String>,
     health: &ClusterHealth,
     tasks: Option<&Tasks>,
 ) -> GatewayConfig {
-    let http = GatewayClient::new(http, client.peers().clone());
+    let http = GatewayClient::new(client.peers().clone());
     let master = Arc::new(ServerPool::new(http.clone(), master_ports(&masters, health)));
     let masters_pool = master.clone();
-    let first_master = move || masters_pool.addresses.lock().first()?.cluster.clone();
+    let first_master = move || Some(masters_pool.addresses.lock().first()?.cluster.clone());
     let primaries =
         tasks.map(|tasks| Primaries::new(client.peers().clone(), first_master, tasks.clone()));
     let volumes = Arc::new(ServerPool { primaries, ..ServerPool::new(http, volume_ports(health)) });
@@ -161,12 +156,10 @@ fn connect(
 /// through them.
 pub fn remote_masters(
     client: Client,
-    http: PeerClient,
     masters: &[ServerAddress],
 ) -> (Arc<dyn Catalog>, Arc<dyn HttpTransport>) {
-    let http = GatewayClient::new(http, client.peers().clone());
-    let ports =
-        |at: &ServerAddress| ServerPorts { public: at.public(), cluster: Some(at.cluster()) };
+    let http = GatewayClient::new(client.peers().clone());
+    let ports = |at: &ServerAddress| ServerPorts { public: at.public(), cluster: at.cluster() };
     let pool = ServerPool::new(http, masters.iter().map(ports).collect());
     (Arc::new(S3Catalog::from(client)), Arc::new(pool))
 }
@@ -174,13 +167,12 @@ pub fn remote_masters(
 /// Like [`cluster`], for a gateway that may start before the masters do.
 pub async fn wait_for_cluster(
     client: Client,
-    http: PeerClient,
     masters: Vec<String>,
     tasks: &Tasks,
 ) -> GatewayConfig {
     loop {
         match client.health().await {
-            Ok(health) => return connect(client, http, masters, &health, Some(tasks)),
+            Ok(health) => return connect(client, masters, &health, Some(tasks)),
             Err(error) => tracing::warn!(
                 "the S3 gateway cannot start yet and is waiting for a master: {}",
                 one_line(&error)
@@ -230,7 +222,7 @@ fn master_ports(named: &[String], health: &ClusterHealth) -> Vec<ServerPorts> {
     let texts = health.masters.iter().map(|master| &master.address).chain(named);
     let mut all = Vec::new();
     for address in texts.filter_map(|text| master_address(text.trim()).ok()) {
-        let ports = ServerPorts { public: address.public(), cluster: Some(address.cluster()) };
+        let ports = ServerPorts { public: address.public(), cluster: address.cluster() };
         if !all.contains(&ports) {
             all.push(ports);
         }
@@ -243,7 +235,7 @@ fn volume_ports(health: &ClusterHealth) -> Vec<ServerPorts> {
     let alive = health.servers.iter().filter(|server| server.is_alive());
     let ports = alive.map(|server| ServerPorts {
         public: server.public_url.clone(),
-        cluster: Some(server.cluster_url.clone()),
+        cluster: server.cluster_url.clone(),
     });
     let mut ports: Vec<ServerPorts> = ports.collect();
     // Spreads the gateways over the servers.

@@ -18,8 +18,8 @@ pub fn caller_level(headers: &HeaderMap) -> FeatureLevel {
     stated.map_or(FeatureLevel::INITIAL, FeatureLevel)
 }
 
-/// Fetches a server's feature levels from its cluster port. A build without the route is at level
-/// 1.
+/// Fetches a server's feature levels from its cluster port. A build without the route supports only
+/// level 1, and must not pass for a server that is down.
 pub async fn fetch_levels(peers: &PeerClient, address: &str) -> Result<ServerLevels, PeerError> {
     match peers.fetch(address, ServerLevels::ROUTE, TIMEOUT).await {
         Err(PeerError::Refused { code: Some(Code::NoRoute), .. }) => Ok(ServerLevels::default()),

@@ -1,18 +1,15 @@
 //! Separates S3 gateways, which may access S3's needles, from clients of the public fid API.
 //!
-//! Gateways send the fid API's requests to cluster ports. A server of feature level 1 has no such route and
-//! no protection either, so it is called on its public port.
+//! Gateways send the fid API's requests to cluster ports.
 
-use std::{collections::HashSet, path::Path, sync::Arc};
+use std::{path::Path, sync::Arc};
 
 use axum::{Router, body::Body, extract::Request, response::Response, routing::any};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::{Uri, header, request::Parts, uri::PathAndQuery};
-use parking_lot::Mutex;
 
 use super::{
-    feature_level::fetch_levels,
     peer::{CallError, LEVEL_HEADER, PeerClient, PeerError},
     server::Answer,
 };
@@ -23,9 +20,6 @@ use crate::{
 
 /// The path prefix under which cluster ports serve the fid API to S3 gateways.
 const GATEWAY_PREFIX: &str = "/gateway";
-/// The maximum number of addresses that a [`GatewayClient`] caches. When the cache is full, it is
-/// cleared.
-const MAX_REMEMBERED: usize = 16 << 10;
 
 /// The needle key bit that is set for plain fid API files in the collection `s3`, and never for a
 /// gateway's needles. A volume server can therefore refuse public requests for a gateway's fids
@@ -115,76 +109,35 @@ pub struct WholeNeedle {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ServerPorts {
     pub public: String,
-    /// The `host:port` of the cluster port. Lookups at masters of feature level 1 do not return it.
-    pub cluster: Option<String>,
+    pub cluster: String,
 }
 
 /// Sends fid API requests on behalf of an S3 gateway. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct GatewayClient {
-    public: PeerClient,
     cluster: PeerClient,
-    /// The cluster ports that are known to have the gateway routes. Any other port is queried
-    /// before every request, because its server may have been upgraded, and the upgrade finalized,
-    /// since the last request.
-    upgraded: Arc<Mutex<HashSet<String>>>,
 }
 
 impl GatewayClient {
-    /// Creates a gateway client from the HTTP clients for public ports and for cluster ports.
-    pub fn new(public: PeerClient, cluster: PeerClient) -> Self {
-        Self { public, cluster, upgraded: Arc::default() }
+    /// Creates a gateway client from the HTTP client for cluster ports.
+    pub fn new(cluster: PeerClient) -> Self {
+        Self { cluster }
     }
 
     /// Sends a request at most once, and returns the server's response, whatever its status.
     pub async fn send(
         &self,
         server: &ServerPorts,
-        request: Request,
-    ) -> Result<Response, PeerError> {
-        if let Some(address) = &server.cluster
-            && self.is_upgraded(address).await?
-        {
-            let response = self.send_to_cluster_port(address, request).await;
-            if response.is_err() {
-                self.upgraded.lock().remove(address);
-            }
-            return response;
-        }
-        Ok(self.public.forward(&server.public, request).await?.map(Body::new))
-    }
-
-    async fn is_upgraded(&self, address: &str) -> Result<bool, PeerError> {
-        if self.upgraded.lock().contains(address) {
-            return Ok(true);
-        }
-        let levels = fetch_levels(&self.cluster, address).await.map_err(|error| match error {
-            PeerError::Unreachable { source, .. } => not_delivered(address, source),
-            error => not_delivered(address, error),
-        })?;
-        if levels.supported < FeatureLevel::PROTECTED_S3 {
-            return Ok(false);
-        }
-        let mut upgraded = self.upgraded.lock();
-        if upgraded.len() >= MAX_REMEMBERED {
-            upgraded.clear();
-        }
-        upgraded.insert(address.to_owned());
-        Ok(true)
-    }
-
-    async fn send_to_cluster_port(
-        &self,
-        address: &str,
         mut request: Request,
     ) -> Result<Response, PeerError> {
+        let address = &server.cluster;
         let path = request.uri().path_and_query().map_or("/", PathAndQuery::as_str);
         let uri = Uri::try_from(format!("{GATEWAY_PREFIX}{path}"));
         *request.uri_mut() = uri.map_err(|error| not_delivered(address, error))?;
         request.headers_mut().remove(header::HOST);
         let response = self.cluster.forward(address, request).await?;
         let status = response.status();
-        // A downgraded server returns 404 for the route, which must not be mistaken for a missing needle.
+        // The 404 of another program at that address must not be mistaken for a missing needle.
         if status.is_client_error() && !response.headers().contains_key(LEVEL_HEADER) {
             return Err(not_delivered(
                 address,

@@ -8,6 +8,21 @@ use super::{Code, Problem};
 
 /// A number that says which formats and rules a cluster uses. Each new format or rule starts at a
 /// level, so that servers of mixed versions cannot diverge. A cluster's level never decreases.
+///
+/// | Level | First release | Adds |
+/// |---|---|---|
+/// | 1 | 9d282af | |
+/// | 2 | d99a105 | Checksummed catalog rows, private S3 needles, erasure coding, access control |
+/// | 3 | 3f9cc79b | The desired state, lineages, block checksums, S3 events and replication |
+/// | 4 | 6194be87 | The roster of volume servers, S3 groups, roles and identity providers |
+/// | 5 | 26a5cf9d | Marks, principal generations, the catalog's change log, saved graphs |
+/// | 6 | 8950cd8d | Generations of backups, MinIO's dialect, websites |
+/// | 7 | 0.3.0 | Staged moves, placements as the least separation, stored page checksums |
+/// | 8 | 0.4.0 | Compression, counts of bad sectors, editable disk types and placements |
+/// | 9 | 0.5.0 | No new format: it only excludes 0.4.0, which verifies no replica before a discard |
+///
+/// This build runs a cluster from [`Self::LOWEST`] on. It reads the data of every level, and raises a
+/// lower one by itself. The names of lower levels serve only those readers.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct FeatureLevel(pub u32);
@@ -15,69 +30,49 @@ pub struct FeatureLevel(pub u32);
 impl FeatureLevel {
     /// The level of a cluster or server that states none.
     pub const INITIAL: Self = Self(1);
-    /// The level that adds checksummed and versioned catalog rows, fenced garbage collection, and
-    /// private S3 needles.
-    pub const PROTECTED_S3: Self = Self(2);
-    /// The level that adds erasure-coded volumes.
-    pub const ERASURE_CODING: Self = Self(2);
-    /// The level that adds S3 policies, users, ACL grants, usage counters and quotas.
-    pub const ACCESS_CONTROL: Self = Self(2);
-    /// The level from which the set of masters, replication and erasure codes converge to their
-    /// desired state without an operator.
+    /// The level from which catalog files have checksums, and volumes may be erasure-coded.
+    pub const CHECKSUMMED_CATALOG: Self = Self(2);
+    /// The level from which the masters store a desired state.
     pub const CONVERGENCE: Self = Self(3);
-    /// The level from which large needles carry checksums of their blocks.
-    pub const BLOCK_CHECKSUMS: Self = Self(3);
-    /// The level from which the masters keep a roster of volume servers, and replication can be
-    /// lowered.
+    /// The level from which the masters keep a roster of volume servers.
     pub const ROSTER: Self = Self(4);
-    /// The level from which S3 replication records its scans, and backups record the desired state
-    /// that a restore converges to.
-    pub const VERIFIED_COPIES: Self = Self(4);
-    /// The level that adds S3 groups, roles, managed policies and identity providers.
-    pub const IDENTITIES: Self = Self(4);
     /// The level from which each volume has a mark: an acknowledged log position by which stale
     /// replicas are detected.
     pub const MARKS: Self = Self(5);
-    /// The level from which a primary streams a large upload to the other replicas while it is
-    /// still arriving.
-    pub const SEND_AHEAD: Self = Self(5);
-    /// The level from which S3 distinguishes successive principals with the same name, and roles
-    /// map their identity providers' groups.
-    pub const BOUND_PRINCIPALS: Self = Self(5);
-    /// The level from which the catalog logs which keys change, and a catalog database has schema
-    /// 3.
-    pub const CHANGE_LOG: Self = Self(5);
-    /// The level from which all S3 gateways share the background work.
-    pub const SHARED_WORK: Self = Self(5);
-    /// The level from which masters save their graphs to a file.
-    pub const SAVED_GRAPHS: Self = Self(5);
-    /// The level from which backups keep generations, and have named destinations.
-    pub const GENERATIONS: Self = Self(6);
-    /// The level from which a move copies a volume while the volume takes writes.
-    pub const STAGED_MOVES: Self = Self(7);
     /// The level from which a placement's digits are the least separation of its replicas.
     pub const LEAST_SEPARATION: Self = Self(7);
     /// The level from which masters store the checksums of their catalog's pages.
     pub const STORED_PAGE_CHECKSUMS: Self = Self(7);
-    /// The level from which a needle can be restored from a backup into a full volume.
-    pub const NEEDLE_RESTORES: Self = Self(7);
-    /// The level from which a backup records when each run ended, and defers a change of retention.
-    pub const DATED_GENERATIONS: Self = Self(7);
-    /// The level from which volume servers count bad sectors, and masters report a worn disk.
-    pub const WORN_DISKS: Self = Self(8);
-    /// The level from which volume servers compress files, and backups have format 7.
-    pub const COMPRESSION: Self = Self(8);
-    /// The level from which a volume's disk type can change, and existing volumes can get a
-    /// placement that separates their replicas further.
-    pub const EDITABLE_VOLUMES: Self = Self(8);
-    /// The masters record that a backup is about to expire generations.
-    pub const EXPIRING_BACKUPS: Self = Self(8);
+    // The levels that gateways ask for.
+    pub const PROTECTED_S3: Self = Self(2);
+    pub const ACCESS_CONTROL: Self = Self(2);
+    pub const VERIFIED_COPIES: Self = Self(4);
+    pub const IDENTITIES: Self = Self(4);
+    pub const BOUND_PRINCIPALS: Self = Self(5);
+    pub const CHANGE_LOG: Self = Self(5);
+    pub const SHARED_WORK: Self = Self(5);
+    pub const GENERATIONS: Self = Self(6);
+    /// The lowest level at which this build takes writes, which is the previous release's highest.
+    pub const LOWEST: Self = Self(8);
     /// The highest level that this build supports.
-    pub const HIGHEST: Self = Self::WORN_DISKS;
+    pub const HIGHEST: Self = Self(9);
 
     /// Whether this is the initial level, which stored formats omit.
     pub fn is_initial(&self) -> bool {
         *self == Self::INITIAL
+    }
+
+    /// Fails while a cluster at this level has yet to be raised to [`Self::LOWEST`].
+    pub fn require_lowest(self) -> Result<(), Problem> {
+        if self >= Self::LOWEST {
+            return Ok(());
+        }
+        let message = format!(
+            "the cluster is at feature level {self}, and this version waits for the leading master to \
+             raise it to {}: upgrade all masters and volume servers, and see `dulse status`",
+            Self::LOWEST
+        );
+        Err(Problem::new(Code::NotReady, message))
     }
 
     /// Fails if `who`, which supports levels up to `supported`, is too old for a cluster at this
@@ -104,16 +99,6 @@ impl fmt::Display for FeatureLevel {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
     }
-}
-
-/// A message with the sender's active feature level beside its fields. Older builds ignore the level.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct WithLevel<T> {
-    #[serde(flatten)]
-    pub message: T,
-    /// The level in force at the sender.
-    #[serde(default)]
-    pub feature_level: FeatureLevel,
 }
 
 /// The feature levels of one master or volume server.

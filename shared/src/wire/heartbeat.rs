@@ -216,9 +216,6 @@ pub struct HeartbeatAnswer {
     /// Reported volumes that the cluster has deleted, so that the server discards their files.
     #[serde(default)]
     pub deleted: Vec<VolumeId>,
-    /// Replicas that are no longer needed, each with the epoch that the server reported.
-    #[serde(default)]
-    pub surplus: Vec<(VolumeId, Epoch)>,
     /// The master's clock, in Unix nanoseconds; 0 if it is omitted.
     #[serde(default)]
     pub wall_ns: u64,

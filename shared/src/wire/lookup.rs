@@ -39,7 +39,6 @@ pub struct PeerLocation {
     /// The addresses of the server's public port.
     #[serde(flatten)]
     pub public: Location,
-    /// The `host:port` of the server's cluster port. Masters of feature level 1 omit it.
-    #[serde(rename = "clusterUrl", default)]
-    pub cluster_url: Option<String>,
+    /// The `host:port` of the server's cluster port.
+    pub cluster_url: String,
 }

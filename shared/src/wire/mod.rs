@@ -59,7 +59,7 @@ pub use coding_work::{
 pub use condition::Condition;
 pub use event::{ClusterEvent, EventKind, EventList};
 pub use event_status::EventTargetStatus;
-pub use feature_level::{FeatureLevel, FinalizedUpgrade, ServerLevels, WithLevel};
+pub use feature_level::{FeatureLevel, FinalizedUpgrade, ServerLevels};
 pub use finding::{FindingCode, Severity};
 pub use gateway_report::{GatewayOrders, GatewayReport, S3Totals, SignatureCheck};
 pub use heartbeat::{
@@ -81,7 +81,7 @@ pub use replica::{
     LogReport, LogTip, Neighbour,
 };
 pub use restart::{PREPARE_STOP_ROUTE, SYNCING_VOLUMES_ROUTE};
-pub use roster::{HEARTBEAT_REFUSED, MASTER_IS_EMPTY, RunToken};
+pub use roster::RunToken;
 pub use s3_status::S3Status;
 pub use scrub::{ScrubFinding, ScrubReport, StartScrub, VolumeScrub};
 pub use timeline::Timeline;

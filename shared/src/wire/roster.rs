@@ -2,17 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Code;
-
-/// The error code with which a master refuses the heartbeats of a server whose data must not be
-/// served, because it runs on a copy of a data directory, or beside a stray master.
-pub const HEARTBEAT_REFUSED: Code = Code::VolumeUnavailable;
-
-/// The error code that a master returns instead of [`Code::OtherCluster`] if the volume server has
-/// volumes and the master has none. The master may have lost its directory, so the volume server
-/// must keep running for a recovery.
-pub const MASTER_IS_EMPTY: Code = Code::VolumeNotFound;
-
 /// The identity token that the masters' roster has for a volume server. Only a data directory that
 /// has stored this token is accepted as that server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]

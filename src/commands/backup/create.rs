@@ -8,7 +8,7 @@ use std::{
 
 use clap::Args;
 use dulse_backup_rounds::{
-    LossArgs, OUTDATED, Published, RetentionArgs, Rounds, remind_of_master_key, verify_volume,
+    LossArgs, OUTDATED, Published, RetentionArgs, Rounds, remind_of_master_key,
 };
 use dulse_client::{
     Client,
@@ -17,16 +17,9 @@ use dulse_client::{
 };
 use dulse_process::{Exit, failed, restrict_file_permissions};
 use dulse_protocol::status::DestinationKind;
-use dulse_shared::{
-    clock::Clock,
-    wire::{FeatureLevel, mirror::MirrorReport},
-};
+use dulse_shared::{clock::Clock, wire::mirror::MirrorReport};
 
-use super::{
-    destination,
-    reporter::{Reporter, feature_level, require_deferral, require_generations},
-    run_record::StatusRecord,
-};
+use super::{destination, reporter::Reporter, run_record::StatusRecord};
 use crate::flags::{S3AdminArgs, parse_interval};
 
 /// Back up the running cluster into a directory.
@@ -62,9 +55,6 @@ impl BackupArgs {
         self.retention.validate()?;
         restrict_file_permissions();
         let client = self.admin.cluster.connect()?;
-        if self.name.is_some() {
-            require_generations(feature_level(&client).await?, "--name")?;
-        }
         let record = self.name.clone().map_or(StatusRecord::Shared, StatusRecord::Named);
         let mut reporter = Reporter::new(client.clone(), DestinationKind::Backup, record);
         // Report before any check of the directory, so that the status also shows a first run that
@@ -86,27 +76,20 @@ impl BackupArgs {
         destination::refuse_remote(&self.dir)?;
         destination::refuse_unmounted(&self.dir)?;
         let catalog = self.admin.catalog()?;
-        if self.retention.is_given() {
-            require_generations(feature_level(client).await?, "the --keep flags")?;
-        }
+        // This fails at a feature level that is too low, before the directory is touched.
+        inventory(client).await.map_err(failed)?;
         let mut writer = BackupWriter::open(client, &self.dir).await.map_err(failed)?;
         reporter.opened(&self.dir, &mut writer).await?;
-        require_deferral(client, &self.retention, &writer).await?;
-        let Some(listed) = inventory(client).await.map_err(failed)? else {
-            return self.volumes_only(writer).await;
-        };
         let begun = Clock::System.boot();
         let mut rounds =
             Rounds::new(catalog, &self.losses, true).keeping(&self.retention, self.name.is_some());
         rounds.begin(&mut writer).await?;
-        // Below this level, a volume that changes meanwhile would be copied in full again.
-        if writer.previous().is_none() && listed.settings.feature_level >= FeatureLevel::CONVERGENCE
-        {
+        if writer.previous().is_none() {
             rounds.prefetch(&mut writer).await?;
         }
         let published = rounds.finish(writer).await?;
         reporter.published(&self.dir, &published);
-        self.print(&published, listed.settings.feature_level)?;
+        self.print(&published)?;
         if let Some(shortfall) = published.shortfall() {
             reporter.failed(&shortfall).await;
             return Ok(Outcome::Partial);
@@ -115,17 +98,15 @@ impl BackupArgs {
         Ok(Outcome::Done)
     }
 
-    fn print(&self, published: &Published, level: FeatureLevel) -> Result<(), Exit> {
+    fn print(&self, published: &Published) -> Result<(), Exit> {
         report_backup(&self.dir, &published.manifest, published.summary).map_err(failed)?;
         if let Some(note) = published.retention_note() {
             // The backup is published, whether or not its log can be written.
             drop(writeln!(io::stdout(), "{note}"));
         } else {
-            let first =
-                if level < FeatureLevel::GENERATIONS { "finalize the upgrade, and " } else { "" };
             eprintln!(
                 "note: {} keeps only the latest backup, so the next run also applies a mistaken delete; \
-                 to keep more, {first}pass --name NAME or --keep-daily N",
+                 to keep more, pass --name NAME or --keep-daily N",
                 self.dir.display()
             );
         }
@@ -134,17 +115,5 @@ impl BackupArgs {
             eprintln!("{OUTDATED}");
         }
         Ok(())
-    }
-
-    async fn volumes_only(&self, mut writer: BackupWriter) -> Result<Outcome, Exit> {
-        eprintln!(
-            "the leader runs a version that cannot export the S3 catalog: upgrade the masters to back it up"
-        );
-        writer.set_options(self.losses.copy_options());
-        writer.allow_volumes_only().map_err(failed)?;
-        let summary = writer.copy_volumes(verify_volume).await.map_err(failed)?;
-        let manifest = writer.publish(None).map_err(failed)?;
-        let outcome = report_backup(&self.dir, &manifest, summary).map_err(failed)?;
-        Ok(if manifest.lacks_catalog() { Outcome::Partial } else { outcome })
     }
 }

@@ -12,7 +12,7 @@ use dulse_process::Exit;
 use dulse_protocol::status::FileSystem;
 use dulse_shared::platform;
 
-use crate::roles::{check_backup_disk, record_backup_disk};
+use crate::roles::{_disk, check_backup_disk};
 
 /// Refuses a backup directory that looks like a URL or a remote path. The error does not quote it,
 /// because it may contain a password and the status is public.
@@ -53,7 +53,7 @@ pub(super) fn refuse_unmounted(dir: &Path) -> Result<(), Exit> {
 pub(super) fn remember_mount(dir: &Path) {
     // A mirror would repeat the note in every round.
     static HAS_FAILED: AtomicBool = AtomicBool::new(false);
-    if let Err(error) = record_backup_disk(dir)
+    if let Err(error) = _disk(dir)
         && !HAS_FAILED.swap(true, Ordering::Relaxed)
     {
         eprintln!(

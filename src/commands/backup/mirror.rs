@@ -25,19 +25,13 @@ use dulse_shared::{
     platform,
     plural::counted,
     size::ByteSize,
-    wire::{
-        FeatureLevel,
-        mirror::{MirrorEvent, MirrorReport},
-    },
+    wire::mirror::{MirrorEvent, MirrorReport},
 };
 use tokio::time::sleep;
 
-use super::{
-    destination,
-    reporter::{Reporter, feature_level, require_deferral, require_generations},
-    run_record::StatusRecord,
-};
+use super::{destination, reporter::Reporter, run_record::StatusRecord};
 use crate::flags::{AdminArgs, KeyFileArgs, S3AdminArgs, parse_interval};
+use dulse_client::backup::inventory;
 
 /// The minimum pause between rounds, because garbage collection runs only during that pause.
 const MIN_INTERVAL: Duration = Duration::from_secs(10);
@@ -172,7 +166,8 @@ impl MirrorArgs {
 
 impl Mirror<'_> {
     async fn round(&mut self) -> Result<(), RoundFailure> {
-        self.require_level().await?;
+        // This fails at a feature level that is too low, before the directory is touched.
+        inventory(&self.client).await.map_err(failed)?;
         let result = self.copy().await;
         match &result {
             Ok(took) => self.reporter.completed(*took).await,
@@ -191,7 +186,6 @@ impl Mirror<'_> {
         let begun = Clock::System.boot();
         self.reporter.started(self.args.max_age).await;
         self.reporter.opened(&self.args.dir, &mut writer).await?;
-        require_deferral(&self.client, &self.args.retention, &writer).await?;
         self.rounds.begin(&mut writer).await?;
         self.rounds.prefetch(&mut writer).await?;
         let published = self.rounds.finish(writer).await?;
@@ -226,21 +220,6 @@ impl Mirror<'_> {
             }
         }
         Ok(())
-    }
-
-    /// Fails unless the cluster's feature level supports mirrors and the given retention. Older
-    /// servers cannot tell a volume that lost data from one that changed.
-    async fn require_level(&self) -> Result<(), RoundFailure> {
-        let level = feature_level(&self.client).await?;
-        if self.args.retention.is_given() {
-            require_generations(level, "the --keep flags").map_err(RoundFailure::Final)?;
-        }
-        if level >= FeatureLevel::CONVERGENCE {
-            return Ok(());
-        }
-        let message = "a mirror needs feature level 3: upgrade the cluster and run `dulse cluster \
-                       finalize-upgrade`, or use `dulse backup create`";
-        Err(RoundFailure::Final(Exit::Failed(message.to_owned())))
     }
 
     /// Opens the backup directory for writing, and waits while another command holds its lock.

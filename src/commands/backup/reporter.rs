@@ -5,25 +5,19 @@
 
 use std::{path::Path, time::Duration};
 
-use dulse_backup_rounds::{Published, RetentionArgs};
-use dulse_client::{
-    Client, ClientError,
-    backup::{BackupWriter, inventory},
-};
+use dulse_backup_rounds::Published;
+use dulse_client::{Client, backup::BackupWriter};
 use dulse_process::{Exit, failed};
 use dulse_protocol::status::{
     BackupReport, DestinationKind, DestinationReport, FileSystem, SharedFileSystem,
 };
 use dulse_shared::{
-    net::peer::PeerError,
     size::ByteSize,
     wire::{
-        FeatureLevel,
         mirror::{MirrorEvent, MirrorReport},
         route,
     },
 };
-use serde::{Serialize, de::DeserializeOwned};
 
 use super::{
     destination,
@@ -86,8 +80,11 @@ impl Reporter {
             self.damaged(damage).await?;
         }
         let Some(file_system) = &self.file_system else { return Ok(()) };
-        let shared =
-            self.post_unless_older(FileSystem::ROUTE, file_system).await.map_err(failed)?;
+        let shared = self
+            .client
+            .post_to_the_leader(FileSystem::ROUTE, file_system, CALL_LIMIT)
+            .await
+            .map_err(failed)?;
         let Some(SharedFileSystem { server, reserve_bytes }) = shared else { return Ok(()) };
         writer.leave_free(reserve_bytes);
         if !std::mem::replace(&mut self.has_warned_of_sharing, true) {
@@ -164,11 +161,7 @@ impl Reporter {
     }
 
     async fn mark_shared_record_damaged(&self) -> Result<(), Exit> {
-        // An older leader would mistake this report for that of a complete backup.
-        if feature_level(&self.client).await? >= FeatureLevel::GENERATIONS {
-            self.update_shared_record(BackupReport { is_damaged: true, ..Default::default() })
-                .await;
-        }
+        self.update_shared_record(BackupReport { is_damaged: true, ..Default::default() }).await;
         Ok(())
     }
 
@@ -219,55 +212,10 @@ impl Reporter {
             return;
         }
         let report = BackupReport { file_system: self.file_system.clone(), ..report };
-        if let Err(error) = self.post_unless_older::<()>(BackupReport::ROUTE, &report).await {
+        if let Err(error) =
+            self.client.post_to_the_leader::<_, ()>(BackupReport::ROUTE, &report, CALL_LIMIT).await
+        {
             eprintln!("note: `dulse status` will not show this backup: {error}");
         }
     }
-
-    /// Posts `body` to the leader. None if the response is null, or if the leader's version lacks
-    /// the route.
-    async fn post_unless_older<A: DeserializeOwned>(
-        &self,
-        route: &str,
-        body: &(impl Serialize + Sync),
-    ) -> Result<Option<A>, ClientError> {
-        match self.client.post_to_the_leader(route, body, CALL_LIMIT).await {
-            Err(ClientError::Peer(PeerError::Refused { status: 404, .. })) => Ok(None),
-            response => response,
-        }
-    }
-}
-
-/// Fetches the cluster's feature level. If the leader is too old to report one, returns the initial
-/// level.
-pub(super) async fn feature_level(client: &Client) -> Result<FeatureLevel, Exit> {
-    let listed = inventory(client).await.map_err(failed)?;
-    Ok(listed.map(|listed| listed.settings.feature_level).unwrap_or_default())
-}
-
-/// Refuses `--keep` flags that need a deferral below feature level 7, where none can be stored.
-pub(super) async fn require_deferral(
-    client: &Client,
-    flags: &RetentionArgs,
-    writer: &BackupWriter,
-) -> Result<(), Exit> {
-    if !flags.needs_deferral(writer.retention())
-        || feature_level(client).await? >= FeatureLevel::DATED_GENERATIONS
-    {
-        return Ok(());
-    }
-    let message = "these --keep flags keep less than the directory's, and each omitted one counts as \
-                   0: pass all three, or run `dulse cluster finalize-upgrade`";
-    Err(Exit::Failed(message.to_owned()))
-}
-
-/// Refuses `flags` below feature level 6, because the previous release could not read what they
-/// store.
-pub(super) fn require_generations(level: FeatureLevel, flags: &str) -> Result<(), Exit> {
-    if level >= FeatureLevel::GENERATIONS {
-        return Ok(());
-    }
-    Err(Exit::Failed(format!(
-        "feature level 6 is needed for {flags}: upgrade the cluster and run `dulse cluster finalize-upgrade`"
-    )))
 }

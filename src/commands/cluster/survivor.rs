@@ -13,7 +13,7 @@ use dulse_shared::{
         address::ServerAddress,
         peer::{PeerClient, PeerError},
     },
-    wire::{Masters, route},
+    wire::{FeatureLevel, Masters, route},
 };
 
 use crate::roles::MasterDirs;
@@ -25,7 +25,7 @@ const PROBE_LIMIT: Duration = Duration::from_secs(3);
 pub(crate) enum Consent {
     DryRun,
     /// No `--yes` was given, so the recovery proceeds only if every other master reports that it is
-    /// empty and no upgrade has to be finalized.
+    /// empty and the feature level stays.
     Implicit,
     Explicit,
 }
@@ -61,9 +61,12 @@ pub(crate) async fn continue_alone(
     let (term, index) = survivor.last_entry();
     let cluster = survivor.cluster();
     eprintln!("this master of cluster {cluster} has the log up to term {term}, entry {index}");
-    let mut needs_consent = survivor.finalizes_upgrade();
+    let mut needs_consent = survivor.raises_feature_level();
     if needs_consent {
-        eprintln!("continuing finalizes the upgrade: all servers must run this version");
+        eprintln!(
+            "continuing raises the feature level to {}, which all servers must support",
+            FeatureLevel::LOWEST
+        );
     }
     for master in survivor.others() {
         needs_consent |= !is_empty(peers, master).await?;

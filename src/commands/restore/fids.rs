@@ -5,7 +5,7 @@ use dulse_backup_server::{BackupFiles, FidRestore, NotRestored, Restored};
 use dulse_process::{Exit, failed};
 use dulse_routing::remote;
 use dulse_s3_gateway::import::from_backup::Outcome;
-use dulse_shared::{id::Fid, net::tasks::Tasks, wire::FeatureLevel};
+use dulse_shared::{id::Fid, net::tasks::Tasks};
 
 use super::{args::RestoreDataArgs, report::Report, source::Source};
 
@@ -53,14 +53,10 @@ async fn connect(
     }
     let cluster = &args.data.admin.cluster;
     let client = cluster.connect()?;
-    if require_inventory(&client).await?.settings.feature_level < FeatureLevel::NEEDLE_RESTORES {
-        let text = "restoring fids needs feature level 7: run `dulse cluster finalize-upgrade`";
-        return Err(Exit::Failed(text.to_owned()));
-    }
+    require_inventory(&client).await?;
     let coding = client.erasure_coding(None).await.map_err(failed)?;
     let coded = coding.volumes.iter().map(|volume| volume.id).collect();
-    let volumes =
-        remote::cluster(client, cluster.http()?, cluster.masters(), Some(tasks)).await?.volumes;
+    let volumes = remote::cluster(client, cluster.masters(), Some(tasks)).await?.volumes;
     let generation = source.generation.clone();
     let mut restore = FidRestore::new(generation, volumes, coded, args.overwrite);
     restore.is_dry_run = args.dry_run;

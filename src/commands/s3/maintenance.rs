@@ -151,9 +151,7 @@ impl S3Data {
     }
 
     async fn volume_faults(&self) -> Result<VolumeFaults, Exit> {
-        let Some(known) = inventory(&self.client).await.map_err(failed)? else {
-            return Ok(VolumeFaults::default());
-        };
+        let known = inventory(&self.client).await.map_err(failed)?;
         let held: BTreeSet<VolumeId> =
             self.held_volumes().await?.iter().map(|(id, _)| *id).collect();
         let of_s3 = known.volumes.iter().filter(|volume| volume.collection.is_s3());
@@ -333,11 +331,6 @@ fn remaining_steps(report: &RebuildReport, unavailable: &[VolumeId], faults: u64
              to an overwritten version in quarantine"
         ));
     }
-    if report.skipped_open_batches {
-        let step = "recent uploads were skipped, because older gateways may still use them: run `dulse \
-                    cluster finalize-upgrade`, then rebuild again";
-        steps.push(step.to_owned());
-    }
     if report.is_outdated {
         steps.push(pause_step(report, unavailable).to_owned());
     }
@@ -345,7 +338,7 @@ fn remaining_steps(report: &RebuildReport, unavailable: &[VolumeId], faults: u64
 }
 
 fn pause_step(report: &RebuildReport, unavailable: &[VolumeId]) -> &'static str {
-    if report.skipped_open_batches || !unavailable.is_empty() {
+    if !unavailable.is_empty() {
         "lifecycle rules and garbage collection stay paused until a rebuild has seen every upload"
     } else if report.conflicts.is_empty()
         && report.bucket_conflicts.is_empty()

@@ -80,7 +80,7 @@ impl Storage for OneDisk {
     async fn await_volumes(&self) -> Result<(), Exit> {
         self.volume.ready().await;
         if let (Some(only), None) = (&self.master, &self.any_master) {
-            only.opened.wait().await.finalize_upgrade_if_alone().await;
+            only.opened.wait().await.record_default_replication().await;
         }
         let restore = self.restore.lock().take();
         match restore {
@@ -95,7 +95,7 @@ impl Storage for OneDisk {
         // The master may still be alone, if those in `--peers` have not joined.
         if let (Some(master), Some(_)) = (own.opened.get(), &self.any_master) {
             self.volume.ready().await;
-            master.finalize_upgrade_if_alone().await;
+            master.record_default_replication().await;
         }
         Ok(())
     }

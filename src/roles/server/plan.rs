@@ -79,10 +79,10 @@ impl<'a> ServerPlan<'a> {
     ) -> Result<MasterAccess, Exit> {
         let admin = AdminArgs::of_server(&self.args.listen, masters);
         if self.has_master {
-            return Ok(remote_masters(admin.connect()?, admin.http()?, masters));
+            return Ok(remote_masters(admin.connect()?, masters));
         }
         let named = masters.iter().map(ServerAddress::to_string).collect();
-        let remote = wait_for_cluster(admin.connect()?, admin.http()?, named, tasks).await;
+        let remote = wait_for_cluster(admin.connect()?, named, tasks).await;
         Ok((remote.catalog, remote.master))
     }
 

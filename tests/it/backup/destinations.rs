@@ -10,7 +10,7 @@ use crate::{
         Background, ROUND, administer, assert_failure, await_file, command, fails, find, flip,
         succeeds, verify,
     },
-    compat::release_stores::{Expected, Unpacked, ask},
+    compat::release_stores::ask,
     copies::LIMIT,
     disk_identity::mount::Mount,
     harness::{Server, dulse, eventually, free_port, run},
@@ -179,34 +179,4 @@ fn scenario_a_named_run_that_is_killed_becomes_late() {
     drop(backup);
     await_state(&server, "nightly", "late");
     assert!(administer(&server, "status").contains("the backup nightly has no complete run"));
-}
-
-#[test]
-#[cfg(not(target_os = "macos"))] // It needs loopback addresses other than 127.0.0.1.
-#[ignore = "scenario"]
-fn scenario_below_level_6_names_and_retention_are_refused_and_other_runs_count_as_before() {
-    let unpacked = Unpacked::new("26a5cf9d", "several-disks");
-    let servers = unpacked.start(&unpacked.expected::<Expected>().commands);
-    let admin = |words: &str| {
-        unpacked.admin(&servers[0].master_address(), &Vec::from_iter(words.split(' ')))
-    };
-    for words in ["backup create unnamed", "backup mirror mirror --name=standby --once"] {
-        eventually(words, LIMIT, || admin(words).status.success().then_some(()));
-    }
-    assert_eq!(await_state(&servers[0], "standby", "current")["shares_file_system"], false);
-    assert_eq!(await_answer(&servers[0], "backup", " s old.")["backup"]["level"], "info");
-
-    for words in ["create --name=nightly", "create --keep-last=2", "mirror --keep-daily=2"] {
-        assert_failure(admin(&format!("backup {words} refused")), "finalize-upgrade");
-    }
-    assert!(!unpacked.path().join("refused").exists());
-    assert_eq!(ask(&servers[0], "/cluster/health")["mirrors"].as_array().unwrap().len(), 1);
-
-    // The earlier runs were beside the data too, and stop counting once that is known.
-    unpacked.finalize(&servers[0]);
-    assert!(admin("backup retire standby").status.success());
-    eventually("a run", LIMIT, || admin("backup create unnamed").status.success().then_some(()));
-    let safety = await_answer(&servers[0], "backup", "shares a file system");
-    assert_eq!(safety["backup"]["level"], "warning");
-    assert!(!safety["backup"].to_string().contains("elsewhere"), "{safety}");
 }

@@ -93,32 +93,6 @@ fn a_keep_flag_that_replaces_the_others_expires_nothing_until_all_three_are_give
 }
 
 #[test]
-#[cfg(not(target_os = "macos"))] // It needs loopback addresses other than 127.0.0.1.
-#[ignore = "scenario"]
-fn scenario_below_level_7_a_manifest_has_only_the_fields_of_its_release() {
-    use crate::{
-        compat::release_stores::{Expected, LIMIT, Unpacked},
-        harness::eventually,
-    };
-
-    let unpacked = Unpacked::new("8950cd8d", "several-disks");
-    let servers = unpacked.start(&unpacked.expected::<Expected>().commands);
-    let new_fields_after = |keep: &str| {
-        let words = ["backup", "create", "dated", keep];
-        eventually("a run", LIMIT, || {
-            unpacked.admin(&servers[0].master_address(), &words).status.success().then_some(())
-        });
-        let manifest = fs::read_to_string(unpacked.path().join("dated/backup.json")).unwrap();
-        ["ended_ms", "deferral"].map(|field| manifest.contains(field))
-    };
-    assert_eq!(["--keep-last=8", "--keep-last=9"].map(new_fields_after), [[false; 2]; 2]);
-    let fewer = ["backup", "create", "dated", "--keep-monthly=12"];
-    assert_failure(unpacked.admin(&servers[0].master_address(), &fewer), "pass all three");
-    unpacked.finalize(&servers[0]);
-    assert_eq!(new_fields_after("--keep-last=7"), [true; 2]);
-}
-
-#[test]
 fn the_runs_of_the_first_day_do_not_expire_the_state_before_a_mistake() {
     let server = Server::builder().start();
     let file = Needles::default().put(&server, b"deleted by mistake");

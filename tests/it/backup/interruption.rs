@@ -2,16 +2,14 @@
 
 use std::{fs, path::Path};
 
-use dulse_client::{Client, backup::BackupWriter};
 use serde_json::json;
 
 use crate::{
     backup::commands::{
-        Background, administer, assert_failure, assert_intact, at, await_file, back_up,
-        call_master, copy_of, store_cat, succeeds, verify,
+        Background, assert_failure, assert_intact, at, await_file, back_up, call_master, copy_of,
+        store_cat, succeeds, verify,
     },
     harness::Server,
-    http::runtime,
     needles::{Needles, body, try_assign},
     s3_client::Caller,
     test_database::{catalog_url, sql},
@@ -108,25 +106,4 @@ fn scenario_a_run_that_loses_its_hold_is_not_published() {
     }
     assert_failure(backup.wait(), "lost its hold");
     assert_eq!(cat_in(dir.path(), &root), "first cat");
-}
-
-#[test]
-fn a_backup_of_volumes_alone_never_replaces_a_backup_that_has_a_catalog() {
-    let server = Server::builder().start();
-    let mut files = Needles::default();
-    files.put(&server, b"a plain file");
-    let client = Client::new(&[server.master_address()]).unwrap();
-    let run = |dir: &Path| {
-        runtime().block_on(async {
-            let mut writer = BackupWriter::open(&client, dir).await?;
-            writer.copy_volumes(|_, _| Ok(())).await?;
-            writer.publish(None).map(drop)
-        })
-    };
-    let dir = tempfile::tempdir().unwrap();
-    run(dir.path()).unwrap();
-    let restored = Server::builder().dir(dir.path()).start();
-    administer(&restored, "cluster wait --healthy");
-    files.assert_kept(&restored);
-    assert!(run(back_up(&server).path()).unwrap_err().to_string().contains("has an S3 catalog"));
 }

@@ -17,20 +17,19 @@ use crate::compat::release_stores::{
 };
 
 const RELEASE: &str = "26a5cf9d";
-const RELEASE_LEVEL: u64 = 5;
 
 #[test]
 #[cfg(not(target_os = "macos"))] // It needs loopback addresses other than 127.0.0.1.
 #[ignore = "scenario"]
 fn scenario_a_server_with_several_disks_opens_whole_and_continues_its_mirror() {
-    verify_upgrade_with_mirror(&Unpacked::new(RELEASE, "several-disks"), RELEASE_LEVEL);
+    verify_upgrade_with_mirror(&Unpacked::new(RELEASE, "several-disks"));
 }
 
 #[test]
 #[cfg(not(target_os = "macos"))] // It needs loopback addresses other than 127.0.0.1.
 #[ignore = "scenario"]
 fn scenario_a_cluster_opens_whole_and_continues_its_mirror() {
-    verify_upgrade_with_mirror(&Unpacked::new(RELEASE, "cluster"), RELEASE_LEVEL);
+    verify_upgrade_with_mirror(&Unpacked::new(RELEASE, "cluster"));
 }
 
 #[test]
@@ -39,7 +38,7 @@ fn an_s3_catalog_of_schema_3_opens_whole_and_continues_its_mirror() {
     let unpacked = Unpacked::new(RELEASE, "postgres");
     let dump = fs::read_to_string(unpacked.path().join("catalog.sql")).unwrap();
     assert!(dump.contains("INSERT INTO dulse_schema VALUES (3);"));
-    verify_upgrade_with_mirror(&unpacked, RELEASE_LEVEL);
+    verify_upgrade_with_mirror(&unpacked);
 }
 
 #[test]

@@ -14,7 +14,6 @@ use crate::{
 };
 
 const RELEASE: &str = "3f9cc79b";
-const RELEASE_LEVEL: u64 = 3;
 
 #[test]
 #[cfg(not(target_os = "macos"))] // It needs loopback addresses other than 127.0.0.1.
@@ -74,5 +73,5 @@ fn a_mirror_is_intact_and_can_be_promoted() {
 }
 
 fn upgrade(name: &str) {
-    verify_upgrade(&Unpacked::new(RELEASE, name), RELEASE_LEVEL, |_| ());
+    verify_upgrade(&Unpacked::new(RELEASE, name), |_| ());
 }

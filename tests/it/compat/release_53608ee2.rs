@@ -14,25 +14,24 @@ use crate::compat::release_stores::{
 };
 
 const RELEASE: &str = "53608ee2";
-const RELEASE_LEVEL: u64 = 8;
 
 #[test]
 #[cfg(not(target_os = "macos"))] // It needs loopback addresses other than 127.0.0.1.
 #[ignore = "scenario"]
 fn scenario_a_server_with_several_disks_opens_whole_and_continues_its_mirror() {
-    verify_upgrade_with_mirror(&Unpacked::new(RELEASE, "several-disks"), RELEASE_LEVEL);
+    verify_upgrade_with_mirror(&Unpacked::new(RELEASE, "several-disks"));
 }
 
 #[test]
 #[cfg_attr(target_os = "macos", ignore = "needs loopback addresses other than 127.0.0.1")]
 fn a_cluster_opens_whole_and_continues_its_mirror() {
-    verify_upgrade_with_mirror(&Unpacked::new(RELEASE, "cluster"), RELEASE_LEVEL);
+    verify_upgrade_with_mirror(&Unpacked::new(RELEASE, "cluster"));
 }
 
 #[test]
 #[ignore = "needs DULSE_TEST_POSTGRES"]
 fn an_s3_catalog_in_postgres_opens_whole_and_continues_its_mirror() {
-    verify_upgrade_with_mirror(&Unpacked::new(RELEASE, "postgres"), RELEASE_LEVEL);
+    verify_upgrade_with_mirror(&Unpacked::new(RELEASE, "postgres"));
 }
 
 #[test]
@@ -53,5 +52,5 @@ fn a_backup_keeps_its_deferred_generations_until_the_deferral_ends() {
 #[test]
 #[cfg_attr(target_os = "macos", ignore = "needs loopback addresses other than 127.0.0.1")]
 fn a_machine_with_several_disks_and_no_master_opens_whole() {
-    no_master::verify_upgrade(RELEASE, RELEASE_LEVEL, 3);
+    no_master::verify_upgrade(RELEASE, 3);
 }

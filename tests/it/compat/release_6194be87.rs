@@ -18,7 +18,6 @@ use crate::{
 };
 
 const RELEASE: &str = "6194be87";
-const RELEASE_LEVEL: u64 = 4;
 
 #[test]
 #[cfg(not(target_os = "macos"))] // It needs loopback addresses other than 127.0.0.1.
@@ -78,5 +77,5 @@ fn a_mirror_is_restored_and_promoted_without_its_deleted_volumes() {
 fn upgrade(name: &str) {
     let unpacked = Unpacked::new(RELEASE, name);
     let identities: Identities = unpacked.expected();
-    verify_upgrade(&unpacked, RELEASE_LEVEL, |server| identities.verify(&unpacked, server));
+    verify_upgrade(&unpacked, |server| identities.verify(&unpacked, server));
 }

@@ -8,24 +8,23 @@ mod generations;
 use crate::compat::release_stores::{Unpacked, mirror::verify_upgrade_with_mirror};
 
 const RELEASE: &str = "8950cd8d";
-const RELEASE_LEVEL: u64 = 6;
 
 #[test]
 #[cfg(not(target_os = "macos"))] // It needs loopback addresses other than 127.0.0.1.
 #[ignore = "scenario"]
 fn scenario_a_server_with_several_disks_opens_whole_and_continues_its_mirror() {
-    verify_upgrade_with_mirror(&Unpacked::new(RELEASE, "several-disks"), RELEASE_LEVEL);
+    verify_upgrade_with_mirror(&Unpacked::new(RELEASE, "several-disks"));
 }
 
 #[test]
 #[cfg(not(target_os = "macos"))] // It needs loopback addresses other than 127.0.0.1.
 #[ignore = "scenario"]
 fn scenario_a_cluster_opens_whole_and_continues_its_mirror() {
-    verify_upgrade_with_mirror(&Unpacked::new(RELEASE, "cluster"), RELEASE_LEVEL);
+    verify_upgrade_with_mirror(&Unpacked::new(RELEASE, "cluster"));
 }
 
 #[test]
 #[ignore = "needs DULSE_TEST_POSTGRES"]
 fn an_s3_catalog_in_postgres_opens_whole_and_continues_its_mirror() {
-    verify_upgrade_with_mirror(&Unpacked::new(RELEASE, "postgres"), RELEASE_LEVEL);
+    verify_upgrade_with_mirror(&Unpacked::new(RELEASE, "postgres"));
 }

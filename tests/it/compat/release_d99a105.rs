@@ -4,17 +4,14 @@
 
 use std::{fs, thread::sleep};
 
-use reqwest::Method;
 use serde_json::Value;
 
 use crate::{
-    compat::release_stores::{Expected, LIMIT, Unpacked, WATCH, crash, feature_level},
+    compat::release_stores::{
+        Expected, LIMIT, LOWEST_LEVEL, Unpacked, WATCH, crash, feature_level,
+    },
     harness::eventually,
-    http::Answer,
-    s3_client::Caller,
 };
-
-const RELEASE_LEVEL: u64 = 2;
 
 #[test]
 #[cfg(not(target_os = "macos"))] // It needs loopback addresses other than 127.0.0.1.
@@ -39,7 +36,7 @@ fn upgrade(name: &str) {
     let admin = |words: &[&str]| unpacked.admin(&master, words);
 
     expected.verify(&servers[0]);
-    assert_eq!(feature_level(&servers[0]), RELEASE_LEVEL);
+    assert_eq!(feature_level(&servers[0]), LOWEST_LEVEL);
     expected.write(&servers[0], "before");
     let backup = unpacked.path().join("backup");
     let backup_format = || {
@@ -48,19 +45,10 @@ fn upgrade(name: &str) {
         let manifest = fs::read(backup.join("backup.json")).unwrap();
         serde_json::from_slice::<Value>(&manifest).unwrap()["format"].take()
     };
-    assert_eq!(backup_format(), 2, "the release can restore it");
-    let refused = admin(&["backup", "mirror", backup.to_str().unwrap()]);
-    assert!(String::from_utf8_lossy(&refused.stderr).contains("finalize-upgrade"));
-    let root = Caller::new(&servers[0], &expected.keys["root"]);
-    assert!(try_new_action(&root).text().contains("finalize-upgrade"));
+    assert_eq!(backup_format(), 7, "the previous release can restore it");
 
     unpacked.finalize(&servers[0]);
     expected.write(&servers[0], "after");
-    assert_eq!(backup_format(), 7);
-    eventually("the action is accepted", LIMIT, || {
-        (try_new_action(&root).status == 204).then_some(())
-    });
-    assert_eq!(root.send(Method::DELETE, "/encrypted?policy", &[], Vec::new()).status, 204);
     sleep(WATCH);
     expected.verify(&servers[0]);
 
@@ -68,15 +56,4 @@ fn upgrade(name: &str) {
     expected.verify(&servers[0]);
     expected.verify_writes(&servers[0], &["before", "after"]);
     expected.verify_catalog(&unpacked, &master);
-}
-
-/// Sets a bucket policy that the release cannot load.
-fn try_new_action(caller: &Caller) -> Answer {
-    let statement = r#"{"Effect":"Allow","Principal":"*","Action":"s3:Describe*","Resource":"*"}"#;
-    caller.send(
-        Method::PUT,
-        "/encrypted?policy",
-        &[],
-        format!(r#"{{"Statement":{statement}}}"#).into(),
-    )
 }

@@ -33,6 +33,8 @@ use crate::{
     test_database::{new_schema, sql},
 };
 
+/// The level that every store has once its servers are ready.
+pub const LOWEST_LEVEL: u64 = FeatureLevel::LOWEST.0 as u64;
 pub const LIMIT: Duration = Duration::from_secs(90);
 /// How long to watch for unwanted changes: long enough for many planner runs.
 /// `scripts/check upgrade` watches for longer.
@@ -136,10 +138,15 @@ impl Unpacked {
 
     /// Starts the store's processes with the arguments that they had under the release.
     pub fn start(&self, commands: &[Vec<String>]) -> Vec<Server> {
+        all_ready(self.spawn(commands))
+    }
+
+    /// Like [`Self::start`], without waiting.
+    pub fn spawn(&self, commands: &[Vec<String>]) -> Vec<Server> {
         self.permit.get_or_init(|| runtime().block_on(RUNNING_STORES.acquire()).unwrap());
         let spawn =
             |arguments: &Vec<String>| self.builder(arguments).env(URL, &self.catalog_url).spawn();
-        all_ready(commands.iter().map(spawn).collect())
+        commands.iter().map(spawn).collect()
     }
 
     /// A process whose paths are relative to the archive's root.

@@ -1,20 +1,16 @@
 //! The catalog's contract on every back end, and commits whose outcome is unknown.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
-use axum::{Json, Router, routing};
 use dulse_catalog::{Catalog, CommitOutcome, FeatureLevel, MemoryCatalog, conformance, protocol};
-use dulse_client::{Client, S3Catalog};
 use dulse_master::{Master, MasterConfig};
 use dulse_shared::{
     clock::Clock,
     net::{address::ServerAddress, listening::Listening, metrics::Metrics, tasks::Tasks},
-    wire::{Code, Commit, Masters},
+    wire::{Code, Commit},
 };
 use futures_util::future::join_all;
-use parking_lot::Mutex;
 use reqwest::Method;
-use tokio::net::TcpListener;
 
 use crate::{
     harness::eventually,
@@ -127,34 +123,6 @@ fn exhaustive_a_commit_that_times_out_in_the_log_is_reported_with_a_code_that_no
     assert_eq!(error.code(), Some(Code::WriteUnknown), "{error}");
     quorum.links.iter().for_each(|link| link.lock().lose_request = None);
     eventually("the late commit", LIMIT, || (quorum.rows().len() == 1).then_some(()));
-}
-
-#[tokio::test]
-async fn an_old_leader_is_asked_again_only_if_the_commit_did_not_arrive() {
-    let responses = Arc::new(Mutex::new(vec![
-        "a response that nobody asks for",
-        "the change may or may not have been made: no answer within 5 s",
-        "this master does not lead: no master leads at present, try again",
-    ]));
-    let left = responses.clone();
-    let commit = move |_: String| async move {
-        let body = serde_json::json!({"code": "no_leader", "error": left.lock().pop()});
-        (http::StatusCode::SERVICE_UNAVAILABLE, Json(body))
-    };
-    let routes = Router::new()
-        .route("/admin/masters", routing::get(async || Json(Masters { masters: Vec::new() })))
-        .route(protocol::COMMIT, routing::post(commit));
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = format!("127.0.0.1:1.{}", listener.local_addr().unwrap().port());
-    let tasks = Tasks::new();
-    tasks.spawn_contained(async { axum::serve(listener, routes).await.unwrap() });
-
-    let catalog = S3Catalog::from(Client::new(&[address]).unwrap());
-    let outcome = Catalog::commit(&catalog, &put("key", "value")).await;
-    assert!(matches!(outcome, Ok(CommitOutcome::Unknown(_))), "{outcome:?}");
-    assert_eq!(responses.lock().len(), 1);
-    assert_eq!(catalog.feature_level().await, Ok(FeatureLevel::INITIAL));
-    assert_eq!(catalog.salvage().await.unwrap(), None);
 }
 
 #[test]

@@ -1,19 +1,12 @@
-//! The facts that accompany a report, and the request that carries both to a master of any release.
+//! The facts that accompany a report, and the request that carries both to a master.
 
 use std::{sync::LazyLock, time::Duration};
 
-use dulse_protocol::{
-    compat::legacy_heartbeat::{self, LegacyResponse, decode_refusal},
-    heartbeat::{self, HeartbeatReply, HeartbeatRequest, HeartbeatResponse, ServerFacts},
-};
+use dulse_protocol::heartbeat::{self, HeartbeatReply, HeartbeatRequest, ServerFacts};
 use dulse_shared::{
-    net::{
-        peer::{CallError, PeerClient, PeerError},
-        public_tls::PublicTls,
-        public_url::HOST_PLACEHOLDER,
-    },
+    net::{peer::PeerError, public_tls::PublicTls, public_url::HOST_PLACEHOLDER},
     platform,
-    wire::{Code, FeatureLevel, Heartbeat, JobKind},
+    wire::{Heartbeat, JobKind},
 };
 
 use super::{corruption::corrupt_replicas, report_context::ReportContext};
@@ -50,6 +43,7 @@ pub(super) fn facts(context: &ReportContext, heartbeat: &Heartbeat) -> ServerFac
         generation: tokens.generation,
         tokens: tokens.values,
         outdated_volumes: context.tokens.outdated_volumes(),
+        predates_marks: !context.tokens.has_marks(),
         redundant_volumes: context.redundancy.volumes(),
         is_beside_master: context.is_beside_master,
         file_systems: dirs().map(|dir| dir.device()).collect(),
@@ -71,31 +65,5 @@ pub(super) async fn send(
     master: &str,
     request: &HeartbeatRequest,
 ) -> Result<HeartbeatReply, PeerError> {
-    let may_be_older = context.store.level().active() < FeatureLevel::MARKS;
-    match context.peers.post(master, heartbeat::ROUTE, request, TIMEOUT).await {
-        // A master without the route may close the connection before a long report is sent.
-        Err(
-            PeerError::Refused { code: Some(Code::NoRoute), .. }
-            | PeerError::Unreachable { source: CallError::Broken(_), .. },
-        ) if may_be_older => send_legacy(&context.peers, master, request).await,
-        reply => reply,
-    }
-}
-
-async fn send_legacy(
-    peers: &PeerClient,
-    master: &str,
-    request: &HeartbeatRequest,
-) -> Result<HeartbeatReply, PeerError> {
-    let path = legacy_heartbeat::path(&request.facts);
-    match peers.post(master, &path, &request.report, TIMEOUT).await {
-        Ok(LegacyResponse { answer, orders }) => Ok(Ok(HeartbeatResponse { answer, orders })),
-        Err(PeerError::Refused { status, code, message, .. }) => {
-            let refusal = code.and_then(|code| decode_refusal(code, &message));
-            // The query changes all the time, and the log suppresses only identical messages.
-            let url = peers.url(master, legacy_heartbeat::ROUTE);
-            refusal.map(Err).ok_or(PeerError::Refused { url, status, code, message })
-        }
-        Err(error) => Err(error),
-    }
+    context.peers.post(master, heartbeat::ROUTE, request, TIMEOUT).await
 }

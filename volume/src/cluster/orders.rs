@@ -39,13 +39,13 @@ impl PendingMarks {
 }
 
 pub(super) fn has_work(response: &HeartbeatAnswer, marks: &PendingMarks) -> bool {
-    let HeartbeatAnswer { configs, deleted, surplus, refused, .. } = response;
-    marks.0.lock().len() + configs.len() + deleted.len() + surplus.len() + refused.len() > 0
+    let HeartbeatAnswer { configs, deleted, refused, .. } = response;
+    marks.0.lock().len() + configs.len() + deleted.len() + refused.len() > 0
 }
 
 /// Applies the marks, configurations, deletions and refusals of a heartbeat response. Blocks.
 pub(super) fn apply(store: &Store, response: HeartbeatAnswer, marks: &PendingMarks) {
-    let HeartbeatAnswer { cluster, mut configs, deleted, surplus, refused, .. } = response;
+    let HeartbeatAnswer { cluster, mut configs, deleted, refused, .. } = response;
     marks.deliver(store);
     configs.retain(|config| !marks.has(config.id));
     for config in configs {
@@ -55,7 +55,6 @@ pub(super) fn apply(store: &Store, response: HeartbeatAnswer, marks: &PendingMar
         }
     }
     store.discard(cluster, &deleted);
-    store.discard_surplus(cluster, &surplus);
     for refused in refused {
         store.foreign().refuse(refused.id, &refused.reason);
     }

@@ -68,7 +68,7 @@ async fn is_redundant(
     let path = format!("/lookup?volumeId={}", volume.id());
     let found: PeerLookup =
         replicator.peers.fetch(master, &path, LOOKUP_TIMEOUT).await.map_err(io::Error::other)?;
-    let member = found.locations.into_iter().find_map(|location| location.cluster_url);
+    let member = found.locations.into_iter().map(|location| location.cluster_url).next();
     let log = member_log(replicator, &member.ok_or(io::ErrorKind::NotFound)?, volume.id()).await?;
     on_blocking_pool(move || marks::is_contained_in(&volume, &log)).await
 }

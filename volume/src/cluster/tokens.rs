@@ -5,8 +5,8 @@
 //! A token is stored in every directory before a heartbeat presents it. If it cannot be stored, the
 //! previous token stays in force.
 //!
-//! At feature level 4, which has no marks, each draw also stores the end of every volume's log. A
-//! server that starts with shorter logs presents none of its stored tokens, so it also counts as an
+//! A directory of feature level 4 has no marks, but the end of every volume's log as of its last token.
+//! A server that starts with shorter logs presents none of its stored tokens, so it also counts as an
 //! older copy.
 
 use std::{
@@ -21,13 +21,12 @@ use std::{
 use dulse_shared::{
     clock::BootTime,
     id::VolumeId,
-    wire::{Condition, Epoch, FeatureLevel, RunToken, VolumeReport},
+    wire::{Condition, FeatureLevel, RunToken, VolumeReport},
 };
 use parking_lot::Mutex;
 
 use crate::{
     disk::{DataDir, JsonFile, log_ends::LogEnds, token_file::DirectoryTokens},
-    engine::open::read_sidecar,
     io::blocking::on_blocking_pool,
     store::{ReportTable, Store},
 };
@@ -54,11 +53,6 @@ pub(crate) struct TokenKeeper {
     /// The volumes whose files were replaced by older ones. No new token is stored until the
     /// masters accept that, so that the newer files can still be put back.
     outdated: Mutex<Vec<VolumeId>>,
-    /// The stored log ends of volumes that are missing or damaged in this run. They are kept
-    /// because the files may return.
-    absent: Mutex<LogEnds>,
-    /// The log ends that were stored with the latest token.
-    drawn: Mutex<LogEnds>,
     /// When this run last drew a token, and the digest of the volumes at that time. The lock is
     /// held during a draw.
     last_draw: Mutex<Option<(BootTime, u64)>>,
@@ -66,16 +60,8 @@ pub(crate) struct TokenKeeper {
 
 impl TokenKeeper {
     pub(crate) fn new(store: Store) -> Arc<Self> {
-        let (tokens, is_contested, outdated, absent, last_draw) = Default::default();
-        Arc::new(Self {
-            store,
-            tokens,
-            is_contested,
-            outdated,
-            absent,
-            drawn: Mutex::default(),
-            last_draw,
-        })
+        let (tokens, is_contested, outdated, last_draw) = Default::default();
+        Arc::new(Self { store, tokens, is_contested, outdated, last_draw })
     }
 
     pub(super) fn current(&self) -> DirectoryTokens {
@@ -127,7 +113,7 @@ impl TokenKeeper {
     }
 
     async fn draw_after(self: Arc<Self>, interval: Duration) {
-        if self.store.level().active() >= FeatureLevel::ROSTER
+        if self.store.level().active() >= FeatureLevel::LOWEST
             && let Err(error) = on_blocking_pool(move || self.draw_if_due(interval)).await
         {
             tracing::warn!("cannot store a new run token, so the previous one stays: {error}");
@@ -158,11 +144,7 @@ impl TokenKeeper {
             return Ok(());
         }
         *last_draw = Some((now, digest));
-        if self.has_marks() {
-            self.dirs().try_for_each(|dir| LogEnds::delete(dir))?;
-        } else {
-            self.store_log_ends(&self.store.reports())?;
-        }
+        self.dirs().try_for_each(|dir| LogEnds::delete(dir))?;
         let mut next = self.current();
         let value = rand::random();
         add(&mut next, value);
@@ -171,7 +153,7 @@ impl TokenKeeper {
         Ok(())
     }
 
-    fn has_marks(&self) -> bool {
+    pub(super) fn has_marks(&self) -> bool {
         self.store.level().active() >= FeatureLevel::MARKS
     }
 
@@ -190,26 +172,6 @@ impl TokenKeeper {
                 );
             }
         }
-    }
-
-    fn store_log_ends(&self, reports: &[VolumeReport]) -> io::Result<()> {
-        let mut absent = self.absent.lock();
-        let mut drawn = self.drawn.lock();
-        let (damaged, intact): (Vec<_>, Vec<_>) =
-            reports.iter().cloned().partition(|report| report.condition == Condition::Damaged);
-        absent.keep(&drawn, &damaged);
-        absent.remove(&intact);
-        *drawn = absent.with(&intact, &drawn, |id| self.stored_epoch(id));
-        let ends = &*drawn;
-        let mut differing =
-            self.dirs().filter(|dir| !LogEnds::read(dir).is_ok_and(|it| it == *ends));
-        differing.try_for_each(|dir| ends.write(dir))
-    }
-
-    fn stored_epoch(&self, id: VolumeId) -> Option<Epoch> {
-        let volume = self.store.volume(id)?;
-        let sidecar = read_sidecar(&**volume.dir().files(), volume.dir().path(), volume.name());
-        Some(sidecar.ok()??.config.epoch)
     }
 
     fn dirs(&self) -> impl Iterator<Item = &Arc<DataDir>> {
@@ -232,7 +194,6 @@ impl TokenKeeper {
             return tokens;
         }
         let mut outdated = outdated_volumes(&ends, &self.store.reports());
-        *self.absent.lock() = ends;
         if outdated.is_empty() {
             return tokens;
         }

@@ -102,7 +102,7 @@ async fn a_bad_sector_is_reported_from_level_8_and_counted_once_across_a_restart
 
     for _ in 0..2 {
         let server = Server::start(&disk, 1 << 30);
-        assert!(server.store.level().raise(FeatureLevel::WORN_DISKS).is_empty());
+        assert!(server.store.level().raise(FeatureLevel::LOWEST).is_empty());
         server.discover(2);
         let store = server.store.clone();
         server.stop().await;
@@ -114,7 +114,7 @@ async fn a_bad_sector_is_reported_from_level_8_and_counted_once_across_a_restart
 async fn a_bad_sector_is_reported_during_a_slow_scrub_and_after_a_restart() {
     let disk = SimulatedDisk::new(1);
     let server = Server::start(&disk, 1);
-    assert!(server.store.level().raise(FeatureLevel::WORN_DISKS).is_empty());
+    assert!(server.store.level().raise(FeatureLevel::LOWEST).is_empty());
     let id = create_volume(&server.store).id();
     server.maintenance.start_scrub(Some(id));
     let job = || server.maintenance.scrub_report(Some(id)).volumes.remove(0).job;

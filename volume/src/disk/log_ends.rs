@@ -39,43 +39,6 @@ impl LogEnds {
         recorded.is_some_and(|&(epoch, end)| report.epoch <= epoch && report.log_end < end)
             || self.stored_epochs.get(&report.id).is_some_and(|stored| report.epoch < *stored)
     }
-
-    /// Drops the entries of the volumes in `reports`.
-    pub(crate) fn remove(&mut self, reports: &[VolumeReport]) {
-        for report in reports {
-            self.volumes.remove(&report.id);
-            self.stored_epochs.remove(&report.id);
-        }
-    }
-
-    /// Copies from `earlier` the entries of the volumes in `reports`.
-    pub(crate) fn keep(&mut self, earlier: &Self, reports: &[VolumeReport]) {
-        for VolumeReport { id, .. } in reports {
-            self.volumes.extend(earlier.volumes.get_key_value(id));
-            self.stored_epochs.extend(earlier.stored_epochs.get_key_value(id));
-        }
-    }
-
-    /// Returns a copy with the log ends of the unreplicated volumes in `reports` added.
-    /// `stored_epoch` is called only for volumes whose entry differs from that in `earlier`.
-    pub(crate) fn with(
-        &self,
-        reports: &[VolumeReport],
-        earlier: &Self,
-        stored_epoch: impl Fn(VolumeId) -> Option<Epoch>,
-    ) -> Self {
-        let mut ends = self.clone();
-        for report in reports.iter().filter(|report| report.placement.copies() == 1) {
-            let id = report.id;
-            let entry = (report.epoch, report.log_end);
-            let known =
-                earlier.stored_epochs.get(&id).filter(|_| earlier.volumes.get(&id) == Some(&entry));
-            ends.volumes.insert(id, entry);
-            ends.stored_epochs
-                .extend(known.copied().or_else(|| stored_epoch(id)).map(|it| (id, it)));
-        }
-        ends
-    }
 }
 
 #[cfg(test)]

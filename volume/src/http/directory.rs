@@ -99,7 +99,6 @@ async fn fetch(settings: &HttpSettings) -> Option<Vec<ServerPorts>> {
                 let others = servers.into_iter().filter(|server| server.url != settings.url);
                 return Some(others.map(super::forward::neighbour_ports).collect());
             }
-            // Masters of feature level 2 lack the route.
             Err(error) => tracing::debug!("cannot list the volume servers: {error}"),
         }
     }

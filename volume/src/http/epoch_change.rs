@@ -14,7 +14,7 @@ use axum::{
 use dulse_protocol::body_custody::BodyCustody;
 use dulse_shared::{
     id::VolumeId,
-    wire::{Code, Epoch, FeatureLevel, Problem, VolumeConfig, VolumeState},
+    wire::{Code, Epoch, Problem, VolumeConfig, VolumeState},
 };
 use tokio::time::{Instant, sleep};
 
@@ -92,7 +92,7 @@ impl<'a> EpochWait<'a> {
     fn may_wait_for(&self, volume: &Volume, config: &VolumeConfig) -> bool {
         !self.left.is_zero()
             && !self.state.settings.tasks.is_stopping()
-            && reopens_soon(self.state, volume, config)
+            && reopens_soon(volume, config)
     }
 }
 
@@ -109,7 +109,6 @@ pub(super) fn repeated(request: &Parts) -> Parts {
 
 /// Whether a volume under `config` needs no long copy in order to take writes: it has all its
 /// replicas, or gets a staged copy as the next one.
-pub(super) fn reopens_soon(state: &PublicPort, volume: &Volume, config: &VolumeConfig) -> bool {
-    state.settings.store.level().active() >= FeatureLevel::STAGED_MOVES
-        && (config.members.len() >= config.log_copies() || move_target(volume).is_some())
+pub(super) fn reopens_soon(volume: &Volume, config: &VolumeConfig) -> bool {
+    config.members.len() >= config.log_copies() || move_target(volume).is_some()
 }

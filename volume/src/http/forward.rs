@@ -431,7 +431,7 @@ async fn send(
 }
 
 pub(super) fn neighbour_ports(server: Neighbour) -> ServerPorts {
-    ServerPorts { public: server.url, cluster: Some(server.cluster_url) }
+    ServerPorts { public: server.url, cluster: server.cluster_url }
 }
 
 pub(super) fn holder_ports(server: PeerLocation) -> ServerPorts {

@@ -232,6 +232,9 @@ async fn change_here(
     request: &Parts,
     body: Body,
 ) -> Result<Response, FailedWrite> {
+    if let Err(problem) = state.settings.store.level().active().require_lowest() {
+        return refuse(request, body, problem).await.map_err(FailedWrite::from);
+    }
     if let Err(problem) = hung_disk::admit(state, request).await {
         return Ok(refuse(request, body, problem).await?);
     }

@@ -1,4 +1,4 @@
-//! Protects S3's needles from callers of the public port, from feature level 2 on.
+//! Protects S3's needles from callers of the public port.
 //!
 //! An S3 needle is a needle in the collection `s3` that carries the pair `S3`. Public callers can
 //! neither access nor create one. They keep access to their plain files in that collection, and can
@@ -11,7 +11,7 @@ use axum::http::HeaderMap;
 use dulse_shared::{
     id::Fid,
     net::gateway::{Caller, PLAIN_KEY_BIT},
-    wire::{Code, FeatureLevel, Problem},
+    wire::{Code, Problem},
 };
 use serde::de::IgnoredAny;
 
@@ -32,22 +32,13 @@ const RECORD_PAIR: &str = "s3";
 pub(super) struct S3Guard<'a> {
     volume: &'a Arc<Volume>,
     fid: Fid,
-    /// Whether S3's needles are known to be protected. False while a restarted server has yet to
-    /// learn whether the feature level was raised in its absence.
-    is_certain: bool,
 }
 
 impl<'a> S3Guard<'a> {
     /// Returns the guard for a request, or `None` if the request is unrestricted.
     pub(super) fn of(port: &PublicPort, volume: &'a Arc<Volume>, fid: Fid) -> Option<Self> {
-        if port.caller == Caller::Gateway || !volume.collection().is_s3() {
-            return None;
-        }
-        let level = port.settings.store.level();
-        // Read in this order, because the level is raised before it is confirmed.
-        let is_confirmed = level.is_confirmed();
-        let is_certain = level.active() >= FeatureLevel::PROTECTED_S3;
-        (is_certain || !is_confirmed).then_some(Self { volume, fid, is_certain })
+        (port.caller == Caller::Public && volume.collection().is_s3())
+            .then_some(Self { volume, fid })
     }
 
     /// Fails if the stored needle belongs to an S3 object.
@@ -91,12 +82,7 @@ impl<'a> S3Guard<'a> {
     }
 
     fn refusal(&self, reason: &str) -> Problem {
-        let (code, reason) = if self.is_certain {
-            (Code::Forbidden, reason)
-        } else {
-            (Code::NotReady, "this server has not reached the leading master yet: try again")
-        };
-        Problem::new(code, format!("access to needle {} is denied: {reason}", self.fid))
+        Problem::new(Code::Forbidden, format!("access to needle {} is denied: {reason}", self.fid))
     }
 }
 

@@ -1,7 +1,7 @@
 //! A gateway's reads of small needles that are on other servers, as framed calls.
 //!
-//! Only plain successes are returned. For any other needle, and from a server that lacks the route, the gateway
-//! sends the usual GET, which finds another replica or reports the error.
+//! Only plain successes are returned. For any other needle, the gateway sends the
+//! usual GET, which finds another replica or reports the error.
 
 use std::{sync::Arc, time::Duration};
 
@@ -11,17 +11,10 @@ use axum::{
     response::Response,
     routing::get,
 };
-use bytes::{BufMut, Bytes};
-use dulse_protocol::{
-    call::{decode, encode, serve_calls},
-    json_request::JsonRequest,
-};
-use dulse_shared::{
-    id::Fid,
-    net::gateway::WholeNeedle,
-    wire::{Code, Problem},
-};
-use futures_util::{FutureExt, future::join_all};
+use bytes::Bytes;
+use dulse_protocol::call::{decode, encode, serve_calls};
+use dulse_shared::{id::Fid, net::gateway::WholeNeedle, wire::Problem};
+use futures_util::FutureExt;
 
 use super::state::PublicPort;
 use crate::io::reader::{Found, read_needle};
@@ -33,7 +26,6 @@ pub(super) const ROUTE: &str = "/needles/read";
 /// HTTP matters little.
 const MAX_NEEDLE_BYTES: u64 = 32 << 10;
 const MAX_FID_BYTES: usize = 64;
-const MAX_LISTED_NEEDLES: usize = 64;
 /// The timeout of a framed read, after which the gateway falls back to a GET.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -44,15 +36,15 @@ pub(super) async fn read(port: &PublicPort, fid: Fid, size: u64) -> Option<Whole
     if size > MAX_NEEDLE_BYTES || settings.store.volume(fid.volume).is_some() {
         return None;
     }
-    let address = port.holders.find(fid.volume, settings.clock.boot())?.cluster?;
-    let body = port.small_reads.call(&address, encode(&fid).ok()?, TIMEOUT).await.ok()??;
+    let address = port.holders.find(fid.volume, settings.clock.boot())?.cluster;
+    let body = port.small_reads.call(&address, encode(&fid).ok()?, TIMEOUT).await.ok()?;
     let (pairs, data) = decode::<Option<(Bytes, Bytes)>>(&body).ok()??;
     Some(WholeNeedle { pairs, data })
 }
 
 /// The cluster port's router for small reads.
 pub(crate) fn routes(gateway_port: PublicPort) -> Router {
-    Router::new().route(ROUTE, get(calls).post(serve_list)).with_state(Arc::new(gateway_port))
+    Router::new().route(ROUTE, get(calls)).with_state(Arc::new(gateway_port))
 }
 
 async fn calls(State(port): State<Arc<PublicPort>>, request: Request) -> Response {
@@ -64,27 +56,6 @@ async fn calls(State(port): State<Arc<PublicPort>>, request: Request) -> Respons
 async fn serve(port: Arc<PublicPort>, body: Bytes) -> Result<Bytes, Problem> {
     port.settings.masters.require_accepted()?;
     encode(&read_small(&port, decode(&body)?).await)
-}
-
-/// Serves the batched reads that earlier releases send. For each fid, the response has the lengths
-/// of its pairs and its data as big-endian `u32`, followed by both. A needle that cannot be served
-/// has empty pairs.
-async fn serve_list(
-    State(port): State<Arc<PublicPort>>,
-    JsonRequest(fids): JsonRequest<Vec<Fid>>,
-) -> Result<Vec<u8>, Problem> {
-    port.settings.masters.require_accepted()?;
-    if fids.len() > MAX_LISTED_NEEDLES {
-        let message = format!("a request can read at most {MAX_LISTED_NEEDLES} needles");
-        return Err(Problem::new(Code::BadRequest, message));
-    }
-    let mut body = Vec::new();
-    for needle in join_all(fids.into_iter().map(|fid| read_small(&port, fid))).await {
-        let parts: [Bytes; 2] = needle.unwrap_or_default().into();
-        parts.iter().for_each(|part| body.put_u32(part.len() as u32));
-        parts.iter().for_each(|part| body.put_slice(part));
-    }
-    Ok(body)
 }
 
 async fn read_small(port: &PublicPort, fid: Fid) -> Option<(Bytes, Bytes)> {

@@ -8,7 +8,6 @@ use std::{collections::BTreeSet, sync::atomic::Ordering, time::Duration};
 use dulse_shared::{
     clock::BootTime,
     id::VolumeId,
-    net::peer::PeerError,
     wire::{Code, Member, Problem, SYNCING_VOLUMES_ROUTE},
 };
 use futures_util::{StreamExt, stream::FuturesUnordered};
@@ -67,15 +66,10 @@ async fn ask_leader(settings: &HttpSettings) -> Option<BTreeSet<VolumeId>> {
     for master in &masters {
         calls.push(peers.post(master, SYNCING_VOLUMES_ROUTE, &member, CALL_LIMIT));
     }
-    let mut has_older_master = false;
     while let Some(response) = calls.next().await {
-        match response {
-            Ok(volumes) => return Some(volumes),
-            Err(PeerError::Refused { status: 404, .. }) => has_older_master = true,
-            Err(_) => {}
+        if let Ok(volumes) = response {
+            return Some(volumes);
         }
     }
-    // An older leader lacks the route, and is upgraded only after this server is ready, so report
-    // no syncing volumes.
-    has_older_master.then(BTreeSet::new)
+    None
 }

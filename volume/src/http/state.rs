@@ -17,7 +17,6 @@ use dulse_shared::{
         token::TokenKeys,
     },
     traffic::TrafficCounter,
-    wire::FeatureLevel,
 };
 
 use super::{
@@ -70,7 +69,7 @@ pub struct PublicPort {
     pub(super) uploads: Arc<UploadBudget>,
     pub(super) upload_metrics: Arc<UploadMetrics>,
     /// Whether the operator lets this server compress new files.
-    compresses: bool,
+    pub(super) compresses: bool,
     pub(super) started: BootTime,
     /// The client for calls to other servers' public ports.
     pub(super) http: PeerClient,
@@ -96,7 +95,7 @@ impl PublicPort {
         let upload_metrics = Arc::new(UploadMetrics::register(&settings.metrics));
         let started = settings.clock.boot();
         let http = PeerClient::for_public_ports(settings.authorities.as_ref());
-        let gateway = Arc::new(GatewayClient::new(http.clone(), settings.links.peers.clone()));
+        let gateway = Arc::new(GatewayClient::new(settings.links.peers.clone()));
         let small_reads =
             Arc::new(CallClient::new(settings.links.peers.clone(), small_reads::ROUTE));
         let holders = Arc::default();
@@ -122,12 +121,6 @@ impl PublicPort {
 
     pub(crate) fn with_compression(self, compresses: bool) -> Self {
         Self { compresses, ..self }
-    }
-
-    /// Whether new files may be compressed. A server of an earlier level would take them for a
-    /// client's gzip.
-    pub(super) fn may_compress(&self) -> bool {
-        self.compresses && self.settings.store.level().active() >= FeatureLevel::COMPRESSION
     }
 
     pub(crate) fn with_access(self, s3_only: bool, feed_token: Option<FeedToken>) -> Self {

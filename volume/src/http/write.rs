@@ -15,7 +15,7 @@ use dulse_protocol::needle_restore::{self, RestoreMode};
 use dulse_shared::{
     id::{Fid, Ttl},
     net::{body_budget::Charge, gateway::Caller, incoming::Incoming},
-    wire::{Code, Condition, FeatureLevel, Problem, UploadResponse},
+    wire::{Code, Condition, Problem, UploadResponse},
 };
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
@@ -66,7 +66,7 @@ async fn store(
     let (path, volume, options) = target(state, request, &path)?;
     check_access(state, &volume, path.fid, request).await?;
     let mode = options.put_mode(&volume, path.fid).await?;
-    let may_compress = state.may_compress();
+    let may_compress = state.compresses;
     let mut ahead =
         SendAhead::new(&state.settings.links, &volume, body.announced_len(), may_compress);
     let (mut upload, reservation) =
@@ -82,14 +82,12 @@ async fn store(
         problem,
         body: data.map(|data| upload::replay(&request.headers, part.as_deref(), data)),
     };
-    // The feature level may have been raised, or the record damaged, while the body arrived.
+    // The record may have been damaged while the body arrived.
     if let Err(problem) = check_access(state, &volume, path.fid, request).await {
         return Err(failed(problem, Some(upload.data)));
     }
     let mut meta = options.meta(&upload, &request.headers, &volume);
-    if state.settings.store.level().active() >= FeatureLevel::BLOCK_CHECKSUMS {
-        upload.checksums.add_to(&mut meta.pairs);
-    }
+    upload.checksums.add_to(&mut meta.pairs);
     let needle = NewNeedle {
         key: path.fid.key,
         cookie: path.fid.cookie,
@@ -210,7 +208,7 @@ fn target<'a>(
         && !is_promised()
         && !is_restorable()
         // The epoch has only just ended. The write is repeated once its body has arrived.
-        && !(refusal.condition == Condition::Sealed && reopens_soon(state, &volume, &volume.config()))
+        && !(refusal.condition == Condition::Sealed && reopens_soon(&volume, &volume.config()))
     {
         return Err(write_problem(path.fid, &refusal.into()));
     }
@@ -245,13 +243,6 @@ impl Options {
             Caller::Gateway => query.parsed(needle_restore::PARAMETER)?,
             Caller::Public => None,
         };
-        if restore.is_some()
-            && state.settings.store.level().active() < FeatureLevel::NEEDLE_RESTORES
-        {
-            let text =
-                "restoring a needle needs feature level 7: run `dulse cluster finalize-upgrade`";
-            return Err(Problem::new(Code::NotReady, text));
-        }
         Ok(Self {
             restore,
             ts: query.parsed("ts")?.filter(|ts| *ts > 0),

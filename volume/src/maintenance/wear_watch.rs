@@ -66,7 +66,8 @@ impl Worker {
         let observation =
             Observation { found, unrepaired: sectors.unrepaired(), affects_served_volume };
         self.wear.lock().observe(observation, self.clock.wall_secs());
-        if self.store.level().active() >= FeatureLevel::WORN_DISKS {
+        // The wear is stored, in a format that lower levels lack.
+        if self.store.level().active() >= FeatureLevel::LOWEST {
             self.publish_wear();
         }
     }

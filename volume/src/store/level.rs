@@ -7,7 +7,7 @@
 
 use std::sync::{
     Arc,
-    atomic::{AtomicBool, AtomicU32, Ordering},
+    atomic::{AtomicU32, Ordering},
 };
 
 use dulse_shared::wire::{FeatureLevel, Timeline};
@@ -21,7 +21,6 @@ use crate::disk::{DataDir, DataDirError};
 pub(crate) struct StoredLevel {
     dirs: Vec<Arc<DataDir>>,
     level: AtomicU32,
-    is_confirmed: AtomicBool,
     codes_by_default: Mutex<Option<bool>>,
     timeline: Mutex<Timeline>,
 }
@@ -32,7 +31,7 @@ impl StoredLevel {
         let level = stored.fold(FeatureLevel::INITIAL.0, u32::max).into();
         let codes_by_default = dirs.iter().filter_map(|dir| dir.codes_by_default()).max().into();
         let timeline = dirs.iter().map(|dir| dir.timeline()).max().unwrap_or_default().into();
-        Self { dirs: dirs.to_vec(), level, is_confirmed: false.into(), codes_by_default, timeline }
+        Self { dirs: dirs.to_vec(), level, codes_by_default, timeline }
     }
 
     /// The directories to write to. Stalled ones are skipped as long as another works, and the next
@@ -45,16 +44,6 @@ impl StoredLevel {
 
     pub(crate) fn active(&self) -> FeatureLevel {
         FeatureLevel(self.level.load(Ordering::SeqCst))
-    }
-
-    /// Whether a leader has reported the feature level since this server started. Until then, the
-    /// cluster's level may be higher.
-    pub(crate) fn is_confirmed(&self) -> bool {
-        self.is_confirmed.load(Ordering::SeqCst)
-    }
-
-    pub(crate) fn confirm(&self) {
-        self.is_confirmed.store(true, Ordering::SeqCst);
     }
 
     /// The cluster's coding default, if a master has reported it.

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, path::PathBuf};
 
 use dulse_client_core::error::ClientError;
-use dulse_shared::{clock::Clock, wire::FeatureLevel};
+use dulse_shared::clock::Clock;
 
 use super::{BackupWriter, sink};
 use crate::{
@@ -19,30 +19,22 @@ use crate::{
 
 impl BackupWriter {
     /// Replaces the previous backup atomically. In a directory that keeps generations, it adds one.
-    pub fn publish(self, catalog: Option<CatalogEntry>) -> Result<Manifest, ClientError> {
-        self.publish_generation(catalog, true).map(|(manifest, _)| manifest)
-    }
-
-    /// Like [`Self::publish`]. Unless `is_catalog_complete`, the new generation counts as incomplete.
-    pub fn publish_generation(
+    /// Unless `is_catalog_complete`, the new generation counts as incomplete.
+    pub fn publish(
         mut self,
-        catalog: Option<CatalogEntry>,
+        catalog: CatalogEntry,
         is_catalog_complete: bool,
     ) -> Result<(Manifest, Option<RetentionOutcome>), ClientError> {
-        if catalog.is_none() {
-            self.allow_volumes_only()?;
-        }
-        self.next.catalog = catalog;
+        self.next.catalog = Some(catalog);
         self.next.volumes = self.volumes().map(|(entry, _)| entry.clone()).collect();
         self.set.cursors.retain(|id, _| self.set.copies.contains_key(id));
         let now_ms = Clock::System.wall_ns() / 1_000_000;
-        let is_dated = self.is_dated();
         let extras = ManifestExtras {
             master_keys: self.master_keys.clone(),
             cursors: self.set.cursors.clone(),
-            decisions: self.decisions.take(),
+            decisions: Some(self.decisions.clone()),
             increments: self.catalog_state.as_ref().map(CatalogState::increments),
-            ended_ms: is_dated.then_some(now_ms),
+            ended_ms: Some(now_ms),
             history: None,
         };
         let state = if is_catalog_complete && self.next.is_complete(&extras) {
@@ -62,7 +54,7 @@ impl BackupWriter {
             Some(retention) => {
                 let mut history =
                     self.previous.as_ref().map(|it| it.history.clone()).unwrap_or_default();
-                history.set_retention(retention, self.is_retention_immediate || !is_dated, now_ms);
+                history.set_retention(retention, self.is_retention_immediate, now_ms);
                 publication.add_to(history, state, &damaged).map(Some)
             }
             None => publication.replace().map(|()| None),
@@ -86,13 +78,6 @@ impl BackupWriter {
             None => needed.extend(self.next.catalog.map(|_| self.staging().join(CATALOG))),
         }
         needed
-    }
-
-    /// Whether the manifest may have the end of the run and a deferral. Below their feature level,
-    /// a rollback is possible, and the earlier release would drop both.
-    fn is_dated(&self) -> bool {
-        let settings = self.next.settings.as_ref();
-        settings.is_none_or(|settings| settings.feature_level >= FeatureLevel::DATED_GENERATIONS)
     }
 
     /// The earlier generations that failed verification, that have lost a file, or that use a

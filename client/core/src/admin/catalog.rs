@@ -77,7 +77,7 @@ impl S3Catalog {
         request: &(impl Serialize + Sync),
     ) -> Result<A, ClientError> {
         let call = |address: String| async move {
-            calls.call_or_post(&address, request, request, MAX_REQUEST_BYTES, READ_LIMIT).await
+            calls.call_with(&address, request, MAX_REQUEST_BYTES, READ_LIMIT).await
         };
         let is_retryable = |error: &PeerError| {
             missed_leader(error)
@@ -93,18 +93,15 @@ impl S3Catalog {
         let message = &(&commit.expect, &commit.expect_none, &commit.rows);
         let call = |address: String| async move {
             let calls = &self.commits;
-            calls.call_or_post(&address, message, commit, MAX_REQUEST_BYTES, COMMIT_LIMIT).await
+            calls.call_with(&address, message, MAX_REQUEST_BYTES, COMMIT_LIMIT).await
         };
         self.client.call_leader(call, |error| missed_leader(error) && !may_be_applied(error)).await
     }
 
     /// Puts a corrupt catalog back into service with the rows that pass verification, if no master
-    /// has a healthy copy. Returns `None` if the catalog is healthy, or the leader is too old to
-    /// detect corruption.
+    /// has a healthy copy. Returns `None` if the catalog is healthy.
     pub async fn salvage(&self) -> Result<Option<Salvage>, ClientError> {
-        default_if_no_route(
-            self.client.post_to_the_leader(protocol::SALVAGE, &(), SALVAGE_LIMIT).await,
-        )
+        self.client.post_to_the_leader(protocol::SALVAGE, &(), SALVAGE_LIMIT).await
     }
 
     /// Lists the volumes of a collection, each with the running servers that have a complete
@@ -173,14 +170,12 @@ impl Catalog for S3Catalog {
         })
     }
 
-    /// Exports the whole catalog. Fails with [`Code::NoRoute`] if the leader's version is too old
-    /// for that.
     fn export(&self) -> BoxFuture<'_, Result<Export, Problem>> {
         self.export_changes(None)
     }
 
     fn logs_changes(&self) -> BoxFuture<'_, Result<bool, Problem>> {
-        Box::pin(async { Ok(self.feature_level().await? >= FeatureLevel::CHANGE_LOG) })
+        Box::pin(async { Ok(true) })
     }
 
     fn export_changes(&self, since: Option<u64>) -> BoxFuture<'_, Result<Export, Problem>> {
@@ -189,14 +184,7 @@ impl Catalog for S3Catalog {
             let peers = self.client.peers();
             let path = changes.as_deref().unwrap_or(protocol::EXPORT);
             let download = |address: String| async move { peers.download(&address, path).await };
-            let body = self.client.call_leader(download, missed_leader).await.map_err(|error| {
-                let outdated = "the leader is too old to export the catalog: upgrade the masters";
-                if is_no_route(&error) {
-                    Problem::new(Code::NoRoute, outdated)
-                } else {
-                    problem(error)
-                }
-            })?;
+            let body = self.client.call_leader(download, missed_leader).await.map_err(problem)?;
             read_export(body.into_data_stream()).await
         })
     }
@@ -204,7 +192,7 @@ impl Catalog for S3Catalog {
     fn feature_level(&self) -> BoxFuture<'_, Result<FeatureLevel, Problem>> {
         Box::pin(async {
             let level = self.client.post_to_the_leader(protocol::LEVEL, &(), READ_LIMIT).await;
-            default_if_no_route(level).map_err(problem)
+            level.map_err(problem)
         })
     }
 
@@ -220,12 +208,4 @@ impl Catalog for S3Catalog {
 
 fn problem(error: ClientError) -> Problem {
     Problem::new(error.code().unwrap_or(Code::NoLeader), error.to_string())
-}
-
-fn is_no_route(error: &ClientError) -> bool {
-    matches!(error, ClientError::Peer(PeerError::Refused { status: 404, .. }))
-}
-
-fn default_if_no_route<T: Default>(result: Result<T, ClientError>) -> Result<T, ClientError> {
-    result.or_else(|error| if is_no_route(&error) { Ok(T::default()) } else { Err(error) })
 }

@@ -48,11 +48,7 @@ impl Client {
 
     /// Asks for the progress of the operation that `change` has started. Fails if it was cancelled.
     pub async fn progress_of(&self, change: &ChangeCopies) -> Result<CopiesChanged, ClientError> {
-        match self.post_to_the_leader(PROGRESS_ROUTE, change, CHANGE_LIMIT).await {
-            // Earlier releases report progress only in response to the request itself.
-            Err(error) if error.code() == Some(Code::NoRoute) => self.change_copies(change).await,
-            progress => progress,
-        }
+        self.post_to_the_leader(PROGRESS_ROUTE, change, CHANGE_LIMIT).await
     }
 
     /// Sends a change of the cluster's servers or its replication to the leader.

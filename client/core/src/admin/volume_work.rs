@@ -9,7 +9,6 @@ use dulse_protocol::awaited_job::{AwaitedJob, JobStatus};
 use dulse_shared::{
     backoff::Backoff,
     id::VolumeId,
-    net::peer::PeerError,
     wire::{
         FindingCode, JobReport, StartScrub, StartVacuum, VolumeJob, VolumeScrub, VolumeVacuum,
         route,
@@ -242,11 +241,7 @@ async fn absent_servers(client: &Client, id: VolumeId) -> Result<Vec<String>, Cl
         #[serde(default)]
         absent_servers: Vec<String>,
     }
-    match client.fetch_from_master::<Volume>(&format!("/cluster/volumes/{id}")).await {
-        // An older master lacks the route.
-        Err(ClientError::Peer(PeerError::Refused { status: 400 | 404, .. })) => Ok(Vec::new()),
-        volume => Ok(volume?.absent_servers),
-    }
+    Ok(client.fetch_from_master::<Volume>(&format!("/cluster/volumes/{id}")).await?.absent_servers)
 }
 
 impl JobServer {

@@ -283,17 +283,7 @@ impl Client {
     /// The request is refused while a master or volume server runs an older version or is
     /// unreachable. It is safe to repeat.
     pub async fn finalize_upgrade(&self) -> Result<FinalizedUpgrade, ClientError> {
-        let mut result =
-            self.post_to_the_leader(FinalizedUpgrade::ROUTE, &(), FINALIZE_LIMIT).await;
-        if let Err(ClientError::Peer(PeerError::Refused {
-            code: Some(Code::NoRoute),
-            message,
-            ..
-        })) = &mut result
-        {
-            *message = "the leader runs an older dulse: upgrade all masters first".to_owned();
-        }
-        result
+        self.post_to_the_leader(FinalizedUpgrade::ROUTE, &(), FINALIZE_LIMIT).await
     }
 
     /// Returns the events that a master recorded after `since_ms`. Pass 0 for all retained events.

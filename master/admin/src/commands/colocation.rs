@@ -15,7 +15,7 @@ use dulse_protocol::status::QUORUM_MASTER_SILENCE_MS;
 use dulse_shared::{
     id::ServerId,
     net::{address::ServerAddress, peer::PeerClient, public_url::host_of},
-    wire::{ChangeMasters, Code, FeatureLevel, FindingCode, MasterReport, MasterRole, Problem},
+    wire::{ChangeMasters, Code, FindingCode, MasterReport, MasterRole, Problem},
 };
 use futures_util::future::join_all;
 
@@ -146,10 +146,6 @@ fn departure_for(cluster: &Cluster, colocation: Colocation) -> ShutdownEffect {
 }
 
 fn readiness(cluster: &Cluster, address: &str, masters: &[MasterReport]) -> MoveReadiness {
-    if cluster.feature_level() < FeatureLevel::CONVERGENCE {
-        let why = "the upgrade is not finalized: run `dulse cluster finalize-upgrade`";
-        return MoveReadiness::Blocked(why.to_owned());
-    }
     let is_taken = cluster.colocations.permission.lock().as_ref().is_some_and(|permission| {
         permission.address != address
             && cluster.clock.since(permission.renewed) < PERMISSION_LIMIT

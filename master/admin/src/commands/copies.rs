@@ -8,7 +8,6 @@ use std::{collections::BTreeSet, time::Duration};
 
 use dulse_master_core::{
     cluster::Cluster,
-    compat::level_4::irreplaceable,
     control::enrollment::Enrollment,
     topology::{
         addresses::{find_servers, servers_at},
@@ -20,7 +19,7 @@ use dulse_master_raft::finding::named;
 use dulse_shared::{
     id::VolumeId,
     net::peer::PeerClient,
-    wire::{Code, Condition, CopiesChanged, FeatureLevel, Problem},
+    wire::{Code, Condition, CopiesChanged, Problem},
 };
 
 use super::{
@@ -95,12 +94,11 @@ async fn accept_one(
     address: &str,
     is_sure: bool,
 ) -> Result<CopiesChanged, Problem> {
-    let has_marks = cluster.feature_level() >= FeatureLevel::MARKS;
     let is_refused =
         cluster.read(|_, topology| topology.copies.iter().any(|copy| copy.entry.url == address));
-    if is_refused || !has_marks {
+    if is_refused {
         let enrolled = enroll(cluster, address, is_sure).await?;
-        if !has_marks || !is_sure {
+        if !is_sure {
             return Ok(enrolled);
         }
         await_tests(cluster, address).await;
@@ -162,11 +160,7 @@ async fn enroll(cluster: &Cluster, address: &str, is_sure: bool) -> Result<Copie
             );
             return Err(Problem::new(Code::Conflict, message));
         }
-        let at_stake = if state.feature_level >= FeatureLevel::MARKS {
-            needed_from(state, topology, marks, copy)
-        } else {
-            irreplaceable(state, topology, copy.server)
-        };
+        let at_stake = needed_from(state, topology, marks, copy);
         Ok((Enrollment::of_copy(topology, copy), original, at_stake))
     })?;
     let is_harmless = at_stake.is_empty();

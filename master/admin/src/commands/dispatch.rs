@@ -4,7 +4,7 @@
 use dulse_master_core::cluster::Cluster;
 use dulse_shared::{
     net::peer::PeerClient,
-    wire::{ChangeCluster, ChangeCopies, Code, CopiesChanged, FeatureLevel, Problem, VolumeConfig},
+    wire::{ChangeCluster, ChangeCopies, Code, CopiesChanged, Problem, VolumeConfig},
 };
 
 use super::{
@@ -64,13 +64,13 @@ pub(crate) async fn progress(
     }
 }
 
-/// Like [`change`], for the requests that need feature level 4.
+/// Like [`change`], for a [`ChangeCluster`].
 pub(crate) async fn change_cluster(
     cluster: &Cluster,
     peers: &PeerClient,
     request: &ChangeCluster,
 ) -> Result<CopiesChanged, Problem> {
-    let result = change_at_level_4(cluster, peers, request).await;
+    let result = perform_cluster_change(cluster, peers, request).await;
     let destructive = match request {
         ChangeCluster::AcceptCopy { server, .. } => format!("accept the copy on {server}"),
         ChangeCluster::DiscardReplica { volume, replica, .. } => {
@@ -129,20 +129,16 @@ async fn change_replicas(
     summary.map(completed)
 }
 
-async fn change_at_level_4(
+async fn perform_cluster_change(
     cluster: &Cluster,
     peers: &PeerClient,
     request: &ChangeCluster,
 ) -> Result<CopiesChanged, Problem> {
-    let message = "this command needs feature level 4: run `dulse cluster finalize-upgrade`";
-    cluster.require_level(FeatureLevel::ROSTER, message)?;
     match request {
         ChangeCluster::AcceptCopy { server, is_sure } => {
             accept_copy(cluster, peers, server, *is_sure).await
         }
         ChangeCluster::DiscardReplica { volume, replica, may_lose } => {
-            let message = "--discard needs feature level 5: run `dulse cluster finalize-upgrade`";
-            cluster.require_level(FeatureLevel::MARKS, message)?;
             reset::discard(cluster, peers, *volume, replica, *may_lose).await.map(completed)
         }
         ChangeCluster::SetReplication { collection, placement, keep, is_sure } => {

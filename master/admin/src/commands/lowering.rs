@@ -21,7 +21,7 @@ use dulse_shared::{
     id::{Collection, ReplicaPlacement, ServerId},
     net::{peer::PeerClient, public_url::host_of},
     plural::counted,
-    wire::{Code, CodingStage, CopiesChanged, FeatureLevel, Problem, VolumeConfig, VolumeState},
+    wire::{Code, CodingStage, CopiesChanged, Problem, VolumeConfig, VolumeState},
 };
 
 use super::{
@@ -109,10 +109,8 @@ fn rearrange(
     let differs = |config: &&VolumeConfig| {
         config.placement != wanted && config.placement.copies() == wanted.copies()
     };
-    let is_possible = state.feature_level >= FeatureLevel::EDITABLE_VOLUMES;
-    let is_changed = |config: &&VolumeConfig| {
-        is_possible && (may_weaken || separation(config.placement) < separation(wanted))
-    };
+    let is_changed =
+        |config: &&VolumeConfig| may_weaken || separation(config.placement) < separation(wanted);
     let meant = state.configs().filter(|config| request.covers(state, config));
     let mut fits = BTreeMap::new();
     let (fitting, unfit): (Vec<_>, Vec<_>) = meant.filter(differs).partition(|config| {
@@ -129,9 +127,8 @@ fn rearrange(
         );
     }
     if !kept.is_empty() {
-        let step =
-            if is_possible { "with --yes" } else { "after `dulse cluster finalize-upgrade`" };
-        remark += &format!("; to change the replication of {} too, repeat this {step}", ids(&kept));
+        remark +=
+            &format!("; to change the replication of {} too, repeat this with --yes", ids(&kept));
     }
     if let Some(first) = unfit.first() {
         remark += &format!(
@@ -306,7 +303,7 @@ impl Planner<'_> {
                 allows(self.placement, &rest),
             );
             let moved = Move { from: spare.id, to: rest.first()?.id };
-            satisfies(self.state, self.placement, &rest).then_some((rank, moved))
+            satisfies(self.placement, &rest).then_some((rank, moved))
         });
         // `max_by_key` takes the last of equally ranked members, so the primary, which is first,
         // stays.

@@ -25,9 +25,7 @@ use dulse_protocol::verification::VerificationProgress;
 use dulse_shared::{
     id::{ServerId, VolumeId},
     plural::counted,
-    wire::{
-        Code, CopiesChanged, DiskType, FeatureLevel, Problem, ShardId, VolumeConfig, VolumeState,
-    },
+    wire::{Code, CopiesChanged, DiskType, Problem, ShardId, VolumeConfig, VolumeState},
 };
 
 use super::response::completed;
@@ -224,12 +222,6 @@ fn why_not_there(
 ) -> Option<String> {
     let disk = other_disk_type(topology, config, moved.to).unwrap_or_else(|| config.disk.clone());
     let own = &config.disk.0;
-    if disk != config.disk && state.feature_level < FeatureLevel::EDITABLE_VOLUMES {
-        return Some(format!(
-            "a change of its disk type from {own} needs feature level 8, so run `dulse cluster \
-             finalize-upgrade`"
-        ));
-    }
     // The volume could not be repaired in its new type, which might also become the default.
     let needed = config.placement.copies();
     if disk != config.disk && server_count(state, topology, &disk) < needed {

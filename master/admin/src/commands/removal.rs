@@ -27,7 +27,7 @@ use dulse_master_raft::{
 };
 use dulse_shared::{
     id::{Collection, ServerId, VolumeId},
-    wire::{Code, Commit, CopiesChanged, FeatureLevel, Incarnation, Member, Problem, VolumeConfig},
+    wire::{Code, Commit, CopiesChanged, Incarnation, Member, Problem, VolumeConfig},
 };
 
 pub(crate) use self::drain::{cancel_drain, drain, drain_progress, preview_drain};
@@ -194,25 +194,14 @@ pub(super) fn plan_forget(cluster: &Cluster, address: &str) -> Result<ForgetPlan
         let orphaned = || {
             state.configs().filter(|config| config.holders().all(|it| is_gone(it.server)) || loses_shards(config))
         };
-        let keeps_files = state.feature_level >= FeatureLevel::MARKS;
-        if !keeps_files {
-            check_no_last_copy(orphaned(), topology)?;
-        }
         let has_files = |config: &VolumeConfig| {
-            keeps_files && !loses_shards(config) && !find_replicas(state, topology, config).is_empty()
+            !loses_shards(config) && !find_replicas(state, topology, config).is_empty()
         };
         let lost: Vec<_> = orphaned().filter(|config| !has_files(config)).collect();
         let has_shards = lost.iter().any(|it| !loses_shards(it) && survey.has_enough_shards(it));
         let lost = Deletions::of(lost.into_iter(), topology);
         let warning = (!lost.volumes.is_empty()).then(|| {
-            let shards = match (has_shards, keeps_files) {
-                (false, _) => "",
-                (true, true) => "; its shards are still readable with `dulse export --may-lose`",
-                (true, false) => {
-                    "; its shards are still readable, and would go to the trash: save their files first \
-                     with `dulse export --may-lose`"
-                }
-            };
+            let shards = if has_shards { "; its shards are still readable with `dulse export --may-lose`" } else { "" };
             format!(
                 "{subject} has the only replica, or an irreplaceable shard, of {}: forgetting the server \
                  loses this data{shards}",
@@ -395,15 +384,12 @@ async fn delete_all(
         let ids = volumes.iter().map(|deletion| deletion.id).collect();
         tracing::info!("deleting {} at an operator's request", named(ids));
         let volumes = volumes.to_vec();
-        if motive == DeletionReason::Unwanted
-            && cluster.feature_level() >= FeatureLevel::VERIFIED_COPIES
-        {
-            cluster.log.propose_desired(DesiredChange::DiscardVolumes { volumes }).await?;
-        } else if cluster.feature_level() >= FeatureLevel::MARKS {
-            cluster.log.propose_desired(MarkChange::Lose(volumes).into()).await?;
+        let change = if motive == DeletionReason::Unwanted {
+            DesiredChange::DiscardVolumes { volumes }
         } else {
-            cluster.log.propose(Command::DeleteVolumes { volumes }).await?;
-        }
+            MarkChange::Lose(volumes).into()
+        };
+        cluster.log.propose_desired(change).await?;
     }
     Ok(())
 }
@@ -411,10 +397,8 @@ async fn delete_all(
 /// Records in the catalog that S3 data was lost. Call this before giving up S3 volumes, because
 /// their objects stay listed and no other finding reports them.
 async fn record_data_loss(cluster: &Cluster) -> Result<(), Problem> {
-    if cluster.feature_level() >= FeatureLevel::CONVERGENCE {
-        let rows = vec![(DATA_LOSS_KEY.to_owned(), Some("{}".into()))];
-        let commits = vec![Commit { rows, ..Commit::default() }];
-        cluster.log.propose(Command::ChangeCatalog { commits }).await?;
-    }
+    let rows = vec![(DATA_LOSS_KEY.to_owned(), Some("{}".into()))];
+    let commits = vec![Commit { rows, ..Commit::default() }];
+    cluster.log.propose(Command::ChangeCatalog { commits }).await?;
     Ok(())
 }

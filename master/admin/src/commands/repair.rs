@@ -21,8 +21,8 @@ use dulse_shared::{
     id::{ClusterId, ServerId, VolumeId},
     net::peer::PeerClient,
     wire::{
-        Code, Configure, CopyReport, Discard, Epoch, FeatureLevel, LEASE, Member, Problem,
-        VolumeConfig, VolumeState, route,
+        Code, Configure, CopyReport, Discard, Epoch, LEASE, Member, Problem, VolumeConfig,
+        VolumeState, route,
     },
 };
 
@@ -54,7 +54,7 @@ pub(super) async fn keep_replica(
     may_lose: bool,
 ) -> Result<String, Problem> {
     let server = cluster.server_name(server);
-    if cluster.feature_level() >= FeatureLevel::MARKS && !is_diverged_member(cluster, id, server) {
+    if !is_diverged_member(cluster, id, server) {
         return continue_with(cluster, peers, id, server, may_lose).await;
     }
     discard_others(cluster, peers, id, server, may_lose).await

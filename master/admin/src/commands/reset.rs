@@ -1,4 +1,4 @@
-//! An operator's choice between replicas, from feature level 5 on: `dulse volume repair --from` and `--discard`.
+//! An operator's choice between replicas: `dulse volume repair --from` and `--discard`.
 //!
 //! A reset discards nothing by itself. The other replicas are then compared with the chosen one as in any repair, and
 //! those with records that it lacks are set aside.

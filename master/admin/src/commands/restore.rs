@@ -12,7 +12,7 @@ use dulse_protocol::replicas::NamedReplica;
 use dulse_shared::{
     id::VolumeId,
     net::peer::PeerClient,
-    wire::{Code, Condition, FeatureLevel, Problem, RestoreVolume},
+    wire::{Code, Condition, Problem, RestoreVolume},
 };
 
 use super::reset::ResetChoice;
@@ -32,7 +32,7 @@ pub(crate) async fn set_aside_unused_replicas(
     let id = volume.id;
     let config = cluster.log.read_marks(|state, marks| marks.config(state, id).cloned());
     let config = config.filter(|it| (&it.collection, it.ttl) == (&volume.collection, volume.ttl));
-    let Some(config) = config.filter(|_| cluster.feature_level() >= FeatureLevel::MARKS) else {
+    let Some(config) = config else {
         return Ok(());
     };
     let unused = unused_replicas(cluster, id, |it| (ResetChoice::of(id, it), refusal(id, it)));

@@ -40,7 +40,7 @@ pub(super) async fn act(
     let peers = &state.peers;
     let here = || perform(cluster, peers, &request);
     let outcome = at_leader(cluster, peers, LEADER_ROUTE, || &request, LIMIT, here).await;
-    let outcome = outcome.map_err(explain_older_leader)?;
+    let outcome = outcome?;
     if request.step == Step::Start {
         tracing::info!("confirmed with {credential}: {}", request.action);
         // Events are public, so they do not name the key.
@@ -61,14 +61,4 @@ pub(super) async fn act_as_leader(
 
 fn invalid(error: impl std::fmt::Display) -> Problem {
     bad_request(format!("invalid action: {error}"))
-}
-
-fn explain_older_leader(problem: Problem) -> Problem {
-    if problem.code != Code::NoRoute {
-        return problem;
-    }
-    Problem::new(
-        Code::Conflict,
-        "the leader runs an older version: upgrade it, or use the command line",
-    )
 }

@@ -22,8 +22,8 @@ use dulse_protocol::status::{BackupReport, DestinationReport, FileSystem, Shared
 use dulse_shared::{
     id::VolumeId,
     wire::{
-        ClusterIntent, ClusterSettings, Code, FeatureLevel, Inventory, NextIds, Problem,
-        RestoreTarget, RestoreVolume, RestoredSetting, route,
+        ClusterIntent, ClusterSettings, Code, Inventory, NextIds, Problem, RestoreTarget,
+        RestoreVolume, RestoredSetting, route,
     },
 };
 
@@ -91,8 +91,6 @@ async fn restore_settings(
         return Err(Problem::new(Code::BadRequest, message));
     }
     cluster.log.require_leadership()?;
-    let message = "a restore needs feature level 4: run `dulse cluster finalize-upgrade` first";
-    cluster.require_level(FeatureLevel::VERIFIED_COPIES, message)?;
     let _alone = cluster.decisions.lock().await;
     cluster.change_default(DesiredChange::RestoreSettings { settings }).await?;
     Ok(Json(()))
@@ -141,12 +139,6 @@ async fn restore_volume(
     let _alone = cluster.decisions.lock().await;
     let wall_ms = cluster.clock.wall_ns() / 1_000_000;
     cluster.read(|state, topology| {
-        // An older master could not apply the command.
-        if state.feature_level < FeatureLevel::PROTECTED_S3 {
-            let message = "the cluster's feature level is too low to restore a volume: run `dulse \
-                           cluster finalize-upgrade` first";
-            return Err(Problem::new(Code::Conflict, message));
-        }
         if cluster.awaits_members(state, topology) {
             let message =
                 "the leader has just started and is waiting for volume servers: try again";

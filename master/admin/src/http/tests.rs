@@ -29,14 +29,17 @@ use dulse_master_raft::cluster_state::{
     Command,
     desired::{DefaultReplication, DesiredChange},
 };
-use dulse_protocol::call::CallClient;
+use dulse_protocol::{
+    call::CallClient,
+    heartbeat::{HeartbeatReply, HeartbeatRequest, Refusal, ServerFacts},
+};
 use dulse_shared::{
     clock::Clock,
     history::History,
     net::{metrics::Metrics, peer::PeerClient, tasks::Tasks, token::TokenKeys},
     wire::{
-        AssignResponse, Code, CreateVolume, Heartbeat, HeartbeatAnswer, Incarnation, JobPhase,
-        MASTER_IS_EMPTY, Problem, ServerIdentity, StartVacuum, SubmitResponse, UploadResponse,
+        AssignResponse, Code, CreateVolume, FeatureLevel, Heartbeat, HeartbeatAnswer, Incarnation,
+        JobPhase, Problem, ServerIdentity, StartVacuum, SubmitResponse, UploadResponse,
         VacuumReport, VolumeJob, VolumeReport, VolumeVacuum,
     },
 };
@@ -249,16 +252,22 @@ impl Rig {
         self.beat(&self.heartbeat(1, slots)).await.unwrap();
     }
 
-    async fn beat(&self, heartbeat: &Heartbeat) -> Result<HeartbeatAnswer, Problem> {
+    async fn reply(&self, heartbeat: &Heartbeat) -> Result<HeartbeatReply, Problem> {
         let server = heartbeat.server;
         let incarnation = heartbeat.incarnation;
         *self.fake.identity.lock() = Some(ServerIdentity { server, incarnation });
-        let request = Request::post("/heartbeat")
+        let body = HeartbeatRequest { report: heartbeat.clone(), facts: ServerFacts::default() };
+        let request = Request::post(dulse_protocol::heartbeat::ROUTE)
             .header("content-type", "application/json")
-            .body(Body::from(serde_json::to_vec(heartbeat).unwrap()));
+            .header("dulse-feature-level", FeatureLevel::HIGHEST.0)
+            .body(Body::from(serde_json::to_vec(&body).unwrap()));
         let answered = self.cluster_port.clone().oneshot(request.unwrap());
         let (_, _, body) = read(answered.await.unwrap()).await?;
         Ok(serde_json::from_slice(&body).unwrap())
+    }
+
+    async fn beat(&self, heartbeat: &Heartbeat) -> Result<HeartbeatAnswer, Problem> {
+        Ok(self.reply(heartbeat).await?.unwrap().answer)
     }
 
     async fn ask(&self, request: Request<Body>) -> Result<(StatusCode, HeaderMap, Bytes), Problem> {
@@ -979,17 +988,16 @@ async fn a_volume_server_of_another_cluster_is_refused_with_both_names() {
         cluster: Some(dulse_shared::id::ClusterId::from(0xabc)),
         ..rig.heartbeat(1, 8)
     };
-    let problem = rig.beat(&stranger).await.unwrap_err();
-    assert_eq!(problem.code, Code::OtherCluster);
+    let Ok(Err(Refusal::OtherCluster(message))) = rig.reply(&stranger).await else { panic!() };
     for part in [cluster().to_string(), "0abc".to_owned(), "--master".to_owned()] {
-        assert!(problem.message.contains(&part), "{part} in {problem}");
+        assert!(message.contains(&part), "{part} in {message}");
     }
     let ours = Heartbeat { cluster: Some(cluster()), ..rig.heartbeat(1, 8) };
     let response = rig.beat(&ours).await.unwrap();
     assert_eq!((response.cluster, response.acknowledged), (cluster(), 1));
     assert_eq!(response.volume_size_limit_bytes, LIMIT);
     let with_data = Heartbeat { volumes: vec![report(1)], ..stranger };
-    assert_eq!(rig.beat(&with_data).await.unwrap_err().code, MASTER_IS_EMPTY);
+    assert!(matches!(rig.reply(&with_data).await, Ok(Err(Refusal::EmptyMaster(_)))));
 }
 
 #[tokio::test]
@@ -1010,7 +1018,7 @@ async fn foreign_volumes_are_admitted_if_their_id_is_free_and_a_second_replica_w
     let response = rig.beat(&with_foreign(2, second)).await.unwrap();
     assert!(response.configs.is_empty());
     let [copy, clash] = response.refused.as_slice() else { panic!("{response:?}") };
-    assert!(copy.reason.contains("`dulse export`"), "{}", copy.reason);
+    assert!(copy.reason.contains("compared with it and set aside"), "{}", copy.reason);
     for part in ["volume ID 5 is in use", "127.0.0.1:8081", "127.0.0.1:8082", "pics"] {
         assert!(clash.reason.contains(part), "{part} in {}", clash.reason);
     }
@@ -1234,22 +1242,19 @@ async fn health_and_events_report_the_leader_the_servers_and_the_findings() {
 #[tokio::test]
 async fn a_heartbeat_names_one_file_system_per_directory_or_none() {
     let rig = Rig::new().await;
-    let queries = [
-        ("?file_systems=7,9", vec![7, 9]),
-        ("", vec![]),
-        ("?file_systems=7,7&tenure=1&index=0", vec![7, 7]),
-        ("?file_systems=7", vec![]),
-        ("?file_systems=7,x", vec![]),
-    ];
-    for (seq, (query, expected)) in (1..).zip(queries) {
-        let heartbeat = Heartbeat { dirs: vec![dir(1, 0); 2], ..rig.heartbeat(seq, 1) };
-        let request = Request::post(format!("/heartbeat{query}"))
+    let cases =
+        [(vec![7, 9], vec![7, 9]), (vec![], vec![]), (vec![7, 7], vec![7, 7]), (vec![7], vec![])];
+    for (seq, (file_systems, expected)) in (1..).zip(cases) {
+        let report = Heartbeat { dirs: vec![dir(1, 0); 2], ..rig.heartbeat(seq, 1) };
+        let facts = ServerFacts { file_systems, ..ServerFacts::default() };
+        let request = Request::post(dulse_protocol::heartbeat::ROUTE)
             .header("content-type", "application/json")
-            .body(Body::from(serde_json::to_vec(&heartbeat).unwrap()));
+            .header("dulse-feature-level", FeatureLevel::HIGHEST.0)
+            .body(Body::from(serde_json::to_vec(&HeartbeatRequest { report, facts }).unwrap()));
         read(rig.cluster_port.clone().oneshot(request.unwrap()).await.unwrap()).await.unwrap();
         let stored = rig
             .cluster
             .read(|_, topology| topology.server(server(1)).unwrap().file_systems.clone());
-        assert_eq!(stored, expected, "{query}");
+        assert_eq!(stored, expected);
     }
 }

@@ -17,7 +17,7 @@ use super::{AssignRequest, Assigner, Assignment};
 use crate::{
     cluster::{
         Cluster,
-        forward::{ask_leader, at_leader, route_to_leader, while_leading},
+        forward::{at_leader, route_to_leader, while_leading},
     },
     placement::LocationFilter,
     volume_layout::LayoutKey,
@@ -104,13 +104,9 @@ async fn assign_at(
     call: AssignCall<'_>,
 ) -> Result<Assignment, Problem> {
     let body = serde_json::to_vec(&call).map_err(invalid)?.into();
-    match while_leading(cluster, &leader, calls.call(&leader.cluster(), body, ASSIGN_LIMIT)).await?
-    {
-        Some(body) => serde_json::from_slice(&body).map_err(invalid),
-        None => {
-            Box::pin(ask_leader(cluster, calls.peers(), leader, ASSIGN, &call, ASSIGN_LIMIT)).await
-        }
-    }
+    let address = leader.cluster();
+    let response = while_leading(cluster, &leader, calls.call(&address, body, ASSIGN_LIMIT));
+    serde_json::from_slice(&response.await?).map_err(invalid)
 }
 
 /// Serves an assignment that a follower has forwarded. The bodies are JSON, so that they can gain

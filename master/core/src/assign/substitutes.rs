@@ -74,7 +74,7 @@ mod tests {
     use dulse_shared::{
         clock::Clock,
         net::{peer::PeerClient, tasks::Tasks},
-        wire::{FeatureLevel, Heartbeat, Incarnation},
+        wire::{Heartbeat, Incarnation},
     };
 
     use super::*;
@@ -92,14 +92,8 @@ mod tests {
 
     impl Rig {
         /// Volumes with replication 010 on servers in `racks`, each with `free_slots`.
-        fn new(
-            level: FeatureLevel,
-            racks: &[&str],
-            volumes: &[[u128; 2]],
-            free_slots: u32,
-        ) -> Self {
+        fn new(racks: &[&str], volumes: &[[u128; 2]], free_slots: u32) -> Self {
             let log = Arc::new(InMemoryLog::founded(true));
-            log.apply(&Command::RaiseFeatureLevel { level });
             let key = LayoutKey { placement: "010".parse().unwrap(), ..plain_layout() };
             let LayoutKey { collection, placement, ttl, disk } = key.clone();
             let members = volumes.iter().map(|on| on.map(|n| (server(n), Incarnation(1))).into());
@@ -162,16 +156,14 @@ mod tests {
 
     #[tokio::test]
     async fn replicas_in_one_rack_get_files_only_if_no_other_volume_can() {
-        let rig = |level| Rig::new(level, &["a", "a", "b"], &[[1, 2], [3, 1]], 0);
-        assert_eq!(rig(FeatureLevel::GENERATIONS).assigned(&[]).await, [1, 2]);
-        let rig = rig(FeatureLevel::LEAST_SEPARATION);
+        let rig = Rig::new(&["a", "a", "b"], &[[1, 2], [3, 1]], 0);
         assert_eq!(rig.assigned(&[]).await, [2]);
         assert_eq!(rig.assigned(&[2]).await, [1]);
     }
 
     #[tokio::test]
     async fn a_moving_volume_gets_files_only_if_all_are_moving() {
-        let rig = Rig::new(FeatureLevel::STAGED_MOVES, &["a", "b", "c"], &[[1, 2], [3, 2]], 0);
+        let rig = Rig::new(&["a", "b", "c"], &[[1, 2], [3, 2]], 0);
         let moved = Move { from: server(1), to: server(3) };
         rig.commit(&Command::MoveCopies { volumes: vec![(volume(1), Some(moved))] });
         assert_eq!(rig.assigned(&[]).await, [2]);
@@ -181,7 +173,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_volume_gets_no_files_while_any_of_its_replicas_is_vacuumed() {
-        let rig = Rig::new(FeatureLevel::HIGHEST, &["a", "b", "c"], &[[1, 2], [3, 2]], 0);
+        let rig = Rig::new(&["a", "b", "c"], &[[1, 2], [3, 2]], 0);
         let vacuum = |vacuumed| {
             let facts = ServerFacts { vacuumed, ..ServerFacts::default() };
             rig.cluster.update_topology(|it, _| ((), it.note_replicas(server(2), &facts)));
@@ -195,7 +187,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_volume_is_created_only_if_it_would_be_the_first_better_one() {
-        let rig = |racks, volumes| Rig::new(FeatureLevel::HIGHEST, racks, volumes, 4);
+        let rig = |racks, volumes| Rig::new(racks, volumes, 4);
         assert!(rig(&["a", "a", "b"], &[[1, 2]]).wants_volume());
         assert!(!rig(&["a", "a", "b"], &[[1, 2], [1, 3]]).wants_volume());
         assert!(!rig(&["a", "a", "a"], &[[1, 2]]).wants_volume());

@@ -65,13 +65,13 @@ impl Forwarder {
         request: &(impl Serialize + Sync),
     ) -> Result<A, Problem> {
         let address = leader.cluster();
-        let call = calls.call_or_post(&address, request, request, MAX_REQUEST_BYTES, READ_LIMIT);
+        let call = calls.call_with(&address, request, MAX_REQUEST_BYTES, READ_LIMIT);
         while_leading(&self.cluster, leader, call).await
     }
 
     pub(super) async fn commit(&self, leader: ServerAddress, commit: &Commit) -> CommitApplied {
         checked_weight(commit)?;
-        let leader_changes = || async {
+        let leader_change = async {
             successor_leads(&self.cluster, &leader).await;
             "the leader changed"
         };
@@ -87,17 +87,7 @@ impl Forwarder {
         let body = encode(&(expect, expect_none, rows))?;
         // A leader that was restarted accepts connections before it serves them. A commit that
         // waits for such a connection was never sent, and can go to the successor.
-        let call = self.commits.call_until(&address, body, COMMIT_LIMIT, leader_changes());
-        match call.await.map_err(failed)? {
-            Some(body) => decode(&body).map_err(unknown_outcome),
-            None => {
-                let held = self.commits.peers().post(&address, COMMIT, commit, COMMIT_LIMIT);
-                tokio::select! {
-                    biased;
-                    held = Box::pin(held) => held.map_err(failed),
-                    reason = leader_changes() => Err(unknown_outcome(reason)),
-                }
-            }
-        }
+        let call = self.commits.call_until(&address, body, COMMIT_LIMIT, leader_change);
+        decode(&call.await.map_err(failed)?).map_err(unknown_outcome)
     }
 }

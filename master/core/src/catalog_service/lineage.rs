@@ -1,5 +1,4 @@
 //! Anchors the embedded catalog's lineage in the volume servers, so that a rollback is detected.
-//! Applies from feature level 3.
 //!
 //! The leader anchors it for every lookup of the outdated marker, which precedes each deletion, and
 //! within a second of any commit but a renewal. After a renewal it only compares the servers'
@@ -111,10 +110,6 @@ impl LineageKeeper {
         keeper
     }
 
-    pub(super) fn is_in_force(&self) -> bool {
-        self.cluster.feature_level() >= FeatureLevel::CONVERGENCE
-    }
-
     /// Records that the catalog needs a new anchor. Call it after each commit.
     pub(super) fn note_change(&self) {
         self.demanded.fetch_add(1, Ordering::SeqCst);
@@ -124,7 +119,7 @@ impl LineageKeeper {
     /// Has the servers' copies of the lineage compared within a second, without a new anchor. So an
     /// idle cluster too notices a store that has resumed from a memory snapshot.
     pub(super) fn request_comparison(&self) {
-        self.is_comparison_due.store(self.is_in_force(), Ordering::SeqCst);
+        self.is_comparison_due.store(true, Ordering::SeqCst);
         self.wake.notify_one();
     }
 
@@ -185,12 +180,11 @@ impl LineageKeeper {
 
     fn awaits_anchor(&self) -> bool {
         self.demanded.load(Ordering::SeqCst) > self.anchored.load(Ordering::SeqCst)
-            && self.is_in_force()
             && self.cluster.log.leads()
     }
 
     fn has_new_servers(&self) -> bool {
-        let Some(term) = self.cluster.log.confirmed_term().filter(|_| self.is_in_force()) else {
+        let Some(term) = self.cluster.log.confirmed_term() else {
             return false;
         };
         let salvage_entry = self.raft.catalog.salvage_entry();

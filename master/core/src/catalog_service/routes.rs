@@ -9,8 +9,7 @@ use axum::{
     routing::{get, post},
 };
 use dulse_catalog::protocol::{
-    CHANGES, CLUSTER, COMMIT, COMMITS, CommitResult, EXPORT, LEVEL, MAX_REQUEST_BYTES, ROWS,
-    SALVAGE, SCAN, Salvage,
+    CHANGES, CLUSTER, COMMIT, EXPORT, LEVEL, MAX_REQUEST_BYTES, ROWS, SALVAGE, SCAN, Salvage,
 };
 use dulse_protocol::{
     call::{decode, encode},
@@ -19,12 +18,9 @@ use dulse_protocol::{
 use dulse_shared::{
     id::ClusterId,
     net::feature_level::caller_level,
-    wire::{Commit, FeatureLevel, Page, Problem, ProblemBody, Row, Scan},
+    wire::{Commit, FeatureLevel, Page, Problem, Row, Scan},
 };
-use futures_util::{
-    FutureExt,
-    future::{join_all, ready},
-};
+use futures_util::{FutureExt, future::ready};
 
 use super::service::CatalogService;
 
@@ -37,7 +33,6 @@ impl CatalogService {
             .route(ROWS, post(rows).get(rows_calls))
             .route(SCAN, post(scan).get(scan_calls))
             .route(COMMIT, post(commit).get(commit_calls))
-            .route(COMMITS, post(commits))
             .route(EXPORT, get(export))
             .route(&format!("{CHANGES}/{{segment}}"), get(changes))
             .route(LEVEL, post(level))
@@ -116,15 +111,6 @@ async fn commit(
     JsonRequest(commit): JsonRequest<Commit>,
 ) -> Answer<bool> {
     service.commit_here(commit).await.map(Json)
-}
-
-async fn commits(
-    State(service): State<CatalogService>,
-    JsonRequest(commits): JsonRequest<Vec<Commit>>,
-) -> Answer<Vec<CommitResult>> {
-    let each = commits.into_iter().map(|commit| service.commit_here(commit));
-    let body = |Problem { code, message }| ProblemBody { error: message, code, request_id: None };
-    Ok(Json(join_all(each).await.into_iter().map(|held| held.map_err(body)).collect()))
 }
 
 async fn export(State(service): State<CatalogService>) -> Result<Body, Problem> {

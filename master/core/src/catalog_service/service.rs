@@ -110,11 +110,11 @@ impl CatalogService {
         &self.0.raft
     }
 
-    /// Fails unless this master is the elected leader of an initialized cluster that is not being
-    /// recovered.
+    /// Fails unless this master is the elected leader of an initialized cluster that awaits no recovery
+    /// and no raise of its feature level.
     pub(super) fn require_election(&self) -> Result<(), Problem> {
         let log = &self.0.cluster.log;
-        if !log.is_elected() || log.is_recovering() {
+        if !log.is_elected() || log.is_recovering() || self.0.raft.applied.awaits_raise() {
             return Err(log.not_leading(log.leadership().leader));
         }
         self.0.cluster.cluster_id().map(drop)
@@ -137,9 +137,6 @@ impl CatalogService {
     /// Checks that it is safe to delete data. Fails while a rollback of the catalog could still be
     /// undetected.
     async fn prepare_deletions(&self) -> Result<(), Problem> {
-        if !self.0.lineage.is_in_force() {
-            return rollback::require_verified(&self.0.cluster);
-        }
         let anchored = Box::pin(self.0.lineage.anchor()).await;
         anchored.map_err(|problem| match self.0.raft.catalog.damage() {
             Some(reason) => self.damaged(&reason),
@@ -150,11 +147,7 @@ impl CatalogService {
     /// Waits briefly until the volume servers have recorded the catalog's latest position, so that
     /// a rollback is detectable. Called before a leader stops without a successor.
     pub async fn await_witness(&self) {
-        if self.0.lineage.is_in_force() {
-            self.0.lineage.anchor_last_commits().await
-        } else {
-            rollback::await_witness(&self.0.cluster).await
-        }
+        self.0.lineage.anchor_last_commits().await
     }
 
     pub(super) async fn scan_here(&self, scan: Scan) -> Result<Page, Problem> {
@@ -188,12 +181,7 @@ impl CatalogService {
 
     pub(super) async fn export_here(&self, since: Option<u64>) -> Result<Body, Problem> {
         self.confirm().await?;
-        self.0
-            .raft
-            .catalog
-            .send_since(FeatureLevel::HIGHEST, since)
-            .await
-            .map_err(|error| self.read_failed(&error))
+        self.0.raft.catalog.send_since(since).await.map_err(|error| self.read_failed(&error))
     }
 
     fn read_failed(&self, error: &io::Error) -> Problem {

@@ -224,15 +224,6 @@ impl Cluster {
         self.log.read(|state| state.feature_level)
     }
 
-    /// Fails with `message` if the cluster's feature level is below `level`.
-    pub fn require_level(&self, level: FeatureLevel, message: &str) -> Result<(), Problem> {
-        if self.feature_level() < level {
-            Err(Problem::new(Code::Conflict, message))
-        } else {
-            Ok(())
-        }
-    }
-
     /// Returns the current permission to stop, after discarding it if it has expired or its server
     /// has restarted.
     pub(crate) fn open_turn<'a>(&self, turns: &'a mut StopTurns) -> Option<&'a StopTurn> {

@@ -41,7 +41,7 @@ impl Leases {
                 matches!(config.members.as_slice(), [only] if only.server == server.id)
             };
             let is_concerned = |config: &&VolumeConfig| {
-                config.names(server.id) || is_removable(state, config, server.id, report)
+                config.names(server.id) || is_removable(config, report)
             };
             let others = config.filter(|c| is_concerned(c) && !is_alone(c));
             others.is_none_or(|config| report.epoch >= config.epoch)

@@ -9,9 +9,6 @@ pub struct Tenure {
     pub(super) id: u64,
     /// The index of the last applied entry when this master became the leader.
     pub(super) inherited: u64,
-    /// The last catalog index that was sent to a server with S3 volumes. `None` until such a server
-    /// has reported.
-    pub(super) witnessed: Option<u64>,
 }
 
 impl Tenure {

@@ -6,7 +6,7 @@
 use std::sync::atomic::Ordering;
 
 use dulse_master_raft::cluster_state::{Command, Recovery, desired::DesiredChange, ids_above};
-use dulse_shared::wire::{Code, FeatureLevel, FindingCode, Problem};
+use dulse_shared::wire::{Code, FindingCode, Problem};
 
 use super::Cluster;
 use crate::placement::has_left;
@@ -51,10 +51,7 @@ fn refuse_beside_lost_cluster(cluster: &Cluster) -> Result<(), Problem> {
 pub(crate) async fn check_database(cluster: &Cluster) -> Result<(), Problem> {
     let identity = cluster.log.sole_database();
     let recorded = cluster.log.desired().sole_database;
-    if identity == recorded
-        || !cluster.log.leads()
-        || cluster.feature_level() < FeatureLevel::ROSTER
-    {
+    if identity == recorded || !cluster.log.leads() {
         return Ok(());
     }
     if identity.is_some() && recorded.is_some() {

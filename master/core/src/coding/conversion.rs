@@ -7,8 +7,7 @@ use dulse_master_raft::cluster_state::{Command, Outcome, Recoding, desired::Desi
 use dulse_shared::{
     id::VolumeId,
     wire::{
-        ChangeCoding, Code, Coding, CodingStage, ErasureCode, ErasurePolicy, FeatureLevel, Problem,
-        VolumeConfig,
+        ChangeCoding, Code, Coding, CodingStage, ErasureCode, ErasurePolicy, Problem, VolumeConfig,
     },
 };
 
@@ -20,7 +19,6 @@ const ATTEMPTS: u32 = 10;
 const PAUSE: Duration = Duration::from_millis(200);
 
 pub async fn change_coding(cluster: &Cluster, change: ChangeCoding) -> Result<(), Problem> {
-    check_level(cluster)?;
     let (id, verb) = match change {
         ChangeCoding::Encode { volume, .. } => (volume, "encode"),
         ChangeCoding::Decode { volume } => (volume, "decode"),
@@ -51,11 +49,6 @@ pub async fn change_coding(cluster: &Cluster, change: ChangeCoding) -> Result<()
         tokio::time::sleep(PAUSE).await;
     }
     Err(Problem::new(Code::Conflict, format!("cannot {verb} volume {id}: {obstacle}")))
-}
-
-pub fn check_level(cluster: &Cluster) -> Result<(), Problem> {
-    let message = "erasure coding needs a finalized upgrade: run `dulse cluster finalize-upgrade`";
-    cluster.require_level(FeatureLevel::ERASURE_CODING, message)
 }
 
 pub fn plan(

@@ -9,7 +9,7 @@ use dulse_master_raft::cluster_state::Command;
 use dulse_shared::{
     id::{ClusterId, ServerId},
     net::peer::PeerClient,
-    wire::{Coding, CodingJobState, CodingOrder, CodingStage, DiscardShards, FeatureLevel},
+    wire::{Coding, CodingJobState, CodingOrder, CodingStage, DiscardShards},
 };
 use futures_util::future::join_all;
 
@@ -78,11 +78,10 @@ impl Coordinator {
     /// Polls, plans and acts once. Returns the pause before the next round.
     async fn round(&mut self) -> Duration {
         let cluster = self.cluster.clone();
-        let is_enabled = cluster.feature_level() >= FeatureLevel::ERASURE_CODING;
         // A server that has not reported since this master started is not lost.
         let is_early = cluster.read(|state, topology| cluster.awaits_members(state, topology));
         let is_coded = self.is_coded();
-        let Some(id) = cluster.cluster_id().ok().filter(|_| is_enabled && !is_early) else {
+        let Some(id) = cluster.cluster_id().ok().filter(|_| !is_early) else {
             // Retry soon, because coded volumes are reported as unhealthy until the first poll.
             return if is_coded { BUSY_PAUSE } else { PAUSE };
         };

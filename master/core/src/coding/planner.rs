@@ -7,7 +7,7 @@ use dulse_shared::{
     id::{ClusterId, ServerId, VolumeId},
     wire::{
         Coding, CodingOrder, CodingStage, CodingTask, Condition, Epoch, ErasureCode, ErasurePolicy,
-        FeatureLevel, Generation, ShardId, ShardReport, VolumeConfig,
+        Generation, ShardId, ShardReport, VolumeConfig,
     },
 };
 
@@ -78,9 +78,7 @@ impl CodingPlanner {
             ) {
                 work.recode(recoding);
             }
-            if state.feature_level >= FeatureLevel::CONVERGENCE {
-                work.note_wanted_codes(cluster_view, board.settings().policy(state), wanted);
-            }
+            work.note_wanted_codes(cluster_view, board.settings().policy(state), wanted);
             work
         })
     }

@@ -7,7 +7,7 @@
 use std::collections::HashMap;
 
 use dulse_master_raft::cluster_state::Recoding;
-use dulse_shared::wire::{CodingStage, Condition, FeatureLevel, VolumeConfig};
+use dulse_shared::wire::{CodingStage, Condition, VolumeConfig};
 
 use super::{cluster_view::ClusterView, sites::ShardSites};
 use crate::{
@@ -27,7 +27,7 @@ pub(super) fn recycle(cluster_view: ClusterView<'_>, survey: &CodingSurvey) -> O
     let mut emptied = coded
         .filter(|config| is_empty(cluster_view, config) && survey.view(config).is_settled())
         .peekable();
-    emptied.peek().filter(|_| state.feature_level >= FeatureLevel::CONVERGENCE)?;
+    emptied.peek()?;
 
     let mut open = HashMap::<_, usize>::new();
     for config in state.configs() {

@@ -4,13 +4,13 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use dulse_master_raft::cluster_state::{ClusterState, Recoding};
+use dulse_master_raft::cluster_state::Recoding;
 use dulse_shared::{
     clock::{BootTime, Clock},
     id::VolumeId,
     wire::{
-        CodingStage, Condition, ErasureCode, ErasurePolicy, FeatureLevel, Generation, VolumeConfig,
-        VolumeReport, VolumeState,
+        CodingStage, Condition, ErasureCode, ErasurePolicy, Generation, VolumeConfig, VolumeReport,
+        VolumeState,
     },
 };
 
@@ -117,9 +117,8 @@ impl Schedule {
                 ErasurePolicy::Auto => config.placement.copies() > 1,
                 ErasurePolicy::Code(_) => true,
             };
-            let has_filled = || {
-                topology.reports_of(config).any(|(_, report)| is_full(state, report, limit_bytes))
-            };
+            let has_filled =
+                || topology.reports_of(config).any(|(_, report)| is_full(report, limit_bytes));
             is_meant
                 && config.coding.is_none()
                 && !state.replicated.contains(&config.id)
@@ -135,10 +134,9 @@ impl Schedule {
 /// Whether a volume is full enough to be erasure-coded. A nearly full volume on a full disk counts
 /// too: vacuums keep it just below the limit, uploads cannot fill it again, and encoding it is what
 /// frees the disk.
-fn is_full(state: &ClusterState, report: &VolumeReport, limit_bytes: u64) -> bool {
+fn is_full(report: &VolumeReport, limit_bytes: u64) -> bool {
     let is_held_back = matches!(report.condition, Condition::LowSpace | Condition::NoRoom)
-        && report.size_bytes >= limit_bytes / 100 * NEARLY_FULL_PERCENT
-        && state.feature_level >= FeatureLevel::CONVERGENCE;
+        && report.size_bytes >= limit_bytes / 100 * NEARLY_FULL_PERCENT;
     report.condition == Condition::Full || is_held_back
 }
 

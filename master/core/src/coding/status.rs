@@ -6,8 +6,7 @@ use dulse_shared::{
     id::VolumeId,
     wire::{
         CodedVolume, Coding, CodingFailure, CodingJobState, CodingProgress, CodingStatus,
-        ErasurePolicy, FeatureLevel, FindingCode, Generation, ShardState, ShardStatus,
-        VolumeConfig,
+        FindingCode, Generation, ShardState, ShardStatus, VolumeConfig,
     },
 };
 
@@ -195,12 +194,6 @@ pub(crate) fn findings(status: &CodingStatus) -> Vec<Finding> {
 /// risk.
 pub(crate) fn notices(cluster: &Cluster, status: &CodingStatus) -> Vec<Finding> {
     let mut notices = Vec::new();
-    let asked = cluster.coding.settings().policy.filter(|policy| *policy != ErasurePolicy::Off);
-    if asked.is_some() && cluster.feature_level() < FeatureLevel::ERASURE_CODING {
-        let sentence =
-            "--erasure-coding takes effect after `dulse cluster finalize-upgrade`".to_owned();
-        notices.push(Finding::new(FindingCode::ErasureCodingWaits, sentence));
-    }
     let survey = cluster.coding.survey();
     let unknown: Vec<VolumeId> = cluster.log.read(|state| {
         let with_shards =

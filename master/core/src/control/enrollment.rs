@@ -11,13 +11,12 @@ use dulse_protocol::heartbeat::{HeartbeatError, Refusal, ServerFacts};
 use dulse_shared::{
     clock::BootTime,
     id::ServerId,
-    wire::{Code, FeatureLevel, Heartbeat, Problem, RunToken},
+    wire::{Code, Heartbeat, Problem, RunToken},
 };
 
 pub use self::update::Enrollment;
 use crate::{
     cluster::Cluster,
-    compat::level_4,
     topology::{DirectoryFacts, HeartbeatReceipt, RefusedCopy, Rejection, Topology},
 };
 
@@ -31,6 +30,7 @@ pub(super) fn admit(
     now: BootTime,
 ) -> Result<(HeartbeatReceipt, Option<Enrollment>), HeartbeatError> {
     let claim = &TokenClaim { generation: facts.generation, tokens: facts.tokens.clone() };
+    let needs_token = facts.predates_marks || !facts.outdated_volumes.is_empty();
     let facts = DirectoryFacts {
         is_beside_master: facts.is_beside_master,
         outdated_volumes: facts.outdated_volumes.clone(),
@@ -41,20 +41,13 @@ pub(super) fn admit(
     let copy = RefusedCopy::of(&heartbeat, claim, facts, now);
     let server = copy.server;
     let known = cluster.log.desired().roster.servers.get(&server).cloned();
-    let has_marks = cluster.feature_level() >= FeatureLevel::MARKS;
-    let refusal = known.as_ref().and_then(|known| {
-        if has_marks {
-            (!is_in_service(known, &copy)).then(|| copy.outdated_message(known))
-        } else {
-            cluster.log.read(|state| level_4::refusal(state, topology, known, &copy))
-        }
-    });
+    let refusal = refusal(known.as_deref(), &copy, needs_token);
     // List a refused copy only from a full report, because the remedy depends on its volumes. A
     // full report follows the refusal.
-    let is_described = heartbeat.since == 0 || !has_marks;
+    let is_described = heartbeat.since == 0;
     if let Some(message) = refusal {
         let is_ahead = known.as_ref().is_some_and(|known| known.generation < claim.generation);
-        if is_ahead && has_marks && !cluster.log.leads() {
+        if is_ahead && !cluster.log.leads() {
             let message =
                 "this master has not learned of the server's new address from the leader yet";
             return Err(Problem::new(Code::NotReady, message).into());
@@ -64,9 +57,7 @@ pub(super) fn admit(
         }
         return Err(Refusal::MustNotServe(message).into());
     }
-    let rival_generation =
-        known.as_ref().and_then(|known| known.rival_generation).filter(|_| !has_marks);
-    let entry = RosterEntry { rival_generation, ..copy.entry.clone() };
+    let entry = copy.entry.clone();
     let is_new_run = known.as_ref().is_none_or(|known| known.run != entry.run);
     // If the claim lacks the roster's token, a later heartbeat of the same run has overtaken this
     // one.
@@ -88,11 +79,18 @@ pub(super) fn admit(
     Ok((received, is_due.then_some(Enrollment { server, entry, replaces, is_new_run })))
 }
 
-/// Whether a data directory is the one in service for its server id: it has the roster's token, or
-/// it runs at the roster's address.
-fn is_in_service(known: &RosterEntry, copy: &RefusedCopy) -> bool {
-    known.url == copy.entry.url
-        || known.token.is_none_or(|token| copy.claim.tokens.contains(&token))
+/// Why a data directory is not the one in service for its server id, if it is not. It must have the
+/// roster's token. Unless it `needs_token`, the roster's address is enough, because marks then decide
+/// for each replica. Without that rule, the first mark would certify outdated files.
+fn refusal(known: Option<&RosterEntry>, copy: &RefusedCopy, needs_token: bool) -> Option<String> {
+    let Some(known) = known else { return copy.older_files_message() };
+    let is_at_address = known.url == copy.entry.url;
+    let has_token = known.token.is_some_and(|token| copy.claim.tokens.contains(&token));
+    if has_token || (is_at_address && !needs_token) {
+        return None;
+    }
+    let is_current = known.token.is_none() || (is_at_address && known.is_met_by(&copy.claim));
+    copy.older_files_message().or_else(|| (!is_current).then(|| copy.outdated_message(known)))
 }
 
 /// The server's token from the roster, to send in its heartbeat response.
@@ -107,16 +105,32 @@ pub(crate) fn token_of(topology: &Topology, server: ServerId) -> Option<RunToken
 mod tests {
     use std::sync::Arc;
 
-    use dulse_master_raft::cluster_state::{Command, desired::DesiredChange};
+    use dulse_master_raft::cluster_state::desired::DesiredChange;
     use dulse_shared::clock::Clock;
 
     use super::*;
-    use crate::testing::{InMemoryLog, LIMIT, heartbeat, server};
+    use crate::testing::{InMemoryLog, LIMIT, heartbeat, server, volume};
+
+    #[test]
+    fn without_marks_only_the_token_shows_that_a_directory_is_current() {
+        let copy = |token, outdated_volumes| {
+            let claim = TokenClaim { generation: 0, tokens: vec![token] };
+            let facts = DirectoryFacts { outdated_volumes, ..DirectoryFacts::default() };
+            RefusedCopy::of(&heartbeat(1, Vec::new()), &claim, facts, BootTime::default())
+        };
+        let known = RosterEntry { generation: 5, ..copy(1, Vec::new()).entry };
+        let is_refused = |known, copy, needs_token| refusal(known, &copy, needs_token).is_some();
+        assert!(!is_refused(Some(&known), copy(1, Vec::new()), true));
+        assert!(!is_refused(Some(&known), copy(2, Vec::new()), false));
+        assert!(is_refused(Some(&known), copy(2, Vec::new()), true));
+        assert!(is_refused(Some(&known), copy(2, vec![volume(1)]), true));
+        assert!(is_refused(None, copy(2, vec![volume(1)]), true));
+        assert!(!is_refused(Some(&known), copy(1, vec![volume(1)]), true), "it was accepted");
+    }
 
     /// Whether a master that knows token 1 tells a server at another address to stop.
     fn raises_alarm(is_leader: bool, generation: u64) -> bool {
         let log = Arc::new(InMemoryLog::founded(is_leader));
-        log.apply(&Command::RaiseFeatureLevel { level: FeatureLevel::HIGHEST });
         let claim = TokenClaim { generation: 1, tokens: vec![1] };
         let now = BootTime::default();
         let known =

@@ -29,7 +29,6 @@ use super::{
 };
 use crate::{
     cluster::Cluster,
-    compat::level_4,
     plan::admission::{Admission, plan_admission},
     topology::{
         HeartbeatReceipt, ServerDetails, Topology, TopologyChange, Unreachable,
@@ -87,9 +86,6 @@ pub(crate) async fn receive(
         (admitted, change)
     });
     let is_leader = cluster.log.leadership().is_leader;
-    if is_leader && admitted.is_err() && cluster.feature_level() < FeatureLevel::MARKS {
-        level_4::record_fork(cluster, server).await?;
-    }
     let (received, enrollment) = admitted?;
     // Ignore an overtaken report, which may come from a process that was reverted to a snapshot.
     if received.acknowledged <= seq {
@@ -133,28 +129,26 @@ fn add_volume_orders(
         // Only the leader orders deletions: a follower's state may be stale.
         if answer.is_leader {
             answer.deleted = deleted_volumes(state, marks, &unsettled);
-            answer.surplus = surplus_replicas(state, topology, server, &unsettled);
             let survey = cluster.coding.survey();
             let may_go =
                 |id| state.volume(id).is_some_and(|c| survey.may_drop_replica(c, server.id));
-            answer.surplus.retain(|(id, _)| may_go(*id));
+            (orders.surplus_if_contained, orders.surplus_replicas) =
+                surplus_replicas(state, topology, server, &unsettled)
+                    .into_iter()
+                    .filter(|(id, _)| may_go(*id))
+                    .filter_map(|it| removal_order(state, topology, marks, it))
+                    .partition(|order| must_be_contained(state, order.mark.volume, server.id));
             // A master that has just started may not have heard of the former replicas yet.
             orders.verify = (!cluster.has_just_started())
                 .then(|| verification_orders(state, topology, &layouts, server.id));
             orders.is_draining = state.leaving.contains(&server.id);
         }
-        if state.feature_level >= FeatureLevel::MARKS {
-            let surplus = answer.surplus.drain(..);
-            (orders.surplus_if_contained, orders.surplus_replicas) = surplus
-                .filter_map(|it| removal_order(state, topology, marks, it))
-                .partition(|order| must_be_contained(state, order.mark.volume, server.id));
-            let mut ids: BTreeSet<_> = answer.configs.iter().map(|config| config.id).collect();
-            if is_full {
-                ids.extend(server.volumes.keys());
-            }
-            let configs = ids.into_iter().filter_map(|id| marks.config(state, id));
-            orders.marks = configs.map(|config| marks.for_config(config)).collect();
+        let mut ids: BTreeSet<_> = answer.configs.iter().map(|config| config.id).collect();
+        if is_full {
+            ids.extend(server.volumes.keys());
         }
+        let configs = ids.into_iter().filter_map(|id| marks.config(state, id));
+        orders.marks = configs.map(|config| marks.for_config(config)).collect();
     });
 }
 
@@ -173,6 +167,7 @@ fn orders_for(cluster: &Cluster, server: ServerId) -> Orders {
     cluster.read(|state, topology| {
         let avoided = topology.server(server).filter(|server| server.is_avoided);
         let unreachable = avoided.and_then(|server| server.unreachable.as_ref());
+        // Below level 3, the default of a recovered cluster may be that of the one it replaced.
         let knows_default = state.feature_level >= FeatureLevel::CONVERGENCE;
         Orders {
             feature_level: state.feature_level,
@@ -180,8 +175,7 @@ fn orders_for(cluster: &Cluster, server: ServerId) -> Orders {
             codes_by_default: knows_default.then_some(state.codes_by_default),
             run_token: enrollment::token_of(topology, server),
             unreachable: unreachable.map(|it| it.reason.clone()),
-            applied_index: (state.feature_level >= FeatureLevel::ROSTER)
-                .then(|| cluster.log.applied()),
+            applied_index: Some(cluster.log.applied()),
             ..Orders::default()
         }
     })
@@ -255,7 +249,6 @@ fn build_response(
         configs: foreign.configs,
         refused,
         deleted: Vec::new(),
-        surplus: Vec::new(),
         wall_ns: cluster.clock.wall_ns(),
         masters: cluster.log.masters(),
         keys_below: Some(cluster.log.read(|state| state.next_key).saturating_add(MAX_JUMP)),
@@ -408,7 +401,7 @@ pub(crate) fn newer_configs(
         let is_told = if config.has_member(server) {
             !config.is_shared()
         } else {
-            is_removable(state, config, server, report)
+            is_removable(config, report)
         };
         (is_told && config.epoch > report.epoch).then(|| config.clone())
     });

@@ -4,10 +4,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use dulse_protocol::inventory::ProcessInfo;
-use dulse_shared::net::{
-    address::ServerAddress,
-    peer::{PeerClient, PeerError},
-};
+use dulse_shared::net::{address::ServerAddress, peer::PeerClient};
 use futures_util::future::join_all;
 
 use crate::cluster::{Cluster, activity::Activity};
@@ -82,11 +79,7 @@ impl Prober {
 
     async fn probe(&self, address: &str) -> Option<ProcessInfo> {
         let address = address.parse::<ServerAddress>().ok()?.cluster();
-        match self.peers.fetch(&address, PROCESS_ROUTE, LIMIT).await {
-            // A master of an older version has no such route.
-            Err(PeerError::Refused { status: 404, .. }) => Some(ProcessInfo::default()),
-            response => response.ok(),
-        }
+        self.peers.fetch(&address, PROCESS_ROUTE, LIMIT).await.ok()
     }
 
     /// Records the result of probing a master, and returns its new number of consecutive failures.

@@ -93,7 +93,7 @@ pub(super) fn surplus_replicas(
             let mut members = config.members.iter().map(|member| member.server);
             config.state == VolumeState::Writable
                 && !config.has_member(server.id)
-                && is_removable(state, config, server.id, report)
+                && is_removable(config, report)
                 && report.epoch == config.epoch
                 && (!has_former_replica(state, topology, config, server)
                     || verification(topology, config)
@@ -137,10 +137,7 @@ mod tests {
 
     use dulse_master_raft::cluster_state::Command;
     use dulse_protocol::{heartbeat::ServerFacts, verification::Verification};
-    use dulse_shared::{
-        clock::Clock,
-        wire::{FeatureLevel, Incarnation},
-    };
+    use dulse_shared::{clock::Clock, wire::Incarnation};
     use futures_util::FutureExt;
 
     use super::*;
@@ -214,11 +211,10 @@ mod tests {
         is_contradiction: bool,
     }
 
-    fn treatment(level: FeatureLevel, is_leaving: bool, edit: fn(&mut VolumeReport)) -> Treatment {
+    fn treatment(is_leaving: bool, edit: fn(&mut VolumeReport)) -> Treatment {
         let log = Arc::new(InMemoryLog::founded(true));
         let layout = plain_layout();
         let run = Incarnation(1);
-        log.apply(&Command::RaiseFeatureLevel { level });
         log.apply(&Command::CreateVolumes {
             collection: layout.collection,
             placement: layout.placement,
@@ -252,7 +248,7 @@ mod tests {
         Treatment {
             is_sent_epoch: !response.answer.configs.is_empty(),
             lacks_lease: !has_lease,
-            is_surplus: response.orders.surplus_replicas.len() + response.answer.surplus.len() > 0,
+            is_surplus: !response.orders.surplus_replicas.is_empty(),
             is_surplus_if_contained: !response.orders.surplus_if_contained.is_empty(),
             is_contradiction: !cluster.layouts().contradictions.is_empty(),
         }
@@ -260,13 +256,13 @@ mod tests {
 
     #[test]
     fn a_second_replica_of_an_unreplicated_volume_is_compared_once_it_has_accepted_the_epoch() {
-        let with_marks = |edit| treatment(FeatureLevel::MARKS, false, edit);
+        let with_marks = |edit| treatment(false, edit);
         let fenced = Treatment { is_sent_epoch: true, lacks_lease: true, ..Treatment::default() };
         assert_eq!(with_marks(|report| report.epoch = Epoch(1)), fenced);
         let compared = Treatment { is_surplus_if_contained: true, ..Treatment::default() };
         assert_eq!(with_marks(|_| {}), compared);
         let moved = Treatment { is_surplus: true, ..Treatment::default() };
-        assert_eq!(treatment(FeatureLevel::MARKS, true, |_| {}), moved);
+        assert_eq!(treatment(true, |_| {}), moved);
 
         let reported = Treatment { is_contradiction: true, ..Treatment::default() };
         assert_eq!(with_marks(|report| report.epoch = Epoch(3)), reported);
@@ -275,8 +271,5 @@ mod tests {
             report.ttl = "1d".parse().unwrap();
         };
         assert_eq!(with_marks(of_other_kind), reported);
-        assert_eq!(treatment(FeatureLevel::ROSTER, false, |_| {}), reported);
-        let behind = treatment(FeatureLevel::ROSTER, false, |report| report.epoch = Epoch(1));
-        assert_eq!(behind, reported);
     }
 }

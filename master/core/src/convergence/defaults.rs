@@ -6,7 +6,7 @@ use std::time::Duration;
 use dulse_master_raft::cluster_state::desired::{DefaultReplication, DesiredChange};
 use dulse_shared::{
     net::{address::ServerAddress, peer::PeerClient},
-    wire::{FeatureLevel, FindingCode, MasterRole},
+    wire::{FindingCode, MasterRole},
 };
 use futures_util::future::join_all;
 
@@ -20,7 +20,7 @@ const LIMIT: Duration = Duration::from_secs(2);
 /// Records the default replication in the Raft state, if this master is the leader and all voters
 /// agree on it. A failure is logged, and the next call tries again.
 pub async fn record_default(cluster: &Cluster, peers: &PeerClient) {
-    if !cluster.log.leads() || cluster.feature_level() < FeatureLevel::CONVERGENCE {
+    if !cluster.log.leads() {
         return;
     }
     let mut flags = cluster.convergence.settings().default_replication;

@@ -9,7 +9,7 @@ use dulse_master_raft::cluster_state::{Move, desired::DesiredState};
 use dulse_shared::{
     clock::BootTime,
     id::VolumeId,
-    wire::{FeatureLevel, VolumeConfig, VolumeState},
+    wire::{VolumeConfig, VolumeState},
 };
 
 use super::{
@@ -50,7 +50,7 @@ pub(crate) struct ConvergencePlanner {
 
 impl ConvergencePlanner {
     pub(crate) fn plan(&mut self, cluster: &Cluster) -> Option<Step> {
-        if !cluster.log.leads() || cluster.feature_level() < FeatureLevel::CONVERGENCE {
+        if !cluster.log.leads() {
             *self = Self::default();
             return None;
         }

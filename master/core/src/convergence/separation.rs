@@ -74,10 +74,10 @@ pub(crate) fn crowded_volumes<'a>(
         let exact = replicas.relief(capacities, headroom, true);
         let relief = exact.or_else(|| replicas.relief(capacities, headroom, false));
         // Earlier feature levels already separate machines, where the result is exact.
-        let is_permitted = desired.may_separate_racks(state, config.id)
+        let is_permitted = desired.may_separate_racks(config.id)
             || (exact.is_some()
                 && !shortfall.breaks_placement()
-                && desired.may_separate(state, config.id));
+                && desired.may_separate(config.id));
         let hindrance = if replicas.has_unknown_location() {
             Some(Hindrance::UnknownLocation)
         } else {

@@ -15,7 +15,6 @@ use dulse_shared::{
     disk::PinnedPath,
     history::{History, Sample, Span},
     platform::space_at,
-    wire::FeatureLevel,
 };
 use serde::{Deserialize, Serialize};
 use tokio::{task::spawn_blocking, time::timeout};
@@ -136,10 +135,7 @@ impl GraphFile {
     }
 
     fn save(&self) -> io::Result<()> {
-        let HandlerContext { cluster, dir, history, s3_history, .. } = &*self.state;
-        if cluster.feature_level() < FeatureLevel::SAVED_GRAPHS {
-            return Ok(());
-        }
+        let HandlerContext { dir, history, s3_history, .. } = &*self.state;
         let spans = |it: &History| Spans { hour: it.of(Span::Hour), day: it.of(Span::Day) };
         let contents =
             GraphData { format: FORMAT, volume_servers: spans(history), s3: spans(s3_history) };

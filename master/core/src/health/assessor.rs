@@ -161,9 +161,7 @@ impl Assessor {
             }
             Err(error) => {
                 let mut assessment = self.alone(&self.cluster.log.reachable_masters().await);
-                // A leader of an older version has no such route.
-                let is_older = matches!(error, PeerError::Refused { status: 404, .. });
-                if is_older || self.cluster.log.why_leaderless().is_some() {
+                if self.cluster.log.why_leaderless().is_some() {
                     return assessment;
                 }
                 // The leader has just handed over, or its successor is not confirmed yet.

@@ -6,7 +6,7 @@ use dulse_master_raft::{cluster_state::Command, finding::Finding};
 use dulse_protocol::status::{BackupReport, DestinationKind};
 use dulse_shared::{
     net::pages::in_words,
-    wire::{Code, Commit, FeatureLevel, FindingCode, Problem},
+    wire::{Code, Commit, FindingCode, Problem, bounded_sentence},
 };
 use serde::{Deserialize, Serialize};
 
@@ -49,8 +49,6 @@ struct Row {
 pub(super) enum LastBackup {
     None,
     Complete(BackupAge),
-    /// The cluster's feature level is too low to record backups.
-    AwaitsUpgrade,
     #[serde(other)]
     Unknown,
 }
@@ -81,17 +79,10 @@ pub(super) struct UnreliableBackups {
 pub async fn record(cluster: &Cluster, report: BackupReport) -> Result<(), Problem> {
     let BackupReport { round_ms, file_system, is_damaged, expiring } = report;
     cluster.log.require_leadership()?;
-    let message = "backups are recorded from feature level 5: run `dulse cluster finalize-upgrade`";
-    cluster.require_level(FeatureLevel::MARKS, message)?;
-    if is_damaged {
-        let message =
-            "damage is recorded from feature level 6: run `dulse cluster finalize-upgrade`";
-        cluster.require_level(FeatureLevel::GENERATIONS, message)?;
-    }
     let key = if file_systems::is_shared(cluster, file_system.as_ref()) { SHARED_KEY } else { KEY };
-    let is_checked = file_system.is_some() && cluster.feature_level() >= FeatureLevel::GENERATIONS;
+    let is_checked = file_system.is_some();
     let began_at_ms = cluster.wall_ms().saturating_sub(round_ms);
-    let expiring = mirrors::storable_warning(cluster, expiring);
+    let expiring = expiring.as_deref().map(bounded_sentence);
     let row = Row { began_at_ms, is_damaged, is_checked, expiring };
     let value = serde_json::to_string(&row)
         .map_err(|error| Problem::new(Code::Internal, error.to_string()))?;
@@ -143,7 +134,6 @@ pub(super) fn last(cluster: &Cluster) -> (LastBackup, UnreliableBackups) {
     let last = match newest(&protecting) {
         Some(round) => LastBackup::Complete(round),
         None if !protecting.is_empty() || cluster.cluster_id().is_err() => LastBackup::Unknown,
-        None if cluster.feature_level() < FeatureLevel::MARKS => LastBackup::AwaitsUpgrade,
         None => LastBackup::None,
     };
     (last, UnreliableBackups { on_shared_file_system: newest(&shared), is_unnamed_damaged })

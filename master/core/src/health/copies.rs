@@ -11,12 +11,11 @@ use dulse_protocol::replicas::{Differences, SetAsideReplica};
 use dulse_shared::{
     id::VolumeId,
     plural::counted,
-    wire::{CodingStatus, FeatureLevel, FindingCode, MasterReport, ShardState, bounded_sentence},
+    wire::{CodingStatus, FindingCode, MasterReport, ShardState, bounded_sentence},
 };
 
 use crate::{
     coding::ClusterView,
-    compat::level_4::{diverged, older_files},
     topology::{
         RefusedCopy, VolumeServer, has_healthy_replica, host_of,
         replicas::{
@@ -105,26 +104,18 @@ pub(super) fn finding(
     copy: &RefusedCopy,
     masters: &[MasterReport],
 ) -> Finding {
-    let ClusterView { state, topology } = cluster_view;
-    let has_marks = state.feature_level >= FeatureLevel::MARKS;
+    let topology = cluster_view.topology;
     let url = &copy.entry.url;
     let original = topology.name_of(copy.server);
     let fact =
         format!("volume server {url} is refused, because it runs on a copy of the directory");
     let accept = format!("dulse cluster accept-copy {}", shell_word(url));
-    let known = topology.roster().entry(copy.server).filter(|_| !has_marks);
-    if let Some(fork) = known.and_then(|known| topology.copies.fork(copy, known)) {
-        let command = (fork.other.entry.url == *url).then_some(accept);
-        return Finding::new(FindingCode::ServerCopy, diverged(copy, &fork)).with_commands(command);
-    }
     if topology.server(copy.server).is_some_and(|server| server.is_alive) {
-        if has_marks && let Some(finding) = valuable_copy_finding(cluster_view, marks, coding, copy)
-        {
+        if let Some(finding) = valuable_copy_finding(cluster_view, marks, coding, copy) {
             return finding;
         }
         let reversed = format!("If {url} is the original, stop {original} instead, and accept it");
-        // An earlier release does not report a master in its directory, and a master of another
-        // process may use it too.
+        // A master of another process may use the directory too.
         let has_master = masters.iter().any(|master| host_of(&master.address) == host_of(url));
         if copy.facts.is_beside_master || has_master {
             let sentence = format!(
@@ -151,7 +142,7 @@ pub(super) fn finding(
         );
         return Finding::new(FindingCode::ServerCopy, sentence);
     }
-    let sentence = older_files(copy).unwrap_or_else(|| {
+    let sentence = copy.older_files_message().unwrap_or_else(|| {
         format!(
             "{fact} that last ran at {original}, so it may lack files: start that one instead. Run \
              `{accept}` if it is permanently lost"

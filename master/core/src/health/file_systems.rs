@@ -3,7 +3,6 @@
 //! Paths and host names differ between containers. A kernel's boot id and its device numbers do not.
 
 use dulse_protocol::status::{FileSystem, SharedFileSystem};
-use dulse_shared::wire::FeatureLevel;
 
 use crate::{cluster::Cluster, topology::Topology};
 
@@ -20,10 +19,8 @@ pub fn shared_with(topology: &Topology, file_system: &FileSystem) -> Option<Shar
     Some(SharedFileSystem { server: server.url.clone(), reserve_bytes: dir.min_free_bytes })
 }
 
-/// Whether a backup should be recorded as sharing a file system with the data. Always `false` below
-/// feature level 6, because older masters could not read that record.
+/// Whether a backup should be recorded as sharing a file system with the data.
 pub(super) fn is_shared(cluster: &Cluster, file_system: Option<&FileSystem>) -> bool {
-    let file_system = file_system.filter(|_| cluster.feature_level() >= FeatureLevel::GENERATIONS);
     file_system.is_some_and(|it| cluster.read(|_, topology| shared_with(topology, it).is_some()))
 }
 

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use dulse_master_raft::{cluster_state::Command, finding::Finding};
 use dulse_protocol::status::{DestinationKind, DestinationReport, DestinationStatus};
 use dulse_shared::wire::{
-    Code, Commit, FeatureLevel, FindingCode, Problem, bounded_sentence,
+    Code, Commit, FindingCode, Problem, bounded_sentence,
     mirror::{MirrorEvent, MirrorReport, MirrorStatus},
 };
 use serde::{Deserialize, Serialize};
@@ -64,14 +64,7 @@ pub(super) fn restorable(cluster: &Cluster) -> impl Iterator<Item = Destination>
 /// Records the report of a mirror or a named backup. Fails unless this master is the leader.
 pub async fn record(cluster: &Cluster, mut report: DestinationReport) -> Result<(), Problem> {
     cluster.log.require_leadership()?;
-    let message = "mirrors need feature level 3: run `dulse cluster finalize-upgrade`";
-    cluster.require_level(FeatureLevel::CONVERGENCE, message)?;
-    if report.kind == DestinationKind::Backup {
-        let message = "named backups need feature level 6: run `dulse cluster finalize-upgrade`";
-        cluster.require_level(FeatureLevel::GENERATIONS, message)?;
-    }
-    report.is_damaged &= cluster.feature_level() >= FeatureLevel::GENERATIONS;
-    report.expiring = storable_warning(cluster, report.expiring);
+    report.expiring = report.expiring.as_deref().map(bounded_sentence);
     let shares_file_system = file_systems::is_shared(cluster, report.file_system.as_ref());
     let _alone = cluster.decisions.lock().await;
     let mut destinations = load(cluster);
@@ -81,14 +74,6 @@ pub async fn record(cluster: &Cluster, mut report: DestinationReport) -> Result<
     let commit = Commit { rows: vec![(KEY.to_owned(), Some(value.into()))], ..Commit::default() };
     cluster.log.propose(Command::ChangeCatalog { commits: vec![commit] }).await?;
     Ok(())
-}
-
-/// A reported warning about expiring generations, as a row can store it at the cluster's level.
-pub(super) fn storable_warning(cluster: &Cluster, warning: Option<String>) -> Option<String> {
-    if cluster.feature_level() < FeatureLevel::EXPIRING_BACKUPS {
-        return None;
-    }
-    warning.as_deref().map(bounded_sentence)
 }
 
 /// The notices about destinations whose changed `--keep` flags will expire generations. Do not call

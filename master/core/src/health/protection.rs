@@ -1,6 +1,5 @@
 //! The facts about redundancy and backups that an assessment carries for the safety summary.
 
-use dulse_shared::wire::FeatureLevel;
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -20,9 +19,6 @@ pub(super) struct ProtectionFacts {
     pub(super) last_backup: LastBackup,
     #[serde(default)]
     pub(super) unsound_backups: UnreliableBackups,
-    /// Whether the feature level allows `backup create --name`.
-    #[serde(default)]
-    pub(super) can_name_backups: bool,
 }
 
 impl ProtectionFacts {
@@ -37,7 +33,6 @@ impl ProtectionFacts {
             uploads_outlast_any_machine: uploads::outlast_any_machine(cluster),
             last_backup,
             unsound_backups,
-            can_name_backups: cluster.feature_level() >= FeatureLevel::GENERATIONS,
         }
     }
 }

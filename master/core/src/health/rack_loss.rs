@@ -4,10 +4,7 @@
 use std::collections::BTreeSet;
 
 use dulse_master_raft::finding::shell_word;
-use dulse_shared::{
-    id::ReplicaPlacement,
-    wire::{FeatureLevel, VolumeConfig},
-};
+use dulse_shared::{id::ReplicaPlacement, wire::VolumeConfig};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -82,15 +79,10 @@ fn command_for(
     for disk in BTreeSet::from_iter(state.configs().filter(is_covered).map(|other| &other.disk)) {
         check_servers(state, topology, disk, wanted).ok()?;
     }
-    let command = if has_own_setting(config) {
+    Some(if has_own_setting(config) {
         let name = shell_word(config.collection.as_str());
         format!("dulse collection replication {name} {wanted} --yes")
     } else {
         format!("dulse cluster set-replication {wanted}")
-    };
-    Some(if state.feature_level < FeatureLevel::EDITABLE_VOLUMES {
-        format!("dulse cluster finalize-upgrade && {command}")
-    } else {
-        command
     })
 }

@@ -41,7 +41,7 @@ pub(super) fn examine(report: &mut Report, cluster_view: ClusterView<'_>, served
     let is_too_far = |config: &&VolumeConfig| {
         let servers = members(topology, config);
         servers.len() == config.members.len()
-            && !satisfies(state, config.placement, &servers)
+            && !satisfies(config.placement, &servers)
             && !Shortfall::of(config.placement, &sites_of(&servers), 0).breaks_placement()
     };
     let too_far: Vec<&VolumeConfig> = complete.filter(is_too_far).collect();

@@ -12,7 +12,7 @@ use dulse_protocol::{
     pending_copies::{CopyState, PendingCopies},
 };
 use dulse_shared::wire::{
-    DirReport, DiskType, FeatureLevel, Heartbeat, Incarnation, Member, VolumeConfig, VolumeReport,
+    DirReport, DiskType, Heartbeat, Incarnation, Member, VolumeConfig, VolumeReport,
 };
 
 use super::tests::{assessed, cluster_on};
@@ -55,9 +55,8 @@ struct Site {
 }
 
 impl Site {
-    fn new(servers: u8, level: FeatureLevel) -> Self {
+    fn new(servers: u8) -> Self {
         let log = Arc::new(InMemoryLog::founded(true));
-        log.apply(&Command::RaiseFeatureLevel { level });
         let cluster = cluster_on(log.clone(), "001", 2, &[], report(1));
         let reporter = |host| Reporter {
             is_running: true,
@@ -80,14 +79,14 @@ impl Site {
     }
 
     fn started(servers: u8) -> Self {
-        let mut site = Self::new(servers, FeatureLevel::HIGHEST);
+        let mut site = Self::new(servers);
         site.pass(1);
         site
     }
 
     /// Servers 1 and 2, and the volume, have the type `ssd`.
-    fn with_ssds(level: FeatureLevel) -> Self {
-        let mut site = Self::new(4, level);
+    fn with_ssds() -> Self {
+        let mut site = Self::new(4);
         site.servers[..2].iter_mut().for_each(|it| it.dir.disk = ssd());
         site.set_disk(ssd());
         site.pass(1);
@@ -247,7 +246,7 @@ fn a_repair_that_waits_for_a_maintenance_says_so_however_long_that_lasts() {
 
 #[test]
 fn a_repair_is_not_stalled_during_its_delay_even_after_a_short_maintenance() {
-    let mut site = Site::new(3, FeatureLevel::HIGHEST);
+    let mut site = Site::new(3);
     site.observer = ProgressObserver::new(Duration::from_secs(600));
     site.pass(1);
     let until_secs = site.cluster.clock.wall_secs() + 8;
@@ -261,7 +260,7 @@ fn a_repair_is_not_stalled_during_its_delay_even_after_a_short_maintenance() {
 
 #[test]
 fn a_volume_with_mixed_disk_types_takes_uploads_if_no_other_can_be_created() {
-    let mut site = Site::new(3, FeatureLevel::HIGHEST);
+    let mut site = Site::new(3);
     site.volume_bytes = LIMIT / 2;
     site.servers[1..].iter_mut().for_each(|it| it.dir.disk = ssd());
     site.pass(1);
@@ -339,7 +338,7 @@ fn a_server_is_flapping_from_its_third_loss_until_it_has_stayed_for_a_minute() {
 #[test]
 fn a_volume_takes_the_default_type_once_the_absent_server_of_its_own_is_given_up() {
     for is_forgotten in [false, true] {
-        let mut site = Site::with_ssds(FeatureLevel::HIGHEST);
+        let mut site = Site::with_ssds();
         site.lose_second();
         let finding = site.assert_finding("VOLUME_UNDER_REPLICATED", true, "a disk of type ssd");
         assert_eq!(finding.commands, ["dulse cluster forget 10.0.0.2:8082"]);
@@ -361,15 +360,6 @@ fn a_volume_takes_the_default_type_once_the_absent_server_of_its_own_is_given_up
 }
 
 #[test]
-fn below_level_8_a_volume_keeps_its_type_and_the_remedy_is_to_finalize() {
-    let mut site = Site::with_ssds(FeatureLevel::LEAST_SEPARATION);
-    site.apply(&Command::DrainServer { server: server(2), is_leaving: true });
-    site.pass(1);
-    assert_eq!(site.new_disk(), None);
-    site.assert_finding("DRAIN_BLOCKED", true, "run `dulse cluster finalize-upgrade`");
-}
-
-#[test]
 fn a_volume_follows_its_relabelled_disks_and_gets_no_new_fids_while_they_differ() {
     let mut site = Site::started(4);
     site.volume_bytes = LIMIT / 2;
@@ -386,7 +376,7 @@ fn a_volume_follows_its_relabelled_disks_and_gets_no_new_fids_while_they_differ(
 
 #[test]
 fn separation_leaves_a_small_machine_to_uploads_and_the_status_names_it_once_it_is_full() {
-    let mut site = Site::new(4, FeatureLevel::HIGHEST);
+    let mut site = Site::new(4);
     site.servers[..3].iter_mut().for_each(|it| it.host = 1);
     let mut can_move = |spare_bytes, limit_bytes| {
         let small = &mut site.servers[3].dir;

@@ -4,13 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use dulse_master_raft::{
-    cluster_state::{ClusterState, marks::Marks},
+    cluster_state::marks::Marks,
     finding::{Finding, Verdict, named, shell_word},
 };
 use dulse_protocol::replicas::{HAS_GAP, UnservedCause};
 use dulse_shared::{
     id::VolumeId,
-    wire::{FeatureLevel, FindingCode, VolumeConfig},
+    wire::{FindingCode, VolumeConfig},
 };
 
 use super::{
@@ -58,10 +58,8 @@ pub(super) fn examine(
 ) -> BTreeSet<VolumeId> {
     report.extend(replaced_servers(cluster_view, marks));
     let mut explained = with_usable_files(cluster_view);
-    if cluster_view.state.feature_level >= FeatureLevel::MARKS {
-        report.extend(second_copy_findings(cluster_view));
-        explained.extend(examine_standings(report, cluster_view, marks, is_leader, unconfirmed));
-    }
+    report.extend(second_copy_findings(cluster_view));
+    explained.extend(examine_standings(report, cluster_view, marks, is_leader, unconfirmed));
     explained
 }
 
@@ -113,9 +111,7 @@ fn examine_standings(
                 ReplicaStanding::Unassigned if is_best && state.volume(id).is_none() => Cause::Lost,
                 ReplicaStanding::Unassigned if is_best => Cause::Unassigned,
                 ReplicaStanding::Stale => continue,
-                ReplicaStanding::Unassigned
-                    if current.is_none() || is_routine(state, config, replica) =>
-                {
+                ReplicaStanding::Unassigned if current.is_none() || is_routine(config, replica) => {
                     continue;
                 }
                 ReplicaStanding::Unassigned | ReplicaStanding::SetAside(_) => {
@@ -163,10 +159,10 @@ fn is_ahead(config: &VolumeConfig, replica: &FoundReplica<'_>) -> bool {
 }
 
 /// Whether an unassigned replica needs no operator: it is being filled or removed, or is the duplicate of an import.
-fn is_routine(state: &ClusterState, config: &VolumeConfig, replica: &FoundReplica<'_>) -> bool {
+fn is_routine(config: &VolumeConfig, replica: &FoundReplica<'_>) -> bool {
     let server = replica.server;
     match server.volumes.get(&config.id) {
-        Some(report) => config.names(server.id) || is_removable(state, config, server.id, report),
+        Some(report) => config.names(server.id) || is_removable(config, report),
         None => config.closed,
     }
 }

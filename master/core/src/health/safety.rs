@@ -18,6 +18,9 @@ use super::{
 };
 use crate::topology::host_of;
 
+const NEXT_STEP: &str =
+    "Back up the only copy: run `dulse backup create DIR --name nightly` onto another disk.";
+
 impl Assessment {
     pub(crate) fn safety(&self) -> Safety {
         let last_backup = self.protection.map_or(LastBackup::Unknown, |it| it.last_backup);
@@ -50,18 +53,12 @@ impl Assessment {
         };
         Safety {
             headline: StatusLine::new(level, headline),
-            next_step: (is_unprotected && !is_starting).then(|| self.next_step()),
+            next_step: (is_unprotected && !is_starting).then(|| NEXT_STEP.to_owned()),
             data,
             service,
             backup: backup(last_backup, unsound, &self.mirrors),
             backup_age_secs,
         }
-    }
-
-    fn next_step(&self) -> String {
-        let can_name = self.protection.is_some_and(|protection| protection.can_name_backups);
-        let name = if can_name { " --name nightly" } else { "" };
-        format!("Back up the only copy: run `dulse backup create DIR{name}` onto another disk.")
     }
 
     fn has_single_copies(&self) -> bool {
@@ -245,9 +242,6 @@ fn protecting_backup(last: LastBackup) -> StatusLine {
             StatusLine::new(level, format!("{}.", age_of(round)))
         }
         LastBackup::None => StatusLine::new(AttentionLevel::Info, "None is recorded."),
-        LastBackup::AwaitsUpgrade => {
-            StatusLine::new(AttentionLevel::Warning, "Unknown until the upgrade is finalized.")
-        }
         LastBackup::Unknown => StatusLine::new(AttentionLevel::Warning, "Its age is unknown."),
     }
 }

@@ -7,7 +7,7 @@ use dulse_shared::{
     capacity::Work,
     id::VolumeId,
     size::ByteSize,
-    wire::{DirReport, FeatureLevel, FindingCode, bounded_sentence},
+    wire::{DirReport, FindingCode, bounded_sentence},
 };
 
 use super::Report;
@@ -44,10 +44,9 @@ pub(super) fn examine(
     }
     report.extend(topology.alive().filter_map(unreachable_finding));
     report.extend(flapping_finding(topology));
-    // With marks, the files on other servers have a finding of their own.
+    // The files on other servers have a finding of their own.
     let is_unassigned = |found: &Contradiction| {
-        state.feature_level >= FeatureLevel::MARKS
-            && found.what == Disagreement::NotAMember
+        found.what == Disagreement::NotAMember
             && state.volume(found.volume).is_some_and(|config| {
                 find_replicas(state, topology, config).iter().any(|it| it.server.id == found.server)
             })

@@ -14,8 +14,7 @@ use dulse_shared::{
     clock::Clock,
     id::VolumeId,
     wire::{
-        Condition, DirReport, Epoch, FeatureLevel, GatewayReport, Heartbeat, Incarnation, Member,
-        VolumeReport,
+        Condition, DirReport, Epoch, GatewayReport, Heartbeat, Incarnation, Member, VolumeReport,
     },
 };
 use futures_util::FutureExt;
@@ -207,7 +206,6 @@ fn the_status_of_s3_ages_until_a_gateway_measures_it_again() {
 #[test]
 fn only_the_leader_calls_a_replica_stale() {
     let cluster = cluster("001", 2, &[dir(8, 1), dir(8, 1)], report(1));
-    cluster.log.propose(Command::RaiseFeatureLevel { level: FeatureLevel::MARKS }).now_or_never();
     let facts = ServerFacts { stale: vec![(volume(1), Epoch(1))], ..ServerFacts::default() };
     cluster.update_topology(|topology, _| ((), topology.note_replicas(server(2), &facts)));
     let has_finding =

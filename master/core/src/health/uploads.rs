@@ -6,7 +6,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use dulse_master_raft::finding::{Finding, shell_word};
 use dulse_shared::{
     id::VolumeId,
-    wire::{DiskType, FeatureLevel, FindingCode, Member, VolumeReport},
+    wire::{DiskType, FindingCode, Member, VolumeReport},
 };
 
 use super::{Report, moves::is_paused_by_move, role::AssessorRole, volumes::is_overdue};
@@ -216,9 +216,7 @@ fn when_full(
 ) -> String {
     let ClusterView { state, topology } = cluster_view;
     if plan_space(cluster_view, &cluster.coding.survey(), key, 0).is_some() {
-        let next = if state.feature_level < FeatureLevel::CONVERGENCE {
-            "run `dulse cluster finalize-upgrade`, after which data moves to them automatically"
-        } else if is_membership_stable(
+        let next = if is_membership_stable(
             cluster_view,
             cluster.coding.settings(),
             cluster.clock.boot(),

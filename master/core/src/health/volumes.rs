@@ -12,7 +12,7 @@ use dulse_master_raft::finding::{Finding, named};
 use dulse_protocol::pending_copies::CopyFigures;
 use dulse_shared::{
     id::{ServerId, VolumeId},
-    wire::{CodingStatus, Condition, FeatureLevel, FindingCode, VolumeConfig, VolumeState},
+    wire::{CodingStatus, Condition, FindingCode, VolumeConfig, VolumeState},
 };
 
 use super::{
@@ -237,9 +237,7 @@ fn describe(
         VolumeProblem::Corrupt => return report.extend(corruption::findings(cluster_view, &ids)),
         VolumeProblem::Moving { is_overdue } => {
             let fact = format!("read-only while a replica is moved{}", with_figures(moves));
-            let is_staged = cluster_view.state.feature_level >= FeatureLevel::STAGED_MOVES;
-            let remedy = if is_staged { READ_LOGS } else { FINALIZE };
-            (FindingCode::VolumeMoving, with_remedy_if(is_overdue, &fact, remedy))
+            (FindingCode::VolumeMoving, with_remedy_if(is_overdue, &fact, READ_LOGS))
         }
         VolumeProblem::Resuming { is_overdue } => {
             let fact = "read-only until every replica has applied the latest configuration";
@@ -265,8 +263,6 @@ fn describe(
 }
 
 const READ_LOGS: &str = "check the volume servers' logs";
-const FINALIZE: &str =
-    "after `dulse cluster finalize-upgrade`, volumes take writes while they move";
 
 fn with_remedy_if(is_overdue: bool, fact: &str, remedy: &str) -> String {
     if is_overdue {

@@ -23,17 +23,9 @@ use dulse_shared::{
 };
 use futures_util::FutureExt;
 
-use super::{
-    heartbeat::{heartbeat, legacy_heartbeat},
-    lookup,
-    render::JsonReply,
-    state::HttpState,
-};
+use super::{heartbeat::heartbeat, lookup, render::JsonReply, state::HttpState};
 use crate::{
-    assign::{
-        Assignment,
-        forward::{self, ASSIGN, AssignCall, GROW, GrowCall, Grown},
-    },
+    assign::forward::{self, ASSIGN, GROW, GrowCall, Grown},
     control::master_probes::PROCESS_ROUTE,
     convergence::DEFAULT_REPLICATION_ROUTE,
     health::{ASSESSMENT_ROUTE, Assessment, ROUTINE_QUERY},
@@ -50,10 +42,9 @@ pub fn cluster_routes(state: HttpState, administration: Router<HttpState>) -> Ro
     let for_gateways = lookup::detour_route().route("/dir/assign", any(super::assign::assign));
     let heartbeats = Router::new()
         .route(dulse_protocol::heartbeat::ROUTE, post(heartbeat))
-        .route(dulse_protocol::compat::legacy_heartbeat::ROUTE, post(legacy_heartbeat))
         .layer(DefaultBodyLimit::max(MAX_HEARTBEAT_BYTES));
     Router::new()
-        .route(ASSIGN, post(assign).get(assign_calls))
+        .route(ASSIGN, get(assign_calls))
         .route(GROW, post(grow))
         .route(ASSESSMENT_ROUTE, post(assessment))
         .route(DEFAULT_REPLICATION_ROUTE, get(default_replication))
@@ -75,15 +66,6 @@ async fn assign_calls(State(state): State<HttpState>, request: Request) -> Respo
     let assigner = state.assigner.clone();
     let handler = move |body| forward::assign_here(assigner.clone(), body).boxed();
     serve_calls(request, MAX_SMALL_BYTES, &state.tasks, Arc::new(handler))
-}
-
-/// Serves an assignment that a follower of an earlier release has forwarded.
-async fn assign(
-    State(state): State<HttpState>,
-    JsonRequest(AssignCall { request, avoid }): JsonRequest<AssignCall<'static>>,
-) -> JsonReply<Assignment> {
-    // Never forwarded again: the follower finds the leader itself.
-    state.assigner.assign(&request, &avoid).await.map(Json)
 }
 
 /// Serves a request to create volumes that a follower has forwarded.

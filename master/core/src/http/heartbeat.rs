@@ -1,12 +1,7 @@
-//! The heartbeat routes of the cluster port.
+//! The heartbeat route of the cluster port.
 
-use axum::{
-    Json,
-    extract::{Query, State},
-    http::HeaderMap,
-};
+use axum::{Json, extract::State, http::HeaderMap};
 use dulse_protocol::{
-    compat::legacy_heartbeat::{LegacyQuery, LegacyResponse, encode_error},
     heartbeat::{HeartbeatError, HeartbeatReply, HeartbeatRequest, HeartbeatResponse},
     json_request::JsonRequest,
 };
@@ -15,7 +10,7 @@ use dulse_shared::{
         feature_level::caller_level,
         public_url::{HOST_PLACEHOLDER, with_host},
     },
-    wire::{Code, FindingCode, Heartbeat, Problem},
+    wire::{Code, FindingCode, Problem},
 };
 
 use super::{render::JsonReply, state::HttpState};
@@ -37,17 +32,6 @@ pub(super) async fn heartbeat(
         Err(HeartbeatError::Refused(refusal)) => Ok(Json(Err(refusal))),
         Err(HeartbeatError::Failed(problem)) => Err(problem),
     }
-}
-
-pub(super) async fn legacy_heartbeat(
-    State(state): State<HttpState>,
-    headers: HeaderMap,
-    Query(query): Query<LegacyQuery>,
-    JsonRequest(report): JsonRequest<Heartbeat>,
-) -> JsonReply<LegacyResponse> {
-    let request = HeartbeatRequest { report, facts: query.into() };
-    let response = respond(&state, &headers, request).await.map_err(encode_error)?;
-    Ok(Json(LegacyResponse { answer: response.answer, orders: response.orders }))
 }
 
 async fn respond(
@@ -75,13 +59,10 @@ async fn respond(
     // they hold.
     state.assigner.keys.keep_above(heartbeat.max_key);
     state.relay.spools.respect_reserves(&heartbeat.dirs);
-    let server = heartbeat.server;
-    let seen = facts.catalog_position;
-    let tenure = rollback::examine(&state.cluster, seen).await;
+    let position = rollback::examine(&state.cluster, facts.catalog_position).await;
     let probed = reachability::probe_newcomer(&state.cluster, &state.peers, &heartbeat).await;
     let sender = HeartbeatSender { facts, probed };
     let mut response = heartbeat::receive(&state.cluster, heartbeat, sender).await?;
-    response.orders.catalog_position =
-        tenure.and_then(|tenure| rollback::position_for(&state.cluster, tenure, server, seen));
+    response.orders.catalog_position = position;
     Ok(response)
 }

@@ -18,8 +18,8 @@ use dulse_shared::{
         token::{TokenKeys, bearer},
     },
     wire::{
-        Code, Epoch, FeatureLevel, FindingCode, Location, LookupResponse, Neighbour, PeerLocation,
-        PeerLookup, Problem, route,
+        Code, Epoch, FindingCode, Location, LookupResponse, Neighbour, PeerLocation, PeerLookup,
+        Problem, route,
     },
 };
 use rand::seq::{IndexedRandom, SliceRandom};
@@ -102,12 +102,12 @@ pub(super) async fn lookup_for_peer(
     let id = volume_of(subject(&params)?)?;
     let layouts = layouts_with(&state.cluster, id).await;
     let holders = &available(&state.cluster, &layouts, id)?.holders;
-    let mut locations: Vec<PeerLocation> = state.cluster.read(|state, topology| {
-        let peer = |place: &Arc<ServerLocation>| PeerLocation {
-            public: for_peer(place, state.feature_level),
-            cluster_url: topology.server(place.server).map(|server| server.cluster_url.clone()),
+    let mut locations: Vec<PeerLocation> = state.cluster.read(|_, topology| {
+        let peer = |place: &Arc<ServerLocation>| {
+            let cluster_url = topology.server(place.server)?.cluster_url.clone();
+            Some(PeerLocation { public: for_peer(place), cluster_url })
         };
-        holders.iter().map(peer).collect()
+        holders.iter().filter_map(peer).collect()
     });
     if !params.flag("write")? {
         locations.shuffle(&mut rand::rng());
@@ -289,12 +289,12 @@ fn unavailable(cluster: &Cluster, id: VolumeId) -> Problem {
 }
 
 /// A server's addresses for a lookup by another volume server, which replaces the host placeholder
-/// for its own client. Below feature level 3 it may not know how, so no placeholder is sent. That
-/// server only redirects to the public URL, so it gets no proxy's location.
-fn for_peer(place: &ServerLocation, level: FeatureLevel) -> Location {
+/// for its own client. That server only
+/// redirects to the public URL, so it gets no proxy's location.
+fn for_peer(place: &ServerLocation) -> Location {
     let public_url = if is_proxy_location(&place.public_url) {
         place.url.clone()
-    } else if place.follows_request_host && level >= FeatureLevel::CONVERGENCE {
+    } else if place.follows_request_host {
         with_host(&place.public_url, HOST_PLACEHOLDER)
     } else {
         place.public_url.clone()

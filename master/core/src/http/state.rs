@@ -18,7 +18,7 @@ use dulse_shared::{
         tasks::Tasks,
         token::TokenKeys,
     },
-    wire::{Code, CodingStatus, DiskType, FeatureLevel, Problem},
+    wire::{Code, CodingStatus, DiskType, Problem},
 };
 
 use super::relay::Relay;
@@ -116,10 +116,8 @@ impl HandlerContext {
             self.cluster.convergence.note_refusal();
         }
         let mut assignment = assigned?;
-        // Below this feature level, a public caller may be an older gateway.
         if caller == Caller::Public
             && request.key.collection.is_s3()
-            && self.cluster.feature_level() >= FeatureLevel::PROTECTED_S3
             && let Some(key) = NeedleKey::new(assignment.fid.key.as_u64() | PLAIN_KEY_BIT)
         {
             assignment.fid.key = key;

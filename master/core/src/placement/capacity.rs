@@ -200,7 +200,7 @@ pub(crate) fn all_capacities(
 pub(crate) fn rack_sizes(topology: &Topology, state: &ClusterState, disk: &DiskType) -> RackSizes {
     let counts =
         |it: &&VolumeServer| is_staying(state, topology, it.id) && topology.has_disk(it, disk);
-    RackSizes::of(state, topology.servers().filter(counts).map(Site::of))
+    RackSizes::of(topology.servers().filter(counts).map(Site::of))
 }
 
 /// The number of servers with disks of this type that belong to the cluster, running or not.

@@ -6,8 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use dulse_master_raft::cluster_state::ClusterState;
-use dulse_shared::{id::ReplicaPlacement, wire::FeatureLevel};
+use dulse_shared::id::ReplicaPlacement;
 
 use crate::topology::{VolumeServer, host_of};
 
@@ -25,8 +24,6 @@ pub(crate) struct Site<'a> {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct RackSizes {
     centers: BTreeMap<String, DataCenter>,
-    /// Whether the feature level lets the last digit use other racks.
-    may_span_racks: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -57,7 +54,7 @@ impl<'a> Site<'a> {
 }
 
 impl RackSizes {
-    pub(crate) fn of<'a>(state: &ClusterState, sites: impl Iterator<Item = Site<'a>>) -> Self {
+    pub(crate) fn of<'a>(sites: impl Iterator<Item = Site<'a>>) -> Self {
         let mut by_center = BTreeMap::<&str, BTreeMap<&str, Vec<Site<'_>>>>::new();
         for site in sites {
             by_center.entry(site.data_center).or_default().entry(site.rack).or_default().push(site);
@@ -67,22 +64,14 @@ impl RackSizes {
             let racks = racks.iter().map(|(name, sites)| ((*name).to_owned(), Rack::of(sites)));
             (name.to_owned(), DataCenter { machines: machines.len(), racks: racks.collect() })
         });
-        Self {
-            centers: centers.collect(),
-            may_span_racks: state.feature_level >= FeatureLevel::LEAST_SEPARATION,
-        }
-    }
-
-    /// Whether replicas may be in more racks than their placement asks for.
-    pub(crate) const fn may_span_racks(&self) -> bool {
-        self.may_span_racks
+        Self { centers: centers.collect() }
     }
 
     /// Whether the rack of `site` cannot meet the placement's last digit by itself, and may use the
     /// other racks of its data center. Another machine comes before another server of one machine.
     pub(crate) fn is_short(&self, placement: ReplicaPlacement, site: Site<'_>) -> bool {
         let further = usize::from(placement.same_rack());
-        let Some((center, rack)) = self.find(site).filter(|_| self.may_span_racks) else {
+        let Some((center, rack)) = self.find(site) else {
             return false;
         };
         let lacks_machines = rack.machines <= further && center.machines > rack.machines;
@@ -95,14 +84,13 @@ impl RackSizes {
     pub(crate) fn separates_machines(&self, placement: ReplicaPlacement, site: Site<'_>) -> bool {
         let further = usize::from(placement.same_rack());
         let in_center = further + usize::from(placement.other_racks());
-        self.find(site).is_some_and(|(center, rack)| {
-            rack.machines > further || (self.may_span_racks && center.machines > in_center)
-        })
+        self.find(site)
+            .is_some_and(|(center, rack)| rack.machines > further || center.machines > in_center)
     }
 
     /// Whether some data center has several racks that a placement's last digit may use.
     pub(crate) fn has_other_racks(&self) -> bool {
-        self.may_span_racks && self.centers.values().any(|center| center.racks.len() > 1)
+        self.centers.values().any(|center| center.racks.len() > 1)
     }
 
     fn find(&self, site: Site<'_>) -> Option<(&DataCenter, Rack)> {

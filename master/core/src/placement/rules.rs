@@ -1,13 +1,12 @@
 //! Which racks and data centers a placement allows for a volume's replicas.
 //!
 //! A set of replicas is *exact* if it follows the digits xyz to the letter: z + 1 in one rack, y in
-//! other racks of that data center, and x in other data centers. From feature level 7 the digits
+//! other racks of that data center, and x in other data centers. The digits
 //! are the least separation: replicas may be further apart, and a rack with too few servers for z
 //! uses other racks. No replica is added in an extra data center, because every write would cross
 //! to it.
 
-use dulse_master_raft::cluster_state::ClusterState;
-use dulse_shared::{id::ReplicaPlacement, wire::FeatureLevel};
+use dulse_shared::id::ReplicaPlacement;
 
 use super::racks::{RackSizes, Site};
 use crate::topology::VolumeServer;
@@ -55,16 +54,9 @@ pub fn allows(placement: ReplicaPlacement, servers: &[&VolumeServer]) -> bool {
     is_exact(placement, &sites_of(servers))
 }
 
-/// Whether replicas on these servers satisfy the placement at the cluster's feature level.
-pub fn satisfies(
-    state: &ClusterState,
-    placement: ReplicaPlacement,
-    servers: &[&VolumeServer],
-) -> bool {
+/// Whether replicas on these servers satisfy the placement.
+pub fn satisfies(placement: ReplicaPlacement, servers: &[&VolumeServer]) -> bool {
     let sites = sites_of(servers);
-    if state.feature_level < FeatureLevel::LEAST_SEPARATION {
-        return is_exact(placement, &sites);
-    }
     !Shortfall::of(placement, &sites, 0).breaks_placement()
         && data_center_count(&sites) <= usize::from(placement.other_data_centers()) + 1
 }
@@ -95,7 +87,7 @@ pub(crate) fn may_join(
     site: Site<'_>,
 ) -> bool {
     is_exact(placement, &[others, &[site]].concat())
-        || (keeps_separation(placement, racks, others, site)
+        || (keeps_separation(placement, others, site)
             && !adds_needless_rack(placement, racks, others, site))
 }
 
@@ -108,18 +100,13 @@ pub(crate) fn may_receive(
     site: Site<'_>,
 ) -> bool {
     may_join(placement, racks, others, site)
-        || (racks.is_short(placement, site) && keeps_separation(placement, racks, others, site))
+        || (racks.is_short(placement, site) && keeps_separation(placement, others, site))
 }
 
 /// Whether a replica at `site` leaves the least separation within reach, or brings it nearer, and
 /// is in a data center that may have it.
-fn keeps_separation(
-    placement: ReplicaPlacement,
-    racks: &RackSizes,
-    others: &[Site<'_>],
-    site: Site<'_>,
-) -> bool {
-    if !racks.may_span_racks() || others.len() >= placement.copies() {
+fn keeps_separation(placement: ReplicaPlacement, others: &[Site<'_>], site: Site<'_>) -> bool {
+    if others.len() >= placement.copies() {
         return false;
     }
     let replicas_in = |center: &str| others.iter().filter(|it| it.data_center == center).count();

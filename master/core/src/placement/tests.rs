@@ -8,7 +8,7 @@ use dulse_master_raft::cluster_state::{ClusterState, Command};
 use dulse_shared::{
     clock::BootTime,
     id::{ReplicaPlacement, ServerId},
-    wire::{DiskType, FeatureLevel, Heartbeat, Incarnation},
+    wire::{DiskType, Heartbeat, Incarnation},
 };
 use rand::{RngExt, SeedableRng, rngs::SmallRng};
 
@@ -20,7 +20,7 @@ use crate::{
 
 /// Whether these servers satisfy a replica placement, checked against its definition. The first is
 /// the primary, and the others may come in any order.
-pub(crate) fn keeps_rules(placement: ReplicaPlacement, members: &[&ServerCapacity]) -> bool {
+fn keeps_rules(placement: ReplicaPlacement, members: &[&ServerCapacity]) -> bool {
     let Some((main, others)) = members.split_first() else {
         return false;
     };
@@ -84,12 +84,29 @@ pub(crate) fn capacity(server: u128, place: (&str, &str), free_slots: u64) -> Se
     }
 }
 
-/// Up to nine servers; a machine stands in one rack and may run several of them.
-fn drawn_capacities(rng: &mut SmallRng) -> Vec<ServerCapacity> {
-    drawn_at_level(FeatureLevel::GENERATIONS, rng)
+/// Whether these servers, the primary first, are far enough apart and in no extra data center.
+fn is_separated(placement: ReplicaPlacement, members: &[&ServerCapacity]) -> bool {
+    let here = members.iter().filter(|it| it.data_center == members[0].data_center);
+    let racks: BTreeSet<&str> = here.clone().map(|it| &*it.rack).collect();
+    let centers: BTreeSet<&str> = members.iter().map(|it| &*it.data_center).collect();
+    let domains: BTreeSet<_> = here
+        .clone()
+        .map(|it| (it.host(), (!it.separates_machines(placement)).then_some(it.server)))
+        .collect();
+    here.count() == domains.len()
+        && domains.len() == usize::from(placement.other_racks() + placement.same_rack()) + 1
+        && racks.len() > usize::from(placement.other_racks())
+        && centers.len() == usize::from(placement.other_data_centers()) + 1
 }
 
-fn drawn_at_level(feature_level: FeatureLevel, rng: &mut SmallRng) -> Vec<ServerCapacity> {
+/// Whether a new volume may have these members. Only a rack that is short of servers uses others.
+pub(crate) fn is_allowed(placement: ReplicaPlacement, members: &[&ServerCapacity]) -> bool {
+    let is_short = members[0].racks.is_short(placement, members[0].site());
+    keeps_rules(placement, members) || (is_short && is_separated(placement, members))
+}
+
+/// Up to nine servers; a machine stands in one rack and may run several of them.
+fn drawn_capacities(rng: &mut SmallRng) -> Vec<ServerCapacity> {
     let centers = rng.random_range(1..4);
     let racks = rng.random_range(1..4);
     let servers = rng.random_range(1..10);
@@ -101,8 +118,7 @@ fn drawn_at_level(feature_level: FeatureLevel, rng: &mut SmallRng) -> Vec<Server
         ServerCapacity { url, ..capacity(n, (&center, &rack), rng.random_range(0..3)) }
     });
     let capacities: Vec<ServerCapacity> = capacities.collect();
-    let state = ClusterState { feature_level, ..ClusterState::default() };
-    let racks = Arc::new(RackSizes::of(&state, capacities.iter().map(ServerCapacity::site)));
+    let racks = Arc::new(RackSizes::of(capacities.iter().map(ServerCapacity::site)));
     capacities.into_iter().map(|it| ServerCapacity { racks: racks.clone(), ..it }).collect()
 }
 
@@ -149,7 +165,7 @@ fn a_placement_is_found_exactly_when_one_exists() {
         let location = drawn_location(&capacities, &mut rng);
         let choices = every_choice(&capacities, placement.copies());
         let is_right = |members: &Vec<&ServerCapacity>| {
-            keeps_rules(placement, members) && members[0].matches(&location)
+            is_allowed(placement, members) && members[0].matches(&location)
         };
         let most_machines = choices.iter().filter(|c| is_right(c)).map(|c| machines(c)).max();
         let context = format!("seed {seed}, {placement} with {location:?} in {capacities:#?}");

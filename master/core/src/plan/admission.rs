@@ -6,7 +6,7 @@
 use dulse_master_raft::cluster_state::{ClusterState, Command};
 use dulse_shared::{
     id::ServerId,
-    wire::{FeatureLevel, ForeignVolume, Incarnation, RefusedVolume, VolumeConfig},
+    wire::{ForeignVolume, Incarnation, RefusedVolume, VolumeConfig},
 };
 
 use crate::topology::{Topology, VolumeServer, replicas::may_be_replica};
@@ -46,8 +46,8 @@ pub(crate) fn plan_admission(
         Some(holder) => format!("is in use on {}", topology.name_of(holder.server)),
         None => "was deleted".to_owned(),
     };
-    let is_second_copy = state.feature_level >= FeatureLevel::STAGED_MOVES
-        && config.is_some_and(|config| config.closed && may_be_replica(config, foreign));
+    let is_second_copy =
+        config.is_some_and(|config| config.closed && may_be_replica(config, foreign));
     if is_second_copy {
         let reason = format!(
             "volume ID {} {fate}, so this second copy is compared with it and set aside: see `dulse \

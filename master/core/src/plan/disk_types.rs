@@ -9,7 +9,7 @@ use dulse_master_raft::{cluster_state::ClusterState, finding::shell_word};
 use dulse_shared::{
     clock::BootTime,
     id::{ServerId, VolumeId},
-    wire::{Coding, DiskType, FeatureLevel, VolumeConfig, VolumeState},
+    wire::{Coding, DiskType, VolumeConfig, VolumeState},
 };
 
 use crate::{
@@ -31,8 +31,6 @@ pub enum Fallback {
     Now,
     /// Once this absent server of the volume's type is forgotten, or has been away for long enough.
     After(ServerId),
-    /// Once the upgrade is finalized.
-    AfterUpgrade,
 }
 
 /// Judges the disk types of volumes, for one state of the cluster.
@@ -61,9 +59,6 @@ impl<'a> DiskTypes<'a> {
         if has_target(config) || !has_target(&changed) {
             return None;
         }
-        if self.state.feature_level < FeatureLevel::EDITABLE_VOLUMES {
-            return Some(Fallback::AfterUpgrade);
-        }
         let awaited = self.topology.servers().find(|it| self.is_awaited(it, &config.disk));
         Some(awaited.map_or(Fallback::Now, |server| Fallback::After(server.id)))
     }
@@ -71,9 +66,6 @@ impl<'a> DiskTypes<'a> {
     /// The volumes that take another type now, by that type.
     pub(crate) fn changes(&self) -> BTreeMap<DiskType, Vec<VolumeId>> {
         let mut changes = BTreeMap::<DiskType, Vec<VolumeId>>::new();
-        if self.state.feature_level < FeatureLevel::EDITABLE_VOLUMES {
-            return changes;
-        }
         for config in self.state.configs() {
             if let Some(disk) = self.relabelled(config) {
                 changes.entry(disk.clone()).or_default().push(config.id);
@@ -151,14 +143,6 @@ impl<'a> DiskTypes<'a> {
                 let remedy = format!(
                     "{fact}, so start {name}. If it is permanently lost, run `{command}`, or wait \
                      for --shard-repair-delay: disks of type {default} are then used"
-                );
-                Some((remedy, command))
-            }
-            Fallback::AfterUpgrade => {
-                let command = "dulse cluster finalize-upgrade".to_owned();
-                let remedy = format!(
-                    "{fact}, so add one, or run `{command}`, after which disks of type {default} \
-                     are used"
                 );
                 Some((remedy, command))
             }

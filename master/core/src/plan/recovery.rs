@@ -94,7 +94,7 @@ impl CodingDefault {
     ) -> Self {
         let is_on = state.cluster == Some(cluster) && state.codes_by_default;
         match stored.flatten().max() {
-            _ if is_on || level < FeatureLevel::ERASURE_CODING => Self::Settled,
+            _ if is_on || level < FeatureLevel::CHECKSUMMED_CATALOG => Self::Settled,
             Some(true) => Self::Restored,
             Some(false) => Self::Settled,
             None => Self::Unknown,

@@ -5,7 +5,7 @@
 use dulse_master_raft::cluster_state::{ClusterState, RestoredVolume};
 use dulse_shared::{
     id::VolumeId,
-    wire::{Code, Epoch, FeatureLevel, Member, Problem, RestoreVolume, VolumeConfig, VolumeSpec},
+    wire::{Code, Epoch, Member, Problem, RestoreVolume, VolumeConfig, VolumeSpec},
 };
 use rand::Rng;
 
@@ -55,10 +55,7 @@ pub fn plan_restore(
     let epoch = match known {
         // This is a reset, so its epoch must also exceed any that rolled-back masters have
         // forgotten.
-        Some(known) if state.feature_level >= FeatureLevel::MARKS => {
-            Epoch(wall_ms.max(known.epoch.0.saturating_add(1)))
-        }
-        Some(known) => Epoch(known.epoch.0.saturating_add(1)),
+        Some(known) => Epoch(wall_ms.max(known.epoch.0.saturating_add(1))),
         // A deleted volume's last epoch is not recorded, but it is certainly below the time in
         // milliseconds.
         None if state.deleted.contains(id) => Epoch(wall_ms),

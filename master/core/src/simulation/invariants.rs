@@ -14,7 +14,7 @@ use super::volume_server::SimServer;
 use crate::{
     placement::{
         LocationFilter, PlacementError, ServerCapacity, place_volumes,
-        tests::{is_right, keeps_rules},
+        tests::{is_allowed, is_right},
     },
     topology::{Topology, VolumeServer, contradiction::Disagreement},
     volume_layout::Layouts,
@@ -72,7 +72,7 @@ pub(super) fn placement_is_right(
         let of = |server: &ServerId| capacities.iter().find(|capacity| capacity.server == *server);
         let there: Vec<&ServerCapacity> = members.iter().filter_map(of).collect();
         let is_right = there.len() == members.len()
-            && keeps_rules(placement, &there)
+            && is_allowed(placement, &there)
             && there.first().is_some_and(|main| main.matches(location));
         holds(name, is_right, || format!("{placement} with {location} was placed on {there:?}"))?;
         for member in members {
@@ -189,7 +189,10 @@ fn disagreement(
     };
     let kind = (&config.collection, config.placement, config.ttl);
     let is_member = config.members.iter().any(|member| member.server == server.id);
-    if !is_member && config.placement.copies() == 1 {
+    // A replica that is not ahead of its volume is compared with the members', and removed.
+    let is_surplus = report.epoch <= config.epoch
+        && (&report.collection, report.ttl) == (&config.collection, config.ttl);
+    if !is_member && !is_surplus && config.placement.copies() == 1 {
         Some(Disagreement::NotAMember)
     } else if report.epoch.0 > config.epoch.0 {
         let reported = report.epoch;

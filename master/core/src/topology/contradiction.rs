@@ -8,7 +8,7 @@ use std::fmt;
 use dulse_master_raft::cluster_state::ClusterState;
 use dulse_shared::{
     id::{ServerId, VolumeId},
-    wire::{Epoch, FeatureLevel, VolumeConfig, VolumeReport},
+    wire::{Epoch, VolumeConfig, VolumeReport},
 };
 
 use super::{Topology, VolumeServer};
@@ -100,7 +100,7 @@ fn contradictions_of<'a>(
             Some(c)
                 if !c.names(server.id)
                     && !state.may_have_had(c, server.id)
-                    && !is_removable(state, c, server.id, report) =>
+                    && !is_removable(c, report) =>
             {
                 Disagreement::NotAMember
             }
@@ -117,17 +117,8 @@ fn contradictions_of<'a>(
 /// Whether the replica on a server that is not a member is removed automatically, once the volume
 /// has all its members. Such a replica is also sent the volume's epochs. Its server compares the
 /// logs first, and sets it aside if it has records that the members lack.
-pub(crate) fn is_removable(
-    state: &ClusterState,
-    config: &VolumeConfig,
-    server: ServerId,
-    report: &VolumeReport,
-) -> bool {
-    // Lower levels compare no logs, so the replica must be a former member's, or the empty one of an aborted move.
-    let is_safe = state.feature_level >= FeatureLevel::MARKS
-        || state.may_have_had(config, server)
-        || (report.was_never_written() && report.epoch > Epoch(1));
-    is_safe && report.epoch <= config.epoch && is_same_kind(config, report)
+pub(crate) fn is_removable(config: &VolumeConfig, report: &VolumeReport) -> bool {
+    report.epoch <= config.epoch && is_same_kind(config, report)
 }
 
 /// Whether the reported file has the volume's collection and TTL.

@@ -5,7 +5,10 @@ use std::{
     time::Duration,
 };
 
-use dulse_master_raft::cluster_state::roster::{RosterEntry, TokenClaim};
+use dulse_master_raft::{
+    cluster_state::roster::{RosterEntry, TokenClaim},
+    finding::{named, shell_word},
+};
 use dulse_shared::{
     clock::BootTime,
     id::{ServerId, VolumeId},
@@ -46,14 +49,6 @@ pub struct RefusedCopy {
     last_seen: BootTime,
 }
 
-/// Two running copies of one server's directory that have diverged. Each may have files that the
-/// other lacks, so neither is served.
-pub(crate) struct DivergedCopies<'a> {
-    /// The copy that has the roster's token.
-    pub(crate) recorded: &'a RefusedCopy,
-    pub(crate) other: &'a RefusedCopy,
-}
-
 /// The volume servers that are refused for running on a copy of a directory, by address.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct RefusedCopies(BTreeMap<String, RefusedCopy>);
@@ -68,6 +63,22 @@ impl RefusedCopy {
              this server, and use the original. If that is lost, run `dulse cluster accept-copy {url}`. \
              For a disk that was moved, see `dulse status`"
         )
+    }
+
+    /// The refusal message for a server in which only some volumes are outdated copies. `None` if it
+    /// reports no such volume.
+    pub(crate) fn older_files_message(&self) -> Option<String> {
+        let url = &self.entry.url;
+        let volumes = &self.facts.outdated_volumes;
+        (!volumes.is_empty()).then(|| {
+            format!(
+                "volume server {url} is refused, because its files of {} are older than those that it had: \
+                 stop it and put the newer ones back, or run `dulse cluster accept-copy {}` if they are \
+                 permanently lost",
+                named(volumes.clone()),
+                shell_word(url)
+            )
+        })
     }
 
     pub fn of(
@@ -116,20 +127,6 @@ impl RefusedCopies {
         let generation =
             Some(copy.claim.generation).filter(|_| copy.facts.outdated_volumes.is_empty())?;
         self.iter().find(|other| other.server == copy.server && other.claim.generation > generation)
-    }
-
-    /// Finds another copy of the same server's directory that has diverged from `copy`, and returns
-    /// the pair.
-    pub(crate) fn fork<'a>(
-        &'a self,
-        copy: &'a RefusedCopy,
-        known: &RosterEntry,
-    ) -> Option<DivergedCopies<'a>> {
-        let is_rival =
-            |other: &&RefusedCopy| other.server == copy.server && other.entry.url != copy.entry.url;
-        let pairs = self.iter().filter(is_rival).flat_map(|other| [(copy, other), (other, copy)]);
-        let mut forks = pairs.map(|(recorded, other)| DivergedCopies { recorded, other });
-        forks.find(|fork| known.has_diverged(&fork.recorded.claim, &fork.other.claim))
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &RefusedCopy> {

@@ -25,7 +25,7 @@ pub(crate) mod unreadable;
 mod unsettled;
 
 pub use change::TopologyChange;
-pub(crate) use copies::{DirectoryFacts, DivergedCopies, RefusedCopy};
+pub(crate) use copies::{DirectoryFacts, RefusedCopy};
 pub(crate) use details::ServerDetails;
 pub use dulse_shared::net::public_url::host_of;
 pub(crate) use server::{

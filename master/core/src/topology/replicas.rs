@@ -12,7 +12,7 @@ use dulse_protocol::replicas::{HAS_GAP, ReplicaContents, SetAsideReplica};
 use dulse_shared::{
     id::VolumeId,
     plural::counted,
-    wire::{Condition, Epoch, FeatureLevel, ForeignVolume, VolumeConfig, VolumeState},
+    wire::{Condition, Epoch, ForeignVolume, VolumeConfig, VolumeState},
 };
 
 use super::{
@@ -236,10 +236,7 @@ pub(crate) fn original_of<'a>(
     file: &ForeignVolume,
 ) -> Option<&'a VolumeServer> {
     let config = state.volume(file.id).filter(|config| {
-        state.feature_level >= FeatureLevel::STAGED_MOVES
-            && config.closed
-            && may_be_replica(config, file)
-            && !is_holder(state, config, server)
+        config.closed && may_be_replica(config, file) && !is_holder(state, config, server)
     })?;
     let mut members = topology.reports_of(config).map(|(member, _)| member);
     members.find(|member| in_place(state, member, config).is_some_and(|it| it.is_current()))

@@ -10,7 +10,7 @@ use dulse_master_raft::cluster_state::ClusterState;
 use dulse_protocol::disk_progress::DiskStatus;
 use dulse_shared::{
     id::{Collection, ReplicaPlacement, ServerId, Ttl},
-    wire::{Condition, DiskType, FeatureLevel, VolumeConfig, VolumeReport, VolumeState},
+    wire::{Condition, DiskType, VolumeConfig, VolumeReport, VolumeState},
 };
 
 use super::{
@@ -197,7 +197,7 @@ impl<'a> Builder<'a> {
         let members: Vec<MemberView<'_>> =
             members.map(|m| MemberView::of(m.server, config, &self.servers)).collect();
         let mut status = status_of(state, config, &members, self.limit_bytes);
-        if self.is_closed_by_disk_type(state, config, &members) {
+        if self.is_closed_by_disk_type(config, &members) {
             status = status.max(VolumeStatus::Closed);
         }
         let placed = PlacedVolume {
@@ -209,7 +209,7 @@ impl<'a> Builder<'a> {
             is_second_choice: status == VolumeStatus::Writable
                 && (is_moving(state, config)
                     || is_vacuumed(config, &members)
-                    || is_too_close(state, config, &members, self.machines)),
+                    || is_too_close(config, &members, self.machines)),
         };
         let is_heard =
             |member: &MemberView<'_>| member.seen.is_some_and(|seen| seen.server.seq > 0);
@@ -242,14 +242,8 @@ impl<'a> Builder<'a> {
 
     /// Whether a replica is on a disk of another type, so that new files would not get the type that
     /// their upload asks for. They still go there if no volume of the right type can be created.
-    fn is_closed_by_disk_type(
-        &self,
-        state: &ClusterState,
-        config: &VolumeConfig,
-        members: &[MemberView<'_>],
-    ) -> bool {
-        state.feature_level >= FeatureLevel::EDITABLE_VOLUMES
-            && members.iter().filter_map(|it| it.report).any(|report| report.disk != config.disk)
+    fn is_closed_by_disk_type(&self, config: &VolumeConfig, members: &[MemberView<'_>]) -> bool {
+        members.iter().filter_map(|it| it.report).any(|report| report.disk != config.disk)
             && self.servers_by_disk.get(&config.disk) >= Some(&config.placement.copies())
     }
 
@@ -284,8 +278,7 @@ impl LayoutDraft {
 
 /// Whether a replica is due to move. New files would make its copy longer.
 fn is_moving(state: &ClusterState, config: &VolumeConfig) -> bool {
-    state.feature_level >= FeatureLevel::STAGED_MOVES
-        && config.members.iter().any(|member| state.is_leaving(config.id, member.server))
+    config.members.iter().any(|member| state.is_leaving(config.id, member.server))
 }
 
 /// Whether a replica is being vacuumed. The vacuum would have to copy new files too.
@@ -295,13 +288,8 @@ fn is_vacuumed(config: &VolumeConfig, members: &[MemberView<'_>]) -> bool {
 
 /// Whether replicas share a rack or data center against their placement, or share one of several
 /// `machines` while another has none.
-fn is_too_close(
-    state: &ClusterState,
-    config: &VolumeConfig,
-    members: &[MemberView<'_>],
-    machines: usize,
-) -> bool {
-    if state.feature_level < FeatureLevel::LEAST_SEPARATION || members.len() < 2 {
+fn is_too_close(config: &VolumeConfig, members: &[MemberView<'_>], machines: usize) -> bool {
+    if members.len() < 2 {
         return false;
     }
     let sites: Vec<Site<'_>> = members.iter().filter_map(|it| Some(it.seen?.site)).collect();

@@ -36,7 +36,7 @@ pub(super) enum Format {
 
 impl From<FeatureLevel> for Format {
     fn from(level: FeatureLevel) -> Self {
-        if level >= FeatureLevel::PROTECTED_S3 { Self::Checksummed } else { Self::Plain }
+        if level >= FeatureLevel::CHECKSUMMED_CATALOG { Self::Checksummed } else { Self::Plain }
     }
 }
 

@@ -8,7 +8,6 @@ use std::io;
 use axum::body::Body;
 use bytes::Bytes;
 use dulse_catalog::row_stream::{RowReader, RowWriter};
-use dulse_shared::wire::FeatureLevel;
 use futures_util::stream;
 use tokio::{
     sync::{OwnedSemaphorePermit, mpsc},
@@ -62,21 +61,21 @@ impl Catalog {
     }
 
     /// Streams the current state to a receiver that supports `level`.
-    pub async fn send(&self, level: FeatureLevel) -> io::Result<Body> {
-        self.send_since(level, None).await
+    pub async fn send(&self) -> io::Result<Body> {
+        self.send_since(None).await
     }
 
     /// Streams the catalog like `send`, or only what has changed since `segment` of the change log,
     /// if one is given.
-    pub async fn send_since(&self, level: FeatureLevel, segment: Option<u64>) -> io::Result<Body> {
-        let sender = self.blocking(move |catalog| catalog.sender(level, segment)).await?;
+    pub async fn send_since(&self, segment: Option<u64>) -> io::Result<Body> {
+        let sender = self.blocking(move |catalog| catalog.sender(segment)).await?;
         Ok(Body::from_stream(stream::try_unfold(Some(sender), |sender| async move {
             let Some(sender) = sender else { return Ok(None) };
             spawn_blocking(move || sender.next_chunk()).await?.map(Some)
         })))
     }
 
-    fn sender(&self, level: FeatureLevel, segment: Option<u64>) -> io::Result<Sender> {
+    fn sender(&self, segment: Option<u64>) -> io::Result<Sender> {
         let _permit = self.0.streams.clone().try_acquire_owned().map_err(|_| {
             io::Error::new(
                 io::ErrorKind::ResourceBusy,
@@ -85,10 +84,7 @@ impl Catalog {
         })?;
         let copy = |state: &State| (state.all_changed(), state.applied, state.generation);
         self.read(copy, |(changed, applied, generation), view| {
-            let writer = match level {
-                FeatureLevel::INITIAL => RowWriter::without_end_marker(applied)?,
-                _ => RowWriter::new(applied)?,
-            };
+            let writer = RowWriter::new(applied)?;
             let next_row: NextRow = match segment {
                 Some(segment) => {
                     let mut rows = ChangedRows::new(changed, view, segment);

@@ -32,8 +32,8 @@ impl Continuation {
         let ClusterState { next_key, next_volume_id, .. } = state.cluster;
         let ids = ids_above(cluster, next_key, next_volume_id.wrapping_sub(1));
         state.cluster.apply(&Command::RecoverCluster(ids));
-        // Raise the feature level, because older volume servers would not store the timeline.
-        state.cluster.apply(&Command::RaiseFeatureLevel { level: FeatureLevel::CONVERGENCE });
+        // The old masters may have reached this level, and older servers would not store the timeline.
+        state.apply(&Command::RaiseFeatureLevel { level: FeatureLevel::LOWEST }.into());
         let desired = Arc::make_mut(&mut state.desired);
         desired.timeline = timeline;
         desired.continuation = Some(Self { index, is_pending: true });

@@ -183,14 +183,13 @@ impl DesiredState {
 
     /// Whether a volume's replicas may be moved to separate machines automatically, without an
     /// operator's request.
-    pub fn may_separate(&self, state: &ClusterState, id: VolumeId) -> bool {
-        state.feature_level >= FeatureLevel::ROSTER && Some(id) > self.last_inherited
+    pub fn may_separate(&self, id: VolumeId) -> bool {
+        Some(id) > self.last_inherited
     }
 
     /// Whether a volume's replicas may also be moved to other racks and data centers automatically.
-    pub fn may_separate_racks(&self, state: &ClusterState, id: VolumeId) -> bool {
-        state.feature_level >= FeatureLevel::LEAST_SEPARATION
-            && Some(id) > self.last_before_least_separation
+    pub fn may_separate_racks(&self, id: VolumeId) -> bool {
+        Some(id) > self.last_before_least_separation
     }
 
     /// Whether some volumes are separated only after [`DesiredChange::ReleaseInherited`].
@@ -292,6 +291,7 @@ impl DesiredState {
     fn adopt(&mut self, state: &mut ClusterState, volumes: &[Arc<VolumeConfig>]) {
         for held in volumes.iter().filter(|held| !state.deleted.contains(held.id)) {
             let is_newer = state.volume(held.id).is_none_or(|known| known.epoch < held.epoch);
+            // A rule of replay: entries from before level 5 set no marks.
             if is_newer && state.feature_level >= FeatureLevel::MARKS {
                 Arc::make_mut(&mut self.marks).recover(held);
             }
@@ -313,8 +313,8 @@ impl DesiredState {
         outcome
     }
 
-    /// Removes servers that have enrolled again from the list of forgotten servers. Does nothing
-    /// below feature level 5.
+    /// Removes servers that have enrolled again from the list of forgotten servers. As a rule of
+    /// replay, it does nothing below feature level 5.
     fn readmit_enrolled(&self, state: &mut ClusterState) {
         if state.feature_level >= FeatureLevel::MARKS {
             state.forgotten.retain(|server, _| self.roster.entry(*server).is_none());
@@ -398,6 +398,7 @@ impl ReplicatedState {
             Proposal::Cluster(command) => {
                 self.follow(command);
                 let outcome = self.cluster.apply(command);
+                // A rule of replay: entries from before level 5 set no marks.
                 if self.cluster.feature_level >= FeatureLevel::MARKS {
                     self.follow_outcome(command, &outcome);
                 }
@@ -449,6 +450,7 @@ impl ReplicatedState {
                 Arc::make_mut(&mut self.desired).receive(restored.volume.id);
             }
             Command::RaiseFeatureLevel { level } => {
+                // Rules of replay, by which an upgrade moves no replica.
                 let reaches = |new| self.cluster.feature_level < new && *level >= new;
                 let last = self.cluster.volumes.keys().last().copied();
                 if reaches(FeatureLevel::ROSTER) {
@@ -545,7 +547,7 @@ mod tests {
     #[test]
     fn volumes_from_before_level_7_change_racks_only_on_request() {
         let mut state = ReplicatedState::default();
-        state.apply(&Command::RaiseFeatureLevel { level: FeatureLevel::GENERATIONS }.into());
+        state.apply(&Command::RaiseFeatureLevel { level: FeatureLevel(6) }.into());
         create(&mut state, "");
         state.apply(&Command::RaiseFeatureLevel { level: FeatureLevel::LEAST_SEPARATION }.into());
         create(&mut state, "");
@@ -554,8 +556,8 @@ mod tests {
         assert_eq!(serde_json::from_str::<DesiredState>(stored).unwrap(), *state.desired);
 
         let movable = |ReplicatedState { cluster, desired }: &ReplicatedState| -> Vec<bool> {
-            assert!(cluster.configs().all(|it| desired.may_separate(cluster, it.id)));
-            cluster.configs().map(|it| desired.may_separate_racks(cluster, it.id)).collect()
+            assert!(cluster.configs().all(|it| desired.may_separate(it.id)));
+            cluster.configs().map(|it| desired.may_separate_racks(it.id)).collect()
         };
         assert_eq!(movable(&state), [false, true]);
         assert!(state.desired.has_inherited());

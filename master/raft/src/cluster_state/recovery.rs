@@ -52,8 +52,8 @@ impl ClusterState {
                 return Err(Refusal::OtherCluster { ours });
             }
             self.cluster = Some(cluster);
-            // The coding default belonged to the unused cluster that is being replaced. Earlier
-            // releases keep it, so clear it only from feature level 3 on.
+            // The coding default belonged to the unused cluster that is being replaced. As a rule of
+            // replay, entries from before level 3 keep it.
             self.codes_by_default &= self.feature_level < FeatureLevel::CONVERGENCE;
         }
         self.next_key = self.next_key.max(next_key);

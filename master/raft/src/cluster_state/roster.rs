@@ -39,7 +39,7 @@ pub struct RosterEntry {
     /// the value that the server presented.
     pub generation: u64,
     /// The token generation of another copy of the directory that has diverged from this one. Only
-    /// an operator may choose that copy.
+    /// entries from feature level 4 have it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rival_generation: Option<u64>,
 }
@@ -81,16 +81,6 @@ impl RosterEntry {
     pub fn is_met_by(&self, claim: &TokenClaim) -> bool {
         self.token.is_none_or(|token| claim.tokens.contains(&token))
             || (claim.generation > self.generation && !self.is_rival(claim))
-    }
-
-    /// Whether the directory that presents `other` has history unknown both to this entry and to
-    /// `recorded`, the directory with the entry's token. This happens when the masters are restored
-    /// together with an older copy of the directory.
-    pub fn has_diverged(&self, recorded: &TokenClaim, other: &TokenClaim) -> bool {
-        self.token
-            .is_some_and(|token| recorded.tokens.contains(&token) && !other.tokens.contains(&token))
-            && (other.generation >= self.generation.max(recorded.generation)
-                || self.is_rival(other))
     }
 
     fn is_rival(&self, claim: &TokenClaim) -> bool {

@@ -92,6 +92,7 @@ impl Default for ClusterState {
             moves: BTreeMap::new(),
             forgotten: BTreeMap::new(),
             catalog: 0,
+            // A rule of replay: every log begins at this level.
             feature_level: FeatureLevel::INITIAL,
             codes_by_default: false,
             replicated: BTreeSet::new(),

@@ -12,9 +12,7 @@ use std::{
 };
 
 use dulse_protocol::dedicated_runtime::DedicatedRuntime;
-use dulse_shared::{
-    disk::DiskFailure, id::ClusterId, net::address::ServerAddress, wire::FeatureLevel,
-};
+use dulse_shared::{disk::DiskFailure, id::ClusterId, net::address::ServerAddress};
 use openraft::{Config, SnapshotPolicy, errors::Fatal};
 use parking_lot::Mutex;
 use tokio::task::JoinError;
@@ -70,8 +68,7 @@ pub(super) async fn open(config: RaftConfig) -> Result<Raft, RaftStartError> {
     let naming = ClusterIdGuard::new(dir, beside, !given.is_empty());
     let path = database.path().to_owned();
     let failed = |reason: String| RaftStartError::Failed { path: path.clone(), reason };
-    let runtime = DedicatedRuntime::start("raft", THREADS);
-    let runtime = runtime.map_err(|error| failed(error.to_string()))?;
+    let runtime = DedicatedRuntime::start("raft", THREADS).map_err(|it| failed(it.to_string()))?;
     let address_book = AddressBook::default();
     let retention = LogRetention::default();
     let network = Network {
@@ -129,6 +126,7 @@ pub(super) async fn open(config: RaftConfig) -> Result<Raft, RaftStartError> {
         counters: Default::default(),
         obstacle: Mutex::default(),
         recovery_obstacle: Mutex::default(),
+        raise_obstacle: Mutex::default(),
         stopping: CancellationToken::new(),
     };
     Ok(Raft(Arc::new(node)))
@@ -282,16 +280,11 @@ async fn is_alone(raft: &Raft) -> Result<bool, Fatal<TypeConfig>> {
 /// it from getting one.
 pub(super) async fn assign_cluster_id(raft: &Raft) -> Result<(), ProposeError> {
     if !raft.applied.has_cluster_id() && raft.naming.is_due() {
-        // A member that supports only the initial level could not decode the command.
         let common = raft.peers.common_level().await;
         raft.naming.await_founder(common.as_ref().err());
         let Ok(level) = common else { return Ok(()) };
-        if level > FeatureLevel::INITIAL {
-            raft.proposals.propose(Command::RaiseFeatureLevel { level }).await?;
-        }
-        if level >= FeatureLevel::ERASURE_CODING {
-            raft.proposals.propose(Command::CodeByDefault).await?;
-        }
+        raft.proposals.propose(Command::RaiseFeatureLevel { level }).await?;
+        raft.proposals.propose(Command::CodeByDefault).await?;
         raft.proposals.propose(Command::FoundCluster { cluster: ClusterId::random() }).await?;
     }
     Ok(())

@@ -64,7 +64,7 @@ pub(super) struct MasterHealthReport {
     /// A message that names the master's disk, if its database was damaged there.
     #[serde(default)]
     pub(super) disk_wear: Option<String>,
-    /// The bytes of catalogs that the master has received. Releases up to 0.3.0 do not send it.
+    /// The bytes of catalogs that the master has received.
     #[serde(default)]
     pub(super) received_bytes: Option<u64>,
 }
@@ -147,18 +147,14 @@ async fn reports(
     join_all(asked).await.into_iter().flatten().collect()
 }
 
-/// Fetches another master's report on its catalog and disk. A master that is too old to detect
-/// damage counts as healthy.
+/// Fetches another master's report on its catalog and disk.
 pub(super) async fn ask(
     client: &PeerClient,
     node: NodeId,
     address: &ServerAddress,
 ) -> Result<MasterHealthReport, PeerError> {
     let path = format!("{}?node={node}", rpc::CATALOG_REPORT);
-    match client.fetch(&address.cluster(), &path, REPORT_LIMIT).await {
-        Err(PeerError::Refused { status: 404, .. }) => Ok(MasterHealthReport::default()),
-        report => report,
-    }
+    client.fetch(&address.cluster(), &path, REPORT_LIMIT).await
 }
 
 /// Transfers leadership to a healthy follower if this master's catalog is damaged. If there is

@@ -110,6 +110,8 @@ pub struct Node {
     pub(super) obstacle: Mutex<Option<String>>,
     /// A message that names the volume servers for which this master's recovery is waiting.
     pub(super) recovery_obstacle: Mutex<Option<String>>,
+    /// A message that names the servers for which the raise of the feature level is waiting.
+    pub(super) raise_obstacle: Mutex<Option<String>>,
     /// Cancelled when [`Raft::stop`] is called, so that the node's end does not count as a failure.
     pub(super) stopping: CancellationToken,
 }
@@ -312,6 +314,10 @@ impl Raft {
         *self.obstacle.lock() = obstacle;
     }
 
+    pub fn note_raise_obstacle(&self, obstacle: String) {
+        *self.raise_obstacle.lock() = Some(obstacle);
+    }
+
     pub fn note_recovery_obstacle(&self, obstacle: Option<String>) {
         *self.recovery_obstacle.lock() = obstacle;
     }
@@ -326,6 +332,11 @@ impl Raft {
             && let Some(disks) = monitor::unwritable_disks(self)
         {
             return Some(disks);
+        }
+        let has_leader = self.status.is_elected() || self.status.leader().is_some();
+        if self.applied.awaits_raise() && has_leader {
+            let brief = || "the cluster's feature level is being raised; try again".to_owned();
+            return Some(self.raise_obstacle.lock().clone().unwrap_or_else(brief));
         }
         if self.applied.is_recovering() {
             let brief =

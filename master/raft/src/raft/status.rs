@@ -40,7 +40,8 @@ use crate::{finding::Finding, storage::full_disk::FullDisk};
 pub struct Leadership {
     /// Whether this master is the confirmed leader: a quorum confirmed it within the election
     /// timeout (a single master is its own quorum), it has applied everything that its predecessors
-    /// committed, the cluster has an id, and no recovery from a surviving master is pending.
+    /// committed, the cluster has an id and a supported feature level, and no recovery from a
+    /// surviving master is pending.
     pub is_leader: bool,
     /// The current term; each has at most one leader.
     pub term: u64,
@@ -250,7 +251,8 @@ impl Status {
         self.is_confirmed(&metrics).then_some(metrics.current_term)
     }
 
-    /// Whether this master leads, even if the cluster has no id yet or is still recovering.
+    /// Whether this master leads, even if the cluster has no id yet, is still recovering, or awaits
+    /// the raise of its feature level.
     pub fn is_elected(&self) -> bool {
         self.is_elected_by(&self.metrics.borrow_watched())
     }
@@ -258,6 +260,7 @@ impl Status {
     fn is_confirmed(&self, metrics: &Metrics) -> bool {
         self.applied.has_cluster_id()
             && !self.applied.is_recovering()
+            && !self.applied.awaits_raise()
             && self.is_elected_by(metrics)
     }
 

@@ -12,7 +12,10 @@ use axum::{
     http::{Request, header},
 };
 use bytes::Bytes;
-use dulse_shared::net::peer::{CallError, PeerClient, PeerError, Resolution};
+use dulse_shared::{
+    net::peer::{CallError, PeerClient, PeerError, Resolution},
+    wire::{Code, Problem},
+};
 use futures_util::{
     FutureExt, StreamExt, TryStreamExt,
     future::{BoxFuture, ready},
@@ -33,11 +36,8 @@ use super::frame::{Frame, FrameCodec, Head, MAX_RESPONSE_BYTES, PROTOCOL, Reader
 /// free slot.
 const MAX_QUEUED_CALLS: usize = 1_024;
 const UPGRADE_LIMIT: Duration = Duration::from_secs(5);
-/// How long to remember that a server of an earlier release lacks framed calls, before trying the
-/// upgrade again.
-const UNSUPPORTED_FOR: Duration = Duration::from_secs(10);
 
-type CallResult = Result<Option<Bytes>, PeerError>;
+type CallResult = Result<Bytes, PeerError>;
 
 /// A client that makes framed calls to one route, on any server.
 #[derive(Debug)]
@@ -87,13 +87,7 @@ impl CallClient {
         Self { peers, path, connections: RwLock::default() }
     }
 
-    /// The plain HTTP client, for falling back to the route's `POST`.
-    pub fn peers(&self) -> &PeerClient {
-        &self.peers
-    }
-
-    /// Sends a call to the server at `address`, and returns the response body. Returns `None` if
-    /// the server is of an earlier release without framed calls, and so has executed nothing.
+    /// Sends a call to the server at `address`, and returns the response body.
     /// Errors have the same meaning as for an HTTP request.
     pub fn call<'a>(
         &'a self,
@@ -104,27 +98,30 @@ impl CallClient {
         self.call_until(address, body, limit, pending())
     }
 
-    /// Sends `message` as a call, and decodes the response. Posts `json` to the route instead if
-    /// the server has no framed calls, or if the call exceeds `max_bytes`: the server would close
-    /// the connection, which other calls share.
-    pub async fn call_or_post<A: DeserializeOwned>(
+    /// Sends `message` as a call, and decodes the response. A call above `max_bytes` is not sent,
+    /// because the server would close the connection, which other calls share.
+    pub async fn call_with<A: DeserializeOwned>(
         &self,
         address: &str,
         message: &(impl Serialize + Sync),
-        json: &(impl Serialize + Sync),
         max_bytes: usize,
         limit: Duration,
     ) -> Result<A, PeerError> {
-        if let Ok(body) = encode(message)
-            && body.len() <= max_bytes
-            && let Some(response) = self.call(address, body, limit).await?
-        {
-            return decode(&response).map_err(|problem| PeerError::Unreadable {
-                url: self.peers.url(address, self.path),
-                reason: problem.message,
-            });
+        let url = || self.peers.url(address, self.path);
+        let refuse = |Problem { code, message }| PeerError::Refused {
+            url: url(),
+            status: code.status(),
+            code: Some(code),
+            message,
+        };
+        let body = encode(message).map_err(refuse)?;
+        if body.len() > max_bytes {
+            let message = format!("the request exceeds the limit of {max_bytes} bytes");
+            return Err(refuse(Problem::new(Code::TooLarge, message)));
         }
-        Box::pin(self.peers.post(address, self.path, json, limit)).await
+        let response = self.call(address, body, limit).await?;
+        decode(&response)
+            .map_err(|problem| PeerError::Unreadable { url: url(), reason: problem.message })
     }
 
     /// Like [`Self::call`], but abandons the call when `interruption` yields a reason. The error is
@@ -254,15 +251,12 @@ impl Connection {
                 }
                 CallOutcome::NotExecuted
             }
-            Err(PeerError::Refused { status: 404 | 405, .. }) => {
-                let unsupported = CallOutcome::Returned(Ok(None));
-                drop(timeout(UNSUPPORTED_FOR, reply_to_all(&mut queue, &unsupported)).await);
-                unsupported
-            }
             Err(error) => CallOutcome::Returned(Err(self.never_sent(error))),
         };
         queue.close();
-        reply_to_all(&mut queue, &unsent).await;
+        while let Some(call) = queue.recv().await {
+            drop(call.reply.send(unsent.clone()));
+        }
     }
 
     async fn open(&self) -> Result<Upgraded, PeerError> {
@@ -315,7 +309,7 @@ impl Connection {
     async fn receive(&self, mut reader: Reader) -> io::Result<()> {
         while let Some(Frame { head, body }) = reader.try_next().await? {
             let (id, result) = match head {
-                Head::Response { id } => (id, Ok(Some(body))),
+                Head::Response { id } => (id, Ok(body)),
                 Head::Error { id, code, message } => {
                     let url = self.peers.url(&self.address, self.path);
                     let status = code.status();
@@ -330,12 +324,6 @@ impl Connection {
             }
         }
         Err(io::ErrorKind::UnexpectedEof.into())
-    }
-}
-
-async fn reply_to_all(queue: &mut mpsc::Receiver<Call>, outcome: &CallOutcome) {
-    while let Some(call) = queue.recv().await {
-        drop(call.reply.send(outcome.clone()));
     }
 }
 

@@ -47,7 +47,7 @@ pub fn serve_calls(
     handler: Arc<Handler>,
 ) -> Response {
     if request.headers().get(header::UPGRADE).is_none_or(|protocol| protocol != PROTOCOL) {
-        let message = format!("this route requires POST, or an upgrade to {PROTOCOL}");
+        let message = format!("this route requires an upgrade to {PROTOCOL}");
         return Problem::new(Code::MethodNotAllowed, message).into_response();
     }
     let codec = FrameCodec::new(max_request_bytes);

@@ -78,7 +78,7 @@ impl Pair {
         Self { echo, address, tasks, client: CallClient::new(PeerClient::new(None), called_path) }
     }
 
-    async fn call(&self, body: impl Into<Bytes>) -> Result<Option<Bytes>, PeerError> {
+    async fn call(&self, body: impl Into<Bytes>) -> Result<Bytes, PeerError> {
         self.client.call(&self.address, body.into(), LIMIT).await
     }
 }
@@ -89,7 +89,7 @@ async fn calls_share_a_connection_and_overtake_a_slow_one() {
     let others = async {
         let responses = join_all((0..3_000).map(|number| pair.call(number.to_string()))).await;
         for (number, response) in responses.into_iter().enumerate() {
-            assert_eq!(response.unwrap().unwrap(), number.to_string());
+            assert_eq!(response.unwrap(), number.to_string());
         }
         let error = pair.call("fail").await.unwrap_err();
         assert!(matches!(
@@ -98,13 +98,14 @@ async fn calls_share_a_connection_and_overtake_a_slow_one() {
         ));
         pair.echo.release.notify_one();
     };
-    assert_eq!(join(pair.call("wait"), others).await.0.unwrap().unwrap(), "wait");
+    assert_eq!(join(pair.call("wait"), others).await.0.unwrap(), "wait");
     assert_eq!((*pair.echo.connections.lock(), pair.echo.executed.lock().len()), (1, 3_002));
 }
 
 #[tokio::test]
-async fn a_server_without_the_route_is_no_error() {
-    assert_eq!(Pair::start("/absent").await.call("one").await.unwrap(), None);
+async fn a_call_to_a_missing_route_is_refused() {
+    let error = Pair::start("/absent").await.call("one").await.unwrap_err();
+    assert!(matches!(error, PeerError::Refused { status: 404, .. }), "{error}");
 }
 
 #[tokio::test]
@@ -116,7 +117,7 @@ async fn a_stopping_server_finishes_its_calls_and_a_later_one_is_known_to_have_n
         join(pair.call("late"), async { pair.echo.release.notify_one() }).await.0
     };
     let (running, late) = join(pair.call("wait"), late).await;
-    assert_eq!(running.unwrap().unwrap(), "wait");
+    assert_eq!(running.unwrap(), "wait");
     assert!(matches!(late, Err(PeerError::Unreachable { source, .. }) if source.is_connect()));
     assert_eq!(*pair.echo.executed.lock(), ["wait"]);
     assert!(pair.tasks.drain(LIMIT).await);
@@ -134,7 +135,7 @@ async fn an_oversized_request_breaks_the_connection_and_no_call_is_sent_twice() 
         assert!(matches!(result, Err(PeerError::Unreachable { source: CallError::Broken(_), .. })));
     }
     assert_eq!(*pair.echo.executed.lock(), ["wait"]);
-    assert_eq!(pair.call(vec![0; MAX_BYTES]).await.unwrap().unwrap().len(), MAX_BYTES);
+    assert_eq!(pair.call(vec![0; MAX_BYTES]).await.unwrap().len(), MAX_BYTES);
 }
 
 #[tokio::test]
@@ -145,7 +146,7 @@ async fn an_abandoned_call_replaces_its_connection_unless_it_had_to_open_it() {
             _ = pair.call("wait") => panic!("it was not released"),
             () = pair.echo.waiting.notified() => {}
         }
-        assert_eq!(pair.call("next").await.unwrap().unwrap(), "next");
+        assert_eq!(pair.call("next").await.unwrap(), "next");
         assert_eq!(*pair.echo.connections.lock(), connections);
     }
 }

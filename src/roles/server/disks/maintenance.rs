@@ -5,12 +5,11 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use dulse_catalog::Catalog;
 use dulse_client::{Client, ClientError};
 use dulse_shared::{
     id::ServerId,
     net::tasks::Tasks,
-    wire::{ChangeCopies, Code, FeatureLevel, FindingCode},
+    wire::{ChangeCopies, Code, FindingCode},
 };
 
 use super::{
@@ -37,7 +36,6 @@ pub(super) fn spawn(machine: &Arc<Machine>, client: Client, tasks: &Tasks) {
     tasks.spawn("disk maintenance", async move {
         let rounds = async {
             loop {
-                add_masters(&machine).await;
                 if let Err(error) = refill(&machine, &client).await {
                     tracing::warn!("cannot refill a replaced disk yet: {error}");
                 }
@@ -75,22 +73,6 @@ fn note_stalls(machine: &Machine) {
         let is_stalled =
             machine.live.volume(disk).is_some_and(|live| live.server.has_stalled_disk());
         machine.state.lock().disks[disk].is_stalled = is_stalled;
-    }
-}
-
-/// Adds the missing masters of a server that grew from one directory, and so has only one. The
-/// leader does that by itself, but only once the upgrade is finalized.
-async fn add_masters(machine: &Machine) {
-    if let [first, _, ..] = machine.masters.as_slice()
-        && let Some(master) = machine.live.master().filter(|master| master.is_leader())
-        && master
-            .catalog()
-            .feature_level()
-            .await
-            .is_ok_and(|level| level < FeatureLevel::CONVERGENCE)
-        && let Err(problem) = master.add_missing_masters(&first.peers).await
-    {
-        tracing::warn!("cannot add a master on another disk yet: {problem}");
     }
 }
 

@@ -9,9 +9,11 @@ use reqwest::Method;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{RELEASE, RELEASE_LEVEL};
+use super::RELEASE;
 use crate::{
-    compat::release_stores::{LIMIT, Unpacked, ask, await_finding, feature_level, send_to_fid},
+    compat::release_stores::{
+        LIMIT, LOWEST_LEVEL, Unpacked, ask, await_finding, feature_level, send_to_fid,
+    },
     harness::{Server, eventually},
     http::get,
     s3_postgres::{NO_URL, URL},
@@ -42,7 +44,7 @@ fn marks_a_replica_that_is_set_aside_and_the_masters_records_are_kept() {
     let start = |name: &str| unpacked.builder(&expected.commands[name]).env(URL, NO_URL).start();
     let graphs = make_graphs_recent(&unpacked.path().join("master/graphs.json"));
     let master = start("master");
-    assert_eq!(feature_level(&master), RELEASE_LEVEL);
+    assert_eq!(feature_level(&master), LOWEST_LEVEL);
     await_graphs(&master, &graphs);
 
     // This master never saw the current files, so only the release's mark can tell that these are older.

@@ -8,11 +8,11 @@ use std::{collections::BTreeMap, fs, path::PathBuf, thread::sleep};
 use reqwest::Method;
 use serde::Deserialize;
 
-use super::{RELEASE, RELEASE_LEVEL};
+use super::RELEASE;
 use crate::{
     compat::release_stores::{
-        LIMIT, Unpacked, WATCH, ask, await_finding, feature_level, is_healthy_for_its_age,
-        send_to_fid,
+        LIMIT, LOWEST_LEVEL, Unpacked, WATCH, ask, await_finding, feature_level,
+        is_healthy_for_its_age, send_to_fid,
     },
     harness::{Server, ServerBuilder, eventually},
     http::get,
@@ -73,7 +73,7 @@ impl Fork {
         let unpacked = Unpacked::new(RELEASE, "rival");
         let expected: Expected = unpacked.expected();
         let master = unpacked.builder(&expected.commands["master"]).env(URL, NO_URL).start();
-        assert_eq!(feature_level(&master), RELEASE_LEVEL);
+        assert_eq!(feature_level(&master), LOWEST_LEVEL);
         Self { master, expected, unpacked }
     }
 

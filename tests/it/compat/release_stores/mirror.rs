@@ -12,11 +12,10 @@ use super::{
 use crate::backup::commands::give_up_history;
 
 /// The upgrade includes a round of the mirror, which is promoted afterwards.
-pub fn verify_upgrade_with_mirror(unpacked: &Unpacked, release_level: u64) {
+pub fn verify_upgrade_with_mirror(unpacked: &Unpacked) {
     let identities: Identities = unpacked.expected();
     let before = mirror_manifest(unpacked)["backup"].take();
-    let mirrored =
-        verify_upgrade(unpacked, release_level, |server| identities.verify(unpacked, server));
+    let mirrored = verify_upgrade(unpacked, |server| identities.verify(unpacked, server));
 
     let after = mirror_manifest(unpacked)["backup"].take();
     assert_ne!(after["increments"]["catalog"], before["increments"]["catalog"]);

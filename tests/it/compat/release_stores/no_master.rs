@@ -7,7 +7,7 @@ use std::{collections::BTreeSet, fs, path::Path};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{Expected, LIMIT, Unpacked, crash, feature_level};
+use super::{Expected, LIMIT, LOWEST_LEVEL, Unpacked, crash, feature_level};
 use crate::{harness::eventually, masters::try_submit};
 
 #[derive(Deserialize)]
@@ -49,7 +49,7 @@ impl Machine {
 }
 
 /// `volume_servers` is the number of servers as which the release ran the three disks.
-pub fn verify_upgrade(release: &str, release_level: u64, volume_servers: usize) {
+pub fn verify_upgrade(release: &str, volume_servers: usize) {
     let unpacked = Unpacked::new(release, "no-master");
     let mut expected: Expected = unpacked.expected();
     let machine: Machine = unpacked.expected();
@@ -58,7 +58,7 @@ pub fn verify_upgrade(release: &str, release_level: u64, volume_servers: usize) 
     let servers = unpacked.start(&expected.commands);
     expected.verify(&servers[0]);
     assert_eq!(servers[3].stderr().contains("belong to one volume server"), volume_servers == 1);
-    assert_eq!(feature_level(&servers[0]), release_level);
+    assert_eq!(feature_level(&servers[0]), LOWEST_LEVEL);
     unpacked.finalize(&servers[0]);
     let upload = || try_submit(&servers[0].master_url(), "upgraded").ok();
     let fid = eventually("an upload", LIMIT, upload);

@@ -9,7 +9,9 @@ use serde::Deserialize;
 use serde_json::Value;
 use tokio::{net::TcpListener, task::JoinHandle};
 
-use super::{Expected, LIMIT, Unpacked, WATCH, ask, crash, feature_level, send_to_fid};
+use super::{
+    Expected, LIMIT, LOWEST_LEVEL, Unpacked, WATCH, ask, crash, feature_level, send_to_fid,
+};
 use crate::{
     harness::{Server, eventually},
     http::{runtime, send},
@@ -41,11 +43,7 @@ struct Features {
 ///
 /// `verify_more` checks what only this release has stored, at the first level and at the last. Returns what
 /// the store's mirror then has, which includes the objects in [`WRITES`].
-pub fn verify_upgrade(
-    unpacked: &Unpacked,
-    release_level: u64,
-    verify_more: impl Fn(&Server),
-) -> Expected {
+pub fn verify_upgrade(unpacked: &Unpacked, verify_more: impl Fn(&Server)) -> Expected {
     let mut expected: Expected = unpacked.expected();
     let features: Features = unpacked.expected();
     let remote = unpacked.builder(&features.remote_command).env(URL, NO_URL).start();
@@ -60,7 +58,7 @@ pub fn verify_upgrade(
     expected.verify(&servers[0]);
     features.verify_targets(unpacked, &master);
     assert_eq!(ask(&servers[0], "/cluster/health")["mirrors"][0]["name"], "standby");
-    assert_eq!(feature_level(&servers[0]), release_level);
+    assert_eq!(feature_level(&servers[0]), LOWEST_LEVEL);
     verify_more(&servers[0]);
     expected.write(&servers[0], WRITES[0]);
 

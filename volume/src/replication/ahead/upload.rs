@@ -6,7 +6,7 @@ use axum::{body::Body, http::Request, response::Response};
 use bytes::Bytes;
 use dulse_shared::{
     id::ServerId,
-    wire::{Epoch, FeatureLevel, Neighbour},
+    wire::{Epoch, Neighbour},
 };
 use futures_util::stream;
 use tokio::{
@@ -72,7 +72,6 @@ impl SendAhead {
     ) -> Self {
         if let Some(max_len) = announced.filter(|len| *len > SPOOLED_ABOVE_BYTES)
             && volume.config().members.len() > 1
-            && replicator.store.level().active() >= FeatureLevel::SEND_AHEAD
             && let Ok(permit) = UPLOADS.try_acquire()
         {
             return Self(Some(Box::new(Upload {

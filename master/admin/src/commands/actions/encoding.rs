@@ -4,7 +4,7 @@ use dulse_master_core::{
     cluster::Cluster,
     coding::{
         coding_status,
-        conversion::{change_coding, check_level, plan},
+        conversion::{change_coding, plan},
     },
 };
 use dulse_shared::{
@@ -19,7 +19,6 @@ pub(super) fn preview(
     volume: VolumeId,
     code: Option<ErasureCode>,
 ) -> Result<String, Problem> {
-    check_level(cluster)?;
     let refusal =
         |why: &str| Problem::new(Code::Conflict, format!("cannot encode volume {volume}: {why}"));
     let planned = plan(cluster, volume, ChangeCoding::Encode { volume, code })?;

@@ -194,7 +194,10 @@ mod tests {
         assert_eq!(obstacle(Some(empty())), "");
         for (third, cause) in [
             (None, "volume 1 cannot move, because no running server is without a replica"),
-            (Some(Heartbeat { rack: "other".into(), ..empty() }), "replication 001 allows none"),
+            (
+                Some(Heartbeat { data_center: "other".into(), ..empty() }),
+                "replication 001 allows none",
+            ),
             (Some(Heartbeat { dirs: vec![dir(1, 1)], ..empty() }), "raise --max-volumes"),
             (Some(Heartbeat { dirs: vec![full], ..empty() }), "free disk space"),
         ] {

@@ -10,7 +10,7 @@ use dulse_master_core::{
 use dulse_master_raft::cluster_state::ClusterState;
 use dulse_shared::{
     id::ServerId,
-    wire::{Code, DiskType, FeatureLevel, Problem},
+    wire::{Code, DiskType, Problem},
 };
 
 /// Fails unless enough other servers, with the right disks, remain to take the replicas that
@@ -43,14 +43,8 @@ pub(super) fn check_others(
         *replicas = config.placement.copies().max(*replicas);
     }
     let mut shortages = needed.into_iter().filter_map(|([disk, fallback], count)| {
-        let of_own_type = shortage(state, &others, &[disk], count)?;
-        match shortage(state, &others, &[disk, fallback], count) {
-            None if state.feature_level < FeatureLevel::EDITABLE_VOLUMES => Some(format!(
-                "{of_own_type}. After `dulse cluster finalize-upgrade`, a drain can use disks of type {}",
-                fallback.0
-            )),
-            of_both_types => of_both_types,
-        }
+        shortage(state, &others, &[disk], count)?;
+        shortage(state, &others, &[disk, fallback], count)
     });
     shortages.next().map_or(Ok(()), refused)
 }
@@ -150,14 +144,8 @@ mod tests {
     }
 
     #[test]
-    fn below_level_8_the_only_server_of_its_disk_type_is_not_drained() {
-        for [own, other] in [["ssd", "hdd"], ["hdd", "ssd"]] {
-            let message = refusal(&[own, other], None).unwrap();
-            assert!(message.contains(&format!("only volume server with a disk of type {own}")));
-            assert!(
-                message.contains(&format!("add one with `--dir DIR:{own}` first. After `dulse"))
-            );
-            assert_eq!(refusal(&[own, other, own], None), None);
-        }
+    fn the_only_server_of_its_disk_type_is_drained_to_another_type() {
+        assert_eq!(refusal(&["ssd", "hdd"], None), None);
+        assert_eq!(refusal(&["hdd", "ssd"], None), None);
     }
 }

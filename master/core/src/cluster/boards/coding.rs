@@ -18,7 +18,7 @@ use dulse_shared::{
     id::{ServerId, VolumeId},
     wire::{
         CodingJob, CodingJobState, CodingReport, CodingStage, CodingTask, ErasurePolicy,
-        FeatureLevel, Generation, Incarnation, ShardId, ShardReport, VolumeConfig,
+        Generation, Incarnation, ShardId, ShardReport, VolumeConfig,
     },
 };
 use parking_lot::Mutex;
@@ -50,11 +50,9 @@ impl From<MasterOptions> for CodingSettings {
 }
 
 impl CodingSettings {
-    /// Returns the effective erasure coding policy, given the flag, the cluster's default and its
-    /// feature level.
+    /// Returns the effective erasure coding policy, given the flag and the cluster's default.
     pub(crate) fn policy(&self, state: &ClusterState) -> ErasurePolicy {
         match self.policy {
-            _ if state.feature_level < FeatureLevel::ERASURE_CODING => ErasurePolicy::Off,
             Some(policy) => policy,
             None if state.codes_by_default => ErasurePolicy::Auto,
             None => ErasurePolicy::Off,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use dulse_master_raft::cluster_state::{ClusterState, marks::Marks};
 use dulse_protocol::marks::CommitReport;
-use dulse_shared::{clock::BootTime, id::VolumeId, wire::FeatureLevel};
+use dulse_shared::{clock::BootTime, id::VolumeId};
 use parking_lot::Mutex;
 
 /// For each volume, the latest reported commit position, and the time since which the volume's mark
@@ -21,9 +21,6 @@ impl CommitBoard {
         reports: &[CommitReport],
         now: BootTime,
     ) {
-        if state.feature_level < FeatureLevel::MARKS {
-            return;
-        }
         let mut pending = self.0.lock();
         for report in reports.iter().filter(|report| may_raise(state, marks, report)) {
             let (known, _) = pending.entry(report.volume).or_insert((*report, now));

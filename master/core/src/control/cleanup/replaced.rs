@@ -7,7 +7,7 @@
 //! the decision to an operator.
 
 use dulse_master_raft::cluster_state::{ClusterState, marks::Marks};
-use dulse_shared::wire::{FeatureLevel, Member, VolumeConfig, VolumeReport};
+use dulse_shared::wire::{Member, VolumeConfig, VolumeReport};
 
 use crate::{
     placement::is_forgotten,
@@ -42,9 +42,7 @@ pub(crate) fn awaits_only_repairs(
     marks: &Marks,
     old: &VolumeServer,
 ) -> bool {
-    // At lower levels, the replicas of a server that returns are not compared with their volumes.
-    state.feature_level >= FeatureLevel::MARKS
-        && is_replaced(state, topology, old)
+    is_replaced(state, topology, old)
         && has_only_redundant_files(state, topology, marks, old)
         && !marks.lost().any(|config| names(config, old))
         && state
@@ -124,7 +122,7 @@ mod tests {
     fn is_forgotten_if(edit: impl FnOnce(&mut Replacement)) -> bool {
         let old = heartbeat(1, vec![report(1)]);
         let mut case = Replacement {
-            state: ClusterState { feature_level: FeatureLevel::MARKS, ..ClusterState::default() },
+            state: ClusterState::default(),
             members: [2, 3],
             new: Heartbeat { url: old.url.clone(), ..heartbeat(3, vec![report(1)]) },
             other: heartbeat(2, vec![report(1)]),
@@ -159,7 +157,6 @@ mod tests {
         assert!(!is_forgotten_if(|it| it.members = [1, 2]));
         assert!(!is_forgotten_if(|it| it.new.volumes.clear()));
         assert!(!is_forgotten_if(|it| it.state.awaited.extend([(server(1), 101)])));
-        assert!(!is_forgotten_if(|it| it.state.feature_level = FeatureLevel::ROSTER));
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::time::Duration;
 use dulse_master_raft::cluster_state::{desired::DesiredChange, roster::RosterEntry};
 use dulse_shared::{
     id::ServerId,
-    wire::{Code, FeatureLevel, Problem},
+    wire::{Code, Problem},
 };
 use tokio::time::timeout;
 
@@ -43,9 +43,6 @@ impl Enrollment {
     /// Commits the roster update, on the leader. Fails unless the server's run is in the roster
     /// afterwards, because only then may it get an epoch or a lease.
     pub async fn commit(self, cluster: &Cluster) -> Result<(), Problem> {
-        if cluster.feature_level() < FeatureLevel::ROSTER {
-            return Ok(());
-        }
         let Self { server, entry, replaces, is_new_run } = self;
         let run = entry.run;
         let change = DesiredChange::EnrollServer { server, entry, replaces };

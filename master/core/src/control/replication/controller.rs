@@ -22,7 +22,7 @@ use dulse_shared::{
         peer::{PeerClient, PeerError},
         tasks::Tasks,
     },
-    wire::{FeatureLevel, route},
+    wire::route,
 };
 use tokio::{task::JoinSet, time::timeout};
 
@@ -93,13 +93,13 @@ impl ReplicationController {
             return if self.planner.has_recent_work(BUSY) { BUSY_PAUSE } else { PAUSE };
         }
         volumes.iter().for_each(log_change);
-        let proposal = if self.cluster.feature_level() >= FeatureLevel::MARKS {
-            let commits = self.planner.commits(&volumes);
-            self.cluster.log.propose_desired(MarkChange::BeginEpochs { commits, volumes }.into())
-        } else {
-            self.cluster.log.propose(Command::ChangeVolumes { volumes })
-        };
-        match proposal.await {
+        let commits = self.planner.commits(&volumes);
+        match self
+            .cluster
+            .log
+            .propose_desired(MarkChange::BeginEpochs { commits, volumes }.into())
+            .await
+        {
             Ok(_) => self.cluster.refresh(),
             Err(error) => {
                 tracing::warn!("cannot update the replica sets of volumes, will retry: {error}");

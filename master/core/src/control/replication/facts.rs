@@ -8,7 +8,7 @@ use dulse_protocol::replicas::ConfigureReplicas;
 use dulse_shared::{
     capacity::Work,
     id::{ClusterId, ServerId, VolumeId},
-    wire::{Condition, FeatureLevel, Member, Neighbour, VolumeConfig, VolumeState},
+    wire::{Condition, Member, Neighbour, VolumeConfig, VolumeState},
 };
 
 use crate::{
@@ -154,9 +154,7 @@ pub fn configure_requests(
     for config in configs.filter(|config| !is_being_created(state, topology, config)) {
         for server in replica_servers(config, topology).filter(|server| server.is_alive) {
             let request = add_config(&mut requests, cluster, server, config, topology);
-            if state.feature_level >= FeatureLevel::MARKS {
-                request.marks.push(marks.for_config(config));
-            }
+            request.marks.push(marks.for_config(config));
         }
     }
     requests

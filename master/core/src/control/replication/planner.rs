@@ -347,7 +347,7 @@ impl RepairPlanner {
             let replicas = self.views(config, state, topology, degraded, now);
             let is_stuck = is_stuck(config, topology) || needs_other_primary(topology, config);
             let mut view = VolumeView { config, copies: replicas, room: replacement, is_stuck };
-            if is_staged(state, config) {
+            if is_staged(config) {
                 view.room = target_for_epoch(&view, self.staged.is_ready(config.id, topology));
             }
             let Some(mut change) = plan_epoch_with_stale(&view, &degraded.stale_servers()) else {
@@ -426,7 +426,7 @@ impl RepairPlanner {
             self.staged.end(id);
         }
         let is_open = config.state == VolumeState::Writable;
-        if !(is_open && is_staged(state, config) && needs_replica(state, config)) {
+        if !(is_open && is_staged(config) && needs_replica(state, config)) {
             return finder.find(config, moved, has_refused);
         }
         // The primary knows whether an earlier leader has begun a copy.

@@ -16,7 +16,7 @@ use dulse_protocol::{
 use dulse_shared::{
     clock::BootTime,
     id::{ClusterId, ServerId, VolumeId},
-    wire::{FeatureLevel, Incarnation, Member, VolumeConfig, VolumeState},
+    wire::{Incarnation, Member, VolumeConfig, VolumeState},
 };
 
 use super::facts::{add_config, has_leaving, needs_replica};
@@ -48,8 +48,8 @@ struct StagedMove {
 
 /// Whether a volume's new replicas are staged. The replicas of a coded volume are stubs, or about
 /// to become stubs, which are too small to need it.
-pub(super) fn is_staged(state: &ClusterState, config: &VolumeConfig) -> bool {
-    state.feature_level >= FeatureLevel::STAGED_MOVES && config.coding.is_none()
+pub(super) fn is_staged(config: &VolumeConfig) -> bool {
+    config.coding.is_none()
 }
 
 impl StagedMove {
@@ -63,7 +63,7 @@ impl StagedMove {
             return self.is_installing(config) || !(is_settled || needs_replica(state, config));
         }
         let source = topology.server(self.source.server);
-        is_staged(state, config)
+        is_staged(config)
             && needs_replica(state, config)
             && !config.has_member(self.target)
             && source.is_some_and(|source| {

@@ -20,8 +20,7 @@ impl Scene {
     /// Each word of `servers` is a server's data center, rack and machine, with one letter for each.
     fn new(placement: &str, servers: &str, members: &[u128]) -> Self {
         let placement = placement.parse().unwrap();
-        let mut state =
-            ClusterState { feature_level: FeatureLevel::LEAST_SEPARATION, ..Default::default() };
+        let mut state = ClusterState::default();
         let LayoutKey { collection, ttl, disk, .. } = plain_layout();
         let members = vec![members.iter().map(|n| (server(*n), Incarnation(1))).collect()];
         state.apply(&Command::CreateVolumes { collection, placement, ttl, disk, members });
@@ -85,13 +84,11 @@ impl Scene {
 }
 
 #[test]
-fn a_rack_without_a_further_server_uses_another_from_level_7() {
-    let mut scene = Scene::new("001", "da1 db2 dc3", &[1, 2]);
+fn a_rack_without_a_further_server_uses_another() {
+    let scene = Scene::new("001", "da1 db2 dc3", &[1, 2]);
     assert_eq!(scene.new_volumes().unwrap(), [[1, 2], [1, 3], [2, 3]]);
     assert_eq!(Scene::new("002", "da1 da2 db3", &[1]).new_volumes().unwrap(), [[1, 2, 3]]);
     assert_eq!(Scene::new("101", "da1 db2 ea3", &[1]).new_volumes().unwrap(), [[1, 2, 3]]);
-    scene.state.feature_level = FeatureLevel::GENERATIONS;
-    assert!(scene.new_volumes().unwrap_err().contains("2 volume servers in one rack, all with"));
 }
 
 #[test]
@@ -167,32 +164,14 @@ fn the_capacity_counts_the_racks_that_a_placement_may_span() {
     assert_eq!(volumes("da1 da2 eb3"), 8);
 }
 
-/// Whether these servers, the primary first, are far enough apart and in no extra data center.
-fn is_separated(placement: ReplicaPlacement, members: &[&ServerCapacity]) -> bool {
-    let here = members.iter().filter(|it| it.data_center == members[0].data_center);
-    let racks: BTreeSet<&str> = here.clone().map(|it| &*it.rack).collect();
-    let centers: BTreeSet<&str> = members.iter().map(|it| &*it.data_center).collect();
-    let domains: BTreeSet<_> = here
-        .clone()
-        .map(|it| (it.host(), (!it.separates_machines(placement)).then_some(it.server)))
-        .collect();
-    here.count() == domains.len()
-        && domains.len() == usize::from(placement.other_racks() + placement.same_rack()) + 1
-        && racks.len() > usize::from(placement.other_racks())
-        && centers.len() == usize::from(placement.other_data_centers()) + 1
-}
-
 #[test]
 fn a_placement_that_spans_racks_is_found_exactly_when_one_exists() {
     let mut spanning = 0;
     for seed in 0..3000 {
         let mut rng = SmallRng::seed_from_u64(seed);
-        let capacities = drawn_at_level(FeatureLevel::LEAST_SEPARATION, &mut rng);
+        let capacities = drawn_capacities(&mut rng);
         let placement = drawn_placement(&mut rng);
-        let is_right = |members: &Vec<&ServerCapacity>| {
-            let is_short = members[0].racks.is_short(placement, members[0].site());
-            keeps_rules(placement, members) || (is_short && is_separated(placement, members))
-        };
+        let is_right = |members: &Vec<&ServerCapacity>| is_allowed(placement, members);
         let exists = every_choice(&capacities, placement.copies()).iter().any(is_right);
         let anywhere = LocationFilter::default();
         let placed = place_volumes(placement, &anywhere, capacities.clone(), 1, &mut rng);

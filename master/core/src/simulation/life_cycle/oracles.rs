@@ -198,11 +198,8 @@ fn cannot_be_decoded(world: &World, config: &VolumeConfig) -> bool {
     let has_space = |server: &SimServer| {
         server.can_create(Work::Placement) && server.can_take(Work::Placement, 2 * VOLUME_BYTES)
     };
-    let can_move = world.cluster().feature_level() >= FeatureLevel::CONVERGENCE
-        && world
-            .staying()
-            .into_iter()
-            .any(|id| !config.has_member(id) && has_space(&world.fleet[id]));
+    let can_move =
+        world.staying().into_iter().any(|id| !config.has_member(id) && has_space(&world.fleet[id]));
     is_decoding && !can_move
 }
 
@@ -210,8 +207,7 @@ fn cannot_be_decoded(world: &World, config: &VolumeConfig) -> bool {
 /// machines with capacity.
 fn spare_capacity_is_used(world: &mut World) -> Checked {
     let key = world.layout("");
-    let is_current = world.cluster().feature_level() >= FeatureLevel::CONVERGENCE;
-    if !is_current || key.placement.copies() != 2 || world.could_upload(&key) {
+    if key.placement.copies() != 2 || world.could_upload(&key) {
         return Ok(());
     }
     let staying: Vec<&SimServer> = world.staying().into_iter().map(|id| &world.fleet[id]).collect();

@@ -77,9 +77,9 @@ fn an_unnamed_rack_causes_no_move() {
 
 #[test]
 fn volumes_from_before_level_7_are_separated_only_on_request() {
-    let mut world = filled(FeatureLevel::GENERATIONS, "010", &["a", "b"]);
-    relabel(&mut world, &["a", "a", "c"]);
+    let mut world = filled(FeatureLevel(6), "010", &["a", "b"]);
     world.finalize_upgrade();
+    relabel(&mut world, &["a", "a", "c"]);
     world.converge().unwrap();
     assert_eq!(world.fleet.transferred_bytes, 0);
     assert_advises(&world, "dulse cluster balance");

@@ -38,7 +38,7 @@ fn drawn_world(seed: u64, flaw: Option<Flaw>) -> World {
     };
     let names_racks = seed >= FIRST_WITH_RACKS;
     let is_old = rng.random_bool(0.25) && !names_racks;
-    let level = if is_old { FeatureLevel::ERASURE_CODING } else { FeatureLevel::HIGHEST };
+    let level = if is_old { FeatureLevel::CONVERGENCE } else { FeatureLevel::HIGHEST };
     let mut world = World::new(seed, level, default, flaw);
     world.names_racks = names_racks;
     world.history.push(format!("level {level}, replication {}", default.placement));

@@ -114,9 +114,8 @@ impl World {
         default_replication: DefaultReplication,
         flaw: Option<Flaw>,
     ) -> Self {
-        let log = Arc::new(InMemoryLog::founded(true));
+        let log = Arc::new(InMemoryLog::founded_at(level, true));
         let clock = Clock::manual(1 << 60);
-        log.apply(&Command::RaiseFeatureLevel { level });
         Self {
             rng: SmallRng::seed_from_u64(seed),
             flaw,
@@ -221,7 +220,6 @@ impl World {
             response.configs.iter().for_each(|config| self.fleet.accept(at, config));
             let compared = orders.surplus_replicas.iter().chain(&orders.surplus_if_contained);
             let surplus = compared.map(|order| order.mark.volume);
-            let surplus = surplus.chain(response.surplus.iter().map(|(id, _)| *id));
             for volume in response.deleted.into_iter().chain(surplus) {
                 self.fleet[at].discard_replica(volume);
                 self.fleet.changes += 1;
@@ -321,9 +319,7 @@ impl World {
     fn convergence_round(&mut self) {
         let cluster = self.leader.cluster.clone();
         let default = self.default_replication;
-        if cluster.feature_level() >= FeatureLevel::CONVERGENCE
-            && self.log.desired().default_replication != Some(default)
-        {
+        if self.log.desired().default_replication != Some(default) {
             self.commit(DesiredChange::RecordReplication { default });
         }
         match self.leader.convergence.plan(&cluster) {

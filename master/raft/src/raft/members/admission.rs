@@ -63,7 +63,6 @@ pub(in crate::raft) enum Obstacle {
     UnlistedMember(String),
     EvenCount(usize),
     OldVersion(String),
-    NotFinalized,
 }
 
 /// Returns the masters in `listed` that should be voters and are not. A list that is no longer than
@@ -102,15 +101,13 @@ pub(in crate::raft) fn plan(
         return AdmissionPlan::Undecided;
     }
     let absent: Vec<&ListedMaster> = listed.iter().filter(|one| !one.is_voter(current)).collect();
-    if !absent.iter().any(|one| one.is_empty()) {
-        if absent.iter().all(|one| current.removed.contains(&one.address)) {
-            return AdmissionPlan::Complete;
-        }
-        // Removals are not recorded at this feature level, so the absent masters may have been
-        // removed.
-        if current.level < FeatureLevel::CONVERGENCE && voters.len() > 1 {
-            return AdmissionPlan::Undecided;
-        }
+    if absent.iter().all(|one| !one.is_empty() && current.removed.contains(&one.address)) {
+        return AdmissionPlan::Complete;
+    }
+    // No master is added before the raise. Low levels also record no removals, so the absent masters
+    // may have been removed.
+    if current.level < FeatureLevel::LOWEST {
+        return AdmissionPlan::Undecided;
     }
     if let Some(obstacle) = find_obstacle(me, current, &listed) {
         return AdmissionPlan::Blocked(obstacle);
@@ -143,9 +140,7 @@ fn find_obstacle(
     if listed.len().is_multiple_of(2) {
         return Some(Obstacle::EvenCount(listed.len()));
     }
-    let not_finalized = current.level < FeatureLevel::CONVERGENCE;
-    let of_one = listed.iter().find_map(|one| one.obstacle(me, current));
-    of_one.or(not_finalized.then_some(Obstacle::NotFinalized))
+    listed.iter().find_map(|one| one.obstacle(me, current))
 }
 
 /// One entry of `--peers`, and that master's response.
@@ -213,8 +208,7 @@ impl<'a> ListedMaster<'a> {
         if is_voter && !current.membership.voter_ids().any(|voter| voter == introduction.node) {
             return Some(Obstacle::Rejoining(master));
         }
-        let needed = current.level.max(FeatureLevel::CONVERGENCE);
-        (introduction.supported < needed).then_some(Obstacle::OldVersion(master))
+        (introduction.supported < current.level).then_some(Obstacle::OldVersion(master))
     }
 }
 
@@ -285,11 +279,6 @@ impl fmt::Display for Obstacle {
             Self::OldVersion(master) => {
                 write!(f, "{master} runs an older version of dulse: upgrade it")
             }
-            Self::NotFinalized => write!(
-                f,
-                "the upgrade is not finalized: run `dulse cluster finalize-upgrade`, or add each \
-                 with `dulse cluster masters add HOST:PORT`"
-            ),
         }
     }
 }

@@ -10,7 +10,7 @@ use std::{
 
 use dulse_shared::{
     net::{address::ServerAddress, feature_level::fetch_levels},
-    wire::{Code, FeatureLevel, Problem},
+    wire::{Code, Problem},
 };
 use openraft::{
     ChangeMembers,
@@ -213,12 +213,9 @@ impl Members {
         self.record(DesiredChange::AdmitMaster { address }).await
     }
 
-    /// Commits a change to the list of removed masters. Does nothing below feature level 3, where
-    /// masters do not join automatically.
+    /// Commits a change to the list of removed masters.
     async fn record(&self, change: DesiredChange) -> Result<(), Problem> {
-        if self.status.applied.feature_level() >= FeatureLevel::CONVERGENCE {
-            self.proposals.propose(change).await?;
-        }
+        self.proposals.propose(change).await?;
         Ok(())
     }
 

@@ -143,12 +143,8 @@ impl Peers {
     pub(in crate::raft) async fn common_level(&self) -> Result<FeatureLevel, ServerAddress> {
         let mut common = FeatureLevel::HIGHEST;
         for (_, address) in self.status.others() {
-            let supported = match fetch_levels(&self.client, &address.cluster()).await {
-                Ok(levels) => levels.supported,
-                Err(PeerError::Refused { status: 404, .. }) => FeatureLevel::INITIAL,
-                Err(_) => return Err(address),
-            };
-            common = common.min(supported);
+            let levels = fetch_levels(&self.client, &address.cluster()).await;
+            common = common.min(levels.map_err(|_| address)?.supported);
         }
         Ok(common)
     }

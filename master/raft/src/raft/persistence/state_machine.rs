@@ -52,6 +52,8 @@ pub struct AppliedState {
     /// Whether this master survived a lost quorum and has yet to catch up from the volume servers.
     /// It is kept outside the lock because every assignment checks it.
     is_recovering: Arc<AtomicBool>,
+    /// Whether the cluster's feature level is below the lowest at which this build runs it.
+    awaits_raise: Arc<AtomicBool>,
 }
 
 #[derive(Default)]
@@ -68,7 +70,14 @@ impl AppliedState {
         let (index, _) = watch::channel(inner.index());
         let has_cluster_id = Arc::new(AtomicBool::new(inner.state.cluster.cluster.is_some()));
         let is_recovering = Arc::new(AtomicBool::new(inner.state.desired.is_recovering()));
-        Self { inner: Arc::new(RwLock::new(inner)), index, has_cluster_id, is_recovering }
+        let awaits_raise = Arc::new(AtomicBool::new(inner.awaits_raise()));
+        Self {
+            inner: Arc::new(RwLock::new(inner)),
+            index,
+            has_cluster_id,
+            is_recovering,
+            awaits_raise,
+        }
     }
 
     /// Runs `read` on the state. It must be quick, because nothing is applied meanwhile.
@@ -103,6 +112,10 @@ impl AppliedState {
         self.has_cluster_id.load(Ordering::Acquire)
     }
 
+    pub fn awaits_raise(&self) -> bool {
+        self.awaits_raise.load(Ordering::Acquire)
+    }
+
     pub fn is_recovering(&self) -> bool {
         self.is_recovering.load(Ordering::Acquire)
     }
@@ -135,6 +148,7 @@ impl AppliedState {
         let index = inner.index();
         self.has_cluster_id.store(inner.state.cluster.cluster.is_some(), Ordering::Release);
         self.is_recovering.store(inner.state.desired.is_recovering(), Ordering::Release);
+        self.awaits_raise.store(inner.awaits_raise(), Ordering::Release);
         // Publish the index under the lock, so that a reader of the state gets that state's index.
         self.index.send_replace(index);
         result
@@ -149,6 +163,12 @@ impl AppliedState {
 }
 
 impl Inner {
+    /// New and recovering masters are at level 1 too, but have no cluster id.
+    fn awaits_raise(&self) -> bool {
+        let cluster = &self.state.cluster;
+        cluster.cluster.is_some() && cluster.feature_level < FeatureLevel::LOWEST
+    }
+
     fn of(meta: &SnapshotMeta, state: ReplicatedState) -> Self {
         Self { state, last: meta.last_log_id, membership: meta.last_membership.clone() }
     }

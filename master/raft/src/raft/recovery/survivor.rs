@@ -103,10 +103,10 @@ impl Survivor {
         self.contents.last().max(snapshot).map_or((0, 0), |last| (*last.leader_id, last.index))
     }
 
-    /// Whether continuing from this master raises the feature level, after which earlier releases
-    /// are refused.
-    pub fn finalizes_upgrade(&self) -> bool {
-        self.state.cluster.feature_level < FeatureLevel::CONVERGENCE
+    /// Whether continuing from this master raises the feature level, after which releases before
+    /// the previous one are refused.
+    pub fn raises_feature_level(&self) -> bool {
+        self.state.cluster.feature_level < FeatureLevel::LOWEST
     }
 
     /// Makes this master the only voter of its cluster. Returns the directory that holds a copy of

@@ -60,7 +60,7 @@ impl Round {
         };
         let current = CurrentCluster {
             cluster: Some(ClusterId::from(7)),
-            level: FeatureLevel::CONVERGENCE,
+            level: FeatureLevel::LOWEST,
             membership: Membership::new(vec![voters.chars().map(node).collect()], nodes(&members))
                 .unwrap(),
             removed: BTreeSet::new(),
@@ -86,8 +86,8 @@ impl Round {
         self
     }
 
-    fn not_finalized(mut self) -> Self {
-        self.current.level = FeatureLevel::PROTECTED_S3;
+    fn not_raised(mut self) -> Self {
+        self.current.level = FeatureLevel::LEAST_SEPARATION;
         self
     }
 
@@ -151,7 +151,7 @@ fn each_unmet_condition_is_named() {
     let c = || address('c');
     assert_eq!(one_to_three().silent('c').obstacle(), Obstacle::Unreachable(c()));
     assert_eq!(one_to_three().removed('c').obstacle(), Obstacle::Removed(c()));
-    assert_eq!(one_to_three().not_finalized().obstacle(), Obstacle::NotFinalized);
+    assert_eq!(one_to_three().not_raised().plan(), AdmissionPlan::Undecided);
     assert_eq!(Round::new("ab", "a", "").obstacle(), Obstacle::EvenCount(2));
     assert_eq!(Round::new("abd", "ac", "").obstacle(), Obstacle::UnlistedMember(c()));
     let with = |change: fn(&mut Introduction)| one_to_three().with('c', change).obstacle();
@@ -197,7 +197,7 @@ fn outdated_or_changing_flags_ask_for_nothing() {
         AdmissionPlan::Complete
     );
     assert_eq!(
-        Round::new("abc", "ab", "").not_finalized().silent('c').plan(),
+        Round::new("abc", "ab", "").not_raised().silent('c').plan(),
         AdmissionPlan::Undecided
     );
     let restarting =

@@ -27,7 +27,7 @@ use openraft::raft::VoteRequest;
 use parking_lot::Mutex;
 use tokio::net::TcpListener;
 
-use super::{LIMIT, address, eventually, free_port, grant, granted};
+use super::{LIMIT, address, eventually, free_port, grant, granted, interception::intercepted};
 use crate::{
     config::MasterOptions,
     key_range::KeyRange,
@@ -68,7 +68,7 @@ impl Member {
         raft.spawn_watch(&tasks);
         let listener = TcpListener::bind(("127.0.0.1", port)).await.unwrap();
         let router =
-            super::without_calls(cuttable(raft.routes(&tasks), raft.status.id, cuts.clone()));
+            intercepted(&raft, &tasks, |routes| cuttable(routes, raft.status.id, cuts.clone()));
         let stop = tasks.clone();
         tasks.spawn_contained(async move {
             tokio::select! {

@@ -6,6 +6,7 @@ mod cluster;
 mod damage;
 mod discovery;
 mod golden;
+mod interception;
 mod partitions;
 mod power_cuts;
 mod reopen;
@@ -87,20 +88,4 @@ fn granted(outcome: &Outcome) -> std::ops::Range<u64> {
         Outcome::Keys { first, count } => *first..*first + *count,
         other => panic!("no keys: {other:?}"),
     }
-}
-
-/// Refuses framed calls, as earlier releases do. Each append is then a request, which a test can drop.
-fn without_calls(router: axum::Router) -> axum::Router {
-    use axum::{
-        extract::Request,
-        http::StatusCode,
-        middleware::{Next, from_fn},
-    };
-    router.layer(from_fn(async |request: Request, next: Next| {
-        if request.headers().contains_key("upgrade") {
-            Err(StatusCode::METHOD_NOT_ALLOWED)
-        } else {
-            Ok(next.run(request).await)
-        }
-    }))
 }

@@ -22,7 +22,8 @@ fn describe(dir: &Path) -> String {
     let (_, contents) = open_database(dir).unwrap();
     let (_, state) = replay(&contents);
     let json = serde_json::to_vec(&(&state.cluster, &state.desired)).unwrap();
-    let (level, volumes) = (state.cluster.feature_level, state.cluster.volumes.len());
+    let level = state.cluster.feature_level;
+    let volumes = state.cluster.volumes.len();
     format!("level {level}, {volumes} volumes, CRC-32C {:08x}", crc32c::crc32c(&json))
 }
 

@@ -22,7 +22,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::{config, eventually, free_port, grant, without_calls};
+use super::{config, eventually, free_port, grant, interception::intercepted};
 use crate::raft::{
     Raft, bootstrap,
     election::timing::LEASE,
@@ -87,7 +87,7 @@ impl Masters {
             let own = raft.clone();
             let delay =
                 move |request: Request, next: Next| disks.clone().delay(own.clone(), request, next);
-            let router = without_calls(raft.routes(&tasks).layer(from_fn(delay)));
+            let router = intercepted(&raft, &tasks, |routes| routes.layer(from_fn(delay)));
             let listener = TcpListener::bind(("127.0.0.1", port)).await.unwrap();
             let stop = tasks.clone();
             tasks.spawn_contained(async move {

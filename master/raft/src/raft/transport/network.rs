@@ -104,8 +104,8 @@ impl Connection {
         self.network.client.post(&self.address(), path, &self.addressed(request), limit).await
     }
 
-    /// Sends an append request as a framed call, or over HTTP as a fallback. The bodies are JSON,
-    /// the only encoding that log entries have.
+    /// Sends an append request as a framed call. The bodies are JSON, the only encoding that log
+    /// entries have.
     async fn append(
         &self,
         request: &AppendEntriesRequest<TypeConfig>,
@@ -117,11 +117,9 @@ impl Connection {
             reason: reason.to_string(),
         };
         let body = encode(&self.addressed(request)).map_err(|error| invalid(&error))?;
+        let body = self.appends.call(&address, body.into(), limit).await?;
         let response: AppendResponseJson =
-            match self.appends.call(&address, body.into(), limit).await? {
-                Some(body) => decode("the response", &body).map_err(|error| invalid(&error))?,
-                None => self.post(rpc::APPEND, request, limit).await?,
-            };
+            decode("the response", &body).map_err(|error| invalid(&error))?;
         response.into_result(request).ok_or_else(|| invalid(&"it reports an impossible conflict"))
     }
 

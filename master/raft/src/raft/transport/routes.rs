@@ -9,7 +9,6 @@ use axum::{
     Json, Router,
     body::{Body, Bytes},
     extract::{DefaultBodyLimit, Query, Request, State},
-    http::HeaderMap,
     middleware::{self, Next},
     response::Response,
     routing::{get, post},
@@ -65,8 +64,8 @@ const MAX_LEAP: u64 = 1 << 32;
 type JsonResult<T> = Result<Json<T>, Problem>;
 
 pub(in crate::raft) fn routes(raft: Raft, tasks: Tasks) -> Router {
-    let appends = post(append)
-        .get(move |State(raft), request| async move { append_calls(raft, request, &tasks) });
+    let appends =
+        get(move |State(raft), request| async move { append_calls(raft, request, &tasks) });
     Router::new()
         .route(rpc::VOTE, post(vote))
         .route(rpc::PRE_VOTE, post(pre_vote))
@@ -75,7 +74,7 @@ pub(in crate::raft) fn routes(raft: Raft, tasks: Tasks) -> Router {
         .route(rpc::CATALOG, get(catalog))
         .route(rpc::CATALOG_REPORT, get(catalog_report))
         .layer(DefaultBodyLimit::max(MAX_SMALL_BYTES))
-        .route(rpc::APPEND, appends.layer(DefaultBodyLimit::max(MAX_APPEND_BYTES)))
+        .route(rpc::APPEND, appends)
         .route(rpc::SNAPSHOT, post(snapshot).layer(DefaultBodyLimit::max(MAX_SNAPSHOT_BYTES)))
         .route_layer(middleware::from_fn_with_state(raft.clone(), refuse_outdated))
         // This route stays open to a master of too old a version, so that it goes on to request a
@@ -216,8 +215,7 @@ async fn snapshot(
     raft.core.install_full_snapshot(vote, snapshot).await.map(Json).map_err(fatal)
 }
 
-/// The query of a catalog `GET` request, which names the intended node. Masters that support only
-/// feature level 1 send none.
+/// The query of a catalog `GET` request, which names the intended node.
 #[derive(Deserialize)]
 struct TargetQuery {
     node: Option<NodeId>,
@@ -242,10 +240,9 @@ impl TargetQuery {
 async fn catalog(
     State(raft): State<Raft>,
     Query(target): Query<TargetQuery>,
-    headers: HeaderMap,
 ) -> Result<Body, Problem> {
     target.check(&raft)?;
-    let body = raft.catalog.send(caller_level(&headers)).await.map_err(|error| {
+    let body = raft.catalog.send().await.map_err(|error| {
         Problem::new(Code::NotReady, format!("this master cannot send its catalog: {error}"))
     })?;
     let retention = raft.retention.clone();

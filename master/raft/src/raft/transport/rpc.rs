@@ -14,7 +14,7 @@ use crate::raft::{
 };
 
 /// The route for append requests, which carry log entries or a heartbeat.
-pub(super) const APPEND: &str = "/raft/append";
+pub(in crate::raft) const APPEND: &str = "/raft/append";
 pub(in crate::raft) const VOTE: &str = "/raft/vote";
 /// The route for pre-votes, which ask how an election would end and change nothing.
 pub(in crate::raft) const PRE_VOTE: &str = "/raft/pre-vote";

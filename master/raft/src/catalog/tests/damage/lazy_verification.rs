@@ -66,9 +66,9 @@ impl Stored {
 
 #[test]
 fn checksums_are_stored_only_from_level_7() {
-    let stored = Stored::new(FeatureLevel::GENERATIONS);
+    let stored = Stored::new(FeatureLevel(6));
     let catalog = stored.open();
-    catalog.raise_level(FeatureLevel::GENERATIONS);
+    catalog.raise_level(FeatureLevel(6));
     assert!(!catalog.needs_checksums_stored());
     catalog.raise_level(LEVEL);
     assert!(catalog.needs_checksums_stored());

@@ -29,7 +29,7 @@ use crate::{
     raft::{
         Raft, RaftConfig,
         status::Status,
-        tests::{LIMIT, free_port, without_calls},
+        tests::{LIMIT, free_port, interception::intercepted},
         type_config::NodeId,
     },
 };
@@ -106,10 +106,10 @@ impl World {
         let raft = Raft::start(config, &tasks).await.unwrap();
         self.network.lock().machines.insert(raft.status.id.to_string(), machine);
         let network = self.network.clone();
-        let router = raft.routes(&tasks).layer(middleware::from_fn(move |request, next| {
+        let partition = middleware::from_fn(move |request, next| {
             deliver(request, next, machine, network.clone())
-        }));
-        let router = without_calls(router);
+        });
+        let router = intercepted(&raft, &tasks, |routes| routes.layer(partition));
         let node = raft.clone();
         let history = self.history.clone();
         let stop = tasks.clone();

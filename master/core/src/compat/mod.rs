@@ -1,3 +1,0 @@
-//! The rules of old feature levels.
-
-pub mod level_4;
