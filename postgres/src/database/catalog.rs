@@ -31,10 +31,6 @@ use super::{
     url::DatabaseUrl,
 };
 
-/// The minimum feature level for using a database. Older gateways would ignore the row that says
-/// which back end is current.
-pub(crate) const FEATURE_LEVEL: FeatureLevel = FeatureLevel::PROTECTED_S3;
-
 /// The timeout for a call, including queueing and retries.
 const CALL_LIMIT: Duration = Duration::from_secs(15);
 /// The delay between repeatedly failing schema upgrades. While a dump holds the table, each attempt
@@ -59,10 +55,10 @@ pub trait Database: Catalog {
     /// Creates the schema unless it exists. Until then, calls fail with [`Code::NotFound`].
     fn create_schema(&self) -> BoxFuture<'_, Result<(), Problem>>;
 
-    /// Upgrades to the newest schema that the feature level of `masters` permits. Older gateways
-    /// cannot use the database afterwards, so call this only if it is known to belong to their
-    /// cluster. A failure is logged, and changes nothing.
-    fn upgrade_schema<'a>(&'a self, _masters: &'a dyn Catalog) -> BoxFuture<'a, ()> {
+    /// Upgrades to the newest schema. Older gateways cannot use the database afterwards, so call
+    /// this only if it is known to belong to this cluster.
+    /// A failure is logged, and changes nothing.
+    fn upgrade_schema(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {})
     }
 
@@ -136,13 +132,9 @@ impl PostgresCatalog {
         lease.finish(Ok(kind))
     }
 
-    async fn upgrade(&self, masters: &dyn Catalog) -> Result<(), Problem> {
+    pub(crate) async fn upgrade(&self, to: Protocol) -> Result<(), Problem> {
         let (from, engine) = self.kind().await?;
-        if from == Protocol::NEWEST || engine != Engine::Postgres {
-            return Ok(());
-        }
-        let to = Protocol::for_level(masters.feature_level().await?);
-        if to <= from {
+        if to <= from || engine != Engine::Postgres {
             return Ok(());
         }
         let lease = self.pool.lease().await?;
@@ -265,7 +257,7 @@ impl Catalog for PostgresCatalog {
     /// Returns the minimum feature level for using a database. Only the masters know the cluster's
     /// actual level.
     fn feature_level(&self) -> BoxFuture<'_, Result<FeatureLevel, Problem>> {
-        Box::pin(async { Ok(FEATURE_LEVEL) })
+        Box::pin(async { Ok(FeatureLevel::LOWEST) })
     }
 }
 
@@ -285,13 +277,13 @@ impl Database for PostgresCatalog {
         })
     }
 
-    fn upgrade_schema<'a>(&'a self, masters: &'a dyn Catalog) -> BoxFuture<'a, ()> {
+    fn upgrade_schema(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {
             let is_due = |at: &Instant| *at <= Instant::now();
             let Some(mut next) = self.next_upgrade.try_lock().ok().filter(|at| is_due(at)) else {
                 return;
             };
-            let error = self.upgrade(masters).await.err();
+            let error = self.upgrade(Protocol::NEWEST).await.err();
             let previous = std::mem::replace(&mut *self.upgrade_error.lock(), error.clone());
             if error.is_some() && previous.is_some() {
                 *next = Instant::now() + UPGRADE_RETRY_INTERVAL;

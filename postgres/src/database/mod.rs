@@ -26,7 +26,8 @@ mod tls;
 mod trial;
 mod url;
 
-pub(crate) use catalog::FEATURE_LEVEL;
 pub use catalog::{Database, PostgresCatalog};
+#[cfg(test)]
+pub(crate) use protocol::Protocol;
 pub use trial::test_database;
 pub use url::DatabaseUrl;

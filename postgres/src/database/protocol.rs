@@ -4,12 +4,10 @@
 //! uses. The statements of the other protocols fail, even on connections that were opened before
 //! the column was renamed.
 
-use dulse_catalog::FeatureLevel;
-
 use super::stored::SHARDS;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Protocol {
+pub(crate) enum Protocol {
     /// Schema 1. Every transaction is serializable, reads included.
     ///
     /// On PostgreSQL, that takes predicate locks from a small table that all databases of the server share.
@@ -25,15 +23,6 @@ pub(super) enum Protocol {
 impl Protocol {
     pub(super) const ALL: [Self; 3] = [Self::Serializable, Self::Locking, Self::PrefixLocking];
     pub(super) const NEWEST: Self = Self::PrefixLocking;
-
-    /// Returns the newest protocol that every gateway supports at this feature level.
-    pub(super) fn for_level(level: FeatureLevel) -> Self {
-        match level {
-            _ if level >= FeatureLevel::CHANGE_LOG => Self::PrefixLocking,
-            _ if level >= FeatureLevel::CONVERGENCE => Self::Locking,
-            _ => Self::Serializable,
-        }
-    }
 
     pub(super) fn schema_version(self) -> i64 {
         match self {

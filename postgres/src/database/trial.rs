@@ -2,7 +2,7 @@
 
 use std::{any::Any, panic::AssertUnwindSafe};
 
-use dulse_catalog::{Catalog, MemoryCatalog, Problem, conformance};
+use dulse_catalog::{Catalog, Problem, conformance};
 use dulse_shared::wire::Code;
 use futures_util::FutureExt;
 
@@ -52,8 +52,7 @@ async fn run_checks(
     report: &mut dyn FnMut(&str, Result<(), String>),
 ) -> Result<(), Problem> {
     one.create_schema().await?;
-    // The in-memory catalog stands in for masters at the highest feature level.
-    one.upgrade_schema(&MemoryCatalog::default()).await;
+    one.upgrade_schema().await;
     let mut checks = vec![("reads and commits of one client", conformance::check(&one).boxed())];
     checks.extend(conformance::two_client_checks([&one, &other]));
     for (name, check) in checks {

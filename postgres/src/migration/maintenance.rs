@@ -15,9 +15,7 @@ use super::{
     steps::{Backend, Migration, refused},
     transfer::log_reader,
 };
-use crate::selection::{
-    EPOCH_KEY, PlacementRow, is_marked, is_online, require_feature_level, resumable,
-};
+use crate::selection::{EPOCH_KEY, PlacementRow, is_marked, is_online, resumable};
 
 /// Which back end holds a cluster's catalog, and the state of any migration.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
@@ -140,7 +138,7 @@ impl Migration {
         let is_current = || refused("that is the cluster's current catalog already");
         let no_epoch = (EPOCH_KEY.to_owned(), None);
         if with == Backend::Embedded {
-            require_feature_level(masters).await?;
+            masters.feature_level().await?.require_lowest()?;
             let recorded = PlacementRow::read(masters).await?;
             let placement = recorded
                 .placement

@@ -21,7 +21,7 @@ use crate::{
     Database,
     selection::{
         Backends, CURSOR_KEY, EPOCH_KEY, PlacementRow, activate, complete_at, is_empty, is_foreign,
-        is_online, require_feature_level, resumable, thaw,
+        is_online, resumable, thaw,
     },
 };
 
@@ -92,7 +92,7 @@ impl Migration {
     /// Reads the placement rows of both back ends. Fails if the database belongs to another
     /// cluster.
     pub(super) async fn placements(&self) -> Result<Placements, Problem> {
-        require_feature_level(&*self.masters).await?;
+        self.masters.feature_level().await?.require_lowest()?;
         let cluster = self.masters.cluster_id().await?;
         let masters = PlacementRow::read(&*self.masters).await?;
         let database = PlacementRow::read(self.database()?).await?;
@@ -188,7 +188,7 @@ impl Migration {
             // Delete the target's old change log, because its next one numbers its segments from 1
             // again.
             trim(target.catalog).await?;
-            self.database()?.upgrade_schema(&*self.masters).await;
+            self.database()?.upgrade_schema().await;
             // Ask before the source changes, so that a refusal leaves no migration unfinished.
             if to == Backend::Postgres {
                 require_ready_gateways(source, target).await?;
@@ -232,7 +232,7 @@ impl Migration {
             }
             (Backend::Embedded, Some(id), _) => {
                 backends.verify().await?;
-                database.upgrade_schema(&*self.masters).await;
+                database.upgrade_schema().await;
                 if let Some(error) = database.upgrade_error() {
                     return Err(refused(&format!(
                         "the database's schema must be upgraded first: {error}"

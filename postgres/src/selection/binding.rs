@@ -12,9 +12,9 @@ use super::{
     epoch_counter::EPOCH_KEY,
     lineage::Backends,
     placement::{PlacementRow, data_ranges, is_empty, placement_row},
-    refusal::{self, REFUSED},
+    refusal::{self},
 };
-use crate::{Database, database::FEATURE_LEVEL};
+use crate::Database;
 
 /// The identity of the database that the masters say holds the catalog.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -78,24 +78,11 @@ pub(super) async fn require_unused(
     }
 }
 
-pub(crate) async fn require_feature_level(masters: &dyn Catalog) -> Result<(), Problem> {
-    if masters.feature_level().await? >= FEATURE_LEVEL {
-        Ok(())
-    } else {
-        Err(Problem::new(
-            REFUSED,
-            "older gateways would ignore the database: upgrade every server, then run `dulse cluster \
-             finalize-upgrade`",
-        ))
-    }
-}
-
 /// Claims a database for a cluster whose embedded catalog is unused. The database gets its
 /// placement row first, and is not used until the masters name it. Gateways that start together
 /// thus agree on the first row written, and masters that were recovered from the volumes find their
 /// database again.
 async fn claim(masters: &dyn Catalog, database: &dyn Database) -> Result<(), Problem> {
-    require_feature_level(masters).await?;
     let cluster = masters.cluster_id().await?;
     if PlacementRow::read(database).await?.placement.is_none() {
         database.create_schema().await?;

@@ -22,7 +22,6 @@ use futures_util::{
 use parking_lot::Mutex;
 
 use super::{
-    lineage::has_lineages,
     refusal,
     selector::{SelectedBackend, Selector, explain},
 };
@@ -39,8 +38,6 @@ pub struct SelectedCatalog {
     pub(crate) selector: Selector,
     /// Whether a commit was sent since the catalog was last anchored for rollback detection.
     has_written: AtomicBool,
-    /// Whether the cluster's feature level is known to support lineages, which detect rollbacks.
-    has_lineages: AtomicBool,
     deletion_anchors: SharedRounds,
     commit_anchors: SharedRounds,
     first_anchors: SharedRounds,
@@ -54,7 +51,6 @@ impl SelectedCatalog {
         Self {
             selector: Selector::new(masters, database),
             has_written: AtomicBool::new(false),
-            has_lineages: AtomicBool::new(false),
             deletion_anchors: SharedRounds::default(),
             commit_anchors: SharedRounds::default(),
             first_anchors: SharedRounds::default(),
@@ -238,12 +234,6 @@ impl Catalog for SelectedCatalog {
         commit: &'a Commit,
     ) -> BoxFuture<'a, Result<CommitOutcome, Problem>> {
         Box::pin(async move {
-            if !self.has_lineages.load(Ordering::Relaxed)
-                && !has_lineages(&*self.selector.masters).await?
-            {
-                return self.commit(commit).await;
-            }
-            self.has_lineages.store(true, Ordering::Relaxed);
             let anchor = self.selector.following(|| self.anchor_commits());
             let token = Lineage::random_token();
             let before = self.selector.following(|| self.selector.selected()).await?.database();

@@ -1,6 +1,6 @@
-//! Detects a rollback of the database below feature level 3.
+//! Detects a rollback of the database to a time below feature level 3.
 //!
-//! A rollback counter (the row `#epoch`) advances in the database and then in the masters. It is
+//! A rollback counter (the row `#epoch`) then advanced in the database and then in the masters. It is
 //! read in the opposite order, so a database with the lower value has lost commits. The commit that
 //! raises its counter again also marks it as outdated, which stops lifecycle rules and garbage
 //! collection until a rebuild.
@@ -67,21 +67,12 @@ pub(super) async fn detect_rollback(
     masters: BackendWithPlacement<'_>,
     database: BackendWithPlacement<'_>,
 ) -> Result<(), Problem> {
-    compare(masters, database).await.map(drop)
-}
-
-/// Compares the two rollback counters, and records any rollback. Returns the database's counter,
-/// which is then at least the masters'.
-async fn compare(
-    masters: BackendWithPlacement<'_>,
-    database: BackendWithPlacement<'_>,
-) -> Result<RollbackCounter, Problem> {
     for _ in 0..MAX_ATTEMPTS {
         let witnessed = RollbackCounter::read(masters).await?;
         let masters_marker = marker_revision(masters.0).await?;
         let found = RollbackCounter::read(database).await?;
         if found.value >= witnessed.value && masters_marker.is_none() {
-            return Ok(found);
+            return Ok(());
         }
         let epoch = found.value.max(witnessed.value) + 1;
         if found.replace(database, epoch, Some(marker_row())).await? {
@@ -96,23 +87,6 @@ async fn compare(
         }
     }
     Err(contended())
-}
-
-/// Advances the rollback counter in both back ends. Afterwards, a rollback to any time before the
-/// call is detected.
-pub(super) async fn advance(
-    masters: BackendWithPlacement<'_>,
-    database: BackendWithPlacement<'_>,
-) -> Result<(), Problem> {
-    let before = compare(masters, database).await?;
-    if before.replace(database, before.value + 1, None).await? {
-        return witness(masters, before.value + 1).await;
-    }
-    // Another gateway advanced it during this call, which gives the same guarantee.
-    match compare(masters, database).await?.value {
-        epoch if epoch > before.value => witness(masters, epoch).await,
-        _ => Err(contended()),
-    }
 }
 
 /// Raises the masters' rollback counter to a value that the database has committed.

@@ -2,7 +2,7 @@
 //! [`Link`], or the rollback counter until they have one.
 
 use dulse_catalog::{
-    Catalog, FeatureLevel, Problem,
+    Catalog, Problem,
     lineage::{Link, LinkEnd, marker_revision},
 };
 use dulse_shared::wire::Lineage;
@@ -55,19 +55,16 @@ impl<'a> Backends<'a> {
     }
 
     /// Fails if the masters' history has diverged from the database's. Otherwise makes every
-    /// existing clone of the masters diverge, if the feature level supports lineages.
+    /// existing clone of the masters diverge.
     pub(crate) async fn exclude_clones(self) -> Result<(), Problem> {
-        if has_lineages(self.masters.0).await? {
-            self.link().exclude_clones().await
-        } else {
-            self.require_owner().await
-        }
+        self.link().exclude_clones().await
     }
 
     /// Checks the current database against the masters, and fails if they have diverged. Marks the
     /// database as outdated if it has lost commits, or if the masters are marked as outdated.
     pub(crate) async fn verify(self) -> Result<(), Problem> {
-        if self.compare_counters().await? && self.link().verify().await? {
+        self.compare_counters().await?;
+        if self.link().verify().await? {
             log_rollback();
         }
         Ok(())
@@ -76,9 +73,7 @@ impl<'a> Backends<'a> {
     /// Like [`Self::verify`], but also guarantees that a later rollback to any time before the call
     /// is detected.
     pub(super) async fn anchor(self) -> Result<(), Problem> {
-        if !self.compare_counters().await? {
-            return epoch_counter::advance(self.masters, self.database).await;
-        }
+        self.compare_counters().await?;
         if self.link().anchor().await? {
             log_rollback();
         }
@@ -97,18 +92,13 @@ impl<'a> Backends<'a> {
     }
 
     /// Compares the rollback counters, unless the lineage link between the back ends is already
-    /// established. Returns whether the caller should use the link.
-    async fn compare_counters(self) -> Result<bool, Problem> {
+    /// established.
+    async fn compare_counters(self) -> Result<(), Problem> {
         if self.link().is_established().await? {
-            return Ok(true);
+            return Ok(());
         }
-        epoch_counter::detect_rollback(self.masters, self.database).await?;
-        has_lineages(self.masters.0).await
+        epoch_counter::detect_rollback(self.masters, self.database).await
     }
-}
-
-pub(super) async fn has_lineages(masters: &dyn Catalog) -> Result<bool, Problem> {
-    Ok(masters.feature_level().await? >= FeatureLevel::CONVERGENCE)
 }
 
 pub(crate) async fn is_marked(catalog: &dyn Catalog) -> Result<bool, Problem> {

@@ -15,7 +15,6 @@ mod refusal;
 mod selector;
 mod watch;
 
-pub(crate) use binding::require_feature_level;
 pub use catalog::SelectedCatalog;
 pub(crate) use epoch_counter::EPOCH_KEY;
 pub(crate) use lineage::{Backends, is_marked};

@@ -146,6 +146,10 @@ impl Selector {
     }
 
     async fn select(&self, anchors: bool) -> Result<SelectedBackend, Problem> {
+        // Every gateway and command selects a back end first, so none works on a cluster of a lower level.
+        if self.known().is_none() {
+            self.masters.feature_level().await?.require_lowest()?;
+        }
         let embedded = async { Ok(self.read(SelectedBackend::default(), &[]).await?.1) };
         let Some(database) = self.database.as_deref() else { return embedded.await };
         let binding = DatabaseBinding::read(&*self.masters, database).await?;
@@ -190,7 +194,7 @@ impl Selector {
             backends.verify().await?;
         }
         // Only now is the database known to be this cluster's.
-        database.upgrade_schema(&*self.masters).await;
+        database.upgrade_schema().await;
         Ok(SelectedBackend { binding: Some(binding), placement })
     }
 

@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap,
     sync::{
         Arc,
-        atomic::{AtomicI64, AtomicU32, Ordering},
+        atomic::{AtomicBool, AtomicI64, AtomicU32, Ordering},
     },
     time::Duration,
 };
@@ -27,6 +27,7 @@ pub(super) struct Backend {
     pub(super) rows: LoggedCatalog,
     cluster: ClusterId,
     level: AtomicU32,
+    logs_changes: AtomicBool,
     /// The number of calls that succeed before all fail. The first failing commit is still applied.
     calls_left: Arc<AtomicI64>,
 }
@@ -93,7 +94,7 @@ impl Catalog for Backend {
     }
 
     fn logs_changes(&self) -> BoxFuture<'_, Result<bool, Problem>> {
-        Box::pin(async { Ok(self.feature_level().await? >= FeatureLevel::CHANGE_LOG) })
+        Box::pin(async { Ok(self.logs_changes.load(Ordering::Relaxed)) })
     }
 
     fn export_changes(&self, since: Option<u64>) -> BoxFuture<'_, Result<Export, Problem>> {
@@ -135,6 +136,7 @@ impl Cluster {
                 rows: LoggedCatalog::default(),
                 cluster,
                 level: AtomicU32::new(FeatureLevel::HIGHEST.0),
+                logs_changes: AtomicBool::new(true),
                 calls_left: calls_left.clone(),
             })
         };
@@ -150,7 +152,12 @@ impl Cluster {
 
     pub(super) fn set_level(&self, level: FeatureLevel) {
         self.masters.level.store(level.0, Ordering::Relaxed);
-        self.database.level.store(level.0, Ordering::Relaxed);
+    }
+
+    /// Without a change log, the back ends are like a database of an old schema.
+    pub(super) fn set_change_log(&self, logs_changes: bool) {
+        self.masters.logs_changes.store(logs_changes, Ordering::Relaxed);
+        self.database.logs_changes.store(logs_changes, Ordering::Relaxed);
     }
 
     pub(super) fn fail_after(&self, calls: i64) {

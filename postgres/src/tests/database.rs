@@ -25,7 +25,7 @@ use super::{
     backend::{Cluster, assert_refused, may_delete, put, value, writing},
     link::Link,
 };
-use crate::{Database, PostgresCatalog, SelectedCatalog};
+use crate::{Database, PostgresCatalog, SelectedCatalog, database::Protocol};
 
 const FIXTURES: [&str; 3] = [
     include_str!("../../../tests/fixtures/postgres-schema-1.sql"),
@@ -80,10 +80,9 @@ impl Schema {
         for created in join_all(gateways.iter().map(Database::create_schema)).await {
             created.unwrap();
         }
-        let levels =
-            [FeatureLevel::PROTECTED_S3, FeatureLevel::CONVERGENCE, FeatureLevel::CHANGE_LOG];
-        for level in &levels[..self.version] {
-            gateways[0].upgrade_schema(&Masters(*level)).await;
+        let protocols = [Protocol::Serializable, Protocol::Locking, Protocol::PrefixLocking];
+        for protocol in &protocols[..self.version] {
+            gateways[0].upgrade(*protocol).await.unwrap();
         }
         gateways
     }
@@ -324,37 +323,11 @@ async fn each_schema_opens_and_a_newer_one_is_refused() {
     .await;
 }
 
-/// Masters at a feature level.
-struct Masters(FeatureLevel);
-
-impl Catalog for Masters {
-    fn get<'a>(&'a self, _: &'a [String]) -> BoxFuture<'a, Result<Vec<Option<Row>>, Problem>> {
-        unreachable!()
-    }
-
-    fn scan<'a>(&'a self, _: &'a Scan) -> BoxFuture<'a, Result<Page, Problem>> {
-        unreachable!()
-    }
-
-    fn commit<'a>(&'a self, _: &'a Commit) -> BoxFuture<'a, Result<CommitOutcome, Problem>> {
-        unreachable!()
-    }
-
-    fn export(&self) -> BoxFuture<'_, Result<Export, Problem>> {
-        unreachable!()
-    }
-
-    fn feature_level(&self) -> BoxFuture<'_, Result<FeatureLevel, Problem>> {
-        Box::pin(async { Ok(self.0) })
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs DULSE_TEST_POSTGRES"]
-async fn the_schema_is_upgraded_at_its_feature_level_while_gateways_go_on() {
+async fn the_schema_is_upgraded_while_gateways_go_on() {
     Schema::with_version(1, async |schema| {
         let gateways = schema.gateways::<3>().await;
-        gateways[0].upgrade_schema(&Masters(FeatureLevel::PROTECTED_S3)).await;
         assert_eq!(schema.stored_version().await, "1");
         let is_upgraded = AtomicBool::new(false);
         let count = async |gateway: &PostgresCatalog| {
@@ -370,7 +343,7 @@ async fn the_schema_is_upgraded_at_its_feature_level_while_gateways_go_on() {
         let upgrade = async {
             for _ in 0..100 {
                 if schema.stored_version().await == "1" {
-                    gateways[0].upgrade_schema(&Masters(FeatureLevel::CONVERGENCE)).await;
+                    gateways[0].upgrade_schema().await;
                 } else {
                     return is_upgraded.store(true, Ordering::Relaxed);
                 }

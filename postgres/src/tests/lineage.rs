@@ -6,7 +6,10 @@ use dulse_catalog::{
     Catalog, CommitOutcome, FeatureLevel,
     placement::{FAULT_KEY, Fault},
 };
-use dulse_shared::{net::tasks::Tasks, wire::OUTDATED_KEY};
+use dulse_shared::{
+    net::tasks::Tasks,
+    wire::{Code, OUTDATED_KEY},
+};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
@@ -152,22 +155,16 @@ async fn an_anchored_commit_that_is_interrupted_at_any_call_pauses_nothing() {
 }
 
 #[tokio::test]
-async fn level_2_gets_no_new_rows_and_its_rollbacks_are_detected_across_the_upgrade() {
-    for upgrades_first in [false, true] {
-        let cluster = Cluster::new();
-        cluster.set_level(FeatureLevel::PROTECTED_S3);
-        let gateway = cluster.with_url();
-        drop(gateway.commit_anchored(&writing("a", Some(""))).await.unwrap());
-        let dump = cluster.database.all();
-        assert!(may_delete(&gateway).await);
-        assert!(cluster.database.all().keys().eq(["#epoch", "#placement", "a"]));
-        assert!(cluster.masters.all().keys().eq(["#epoch", "#placement"]));
-
-        cluster.set_level(FeatureLevel::CONVERGENCE);
-        assert!(!upgrades_first || may_delete(&gateway).await);
-        cluster.database.restore(&dump).await;
-        rebuild(&gateway).await;
+async fn no_call_reaches_a_catalog_before_the_level_is_raised() {
+    let cluster = Cluster::new();
+    cluster.set_level(FeatureLevel::LEAST_SEPARATION);
+    for gateway in [cluster.with_url(), cluster.without_url()] {
+        assert_eq!(put(&gateway, "a", "").await.unwrap_err().code, Code::NotReady);
+        assert_eq!(value(&gateway, "a").await.unwrap_err().code, Code::NotReady);
     }
+    assert!(cluster.masters.all().is_empty() && cluster.database.all().is_empty());
+    cluster.set_level(FeatureLevel::LOWEST);
+    put(&cluster.with_url(), "a", "").await.unwrap();
 }
 
 /// The masters and the database of one of the fixture's clusters.

@@ -2,7 +2,7 @@
 
 use std::{cell::Cell, time::Duration};
 
-use dulse_catalog::{Catalog, CommitOutcome, FeatureLevel, Problem};
+use dulse_catalog::{Catalog, CommitOutcome, Problem};
 use dulse_catalog_changes::drop_all_slots;
 use dulse_shared::wire::OUTDATED_KEY;
 use futures_util::{
@@ -75,15 +75,14 @@ async fn a_migration_makes_the_target_equal_and_gateways_with_the_url_follow() {
 
 #[tokio::test]
 async fn a_migration_that_is_interrupted_at_any_call_is_resumed_or_aborted() {
-    let levels = [FeatureLevel::VERIFIED_COPIES, FeatureLevel::CHANGE_LOG];
     let cases = DIRECTIONS.into_iter().flat_map(|to| [(to, false), (to, true)]);
-    for ((to, aborts), level) in cases.flat_map(|case| levels.map(|level| (case, level))) {
+    for ((to, aborts), has_log) in cases.flat_map(|case| [(case, false), (case, true)]) {
         let mut frozen = 0;
         for calls in 0.. {
             let (cluster, mut rows) = before_migration(to, 3).await;
             let (source, target) = gateways(&cluster, to);
             put(&source, "same", "old").await.unwrap();
-            cluster.set_level(level);
+            cluster.set_change_log(has_log);
             cluster.fail_after(calls);
             if migrate(&cluster, to).await.is_ok() {
                 break;

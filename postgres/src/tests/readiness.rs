@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use dulse_catalog::{Catalog, FeatureLevel};
+use dulse_catalog::Catalog;
 use dulse_shared::{net::tasks::Tasks, wire::Code};
 use futures_util::{FutureExt, future::join};
 use tokio::time::{sleep, timeout};
@@ -23,8 +23,8 @@ fn watch(gateway: SelectedCatalog, address: &str) {
 #[tokio::test]
 async fn a_migration_is_refused_until_each_gateway_has_written_to_the_target() {
     let cluster = Cluster::new();
-    // At this level, a migration pauses writes from its beginning.
-    cluster.set_level(FeatureLevel::VERIFIED_COPIES);
+    // Without a change log, a migration pauses writes from its beginning.
+    cluster.set_change_log(false);
     for (run, address) in [(1, "ready:1"), (2, "shared:1"), (3, "shared:1"), (4, "astray:1")] {
         register(&cluster, run, address);
     }

@@ -36,7 +36,6 @@ use dulse_s3_store::{
         },
         bucket::usage,
         encryption::key_file::KeyFile,
-        level::require_access_control,
         rows::Quota,
         store::Store,
     },
@@ -292,7 +291,6 @@ impl AccessAdmin {
 
     /// Recomputes every bucket's usage counters by a scan, without blocking requests.
     pub async fn recount(&self) -> Result<(), Problem> {
-        require_access_control(self.0.catalog()).await?;
         recount::mark(&self.0, |_| true).await?;
         Ok(recount::finish(&self.0).await?)
     }
@@ -363,7 +361,7 @@ impl AccessAdmin {
             return Ok(None);
         }
         let policy = match &question.session_policy {
-            Some(text) => Some(admission::for_identity(&self.0, text).await?),
+            Some(text) => Some(admission::for_identity(text)?),
             None => None,
         };
         Ok(Some(Principal::Signed(Arc::new(Credential {

@@ -79,8 +79,6 @@ pub struct RebuildReport {
     /// The number of uploads that [`RebuildRun::restores_nothing`] left in quarantine as if they
     /// were deleted.
     pub declined: u64,
-    /// Whether recent uploads were left out because the cluster is at feature level 1.
-    pub skipped_open_batches: bool,
     /// Whether the catalog was marked as outdated when the rebuild began.
     pub was_outdated: bool,
     /// Whether the catalog is still marked as outdated after the rebuild.
@@ -140,7 +138,6 @@ pub struct RebuildRun {
     /// That also ends the pause of an outdated catalog.
     pub restores_nothing: bool,
     marker: Option<Stored<Marker>>,
-    skips_open_batches: bool,
 }
 
 impl RebuildRun {
@@ -152,8 +149,6 @@ impl RebuildRun {
             undelete: Vec::new(),
             restores_nothing: false,
             marker: outdated::marker(store.catalog()).await?,
-            skips_open_batches: !quarantine::are_seals_enforced(store).await?
-                && store.walk(Table::OpenBatches.prefix()).peek().await?.is_some(),
         })
     }
 
@@ -162,7 +157,6 @@ impl RebuildRun {
         restore::require_finished(&mut store.begin()).await?;
         let mut report = RebuildReport {
             created_buckets: buckets::restore_lost(store).await?,
-            skipped_open_batches: self.skips_open_batches,
             was_outdated: self.marker.is_some(),
             ..RebuildReport::default()
         };
@@ -185,7 +179,7 @@ impl RebuildRun {
         }
         if let Some(marker) = &self.marker {
             report.disabled_lifecycles = outdated_catalog::disable_lifecycle(store).await?;
-            if !self.skips_open_batches && !self.is_partial && !report.has_left_objects() {
+            if !self.is_partial && !report.has_left_objects() {
                 #[cfg(test)]
                 if dulse_s3_store::flaw::Flaw::RestorableGarbage.is_active() {
                     outdated_catalog::rescue_garbage(

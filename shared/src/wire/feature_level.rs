@@ -43,15 +43,6 @@ impl FeatureLevel {
     pub const LEAST_SEPARATION: Self = Self(7);
     /// The level from which masters store the checksums of their catalog's pages.
     pub const STORED_PAGE_CHECKSUMS: Self = Self(7);
-    // The levels that gateways ask for.
-    pub const PROTECTED_S3: Self = Self(2);
-    pub const ACCESS_CONTROL: Self = Self(2);
-    pub const VERIFIED_COPIES: Self = Self(4);
-    pub const IDENTITIES: Self = Self(4);
-    pub const BOUND_PRINCIPALS: Self = Self(5);
-    pub const CHANGE_LOG: Self = Self(5);
-    pub const SHARED_WORK: Self = Self(5);
-    pub const GENERATIONS: Self = Self(6);
     /// The lowest level at which this build takes writes, which is the previous release's highest.
     pub const LOWEST: Self = Self(8);
     /// The highest level that this build supports.

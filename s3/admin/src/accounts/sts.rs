@@ -31,15 +31,12 @@ use dulse_s3_store::{
         sessions::{self, ParentId},
     },
     error::Result,
-    metadata::{
-        access::{
-            identity::{
-                Entity,
-                IdentityKind::{self, Role},
-            },
-            session_salt,
+    metadata::access::{
+        identity::{
+            Entity,
+            IdentityKind::{self, Role},
         },
-        level::has_bound_principals,
+        session_salt,
     },
 };
 
@@ -77,17 +74,9 @@ pub(super) async fn assume_role(call: &Call<'_>) -> S3Result<Xml> {
     let mut claims = claims(call, &name, &role).await?;
     claims.expires_ms = claims.expires_ms.min(parent.expires_ms.unwrap_or(u64::MAX));
     claims.parent = Some(parent.access_key.clone());
-    claims.parent_id = parent_id(call, parent).await?;
+    claims.parent_id = Some(ParentId::of(parent));
     let (session, token) = claims.issue(call.store(), Some(parent)).await?;
     Ok(result(&session, &token))
-}
-
-/// The id that binds a session token to its parent key. None while the cluster may have older
-/// gateways, which would refuse a token with this field.
-async fn parent_id(call: &Call<'_>, parent: &Credential) -> Result<Option<ParentId>> {
-    let is_understood =
-        parent.user.generation > 0 || has_bound_principals(call.store().catalog()).await?;
-    Ok(is_understood.then(|| ParentId::of(parent)))
 }
 
 /// Issues a session with the caller's own permissions. Such a session grants nothing new, so every
@@ -97,7 +86,7 @@ async fn assume_own_permissions(call: &Call<'_>, parent: &Credential) -> S3Resul
     let expires_ms = expires_ms(call, MAX_DURATION_SECS)?;
     let policy = call.optional("Policy");
     let salt = session_salt::ensure(call.store()).await?;
-    let parent_id = parent_id(call, parent).await?;
+    let parent_id = Some(ParentId::of(parent));
     let (session, token) =
         sessions::issue(parent, parent_id, &salt, expires_ms, policy, call.store().random())?;
     admit_policy(call).await?;
@@ -259,7 +248,7 @@ async fn claims(call: &Call<'_>, name: &str, role: &Entity) -> S3Result<RoleClai
 
 async fn admit_policy(call: &Call<'_>) -> Result<()> {
     match call.optional("Policy") {
-        Some(text) => admission::for_identity(call.store(), text).await.map(drop),
+        Some(text) => admission::for_identity(text).map(drop),
         None => Ok(()),
     }
 }

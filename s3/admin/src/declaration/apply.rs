@@ -5,11 +5,7 @@ use std::collections::BTreeSet;
 use dulse_catalog::Problem;
 use dulse_s3_store::{
     auth::identities::Identities,
-    metadata::{
-        access::access_keys,
-        level::{require_access_control, require_identities},
-        store::Store,
-    },
+    metadata::{access::access_keys, store::Store},
 };
 use dulse_shared::wire::Code;
 
@@ -69,9 +65,6 @@ impl<'a> Entry<'a> {
         identities: &Identities,
         all: &Declaration,
     ) -> Result<EntryPlan, Problem> {
-        if !matches!(self, Self::User(_) | Self::Bucket(_) | Self::Target(_)) {
-            require_identities(store.catalog()).await?;
-        }
         Ok(match self {
             Self::Policy(it) => it.plan(store).await?,
             Self::Group(it) => it.plan(store, all).await?,
@@ -120,9 +113,6 @@ pub(crate) async fn apply(
 ) -> Result<(), Problem> {
     let entries = Entry::all(declaration);
     refuse_duplicates(declaration, &entries)?;
-    if !entries.iter().all(|entry| matches!(entry, Entry::Bucket(it) if bucket::is_bare(it))) {
-        require_access_control(store.catalog()).await?;
-    }
     let identities = Identities::new(declaration.root_key.clone());
     let mut plans = Vec::new();
     for entry in &entries {

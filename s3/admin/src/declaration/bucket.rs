@@ -16,7 +16,6 @@ use dulse_s3_store::{
         },
         bucket::{buckets, usage},
         dialect,
-        level::require_access_control,
         object::object_lock,
         rows::{Bucket, Metering, Quota, Versioning},
         store::Store,
@@ -29,25 +28,6 @@ use super::{
     documents,
     entity::applicable_labels,
 };
-
-/// Whether the bucket is declared without any settings. Every feature level supports such a
-/// declaration.
-pub(super) fn is_bare(declared: &DeclaredBucket) -> bool {
-    matches!(
-        declared,
-        DeclaredBucket {
-            name: _,
-            versioning: None,
-            object_lock: None,
-            quota: None,
-            policy: None,
-            quota_versions: None,
-            cors: None,
-            lifecycle: None,
-            website: None
-        }
-    )
-}
 
 /// Returns the changes that applying the declaration would make, and the bucket's undeclared
 /// settings, which are kept.
@@ -79,9 +59,7 @@ pub(super) async fn plan(
             }
         }
     }
-    if documents::of(declared).any(|document| document.json.is_some()) {
-        store.refresh_level().await?;
-    }
+    if documents::of(declared).any(|document| document.json.is_some()) {}
     let mut wanted = stored.clone();
     set_versioning_and_lock(&mut wanted, declared)?;
     set_documents(store, &mut wanted, declared)?;
@@ -143,9 +121,6 @@ pub(super) async fn apply(
             Err(error) => return Err(error),
         }
     }
-    if is_bare(declared) {
-        return Ok(());
-    }
     let set = |bucket: &mut Bucket| {
         set_versioning_and_lock(bucket, declared)?;
         set_documents(store, bucket, declared)
@@ -183,7 +158,6 @@ pub(crate) async fn adapt_to_start(
     };
     let quota = quota_of(declared, stored.quota);
     if quota.is_some() && quota != stored.quota && stored.metering != Metering::Exact {
-        require_access_control(store.catalog()).await?;
         tracing::error!(
             "S3: bucket {name} keeps its quota, because its usage is being counted: run `dulse s3 apply` later"
         );

@@ -8,7 +8,6 @@ use dulse_s3_store::{
     error::Result,
     metadata::{
         access::identity::{Entity, IdentityKind},
-        level::require_identities,
         store::Store,
     },
 };
@@ -40,14 +39,11 @@ impl DeclaredAccess<'_> {
         stored: &Entity,
     ) -> Result<EntryPlan> {
         for text in self.policies.iter().flat_map(BTreeMap::values) {
-            admission::for_identity(store, text).await?;
+            admission::for_identity(text)?;
         }
         let mut wanted = stored.clone();
         self.set(&mut wanted);
         entities::check_limits(kind, &wanted)?;
-        if !(wanted.attached.is_empty() && wanted.groups.is_empty()) {
-            require_identities(store.catalog()).await?;
-        }
         for name in
             wanted.attached.iter().filter(|name| all.policies.iter().all(|it| it.name != **name))
         {

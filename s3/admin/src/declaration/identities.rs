@@ -47,7 +47,7 @@ impl DeclaredPolicy {
     pub(super) async fn plan(&self, store: &Store) -> Result<EntryPlan> {
         let stored = managed_policies::find(store, &self.name).await?;
         let dialect = stored.as_ref().map(|policy| policy.dialect).unwrap_or_default();
-        managed_policies::check(store, &self.name, &self.document, dialect).await?;
+        managed_policies::check(&self.name, &self.document, dialect)?;
         let Some(stored) = stored else { return Ok(creation()) };
         Ok((
             applicable_labels([(stored.document != self.document, "set document")]).collect(),
@@ -148,7 +148,6 @@ impl DeclaredRole {
         self.set(&mut wanted, &self.settings().bindings(store).await?);
         registry::check_tags(Role, &wanted.tags)?;
         if let Some(mapping) = &self.group_mapping {
-            group_mapping::require_level(store.catalog()).await?;
             for name in
                 mapping.values().filter(|name| all.groups.iter().all(|it| it.name != **name))
             {

@@ -5,14 +5,13 @@ use dulse_s3_store::{
         providers,
         registry::{self, CONSOLE_TAGS, invalid},
     },
-    error::{Error, Result},
+    error::Result,
     metadata::{
         access::identity::{
             self, Entity,
             IdentityKind::{self, Role},
             PolicyClaim, Provider,
         },
-        level::has_bound_principals,
         store::Store,
     },
 };
@@ -41,11 +40,6 @@ impl DeclaredProvider {
                 ));
             }
         };
-        if !has_bound_principals(store.catalog()).await? {
-            return Err(Error::InvalidRequest(
-                "a policy claim needs feature level 5: upgrade every server, then run `dulse cluster finalize-upgrade`",
-            ));
-        }
         let role_id = match identity::find::<Entity>(store.catalog(), Role, &role).await? {
             Some(stored) => stored.id,
             None if roles.iter().any(|it| it.name == role) => 0,

@@ -14,7 +14,6 @@ use dulse_s3_store::{
         encryption::secret_keys::Owner,
         events::targets::{self, MAX_TARGETS, Target, TargetSettings},
         keys::{self, Table},
-        level::require_events,
         store::Store,
     },
 };
@@ -51,7 +50,6 @@ impl DeclaredTarget {
     ) -> Result<EntryPlan> {
         let stored = find_target(store, &self.name).await?;
         validate_target(&self.settings, self.token.as_deref()).map_err(Error::EventSetting)?;
-        require_events(store.catalog()).await?;
         targets::check_replacement(&self.settings, stored.as_ref())?;
         if let Some(source) = self.settings.endpoint.s3().map(|it| &it.source_bucket)
             && all.buckets.iter().all(|it| it.name != *source)

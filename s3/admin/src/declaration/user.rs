@@ -47,7 +47,7 @@ pub(super) async fn plan(
     let stored = identity::find_user(store.catalog(), name).await?;
     let mut changes = Vec::new();
     if stored.is_none() {
-        accounts::check_new_user(store, &mut store.begin(), name).await?;
+        accounts::check_new_user(&mut store.begin(), name).await?;
         changes.push("create");
     }
     let stored = stored.unwrap_or_default();

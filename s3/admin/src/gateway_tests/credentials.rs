@@ -4,13 +4,9 @@ use std::time::Duration;
 
 use axum::body::Body;
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD as BASE64};
-use dulse_catalog::FeatureLevel;
 use dulse_s3_store::metadata::access::permissions::Permission;
 
-use super::{
-    interposed::at_level,
-    memory_gateway::{MemoryGateway, caller, policy},
-};
+use super::memory_gateway::{MemoryGateway, caller, policy};
 
 #[tokio::test]
 async fn a_rotated_key_hands_its_buckets_to_its_successor_and_expires() {
@@ -127,9 +123,8 @@ async fn a_user_may_manage_its_own_keys_and_no_others() {
 }
 
 #[tokio::test]
-async fn below_level_5_a_new_user_cannot_take_the_name_of_an_owner() {
+async fn a_new_user_cannot_take_the_name_of_another_principal() {
     let cluster = MemoryGateway::new().await;
-    let cluster = cluster.gateway_through(at_level(&cluster.catalog, FeatureLevel::IDENTITIES));
     let bob = cluster.user("bob", &["Allow s3:CreateBucket bobs"]).await;
     cluster.plain(&bob, "PUT /bobs").await.ok();
     cluster.plain(&bob, "PUT /other").await.denied();
@@ -139,7 +134,7 @@ async fn below_level_5_a_new_user_cannot_take_the_name_of_an_owner() {
         .refused(409, "DeleteConflict");
     cluster.admin.delete_user("bob").await.unwrap();
     let key = cluster.own_key(&[]).await.unwrap();
-    for name in ["bob", "root", key.access_key_id()] {
+    for name in ["root", key.access_key_id()] {
         let answer = cluster.call(&cluster.root, "CreateUser", &[("UserName", name)]).await;
         answer.refused(409, "EntityAlreadyExists");
     }

@@ -1,10 +1,9 @@
 //! A provider's groups reach only those that the role maps them to.
 
-use dulse_catalog::FeatureLevel;
-use dulse_s3_store::metadata::access::identity::IdentityKind;
+use dulse_s3_store::metadata::access::identity::{self, Entity, IdentityKind};
 use serde_json::{Value, json};
 
-use super::{interposed::at_level, issuer::Issuer, memory_gateway::MemoryGateway};
+use super::{issuer::Issuer, memory_gateway::MemoryGateway};
 
 impl MemoryGateway {
     pub(super) async fn tag_web_role(&self, key: &str, value: &str) {
@@ -62,8 +61,15 @@ async fn a_token_whose_groups_cannot_be_read_is_refused() {
 #[tokio::test]
 async fn an_earlier_role_joins_by_name_with_a_notice_until_it_has_had_a_mapping() {
     let (cluster, issuer) = with_admins().await;
-    let earlier = cluster.gateway_through(at_level(&cluster.catalog, FeatureLevel::IDENTITIES));
-    earlier.tag_web_role("dulse:groups-claim", "groups").await;
+    cluster.tag_web_role("dulse:groups-claim", "groups").await;
+    // As a role was stored before feature level 5.
+    let catalog = &*cluster.catalog;
+    let stored = identity::find::<Entity>(catalog, IdentityKind::Role, "web").await.unwrap();
+    let mut role = stored.unwrap();
+    role.role.iter_mut().for_each(|settings| settings.maps_groups = false);
+    let mut txn = cluster.gateway.store().begin();
+    txn.writes.put(IdentityKind::Role.key("web"), &role).unwrap();
+    assert!(txn.commit().await.unwrap());
     cluster.tag_web_role("team", "storage").await;
     assert!(joins(&cluster, &issuer, json!({"groups": ["/admins"]})).await);
     let roles = cluster.admin.identities(IdentityKind::Role).await.unwrap();

@@ -16,19 +16,12 @@ pub(super) enum Call<'a> {
 pub(super) struct Interposed<F> {
     catalog: Arc<MemoryCatalog>,
     before: F,
-    level: FeatureLevel,
 }
 
 impl<F: Fn(Call<'_>) -> BoxFuture<'static, ()>> Interposed<F> {
     pub(super) fn new(catalog: &Arc<MemoryCatalog>, before: F) -> Arc<Self> {
-        Arc::new(Self { catalog: catalog.clone(), before, level: FeatureLevel::HIGHEST })
+        Arc::new(Self { catalog: catalog.clone(), before })
     }
-}
-
-/// The same rows, before an upgrade is finalized.
-pub(super) fn at_level(catalog: &Arc<MemoryCatalog>, level: FeatureLevel) -> Arc<dyn Catalog> {
-    let before = |_: Call<'_>| async {}.boxed();
-    Arc::new(Interposed { catalog: catalog.clone(), before, level })
 }
 
 impl<F: Fn(Call<'_>) -> BoxFuture<'static, ()> + Send + Sync> Catalog for Interposed<F> {
@@ -49,6 +42,6 @@ impl<F: Fn(Call<'_>) -> BoxFuture<'static, ()> + Send + Sync> Catalog for Interp
     }
 
     fn feature_level(&self) -> BoxFuture<'_, Result<FeatureLevel, Problem>> {
-        async { Ok(self.level) }.boxed()
+        async { Ok(FeatureLevel::HIGHEST) }.boxed()
     }
 }

@@ -2,7 +2,6 @@
 
 use std::{collections::BTreeMap, fs, sync::Arc, time::Duration};
 
-use dulse_catalog::FeatureLevel;
 use dulse_s3_gateway::workers::lifecycle;
 use dulse_s3_store::metadata::{
     access::{access_keys::Keys, identity::Dialect},
@@ -12,7 +11,6 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     fixture::cluster_with,
-    interposed::at_level,
     memory_gateway::{FIRST_PART, MemoryGateway, policy},
     minio_admin::document,
 };
@@ -63,18 +61,14 @@ impl MemoryGateway {
 }
 
 #[tokio::test]
-async fn only_a_new_store_at_level_6_gets_the_dialect_unasked() {
+async fn only_a_new_store_gets_the_dialect_unasked() {
     let with_bucket = MemoryGateway::new().await;
     let with_earlier_run = MemoryGateway::empty();
     with_earlier_run.gateway.store().synchronize().await.unwrap();
-    let empty = MemoryGateway::empty();
-    let unfinalized = empty.gateway_through(at_level(&empty.catalog, FeatureLevel(5)));
-    for cluster in [&with_bucket, &with_earlier_run, &unfinalized] {
+    for cluster in [&with_bucket, &with_earlier_run] {
         dialect::request_minio(cluster.gateway.store());
         assert_eq!(dialect::settle(cluster.gateway.store()).await, Ok(Dialect::Aws));
     }
-    let refusal = dialect::set(unfinalized.gateway.store(), Dialect::Minio).await.unwrap_err();
-    assert!(refusal.to_string().contains("finalize-upgrade"), "{refusal}");
 
     with_bucket.as_root("PUT /bucket//key", "").await;
     assert_eq!(with_bucket.object_keys().await, ["/key"]);

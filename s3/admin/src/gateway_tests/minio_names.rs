@@ -1,11 +1,9 @@
 //! Identities can have the names and the number of policies that MinIO accepts.
 
-use dulse_catalog::FeatureLevel;
 use dulse_s3_gateway::api::request::query::canonical;
 use serde_json::json;
 
 use super::{
-    interposed::at_level,
     memory_gateway::{MemoryGateway, caller},
     minio_admin::document,
 };
@@ -60,7 +58,4 @@ async fn a_name_that_could_be_mistaken_is_refused_and_iam_keeps_its_limits() {
     for (action, parameter) in [("CreateUser", "UserName"), ("CreateGroup", "GroupName")] {
         assert_eq!(cluster.call(&cluster.root, action, &[(parameter, "a b")]).await.status, 400);
     }
-    let unfinalized = cluster.gateway_through(at_level(&cluster.catalog, FeatureLevel(5)));
-    let (_, message) = unfinalized.add_minio_user("ci:deploy").await;
-    assert!(message.contains("finalize-upgrade"), "{message}");
 }

@@ -8,7 +8,6 @@ mod can_i;
 mod credentials;
 mod evasion;
 mod events;
-mod feature_level;
 mod fixture;
 mod generation_fixture;
 mod group_mapping;

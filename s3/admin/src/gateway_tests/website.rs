@@ -9,13 +9,12 @@ use std::{
     },
 };
 
-use dulse_catalog::FeatureLevel;
 use futures_util::FutureExt;
 use serde_json::json;
 
 use super::{
     fixture::cluster_with,
-    interposed::{Call, Interposed, at_level},
+    interposed::{Call, Interposed},
     memory_gateway::{Answer, MemoryGateway, Pairs, tagging},
 };
 use crate::declaration::{Declaration, DeclaredBucket};
@@ -365,16 +364,6 @@ async fn a_declaration_sets_keeps_and_removes_a_website() {
     assert_pages(&cluster, &[("/", "200 home.html"), ("/a", "301 /")]).await;
     declare(&cluster, Some("")).await.unwrap();
     assert_pages(&cluster, &[("/", "404 NoSuchWebsiteConfiguration")]).await;
-}
-
-#[tokio::test]
-async fn below_level_6_a_website_is_refused() {
-    let cluster = MemoryGateway::new().await;
-    let earlier = cluster.gateway_through(at_level(&cluster.catalog, FeatureLevel::SHARED_WORK));
-    let answer = earlier.send(&earlier.root, "PUT /bucket?website", &[], &website(&[INDEX])).await;
-    assert!(answer.refused(400, "InvalidRequest").text.contains("finalize-upgrade"));
-    earlier.as_root("DELETE /bucket?website", "").await;
-    assert!(!cluster.catalog.snapshot()["bbucket"].value.starts_with('6'));
 }
 
 #[tokio::test]

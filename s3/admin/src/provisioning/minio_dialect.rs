@@ -3,19 +3,10 @@
 
 use std::time::Duration;
 
-use dulse_catalog::FeatureLevel;
 use dulse_s3_gateway::gateway::Gateway;
-use dulse_s3_store::{
-    error::Error,
-    metadata::{access::identity::Dialect, dialect},
-};
+use dulse_s3_store::metadata::{access::identity::Dialect, dialect};
 
 use super::retry::{MAX_CONFLICTS, retry_transient};
-
-/// How long to wait for the feature level that MinIO's dialect needs. A single server finalizes its
-/// upgrade by itself, shortly after it starts.
-const FINALIZE_LIMIT: Duration = Duration::from_secs(30);
-const FINALIZE_POLL: Duration = Duration::from_millis(100);
 
 /// Asks that the store use MinIO's dialect if it is new. Call this before the gateway's workers
 /// start.
@@ -41,22 +32,8 @@ pub async fn settle(gateway: &Gateway) -> Result<(), String> {
 /// Switches the store to MinIO's dialect, even if an earlier release created it. Use it only on a
 /// store that has not served requests yet.
 pub async fn adopt(gateway: &Gateway) -> Result<(), String> {
-    let catalog = gateway.store().catalog();
-    let finalized = async {
-        while !catalog.feature_level().await.is_ok_and(|it| it >= FeatureLevel::GENERATIONS) {
-            tokio::time::sleep(FINALIZE_POLL).await;
-        }
-    };
-    if tokio::time::timeout(FINALIZE_LIMIT, finalized).await.is_err() {
-        tracing::warn!("importing without MinIO's dialect and names, which need feature level 6");
-    }
     retry_transient(MAX_CONFLICTS, || async {
-        match dialect::set(gateway.store(), Dialect::Minio).await {
-            // If the feature level is too low for the dialect, the import continues under the rules
-            // with which it began.
-            Ok(()) | Err(Error::InvalidRequest(_)) => Ok(()),
-            Err(error) => Err(error.into()),
-        }
+        Ok(dialect::set(gateway.store(), Dialect::Minio).await?)
     })
     .await
 }

@@ -25,7 +25,6 @@ use dulse_s3_store::{
             access_keys::{self, AccessKey, Keys},
             identity::{self, Dialect, Entity, IdentityKind, ManagedPolicy},
         },
-        level::require_identities,
         store::Store,
     },
     remote::{client::Remote, request::Request},
@@ -51,7 +50,6 @@ pub(crate) async fn import(
     existing: IfUserExists,
     report: &mut (dyn FnMut(String) + Send),
 ) -> Result<u64, String> {
-    require_identities(store.catalog()).await.map_err(|error| error.to_string())?;
     let (archive, root) = match &source.0 {
         Source::Online(remote) => (export(remote).await?, Some(remote.access_key())),
         Source::Directory(drive, root) => {
@@ -259,7 +257,7 @@ impl<'a> Copier<'a> {
     /// Returns a policy's text without the Allow statements that cannot be copied. If no statement
     /// would remain, returns the original, which is then refused as a whole.
     async fn reduced(&mut self, original: &Value) -> Result<String> {
-        let ReducedPolicy { document, omissions } = reduce(self.store, original).await?;
+        let ReducedPolicy { document, omissions } = reduce(original)?;
         self.omissions.extend(omissions);
         Ok(document.as_ref().unwrap_or(original).to_string())
     }

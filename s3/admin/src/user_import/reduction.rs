@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use dulse_s3_store::{
     auth::managed_policies,
     error::{Error, Result},
-    metadata::{access::identity::Dialect, store::Store},
+    metadata::access::identity::Dialect,
 };
 use serde_json::Value;
 
@@ -25,10 +25,10 @@ pub(super) fn may_deny(document: &Value) -> bool {
 
 /// Removes the Allow statements that dulse rejects from a policy. The remaining policy may still be
 /// invalid.
-pub(super) async fn reduce(store: &Store, document: &Value) -> Result<ReducedPolicy> {
+pub(super) fn reduce(document: &Value) -> Result<ReducedPolicy> {
     let mut reduced = ReducedPolicy { document: Some(document.clone()), omissions: Vec::new() };
     let Some(statements) = document["Statement"].as_array() else { return Ok(reduced) };
-    if refusal(store, document).await?.is_none() {
+    if refusal(document)?.is_none() {
         return Ok(reduced);
     }
     let with = |statements: Vec<Value>| {
@@ -38,7 +38,7 @@ pub(super) async fn reduce(store: &Store, document: &Value) -> Result<ReducedPol
     };
     let mut kept = Vec::new();
     for (statement, position) in statements.iter().zip(1..) {
-        match refusal(store, &with(vec![statement.clone()])).await? {
+        match refusal(&with(vec![statement.clone()]))? {
             Some(cause) if statement["Effect"] == "Allow" => {
                 let cause = cause.strip_prefix("statement 1: ").unwrap_or(&cause);
                 reduced.omissions.push(format!("statement {position}: {cause}"));
@@ -50,8 +50,8 @@ pub(super) async fn reduce(store: &Store, document: &Value) -> Result<ReducedPol
     Ok(reduced)
 }
 
-async fn refusal(store: &Store, document: &Value) -> Result<Option<String>> {
-    match managed_policies::check(store, "imported", &document.to_string(), Dialect::Minio).await {
+fn refusal(document: &Value) -> Result<Option<String>> {
+    match managed_policies::check("imported", &document.to_string(), Dialect::Minio) {
         Err(Error::MalformedPolicy(cause)) => Ok(Some(cause)),
         checked => checked.map(|()| None),
     }

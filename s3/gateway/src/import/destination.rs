@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use dulse_catalog::FeatureLevel;
 use dulse_s3_store::{
     auth::identities::{Identities, find_user},
     error::Error,
@@ -95,7 +94,7 @@ async fn find_or_create(
 async fn configure(job: &Job<'_>, settings: &SourceSettings) -> ImportResult<Bucket> {
     let change = |bucket: &mut Bucket| {
         settings.apply(bucket);
-        if job.is_same_source && job.store().has_level(FeatureLevel::VERIFIED_COPIES) {
+        if job.is_same_source {
             bucket.accepted_source_ms = Some(job.created_ms);
         }
         Ok(())

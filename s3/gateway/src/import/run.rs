@@ -9,7 +9,6 @@ use std::{
     time::Duration,
 };
 
-use dulse_catalog::FeatureLevel;
 use dulse_s3_store::{
     auth::registry::missing,
     error::{Error, Result},
@@ -103,13 +102,6 @@ impl Import {
 
     async fn check_cluster(&self) -> Result<()> {
         let store = self.gateway.store();
-        store.now().await?;
-        if !store.has_level(FeatureLevel::CONVERGENCE) {
-            return Err(Error::InvalidRequest(
-                "an import needs feature level 3: upgrade every server, then run `dulse cluster \
-                 finalize-upgrade`",
-            ));
-        }
         restore::require_finished(&mut store.begin()).await?;
         if !outdated::is_current(store.catalog()).await? {
             return Err(Error::InvalidRequest(outdated::MESSAGE));

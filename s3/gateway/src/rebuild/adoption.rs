@@ -301,7 +301,7 @@ impl<'a> Candidate<'a> {
             activation::note_needed(store.catalog(), version).await?;
         }
         let now = store.now().await?;
-        object.id = store.object_id(self.id);
+        object.id = Some(self.id);
         // The ACL may have been revoked after the upload.
         object.metadata.acl = Acl::Private;
         loop {

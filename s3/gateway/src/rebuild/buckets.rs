@@ -3,7 +3,6 @@
 
 use std::collections::BTreeSet;
 
-use dulse_catalog::FeatureLevel;
 use dulse_s3_store::{
     error::Result,
     metadata::{
@@ -78,10 +77,9 @@ async fn protections(store: &Store, txn: &mut Transaction<'_>, name: &str) -> Re
         restrict_public_buckets: true,
         ..PublicAccessBlock::default()
     };
-    let is_blocked = has_survivors && store.has_level(FeatureLevel::ACCESS_CONTROL);
     Ok(Bucket {
         policy_digest,
-        public_access_block: is_blocked.then_some(block),
+        public_access_block: has_survivors.then_some(block),
         ..Bucket::default()
     })
 }

@@ -156,7 +156,7 @@ impl Catalog for Network {
     }
 
     fn feature_level(&self) -> BoxFuture<'_, Result<FeatureLevel, Problem>> {
-        self.call(|world| Ok(world.feature_level)).boxed()
+        self.call(|_| Ok(FeatureLevel::HIGHEST)).boxed()
     }
 }
 

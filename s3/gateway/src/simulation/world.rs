@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use dulse_catalog::{Catalog, Commit, CommitOutcome, FeatureLevel, MemoryCatalog};
+use dulse_catalog::{Catalog, Commit, CommitOutcome, MemoryCatalog};
 use dulse_s3_store::{
     data::record::Record,
     metadata::{
@@ -67,7 +67,6 @@ pub(super) struct World {
     /// The failure rate of messages, per thousand.
     pub(super) fault_rate: u32,
     pub(super) catalog: MemoryCatalog,
-    pub(super) feature_level: FeatureLevel,
     pub(super) needles: Needles,
     pub(super) assigned: u64,
     pub(super) delayed: Vec<Delayed>,
@@ -96,7 +95,6 @@ impl World {
             now_ns: 1_800_000_000_000_000_000,
             fault_rate: 0,
             catalog: MemoryCatalog::default(),
-            feature_level: FeatureLevel::HIGHEST,
             needles: HashMap::new(),
             assigned: 0,
             delayed: Vec::new(),

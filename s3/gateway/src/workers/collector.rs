@@ -52,6 +52,7 @@ pub(crate) struct Collector {
 
 impl Collector {
     /// Runs one whole pass of garbage collection on this gateway alone.
+    #[cfg(test)]
     pub(crate) async fn collect(&self, storage: &Storage) -> Result<()> {
         let mut result = Ok(());
         for range in self.due_ranges(&storage.store).await? {

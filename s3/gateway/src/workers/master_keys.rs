@@ -7,7 +7,6 @@
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
-use dulse_catalog::FeatureLevel;
 use dulse_s3_store::{
     data::storage::Storage,
     error::{Error, Result},
@@ -30,9 +29,6 @@ use dulse_shared::{clock::BootTime, wire::FindingCode};
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a registration may stay unchanged before its gateway is considered dead.
 const EXPIRY: Duration = Duration::from_secs(40);
-/// How long activation waits after the feature level is raised, so that all gateways can notice
-/// that and register.
-const UPGRADE_PAUSE: Duration = Duration::from_secs(15);
 
 /// Whether the cluster uses the master key from `MINIO_KMS_SECRET_KEY`: it has MinIO's dialect, or
 /// that key is already active. Earlier releases ignored the variable, so an upgrade alone must not
@@ -58,7 +54,6 @@ pub(crate) struct KeyWatcher {
     missing: Vec<KeyVersion>,
     /// The revision of each gateway's registration, and when it was first seen at that revision.
     seen: HashMap<String, (u64, BootTime)>,
-    last_at_old_level: Option<BootTime>,
     /// Whether the cluster is known to use the master key from `MINIO_KMS_SECRET_KEY`.
     uses_variable: bool,
 }
@@ -73,7 +68,6 @@ impl KeyWatcher {
             is_waiting: false,
             missing: Vec::new(),
             seen: HashMap::new(),
-            last_at_old_level: None,
             uses_variable: false,
         }
     }
@@ -112,10 +106,6 @@ impl KeyWatcher {
         let storage = self.storage.clone();
         let store = &storage.store;
         store.now().await?;
-        if !store.has_level(FeatureLevel::PROTECTED_S3) {
-            self.last_at_old_level = Some(store.clock.boot());
-            return Ok(());
-        }
         let mut file = store.keyring.file();
         if let Some(keys) = file.as_ref().filter(|it| it.is_from_variable() && !self.uses_variable)
         {
@@ -200,9 +190,7 @@ impl KeyWatcher {
         loop {
             let rows = txn.first::<Registration>(Table::Gateways.prefix(), MAX_GATEWAYS).await?;
             self.seen.retain(|key, _| rows.iter().any(|row| row.key == *key));
-            let is_upgrading =
-                self.last_at_old_level.is_some_and(|at| store.clock.since(at) < UPGRADE_PAUSE);
-            let knows_all = rows.len() < MAX_GATEWAYS && !is_upgrading;
+            let knows_all = rows.len() < MAX_GATEWAYS;
             let mut live = Vec::new();
             for row in rows {
                 if self.is_dead(&row, store.clock.boot()) {

@@ -7,7 +7,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use dulse_catalog::{FeatureLevel, Item};
+use dulse_catalog::Item;
 use dulse_s3_store::{
     data::{needles::Needle, storage::Storage},
     error::{Error, Result},
@@ -38,8 +38,7 @@ pub(crate) type Quarantined = Stored<Needle>;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum InProgress {
     Skip,
-    /// Seal the needle's fid batch, which makes that upload fail. At feature level 1, whose
-    /// gateways ignore seals, the needle is skipped instead.
+    /// Seal the needle's fid batch, which makes that upload fail.
     Fence,
 }
 
@@ -81,7 +80,7 @@ async fn outside_uploads(
     }
     let is_in_batch = |needle: &mut Needle| batches.iter().any(|it| it.value.contains(needle.fid));
     let recent: Vec<Needle> = needles.extract_if(.., is_in_batch).collect();
-    if in_progress == InProgress::Fence && !recent.is_empty() && are_seals_enforced(store).await? {
+    if in_progress == InProgress::Fence && !recent.is_empty() {
         // Do not fail uploads for needles that are merely garbage. That check scans the garbage
         // queue, but few pages have needles of open batches.
         let recent = references::unreferenced(storage, recent).await?;
@@ -93,10 +92,6 @@ async fn outside_uploads(
         needles.extend(recent);
     }
     Ok(needles)
-}
-
-pub(crate) async fn are_seals_enforced(store: &Store) -> Result<bool> {
-    Ok(store.catalog().feature_level().await? >= FeatureLevel::PROTECTED_S3)
 }
 
 /// Quarantines needles whose rows were removed without releasing them.
@@ -244,11 +239,6 @@ pub(crate) async fn purge(storage: &Storage) -> Result<PurgeReport> {
         return Err(Error::InvalidRequest(outdated::MESSAGE));
     }
     let now = store.now().await?;
-    if !store.has_level(FeatureLevel::PROTECTED_S3) {
-        return Err(Error::InvalidRequest(
-            "older gateways may still use these needles: run `dulse cluster finalize-upgrade` first",
-        ));
-    }
     let release = async |row: Quarantined| {
         let mut txn = store.begin();
         txn.claim(&row);

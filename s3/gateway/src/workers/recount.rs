@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use dulse_catalog::{FeatureLevel, Row};
+use dulse_catalog::Row;
 use dulse_s3_store::{
     error::{Error, Result},
     metadata::{
@@ -29,10 +29,6 @@ pub(crate) async fn start_metering(store: &Store) -> Result<()> {
 /// Marks the buckets that `is_meant` selects to be recounted by [`finish`]. From then on, their
 /// commits update their counters.
 pub async fn mark(store: &Store, is_meant: fn(&Bucket) -> bool) -> Result<()> {
-    store.now().await?;
-    if !store.has_level(FeatureLevel::ACCESS_CONTROL) {
-        return Ok(());
-    }
     let start = |bucket: &mut Bucket| {
         if is_meant(bucket) {
             bucket.metering = Metering::Counting;

@@ -157,7 +157,6 @@ pub(crate) fn spawn(
             &inner,
             scheduler.clone().deliver_events(has_unique_name, inner.clone()),
         );
-        spawn_until_stopped(&inner, scheduler.clone().follow_level());
         for (worker, name, ticks) in WORKERS {
             spawn_until_stopped(&inner, scheduler.clone().repeat(worker, name, ticks));
         }
@@ -251,18 +250,6 @@ impl Scheduler {
         }
         tokio::time::sleep(pause).await;
         lease::renew(&self.storage.store, &self.storage.fids.gateway).await
-    }
-
-    /// Polls the feature level until no higher one matters. No worker waits for this, and its
-    /// failures are not counted, because a gateway on a database works without the masters.
-    async fn follow_level(self: Arc<Self>) {
-        let store = &self.storage.store;
-        while !store.has_last_relevant_level() {
-            tokio::time::sleep(self.duration_of(1)).await;
-            if let Err(error) = store.refresh_level().await {
-                tracing::debug!("S3: cannot read the feature level: {error}");
-            }
-        }
     }
 
     async fn share(self: Arc<Self>, work: Work, name: &'static str, ticks: u32) {

@@ -6,7 +6,6 @@
 
 use std::ops::Range;
 
-use dulse_catalog::FeatureLevel;
 use dulse_s3_store::{
     audit::{self, Source},
     data::storage::Storage,
@@ -41,14 +40,9 @@ impl SharedWork<'_> {
     /// After an error that [`Self::is_interruption`] accepts, the caller must begin it again.
     pub(crate) async fn begin_pass(&self) -> Result<()> {
         let store = &self.storage.store;
-        let is_shared = store.has_level(FeatureLevel::SHARED_WORK);
         let tables = match self.work {
-            Work::Lifecycle if is_shared => lifecycle::ranges(),
-            Work::Garbage if is_shared => self.collector.due_ranges(store).await?,
-            Work::Lifecycle => {
-                return audit::attributed(Source::Lifecycle, lifecycle::expire(store)).await;
-            }
-            Work::Garbage => return self.collector.collect(self.storage).await,
+            Work::Lifecycle => lifecycle::ranges(),
+            Work::Garbage => self.collector.due_ranges(store).await?,
         };
         let unfinished = range_leases::all(store, self.work).await?;
         let mut result = Ok(());
@@ -70,9 +64,6 @@ impl SharedWork<'_> {
     pub(crate) async fn drain(&self) -> Result<()> {
         let store = &self.storage.store;
         let mut result = Ok(());
-        if !store.has_level(FeatureLevel::SHARED_WORK) {
-            return Ok(());
-        }
         let mut next = range_leases::take_next(store, self.work, None, &[]).await?;
         while let Some(held) = next {
             let (remainder, outcome) = self.run_slice(&held.value).await;

@@ -14,7 +14,7 @@ use dulse_s3_store::{
         walk::Walk,
     },
 };
-use dulse_shared::wire::{EventTargetStatus, FeatureLevel, FindingCode, S3Status};
+use dulse_shared::wire::{EventTargetStatus, FindingCode, S3Status};
 use serde::{Deserialize, Serialize};
 
 use super::{events, master_keys};
@@ -146,10 +146,7 @@ async fn findings(
              {age_secs} s: look for unavailable or read-only volumes, and at the gateways' logs"
         );
         add(FindingCode::S3GcBacklog, &message);
-    } else if status.gc_backlog_age_secs > stalled_secs
-        // An older master would report this notice, which it does not know, as a risk.
-        && store.catalog().feature_level().await? >= FeatureLevel::GENERATIONS
-    {
+    } else if status.gc_backlog_age_secs > stalled_secs {
         let message = format!(
             "a backup, mirror or download holds S3 garbage that has been due for {} s, so its space is \
              not freed: wait for it to end, or stop it",

@@ -20,9 +20,7 @@ use crate::{
             permissions::Rights,
         },
         codec::Stored,
-        keys::{self, Table},
-        level::{has_bound_principals, require_access_control},
-        rows::Bucket,
+        keys::Table,
         store::Store,
         transaction::Transaction,
     },
@@ -48,13 +46,12 @@ fn end_ms(store: &Store, lifetime: Duration) -> Result<u64> {
 }
 
 pub async fn create_user(store: &Store, name: &str, user: &Entity) -> Result<()> {
-    require_access_control(store.catalog()).await?;
     for text in user.policies.values() {
-        admission::for_identity(store, text).await?;
+        admission::for_identity(text)?;
     }
     let mut txn = store.begin();
     loop {
-        check_new_user(store, &mut txn, name).await?;
+        check_new_user(&mut txn, name).await?;
         entities::stage(&mut txn, (User, name), &Entity::default(), user).await?;
         if txn.commit().await? {
             return Ok(());
@@ -63,40 +60,16 @@ pub async fn create_user(store: &Store, name: &str, user: &Entity) -> Result<()>
 }
 
 /// Fails unless the name is valid for a new user and is not in use.
-pub async fn check_new_user(store: &Store, txn: &mut Transaction<'_>, name: &str) -> Result<()> {
+pub async fn check_new_user(txn: &mut Transaction<'_>, name: &str) -> Result<()> {
     check_name(User, name)?;
-    check_unused(store, txn, name).await
+    check_unused(txn, name).await
 }
 
-pub(super) async fn check_unused(
-    store: &Store,
-    txn: &mut Transaction<'_>,
-    name: &str,
-) -> Result<()> {
+pub(super) async fn check_unused(txn: &mut Transaction<'_>, name: &str) -> Result<()> {
     let taken = txn.lookup([Table::Users.key(name), Table::AccessKeys.key(name)]).await?;
     if taken.iter().any(|found| found.row.is_some()) || sessions::is_temporary(name) {
         let message = format!("a user or access key named {name} already exists");
         return fault(AccountFault::Exists, message);
-    }
-    if has_bound_principals(store.catalog()).await? {
-        Ok(())
-    } else {
-        refuse_former_owner(store, name).await
-    }
-}
-
-/// Fails if an existing bucket's owner has this name. Below feature level 5, which adds principal
-/// generations, a new user would inherit the buckets of a deleted one.
-async fn refuse_former_owner(store: &Store, name: &str) -> Result<()> {
-    let mut buckets = store.walk(Table::Buckets.prefix());
-    while let Some(bucket) = buckets.next::<Bucket>().await? {
-        if bucket.value.owner == name {
-            let bucket = keys::name_of(&bucket.key);
-            let message = format!(
-                "the name {name} is taken by the owner of bucket {bucket}, until you run `dulse cluster finalize-upgrade`"
-            );
-            return fault(AccountFault::Exists, message);
-        }
     }
     Ok(())
 }
@@ -153,7 +126,6 @@ pub async fn create_key(
     let expires_ms = lifetime.map(|lifetime| end_ms(store, lifetime)).transpose()?;
     let mut key = AccessKey { secret_key, expires_ms, ..AccessKey::default() };
     if lifetime.is_some() || !matches!(holder, NewKeyOwner::Itself(_)) {
-        require_access_control(store.catalog()).await?;
         key.created_ms = Some(now_ms(store));
     }
     let mut txn = store.begin();

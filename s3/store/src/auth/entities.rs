@@ -16,7 +16,6 @@ use crate::{
         },
         codec::{RowValue, Stored},
         keys::Table,
-        level::require_access_control,
         store::Store,
         transaction::Transaction,
     },
@@ -29,10 +28,6 @@ const MAX_INLINE_BYTES: usize = 40 << 10;
 /// or groups, but here their names share one row, which must fit in a commit.
 pub const MAX_ATTACHMENTS: usize = 100;
 pub const MAX_GROUPS: usize = 64;
-/// The limit on attached policies below feature level 6. Older gateways refuse to edit a row that
-/// has more.
-const EARLIER_MAX_ATTACHMENTS: usize = 20;
-const EARLIER_MAX_GROUPS: usize = 32;
 
 pub fn no_such_policy(kind: IdentityKind, holder: &str, name: &str) -> Error {
     Error::Account(AccountFault::NotFound, format!("the {kind} {holder:?} has no policy {name:?}"))
@@ -104,12 +99,6 @@ pub(crate) async fn stage(
     entity: &Entity,
 ) -> Result<()> {
     check_limits(kind, entity)?;
-    if entity.attached.len() > EARLIER_MAX_ATTACHMENTS || entity.groups.len() > EARLIER_MAX_GROUPS {
-        let refusal = over_limit(format!(
-            "a {kind} can have at most {EARLIER_MAX_ATTACHMENTS} managed policies and {EARLIER_MAX_GROUPS} groups"
-        ));
-        registry::require_minio_limits(txn.catalog, refusal).await?;
-    }
     if kind != IdentityKind::User || entity.format() >= identity::FORMAT {
         registry::serialize(txn).await?;
     }
@@ -136,7 +125,7 @@ pub(crate) async fn stage(
 
 /// Creates a group. Its name may follow MinIO's looser rules.
 pub async fn create_group(store: &Store, name: &str, group: &Entity) -> Result<()> {
-    registry::admit_minio_name(store.catalog(), IdentityKind::Group, name).await?;
+    registry::check_either_name(IdentityKind::Group, name)?;
     let mut txn = store.begin();
     loop {
         registry::reserve(store, &mut txn, IdentityKind::Group, name).await?;
@@ -153,7 +142,6 @@ pub async fn edit<T>(
     name: &str,
     change: impl Fn(&mut Entity) -> Result<T>,
 ) -> Result<T> {
-    require_access_control(store.catalog()).await?;
     let mut txn = store.begin();
     loop {
         let before = match kind {
@@ -175,7 +163,7 @@ pub async fn put_policy(
     name: &str,
     text: &str,
 ) -> Result<()> {
-    admission::for_identity(store, text).await?;
+    admission::for_identity(text)?;
     let insert = |entity: &mut Entity| Ok(entity.policies.insert(name.to_owned(), text.to_owned()));
     edit(store, kind, holder, insert).await.map(drop)
 }

@@ -7,13 +7,12 @@ use dulse_catalog::Catalog;
 
 use super::registry::{self, GROUPS_CLAIM_TAG, MAPPING_TAG, check_name};
 use crate::{
-    error::{Error, Result},
+    error::Result,
     metadata::{
         access::identity::{
             Entity,
             IdentityKind::{Group, Role},
         },
-        level::has_bound_principals,
         store::Store,
         transaction::Transaction,
     },
@@ -96,16 +95,6 @@ pub(crate) fn notice(role: &Entity) -> Option<&'static str> {
     )
 }
 
-pub async fn require_level(catalog: &dyn Catalog) -> Result<()> {
-    if has_bound_principals(catalog).await? {
-        Ok(())
-    } else {
-        Err(Error::InvalidRequest(
-            "mapping groups needs feature level 5: upgrade every server, then run `dulse cluster finalize-upgrade`",
-        ))
-    }
-}
-
 /// Checks and completes the group mapping of a role that is about to be stored. A group that does
 /// not exist is refused, because a misspelled name would skip the intended group's Deny statements.
 pub(super) async fn stage(
@@ -115,11 +104,10 @@ pub(super) async fn stage(
 ) -> Result<()> {
     let [old, new] = [before, role].map(|it| BTreeSet::from_iter(of(it).into_values()));
     for group in new.difference(&old) {
-        require_level(txn.catalog).await?;
         registry::read::<Entity>(txn, Group, group).await?;
     }
     let is_kept = new.is_empty() && joins_same_named_groups(before);
-    if claim(role).is_some() && !is_kept && has_bound_principals(txn.catalog).await? {
+    if claim(role).is_some() && !is_kept {
         role.role.iter_mut().for_each(|settings| settings.maps_groups = true);
     }
     Ok(())

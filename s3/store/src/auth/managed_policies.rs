@@ -54,13 +54,13 @@ pub fn draft(store: &Store, document: &str, dialect: Dialect) -> ManagedPolicy {
 }
 
 /// Fails unless a policy of this name can be stored with this document.
-pub async fn check(store: &Store, name: &str, document: &str, dialect: Dialect) -> Result<()> {
+pub fn check(name: &str, document: &str, dialect: Dialect) -> Result<()> {
     match dialect {
         Dialect::Aws => check_name(Policy, name)?,
-        Dialect::Minio => registry::admit_minio_name(store.catalog(), Policy, name).await?,
+        Dialect::Minio => registry::check_either_name(Policy, name)?,
     }
     refuse_built_in(name)?;
-    admission::in_dialect(store, document, dialect).await.map(drop)
+    admission::in_dialect(document, dialect).map(drop)
 }
 
 fn refuse_built_in(name: &str) -> Result<()> {
@@ -72,7 +72,7 @@ fn refuse_built_in(name: &str) -> Result<()> {
 }
 
 pub async fn create(store: &Store, name: &str, policy: &ManagedPolicy) -> Result<()> {
-    check(store, name, &policy.document, policy.dialect).await?;
+    check(name, &policy.document, policy.dialect)?;
     check_description(&policy.description)?;
     check_tags(Policy, &policy.tags)?;
     let mut txn = store.begin();
@@ -117,7 +117,7 @@ pub async fn replace(
         Some(dialect) => dialect,
         None => require(store, name).await?.dialect,
     };
-    check(store, name, document, dialect).await?;
+    check(name, document, dialect)?;
     let change = |policy: &mut ManagedPolicy| {
         (policy.document, policy.dialect) = (document.to_owned(), dialect);
         (policy.version, policy.updated_ms) = (policy.version + 1, registry::now_ms(store));

@@ -4,7 +4,7 @@
 //! Any change that can add a row or a reference is conditional on the row `I`, and rewrites it. A
 //! deletion can therefore scan for references, and a creation can count rows, without an index.
 
-use dulse_catalog::{Catalog, FeatureLevel};
+use dulse_catalog::Catalog;
 
 use crate::{
     error::{AccountFault, Error, Result},
@@ -12,7 +12,6 @@ use crate::{
         access::identity::{self, IdentityKind, LastChange},
         codec::RowValue,
         keys::{self, Table},
-        level::require_identities,
         rows::Tags,
         store::Store,
         transaction::Transaction,
@@ -87,26 +86,9 @@ pub(crate) fn check_minio_name(what: &str, name: &str) -> Result<()> {
     )))
 }
 
-/// Fails unless the name is valid under AWS's rules or, from feature level 6, under MinIO's.
-pub(crate) async fn admit_minio_name(
-    catalog: &dyn Catalog,
-    kind: IdentityKind,
-    name: &str,
-) -> Result<()> {
-    let Err(refusal) = check_name(kind, name) else { return Ok(()) };
-    check_minio_name(&format!("the name of a {kind}"), name)?;
-    require_minio_limits(catalog, refusal).await
-}
-
-/// Succeeds from feature level 6, which has MinIO's looser limits. Below it, fails with `refusal`
-/// and the advice to finalize the upgrade.
-pub(crate) async fn require_minio_limits(catalog: &dyn Catalog, refusal: Error) -> Result<()> {
-    if catalog.feature_level().await? >= FeatureLevel::GENERATIONS {
-        return Ok(());
-    }
-    let Error::Account(fault, message) = refusal else { return Err(refusal) };
-    let advice = "until you upgrade every server and run `dulse cluster finalize-upgrade`";
-    Err(Error::Account(fault, format!("{message}, {advice}")))
+/// Fails unless the name is valid under AWS's rules or under MinIO's.
+pub(crate) fn check_either_name(kind: IdentityKind, name: &str) -> Result<()> {
+    check_name(kind, name).or_else(|_| check_minio_name(&format!("the name of a {kind}"), name))
 }
 
 pub(crate) fn check_text(what: &str, text: &str, max_bytes: usize) -> Result<()> {
@@ -160,7 +142,6 @@ pub fn check_tags(kind: IdentityKind, tags: &Tags) -> Result<()> {
 /// Makes the transaction conflict with every other one that calls this function. Call it before
 /// scanning identities.
 pub(crate) async fn serialize(txn: &mut Transaction<'_>) -> Result<()> {
-    require_identities(txn.catalog).await?;
     txn.get::<LastChange>(Table::IdentityChanges.prefix()).await?;
     txn.writes.put(Table::IdentityChanges.prefix(), &LastChange { nonce: rand::random() })
 }

@@ -50,8 +50,7 @@ pub fn check_access_key(access_key: &str) -> Result<()> {
     Err(invalid(format!("the access key {flaw}")))
 }
 
-/// Checks an access key's name against the stricter rules for declarations, which must also work
-/// below feature level 6.
+/// Checks an access key's name against the stricter rules for declarations.
 pub fn check_plain_access_key(access_key: &str) -> Result<()> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-@+".contains(&byte);
     if !(MIN_ACCESS_KEY_BYTES..=64).contains(&access_key.len()) || !access_key.bytes().all(is_plain)
@@ -63,9 +62,9 @@ pub fn check_plain_access_key(access_key: &str) -> Result<()> {
     check_access_key(access_key)
 }
 
-async fn admit_access_key(store: &Store, access_key: &str) -> Result<()> {
+fn admit_access_key(access_key: &str) -> Result<()> {
     check_access_key(access_key)?;
-    registry::admit_minio_name(store.catalog(), User, access_key).await
+    registry::check_either_name(User, access_key)
 }
 
 fn check_secret_key(secret_key: &str) -> Result<()> {
@@ -78,14 +77,14 @@ fn check_secret_key(secret_key: &str) -> Result<()> {
     }
 }
 
-async fn check_settings(store: &Store, key: &AccessKey) -> Result<()> {
+fn check_settings(key: &AccessKey) -> Result<()> {
     check_text("a key's name", &key.name, MAX_NAME_BYTES)?;
     check_text("a key's description", &key.description, MAX_DESCRIPTION_BYTES)?;
     match &key.policy {
         Some(text) if text.len() > MAX_POLICY_BYTES => Err(Error::MalformedPolicy(format!(
             "a key's policy must not exceed {MAX_POLICY_BYTES} bytes"
         ))),
-        Some(text) => admission::in_dialect(store, text, Dialect::Minio).await.map(drop),
+        Some(text) => admission::in_dialect(text, Dialect::Minio).map(drop),
         None => Ok(()),
     }
 }
@@ -132,9 +131,9 @@ fn taken(access_key: &str) -> Error {
 }
 
 pub async fn create(store: &Store, access_key: &str, key: &AccessKey) -> Result<()> {
-    admit_access_key(store, access_key).await?;
+    admit_access_key(access_key)?;
     check_secret_key(&key.secret_key)?;
-    check_settings(store, key).await?;
+    check_settings(key)?;
     let mut txn = store.begin();
     loop {
         registry::serialize(&mut txn).await?;
@@ -173,7 +172,7 @@ pub async fn edit(
         match change(found.clone()) {
             None => access_keys::stage_deletion(&mut txn, access_key, &found).await?,
             Some(key) => {
-                check_settings(store, &key).await?;
+                check_settings(&key)?;
                 match secret_key.map(str::to_owned) {
                     Some(secret_key) => {
                         let key = AccessKey { secret_key, ..key };
@@ -226,7 +225,7 @@ pub async fn put_user(
     existing: IfUserExists,
     change: impl Fn(&mut Entity),
 ) -> Result<()> {
-    admit_access_key(store, name).await?;
+    admit_access_key(name)?;
     check_secret_key(secret_key)?;
     let mut txn = store.begin();
     loop {
@@ -235,9 +234,9 @@ pub async fn put_user(
         let user = user.decode::<Entity>()?;
         let key = key.decode::<AccessKey>()?.map(|row| row.value);
         let before = match user {
-            None => accounts::check_unused(store, &mut txn, name)
-                .await
-                .map(|()| entities::blank(store))?,
+            None => {
+                accounts::check_unused(&mut txn, name).await.map(|()| entities::blank(store))?
+            }
             Some(_) if existing == IfUserExists::Refuse => return Err(taken(name)),
             Some(_) if key.as_ref().is_some_and(|key| key.user.as_ref() != Some(name)) => {
                 return Err(taken(name));

@@ -5,7 +5,6 @@
 //! stamps are in commit order.
 
 use bytes::Bytes;
-use dulse_catalog::FeatureLevel;
 
 use super::{
     arrival::Arrival,
@@ -104,8 +103,7 @@ async fn amendable(
     copy: &SelfCopy<'_>,
 ) -> Result<Option<Object>> {
     let Some(current) = history.current.as_ref().map(|row| &row.value) else { return Ok(None) };
-    let is_amendable = store.has_level(FeatureLevel::CONVERGENCE)
-        && history.bucket.versioning.is_none()
+    let is_amendable = history.bucket.versioning.is_none()
         && current.id.is_some()
         && current.data == copy.source.data
         && keeps_encryption(store, history, current, copy.sse)?

@@ -198,14 +198,14 @@ async fn assemble(
     let mut object =
         Object { stamp, is_versioned, metadata, checksums, ..describe(upload_id, &parts) };
     request.expected.verify(&object)?;
-    check_quota(store, &mut store.begin(), &history, &object).await?;
+    check_quota(&mut store.begin(), &history, &object).await?;
     outbox::check_queue_capacity(store, Change::new(Kind::Multipart, &history, &object)).await?;
     let part_table = encrypted::conceal(&mut object, &closed.value, &parts, key.as_ref())?;
 
     let record = Record::new(*path, object.clone()).in_bucket(&history.bucket);
     let (data, needles) = store_manifests(storage, record, &parts, part_table).await?;
     *manifests = needles;
-    let mut object = Object { id: store.object_id(object.stamp), data, ..object };
+    let mut object = Object { id: Some(object.stamp), data, ..object };
     let unlisted = release_excess(store, closed, unlisted).await?;
     let mut turn = None;
     let mut upload = closed.clone();
@@ -213,7 +213,7 @@ async fn assemble(
         let now = store.now().await?;
         object.metadata = arrival.admit(store, &history, now)?.metadata;
         let mut version = arrival.stage(&mut txn, &history, object.clone(), now)?;
-        check_quota(store, &mut txn, &history, &version).await?;
+        check_quota(&mut txn, &history, &version).await?;
         release_parts(&mut txn.writes, upload_id, &unlisted, now)?;
         txn.claim(&upload);
         outbox::stage(store, &mut txn, Change::new(Kind::Multipart, &history, &version)).await?;

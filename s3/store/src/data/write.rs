@@ -29,7 +29,6 @@ use crate::{
             upload_rows::UploadRows,
         },
         rows::{Object, ObjectMetadata, Part, Upload, fids},
-        store::Store,
         transaction::Transaction,
     },
 };
@@ -68,7 +67,7 @@ pub async fn put_version(
         bucket_default::new_envelope(store, path, &history.bucket, payload.sse.as_ref())?;
     let follows_default = payload.sse.is_none();
     let object = Object { size: payload.size, encryption, ..arrival.admit(store, &history, now)? };
-    check_quota(store, &mut store.begin(), &history, &object).await?;
+    check_quota(&mut store.begin(), &history, &object).await?;
     outbox::check_queue_capacity(store, Change::new(store.creation(), &history, &object)).await?;
     let on_version = payload.on_version.take().unwrap_or_else(|| Box::new(|_, _| Ok(())));
     on_version(&history.bucket, &history.next_version(object.clone()))?;
@@ -80,7 +79,7 @@ pub async fn put_version(
         let (data, etag, checksums);
         Ingested { data, needles, etag, checksums } =
             ingest(storage, payload, encryptor, &record).await?;
-        let id = store.object_id(record.object.stamp);
+        let id = Some(record.object.stamp);
         let mut object = Object { id, data, etag, checksums, ..record.object };
         if let Some(key) = &key {
             digests::conceal_object(&mut object, key)?;
@@ -90,7 +89,7 @@ pub async fn put_version(
             let now = store.now().await?;
             object.metadata = arrival.admit(store, &history, now)?.metadata;
             let mut version = arrival.stage(&mut txn, &history, object.clone(), now)?;
-            check_quota(store, &mut txn, &history, &version).await?;
+            check_quota(&mut txn, &history, &version).await?;
             on_version(&history.bucket, &version)?;
             outbox::stage(store, &mut txn, Change::new(store.creation(), &history, &version))
                 .await?;
@@ -112,14 +111,13 @@ pub async fn put_version(
 }
 
 pub(super) async fn check_quota(
-    store: &Store,
     txn: &mut Transaction<'_>,
     history: &History<'_>,
     version: &Object,
 ) -> Result<()> {
     let Some(quota) = history.bucket.quota else { return Ok(()) };
     let growth = history.growth(version);
-    Box::pin(usage::enforce_quota(store, txn, history.path.bucket, quota, growth)).await
+    Box::pin(usage::enforce_quota(txn, history.path.bucket, quota, growth)).await
 }
 
 /// Returns the path for which a writer queues after a conflict. That is the object's, or the whole

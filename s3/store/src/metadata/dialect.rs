@@ -8,7 +8,6 @@
 
 use std::{sync::atomic::Ordering, time::Duration};
 
-use dulse_catalog::FeatureLevel;
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -18,7 +17,7 @@ use super::{
     rows::Bucket,
     store::Store,
 };
-use crate::error::{Error, Result};
+use crate::error::Result;
 
 /// How long a gateway may apply a bucket policy in the dialect that it last read.
 pub const MAX_CACHE_AGE: Duration = Duration::from_secs(1);
@@ -47,10 +46,6 @@ impl DialectRow {
 
 async fn find(store: &Store) -> Result<Option<Stored<DialectRow>>> {
     codec::get(store.catalog(), Table::Dialect.prefix()).await
-}
-
-async fn has_level(store: &Store) -> Result<bool> {
-    Ok(store.catalog().feature_level().await? >= FeatureLevel::GENERATIONS)
 }
 
 pub async fn read(store: &Store) -> Result<Dialect> {
@@ -85,7 +80,6 @@ pub async fn record_if_new(store: &Store) -> Result<()> {
         let rows = txn.lookup([Table::Dialect.prefix(), Table::Clock.prefix()]).await?;
         if rows.iter().any(|found| found.row.is_some())
             || !txn.first::<Bucket>(Table::Buckets.prefix(), 1).await?.is_empty()
-            || !has_level(store).await?
         {
             return Ok(());
         }
@@ -107,12 +101,6 @@ pub async fn settle(store: &Store) -> Result<Dialect> {
 /// Sets the store's dialect. The caller must check that the existing object keys and bucket
 /// policies are valid in it.
 pub async fn set(store: &Store, dialect: Dialect) -> Result<()> {
-    if !has_level(store).await? {
-        return Err(Error::InvalidRequest(
-            "choosing a dialect needs feature level 6: upgrade every server, then run `dulse \
-             cluster finalize-upgrade`",
-        ));
-    }
     edit(store, |record| Some(DialectRow { dialect, ..record.unwrap_or_default() })).await
 }
 

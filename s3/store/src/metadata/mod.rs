@@ -11,7 +11,6 @@ pub mod encryption;
 pub mod events;
 pub mod gc;
 pub mod keys;
-pub mod level;
 pub mod object;
 pub mod recovery;
 pub mod replication;

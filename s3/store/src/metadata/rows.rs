@@ -26,7 +26,7 @@ pub const NULL_VERSION: &str = "null";
 /// The row format of everything that feature level 6 has added.
 pub const FORMAT_6: u32 = 6;
 /// The name of the bucket setting that holds the website configuration.
-pub(super) const WEBSITE_SETTING: &str = "WebsiteConfiguration";
+pub const WEBSITE_SETTING: &str = "WebsiteConfiguration";
 /// The suffix of an object row's head line if its real ETag is stored encrypted.
 const SEALED: &str = " sealed";
 

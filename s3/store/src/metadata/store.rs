@@ -1,15 +1,15 @@
-//! A gateway's handle on the catalog, with the other inputs of its decisions: time, feature level, randomness.
+//! A gateway's handle on the catalog, with the other inputs of its decisions: time and randomness.
 
 use std::{
     ops::Deref,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU32, Ordering},
+        atomic::{AtomicBool, Ordering},
     },
     time::Duration,
 };
 
-use dulse_catalog::{Catalog, FeatureLevel, Scan};
+use dulse_catalog::{Catalog, Scan};
 use dulse_shared::clock::Clock;
 use parking_lot::Mutex;
 use rand::{RngExt, rngs::StdRng};
@@ -33,13 +33,6 @@ use crate::error::{Error, Result};
 
 /// The longest that a cluster's only gateway may go without persisting trusted time.
 const MAX_CLOCK_ROW_LAG: Duration = Duration::from_secs(5 * 60);
-/// The feature level from which only [`Store::refresh_level`] asks the masters for the level, so
-/// that their outage cannot delay work on a database. Nothing may rely on how soon a gateway learns
-/// of a later level.
-const LAST_AWAITED_LEVEL: FeatureLevel = FeatureLevel::SHARED_WORK;
-/// The highest feature level that a gateway's behaviour depends on. Once it is reached, the gateway
-/// stops asking for the level.
-const LAST_RELEVANT_LEVEL: FeatureLevel = FeatureLevel::GENERATIONS;
 
 pub struct Store {
     catalog: Arc<dyn Catalog>,
@@ -57,7 +50,6 @@ pub struct Shared {
     machine: String,
     /// This gateway's trusted time, or `None` until the persisted time has been read.
     trusted: Mutex<Option<TrustedClock>>,
-    feature_level: AtomicU32,
     is_only_gateway: AtomicBool,
     /// Whether a new catalog gets MinIO's dialect.
     pub(super) is_for_minio: AtomicBool,
@@ -92,7 +84,6 @@ impl Store {
             gc_grace,
             machine,
             trusted: Mutex::default(),
-            feature_level: AtomicU32::new(FeatureLevel::INITIAL.0),
             is_only_gateway: AtomicBool::new(false),
             is_for_minio: AtomicBool::new(false),
             random: Mutex::new(random),
@@ -146,26 +137,6 @@ impl Store {
         self.random.lock().random()
     }
 
-    /// Whether the cluster had reached `level` when this gateway last asked.
-    pub fn has_level(&self, level: FeatureLevel) -> bool {
-        debug_assert!(level <= LAST_RELEVANT_LEVEL, "a gateway would never learn of level {level}");
-        self.feature_level.load(Ordering::Relaxed) >= level.0
-    }
-
-    /// Whether no later feature level would change what this gateway does.
-    pub fn has_last_relevant_level(&self) -> bool {
-        self.has_level(LAST_RELEVANT_LEVEL)
-    }
-
-    /// Asks the masters for the feature level, unless no later one matters. This waits while they are unreachable.
-    pub async fn refresh_level(&self) -> Result<()> {
-        if !self.has_last_relevant_level() {
-            let level = self.catalog.feature_level().await?;
-            self.feature_level.fetch_max(level.0, Ordering::Relaxed);
-        }
-        Ok(())
-    }
-
     /// Whether no other gateway is registered. If so, the rows that only prove to other gateways
     /// that this one is alive are not renewed.
     pub fn is_only_gateway(&self) -> bool {
@@ -174,12 +145,6 @@ impl Store {
 
     pub fn set_only_gateway(&self, is_only: bool) {
         self.is_only_gateway.store(is_only, Ordering::Relaxed);
-    }
-
-    /// Returns the `id` for the row of an object whose needle records have `stamp`, or `None` if
-    /// the feature level does not allow that field yet.
-    pub fn object_id(&self, stamp: u64) -> Option<u64> {
-        self.has_level(FeatureLevel::PROTECTED_S3).then_some(stamp)
     }
 
     /// Returns the current time. Only the first call reads the catalog.
@@ -199,8 +164,7 @@ impl Store {
         self.trusted.lock().as_ref().is_none_or(TrustedClock::is_starting)
     }
 
-    /// Catches up with the persisted trusted time, and advances it. Below feature level 5 this also
-    /// refreshes the level.
+    /// Catches up with the persisted trusted time, and advances it.
     pub async fn synchronize(&self) -> Result<()> {
         let mut txn = self.begin();
         if let Some(next) = self.observe(&mut txn).await? {
@@ -225,17 +189,6 @@ impl Store {
     }
 
     async fn observe(&self, txn: &mut Transaction<'_>) -> Result<Option<ClockRow>> {
-        if !self.has_level(LAST_AWAITED_LEVEL) {
-            match self.refresh_level().await {
-                Ok(()) => {}
-                // A database works without the masters, and trusted time must keep advancing
-                // meanwhile.
-                Err(error) if self.has_level(FeatureLevel::PROTECTED_S3) => {
-                    tracing::debug!("S3: cannot read the feature level: {error}");
-                }
-                Err(error) => return Err(error),
-            }
-        }
         let row = txn.get::<ClockRow>(Table::Clock.prefix()).await?.map(|row| row.value);
         let masters_ms = if row.is_none() { self.masters_clock_ms().await? } else { None };
         let mut trusted = self.trusted.lock();

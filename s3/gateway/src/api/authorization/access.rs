@@ -14,7 +14,7 @@ use dulse_s3_store::{
     },
     error::{Error, Result},
     metadata::{
-        bucket::{buckets, website},
+        bucket::buckets,
         events::kind::Kind,
         keys::ObjectPath,
         object::{
@@ -23,6 +23,7 @@ use dulse_s3_store::{
             upload_rows::UploadRows,
             uploads,
         },
+        rows::WEBSITE_SETTING,
         rows::{Bucket, Object, ObjectMetadata},
     },
 };
@@ -80,7 +81,7 @@ async fn check_bucket(cx: &mut Context, action: Action) -> S3Result<()> {
         Action::GetBucketNotification => cx.auth_state.rules.bucket.notifications.is_empty(),
         Action::GetReplicationConfiguration => cx.auth_state.rules.bucket.replication.is_none(),
         Action::GetBucketWebsite => {
-            !cx.auth_state.rules.bucket.settings.contains_key(website::SETTING)
+            !cx.auth_state.rules.bucket.settings.contains_key(WEBSITE_SETTING)
         }
         _ => false,
     };

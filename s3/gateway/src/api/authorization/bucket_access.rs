@@ -10,7 +10,6 @@ use dulse_s3_store::{
             bucket_policies,
         },
         bucket::buckets,
-        level::require_access_control,
         rows,
     },
 };
@@ -42,7 +41,6 @@ pub(in crate::api) async fn put_policy(cx: &Context, body: Vec<u8>) -> S3Result<
     let text = String::from_utf8(body).map_err(|_| "it is not UTF-8".to_owned());
     let text = text.map_err(Error::MalformedPolicy)?;
     let (policy, mut row) = admission::for_bucket(cx.store(), &text, &cx.head.bucket).await?;
-    require_access_control(cx.store().catalog()).await?;
     for name in policy.denied_users() {
         cx.gateway.identities.require_denied_user(cx.store(), name).await?;
     }
@@ -123,7 +121,6 @@ pub(in crate::api) async fn put_ownership(cx: &Context) -> S3Result<Response> {
         return Err(s3_error!(MalformedXML, "OwnershipControls must have exactly one Rule"));
     };
     let ownership = parse_ownership(rule.text_of("ObjectOwnership").unwrap_or_default())?;
-    require_access_control(cx.store().catalog()).await?;
     edit(cx, |bucket| apply_ownership(bucket, Some(ownership))).await?;
     Ok(Response::default())
 }
@@ -153,7 +150,6 @@ pub(in crate::api) async fn put_block(cx: &Context) -> S3Result<Response> {
         block_public_policy: is_on("BlockPublicPolicy"),
         restrict_public_buckets: is_on("RestrictPublicBuckets"),
     };
-    require_access_control(cx.store().catalog()).await?;
     set_block(cx, Some(block)).await?;
     Ok(Response::default())
 }

@@ -9,7 +9,6 @@ use dulse_s3_store::{
             identity::Dialect,
         },
         dialect,
-        level::require_access_control,
         rows::Bucket,
         xml::Element,
     },
@@ -173,7 +172,6 @@ async fn validate(cx: &Context, grants: Grants, owner: &str, bucket: &Bucket) ->
     }
     let mut acl = Acl::of_grants(grants, owner);
     let Acl::Grants(grants) = &mut acl else { return Ok(acl) };
-    require_access_control(cx.store().catalog()).await?;
     for (grantee, _) in grants {
         let Grantee::User(name) = grantee else { continue };
         let needs_no_row =

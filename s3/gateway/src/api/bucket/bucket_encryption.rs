@@ -38,7 +38,6 @@ pub const ENCRYPTION: Setting = Setting {
 
 fn validate(store: &Store, configuration: &mut Element) -> S3Result<()> {
     let sse = default_of(configuration)?;
-    bucket_default::require_level(store)?;
     sse.wrapping_key(&store.keyring)?;
     Ok(())
 }

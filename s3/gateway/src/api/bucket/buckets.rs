@@ -15,7 +15,6 @@ use dulse_s3_store::{
         access::identity::Dialect,
         bucket::buckets,
         dialect, keys,
-        level::require_access_control,
         object::object_lock,
         rows::{Bucket, Versioning},
         xml::Element,
@@ -57,11 +56,6 @@ pub(in crate::api) async fn create(cx: &Context) -> S3Result<Response> {
     }
     if let Some(name) = cx.declared_header("x-amz-object-ownership") {
         apply_ownership(&mut bucket, Some(parse_ownership(name)?))?;
-        match require_access_control(cx.store().catalog()).await {
-            // Earlier releases accept, and ignore, the ownership settings that keep ACLs enabled.
-            Err(Error::InvalidRequest(_)) if bucket.has_acls() => bucket.ownership = None,
-            result => result?,
-        }
     }
     if has_object_lock {
         object_lock::enable(&mut bucket);

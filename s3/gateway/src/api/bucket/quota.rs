@@ -57,5 +57,5 @@ pub(in crate::api) async fn check_part(cx: &Context, size: u64) -> S3Result<()> 
     let mut txn = cx.store().begin();
     let history = read_history(&mut txn, cx.path(), Purpose::Put).await?;
     let growth = history.growth(&history.next_version(Object { size, ..Object::default() }));
-    Ok(usage::enforce_quota(cx.store(), &mut txn, &cx.head.bucket, quota, growth).await?)
+    Ok(usage::enforce_quota(&mut txn, &cx.head.bucket, quota, growth).await?)
 }

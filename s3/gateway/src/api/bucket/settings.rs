@@ -79,7 +79,6 @@ impl Setting {
         cx: &Context,
         mut document: Element,
     ) -> S3Result<Response> {
-        cx.store().refresh_level().await?;
         (self.validate)(cx.store(), &mut document)?;
         let xml = stored_form(document);
         buckets::configure(cx.store(), &cx.head.bucket, self.schema.name, Some(&xml)).await?;

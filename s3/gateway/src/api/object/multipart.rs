@@ -1,7 +1,6 @@
 //! The operations of multipart uploads.
 
 use axum::response::{IntoResponse, Response};
-use dulse_catalog::FeatureLevel;
 use dulse_s3_store::{
     data::{
         completion::{self, Completion, ExpectedObject, ListedPart},
@@ -84,16 +83,14 @@ pub(in crate::api) async fn create(cx: &Context) -> S3Result<Response> {
         let history = read_history(&mut cx.store().begin(), cx.path(), Purpose::Put).await?;
         preconditions(&cx.head).check(history.current.as_ref(), &cx.store().keyring)?;
     }
-    let mut upload = Upload {
+    let upload = Upload {
         initiator,
+        condition_headers: upload_headers(cx),
         initiator_generation: cx.principal.generation(),
         metadata,
         checksum,
         ..Upload::default()
     };
-    if cx.store().has_level(FeatureLevel::ACCESS_CONTROL) {
-        upload.condition_headers = upload_headers(cx);
-    }
     let (id, upload) = uploads::create(cx.store(), cx.path(), upload, sse.as_ref()).await?;
     ResponseHeaders::new(&cx.head).add(&cx.additions, upload.encryption.as_deref())?;
     let mut response = respond("InitiateMultipartUploadResult", |xml| {

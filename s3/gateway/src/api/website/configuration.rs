@@ -4,12 +4,7 @@ use std::{collections::HashMap, sync::Arc};
 
 use dulse_s3_store::{
     error::Error,
-    metadata::{
-        bucket::website::{SETTING, require_level},
-        rows::Bucket,
-        store::Store,
-        xml::Element,
-    },
+    metadata::{rows::Bucket, rows::WEBSITE_SETTING, store::Store, xml::Element},
 };
 use http::{StatusCode, uri::Authority};
 use parking_lot::Mutex;
@@ -52,7 +47,7 @@ const RULE: Schema = parent(
 pub const WEBSITE: Setting = Setting {
     subresource: "website",
     schema: parent(
-        SETTING,
+        WEBSITE_SETTING,
         &[
             parent("RedirectAllRequestsTo", &[text("HostName").required(), text("Protocol")]),
             parent("IndexDocument", &[text("Suffix").required()]),
@@ -114,7 +109,7 @@ fn validate(store: &Store, document: &mut Element) -> S3Result<()> {
     validate_storable(store, document)
 }
 
-fn validate_storable(store: &Store, document: &mut Element) -> S3Result<()> {
+fn validate_storable(_: &Store, document: &mut Element) -> S3Result<()> {
     Website::parse(document)?;
     if document.to_xml().len() > MAX_XML_BYTES {
         return Err(s3_error!(
@@ -122,7 +117,7 @@ fn validate_storable(store: &Store, document: &mut Element) -> S3Result<()> {
             "a website configuration can have at most {MAX_XML_BYTES} bytes of XML"
         ));
     }
-    Ok(require_level(store)?)
+    Ok(())
 }
 
 impl Website {
@@ -265,13 +260,13 @@ pub(in crate::api) struct WebsiteCache(Mutex<HashMap<String, Arc<Website>>>);
 
 impl WebsiteCache {
     pub(super) fn of(&self, name: &str, bucket: &Bucket) -> S3Result<Arc<Website>> {
-        let xml = bucket.settings.get(SETTING);
+        let xml = bucket.settings.get(WEBSITE_SETTING);
         let xml = xml.ok_or_else(|| s3_error!(NoSuchWebsiteConfiguration))?;
         if let Some(cached) = self.0.lock().get(xml) {
             return Ok(cached.clone());
         }
         let invalid =
-            |cause| Error::Corrupt(format!("invalid {SETTING} of bucket {name}: {cause}"));
+            |cause| Error::Corrupt(format!("invalid {WEBSITE_SETTING} of bucket {name}: {cause}"));
         let website = Arc::new(Website::parse(&WEBSITE.of(name, bucket)?).map_err(invalid)?);
         let mut cache = self.0.lock();
         if cache.len() >= MAX_CACHED {

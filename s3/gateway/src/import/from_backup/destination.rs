@@ -17,7 +17,6 @@ use dulse_s3_store::{
         },
         bucket::{buckets, lifecycle},
         encryption::bucket_default,
-        level::has_bound_principals,
         object::object_lock,
         rows::Bucket,
         store::Store,
@@ -242,12 +241,6 @@ impl Preparation<'_> {
     async fn create(&self) -> ImportResult<Destination> {
         let store = self.store();
         let name = self.request.bucket();
-        if !has_bound_principals(store.catalog()).await? {
-            return Err(ImportFailure::Refused(format!(
-                "creating bucket {name} needs feature level 5: run `dulse cluster finalize-upgrade`, \
-                 or create the bucket first"
-            )));
-        }
         let owner = self.new_owner().await?;
         let (mut bucket, policy) = self.settings().await?;
         if let Some(default) = bucket_default::of(&bucket)? {

@@ -2,7 +2,6 @@
 
 use std::{cell::Cell, sync::Arc};
 
-use dulse_catalog::FeatureLevel;
 use dulse_s3_store::{
     error::{Error, Result},
     metadata::{
@@ -54,12 +53,6 @@ pub async fn restore_objects(
 }
 
 async fn check_cluster(store: &Store) -> Result<()> {
-    store.now().await?;
-    if !store.has_level(FeatureLevel::PROTECTED_S3) {
-        return Err(Error::InvalidRequest(
-            "restoring objects needs feature level 2: run `dulse cluster finalize-upgrade`",
-        ));
-    }
     restore::require_finished(&mut store.begin()).await?;
     if !outdated::is_current(store.catalog()).await? {
         return Err(Error::InvalidRequest(outdated::MESSAGE));

@@ -2,7 +2,6 @@
 
 mod database;
 mod holders;
-mod levels;
 mod oracle;
 mod run;
 mod seeds;

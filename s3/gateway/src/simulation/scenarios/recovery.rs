@@ -8,7 +8,7 @@ use dulse_s3_store::metadata::{
     object::object_lock,
     rows::{Metering, ObjectMetadata},
 };
-use dulse_shared::wire::{FeatureLevel, OUTDATED_KEY};
+use dulse_shared::wire::OUTDATED_KEY;
 
 use super::*;
 use crate::{
@@ -257,16 +257,6 @@ fn a_lock_holds_in_a_bucket_that_lost_its_versioning() {
 }
 
 #[test]
-fn a_rebuild_at_feature_level_1_leaves_uploads_in_progress_alone() {
-    let cluster = Simulation::new(UNVERSIONED);
-    cluster.world().feature_level = FeatureLevel::INITIAL;
-    let upload = cluster.start_upload("running");
-    let report = cluster.rebuild(OnConflict::Replace);
-    assert_eq!((report.adopted, report.skipped_open_batches), (0, true));
-    assert_eq!(finish(upload), Ok(()));
-}
-
-#[test]
 fn an_invalid_row_does_not_end_a_lifecycle_pass() {
     let cluster = Simulation::new(VERSIONED);
     cluster.change(B, put("expires")).unwrap();
@@ -327,11 +317,6 @@ fn a_series_of_backups_goes_on_after_a_rebuild_only_from_a_run_that_the_catalog_
     let continued = after(1).unwrap();
     assert_eq!(after(continued), Some(continued + 1));
     assert_eq!(after(2), None, "a copy of the directory has gone on, but this one is still ahead");
-
-    cluster.world().feature_level = dulse_catalog::FeatureLevel::CONVERGENCE;
-    cluster.mark_outdated();
-    cluster.rebuild(OnConflict::Keep);
-    assert_eq!(after(continued), None);
 }
 
 #[test]

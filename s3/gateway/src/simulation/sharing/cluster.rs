@@ -29,7 +29,6 @@ use crate::simulation::{
 
 pub(super) struct Cluster {
     pub(super) clock: Clock,
-    pub(super) level: Mutex<FeatureLevel>,
     pub(super) scan_time: Mutex<Duration>,
     /// The number of the next commits of objects that find the catalog unavailable.
     pub(super) refused_commits: Mutex<usize>,
@@ -41,7 +40,6 @@ impl Cluster {
     pub(super) fn new() -> Arc<Self> {
         Arc::new(Self {
             clock: Clock::manual(1_800_000_000_000_000_000),
-            level: Mutex::new(FeatureLevel::SHARED_WORK),
             scan_time: Mutex::default(),
             refused_commits: Mutex::default(),
             rows: MemoryCatalog::default(),
@@ -109,8 +107,7 @@ impl Catalog for Cluster {
     }
 
     fn feature_level(&self) -> BoxFuture<'_, Result<FeatureLevel, Problem>> {
-        let level = *self.level.lock();
-        Box::pin(async move { Ok(level) })
+        Box::pin(async { Ok(FeatureLevel::HIGHEST) })
     }
 }
 

@@ -2,7 +2,6 @@
 
 use std::{ops::Range, pin::pin, sync::Arc, time::Duration};
 
-use dulse_catalog::FeatureLevel;
 use dulse_s3_store::{
     data::storage::Storage,
     metadata::{
@@ -188,14 +187,9 @@ fn the_versions_of_a_key_stay_in_one_range() {
 }
 
 #[test]
-fn no_lease_is_written_alone_below_the_level_or_with_little_to_delete() {
-    for (level, is_alone, objects) in [
-        (FeatureLevel::SHARED_WORK, true, 500),
-        (FeatureLevel::IDENTITIES, false, 500),
-        (FeatureLevel::SHARED_WORK, false, 100),
-    ] {
+fn no_lease_is_written_alone_or_with_little_to_delete() {
+    for (is_alone, objects) in [(true, 500), (false, 100)] {
         let cluster = Cluster::new();
-        *cluster.level.lock() = level;
         let gateway = Gateway::start(&cluster, 0);
         gateway.storage.store.set_only_gateway(is_alone);
         gateway.create_bucket("bucket", None, EXPIRY);

@@ -2,7 +2,6 @@
 
 use std::{sync::Arc, time::Duration};
 
-use dulse_catalog::FeatureLevel;
 use dulse_s3_store::{
     data::storage::Storage,
     metadata::{
@@ -99,18 +98,4 @@ fn a_gateway_that_cannot_send_keeps_targets_only_while_no_other_can() {
     gateways[0].targets.values_mut().for_each(|ability| *ability = SendAbility::Unable);
     assert_eq!(run(&cluster, &mut gateways[..1], 1), [6]);
     assert_eq!(run(&cluster, &mut gateways, 30), [0, 6]);
-}
-
-#[test]
-fn the_holder_of_the_gc_lease_sends_everything_until_it_learns_of_the_level() {
-    let cluster = Cluster::new();
-    *cluster.level.lock() = FeatureLevel::IDENTITIES;
-    let mut gateways = [0, 1].map(|id| Gateway::start(&cluster, id));
-    assert_eq!(run(&cluster, &mut gateways, 1), [6, 0]);
-    *cluster.level.lock() = FeatureLevel::SHARED_WORK;
-    finish(gateways[1].storage.store.synchronize()).unwrap();
-    assert_eq!(run(&cluster, &mut gateways, 40), [6, 0]);
-    assert_eq!(cluster.take_lease_commits(), 0);
-    finish(gateways[0].storage.store.synchronize()).unwrap();
-    assert_eq!(run(&cluster, &mut gateways, 10), [3, 3]);
 }

@@ -6,7 +6,6 @@
 
 use std::time::Duration;
 
-use dulse_catalog::FeatureLevel;
 use dulse_s3_store::{
     error::{Error, Result},
     metadata::{
@@ -87,11 +86,10 @@ pub async fn step(store: &Store, name: &str, destination: &impl Destination) -> 
         return Ok(false);
     };
     let now_ms = store.now().await?.latest_ms();
-    let has_record = store.has_level(FeatureLevel::VERIFIED_COPIES);
     let scans = link.scans.unwrap_or_default();
     let (from, scans) = match link.scan.clone() {
         Some(from) => (from, scans),
-        None if has_record && is_due(link, now_ms) => (
+        None if is_due(link, now_ms) => (
             Table::Objects.prefix(),
             ScanResults { ended_ms: scans.ended_ms, ..ScanResults::default() },
         ),
@@ -113,13 +111,7 @@ pub async fn step(store: &Store, name: &str, destination: &impl Destination) -> 
     if scan.is_none() {
         scans.ended_ms = Some(store.now().await?.latest_ms());
     }
-    commit(
-        store,
-        &target,
-        ReplicationLink { scan, scans: has_record.then_some(scans), ..*link },
-        writes,
-    )
-    .await?;
+    commit(store, &target, ReplicationLink { scan, scans: Some(scans), ..*link }, writes).await?;
     outage.map_or(Ok(is_urgent), |cause| Err(Error::EventSetting(cause)))
 }
 

@@ -172,7 +172,6 @@ actions! {
     "sts" User {
         AssumeRole All Never,
     }
-    // This action and all that follow need feature level 4.
     "sts" Role {
         AssumeRoleWithWebIdentity All Never,
     }
@@ -285,10 +284,6 @@ impl Action {
                 | Self::ListPolicies
                 | Self::ListOpenIDConnectProviders
         )
-    }
-
-    pub(super) fn needs_level_4(self) -> bool {
-        self as usize >= Self::AssumeRoleWithWebIdentity as usize
     }
 
     pub(crate) fn is_listing(self) -> bool {

@@ -168,10 +168,6 @@ impl Key {
             Self::ExistingTag(_) | Self::RequestTag(_) | Self::RequestTagKeys | Self::Claim(_)
         )
     }
-
-    pub(super) fn needs_level_4(&self) -> bool {
-        matches!(self, Self::TokenIssueTime | Self::SessionClaim(_))
-    }
 }
 
 /// A request as policies see it: the source of the condition keys that do not come from the

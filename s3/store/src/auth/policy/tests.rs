@@ -202,17 +202,10 @@ fn matching_stops_at_the_work_limit() {
 }
 
 #[test]
-fn the_actions_that_earlier_gateways_cannot_load_are_told_apart() {
-    for (name, is_new) in [
-        ("s3:Get*", false),
-        ("s3:GetBucketNotification", false),
-        ("s3:Replicate*", false),
-        ("s3:Describe*", true),
-        ("s3:headbucket", true),
-    ] {
+fn an_unimplemented_action_of_aws_is_accepted_in_any_case_and_by_pattern() {
+    for name in ["s3:Replicate*", "s3:Describe*", "s3:headbucket"] {
         let text = document(&format!(r#""Action":"{name}","Resource":"*""#));
-        let policy = Policy::for_identity(&text).unwrap();
-        assert_eq!(validate(&policy), Ok(is_new.then_some(name)));
+        assert_eq!(validate(&Policy::for_identity(&text).unwrap()), Ok(()));
     }
 }
 

@@ -8,21 +8,20 @@ use std::collections::BTreeSet;
 use super::{
     action::{Action, Target},
     action_set::ActionSet,
-    arn::{IAM_ARN, S3_ARN, split_iam, split_principal},
+    arn::{IAM_ARN, S3_ARN},
     document::Policy,
-    foreign_actions::{self, ForeignActionList, MISLEADING},
+    foreign_actions::{self, MISLEADING},
     pattern::Pattern,
     statement::{Effect, Statement},
 };
-use crate::metadata::access::identity::{Dialect, IdentityKind};
+use crate::metadata::access::identity::Dialect;
 
 /// The maximum number of distinct action patterns in a policy, because each is matched against
 /// every known action when the policy is loaded.
 const MAX_WILDCARD_ACTIONS: usize = 100;
 
-/// Checks a new policy. On success, returns an action in it that gateways at feature level 2 cannot
-/// load, if there is one.
-pub(crate) fn validate(policy: &Policy) -> Result<Option<&str>, String> {
+/// Checks a new policy.
+pub(crate) fn validate(policy: &Policy) -> Result<(), String> {
     let names = policy.statements.iter().flat_map(|statement| &statement.action_names.items);
     let wildcards = names.map(|(name, _)| name).filter(|name| name.contains(['*', '?']));
     if wildcards.collect::<BTreeSet<_>>().len() > MAX_WILDCARD_ACTIONS {
@@ -30,12 +29,10 @@ pub(crate) fn validate(policy: &Policy) -> Result<Option<&str>, String> {
             "it has more than {MAX_WILDCARD_ACTIONS} different actions with wildcards"
         ));
     }
-    let mut unknown_at_level_2 = None;
     let mut checked = BTreeSet::new();
     for (statement, position) in policy.statements.iter().zip(1..) {
         let located = |cause| format!("statement {position}: {cause}");
-        let unknown = check_names(statement, &mut checked).map_err(located)?;
-        unknown_at_level_2 = unknown_at_level_2.or(unknown);
+        check_names(statement, &mut checked).map_err(located)?;
         // Check only AWS's dialect: MinIO accepts a Deny that has no effect, and such policies must
         // keep working.
         if statement.effect == Effect::Deny
@@ -48,48 +45,25 @@ pub(crate) fn validate(policy: &Policy) -> Result<Option<&str>, String> {
                 .map_err(located)?;
         }
     }
-    Ok(unknown_at_level_2)
-}
-
-/// Whether a gateway at feature level 3 would refuse or misread the policy.
-pub(crate) fn needs_level_4(policy: &Policy) -> bool {
-    let is_new_resource = |pattern: &Pattern| {
-        let resource = split_iam(pattern.literal_start()).map(|(_, resource)| resource);
-        resource.is_some_and(|it| !it.is_empty() && !it.starts_with("user/"))
-            || pattern.variables().any(|key| key.needs_level_4())
-    };
-    policy.statements.iter().any(|statement| {
-        let mut principals = statement.principal_names();
-        let mut first_actions =
-            statement.action_names.items.iter().filter_map(|(_, it)| it.iter().next());
-        principals.any(|name| split_principal(name).0 != IdentityKind::User)
-            || first_actions.any(Action::needs_level_4)
-            || statement.resources.items.iter().any(is_new_resource)
-            || statement.conditions.iter().flat_map(|it| it.keys()).any(|key| key.needs_level_4())
-    })
+    Ok(())
 }
 
 fn check_names<'a>(
     statement: &'a Statement,
     checked: &mut BTreeSet<&'a str>,
-) -> Result<Option<&'a str>, String> {
-    let mut unknown_at_level_2 = None;
+) -> Result<(), String> {
     let is_on_bucket = statement.principals.is_some();
     for (name, actions) in &statement.action_names.items {
         if !checked.insert(name) || actions.iter().any(|action| action.is_s3() || !is_on_bucket) {
             continue;
         }
-        match foreign_actions::find(name) {
-            Some(ForeignActionList::SinceLevel2) => {}
-            Some(ForeignActionList::SinceLevel3) => unknown_at_level_2 = Some(&**name),
-            None => {
-                return Err(format!(
-                    "the action {name:?} is unknown, not implemented, or not for this kind of policy"
-                ));
-            }
+        if !foreign_actions::exists(name) {
+            return Err(format!(
+                "the action {name:?} is unknown, not implemented, or not for this kind of policy"
+            ));
         }
     }
-    Ok(unknown_at_level_2)
+    Ok(())
 }
 
 fn check_misleading_names(statement: &Statement) -> Result<(), String> {

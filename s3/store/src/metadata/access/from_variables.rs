@@ -8,11 +8,10 @@ use serde::{Deserialize, Serialize};
 
 use super::generations;
 use crate::{
-    error::{Error, Result},
+    error::Result,
     metadata::{
         codec::{self, RowValue},
         keys::Table,
-        level::has_bound_principals,
         transaction::Transaction,
     },
 };
@@ -46,11 +45,6 @@ pub async fn read(catalog: &dyn Catalog) -> Result<FromVariables> {
 }
 
 pub async fn edit(catalog: &dyn Catalog, change: impl Fn(&mut FromVariables)) -> Result<()> {
-    if !has_bound_principals(catalog).await? {
-        return Err(Error::InvalidRequest(
-            "they need feature level 5: upgrade every server, run `dulse cluster finalize-upgrade`, and restart",
-        ));
-    }
     let mut txn = Transaction::new(catalog);
     let key = Table::FromVariables.prefix();
     loop {

@@ -16,7 +16,6 @@ use crate::{
     metadata::{
         codec::{self, RowValue},
         keys::Table,
-        level::has_bound_principals,
         transaction::Transaction,
     },
 };
@@ -85,8 +84,7 @@ impl PrincipalBindings {
 pub(crate) async fn of_new(txn: &mut Transaction<'_>, name: &str) -> Result<u64> {
     Ok(match txn.get::<NameRow>(Table::Generations.key(name)).await? {
         Some(row) => row.value.generation,
-        None if has_bound_principals(txn.catalog).await? => FIRST,
-        None => 0,
+        None => FIRST,
     })
 }
 

@@ -126,7 +126,7 @@ pub struct RoleSettings {
     /// Whether the role's sessions join only the groups that it maps. Otherwise they join every
     /// group that their token's claim names.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub(crate) maps_groups: bool,
+    pub maps_groups: bool,
 }
 
 impl RowValue for Entity {

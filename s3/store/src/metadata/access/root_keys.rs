@@ -13,7 +13,6 @@ use crate::{
     metadata::{
         codec::{self, RowValue},
         keys::Table,
-        level::has_bound_principals,
         store::Store,
         transaction::Transaction,
     },
@@ -42,11 +41,11 @@ pub async fn recorded(store: &Store) -> Result<Vec<String>> {
     Ok(access_keys)
 }
 
-/// Records that this access key is a gateway's root key. Does nothing below feature level 5.
+/// Records that this access key is a gateway's root key.
 pub async fn record(catalog: &dyn Catalog, access_key: &str) -> Result<()> {
     let mut txn = Transaction::new(catalog);
     let key = Table::RootKeys.key(access_key);
-    while txn.get::<Marker>(key.clone()).await?.is_none() && has_bound_principals(catalog).await? {
+    while txn.get::<Marker>(key.clone()).await?.is_none() {
         txn.writes.put(key.clone(), &Marker {})?;
         txn.commit().await?;
     }

@@ -8,7 +8,6 @@ use crate::{
     metadata::{
         codec::{self, RowValue},
         keys::Table,
-        level::require_access_control,
         store::Store,
     },
 };
@@ -33,7 +32,6 @@ pub async fn ensure(store: &Store) -> Result<String> {
         if let Some(row) = txn.get::<Salt>(Table::SessionSalt.prefix()).await? {
             return Ok(row.value.salt);
         }
-        require_access_control(store.catalog()).await?;
         let salt = format!("{:032x}", rand::random::<u128>());
         txn.writes.put(Table::SessionSalt.prefix(), &Salt { salt })?;
         txn.commit().await?;

@@ -6,7 +6,6 @@
 
 use std::ops::Range;
 
-use dulse_catalog::FeatureLevel;
 use serde::{Deserialize, Serialize};
 
 use super::lease::{LEASE_MS, MAX_REMAINING_MS};
@@ -77,8 +76,7 @@ pub async fn all(store: &Store, work: Work) -> Result<Vec<Stored<RangeLease>>> {
 /// Whether any range of this work is waiting for a gateway to take it.
 pub async fn has_free(store: &Store, work: Work) -> Result<bool> {
     let now_ms = store.now().await?.trusted_ms;
-    Ok(store.has_level(FeatureLevel::SHARED_WORK)
-        && all(store, work).await?.iter().any(|row| row.value.is_free(now_ms)))
+    Ok(all(store, work).await?.iter().any(|row| row.value.is_free(now_ms)))
 }
 
 /// Returns the parts of `keys` that none of the stored ranges in `rows` covers.

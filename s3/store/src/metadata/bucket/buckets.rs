@@ -1,7 +1,5 @@
 //! Creating, changing and deleting buckets.
 
-use dulse_catalog::FeatureLevel;
-
 use crate::{
     error::{Error, Result},
     metadata::{
@@ -53,15 +51,12 @@ pub async fn create_with_policy(
                 )));
             }
         }
-        let is_metered = store.has_level(FeatureLevel::ACCESS_CONTROL);
-        let metering = if is_metered { Metering::Exact } else { Metering::Off };
-        txn.writes.put(keys::bucket(name), &Bucket { metering, ..bucket.clone() })?;
+        txn.writes
+            .put(keys::bucket(name), &Bucket { metering: Metering::Exact, ..bucket.clone() })?;
         if let Some(policy) = policy {
             txn.writes.put(Table::BucketPolicies.key(name), policy)?;
         }
-        if is_metered {
-            txn.writes.delete(Table::Usage.key(name));
-        }
+        txn.writes.delete(Table::Usage.key(name));
         if txn.commit().await? {
             return Ok(true);
         }

@@ -3,4 +3,3 @@
 pub mod buckets;
 pub mod lifecycle;
 pub mod usage;
-pub mod website;

@@ -4,7 +4,7 @@
 //! conflict. It does so if and only if the bucket's row, on which the commit is conditional, says
 //! that the bucket is metered.
 
-use dulse_catalog::{FeatureLevel, Row, counter};
+use dulse_catalog::{Row, counter};
 
 use crate::{
     error::{Error, Result},
@@ -81,7 +81,6 @@ pub fn exact(bucket: &Bucket, counter: Option<&Row>) -> Option<Usage> {
 /// Fails if a change would take a bucket beyond its quota. A change that frees space is always
 /// allowed.
 pub async fn enforce_quota(
-    store: &Store,
     txn: &mut Transaction<'_>,
     name: &str,
     quota: Quota,
@@ -105,12 +104,9 @@ pub async fn enforce_quota(
         }
         is_large |= added > left / UNCHECKED_FRACTION;
     }
-    if is_large && store.has_level(FeatureLevel::CONVERGENCE) {
+    if is_large {
         txn.require_unchanged(&large_uploads);
         txn.writes.add(large_uploads.key, &[1]);
-    } else if is_large {
-        // Older gateways do not count their large uploads, so any change of the usage has to conflict.
-        txn.require_unchanged(&counter);
     }
     Ok(())
 }
@@ -118,7 +114,6 @@ pub async fn enforce_quota(
 /// Sets or removes a bucket's quota. A quota below the current usage stops growth, but deletes
 /// nothing.
 pub async fn set_quota(store: &Store, name: &str, quota: Option<Quota>) -> Result<()> {
-    crate::metadata::level::require_access_control(store.catalog()).await?;
     let change = |bucket: &mut Bucket| {
         if quota.is_some() && bucket.metering != Metering::Exact {
             return Err(Error::InvalidBucketState(

@@ -1,7 +1,5 @@
 //! How a new object or upload is encrypted: as its request asks, or else by its bucket's default.
 
-use dulse_catalog::FeatureLevel;
-
 use super::{
     envelope::{DataKey, Envelope, Sse},
     key_file::DEFAULT_MASTER_KEY,
@@ -56,7 +54,6 @@ pub fn new_envelope(
         None => of(bucket)?,
     };
     let Some(sse) = sse else { return Ok((None, None)) };
-    require_level(store)?;
     let (envelope, key) = Envelope::new(&store.keyring, path, &sse)?;
     Ok((Some(Box::new(envelope)), Some(key)))
 }
@@ -65,14 +62,4 @@ pub fn new_envelope(
 /// retries under the new default.
 pub(crate) fn require_unchanged(earlier: &Bucket, current: &Bucket) -> Result<()> {
     if of(earlier)? == of(current)? { Ok(()) } else { Err(Error::Contention) }
-}
-
-pub fn require_level(store: &Store) -> Result<()> {
-    if store.has_level(FeatureLevel::PROTECTED_S3) {
-        Ok(())
-    } else {
-        Err(Error::InvalidRequest(
-            "server-side encryption needs feature level 2: run `dulse cluster finalize-upgrade`",
-        ))
-    }
 }

@@ -15,7 +15,6 @@ use crate::{
     metadata::{
         codec::{RowValue, Stored},
         keys::{self, Table},
-        level,
         rows::Bucket,
         store::Store,
     },
@@ -45,7 +44,6 @@ pub fn new_queue_name(store: &Store) -> String {
 
 pub async fn register(store: &Store, name: &str, rule: &Rule) -> Result<()> {
     rule.validate().map_err(Error::EventSetting)?;
-    level::require_events(store.catalog()).await?;
     let mut txn = store.begin();
     loop {
         let mut bucket = txn.get::<Bucket>(keys::bucket(name)).await?.ok_or(Error::NoSuchBucket)?;

@@ -15,7 +15,6 @@ use crate::{
         bucket::buckets,
         codec::Stored,
         keys::{self, Table},
-        level,
         recovery::restore,
         replication::configuration,
         rows::Bucket,
@@ -32,9 +31,7 @@ pub async fn configure(
     is_administrator: bool,
 ) -> Result<()> {
     rules::validate(rules).map_err(Error::EventSetting)?;
-    if !rules.is_empty() {
-        level::require_events(store.catalog()).await?;
-    }
+
     let mut txn = store.begin();
     loop {
         let bucket = txn.get::<Bucket>(keys::bucket(name)).await?.ok_or(Error::NoSuchBucket)?.value;

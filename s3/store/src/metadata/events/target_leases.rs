@@ -5,7 +5,6 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use dulse_catalog::FeatureLevel;
 use dulse_shared::clock::BootTime;
 use serde::{Deserialize, Serialize};
 
@@ -102,11 +101,6 @@ impl TargetLeases {
         targets: &SendAbilities,
         has_gc_lease: bool,
     ) -> Result<()> {
-        if !store.has_level(FeatureLevel::SHARED_WORK) {
-            let held = targets.keys().filter(|_| has_gc_lease);
-            self.held = held.map(|name| (name.clone(), store.clock.boot())).collect();
-            return Ok(());
-        }
         self.held.retain(|name, _| targets.contains_key(name));
         if targets.is_empty() && self.seen.is_empty() {
             return Ok(());
@@ -177,8 +171,7 @@ impl TargetLeases {
         for (name, ability) in targets {
             let own = TargetLease::new(store, &self.gateway, *ability);
             let change = match rows.get(name).map(|row| &row.value) {
-                // Only the holder of the GC lease creates a lease, because it sends to all targets
-                // until it learns of the feature level.
+                // Only the holder of the GC lease creates a lease, so that gateways do not compete for it.
                 None => {
                     self.held.remove(name);
                     has_gc_lease.then_some(own)

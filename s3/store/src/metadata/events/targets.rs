@@ -13,7 +13,6 @@ use crate::{
         codec::{self, RowValue, Stored},
         encryption::secret_keys::{Owner, StoredSecret},
         keys::{self, Table},
-        level,
         recovery::{outdated, restore},
         rows::Bucket,
         store::Store,
@@ -260,7 +259,6 @@ pub async fn put(
     may_replace: bool,
 ) -> Result<()> {
     check_name(name)?;
-    level::require_events(store.catalog()).await?;
     let mut txn = store.begin();
     loop {
         restore::require_finished(&mut txn).await?;

@@ -4,7 +4,7 @@
 //! Otherwise an older copy of a directory could count up to the run number of a copy whose catalog
 //! was lost.
 
-use dulse_catalog::{Catalog, FeatureLevel};
+use dulse_catalog::Catalog;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -57,11 +57,8 @@ pub async fn next_run(
     }
 }
 
-/// Starts a new range of run numbers for every backup series, as a rebuild must. Below feature
-/// level 4 the series are deleted instead, because the previous release's backups know no such
-/// ranges.
+/// Starts a new range of run numbers for every backup series, as a rebuild must.
 pub async fn begin_generation(catalog: &dyn Catalog) -> Result<()> {
-    let has_generations = catalog.feature_level().await? >= FeatureLevel::VERIFIED_COPIES;
     let mut all = Walk::new(catalog, Table::BackupSeries.prefix());
     while let Some((key, _)) = all.next_row().await? {
         let mut txn = Transaction::new(catalog);
@@ -69,12 +66,8 @@ pub async fn begin_generation(catalog: &dyn Catalog) -> Result<()> {
             && let Some(Stored { key, value, .. }) = txn.get::<Series>(key.to_string()).await?
         {
             let run = (value.run / RUNS_PER_GENERATION + 1).saturating_mul(RUNS_PER_GENERATION);
-            if has_generations {
-                txn.writes.put(ended_key(&key, value.run), &value)?;
-                txn.writes.put(key, &Series { run })?;
-            } else {
-                txn.writes.delete(key);
-            }
+            txn.writes.put(ended_key(&key, value.run), &value)?;
+            txn.writes.put(key, &Series { run })?;
             if txn.commit().await? {
                 break;
             }

@@ -8,7 +8,6 @@ use crate::{
         codec::{self, Stored},
         events::targets::{self, Target},
         keys::{self, Table},
-        level,
         rows::{Bucket, Versioning},
         store::Store,
     },
@@ -19,7 +18,6 @@ use crate::{
 pub async fn put(store: &Store, name: &str, mut replication: Replication) -> Result<()> {
     replication.validate().map_err(Error::EventSetting)?;
     targets::check_name(&replication.target)?;
-    level::require_events(store.catalog()).await?;
     // Anchor the commit, because from now on lifecycle rules must keep the versions that await
     // replication.
     let mut txn = store.begin().anchored();

@@ -7,8 +7,6 @@
 //! A permanent deletion leaves no row behind. Its entry asks for a comparison of the key with the
 //! destination.
 
-use dulse_catalog::FeatureLevel;
-
 use super::rules::Replication;
 use crate::{
     error::Result,
@@ -47,16 +45,6 @@ pub async fn stage(
         && (writes.changes(&keys::object(path))
             || (version.is_marker && replication.is_pending(path.key, version)))
     {
-        // Below feature level 4, a sender resends a version that has become current again only if
-        // it is pending.
-        if !store.has_level(FeatureLevel::VERIFIED_COPIES)
-            && let Some(promoted) = writes.staged::<Object>(&keys::object(path))?
-        {
-            let promoted =
-                promoted.with_replication(replication.state(ReplicationStatus::Pending, None));
-            writes.put(keys::object(path), &promoted)?;
-            return enqueue(store, writes, replication, path, &promoted).await;
-        }
         return enqueue_as(store, writes, replication, path, version, COMPARISON).await;
     }
     let Some(state) = next_state(replication, kind, path.key, version) else { return Ok(()) };

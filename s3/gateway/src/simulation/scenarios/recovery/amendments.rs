@@ -124,14 +124,9 @@ fn backups_and_checks_need_an_amendment_and_reads_do_not() {
 }
 
 #[test]
-fn nothing_is_amended_below_feature_level_3_or_without_all_part_rows() {
-    let mut cluster = Simulation::new(UNVERSIONED);
+fn nothing_is_amended_without_all_part_rows() {
+    let cluster = Simulation::new(UNVERSIONED);
     cluster.change(B, cluster.upload_parts(B, &["one ", "two"])).unwrap();
     cluster.write_rows(vec![(keys::part(&cluster.object(B).upload.unwrap().id, 1), None)]);
     assert_eq!(cluster.change(B, amend("first")), Err(Error::Contention));
-
-    cluster.world().feature_level = FeatureLevel::PROTECTED_S3;
-    cluster.crash(1);
-    cluster.change(A, put(BODY)).unwrap();
-    assert_eq!(cluster.change(A, amend("first")), Err(Error::Contention));
 }

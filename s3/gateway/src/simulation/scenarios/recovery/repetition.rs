@@ -194,30 +194,27 @@ fn restoring_nothing_ends_a_pause_and_neither_deletes_nor_revives_an_object() {
 
 #[test]
 fn what_an_outdated_catalog_released_is_counted_and_can_be_undeleted_by_name() {
-    for feature_level in [FeatureLevel::PROTECTED_S3, FeatureLevel::HIGHEST] {
-        let cluster = Simulation::new(UNVERSIONED);
-        cluster.world().feature_level = feature_level;
-        cluster.change(A, put("unwanted")).unwrap();
-        cluster.change(B, cluster.upload_parts(B, &["wan", "ted"])).unwrap();
-        cluster.mark_outdated();
-        [A, B].into_iter().for_each(|path| cluster.change(path, Operation::Delete).unwrap());
-        assert_eq!(cluster.rebuild(OnConflict::Replace).quarantined_garbage, 2);
-        cluster.settle(2, 3 * DAY);
+    let cluster = Simulation::new(UNVERSIONED);
+    cluster.change(A, put("unwanted")).unwrap();
+    cluster.change(B, cluster.upload_parts(B, &["wan", "ted"])).unwrap();
+    cluster.mark_outdated();
+    [A, B].into_iter().for_each(|path| cluster.change(path, Operation::Delete).unwrap());
+    assert_eq!(cluster.rebuild(OnConflict::Replace).quarantined_garbage, 2);
+    cluster.settle(2, 3 * DAY);
 
-        let storage = cluster.storage();
-        let mut listed = 0;
-        finish(retained::list(storage, |_| listed += 1)).unwrap();
-        finish(status::publish(&storage.store)).unwrap();
-        let status = finish(status::read(&storage.store)).unwrap().status;
-        let bytes = cluster.network.list_needles().iter().map(|needle| needle.size).sum();
-        assert_eq!((listed, status.quarantined_needles, status.quarantined_bytes), (4, 4, bytes));
-        assert_eq!((status.gc_backlog, status.findings), (0, Vec::new()));
+    let storage = cluster.storage();
+    let mut listed = 0;
+    finish(retained::list(storage, |_| listed += 1)).unwrap();
+    finish(status::publish(&storage.store)).unwrap();
+    let status = finish(status::read(&storage.store)).unwrap().status;
+    let bytes = cluster.network.list_needles().iter().map(|needle| needle.size).sum();
+    assert_eq!((listed, status.quarantined_needles, status.quarantined_bytes), (4, 4, bytes));
+    assert_eq!((status.gc_backlog, status.findings), (0, Vec::new()));
 
-        assert_eq!(cluster.undelete(OnConflict::Keep, "tmp/").adopted, 1);
-        cluster.purge_and_settle();
-        cluster.assert_absent(A);
-        assert_eq!(cluster.get(B).unwrap(), "wanted");
-    }
+    assert_eq!(cluster.undelete(OnConflict::Keep, "tmp/").adopted, 1);
+    cluster.purge_and_settle();
+    cluster.assert_absent(A);
+    assert_eq!(cluster.get(B).unwrap(), "wanted");
 }
 
 #[test]
