@@ -104,7 +104,7 @@ impl Cluster {
     fn store(&self, fid: &str, body: &[u8], headers: &[(header::HeaderName, &str)]) -> Fid {
         let mut all = HeaderMap::new();
         for (name, value) in headers {
-            all.insert(name, HeaderValue::from_str(value).unwrap());
+            all.insert(name, HeaderValue::from_bytes(value.as_bytes()).unwrap());
         }
         let needle = Needle { body: Bytes::copy_from_slice(body), headers: all };
         self.script().needles.insert(fid.to_owned(), needle);

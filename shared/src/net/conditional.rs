@@ -145,7 +145,7 @@ mod tests {
 
     fn request(headers: &[(HeaderName, &str)]) -> HeaderMap {
         let header = |(name, value): &(HeaderName, &str)| {
-            (name.clone(), HeaderValue::from_str(value).unwrap())
+            (name.clone(), HeaderValue::from_bytes(value.as_bytes()).unwrap())
         };
         headers.iter().map(header).collect()
     }

@@ -145,7 +145,7 @@ impl Claims {
 
 /// The `Authorization` header for a token; `None` if the token is empty.
 pub fn bearer(token: &str) -> Option<(HeaderName, HeaderValue)> {
-    let value = HeaderValue::try_from(format!("Bearer {token}"));
+    let value = HeaderValue::from_bytes(format!("Bearer {token}").as_bytes());
     Some((header::AUTHORIZATION, value.ok().filter(|_| !token.is_empty())?))
 }
 

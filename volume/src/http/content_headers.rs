@@ -83,7 +83,10 @@ pub(super) fn check_query(query: Query<'_>) -> Result<(), Problem> {
     }
     query.flag("dl")?;
     for (parameter, _) in OVERRIDES {
-        if query.value(parameter).is_some_and(|value| HeaderValue::from_str(&value).is_err()) {
+        if query
+            .value(parameter)
+            .is_some_and(|value| HeaderValue::from_bytes(value.as_bytes()).is_err())
+        {
             let text = format!("invalid parameter {parameter}: it contains a control character");
             return Err(Problem::new(Code::BadRequest, text));
         }
@@ -115,7 +118,7 @@ impl HeaderInputs<'_> {
     }
 
     fn add_validators(&self, headers: &mut HeaderMap) {
-        if let Ok(etag) = HeaderValue::from_str(self.validators.etag) {
+        if let Ok(etag) = HeaderValue::from_bytes(self.validators.etag.as_bytes()) {
             headers.insert(header::ETAG, etag);
         }
         let date = self.validators.last_modified_secs.and_then(http_date);
@@ -175,7 +178,7 @@ impl HeaderInputs<'_> {
         }
         for (parameter, name) in OVERRIDES {
             let value = self.query.value(parameter).filter(|value| !value.is_empty());
-            if let Some(Ok(value)) = value.map(|value| HeaderValue::from_str(&value)) {
+            if let Some(Ok(value)) = value.map(|value| HeaderValue::from_bytes(value.as_bytes())) {
                 headers.insert(name, value);
             }
         }

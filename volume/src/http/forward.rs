@@ -240,7 +240,7 @@ pub(super) async fn read_from_holder(
         let path = request.uri.path_and_query().map_or("/", PathAndQuery::as_str);
         let host = request_host(&request.headers).unwrap_or(host_of(&first.public.url));
         let server = first.public.public_url.replace(HOST_PLACEHOLDER, host);
-        let target = HeaderValue::try_from(state.http.url(&server, path));
+        let target = HeaderValue::from_bytes(state.http.url(&server, path).as_bytes());
         let target = target.map(|target| [(header::LOCATION, target)]);
         return Ok(target.ok().map(|to| (StatusCode::TEMPORARY_REDIRECT, to).into_response()));
     }

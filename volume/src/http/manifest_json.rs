@@ -43,7 +43,7 @@ pub(super) fn parse_upload(json: &[u8]) -> Result<ChunkList, String> {
     check_size(object.number("size")?, size)?;
     let name = object.header_text("name", MAX_NAME_LEN)?;
     let mime = object.header_text("mime", MAX_MIME_LEN)?;
-    if mime.as_ref().is_some_and(|mime| HeaderValue::from_str(mime).is_err()) {
+    if mime.as_ref().is_some_and(|mime| HeaderValue::from_bytes(mime.as_bytes()).is_err()) {
         return Err("mime contains a control character".to_owned());
     }
     Ok(ChunkList { name, mime, size, chunks: Some(chunks) })

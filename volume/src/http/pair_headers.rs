@@ -54,7 +54,7 @@ pub(super) fn add_pairs(stored: &[u8], headers: &mut HeaderMap) {
     for (name, value) in &pairs {
         let mut add = |name: &str| {
             if let (Ok(name), Ok(value)) =
-                (HeaderName::try_from(name), HeaderValue::try_from(value))
+                (HeaderName::try_from(name), HeaderValue::from_bytes(value.as_bytes()))
             {
                 headers.insert(name, value);
             }

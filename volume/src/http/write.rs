@@ -320,7 +320,7 @@ fn headers(upload: &Upload) -> HeaderMap {
     if let Ok(etag) = HeaderValue::try_from(content_headers::etag(upload.checksums.whole())) {
         headers.insert(header::ETAG, etag);
     }
-    let md5 = upload.info.content_md5.as_deref().map(HeaderValue::from_str);
+    let md5 = upload.info.content_md5.as_deref().map(|md5| HeaderValue::from_bytes(md5.as_bytes()));
     if let Some(Ok(md5)) = md5 {
         headers.insert("content-md5", md5);
     }

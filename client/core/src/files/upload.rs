@@ -175,7 +175,7 @@ impl Client {
             request = request.header(name, value);
         }
         if let Some(mime) = &options.mime {
-            request = request.header(header::CONTENT_TYPE, mime);
+            request = request.header(header::CONTENT_TYPE, mime.as_bytes());
         }
         if let Some(name) = &options.name {
             request = request.header(header::CONTENT_DISPOSITION, disposition(name));

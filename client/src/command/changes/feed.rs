@@ -161,8 +161,8 @@ impl<'a> Feed<'a> {
     }
 
     async fn call(&self, server: &str, path: &str) -> Result<(u16, bytes::Bytes), axum::BoxError> {
-        let request =
-            Request::get(path).header(header::AUTHORIZATION, format!("Bearer {}", self.token));
+        let request = Request::get(path)
+            .header(header::AUTHORIZATION, format!("Bearer {}", self.token).as_bytes());
         let response = self.client.http().forward(server, request.body(Body::empty())?).await?;
         let status = response.status().as_u16();
         Ok((status, to_bytes(Body::new(response.into_body()), MAX_RESPONSE_BYTES).await?))

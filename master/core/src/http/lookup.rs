@@ -149,7 +149,7 @@ pub(super) async fn redirect(
     let asked = uri.path_and_query().map_or(path, PathAndQuery::as_str);
     let Location { url, public_url } = for_client(place, &headers);
     let target = state.relay.http.url(direct_address(&url, &public_url), asked);
-    let target = HeaderValue::from_str(&target).map_err(|_| {
+    let target = HeaderValue::from_bytes(target.as_bytes()).map_err(|_| {
         let message = format!(
             "cannot redirect to the volume server: its public address {:?} is not valid in a \
              Location header",

@@ -235,7 +235,7 @@ impl Target<'_> {
         let encoded = |stamp| utf8_percent_encode(stamp, NON_ALPHANUMERIC);
         let query = stamp.map(|stamp| format!("?ts={}", encoded(stamp))).unwrap_or_default();
         let mut request =
-            Request::post(format!("/{fid}{query}")).header(SUBMIT_QUERY, *client_query);
+            Request::post(format!("/{fid}{query}")).header(SUBMIT_QUERY, client_query.as_bytes());
         let relayed = headers.iter().filter(|(name, _)| is_relayed(name));
         for (name, value) in relayed.chain(token.iter().map(|(name, value)| (name, value))) {
             request = request.header(name, value);

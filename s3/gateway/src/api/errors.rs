@@ -124,7 +124,7 @@ impl S3Error {
         headers: impl IntoIterator<Item = (&'static str, String)>,
     ) -> Self {
         let header = |(name, value): (_, String)| {
-            Some((HeaderName::from_static(name), HeaderValue::try_from(value).ok()?))
+            Some((HeaderName::from_static(name), HeaderValue::from_bytes(value.as_bytes()).ok()?))
         };
         self.0.headers.extend(headers.into_iter().filter_map(header));
         self

@@ -240,7 +240,7 @@ impl GatewayPort {
         });
         // On AWS, `x-amz-id-2` identifies the host. Here it repeats the request id, which is enough
         // to find a request.
-        if let Ok(id) = HeaderValue::from_str(&observation.entry.request_id) {
+        if let Ok(id) = HeaderValue::from_bytes(observation.entry.request_id.as_bytes()) {
             response.headers_mut().insert(HOST_ID, id);
         }
         if must_close {

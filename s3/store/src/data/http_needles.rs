@@ -114,7 +114,7 @@ impl NeedleStore for HttpNeedles {
             .request(Method::PUT, fid, query, record.is_manifest())
             .header(header::CONTENT_LENGTH, size)
             .header(header::CONTENT_TYPE, "application/octet-stream")
-            .header(RECORD, record.encode()?);
+            .header(RECORD, record.encode()?.as_bytes());
         if size > BUFFERED_BYTES {
             // If the volume refuses the write, the body then stays unread, and can be sent to
             // another volume.

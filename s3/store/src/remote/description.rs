@@ -171,7 +171,8 @@ fn metadata_of(headers: &HeaderMap) -> RemoteResult<ObjectMetadata> {
     let user_defined = headers.keys().filter_map(|header| {
         let name = header.as_str().strip_prefix(METADATA_PREFIX)?;
         let value = text(headers, header.as_str())?;
-        let decoded = decoded_words(&value).filter(|it| HeaderValue::from_str(it).is_ok());
+        let decoded =
+            decoded_words(&value).filter(|it| HeaderValue::from_bytes(it.as_bytes()).is_ok());
         Some((name.to_owned(), decoded.unwrap_or(value)))
     });
     let retention = match (filled(LOCK_MODE), filled(RETAIN_UNTIL)) {

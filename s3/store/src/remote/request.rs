@@ -174,7 +174,9 @@ fn canonical_headers(headers: &HeaderMap) -> (String, Vec<u8>) {
 }
 
 fn insert(headers: &mut HeaderMap, name: &str, value: &str) -> RemoteResult<()> {
-    let (Ok(parsed), Ok(value)) = (HeaderName::try_from(name), HeaderValue::from_str(value)) else {
+    let (Ok(parsed), Ok(value)) =
+        (HeaderName::try_from(name), HeaderValue::from_bytes(value.as_bytes()))
+    else {
         return Err(RemoteError::Invalid(format!("the header {name:?} has invalid characters")));
     };
     headers.insert(parsed, value);

@@ -68,7 +68,9 @@ mod tests {
         let body = Body::from_stream(stream::iter(chunks));
         let request = headers
             .iter()
-            .map(|(name, value)| (name.parse().unwrap(), HeaderValue::from_str(value).unwrap()))
+            .map(|(name, value)| {
+                (name.parse().unwrap(), HeaderValue::from_bytes(value.as_bytes()).unwrap())
+            })
             .collect();
         let (_, dir) = test_dir();
         let mut body = Incoming::new(&request, body);

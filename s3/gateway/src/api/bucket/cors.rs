@@ -235,7 +235,7 @@ pub(in crate::api) async fn allow(
     let is_any = !is_named && !asked.is_presigned;
     let origin = if is_any { "*" } else { &asked.origin };
     let mut set = |name: HeaderName, text: String| {
-        if let Ok(value) = HeaderValue::try_from(text) {
+        if let Ok(value) = HeaderValue::from_bytes(text.as_bytes()) {
             headers.insert(name, value);
         }
     };

@@ -91,7 +91,7 @@ pub(in crate::api) fn check_user_defined(user_defined: &BTreeMap<String, String>
             .with_element("Size", size)
             .with_element("MaxSizeAllowed", MAX_METADATA_BYTES));
     }
-    if user_defined.values().any(|text| HeaderValue::from_str(text).is_err()) {
+    if user_defined.values().any(|text| HeaderValue::from_bytes(text.as_bytes()).is_err()) {
         return Err(s3_error!(InvalidArgument, "metadata must not contain control characters"));
     }
     Ok(())

@@ -20,6 +20,7 @@ use dulse_s3_store::{
     },
     protocol::headers::REDIRECT,
 };
+use http::HeaderValue;
 
 use super::{
     checksums::{parse_algorithm, type_of},
@@ -218,7 +219,9 @@ pub(in crate::api) async fn resolve_plus_in_source(cx: &mut Context) -> S3Result
         Err(error @ Error::Cluster(_)) => return Err(error.into()),
         _ => return Ok(()),
     }
-    cx.head.headers.insert(SOURCE, respelled.try_into().map_err(Error::internal)?);
+    cx.head
+        .headers
+        .insert(SOURCE, HeaderValue::from_bytes(respelled.as_bytes()).map_err(Error::internal)?);
     let attempt = async {
         access::check(cx).await?;
         access::find_readable(cx, spaced.path(), spaced.version_id.as_deref()).await
@@ -226,7 +229,12 @@ pub(in crate::api) async fn resolve_plus_in_source(cx: &mut Context) -> S3Result
     match attempt.await {
         Ok(_) => {}
         Err(error) if error.code().status().is_server_error() => return Err(error),
-        Err(_) => _ = cx.head.headers.insert(SOURCE, sent.try_into().map_err(Error::internal)?),
+        Err(_) => {
+            _ = cx
+                .head
+                .headers
+                .insert(SOURCE, HeaderValue::from_bytes(sent.as_bytes()).map_err(Error::internal)?)
+        }
     }
     Ok(())
 }

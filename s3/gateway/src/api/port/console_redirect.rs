@@ -34,7 +34,7 @@ impl ConsoleLocation {
                 format!("{scheme}://{}:{port}/", asked.host())
             }
         };
-        let location = [(header::LOCATION, HeaderValue::try_from(url).ok()?)];
+        let location = [(header::LOCATION, HeaderValue::from_bytes(url.as_bytes()).ok()?)];
         Some((StatusCode::TEMPORARY_REDIRECT, location).into_response())
     }
 }

@@ -197,8 +197,9 @@ fn is_placeholder(name: &str, value: &HeaderValue) -> bool {
 }
 
 pub(crate) fn header_of(name: &str, value: &str) -> S3Result<(HeaderName, HeaderValue)> {
-    let header =
-        HeaderName::try_from(name).ok().zip(HeaderValue::try_from(value.trim_ascii()).ok());
+    let header = HeaderName::try_from(name)
+        .ok()
+        .zip(HeaderValue::from_bytes(value.trim_ascii().as_bytes()).ok());
     header.ok_or_else(|| {
         s3_error!(
             InvalidArgument,

@@ -8,6 +8,7 @@ use dulse_s3_store::{
     error::Error,
     metadata::{access::identity::Dialect, dialect, store::Store, xml::Element},
 };
+use http::HeaderValue;
 
 use super::{copy_source::SOURCE, head::Head};
 use crate::api::errors::{S3Result, s3_error};
@@ -28,7 +29,8 @@ pub(crate) async fn trim_head(store: &Store, head: &mut Head) -> S3Result<()> {
         head.key = key;
     }
     if let Some(source) = source {
-        head.headers.insert(SOURCE, source.try_into().map_err(Error::internal)?);
+        head.headers
+            .insert(SOURCE, HeaderValue::from_bytes(source.as_bytes()).map_err(Error::internal)?);
     }
     Ok(())
 }

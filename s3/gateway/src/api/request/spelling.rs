@@ -127,7 +127,8 @@ pub(super) fn normalize_headers(headers: &mut HeaderMap) {
     for (name, value) in headers {
         let respelled = |kind: Kind| kind.respell(value.to_str().ok()?).ok();
         let text = Kind::of(name.as_str()).and_then(respelled);
-        if let Some(respelled) = text.and_then(|text| HeaderValue::try_from(text).ok()) {
+        if let Some(respelled) = text.and_then(|text| HeaderValue::from_bytes(text.as_bytes()).ok())
+        {
             *value = respelled;
         }
     }

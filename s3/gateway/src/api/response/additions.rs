@@ -67,7 +67,9 @@ impl State {
     fn set_header(&mut self, name: &str, value: Option<&str>) -> Result<()> {
         let name = HeaderName::try_from(name).map_err(Error::internal)?;
         match value {
-            Some(value) => self.headers.insert(name, value.try_into().map_err(Error::internal)?),
+            Some(value) => self
+                .headers
+                .insert(name, HeaderValue::from_bytes(value.as_bytes()).map_err(Error::internal)?),
             None => self.headers.remove(name),
         };
         Ok(())

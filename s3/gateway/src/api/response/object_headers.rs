@@ -22,10 +22,10 @@ pub(crate) const DEFAULT_CONTENT_TYPE: &str = "binary/octet-stream";
 pub(crate) fn insert(
     headers: &mut HeaderMap,
     name: impl TryInto<HeaderName, Error: Display>,
-    value: impl TryInto<HeaderValue, Error: Display>,
+    value: impl AsRef<[u8]>,
 ) -> Result<()> {
     let name = name.try_into().map_err(Error::internal)?;
-    headers.insert(name, value.try_into().map_err(Error::internal)?);
+    headers.insert(name, HeaderValue::from_bytes(value.as_ref()).map_err(Error::internal)?);
     Ok(())
 }
 
@@ -38,7 +38,7 @@ pub(crate) fn describe(object: &Object) -> Result<HeaderMap> {
     insert_last_modified(&mut headers, object)?;
     insert_version_id(&mut headers, object)?;
     if let Some(upload) = &object.upload {
-        insert(&mut headers, "x-amz-mp-parts-count", upload.count)?;
+        insert(&mut headers, "x-amz-mp-parts-count", upload.count.to_string())?;
     }
     add_metadata(&mut headers, &object.metadata)?;
     Ok(headers)
@@ -52,7 +52,7 @@ fn add_metadata(headers: &mut HeaderMap, metadata: &ObjectMetadata) -> Result<()
         insert(headers, [METADATA_PREFIX, name].concat(), &*encoded_words(value))?;
     }
     if !metadata.tags.is_empty() {
-        insert(headers, "x-amz-tagging-count", metadata.tags.len())?;
+        insert(headers, "x-amz-tagging-count", metadata.tags.len().to_string())?;
     }
     if let Some(retention) = metadata.retention {
         let date = Timestamp::from_ms(retention.until_ms).to_string();

@@ -169,7 +169,7 @@ impl GatewayPort {
             Some(hosts) => {
                 let host = hosts.host_of(&request.bucket);
                 let url = format!("{}://{}/", scheme(hosts.is_tls), host.authority());
-                headers.extend(HeaderValue::try_from(url).ok().map(|url| (URL, url)));
+                headers.extend(HeaderValue::from_bytes(url.as_bytes()).ok().map(|url| (URL, url)));
                 host
             }
             None => SiteHost { bucket: request.bucket.clone(), name: String::new(), port: None },

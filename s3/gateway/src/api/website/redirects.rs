@@ -114,6 +114,6 @@ fn url_text(text: &str) -> String {
 }
 
 fn respond(status: StatusCode, location: String) -> S3Result<Response> {
-    let location = HeaderValue::try_from(location).map_err(Error::internal)?;
+    let location = HeaderValue::from_bytes(location.as_bytes()).map_err(Error::internal)?;
     Ok((status, [(header::LOCATION, location)]).into_response())
 }

@@ -44,7 +44,7 @@ impl Webhook {
         if let Some(token) = token {
             // As in MinIO, a token of two words is a scheme and its credentials.
             let scheme = if token.split_whitespace().count() == 2 { "" } else { "Bearer " };
-            let value = HeaderValue::try_from([scheme, token].concat());
+            let value = HeaderValue::from_bytes([scheme, token].concat().as_bytes());
             headers.insert(header::AUTHORIZATION, value.map_err(|error| describe(&error))?);
         }
         let uri = url.as_str().parse().map_err(|cause| format!("invalid URL: {cause}"))?;
