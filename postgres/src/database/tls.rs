@@ -5,6 +5,7 @@ use std::{
     sync::Arc,
 };
 
+use dulse_shared::net::pem;
 pub(super) use dulse_shared::net::server_verifier::Verification;
 use dulse_shared::{
     net::server_verifier::{ServerVerifier, crypto_provider},
@@ -12,7 +13,7 @@ use dulse_shared::{
 };
 use rustls::{
     ClientConfig,
-    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
+    pki_types::{CertificateDer, PrivateKeyDer},
 };
 use tokio_postgres::config::SslMode;
 use tokio_postgres_rustls::MakeRustlsConnect;
@@ -98,15 +99,11 @@ fn read(parameter: &str, path: &Path) -> Result<String, String> {
 }
 
 fn read_certificates(parameter: &str, path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
-    let text = read(parameter, path)?;
-    let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
-    certificates
-        .ok()
-        .filter(|certificates| !certificates.is_empty())
-        .ok_or_else(|| format!("{parameter} {} is not a PEM file of certificates", path.display()))
+    pem::certificates(&read(parameter, path)?)
+        .map_err(|_| format!("{parameter} {} is not a PEM file of certificates", path.display()))
 }
 
 fn read_key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
-    PrivateKeyDer::from_pem_slice(read("sslkey", path)?.as_bytes())
+    pem::private_key(&read("sslkey", path)?)
         .map_err(|_| format!("sslkey {} is not an unencrypted private key in PEM", path.display()))
 }

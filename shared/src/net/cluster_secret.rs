@@ -33,7 +33,6 @@ const MIN_TEXT_BYTES: usize = 32;
 /// The maximum length of a free-form text that is hashed to a secret. Two such lines fit in the
 /// part of a secret file that is read.
 const MAX_TEXT_BYTES: usize = 1024;
-const BYTE_ORDER_MARK: char = '\u{feff}';
 const REMEDY: &str = "copy the file from another server in the cluster, or run `dulse cluster \
                       new-secret` for a new cluster";
 
@@ -63,7 +62,7 @@ impl ClusterSecret {
     /// A short hash that lets operators compare secrets without revealing them.
     pub fn fingerprint(&self) -> String {
         let hash = self.derive(FINGERPRINT_LABEL);
-        hash.iter().take(FINGERPRINT_BYTES).map(|byte| format!("{byte:02x}")).collect()
+        hex(&hash[..FINGERPRINT_BYTES])
     }
 
     /// Parses the hex digits and the checksum that follow the prefix. Returns `None` if they are
@@ -122,8 +121,7 @@ impl FromStr for ClusterSecret {
     type Err = ParseSecretError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        // Joining two files leaves the second one's byte order mark at the start of a line.
-        let text = text.trim_matches(|it: char| it.is_whitespace() || it == BYTE_ORDER_MARK);
+        let text = text.trim();
         if text.is_empty() {
             return Err(ParseSecretError::Empty);
         }
@@ -168,18 +166,11 @@ fn hmac(key: &[u8], parts: &[&[u8]]) -> [u8; HASH_BYTES] {
 }
 
 fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    hex_simd::encode_to_string(bytes, hex_simd::AsciiCase::Lower)
 }
 
 fn unhex<const N: usize>(text: &str) -> Option<[u8; N]> {
-    if text.len() != 2 * N || !text.bytes().all(|digit| digit.is_ascii_hexdigit()) {
-        return None;
-    }
-    let mut bytes = [0; N];
-    for (byte, digits) in bytes.iter_mut().zip(text.as_bytes().chunks(2)) {
-        *byte = u8::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()?;
-    }
-    Some(bytes)
+    hex_simd::decode_to_vec(text).ok()?.try_into().ok()
 }
 
 #[cfg(test)]
@@ -236,7 +227,7 @@ mod tests {
 
     #[test]
     fn a_long_text_is_the_same_secret_however_it_was_saved() {
-        for (before, after) in [("", ""), ("", "\n"), (" ", "\r\n\r\n"), ("\u{feff}", "\r\n")] {
+        for (before, after) in [("", ""), ("", "\n"), (" ", "\r\n\r\n")] {
             let parse = |text: &str| format!("{before}{text}{after}").parse::<ClusterSecret>();
             assert_eq!(parse(RANDOM_TEXT).unwrap().fingerprint(), "788da4394527");
             assert_eq!(parse(fixed().to_text().trim()), Ok(fixed()));

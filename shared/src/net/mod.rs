@@ -22,6 +22,7 @@ mod own_ports;
 mod paced_body;
 pub mod pages;
 pub mod peer;
+pub mod pem;
 pub mod port;
 pub mod public_tls;
 pub mod public_url;

@@ -11,7 +11,7 @@ use parking_lot::RwLock;
 use rustls::{
     ClientConfig, RootCertStore, ServerConfig,
     client::{WebPkiServerVerifier, danger::ServerCertVerifier},
-    pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem::PemObject},
+    pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime},
     server::{ClientHello, ResolvesServerCert},
     sign::CertifiedKey,
     version::{TLS12, TLS13},
@@ -19,6 +19,7 @@ use rustls::{
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 use x509_cert::der::Decode;
 
+use super::pem;
 use super::{address::bare, cluster_identity::provider, cluster_trust::find_tls};
 use crate::text_file;
 
@@ -137,22 +138,13 @@ fn first_expiry(chain: &[CertificateDer<'_>]) -> Option<u64> {
     ends.enumerate().filter(is_needed).map(|(_, secs)| secs).min()
 }
 
-/// Reads a PEM file, and removes byte order marks and indentation. A file that was concatenated
-/// from several may have a byte order mark before each section.
-fn read_pem(path: &Path) -> Result<Vec<u8>, CertificateError> {
-    let bytes = text_file::read_bytes(path).map_err(|error| unusable(path, &error))?;
-    let text = String::from_utf8_lossy(&bytes).replace('\u{feff}', "");
-    Ok(text.lines().flat_map(|line| [line.trim(), "\n"]).collect::<String>().into_bytes())
+fn read_pem(path: &Path) -> Result<String, CertificateError> {
+    Ok(text_file::read_lossy(path).map_err(|error| unusable(path, &error))?.0)
 }
 
 /// Reads all certificates in a PEM file. Fails if there is none.
 fn read_chain(path: &Path) -> Result<Vec<CertificateDer<'static>>, CertificateError> {
-    let chain = CertificateDer::pem_slice_iter(&read_pem(path)?).collect::<Result<Vec<_>, _>>();
-    let chain = chain.map_err(|error| unusable(path, &error))?;
-    if chain.is_empty() {
-        return Err(unusable(path, &"the file contains no PEM certificate"));
-    }
-    Ok(chain)
+    pem::certificates(&read_pem(path)?).map_err(|error| unusable(path, &error))
 }
 
 /// The CAs that are trusted to issue the certificates of public ports.
@@ -184,7 +176,7 @@ impl Authorities {
         key_file: &Path,
         name: Option<&str>,
     ) -> Result<Arc<CertifiedKey>, CertificateError> {
-        let key = PrivateKeyDer::from_pem_slice(&read_pem(key_file)?);
+        let key = pem::private_key(&read_pem(key_file)?);
         let key = key.map_err(|error| {
             unusable(key_file, &format!("cannot read a PEM private key: {error}"))
         })?;

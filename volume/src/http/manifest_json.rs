@@ -8,6 +8,7 @@ use std::{borrow::Cow, collections::BTreeSet, fmt};
 use axum::http::HeaderValue;
 use dulse_shared::{
     id::Fid,
+    text_file,
     wire::{Chunk, ChunkList},
 };
 use serde::{
@@ -27,7 +28,7 @@ const MAX_EXACT_FLOAT: f64 = (1_u64 << 53) as f64;
 /// Strictly parses an uploaded chunk manifest, and sorts its chunks. An error names the field at
 /// fault.
 pub(super) fn parse_upload(json: &[u8]) -> Result<ChunkList, String> {
-    let json = text(json);
+    let json = text_file::decode(json);
     let object = JsonObject::parse(&json)?;
     object.check_unambiguous(&FIELDS)?;
     let chunks = each_chunk(&object, |chunk| {
@@ -52,7 +53,7 @@ pub(super) fn parse_upload(json: &[u8]) -> Result<ChunkList, String> {
 /// Leniently parses a stored chunk manifest. As in SeaweedFS, offsets only order the chunks, unless
 /// they suggest that data is missing or repeated.
 pub(super) fn parse_stored(json: &[u8]) -> Result<ChunkList, String> {
-    let json = text(json);
+    let json = text_file::decode(json);
     let object = JsonObject::parse(&json)?;
     let listed = each_chunk(&object, parse_chunk)?;
     // Some clients number their chunks in the field `offset`.
@@ -72,16 +73,10 @@ pub(super) fn parse_stored(json: &[u8]) -> Result<ChunkList, String> {
 
 /// Every valid fid in a manifest's list of chunks, even if the manifest is otherwise invalid.
 pub(super) fn listed_fids(json: &[u8]) -> Vec<Fid> {
-    let json = text(json);
+    let json = text_file::decode(json);
     let chunks =
         JsonObject::parse(&json).and_then(|object| object.list("chunks")).unwrap_or_default();
     chunks.into_iter().filter_map(|chunk| JsonObject::parse(chunk.get()).ok()?.fid().ok()).collect()
-}
-
-/// Decodes a manifest as lossy UTF-8, without a byte order mark. .NET writes such a mark, and names
-/// may be in a legacy encoding.
-fn text(json: &[u8]) -> Cow<'_, str> {
-    String::from_utf8_lossy(json.strip_prefix("\u{feff}".as_bytes()).unwrap_or(json))
 }
 
 fn each_chunk(

@@ -1,6 +1,7 @@
 //! Computes the old and new values that a dry run shows for an existing entry. They never include a
 //! secret.
 
+use dulse_shared::text_file;
 use std::collections::{BTreeMap, BTreeSet};
 
 use dulse_s3_store::{
@@ -42,7 +43,7 @@ impl Settings {
     }
 
     fn add_policy(&mut self, name: &str, text: &str) {
-        let mut document: Value = serde_json::from_str(text.trim_start_matches('\u{feff}'))
+        let mut document: Value = serde_json::from_str(&text_file::decode(text.as_bytes()))
             .unwrap_or_else(|_| Value::from(text));
         let statements = match document.as_object_mut().and_then(|it| it.remove("Statement")) {
             Some(Value::Array(statements)) => statements,

@@ -1,19 +1,17 @@
 //! What outgoing connections to targets and other stores have in common: URLs, TLS, the timeout,
 //! and error messages.
 
-use std::{error::Error, sync::Arc, time::Duration};
+use std::{error::Error, fmt::Display, sync::Arc, time::Duration};
 
 use axum::body::HttpBody;
+use dulse_shared::net::pem;
 use dulse_shared::net::server_verifier::{ServerVerifier, Verification, crypto_provider};
 use hyper_rustls::HttpsConnector;
 use hyper_util::{
     client::legacy::{Client, connect::HttpConnector},
     rt::{TokioExecutor, TokioTimer},
 };
-use rustls::{
-    ClientConfig, RootCertStore,
-    pki_types::{CertificateDer, pem::PemObject},
-};
+use rustls::{ClientConfig, RootCertStore, pki_types::CertificateDer};
 use url::Url;
 
 pub const RESPONSE_LIMIT: Duration = Duration::from_secs(10);
@@ -56,15 +54,14 @@ pub fn tls_config(certificates: Option<&str>, needs_roots: bool) -> Result<Clien
     Ok(builder.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth())
 }
 
-fn parse_certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, String> {
-    let invalid = |cause: &dyn Error| format!("invalid certificate in the CA file: {cause}");
-    let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
-    let certificates = certificates.map_err(|it| invalid(&it))?;
+fn parse_certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, String> {
+    let invalid = |cause: &dyn Display| format!("invalid CA file: {cause}");
+    if text.contains("PRIVATE KEY") {
+        return Err("the CA file must contain PEM certificates, and no private key".to_owned());
+    }
+    let certificates = pem::certificates(text).map_err(|it| invalid(&it))?;
     for certificate in &certificates {
         RootCertStore::empty().add(certificate.clone()).map_err(|it| invalid(&it))?;
-    }
-    if certificates.is_empty() || pem.contains("PRIVATE KEY") {
-        return Err("the CA file must contain PEM certificates, and no private key".to_owned());
     }
     Ok(certificates)
 }

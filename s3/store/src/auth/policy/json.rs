@@ -1,5 +1,6 @@
 //! Parses a policy's JSON strictly, so that no element is silently ignored.
 
+use dulse_shared::text_file;
 use std::{collections::BTreeMap, fmt};
 
 use serde::de::{self, Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
@@ -45,7 +46,7 @@ impl Json {
 
 /// Parses a policy document into its members. A byte order mark is ignored.
 pub(super) fn parse_document(text: &str) -> Result<Members, String> {
-    let json = serde_json::from_str::<Json>(text.trim_start_matches('\u{feff}'));
+    let json = serde_json::from_str::<Json>(&text_file::decode(text.as_bytes()));
     json.map_err(|error| error.to_string())?.into_object("a policy")
 }
 

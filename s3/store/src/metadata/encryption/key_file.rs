@@ -142,8 +142,7 @@ fn append(file: &mut File, text: &str) -> io::Result<()> {
 fn parse(text: &str) -> io::Result<Vec<(KeyVersion, Secret)>> {
     let mut keys = Vec::new();
     for (number, line) in (1..).zip(text.lines()) {
-        // Concatenated files may have a byte order mark in the middle.
-        let content = line.trim_start_matches('\u{feff}').split('#').next().unwrap_or_default();
+        let content = line.split('#').next().unwrap_or_default();
         let invalid = |cause| io::Error::other(format!("line {number} is invalid: {cause}"));
         let key = parse_line(content).map_err(invalid)?;
         keys.extend(key.filter(|key| !keys.contains(key)));
@@ -210,10 +209,8 @@ mod tests {
     fn a_file_from_any_editor_is_read_and_extended() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("keys");
-        let text = format!(
-            "\u{feff}# ours\r\n\r\n\tdefault  {} # old\r\ndefault {KEY}",
-            KEY.to_uppercase()
-        );
+        let text =
+            format!("# ours\r\n\r\n\tdefault  {} # old\r\ndefault {KEY}", KEY.to_uppercase());
         let utf16 = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
         for bytes in [text.into_bytes(), utf16] {
             fs::write(&path, bytes).unwrap();
