@@ -95,9 +95,9 @@ pub(super) async fn read(state: &PublicPort, request: &Parts) -> Result<Response
     if let Some(guard) = S3Guard::of(state, &volume, path.fid) {
         guard.check_stored(found.meta())?;
     }
-    let response = serve_found(state, request, path, found, wants_raw_manifest).await?;
+    let mut response = serve_found(state, request, path, found, wants_raw_manifest).await?;
     if charset::is_missing(request, &response) {
-        return Ok(Box::pin(charset::add_if_utf8(response)).await);
+        charset::add_utf8(response.headers_mut());
     }
     Ok(response)
 }
