@@ -16,40 +16,14 @@ pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
     })
 }
 
-fn millis(mut text: &str) -> Option<u64> {
-    if !text.is_empty() && text.bytes().all(|byte| byte == b'0') {
-        return Some(0);
+fn millis(text: &str) -> Option<u64> {
+    // The unit `M` is refused, because in a TTL it means a month.
+    let mut units = text.split(|letter: char| !letter.is_alphabetic());
+    if units.any(|unit| unit == "M") {
+        return None;
     }
-    let mut sum = 0_u64;
-    loop {
-        let number = take(&mut text, |c| c.is_ascii_digit() || c == '.');
-        let unit = unit_ms(take(&mut text, char::is_alphabetic))?;
-        sum = sum.checked_add(scale_decimal(number, unit)?).filter(|sum| *sum <= MAX_MS)?;
-        if text.is_empty() {
-            return Some(sum);
-        }
-    }
-}
-
-/// Removes and returns the leading characters of `text` that match, and skips the spaces after
-/// them.
-fn take<'a>(text: &mut &'a str, matches: impl Fn(char) -> bool) -> &'a str {
-    let (token, rest) = text.split_at(text.find(|c| !matches(c)).unwrap_or(text.len()));
-    *text = rest.trim_start();
-    token
-}
-
-fn unit_ms(unit: &str) -> Option<u64> {
-    match unit.to_ascii_lowercase().as_str() {
-        "ms" => Some(1),
-        "s" | "sec" | "secs" | "second" | "seconds" => Some(1000),
-        // `M` is refused, because in a TTL it means a month.
-        "m" | "min" | "mins" | "minute" | "minutes" if unit != "M" => Some(60_000),
-        "h" | "hr" | "hrs" | "hour" | "hours" => Some(3_600_000),
-        "d" | "day" | "days" => Some(DAY_MS),
-        "w" | "week" | "weeks" => Some(7 * DAY_MS),
-        _ => None,
-    }
+    let duration = humantime::parse_duration(&text.to_lowercase()).ok()?;
+    u64::try_from(duration.as_nanos().div_ceil(1_000_000)).ok().filter(|ms| *ms <= MAX_MS)
 }
 
 #[cfg(test)]

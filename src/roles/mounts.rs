@@ -292,7 +292,7 @@ fn state_path(folder: &str, key: &[u8]) -> Option<PathBuf> {
     // A timer or service may lack HOME. `home_dir` then finds the same directory in the user database.
     let home = || Some(std::env::home_dir().filter(|at| at.is_absolute())?.join(".local/state"));
     let hash = digest(&SHA256, key);
-    let name: String = hash.as_ref()[..16].iter().map(|byte| format!("{byte:02x}")).collect();
+    let name = hex_simd::encode_to_string(&hash.as_ref()[..16], hex_simd::AsciiCase::Lower);
     Some(named.or_else(home)?.join(format!("dulse/{folder}/{name}.json")))
 }
 

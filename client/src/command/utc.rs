@@ -1,16 +1,19 @@
 //! Formats Unix times for the output of commands. A time after the year 9999 gives `None`.
 
-use time::UtcDateTime;
+use time::{UtcDateTime, macros::format_description};
 
 /// Formats a time as `2027-01-31 18:05`.
 pub(super) fn to_minute(secs: u64) -> Option<String> {
-    let time = UtcDateTime::from_unix_timestamp(secs.try_into().ok()?).ok()?;
-    Some(format!("{} {:02}:{:02}", time.date(), time.hour(), time.minute()))
+    time_at(secs)?.format(format_description!("[year]-[month]-[day] [hour]:[minute]")).ok()
 }
 
 /// Formats a time as `2027-01-31 18:05:09`.
 pub(super) fn to_second(secs: u64) -> Option<String> {
-    Some(format!("{}:{:02}", to_minute(secs)?, secs % 60))
+    time_at(secs)?.format(format_description!("[year]-[month]-[day] [hour]:[minute]:[second]")).ok()
+}
+
+fn time_at(secs: u64) -> Option<UtcDateTime> {
+    UtcDateTime::from_unix_timestamp(secs.try_into().ok()?).ok()
 }
 
 #[cfg(test)]

@@ -102,7 +102,7 @@ pub(super) fn decode(
 }
 
 fn corrupt(key: &[u8]) -> Problem {
-    let hex: String = key.iter().map(|byte| format!("{byte:02x}")).collect();
+    let hex = hex_simd::encode_to_string(key, hex_simd::AsciiCase::Lower);
     let message = format!(
         "a row of the S3 catalog is corrupt{PRIVATE_DETAIL}checksum mismatch; restore the database, or run \
          `DELETE FROM dulse_rows WHERE key = '\\x{hex}'`, and then `dulse s3 rebuild`"

@@ -20,6 +20,6 @@ pub(super) async fn digest(catalog: &dyn Catalog) -> Result<Migrated, Problem> {
             rows += 1;
         }
     }
-    let hex = sha256.finish().as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
+    let hex = hex_simd::encode_to_string(sha256.finish(), hex_simd::AsciiCase::Lower);
     Ok(Migrated { rows, digest: hex })
 }

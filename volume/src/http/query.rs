@@ -25,12 +25,8 @@ impl<'a> Query<'a> {
 
     /// The first value of a parameter, decoded. Names are compared without regard to case.
     pub(super) fn value(self, name: &str) -> Option<Cow<'a, str>> {
-        if self.0.is_empty() {
-            return None;
-        }
-        let pairs = self.0.split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
-        let mut values = pairs.filter(|(key, _)| decode(key).eq_ignore_ascii_case(name));
-        values.next().map(|(_, value)| decode(value))
+        let mut pairs = form_urlencoded::parse(self.0.as_bytes());
+        pairs.find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value)
     }
 
     /// Parses a boolean parameter, in any letter case. An empty value counts as missing.
@@ -62,14 +58,6 @@ impl<'a> Query<'a> {
             Problem::new(Code::BadRequest, format!("invalid parameter {name}={value}: {error}"))
         })
     }
-}
-
-fn decode(text: &str) -> Cow<'_, str> {
-    if !text.contains(['%', '+']) {
-        return Cow::Borrowed(text);
-    }
-    let spaced = text.replace('+', " ");
-    Cow::Owned(percent_decode_str(&spaced).decode_utf8_lossy().into_owned())
 }
 
 #[cfg(test)]

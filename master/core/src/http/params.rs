@@ -37,8 +37,6 @@ pub struct Params(Vec<Param>);
 struct Param {
     name: String,
     value: String,
-    /// Whether the value was valid UTF-8. If not, `value` contains replacement characters.
-    is_utf8: bool,
 }
 
 impl Params {
@@ -109,7 +107,10 @@ impl Params {
     /// Parses the `collection` parameter. Invalid UTF-8 is refused, because replacement characters
     /// would make different names equal.
     pub fn collection(&self) -> Result<Option<Collection>, Problem> {
-        if self.find("collection").is_some_and(|param| !param.is_utf8) {
+        if self
+            .find("collection")
+            .is_some_and(|param| param.value.contains(char::REPLACEMENT_CHARACTER))
+        {
             return Err(bad_request("invalid parameter collection: the name must be UTF-8"));
         }
         self.parsed("collection")
@@ -219,24 +220,8 @@ fn body_type(headers: &HeaderMap) -> String {
 }
 
 fn decode_pairs(text: &[u8]) -> Vec<Param> {
-    let parts = text.split(|byte| *byte == b'&').filter(|part| !part.is_empty());
-    let pair = |part: &[u8]| {
-        let mut halves = part.splitn(2, |byte| *byte == b'=').map(decode);
-        let name = halves.next().unwrap_or_default();
-        let value = halves.next().unwrap_or_default();
-        Param {
-            name: String::from_utf8_lossy(&name).into_owned(),
-            value: String::from_utf8_lossy(&value).into_owned(),
-            is_utf8: std::str::from_utf8(&value).is_ok(),
-        }
-    };
-    parts.map(pair).collect()
-}
-
-fn decode(text: &[u8]) -> Vec<u8> {
-    let spaced: Vec<u8> =
-        text.iter().map(|byte| if *byte == b'+' { b' ' } else { *byte }).collect();
-    percent_decode(&spaced).collect()
+    let param = |(name, value)| Param { name, value };
+    form_urlencoded::parse(text).into_owned().map(param).collect()
 }
 
 #[cfg(test)]

@@ -2,7 +2,9 @@
 
 use http::HeaderMap;
 use ring::hmac;
-use time::OffsetDateTime;
+use time::{
+    OffsetDateTime, format_description::StaticFormatDescription, macros::format_description,
+};
 
 use super::sha256::Sha256;
 
@@ -51,9 +53,10 @@ pub fn derive_key(secret_key: &str, scope: &str) -> hmac::Key {
     scope.split('/').fold(first, |last, field| key(hmac::sign(&last, field.as_bytes()).as_ref()))
 }
 
-/// Formats a time in UTC as `20300131T120000Z`.
+/// The format of a signed time in UTC, such as `20300131T120000Z`.
+pub const BASIC_DATE: StaticFormatDescription =
+    format_description!("[year][month][day]T[hour][minute][second]Z");
+
 pub fn basic_date(date: OffsetDateTime) -> String {
-    let (year, month, day) = date.to_calendar_date();
-    let (hour, minute, second) = date.to_hms();
-    format!("{year}{:02}{day:02}T{hour:02}{minute:02}{second:02}Z", u8::from(month))
+    date.format(BASIC_DATE).unwrap_or_default()
 }

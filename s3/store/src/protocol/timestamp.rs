@@ -2,7 +2,10 @@
 
 use std::fmt::{self, Display};
 
-use time::{Duration, OffsetDateTime, UtcOffset, format_description::well_known::Rfc3339};
+use time::{
+    Duration, OffsetDateTime, UtcOffset, format_description::well_known::Rfc3339,
+    macros::format_description,
+};
 
 /// A time that is displayed in UTC and always with three decimals, which some consumers require.
 #[derive(Clone, Copy)]
@@ -39,7 +42,9 @@ impl Timestamp {
 
 impl Display for Timestamp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (hour, minute, second, ms) = self.0.to_hms_milli();
-        write!(f, "{}T{hour:02}:{minute:02}:{second:02}.{ms:03}Z", self.0.date())
+        let format = format_description!(
+            "[year]-[month]-[day]T[hour]:[minute]:[second].[subsecond digits:3]Z"
+        );
+        f.write_str(&self.0.format(format).map_err(|_| fmt::Error)?)
     }
 }

@@ -7,12 +7,12 @@ pub use dulse_s3_store::protocol::signature::CONTENT_SHA256;
 pub(crate) use dulse_s3_store::protocol::signature::{ALGORITHM, UNSIGNED_PAYLOAD};
 use dulse_s3_store::protocol::{
     sha256::Sha256,
-    signature::{CanonicalRequest, append_values, basic_date, derive_key},
+    signature::{BASIC_DATE, CanonicalRequest, append_values, basic_date, derive_key},
 };
 use dulse_shared::net::conditional::parse_http_date;
 use percent_encoding::{percent_decode_str, percent_encode};
 use ring::hmac;
-use time::{Date, Month, OffsetDateTime, format_description::well_known::Iso8601};
+use time::{Date, Month, OffsetDateTime, UtcDateTime, format_description::well_known::Iso8601};
 
 use super::validity::{check_period, check_skew};
 use crate::api::{
@@ -300,22 +300,11 @@ fn parse_date(text: &str) -> S3Result<(String, u64)> {
     Ok((basic_date(date), date.unix_timestamp().cast_unsigned()))
 }
 
-/// Parses a date such as `20300131T120000Z` into seconds since 1970. Nearly all clients send this
-/// format, so it avoids the cost of the general parser.
+/// Parses a date such as `20300131T120000Z`, which nearly all clients send, into seconds since 1970.
 pub(super) fn parse_basic_date(text: &str) -> Option<u64> {
-    let (date, time) = text.strip_suffix('Z')?.split_once('T')?;
-    let number = |digits: &str, len| {
-        let is_valid = digits.len() == len && digits.bytes().all(|byte| byte.is_ascii_digit());
-        digits.parse::<u32>().ok().filter(|_| is_valid)
-    };
-    let date = number(date, 8)?;
-    let time = number(time, 6)?;
-    let field = |number: u32, unit: u32| (number / unit % 100) as u8;
-    let month = Month::try_from(field(date, 100)).ok()?;
-    let day =
-        Date::from_calendar_date((date / 10_000).cast_signed(), month, field(date, 1)).ok()?;
-    let moment = day.with_hms(field(time, 10_000), field(time, 100), field(time, 1)).ok()?;
-    moment.assume_utc().unix_timestamp().try_into().ok()
+    // The library would also accept a signed year, which is not what gets signed.
+    let time = UtcDateTime::parse(text, BASIC_DATE).ok().filter(|_| !text.starts_with('+'))?;
+    time.unix_timestamp().try_into().ok()
 }
 
 fn malformed(cause: &str) -> S3Error {
