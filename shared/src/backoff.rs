@@ -2,6 +2,11 @@
 
 use std::time::Duration;
 
+/// Returns `pause` × 2^`times`, or `longest` if that is shorter.
+pub fn doubled(pause: Duration, times: u32, longest: Duration) -> Duration {
+    pause.saturating_mul(2_u32.saturating_pow(times)).min(longest)
+}
+
 /// A retry schedule: a limited number of retries, with pauses that double up to a maximum.
 #[derive(Clone, Debug)]
 pub struct Backoff {
@@ -39,7 +44,7 @@ impl Iterator for Backoff {
     fn next(&mut self) -> Option<Duration> {
         self.retries_left = self.retries_left.checked_sub(1)?;
         let pause = self.next;
-        self.next = self.longest.min(pause * 2);
+        self.next = doubled(pause, 1, self.longest);
         Some(if self.has_jitter { pause.mul_f64(rand::random_range(0.5..=1.0)) } else { pause })
     }
 }

@@ -17,6 +17,7 @@ pub mod disk;
 pub mod history;
 pub mod id;
 pub mod memory;
+pub mod mount_table;
 pub mod net;
 pub mod pacer;
 pub mod platform;

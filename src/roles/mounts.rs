@@ -17,6 +17,7 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
+use dulse_shared::mount_table::points_in_fstab;
 use dulse_shared::{
     disk::{create_dir, parent},
     platform::is_bind_mount,
@@ -164,10 +165,7 @@ fn check_backup_disk_with(dir: &Path, fstab: &str) -> Result<(), String> {
 }
 
 fn is_in_fstab(fstab: &str, point: &Path) -> bool {
-    let entries = fstab.lines().filter(|line| !line.trim_start().starts_with('#'));
-    let mut points = entries.filter_map(|line| line.split_whitespace().nth(1));
-    points.any(|listed| {
-        let listed = PathBuf::from(listed.replace("\\040", " "));
+    points_in_fstab(fstab).any(|listed| {
         // The listed path may be a symbolic link to this one. Resolve only paths with the same
         // name, because other mount points may hang.
         listed == point

@@ -229,6 +229,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "pacer",
             "clock",
             "platform",
+            "mount_table",
         ],
     ),
     ("shared/form/src/", &["parser", "parameters", "text"]),

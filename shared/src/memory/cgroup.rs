@@ -3,19 +3,12 @@
 
 use std::{fs, path::Path};
 
+use crate::mount_table::{Mount, mounts};
+
 #[derive(Clone, Copy)]
 enum Version {
     V1,
     V2,
-}
-
-/// A mounted cgroup hierarchy that may have the memory controller.
-struct Mount {
-    version: Version,
-    /// The path of the cgroup that is visible at the mount point. A container may see only its own
-    /// cgroup.
-    top: String,
-    point: String,
 }
 
 /// Returns the lowest memory limit of the process's cgroup and its ancestors. `root` is the root
@@ -23,30 +16,20 @@ struct Mount {
 pub(super) fn limit_bytes(root: &Path) -> Option<u64> {
     let read = |path| Some(String::from_utf8_lossy(&fs::read(root.join(path)).ok()?).into_owned());
     let memberships = read("proc/self/cgroup")?;
-    let mounts = read("proc/self/mountinfo")?;
-    let limit = |mount: Mount| {
-        let own = memberships.lines().find_map(|line| mount.version.cgroup_in(line))?;
-        let own = Path::new(own).strip_prefix(&mount.top).ok()?;
-        let point = root.join(mount.point.trim_start_matches('/'));
-        own.ancestors().filter_map(|cgroup| mount.version.limit_of(&point.join(cgroup))).min()
-    };
-    mounts.lines().filter_map(Mount::parse).filter_map(limit).min()
-}
-
-impl Mount {
-    /// Parses a line of `mountinfo`: `ID PARENT DEVICE TOP POINT … - TYPE SOURCE OPTIONS`. Returns
-    /// `None` for other kinds of mount.
-    fn parse(line: &str) -> Option<Self> {
-        let (place, file_system) = line.split_once(" - ")?;
-        let version = match file_system.split(' ').collect::<Vec<_>>()[..] {
-            ["cgroup2", ..] => Version::V2,
-            ["cgroup", _, options] if lists_memory(options) => Version::V1,
+    let mount_info = read("proc/self/mountinfo")?;
+    let limit = |mount: Mount<'_>| {
+        let version = match mount.file_system_type {
+            "cgroup2" => Version::V2,
+            "cgroup" if lists_memory(mount.options) => Version::V1,
             _ => return None,
         };
-        let unescape = |path: &str| path.replace("\\040", " ").replace("\\134", "\\");
-        let mut paths = place.split(' ').skip(3).map(unescape);
-        Some(Self { version, top: paths.next()?, point: paths.next()? })
-    }
+        let own = memberships.lines().find_map(|line| version.cgroup_in(line))?;
+        // A container may see only its own cgroup at the mount point.
+        let own = Path::new(own).strip_prefix(&mount.root).ok()?;
+        let point = root.join(mount.point.strip_prefix("/").ok()?);
+        own.ancestors().filter_map(|cgroup| version.limit_of(&point.join(cgroup))).min()
+    };
+    mounts(&mount_info).filter_map(limit).min()
 }
 
 impl Version {

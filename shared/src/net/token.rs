@@ -149,14 +149,17 @@ pub fn bearer(token: &str) -> Option<(HeaderName, HeaderValue)> {
     Some((header::AUTHORIZATION, value.ok().filter(|_| !token.is_empty())?))
 }
 
+/// The token of a request's `Authorization: Bearer` header.
+pub fn bearer_in(headers: &HeaderMap) -> Option<&str> {
+    let (scheme, token) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
+    scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
+}
+
 fn in_headers(headers: &HeaderMap) -> Option<&str> {
-    let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
-    let bearer = text(header::AUTHORIZATION).and_then(|value| value.split_once(' '));
-    let bearer = bearer.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
-    let cookies = || text(header::COOKIE).unwrap_or_default().split(';');
-    bearer
-        .map(|(_, token)| token.trim())
-        .or_else(|| cookies().find_map(|c| c.trim().strip_prefix("AT=")))
+    bearer_in(headers).or_else(|| {
+        let mut cookies = headers.get(header::COOKIE)?.to_str().ok()?.split(';');
+        cookies.find_map(|cookie| cookie.trim().strip_prefix("AT="))
+    })
 }
 
 #[cfg(test)]

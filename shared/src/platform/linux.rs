@@ -16,6 +16,7 @@ use rustix::{
 };
 
 use super::Space;
+use crate::mount_table::{Mount, mounts};
 
 /// The monotonic clock that keeps running while the machine sleeps.
 pub(crate) const BOOT_CLOCK: ClockId = ClockId::Boottime;
@@ -36,30 +37,26 @@ pub fn host_name() -> Option<String> {
 /// Whether `path` is a mount point in the mount table. A container's volumes often share one
 /// device, so nothing else reveals them.
 pub fn is_bind_mount(path: &Path) -> bool {
-    let (Ok(path), Ok(table)) = (path.canonicalize(), fs::read_to_string("/proc/self/mounts"))
-    else {
-        return false;
-    };
-    let mut points = table.lines().filter_map(|line| line.split(' ').nth(1));
-    points.any(|point| Path::new(&point.replace("\\040", " ")) == path)
+    path.canonicalize().is_ok_and(|path| mounts(&mount_info()).any(|mount| mount.point == path))
+}
+
+fn mount_info() -> String {
+    let bytes = fs::read("/proc/self/mountinfo").unwrap_or_default();
+    String::from_utf8_lossy(&bytes).into_owned()
 }
 
 /// Returns the mount points of the btrfs file system that holds the canonical `path`, or none for
 /// other file systems. `stat` gives each subvolume its own device number, although subvolumes share
 /// their disks and space.
 pub fn subvolume_mounts(path: &Path) -> Vec<PathBuf> {
-    subvolume_mounts_in(&fs::read_to_string("/proc/self/mountinfo").unwrap_or_default(), path)
+    subvolume_mounts_in(&mount_info(), path)
 }
 
-pub(super) fn subvolume_mounts_in(mount_info: &str, path: &Path) -> Vec<PathBuf> {
-    // A later mount hides an earlier one at the same point.
-    let mut btrfs_devices = BTreeMap::new();
-    for line in mount_info.lines() {
-        if let [_, _, device, _, point, ..] = line.split(' ').collect::<Vec<_>>()[..] {
-            let point = PathBuf::from(point.replace("\\040", " "));
-            btrfs_devices.insert(point, line.contains(" - btrfs ").then_some(device));
-        }
-    }
+pub(super) fn subvolume_mounts_in<'a>(mount_info: &'a str, path: &Path) -> Vec<PathBuf> {
+    let btrfs_device =
+        |mount: &Mount<'a>| (mount.file_system_type == "btrfs").then_some(mount.device);
+    let mut btrfs_devices: BTreeMap<_, _> =
+        mounts(mount_info).map(|mount| (mount.point.clone(), btrfs_device(&mount))).collect();
     let own = path.ancestors().find_map(|point| btrfs_devices.get(point)).copied().flatten();
     btrfs_devices.retain(|_, device| device.is_some() && *device == own);
     btrfs_devices.into_keys().collect()

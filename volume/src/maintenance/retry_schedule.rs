@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use dulse_shared::backoff::doubled;
 use dulse_shared::{clock::BootTime, id::VolumeId};
 
 const FIRST_PAUSE: Duration = Duration::from_secs(2);
@@ -58,7 +59,7 @@ impl RetrySchedule {
         during: Range<BootTime>,
     ) {
         let Some(retry) = self.0.get_mut(&volume) else { return };
-        let pause = MAX_PAUSE.min(retry.pause * 2);
+        let pause = doubled(retry.pause, 1, MAX_PAUSE);
         let not_before = during.end.plus(during.end.since(during.start) * MIN_PAUSE_PER_RETRY);
         *retry = Retry { due_at: during.end.plus(pause), pause, not_before, bad_needles };
     }

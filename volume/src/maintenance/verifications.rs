@@ -10,6 +10,7 @@ use dulse_protocol::{
     pending_copies::STALL_LIMIT,
     verification::{Verification, VerificationProgress},
 };
+use dulse_shared::backoff::doubled;
 use dulse_shared::{clock::BootTime, id::VolumeId, wire::Epoch};
 
 /// The pause before a failed scrub or repair is tried again. It doubles up to [`MAX_PAUSE`], because
@@ -160,7 +161,7 @@ impl Entry {
             return false;
         }
         self.retry_at = now.plus(self.pause);
-        self.pause = MAX_PAUSE.min(self.pause * 2);
+        self.pause = doubled(self.pause, 1, MAX_PAUSE);
         if self.stage == Stage::Incomplete {
             self.stage = Stage::Due;
         }

@@ -2,6 +2,7 @@
 
 use std::{collections::HashMap, io, sync::Arc, time::Duration};
 
+use dulse_shared::backoff::doubled;
 use dulse_shared::{
     id::{NeedleKey, VolumeId},
     wire::Neighbour,
@@ -134,7 +135,7 @@ async fn repair_with_retries(replicator: &Replicator, id: VolumeId, news: &Notif
         drop(volume);
         sleep(FIRST_PAUSE).await;
         tokio::select! {
-            () = sleep(FIRST_PAUSE * (2_u32.pow(failures - 1) - 1)) => {}
+            () = sleep(doubled(FIRST_PAUSE, failures - 1, Duration::MAX) - FIRST_PAUSE) => {}
             () = news.notified() => failures = 0,
         }
     }

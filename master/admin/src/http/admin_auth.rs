@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use axum::http::{HeaderMap, header};
 use dulse_master_core::http::state::HandlerContext;
+use dulse_shared::net::token::bearer_in;
 use dulse_shared::{
     net::admin_key::AdminKey,
     wire::{Code, Problem, SignatureCheck},
@@ -103,16 +104,11 @@ impl AdminCredential {
 
 /// Requires `Authorization: Bearer` with the admin token.
 pub(super) fn check_token(state: &HandlerContext, headers: &HeaderMap) -> Result<(), Problem> {
-    let value = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
-    match value.and_then(|value| value.split_once(' ')) {
-        Some((scheme, token)) if scheme.eq_ignore_ascii_case("bearer") => {
-            check_admin_key(state, |key| key.is_derived_from(token.trim()))
-        }
-        _ => {
-            let message = "this request needs the admin token: send `Authorization: Bearer TOKEN`";
-            Err(Problem::new(Code::Unauthorized, message))
-        }
-    }
+    let token = bearer_in(headers).ok_or_else(|| {
+        let message = "this request needs the admin token: send `Authorization: Bearer TOKEN`";
+        Problem::new(Code::Unauthorized, message)
+    })?;
+    check_admin_key(state, |key| key.is_derived_from(token))
 }
 
 fn check_admin_key(

@@ -7,6 +7,7 @@ use axum::{
     http::{StatusCode, request::Parts},
     response::Response,
 };
+use dulse_shared::backoff::doubled;
 use dulse_shared::{
     id::VolumeId,
     net::{gateway::Caller, incoming::Incoming},
@@ -117,7 +118,7 @@ async fn send_to_any(
         if !upload.rewind().await {
             return Err(not_spooled(problem));
         }
-        tokio::time::sleep(FIRST_PAUSE * (1 << failed.len())).await;
+        tokio::time::sleep(doubled(FIRST_PAUSE, failed.len() as u32, Duration::MAX)).await;
         failed.push(volume);
         // The local server may be the one that fails.
         let anywhere = AssignRequest { local_server: None, ..wanted.clone() };

@@ -15,6 +15,7 @@ use std::{
 use axum::body::{Body, HttpBody, to_bytes};
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
 use bytes::Bytes;
+use dulse_shared::backoff::doubled;
 use futures_util::{
     StreamExt,
     stream::{BoxStream, FuturesOrdered},
@@ -378,7 +379,7 @@ async fn store_needle(
         fids.avoid(&needle);
         body = next_body().filter(|_| !is_last).ok_or(error)?;
         fids.pause_locality(store.clock.boot());
-        needles.pause(FIRST_PAUSE * (1 << failed.len())).await;
+        needles.pause(doubled(FIRST_PAUSE, failed.len() as u32, Duration::MAX)).await;
         failed.push(needle);
     }
 }

@@ -13,6 +13,7 @@ use std::{
 use dulse_master::{Master, MasterConfig, VolumesBeside};
 use dulse_process::{Exit, failed};
 use dulse_routing::disks::LiveVolume;
+use dulse_shared::backoff::doubled;
 use dulse_shared::{
     clock::Clock,
     net::{address::ServerAddress, metrics::Metrics, tasks::Tasks},
@@ -476,7 +477,7 @@ impl<'a> RoleRun<'a> {
         // Drop the metrics first, because their registered collectors keep the role's files open.
         self.metrics = Metrics::default();
         *pause = if has_failed && timeout(*pause, self.disk_lost()).await.is_err() {
-            (*pause * 2).min(LONGEST_RESTART_PAUSE)
+            doubled(*pause, 1, LONGEST_RESTART_PAUSE)
         } else {
             FIRST_RESTART_PAUSE
         };

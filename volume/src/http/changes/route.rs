@@ -10,6 +10,7 @@ use axum::{
     http::{StatusCode, header, request::Parts},
     response::{IntoResponse, Response},
 };
+use dulse_shared::net::token::bearer_in;
 use dulse_shared::{
     id::VolumeId,
     net::gateway::fid_api_closed,
@@ -72,10 +73,7 @@ fn admit(state: &PublicPort, request: &Parts) -> Result<(), Problem> {
             format!("the change feed is disabled: start {server} with --changes-token-file");
         Problem::new(Code::Forbidden, message)
     })?;
-    let sent = request.headers.get(header::AUTHORIZATION).and_then(|it| it.to_str().ok());
-    let sent =
-        sent.and_then(|it| it.split_once(' ')).filter(|it| it.0.eq_ignore_ascii_case("bearer"));
-    if sent.map(|(_, token)| FeedToken::new(token.trim())) != Some(expected) {
+    if bearer_in(&request.headers).map(FeedToken::new) != Some(expected) {
         let message = format!(
             "the change feed requires `Authorization: Bearer` with the token in the --changes-token-file of {server}"
         );

@@ -13,6 +13,7 @@ use std::{
 };
 
 use dulse_master_raft::{cluster_state::ClusterState, config::MasterOptions};
+use dulse_shared::backoff::doubled;
 use dulse_shared::{
     clock::BootTime,
     id::{ServerId, VolumeId},
@@ -237,7 +238,7 @@ impl CodingBoard {
     /// doubles with each further one.
     pub(crate) fn is_backoff_over(&self, volume: VolumeId, pause: Duration, now: BootTime) -> bool {
         self.failures.lock().get(&volume).is_none_or(|failure| {
-            let backoff = pause.saturating_mul(1 << failure.repeats.min(16)).min(MAX_PAUSE);
+            let backoff = doubled(pause, failure.repeats, MAX_PAUSE);
             now.since(failure.at) >= if failure.had_begun { backoff } else { OBSTACLE_PAUSE }
         })
     }

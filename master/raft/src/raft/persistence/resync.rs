@@ -12,6 +12,7 @@ use std::{
 
 use axum::body::Body;
 use dulse_catalog::protocol::Salvage;
+use dulse_shared::backoff::doubled;
 use dulse_shared::{
     net::address::ServerAddress,
     wire::{Code, Problem},
@@ -68,7 +69,7 @@ pub(in crate::raft) async fn run(raft: &Raft) {
             }
         } else if !fetch_from_any(raft, wanted).await {
             sleep(pause).await;
-            pause = (pause * 2).min(LAST_RETRY_PAUSE);
+            pause = doubled(pause, 1, LAST_RETRY_PAUSE);
         }
     }
 }

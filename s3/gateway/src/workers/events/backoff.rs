@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use dulse_shared::backoff::doubled;
 use dulse_shared::clock::BootTime;
 
 use super::{failure::Fault, window::Lane};
@@ -80,7 +81,7 @@ impl Backoff {
             self.recoveries = 0;
         }
         let lane = if fault.may_be_the_event() { Lane::Retry } else { Lane::First };
-        let delay = earlier.map_or(FIRST_DELAY, |delay| MAX_DELAY.min(delay * 2));
+        let delay = earlier.map_or(FIRST_DELAY, |delay| doubled(delay, 1, MAX_DELAY));
         self.failing.insert(hash, FailingKey { lane, delay, retry_at: now.plus(delay) });
     }
 
