@@ -7,7 +7,7 @@ use std::{fmt, str::FromStr};
 pub struct ByteSize(pub u64);
 
 /// The names of the size units, indexed by power of 1024.
-pub(crate) const UNITS: [&str; 6] = ["B", "KB", "MB", "GB", "TB", "PB"];
+const UNITS: [&str; 6] = ["B", "KB", "MB", "GB", "TB", "PB"];
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("invalid size {0:?}: expected a number and B, KB, MB, GB or TB, such as 30GB or 1.5Gi")]
@@ -45,20 +45,17 @@ pub fn scale_decimal(number: &str, factor: u64) -> Option<u64> {
 }
 
 impl fmt::Display for ByteSize {
-    /// Formats the size exactly below 1 KB and where a unit divides it evenly, and otherwise with
-    /// one decimal.
+    /// Formats the size with three digits and a space, such as `3.91 MB`. The pages' `units.js` does the
+    /// same.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let power = (1..UNITS.len()).take_while(|power| self.0 >> (10 * power) > 0).last();
-        let power = power.unwrap_or(0);
-        let unit = 1_u64 << (10 * power);
-        let name = UNITS[power];
-        if self.0.is_multiple_of(unit) {
-            write!(f, "{}{name}", self.0 / unit)
-        } else {
-            #[expect(clippy::cast_precision_loss, reason = "one decimal is shown")]
-            let value = self.0 as f64 / unit as f64;
-            write!(f, "{value:.1}{name}")
-        }
+        let power = (self.0.checked_ilog2().unwrap_or(0) as usize / 10).min(UNITS.len() - 1);
+        let value = self.0 as f64 / (1_u64 << (10 * power)) as f64;
+        let scale = match value {
+            ..10.0 => 100.0,
+            ..100.0 => 10.0,
+            _ => 1.0,
+        };
+        write!(f, "{} {}", (value * scale).round() / scale, UNITS[power])
     }
 }
 
@@ -88,8 +85,8 @@ mod tests {
 
     #[test]
     fn sizes_print_short() {
-        assert_eq!(ByteSize(30 << 30).to_string(), "30GB");
-        assert_eq!(ByteSize(1536).to_string(), "1.5KB");
-        assert_eq!(ByteSize(1000).to_string(), "1000B");
+        assert_eq!(ByteSize(30 << 30).to_string(), "30 GB");
+        assert_eq!(ByteSize(1536).to_string(), "1.5 KB");
+        assert_eq!(ByteSize(1000).to_string(), "1000 B");
     }
 }

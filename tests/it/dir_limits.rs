@@ -111,7 +111,7 @@ fn scenario_a_directory_that_has_to_leave_more_free_gets_nothing_and_the_other_e
     let stdout = volume.stdout();
     let lines: Vec<&str> = stdout.lines().filter(|line| line.starts_with("data ")).collect();
     assert!(lines[0].contains("below the minimum for new data, 0 volumes"), "{stdout}");
-    assert!(lines[1].contains("0B reserved, 0 volumes"), "{stdout}");
+    assert!(lines[1].contains("0 B reserved, 0 volumes"), "{stdout}");
     let metrics = get(&format!("{}/metrics", volume.volume_url())).text();
     for (name, min_free) in [("a", total[0]), ("b", 0)] {
         let of = format!("{{dir=\"{}\"}} ", scratch.path().join(name).display());

@@ -101,7 +101,7 @@ mod tests {
 
     #[test]
     fn each_finding_has_a_line_that_says_what_is_lost() {
-        assert_eq!(render(&progress(Vec::new(), 0)), "1 volume, 2KB read: no errors");
+        assert_eq!(render(&progress(Vec::new(), 0)), "1 volume, 2 KB read: no errors");
         let key = NeedleKey::new(1);
         let finding = |key, fid: Option<&str>| ScrubFinding {
             offset: 8,
@@ -120,7 +120,7 @@ mod tests {
                 "volume 3 on a:8080, offset 8: needle 3,01???????? cannot be read: why",
                 "volume 3 on a:8080, offset 8: corruption in garbage, no live needle is affected: why",
                 "volume 3 on a:8080: 4 more",
-                "1 volume, 2KB read: 7 corrupt records",
+                "1 volume, 2 KB read: 7 corrupt records",
             ]
         );
     }

@@ -101,10 +101,10 @@ mod tests {
         assert_eq!(
             lines,
             [
-                "volume 1 on a:8080: 4KB to 1KB",
-                "volume 2 on a:8080: 4KB to 1KB, 5 expired needles deleted",
+                "volume 1 on a:8080: 4 KB to 1 KB",
+                "volume 2 on a:8080: 4 KB to 1 KB, 5 expired needles deleted",
                 "volume 3 on a:8080: vacuum failed, volume unchanged: why",
-                "2 volumes compacted, 6KB reclaimed",
+                "2 volumes compacted, 6 KB reclaimed",
             ]
         );
     }

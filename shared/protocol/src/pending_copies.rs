@@ -63,7 +63,7 @@ impl CopyFigures {
     }
 }
 
-/// Formats the figures as in `29MB left at 2MB/s, about 14 s`.
+/// Formats the figures as in `29 MB left at 2 MB/s, about 14 s`.
 impl fmt::Display for CopyFigures {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} left", ByteSize(self.bytes_left))?;

@@ -13,7 +13,7 @@ use http::{HeaderValue, Uri, header};
 
 use crate::{
     history::{History, Span},
-    size::{ByteSize, UNITS},
+    size::ByteSize,
     wire::{Code, DirReport, Problem},
 };
 
@@ -78,22 +78,8 @@ impl Frame {
         self.tab == tab
     }
 
-    /// Formats a size as the command line does. Pages use [`Frame::bytes`].
-    pub fn size(&self, bytes: &u64) -> ByteSize {
-        ByteSize(*bytes)
-    }
-
-    /// Formats a size with three digits and a space, such as `3.91 MB`. `units.js` does the same
-    /// for scripts.
     pub fn bytes(&self, bytes: &u64) -> String {
-        let power = (bytes.checked_ilog2().unwrap_or(0) as usize / 10).min(UNITS.len() - 1);
-        let value = *bytes as f64 / (1_u64 << (10 * power)) as f64;
-        let scale = match value {
-            ..10.0 => 100.0,
-            ..100.0 => 10.0,
-            _ => 1.0,
-        };
-        format!("{} {}", (value * scale).round() / scale, UNITS[power])
+        ByteSize(*bytes).to_string()
     }
 
     /// Formats a count with commas as thousands separators.

@@ -197,6 +197,6 @@ mod tests {
         let report = Report::new(false, false);
         report.progress(Amount { keys: 3, bytes: 2 << 20 }, Amount { keys: 40, bytes: 5 << 30 });
         let line = report.progress_line();
-        assert!(line.starts_with("so far: 3 of 40 keys, 2MB of 5GB; 0 restored"), "{line}");
+        assert!(line.starts_with("so far: 3 of 40 keys, 2 MB of 5 GB; 0 restored"), "{line}");
     }
 }

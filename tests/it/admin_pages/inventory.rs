@@ -51,7 +51,7 @@ fn garbage_and_the_trash_of_a_deleted_collection_are_shown() {
     upload(&server, "collection=old", 300_000);
     upload(&server, "collection=%3Cb%3Ekept", 200_000);
     send(Method::DELETE, &upload(&server, "", 100_000).0.url, &[], Vec::new());
-    assert!(command(&server, "collection list").starts_with("3 collections, 0B in the trash"));
+    assert!(command(&server, "collection list").starts_with("3 collections, 0 B in the trash"));
     command(&server, "collection delete old --yes");
     eventually("pages, commands and metrics to agree", LIMIT, || {
         let total = &fetch(&server, "/cluster/health").json()["disk_usage"]["total"];

@@ -22,11 +22,11 @@ fn store_with_little_memory() -> Store {
 #[test]
 fn the_limit_is_logged_and_a_tiny_one_is_refused() {
     let master = Server::builder().role(Role::Master).env("DULSE_MEMORY_LIMIT", "256Mi").start();
-    assert!(master.stderr().contains("memory limit: 256MB (configured)"), "{}", master.stderr());
+    assert!(master.stderr().contains("memory limit: 256 MB (configured)"), "{}", master.stderr());
     for role in ["server", "master", "volume", "s3"] {
         let output = run(dulse().args([role, "--memory-limit=256"]));
         let said = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.code() == Some(2) && said.contains("at least 64MB"), "{said}");
+        assert!(output.status.code() == Some(2) && said.contains("at least 64 MB"), "{said}");
     }
 }
 

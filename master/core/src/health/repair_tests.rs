@@ -211,7 +211,7 @@ fn a_repair_has_bytes_left_before_it_begins_and_a_time_left_once_it_has_a_rate()
 
     site.begin_epoch(&[1], NextEpoch::Repair { target: server(3) });
     (1..=10).for_each(|secs| site.receive(secs * 2 * MB, None));
-    site.assert_finding("VOLUME_UNDER_REPLICATED", false, "; 80MB left at 2MB/s, about 40 s");
+    site.assert_finding("VOLUME_UNDER_REPLICATED", false, "; 80 MB left at 2 MB/s, about 40 s");
     assert_eq!(site.pending().moves.copies, 0);
 }
 
@@ -228,7 +228,7 @@ fn a_repair_that_does_not_advance_for_two_minutes_needs_an_operator_until_it_doe
     site.assert_finding("VOLUME_UNDER_REPLICATED", true, stall);
     assert_eq!(site.pending().repairs.secs_left, None);
     site.receive(6 * MB, None);
-    site.assert_finding("VOLUME_UNDER_REPLICATED", false, "94MB left");
+    site.assert_finding("VOLUME_UNDER_REPLICATED", false, "94 MB left");
 }
 
 #[test]
@@ -272,7 +272,7 @@ fn a_drain_whose_copy_has_failed_twice_needs_an_operator_and_quotes_the_error() 
     let mut site = Site::started(4);
     site.stage_on_third();
     (1..=5).for_each(|secs| site.receive(secs * MB, None));
-    site.assert_finding("DRAINING", false, "95MB left at 1MB/s");
+    site.assert_finding("DRAINING", false, "95 MB left at 1 MB/s");
     for is_blocked in [false, true] {
         site.cluster.progress.failures.lock().push((volume(1), server(3)));
         site.receive(5 * MB, Some("cannot write 1.dat: Input/output error"));

@@ -185,23 +185,11 @@ fn time_until(secs: u64) -> String {
 }
 
 /// Splits a command-line message into spans for a web page. Commands in backticks become code
-/// spans, and sizes get a space before their unit.
+/// spans.
 pub fn spans(message: &str) -> Vec<Span> {
-    let span = |(index, text): (usize, &str)| match index % 2 {
-        0 => Span { text: text.split_inclusive(' ').map(with_space).collect(), is_code: false },
-        _ => Span { text: text.to_owned(), is_code: true },
-    };
+    let span =
+        |(index, text): (usize, &str)| Span { text: text.to_owned(), is_code: index % 2 == 1 };
     message.split('`').enumerate().map(span).collect()
-}
-
-fn with_space(word: &str) -> String {
-    let size = word.trim_matches([' ', '(', ')', ',', ';', ':', '.']);
-    let unit = size.trim_start_matches(|c: char| c.is_ascii_digit() || c == '.');
-    if unit != size && ["B", "KB", "MB", "GB", "TB", "PB"].contains(&unit) {
-        word.replacen(unit, &format!(" {unit}"), 1)
-    } else {
-        word.to_owned()
-    }
 }
 
 #[cfg(test)]
@@ -222,7 +210,7 @@ mod tests {
 
     #[test]
     fn sizes_in_a_message_get_a_space_but_names_and_commands_do_not() {
-        let found = spans("1.5GB of 'a-2GB' (0B): run `dulse x 3MB`");
+        let found = spans("1.5 GB of 'a-2GB' (0 B): run `dulse x 3MB`");
         let texts: Vec<_> = found.iter().map(|span| (span.text.as_str(), span.is_code)).collect();
         let prose = "1.5 GB of 'a-2GB' (0 B): run ";
         assert_eq!(texts, [(prose, false), ("dulse x 3MB", true), ("", false)]);
