@@ -52,7 +52,7 @@ impl CatalogRows {
             {
                 None
             }
-            found => found?.1.increments,
+            found => found?.increments,
         };
         CatalogFiles::open(dir, &increments.unwrap_or_default().catalog_files(entry))?
             .verified_rows()

@@ -98,11 +98,11 @@ impl AllGenerations {
         };
         for info in &published.history.generations {
             let read = if info.number == self.latest.number {
-                Ok((published.manifest.clone(), published.extras.clone()))
+                Ok(published.manifest.clone())
             } else {
                 read_older_manifest(dir, *info)
             };
-            let (manifest, extras) = match read {
+            let manifest = match read {
                 Ok(read) => read,
                 Err(error) => {
                     self.unreadable_manifests.push((info.number, error));
@@ -114,10 +114,10 @@ impl AllGenerations {
                     add(info.number, name, entry, FileKind::Volume(volume.id));
                 }
             }
-            for (number, entry) in manifest.catalog_layers(&extras).into_iter().enumerate() {
+            for (number, entry) in manifest.catalog_layers().into_iter().enumerate() {
                 add(info.number, LayerKind::Catalog.file_name(number), entry, FileKind::Catalog);
             }
-            let references = extras.increments.unwrap_or_default().references;
+            let references = manifest.increments.unwrap_or_default().references;
             for (number, entry) in references.into_iter().enumerate() {
                 add(
                     info.number,

@@ -24,7 +24,6 @@ use dulse_shared::disk::{self, replace_file};
 use super::{
     Decisions, Manifest, VolumeEntry,
     files::{UNSHARED, at, is_shared, remove, unshare},
-    manifest::ManifestExtras,
     names::{
         CATALOG, MANIFEST, MANIFEST_COPY, PRUNING, REMOVAL, SERVER_IDENTITY, SHARE_LOCK, SIDECAR,
         STAGED_MANIFEST_WITH_HISTORY, STAGING, VERSION_GUARD,
@@ -91,10 +90,12 @@ impl BackupDir {
             remove(&self.path.join(UNSHARED))?;
         }
         // An unreadable manifest is reported later, by the caller that needs it.
-        let Ok((manifest, ManifestExtras { cursors, .. })) = self.manifest_with_extras() else {
+        let Ok(manifest) = self.manifest() else {
             return Ok(());
         };
-        for volume in manifest.volumes.iter().filter(|volume| cursors.contains_key(&volume.id)) {
+        for volume in
+            manifest.volumes.iter().filter(|volume| manifest.cursors.contains_key(&volume.id))
+        {
             let [dat, ..] = volume.paths(&self.path);
             if !self.is_served() && !dat.with_extension(SIDECAR).try_exists()? {
                 volume.truncate(&self.path)?;
@@ -119,29 +120,24 @@ impl BackupDir {
 
     /// Reads the published manifest. Fails with `NotFound` if no run has finished.
     pub fn manifest(&self) -> io::Result<Manifest> {
-        self.manifest_with_extras().map(|(manifest, _)| manifest)
+        read_manifest(&self.path)
     }
 
     /// The operator decisions in the published manifest. Formats before 4 have none.
     pub fn decisions(&self) -> io::Result<Decisions> {
-        Ok(self.manifest_with_extras()?.1.decisions.unwrap_or_default())
-    }
-
-    pub(crate) fn manifest_with_extras(&self) -> io::Result<(Manifest, ManifestExtras)> {
-        read_manifest(&self.path)
+        Ok(self.manifest()?.decisions.unwrap_or_default())
     }
 
     /// Publishes the staged files as the new backup. The staging directory must contain no other
     /// files.
-    pub(crate) fn publish(&self, manifest: &Manifest, extras: &ManifestExtras) -> io::Result<()> {
-        self.publish_from(&self.staging(), manifest, extras)
+    pub(crate) fn publish(&self, manifest: &Manifest) -> io::Result<()> {
+        self.publish_from(&self.staging(), manifest)
     }
 
     /// Replaces the manifest by one without these volumes, and removes their files. Staged files stay.
     pub(crate) fn drop_volumes(
         &self,
         manifest: &Manifest,
-        extras: &ManifestExtras,
         volumes: &[VolumeEntry],
     ) -> io::Result<()> {
         let staging = self.path.join(PRUNING);
@@ -150,18 +146,13 @@ impl BackupDir {
         for path in volumes.iter().flat_map(|volume| volume.paths(&staging)) {
             File::create(path.with_added_extension(REMOVAL))?;
         }
-        self.publish_from(&staging, manifest, extras)
+        self.publish_from(&staging, manifest)
     }
 
-    fn publish_from(
-        &self,
-        staging: &Path,
-        manifest: &Manifest,
-        extras: &ManifestExtras,
-    ) -> io::Result<()> {
-        let text = manifest.encode(extras)?;
+    fn publish_from(&self, staging: &Path, manifest: &Manifest) -> io::Result<()> {
+        let text = manifest.encode()?;
         let mut name = MANIFEST;
-        if extras.history.is_some() {
+        if manifest.history.is_some() {
             name = STAGED_MANIFEST_WITH_HISTORY;
             replace_file(&staging.join(MANIFEST_COPY), text.as_bytes())?;
         }
@@ -171,10 +162,10 @@ impl BackupDir {
     }
 
     fn promote(&self, staging: &Path) -> io::Result<()> {
-        let Some((manifest_name, _, extras)) = read_staged(staging, &self.path)? else {
+        let Some((manifest_name, manifest)) = read_staged(staging, &self.path)? else {
             return Ok(());
         };
-        if let Some(history) = &extras.history {
+        if let Some(history) = &manifest.history {
             retire(&self.path, staging, history)?;
         }
         for file in fs::read_dir(staging)?.collect::<io::Result<Vec<_>>>()? {
@@ -197,11 +188,11 @@ impl BackupDir {
     /// volumes aside, breaks hard links, and removes the version guard, the lock file and the
     /// staging directory.
     pub fn hand_over(self) -> io::Result<()> {
-        let (Manifest { mut volumes, .. }, extras) = match self.manifest_with_extras() {
+        let Manifest { mut volumes, decisions, .. } = match self.manifest() {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Default::default(),
             found => found?,
         };
-        let deleted = extras.decisions.unwrap_or_default().intent.deleted;
+        let deleted = decisions.unwrap_or_default().intent.deleted;
         for volume in volumes.extract_if(.., |volume| deleted.contains(&volume.id)) {
             self.set_aside(&volume)?;
         }

@@ -20,7 +20,7 @@ use super::{
     entry::{FileEntry, VolumeEntry},
     files::at,
     history::RetiredFile,
-    manifest::{Decisions, Manifest, ManifestExtras},
+    manifest::{Decisions, Manifest},
     names::{SERVER_IDENTITY, SIDECAR, older_manifest},
     older_files::is_pending,
     published::{PublishedState, read_manifest_file},
@@ -42,7 +42,6 @@ pub struct Generation {
     /// How many other generations the directory has.
     pub others: usize,
     ended_ms: Option<u64>,
-    extras: ManifestExtras,
     dir: PathBuf,
     is_latest: bool,
     files: BTreeMap<String, Opened>,
@@ -64,7 +63,7 @@ impl Generation {
             let info = at.unwrap_or(At::Number(history.latest())).select(dir, &generations)?;
             let mut generation = Self::without_files(dir, published, info)?;
             let locator = FileLocator::new(dir, published);
-            for (name, _) in generation.manifest.stored_files(&generation.extras) {
+            for (name, _) in generation.manifest.stored_files() {
                 let opened = locator.open(&name, info.number)?.map(Arc::new);
                 generation.insert_file(name, opened);
             }
@@ -78,19 +77,15 @@ impl Generation {
         info: GenerationInfo,
     ) -> io::Result<Self> {
         let is_latest = info.number == published.history.latest();
-        let (manifest, extras) = if is_latest {
-            (published.manifest.clone(), published.extras.clone())
-        } else {
-            read_older_manifest(dir, info)?
-        };
+        let manifest =
+            if is_latest { published.manifest.clone() } else { read_older_manifest(dir, info)? };
         Ok(Self {
             number: info.number,
             state: info.state,
+            decisions: manifest.decisions.clone().unwrap_or_default(),
             manifest,
-            decisions: extras.decisions.clone().unwrap_or_default(),
             others: published.history.older().len(),
             ended_ms: info.ended_ms,
-            extras,
             dir: dir.to_owned(),
             is_latest,
             files: BTreeMap::new(),
@@ -119,7 +114,7 @@ impl Generation {
     /// The name and fingerprint of each master key version with which this generation's S3 data is
     /// encrypted.
     pub fn master_keys(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.extras.master_keys.iter().map(|key| (&*key.name, &*key.fingerprint))
+        self.manifest.master_keys.iter().map(|key| (&*key.name, &*key.fingerprint))
     }
 
     /// Returns a volume's `.dat`, `.idx` and `.vif` files. Their lengths are checked, but not their
@@ -144,7 +139,7 @@ impl Generation {
         // Runs append only to volumes that have a cursor. Any other growth means that a server has
         // written to the file.
         let may_have_grown = !self.is_latest
-            || (self.extras.cursors.contains_key(&volume.id)
+            || (self.manifest.cursors.contains_key(&volume.id)
                 && !dat.with_extension(SIDECAR).try_exists()?);
         let file = self.file(name)?;
         if may_have_grown {
@@ -175,16 +170,13 @@ pub(crate) fn clone_opened(opened: &Opened) -> io::Result<Arc<OpenFile>> {
     opened.clone().map_err(|error| io::Error::new(error.kind(), error))
 }
 
-pub(crate) fn read_older_manifest(
-    dir: &Path,
-    info: GenerationInfo,
-) -> io::Result<(Manifest, ManifestExtras)> {
+pub(crate) fn read_older_manifest(dir: &Path, info: GenerationInfo) -> io::Result<Manifest> {
     let path = older_manifest(dir, info.number);
-    let (manifest, extras) = read_manifest_file(&path, dir)?;
+    let manifest = read_manifest_file(&path, dir)?;
     if manifest.started_ms != info.started_ms {
         return Err(at(&path)(io::Error::other("the file belongs to another backup")));
     }
-    Ok((manifest, extras))
+    Ok(manifest)
 }
 
 /// Finds a generation's files, even while a run is moving them.

@@ -57,7 +57,7 @@ impl Listing {
             }
         }
         let previous = history.older().last().map_or(0, |generation| generation.number);
-        for (name, entry) in published.manifest.stored_files(&published.extras) {
+        for (name, entry) in published.manifest.stored_files() {
             if history.created.get(&name).is_some_and(|created| *created > previous) {
                 *exclusive.entry(history.latest()).or_default() += entry.bytes;
             }
@@ -67,7 +67,7 @@ impl Listing {
             exclusive_bytes: exclusive.get(&info.number).copied().unwrap_or(0),
         };
         Ok(Self {
-            retention: published.extras.history.as_ref().map(|history| history.retention),
+            retention: published.manifest.history.as_ref().map(|history| history.retention),
             generations: history.with_damaged(&damage.generations).iter().map(listed).collect(),
             older_bytes,
         })

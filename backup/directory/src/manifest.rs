@@ -49,6 +49,22 @@ pub struct Manifest {
     pub volumes: Vec<VolumeEntry>,
     /// The volumes that the run could not copy. Their copies are absent, out of date or corrupt.
     pub failed_volumes: Vec<VolumeId>,
+    /// The master key versions that encrypt the backup's S3 data. They are listed for the operator;
+    /// a restore does not need the list.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) master_keys: Vec<MasterKeyEntry>,
+    #[serde(default, skip_serializing_if = "Cursors::is_empty")]
+    pub(crate) cursors: Cursors,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) decisions: Option<Decisions>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) increments: Option<Increments>,
+    /// When the run had copied everything, in milliseconds since 1970. Older manifests lack it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) ended_ms: Option<u64>,
+    /// The directory's generations and their files. `None` if it keeps only one generation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) history: Option<History>,
 }
 
 /// A run's position in its directory's series of backups. The catalog records it too, to detect a rollback.
@@ -86,7 +102,7 @@ struct Envelope<'a> {
 }
 
 /// A version of a master key that the backup's S3 data is encrypted with.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct MasterKeyEntry {
     pub(crate) name: String,
     pub(crate) fingerprint: String,
@@ -107,7 +123,7 @@ pub struct Decisions {
 }
 
 /// The catalog's files after its base, and what the next run needs to continue them.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Increments {
     /// The catalog's increment files, without its base file.
     pub(crate) catalog: Vec<FileEntry>,
@@ -121,72 +137,33 @@ impl Increments {
     }
 }
 
-/// The fields of `backup.json` that are not part of the public [`Manifest`].
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub(crate) struct ManifestExtras {
-    /// The master key versions that encrypt the backup's S3 data. They are listed for the operator;
-    /// a restore does not need the list.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) master_keys: Vec<MasterKeyEntry>,
-    #[serde(skip_serializing_if = "Cursors::is_empty")]
-    pub(crate) cursors: Cursors,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) decisions: Option<Decisions>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) increments: Option<Increments>,
-    /// When the run had copied everything, in milliseconds since 1970. Stored from feature level
-    /// 7.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) ended_ms: Option<u64>,
-    /// The directory's generations and their files. `None` if it keeps only one generation.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) history: Option<History>,
-}
-
-impl ManifestExtras {
-    /// Returns the fields to store for an older generation, which omit what only the next run
-    /// needs.
+impl Manifest {
+    /// Returns the manifest to store for an older generation, without what only the next run needs.
     pub(crate) fn for_older_generation(&self) -> Self {
         let increments = self.increments.as_ref().map(|increments| Increments {
             catalog: increments.catalog.clone(),
             ..Increments::default()
         });
-        Self {
-            master_keys: self.master_keys.clone(),
-            decisions: self.decisions.clone(),
-            increments,
-            ..Self::default()
-        }
+        Self { cursors: Cursors::new(), increments, ended_ms: None, history: None, ..self.clone() }
     }
-}
 
-#[derive(Serialize)]
-struct Written<'a> {
-    #[serde(flatten)]
-    manifest: &'a Manifest,
-    #[serde(flatten)]
-    extras: &'a ManifestExtras,
-}
-
-impl Manifest {
-    pub(crate) fn encode(&self, extras: &ManifestExtras) -> io::Result<String> {
-        let backup = serde_json::to_string_pretty(&Written { manifest: self, extras })?;
+    pub(crate) fn encode(&self) -> io::Result<String> {
+        let backup = serde_json::to_string_pretty(self)?;
         let checksum = crc32c::crc32c(backup.as_bytes());
         Ok(format!("{{\"format\": {FORMAT}, \"crc32c\": {checksum}, \"backup\": {backup}}}\n"))
     }
 
-    pub(crate) fn decode(text: &[u8], dir: &Path) -> io::Result<(Self, ManifestExtras)> {
+    pub(crate) fn decode(text: &[u8], dir: &Path) -> io::Result<Self> {
         match serde_json::from_slice::<Versioned>(text)?.format {
             None => {
                 let manifest_1::LegacyManifest { cluster, volumes } =
                     manifest_1::decode(text, dir)?;
-                Ok((Self { cluster, volumes, ..Self::default() }, ManifestExtras::default()))
+                Ok(Self { cluster, volumes, ..Self::default() })
             }
             Some(FIRST_ENVELOPE_FORMAT..=FORMAT) => {
                 let Envelope { crc32c, backup } = serde_json::from_slice(text)?;
                 check_checksum(crc32c, crc32c::crc32c(backup.get().as_bytes()))?;
-                Ok((serde_json::from_str(backup.get())?, serde_json::from_str(backup.get())?))
+                Ok(serde_json::from_str(backup.get())?)
             }
             Some(other) => Err(io::Error::other(format!(
                 "backup format {other} is unknown to this version of dulse: use a newer one"
@@ -206,35 +183,34 @@ impl Manifest {
     }
 
     /// The entries of the catalog's base file and increments. Empty in a backup of volumes only.
-    pub(crate) fn catalog_layers(&self, extras: &ManifestExtras) -> Vec<FileEntry> {
-        let increments = extras.increments.iter().flat_map(|increments| &increments.catalog);
+    pub(crate) fn catalog_layers(&self) -> Vec<FileEntry> {
+        let increments = self.increments.iter().flat_map(|increments| &increments.catalog);
         self.catalog.iter().map(|base| &base.file).chain(increments).copied().collect()
     }
 
     /// The files that a restore needs, by name.
-    pub(crate) fn stored_files(&self, extras: &ManifestExtras) -> Vec<(String, FileEntry)> {
+    pub(crate) fn stored_files(&self) -> Vec<(String, FileEntry)> {
         let volumes = self
             .volumes
             .iter()
             .flat_map(|volume| volume.file_names().into_iter().zip(volume.files));
         let names = (0..).map(|number| LayerKind::Catalog.file_name(number));
-        volumes.chain(names.zip(self.catalog_layers(extras))).collect()
+        volumes.chain(names.zip(self.catalog_layers())).collect()
     }
 
     /// Whether the run copied every volume, and every needle whose loss nobody has accepted.
-    pub(crate) fn is_complete(&self, extras: &ManifestExtras) -> bool {
+    pub(crate) fn is_complete(&self) -> bool {
         // A run that lacks more needles than were accepted is published only if it accepts those
         // too, or is the first run.
-        let is_accepted =
-            extras.decisions.as_ref().is_some_and(|it| !it.accepted_missing.is_empty());
+        let is_accepted = self.decisions.as_ref().is_some_and(|it| !it.accepted_missing.is_empty());
         self.failed_volumes.is_empty()
             && !self.lacks_catalog()
             && self.catalog.is_none_or(|catalog| catalog.missing == 0 || is_accepted)
     }
 
     /// The history of a directory that has only this backup, as generation 1.
-    pub(crate) fn single_history(&self, extras: &ManifestExtras) -> History {
-        let state = if self.is_complete(extras) {
+    pub(crate) fn single_history(&self) -> History {
+        let state = if self.is_complete() {
             GenerationState::Complete
         } else {
             GenerationState::Incomplete
@@ -242,9 +218,9 @@ impl Manifest {
         let generation = GenerationInfo {
             number: 1,
             started_ms: self.started_ms,
-            ended_ms: extras.ended_ms,
+            ended_ms: self.ended_ms,
             state,
         };
-        History::of_single(generation, self.stored_files(extras).into_iter().map(|(name, _)| name))
+        History::of_single(generation, self.stored_files().into_iter().map(|(name, _)| name))
     }
 }

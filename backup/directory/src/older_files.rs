@@ -28,7 +28,7 @@ pub(crate) fn prepare(dir: &Path, previous: &PublishedState, next: &History) -> 
         return create_retired_dirs(dir, next);
     }
     let path = older_manifest(dir, number);
-    let text = previous.manifest.encode(&previous.extras.for_older_generation())?;
+    let text = previous.manifest.for_older_generation().encode()?;
     disk::create_dir(&dir.join(GENERATIONS)).map_err(at(dir))?;
     replace_file(&path, text.as_bytes()).map_err(at(&path))?;
     create_retired_dirs(dir, next)

@@ -55,7 +55,7 @@ pub(crate) fn prepare(
 /// directory had generations. A run would otherwise truncate and delete files that the real
 /// manifest lists.
 pub(crate) fn refuse_replaced_manifest(path: &Path) -> io::Result<()> {
-    let lacks_history = PublishedState::read(path).is_ok_and(|it| it.extras.history.is_none());
+    let lacks_history = PublishedState::read(path).is_ok_and(|it| it.manifest.history.is_none());
     if lacks_history && (path.join(MANIFEST_COPY).exists() || has_older_generations(path)?) {
         let message = format!(
             "{MANIFEST} lists no generations, but the directory has some: copy {MANIFEST_COPY} over it, \

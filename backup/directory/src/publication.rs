@@ -8,7 +8,6 @@ use super::{
     BackupDir, Manifest,
     files::remove,
     history::History,
-    manifest::ManifestExtras,
     names::{REMOVAL, VERSION_GUARD},
     older_files,
     preparation::layers_in,
@@ -38,8 +37,7 @@ pub struct RetentionOutcome {
 pub(crate) struct Publication<'a> {
     pub(crate) dir: &'a BackupDir,
     pub(crate) previous: Option<&'a PublishedState>,
-    pub(crate) manifest: &'a Manifest,
-    pub(crate) extras: ManifestExtras,
+    pub(crate) manifest: &'a mut Manifest,
     /// The files of the new backup, staged or published.
     pub(crate) needed: BTreeSet<PathBuf>,
 }
@@ -48,12 +46,12 @@ impl Publication<'_> {
     /// Replaces the previous backup.
     pub(crate) fn replace(self) -> io::Result<()> {
         self.complete_staging()?;
-        self.dir.publish(self.manifest, &self.extras)
+        self.dir.publish(self.manifest)
     }
 
     /// Adds a generation to the previous `history`, and then deletes what has expired.
     pub(crate) fn add_to(
-        mut self,
+        self,
         mut history: History,
         state: GenerationState,
         damaged: &BTreeSet<u64>,
@@ -61,18 +59,18 @@ impl Publication<'_> {
         self.complete_staging()?;
         let path = self.dir.path();
         let staging = self.dir.staging();
-        let files = self.manifest.stored_files(&self.extras).into_iter().map(|(name, _)| {
+        let files = self.manifest.stored_files().into_iter().map(|(name, _)| {
             let is_new = self.needed.contains(&staging.join(&name));
             (name, is_new)
         });
         let expired =
-            history.add(self.manifest.started_ms, self.extras.ended_ms, state, files, damaged);
+            history.add(self.manifest.started_ms, self.manifest.ended_ms, state, files, damaged);
         if let Some(previous) = self.previous {
             self.remove_tails_of_retiring(previous, &history)?;
             older_files::prepare(path, previous, &history)?;
         }
-        self.extras.history = Some(history.clone());
-        self.dir.publish(self.manifest, &self.extras)?;
+        self.manifest.history = Some(history.clone());
+        self.dir.publish(self.manifest)?;
         if let Err(error) = older_files::delete_unused(path, &history, &[]) {
             eprintln!("warning: {error}");
         }
@@ -105,7 +103,7 @@ impl Publication<'_> {
         let retiring: BTreeSet<&str> = history.newly_retired().map(|file| &*file.name).collect();
         for volume in &previous.manifest.volumes {
             let [dat, ..] = volume.file_names();
-            if retiring.contains(&*dat) && previous.extras.cursors.contains_key(&volume.id) {
+            if retiring.contains(&*dat) && previous.manifest.cursors.contains_key(&volume.id) {
                 volume.truncate(self.dir.path())?;
             }
         }

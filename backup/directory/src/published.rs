@@ -14,7 +14,7 @@ use dulse_shared::id::VolumeId;
 use super::{
     files::at,
     history::History,
-    manifest::{Manifest, ManifestExtras},
+    manifest::Manifest,
     names::{
         CATALOG, MANIFEST, MANIFEST_COPY, PRUNING, STAGED_MANIFEST_WITH_HISTORY, STAGING,
         forgotten_marker,
@@ -29,7 +29,6 @@ const MAX_ATTEMPTS: usize = 20;
 #[derive(Debug)]
 pub(crate) struct PublishedState {
     pub(crate) manifest: Manifest,
-    pub(crate) extras: ManifestExtras,
     /// The directory's generations, without the forgotten ones. A directory that keeps one
     /// generation has only number 1.
     pub(crate) history: History,
@@ -42,22 +41,16 @@ impl PublishedState {
     /// Reads the directory's published state. Fails with `NotFound` if no run has finished.
     pub(crate) fn read(dir: &Path) -> io::Result<Self> {
         for staging in [dir.join(STAGING), dir.join(PRUNING)] {
-            if let Some((_, manifest, extras)) = read_staged(&staging, dir)? {
-                return Self::new(dir, manifest, extras, Some(staging));
+            if let Some((_, manifest)) = read_staged(&staging, dir)? {
+                return Self::new(dir, manifest, Some(staging));
             }
         }
-        let (manifest, extras) = read_manifest(dir)?;
-        Self::new(dir, manifest, extras, None)
+        let manifest = read_manifest(dir)?;
+        Self::new(dir, manifest, None)
     }
 
-    fn new(
-        dir: &Path,
-        manifest: Manifest,
-        extras: ManifestExtras,
-        staging: Option<PathBuf>,
-    ) -> io::Result<Self> {
-        let mut history =
-            extras.history.clone().unwrap_or_else(|| manifest.single_history(&extras));
+    fn new(dir: &Path, manifest: Manifest, staging: Option<PathBuf>) -> io::Result<Self> {
+        let mut history = manifest.history.clone().unwrap_or_else(|| manifest.single_history());
         let mut forgotten = Vec::new();
         for generation in history.older() {
             let marker = forgotten_marker(dir, generation.number);
@@ -66,7 +59,7 @@ impl PublishedState {
             }
         }
         history.remove(&forgotten);
-        Ok(Self { manifest, extras, history, forgotten, staging })
+        Ok(Self { manifest, history, forgotten, staging })
     }
 
     /// The generation that created the latest generation's copy of a volume.
@@ -101,10 +94,10 @@ impl PublishedState {
 pub(crate) fn read_staged(
     staging: &Path,
     dir: &Path,
-) -> io::Result<Option<(&'static str, Manifest, ManifestExtras)>> {
+) -> io::Result<Option<(&'static str, Manifest)>> {
     for name in [STAGED_MANIFEST_WITH_HISTORY, MANIFEST] {
         match read_manifest_file(&staging.join(name), dir) {
-            Ok((manifest, extras)) => return Ok(Some((name, manifest, extras))),
+            Ok(manifest) => return Ok(Some((name, manifest))),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(error),
         }
@@ -113,7 +106,7 @@ pub(crate) fn read_staged(
 }
 
 /// Reads the manifest at the top level of a backup directory.
-pub(crate) fn read_manifest(dir: &Path) -> io::Result<(Manifest, ManifestExtras)> {
+pub(crate) fn read_manifest(dir: &Path) -> io::Result<Manifest> {
     read_top_manifest(dir).map_err(|error| {
         if read_manifest_file(&dir.join(MANIFEST_COPY), dir).is_err() {
             return error;
@@ -130,7 +123,7 @@ pub(crate) fn read_manifest(dir: &Path) -> io::Result<(Manifest, ManifestExtras)
     })
 }
 
-fn read_top_manifest(dir: &Path) -> io::Result<(Manifest, ManifestExtras)> {
+fn read_top_manifest(dir: &Path) -> io::Result<Manifest> {
     let path = dir.join(MANIFEST);
     if !path.try_exists()? {
         let mut message =
@@ -146,10 +139,7 @@ fn read_top_manifest(dir: &Path) -> io::Result<(Manifest, ManifestExtras)> {
     read_manifest_file(&path, dir)
 }
 
-pub(crate) fn read_manifest_file(
-    path: &Path,
-    dir: &Path,
-) -> io::Result<(Manifest, ManifestExtras)> {
+pub(crate) fn read_manifest_file(path: &Path, dir: &Path) -> io::Result<Manifest> {
     let mut text = Vec::new();
     let read =
         File::open(path).and_then(|file| file.take(MAX_MANIFEST_BYTES).read_to_end(&mut text));

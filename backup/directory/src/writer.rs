@@ -23,7 +23,7 @@ use super::{
     cluster_calls::{intent, inventory},
     copier::{Copier, CopyOptions, Transferred},
     damage::Damage,
-    manifest::{Increments, ManifestExtras, MasterKeyEntry},
+    manifest::{Increments, MasterKeyEntry},
     preparation::prepare,
     published::PublishedState,
     retention::Retention,
@@ -86,8 +86,8 @@ impl BackupWriter {
         let damage_note = Damage::load(path).map_err(sink(path))?;
         let damage =
             previous.as_ref().map(|it| damage_note.clone().applied_to(it)).unwrap_or_default();
-        let ManifestExtras { cursors, decisions, history, .. } =
-            previous.as_ref().map(|previous| previous.extras.clone()).unwrap_or_default();
+        let Manifest { cursors, decisions, history, .. } =
+            previous.as_ref().map(|previous| previous.manifest.clone()).unwrap_or_default();
         let manifest = previous.as_ref().map(|previous| &previous.manifest);
         let set = VolumeSet::open(dir.clone(), &cluster, manifest, cursors, damage.volumes.clone());
         let set = set.await.map_err(sink(path))?;
@@ -231,16 +231,16 @@ impl BackupWriter {
         if !self.previous().iter().flat_map(|previous| &previous.volumes).any(is_pruned) {
             return Ok(());
         }
-        let PublishedState { mut manifest, mut extras, mut history, .. } =
+        let PublishedState { mut manifest, mut history, .. } =
             PublishedState::read(self.dir.path())?;
         let dropped: Vec<_> = manifest.volumes.extract_if(.., |entry| is_pruned(entry)).collect();
         for volume in &dropped {
-            extras.cursors.remove(&volume.id);
+            manifest.cursors.remove(&volume.id);
             manifest.failed_volumes.extend(volume.collection.is_s3().then_some(volume.id));
             history.drop_from_latest(&volume.file_names(), volume.collection.is_s3());
         }
-        extras.history = extras.history.map(|_| history);
-        self.dir.drop_volumes(&manifest, &extras, &dropped)?;
+        manifest.history = manifest.history.map(|_| history);
+        self.dir.drop_volumes(&manifest, &dropped)?;
         self.previous = Some(PublishedState::read(self.dir.path())?);
         Ok(())
     }
@@ -257,9 +257,9 @@ impl BackupWriter {
     /// Opens the catalog state that the previous run left for incremental updates. `None` if it
     /// left none.
     pub fn previous_catalog_state(&self) -> Option<io::Result<CatalogState>> {
-        let PublishedState { manifest, extras, .. } = self.previous.as_ref()?;
+        let PublishedState { manifest, .. } = self.previous.as_ref()?;
         let base = manifest.catalog?;
-        let increments = extras.increments.clone()?;
+        let increments = manifest.increments.clone()?;
         if self.damage.catalog {
             return Some(Err(io::Error::other("verification has found its copy damaged")));
         }

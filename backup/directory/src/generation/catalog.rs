@@ -50,7 +50,7 @@ impl Generation {
             return Ok(None);
         }
         let mut files = Vec::new();
-        for (number, entry) in self.manifest.catalog_layers(&self.extras).into_iter().enumerate() {
+        for (number, entry) in self.manifest.catalog_layers().into_iter().enumerate() {
             let name = LayerKind::Catalog.file_name(number);
             let opened = self.file(&name).and_then(|file| BackupFile::whole(file, entry));
             let checked = opened

@@ -10,7 +10,6 @@ use crate::{
     CatalogEntry, Manifest,
     catalog_state::CatalogState,
     damage::Damage,
-    manifest::ManifestExtras,
     names::CATALOG,
     older_files,
     publication::{Publication, RetentionOutcome},
@@ -29,26 +28,26 @@ impl BackupWriter {
         self.next.volumes = self.volumes().map(|(entry, _)| entry.clone()).collect();
         self.set.cursors.retain(|id, _| self.set.copies.contains_key(id));
         let now_ms = Clock::System.wall_ns() / 1_000_000;
-        let extras = ManifestExtras {
+        self.next = Manifest {
             master_keys: self.master_keys.clone(),
             cursors: self.set.cursors.clone(),
             decisions: Some(self.decisions.clone()),
             increments: self.catalog_state.as_ref().map(CatalogState::increments),
             ended_ms: Some(now_ms),
-            history: None,
+            ..self.next
         };
-        let state = if is_catalog_complete && self.next.is_complete(&extras) {
+        let state = if is_catalog_complete && self.next.is_complete() {
             GenerationState::Complete
         } else {
             GenerationState::Incomplete
         };
         let damaged = self.damaged_generations();
+        let needed = self.needed_files();
         let publication = Publication {
             dir: &self.dir,
             previous: self.previous.as_ref(),
-            manifest: &self.next,
-            extras,
-            needed: self.needed_files(),
+            manifest: &mut self.next,
+            needed,
         };
         let published = match self.retention {
             Some(retention) => {
