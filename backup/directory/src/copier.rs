@@ -243,7 +243,7 @@ impl<'a> Copier<'a> {
         tolerance: Tolerance,
     ) -> io::Result<TailOutcome> {
         let (header, download) = Download::tail(self.client, url, request, tolerance).await?;
-        let TailHeader::Records { bytes, cursor, volume_bytes } = header else {
+        let TailHeader::Records { bytes, cursor, volume_bytes, .. } = header else {
             return Ok(if header == TailHeader::Diverged {
                 TailOutcome::Diverged
             } else {

@@ -19,12 +19,11 @@ use dulse_shared::{
     net::peer::PeerError,
     wire::{
         Epoch, FileDigest,
-        mirror::{TailHeader, TailRequest},
+        mirror::{RowsHeader, TailHeader, TailRequest},
         route,
     },
 };
 use futures_util::TryStreamExt;
-use serde::Deserialize;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncSeekExt, AsyncWriteExt},
     time::timeout,
@@ -56,18 +55,6 @@ pub(crate) enum Tolerance {
     Zeros,
     /// Zeros, and after new records their index rows, which lead past the corrupt ones.
     ZerosAndRows,
-}
-
-/// The fields of a response's header that the released [`TailHeader`] has no place for.
-#[derive(Deserialize)]
-struct HeaderExtension {
-    rows: Option<RowsHeader>,
-}
-
-#[derive(Clone, Copy, Deserialize)]
-struct RowsHeader {
-    bytes: u64,
-    is_large: bool,
 }
 
 /// The rest of a download's response body, after its header has been read.
@@ -109,8 +96,9 @@ impl Download {
             .map_err(io::Error::other)?
             .into_body();
         let (header, download) = Self::begin(body).await?;
-        let HeaderExtension { rows } = serde_json::from_str(&header)?;
-        Ok((serde_json::from_str(&header)?, Self { rows, ..download }))
+        let header = serde_json::from_str(&header)?;
+        let rows = if let TailHeader::Records { rows, .. } = header { rows } else { None };
+        Ok((header, Self { rows, ..download }))
     }
 
     /// Requests an intact copy of a record from a replica that is in `epoch`. Without a timestamp,

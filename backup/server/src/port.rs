@@ -52,7 +52,7 @@ impl BackupPort {
         // Without virtual-hosted domains, an S3 path begins with a bucket name, which unlike a fid
         // has no comma.
         port.domains.clear();
-        let s3 = S3Port::with_config(Gateway::open_backup(config, keys), port);
+        let s3 = S3Port::new(Gateway::open_backup(config, keys), port);
         Self { s3, fids, credential: digest(&SHA256, credential.as_bytes()), warnings }
     }
 

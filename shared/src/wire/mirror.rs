@@ -49,7 +49,13 @@ pub struct TailRequest {
 #[serde(tag = "is", rename_all = "snake_case")]
 pub enum TailHeader {
     /// The new records follow. They take `bytes` bytes, and end at `cursor`.
-    Records { bytes: u64, cursor: TailCursor, volume_bytes: u64 },
+    Records {
+        bytes: u64,
+        cursor: TailCursor,
+        volume_bytes: u64,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        rows: Option<RowsHeader>,
+    },
     /// The whole `.dat` and `.idx` files follow, as the `snapshot` header describes them.
     Whole { snapshot: String, cursor: TailCursor },
     /// The volume descends from the backup's copy, but compaction has removed the log records that
@@ -57,6 +63,13 @@ pub enum TailHeader {
     Compacted,
     /// The volume has lost records that the backup's copy has.
     Diverged,
+}
+
+/// The index rows that follow the records, if they were requested.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct RowsHeader {
+    pub bytes: u64,
+    pub is_large: bool,
 }
 
 /// A mirror's report of an event to the masters: `POST /admin/mirror` on the leader.

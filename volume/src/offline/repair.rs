@@ -18,7 +18,7 @@ use crate::{
     engine::{
         check::Finding,
         compact::finish_swap,
-        log::sidecar::{Checkpoint, FileFacts, Sidecar, read_standing},
+        log::sidecar::{Checkpoint, FileFacts, Sidecar},
         open::{Files, OpenError, Recovered, read_sidecar, remove_leftovers, stray_names},
     },
     format::OffsetWidth,
@@ -96,11 +96,8 @@ fn repair_volume(
     {
         let Recovered { end, next_index, idx, counters, last_ts, .. } = recovered;
         let checkpoint = Checkpoint::covering(end, next_index, &idx, &counters, last_ts);
-        let new = Sidecar::new(old.cluster, old.config, FileFacts { checkpoint, ..facts });
-        let new = Sidecar { history: old.history, has_expired: old.has_expired, ..new };
-        read_standing(&**disk, dir, &name)
-            .and_then(|standing| new.write_with(standing, &**disk, dir, &name))
-            .map_err(OpenError::at(&name.sidecar(dir)))?;
+        let new = Sidecar { file: FileFacts { checkpoint, ..facts }, next: None, ..old };
+        new.write(&**disk, dir, &name).map_err(OpenError::at(&name.sidecar(dir)))?;
         *report = check();
     }
     Ok(())

@@ -168,10 +168,10 @@ impl Log {
             history: self.replica.log().history.clone(),
             has_expired: self.has_expired,
             next: self.next,
+            standing: self.replica.stored_standing(),
             ..Sidecar::new(self.cluster, (*self.config).clone(), file)
         };
-        let standing = self.replica.stored_standing();
-        sidecar.write_with(standing, &**volume.dir.files(), volume.dir.path(), &volume.name)?;
+        sidecar.write(&**volume.dir.files(), volume.dir.path(), &volume.name)?;
         let path = volume.name.sidecar(volume.dir.path());
         self.sidecar_stamp = volume.dir.files().stamp(&path).ok().flatten();
         self.sidecar_is_unknown = false;

@@ -9,9 +9,9 @@ use std::{cell::Cell, io, ops::Range, sync::Arc};
 
 use dulse_shared::{
     id::LogIndex,
-    wire::mirror::{ENDING_BYTES, KnownCopy, TailCursor, TailHeader, TailRequest},
+    wire::mirror::{ENDING_BYTES, KnownCopy, RowsHeader, TailCursor, TailHeader, TailRequest},
 };
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 use super::{
     index_file::{load_rows, surviving_rows},
@@ -37,28 +37,12 @@ pub(crate) struct Tolerance {
 /// The response to a backup's request for a volume's new data: a header, and the file ranges to
 /// send.
 pub(crate) struct Increment {
-    pub(crate) header: IncrementHeader,
+    pub(crate) header: TailHeader,
     /// The file ranges that follow the header, in order.
     pub(crate) ranges: Vec<(Arc<dyn VolumeFile>, Range<u64>)>,
     /// Whether a needed index row was missing or wrong. The response is then still safe, but may
     /// ask for a whole copy that an intact index would avoid.
     pub(crate) doubts_index: bool,
-}
-
-/// A [`TailHeader`], with the field that cannot be added to that released type.
-#[derive(Serialize)]
-pub(crate) struct IncrementHeader {
-    #[serde(flatten)]
-    tail: TailHeader,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    rows: Option<RowsHeader>,
-}
-
-/// Describes the index rows that follow the records.
-#[derive(Serialize)]
-struct RowsHeader {
-    bytes: u64,
-    is_large: bool,
 }
 
 /// A snapshot of the committed part of a volume. Appends and compactions do not change it, so it is
@@ -120,8 +104,8 @@ impl Committed {
             request.copy.map_or(Ok(BackupRelation::Compacted), |copy| self.descent(&copy))?;
         let cursor = || self.cursor(request.copy.map(|copy| copy.cursor));
         let dat = if tolerance.zeros { &self.zero_filled } else { &self.dat }.clone();
-        let mut rows = None;
-        let (tail, ranges) = match descent {
+
+        let (header, ranges) = match descent {
             BackupRelation::Diverged => (TailHeader::Diverged, Vec::new()),
             _ if request.whole => {
                 let snapshot = serde_json::to_string(&self.snapshot)?;
@@ -134,19 +118,23 @@ impl Committed {
             }
             BackupRelation::From(next, start) if start <= dat_len => {
                 let mut ranges = vec![(dat, start..dat_len)];
+                let mut rows = None;
                 if tolerance.rows {
                     let range = self.rows_from(next);
                     rows = Some(RowsHeader { bytes: range.end - range.start, is_large });
                     ranges.push((self.idx.clone(), range));
                 }
                 let bytes = dat_len - start;
-                (TailHeader::Records { bytes, cursor: cursor()?, volume_bytes: dat_len }, ranges)
+                (
+                    TailHeader::Records { bytes, cursor: cursor()?, volume_bytes: dat_len, rows },
+                    ranges,
+                )
             }
             BackupRelation::From(..) | BackupRelation::Compacted => {
                 (TailHeader::Compacted, Vec::new())
             }
         };
-        let header = IncrementHeader { tail, rows };
+
         Ok(Increment { header, ranges, doubts_index: self.doubts_index.get() })
     }
 

@@ -41,6 +41,10 @@ pub struct Sidecar {
     /// been swapped in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<FileFacts>,
+    /// How far the log is known to be committed, and whether the replica was stale. Sidecars that
+    /// were written below feature level 5 lack it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub standing: Option<StoredStanding>,
 }
 
 /// The sidecar's entry for one `.dat` file, which is identified by its compaction revision.
@@ -96,16 +100,6 @@ pub struct Checkpoint {
     pub modified_at_secs: u64,
 }
 
-/// A sidecar as it is serialized, with the `standing` field that cannot be added to the released
-/// `Sidecar` type.
-#[derive(Serialize)]
-struct SidecarWithStanding<'a> {
-    #[serde(flatten)]
-    sidecar: &'a Sidecar,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    standing: Option<StoredStanding>,
-}
-
 /// The result of reading a sidecar file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Found {
@@ -156,7 +150,7 @@ impl Sidecar {
         let history = EpochHistory::default();
         let version = SIDECAR_VERSION;
         let has_expired = false;
-        Self { version, cluster, config, history, has_expired, file, next: None }
+        Self { version, cluster, config, history, has_expired, file, next: None, standing: None }
     }
 
     /// The entry for the `.dat` with this compaction revision, if any.
@@ -165,11 +159,7 @@ impl Sidecar {
     }
 
     pub fn encode(&self) -> io::Result<Vec<u8>> {
-        self.encode_with(None)
-    }
-
-    fn encode_with(&self, standing: Option<StoredStanding>) -> io::Result<Vec<u8>> {
-        let mut bytes = serde_json::to_vec(&SidecarWithStanding { sidecar: self, standing })?;
+        let mut bytes = serde_json::to_vec(self)?;
         let crc = crc32c::crc32c(&bytes);
         bytes.extend_from_slice(format!("\n{crc:08x}\n").as_bytes());
         Ok(bytes)
@@ -231,37 +221,8 @@ impl Sidecar {
 
     /// Durably and atomically replaces the volume's sidecar file.
     pub fn write(&self, disk: &dyn Disk, dir: &Path, name: &VolumeName) -> io::Result<()> {
-        self.write_with(None, disk, dir, name)
+        durable_replace(disk, &name.sidecar(dir), &self.encode()?)
     }
-
-    pub(crate) fn write_with(
-        &self,
-        standing: Option<StoredStanding>,
-        disk: &dyn Disk,
-        dir: &Path,
-        name: &VolumeName,
-    ) -> io::Result<()> {
-        durable_replace(disk, &name.sidecar(dir), &self.encode_with(standing)?)
-    }
-}
-
-/// Reads from a volume's sidecar how far its log is known to be committed, and whether the replica
-/// was stale. `None` if the sidecar is missing or invalid, or lacks that field.
-pub(crate) fn read_standing(
-    disk: &dyn Disk,
-    dir: &Path,
-    name: &VolumeName,
-) -> io::Result<Option<StoredStanding>> {
-    Ok(read_small_file(disk, &name.sidecar(dir))?.as_deref().and_then(decode_standing))
-}
-
-fn decode_standing(bytes: &[u8]) -> Option<StoredStanding> {
-    #[derive(Deserialize)]
-    struct Extension {
-        standing: Option<StoredStanding>,
-    }
-    let (json, _) = split(bytes).filter(|(json, crc)| crc32c::crc32c(json) == *crc)?;
-    serde_json::from_slice::<Extension>(json).ok()?.standing
 }
 
 fn split(bytes: &[u8]) -> Option<(&[u8], u32)> {
@@ -336,9 +297,9 @@ mod tests {
             include_str!("../../../../tests/fixtures/sidecar-standing-1.json").trim_end(),
         );
         let standing = Some(StoredStanding { was_stale: true, committed: LogIndex(6) });
-        assert_eq!(decode_standing(&bytes), standing);
         let Found::Sidecar(sidecar) = Sidecar::decode(&bytes) else { panic!("it is valid") };
-        assert_eq!(sidecar.encode_with(standing).unwrap(), bytes);
+        assert_eq!(sidecar.standing, standing);
+        assert_eq!(sidecar.encode().unwrap(), bytes);
     }
 
     #[test]

@@ -37,7 +37,7 @@ use crate::{
         displaced::Displacement,
         log::{
             FillAhead, Log, Pending, Progress, Queue, Snapshot,
-            sidecar::{Checkpoint, FileFacts, LogStart, Sidecar, read_standing},
+            sidecar::{Checkpoint, FileFacts, LogStart, Sidecar},
         },
         marks::{learn_mark, recover_standing},
         move_order::MoveOrder,
@@ -90,9 +90,9 @@ impl Opener {
         let sidecar = read_sidecar(disk, dir.path(), name)?;
         let mut sidecar = sidecar.ok_or_else(|| OpenError::at(&path)("the file is missing"))?;
         sidecar.history.claim_for(self.shared.run);
-        let stored = read_standing(disk, dir.path(), name).map_err(OpenError::at(&path))?;
-        let stale = StoredStanding { was_stale: true, ..stored.unwrap_or_default() };
-        sidecar.write_with(Some(stale), disk, dir.path(), name).map_err(OpenError::at(&path))?;
+        let stored = sidecar.standing.unwrap_or_default();
+        sidecar.standing = Some(StoredStanding { was_stale: true, ..stored });
+        sidecar.write(disk, dir.path(), name).map_err(OpenError::at(&path))?;
         let volume = self.open_with(dir, name, true)?;
         // Only the new index rows lead past the gaps.
         volume.checkpoint().map_err(OpenError::at(&path))?;
@@ -146,18 +146,16 @@ impl Opener {
         if let Some(stub) = files.dat.stub() {
             stub.follow(&sidecar.config);
         }
-        let has_expired = sidecar.has_expired;
+        let Sidecar { has_expired, standing, .. } = sidecar;
         let damage = recovered.damage.take();
         let bad = std::mem::take(&mut recovered.bad);
         let volume = self.assemble(dir, &files, sidecar, facts, recovered, has_gaps);
         note_stored_state(&volume, has_expired, damage, bad);
         note_write_denial(&volume, &files);
-        let stored = read_standing(&**dir.files(), dir.path(), name);
-        let stored = stored.map_err(OpenError::at(&name.sidecar(dir.path())))?;
         // A directory with a new identity does not know the feature level yet, so a stored standing
         // counts too.
-        if stored.is_some() || FeatureLevel(dir.identity().version) >= FeatureLevel::MARKS {
-            recover_standing(&volume, stored.unwrap_or_default());
+        if standing.is_some() || FeatureLevel(dir.identity().version) >= FeatureLevel::MARKS {
+            recover_standing(&volume, standing.unwrap_or_default());
         }
         for stray in stray_names(name) {
             remove_stray(&**dir.files(), &dir.path().join(stray));

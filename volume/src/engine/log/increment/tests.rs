@@ -114,7 +114,7 @@ impl Source {
     }
 
     fn cursor(&self) -> TailCursor {
-        match self.ask(None, STRICT).header.tail {
+        match self.ask(None, STRICT).header {
             TailHeader::Whole { cursor, .. } => cursor,
             other => panic!("{other:?}"),
         }
@@ -130,7 +130,7 @@ fn body_of(increment: &Increment) -> io::Result<Vec<u8>> {
 }
 
 fn record_bytes(increment: &Increment) -> Option<u64> {
-    match increment.header.tail {
+    match increment.header {
         TailHeader::Records { bytes, .. } => Some(bytes),
         _ => None,
     }
@@ -156,11 +156,10 @@ fn new_records_are_followed_by_their_rows_only_on_request() {
     let rows = source.disk.contents(&source.idx()).unwrap().split_off(10 * ROW_BYTES as usize);
     assert!(body_of(&tolerant).unwrap() == [body_of(&strict).unwrap(), rows].concat());
 
-    let released = serde_json::to_string(&strict.header.tail).unwrap();
-    assert_eq!(serde_json::to_string(&strict.header).unwrap(), released);
+    let plain = serde_json::to_string(&strict.header).unwrap();
+    assert!(!plain.contains("rows"), "{plain}");
     let extended = serde_json::to_string(&tolerant.header).unwrap();
     assert!(extended.ends_with(r#","rows":{"bytes":48,"is_large":false}}"#), "{extended}");
-    assert_eq!(serde_json::from_str::<TailHeader>(&extended).unwrap(), strict.header.tail);
 }
 
 #[test]
@@ -187,7 +186,7 @@ fn another_ending_of_an_intact_record_is_another_history() {
     let source = Source::new();
     let cursor = source.cursor();
     let other = TailCursor { ending: cursor.ending.map(|ending| !ending), ..cursor };
-    assert_eq!(source.ask(Some(other), TOLERANT).header.tail, TailHeader::Diverged);
+    assert_eq!(source.ask(Some(other), TOLERANT).header, TailHeader::Diverged);
 }
 
 #[test]
@@ -217,7 +216,7 @@ fn a_rotten_row_gives_no_wrong_range_and_no_divergence() {
         source.put(11..14);
         harm(&source);
         let doubtful = source.ask(Some(cursor), STRICT);
-        assert_eq!((doubtful.header.tail, doubtful.doubts_index), (TailHeader::Compacted, true));
+        assert_eq!((doubtful.header, doubtful.doubts_index), (TailHeader::Compacted, true));
         verify_index(&source.volume).unwrap();
         let rebuilt = source.ask(Some(cursor), STRICT);
         assert_eq!(
