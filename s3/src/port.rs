@@ -8,22 +8,14 @@ use dulse_s3_gateway::{
     api::{GatewayPort, PortConfig, WebsitePort},
     gateway::Gateway,
 };
-use dulse_shared::net::{listening::Listening, metrics::Metrics, server::Answer, tasks::Tasks};
+use dulse_shared::net::{listening::Listening, server::Answer, tasks::Tasks};
 
 /// Serves a gateway over HTTP.
 pub struct S3Port(Arc<GatewayPort>);
 
 impl S3Port {
-    /// Creates a port with default settings, which serves `metrics` at `/metrics` if they are
-    /// given.
-    pub fn new(gateway: Gateway, metrics: Option<Metrics>) -> Self {
-        let mut config = PortConfig::default();
-        (config.serves_metrics, config.metrics) = (metrics.is_some(), metrics.unwrap_or_default());
-        Self::with_config(gateway, config)
-    }
-
     /// Creates a port with the given settings.
-    pub fn with_config(gateway: Gateway, config: PortConfig) -> Self {
+    pub fn new(gateway: Gateway, config: PortConfig) -> Self {
         Self(Arc::new(GatewayPort::new(gateway, &ADMIN_API, config)))
     }
 

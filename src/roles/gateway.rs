@@ -129,7 +129,7 @@ async fn assemble(
     // `dulse server` serves its metrics on other ports, which fewer people can reach.
     config.serves_metrics = !is_server;
     let open_port = || {
-        let s3 = S3Port::with_config(gateway.clone(), config);
+        let s3 = S3Port::new(gateway.clone(), config);
         s3.spawn_reports(masters, at, address.port(), tasks);
         if let Some(website) = &listener.website {
             s3.share_with(website);

@@ -33,22 +33,15 @@ pub(crate) fn run_master(args: MasterArgs) -> Result<(), Exit> {
     minio::refuse(std::slice::from_ref(&dir))?;
     let address =
         ServerAddress { host: listening.advertise.clone(), port: args.port, cluster_port };
-    let config = master_config(dir, &address, &listening, &args.cluster);
     let options = master_options(&args.cluster, args.fid_api)?;
-    lifetime::run(listening.tls.clone(), None, async |tasks| {
-        start(config, options, &listening, tasks).await
-    })
+    let config = master_config(dir, &address, &listening, &args.cluster, options);
+    lifetime::run(listening.tls.clone(), None, async |tasks| start(config, &listening, tasks).await)
 }
 
-async fn start(
-    config: MasterConfig,
-    options: MasterOptions,
-    listening: &Listening,
-    tasks: &Tasks,
-) -> Result<Master, Exit> {
+async fn start(config: MasterConfig, listening: &Listening, tasks: &Tasks) -> Result<Master, Exit> {
     let dir = config.dir.clone();
     let bound = bind_master(config).await?;
-    let opened = bound.open(options, Clock::System, Metrics::default(), tasks).await;
+    let opened = bound.open(Clock::System, Metrics::default(), tasks).await;
     let master = opened.map_err(failed)?;
     master.ready().await;
     let url = listening::url(listening, master.public_address());
@@ -79,6 +72,7 @@ pub(super) fn master_config(
     address: &ServerAddress,
     listening: &Listening,
     args: &ClusterArgs,
+    options: MasterOptions,
 ) -> MasterConfig {
     MasterConfig {
         dir,
@@ -91,6 +85,7 @@ pub(super) fn master_config(
         default_replication: replication(args),
         repair_delay: args.repair_delay,
         max_needle_bytes: MAX_NEEDLE_BYTES,
+        options,
     }
 }
 

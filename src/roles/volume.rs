@@ -1,6 +1,6 @@
 //! `dulse volume`: configures and starts a volume server.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use dulse_process::{Exit, failed};
 use dulse_shared::{
@@ -9,9 +9,10 @@ use dulse_shared::{
     wire::DiskType,
 };
 use dulse_volume::{
+    VolumeOptions, VolumeServer,
     config::{DirConfig, DirLimits, VolumeServerConfig},
+    disk::MountGuard,
     maintenance::Routine,
-    server::{VolumeOptions, VolumeServer},
 };
 
 use super::{
@@ -44,9 +45,9 @@ pub(crate) fn run_volume(args: VolumeServerArgs) -> Result<(), Exit> {
     let options = volume_options(args.fid_api, &args.store)?;
     let address =
         ServerAddress { host: listening.advertise.clone(), port: args.port, cluster_port };
-    let config = volume_config(dirs, &address, masters, &listening, args.store);
+    let config = volume_config(dirs, &address, masters, &listening, args.store, options);
     lifetime::run(listening.tls.clone(), None, async |tasks| {
-        start(config, options, (&args.listen, &args.catalog), &listening, tasks).await
+        start(config, (&args.listen, &args.catalog), &listening, tasks).await
     })
 }
 
@@ -67,14 +68,13 @@ pub(super) fn with_limits(dirs: Vec<VolumeDir>, args: &StoreArgs) -> Result<Vec<
 
 async fn start(
     config: VolumeServerConfig,
-    options: VolumeOptions,
     (listen, catalog): (&ListenArgs, &CatalogArgs),
     listening: &Listening,
     tasks: &Tasks,
 ) -> Result<VolumeServer, Exit> {
     let restore = InPlaceRestore::find(&config.dirs)?;
     let restore = restore.begin(listen, &config.masters, catalog).await?;
-    let volume = start_volume(config, options, &Metrics::default(), tasks).await?;
+    let volume = start_volume(config, &Metrics::default(), tasks).await?;
     volume.ready().await;
     restore.finish().await?;
     let url = listening::url(listening, volume.public_address());
@@ -98,6 +98,7 @@ pub(super) fn volume_config(
     masters: Vec<ServerAddress>,
     listening: &Listening,
     args: StoreArgs,
+    options: VolumeOptions,
 ) -> VolumeServerConfig {
     VolumeServerConfig {
         dirs,
@@ -114,6 +115,7 @@ pub(super) fn volume_config(
         max_needle_bytes: MAX_NEEDLE_BYTES,
         repair_rate: args.repair_rate,
         read_mode: args.read_mode,
+        options,
         routine: Routine {
             scrub_interval: Some(args.scrub_interval).filter(|interval| !interval.is_zero()),
             scrub_bytes_per_sec: args.scrub_rate,
@@ -135,11 +137,9 @@ pub(super) fn volume_options(fid_api: FidApiArgs, args: &StoreArgs) -> Result<Vo
 
 pub(super) async fn start_volume(
     config: VolumeServerConfig,
-    options: VolumeOptions,
     metrics: &Metrics,
     tasks: &Tasks,
 ) -> Result<VolumeServer, Exit> {
-    VolumeServer::start_with(config, options, Clock::System, metrics.clone(), tasks)
-        .await
-        .map_err(failed)
+    let disk = Arc::new(MountGuard::default());
+    VolumeServer::start(disk, config, Clock::System, metrics.clone(), tasks).await.map_err(failed)
 }

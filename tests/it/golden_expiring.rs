@@ -1,16 +1,17 @@
 //! Expiring needles, including SeaweedFS's, are served under a frozen clock. The servers run in
 //! this process, because the program can use only the system clock.
 
-use std::{num::NonZeroU64, path::Path, time::Duration};
+use std::{num::NonZeroU64, path::Path, sync::Arc, time::Duration};
 
-use dulse_master::{Master, MasterConfig};
+use dulse_master::{Master, MasterConfig, MasterOptions};
 use dulse_shared::{
     clock::Clock,
     id::ReplicaPlacement,
     net::{address::ServerAddress, listening::Listening, metrics::Metrics, tasks::Tasks},
 };
 use dulse_volume::{
-    DirConfig, VolumeServer, VolumeServerConfig, config::ReadMode, maintenance::Routine,
+    DirConfig, VolumeOptions, VolumeServer, VolumeServerConfig, config::ReadMode, disk::MountGuard,
+    maintenance::Routine,
 };
 use reqwest::Method;
 
@@ -53,11 +54,20 @@ impl Store {
             volume_size_limit_bytes: None,
             default_replication: ReplicaPlacement::default(),
             repair_delay: Duration::from_secs(10),
+            options: MasterOptions::default(),
             max_needle_bytes: MAX_NEEDLE_BYTES,
         };
         let master = Master::start(config, master_clock, metrics.clone(), &tasks).await.unwrap();
         let config = volume_config(dir, &master);
-        let volume = VolumeServer::start(config, volume_clock, metrics, &tasks).await.unwrap();
+        let volume = VolumeServer::start(
+            Arc::new(MountGuard::default()),
+            config,
+            volume_clock,
+            metrics,
+            &tasks,
+        )
+        .await
+        .unwrap();
         volume.ready().await;
         Self { master, volume, tasks }
     }
@@ -96,6 +106,7 @@ pub(crate) fn volume_config(dir: &Path, master: &Master) -> VolumeServerConfig {
         max_needle_bytes: MAX_NEEDLE_BYTES,
         repair_rate: NonZeroU64::MAX,
         read_mode: ReadMode::default(),
+        options: VolumeOptions::default(),
         routine: Routine {
             scrub_interval: None,
             scrub_bytes_per_sec: NonZeroU64::MAX,

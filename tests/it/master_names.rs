@@ -2,9 +2,9 @@
 
 mod exchanged;
 
-use std::{path::Path, time::Duration};
+use std::{path::Path, sync::Arc, time::Duration};
 
-use dulse_master::{Master, MasterConfig};
+use dulse_master::{Master, MasterConfig, MasterOptions};
 use dulse_shared::{
     clock::Clock,
     id::ReplicaPlacement,
@@ -13,7 +13,7 @@ use dulse_shared::{
         listening::Listening, metrics::Metrics, tasks::Tasks,
     },
 };
-use dulse_volume::{config::VolumeServerConfig, server::VolumeServer};
+use dulse_volume::{config::VolumeServerConfig, disk::MountGuard, server::VolumeServer};
 
 use crate::{
     golden_expiring::volume_config,
@@ -52,6 +52,7 @@ async fn start_master(
         volume_size_limit_bytes: None,
         default_replication: ReplicaPlacement::default(),
         repair_delay: Duration::from_secs(10),
+        options: MasterOptions::default(),
         max_needle_bytes: 1 << 20,
     };
     let master = Master::start(config, Clock::System, Metrics::default(), &tasks).await.unwrap();
@@ -93,7 +94,13 @@ fn a_volume_server_that_is_told_of_one_master_reports_to_all_and_follows_them_by
         masters: vec![at("localhost")],
         ..volume_config(&dir.path().join("volumes"), &first.master)
     };
-    let volume = VolumeServer::start(config, Clock::System, Metrics::default(), &tasks);
+    let volume = VolumeServer::start(
+        Arc::new(MountGuard::default()),
+        config,
+        Clock::System,
+        Metrics::default(),
+        &tasks,
+    );
     let volume = runtime.block_on(volume).unwrap();
     let all = [&first, &second, &third];
     eventually("all hear it", LIMIT, || all.iter().all(|one| one.hears()).then_some(()));

@@ -446,7 +446,7 @@ impl World {
             volume.condition() == Condition::Stuck && volume.config().epoch == config.epoch
         });
         let view = VolumeView { config: &config, copies, room, is_stuck };
-        if let Some(change) = plan_epoch(&view) {
+        if let Some(change) = plan_epoch(&view, &[]) {
             self.state.apply(&Command::ChangeVolumes { volumes: vec![change] });
         }
     }

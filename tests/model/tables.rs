@@ -435,7 +435,7 @@ impl Tables {
         if self.scenario.is(Weakening::LeavingMemberIsNotAwaited) && is_open {
             view.copies.entry(leaving).and_modify(|replica| replica.report = None);
         }
-        plan_epoch(&view)
+        plan_epoch(&view, &[])
     }
 
     fn weakened_report(&self, mut report: LogReport) -> LogReport {

@@ -11,7 +11,7 @@ use dulse_shared::{
 };
 
 pub use self::dir_limits::{DirLimits, MinFreeSpace, parse_max_volumes};
-use crate::format::OffsetWidth;
+use crate::{format::OffsetWidth, http::FeedToken};
 
 /// The settings of a volume server.
 #[derive(Clone, Debug)]
@@ -42,6 +42,29 @@ pub struct VolumeServerConfig {
     pub repair_rate: NonZeroU64,
     /// How reads of volumes on other servers are handled.
     pub read_mode: ReadMode,
+    pub options: VolumeOptions,
+}
+
+/// The settings of a volume server that have defaults.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct VolumeOptions {
+    /// Whether the public port refuses all requests for needles.
+    pub s3_only: bool,
+    /// Whether a master in this process keeps its files in a data directory. If so, no remedy may
+    /// advise moving that directory.
+    pub is_beside_master: bool,
+    /// Whether new files are stored as they are, even if they could be compressed.
+    pub is_compression_off: bool,
+    /// Whether `/startupz` fails until [`crate::VolumeServer::note_own_master`] is called.
+    pub awaits_own_master: bool,
+    pub(crate) feed_token: Option<FeedToken>,
+}
+
+impl VolumeOptions {
+    /// Enables `/changes` for clients that present this bearer token.
+    pub fn enable_change_feed(&mut self, token: &str) {
+        self.feed_token = Some(FeedToken::new(token));
+    }
 }
 
 /// The schedule of automatic scrubs and vacuums.

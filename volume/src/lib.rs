@@ -35,6 +35,8 @@ pub mod server;
 pub mod store;
 
 pub use cluster::masters::Masters;
-pub use config::{DirConfig, DirLimits, VolumeServerConfig, check_volume_size_limit};
+pub use config::{
+    DirConfig, DirLimits, VolumeOptions, VolumeServerConfig, check_volume_size_limit,
+};
 pub use replication::Replicator;
-pub use server::{VolumeOptions, VolumeServer, VolumeStartError};
+pub use server::{VolumeServer, VolumeStartError};

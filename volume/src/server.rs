@@ -44,7 +44,7 @@ use crate::{
     },
     coding::{self, CodingService},
     config::{VolumeServerConfig, offset_width},
-    disk::{DataDirError, Disk, FileSystems, MountGuard, open_data_dirs_on},
+    disk::{DataDirError, Disk, FileSystems, open_data_dirs_on},
     engine::{
         clock_trust::ClockTrust,
         lease::Lease,
@@ -53,7 +53,7 @@ use crate::{
         open::Opener,
         volume::Shared,
     },
-    http::{FeedToken, HttpSettings, PublicPort, small_read_routes},
+    http::{HttpSettings, PublicPort, small_read_routes},
     io::blocking::on_blocking_pool,
     maintenance::{Maintenance, purge},
     replication::{Replicator, warn_primaries},
@@ -78,29 +78,6 @@ pub enum VolumeStartError {
     Io(#[from] io::Error),
 }
 
-/// Settings beyond [`VolumeServerConfig`].
-#[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
-pub struct VolumeOptions {
-    /// Whether the public port refuses all requests for needles.
-    pub s3_only: bool,
-    /// Whether a master in this process keeps its files in a data directory. If so, no remedy may
-    /// advise moving that directory.
-    pub is_beside_master: bool,
-    /// Whether new files are stored as they are, even if they could be compressed.
-    pub is_compression_off: bool,
-    /// Whether `/startupz` fails until [`VolumeServer::note_own_master`] is called.
-    pub awaits_own_master: bool,
-    feed_token: Option<FeedToken>,
-}
-
-impl VolumeOptions {
-    /// Enables `/changes` for clients that present this bearer token.
-    pub fn enable_change_feed(&mut self, token: &str) {
-        self.feed_token = Some(FeedToken::new(token));
-    }
-}
-
 /// A running volume server.
 #[derive(Debug)]
 pub struct VolumeServer {
@@ -123,47 +100,25 @@ pub struct VolumeServer {
 impl VolumeServer {
     /// Starts a server. It serves reads when this returns, and accepts writes once a master has
     /// acknowledged it: see [`VolumeServer::ready`].
-    pub async fn start(
-        config: VolumeServerConfig,
-        clock: Clock,
-        metrics: Metrics,
-        tasks: &Tasks,
-    ) -> Result<Self, VolumeStartError> {
-        Self::start_with(config, VolumeOptions::default(), clock, metrics, tasks).await
-    }
-
-    /// Like [`VolumeServer::start`], with options.
-    pub async fn start_with(
-        config: VolumeServerConfig,
-        options: VolumeOptions,
-        clock: Clock,
-        metrics: Metrics,
-        tasks: &Tasks,
-    ) -> Result<Self, VolumeStartError> {
-        Self::start_on(Arc::new(MountGuard::default()), config, options, clock, metrics, tasks)
-            .await
-    }
-
-    /// Like [`VolumeServer::start_with`], with the data directories on `disk`. The servers of a
-    /// process share the space and the progress of disks that report the same device number.
+    ///
+    /// The data directories are on `disk`. The servers of a process share the space and the progress
+    /// of disks that report the same device number.
     ///
     /// This is not an `async fn`, because the crate that awaits one would compile it, along with
     /// every task that it spawns.
-    pub fn start_on(
+    pub fn start(
         disk: Arc<dyn Disk>,
         config: VolumeServerConfig,
-        options: VolumeOptions,
         clock: Clock,
         metrics: Metrics,
         tasks: &Tasks,
     ) -> BoxFuture<'_, Result<Self, VolumeStartError>> {
-        Box::pin(Self::assemble(disk, config, options, clock, metrics, tasks))
+        Box::pin(Self::assemble(disk, config, clock, metrics, tasks))
     }
 
     async fn assemble(
         disk: Arc<dyn Disk>,
         config: VolumeServerConfig,
-        options: VolumeOptions,
         clock: Clock,
         metrics: Metrics,
         tasks: &Tasks,
@@ -197,7 +152,7 @@ impl VolumeServer {
             traffic: Arc::default(),
         };
         let maintenance = Maintenance::new(server.store.clone(), config.routine, &clock, &metrics);
-        server.report(&config, options, &replicator, &maintenance, tasks, acknowledge);
+        server.report(&config, &replicator, &maintenance, tasks, acknowledge);
         maintenance.spawn(tasks);
         tasks.spawn("trash", purge::run(server.store.clone(), tasks.clone()));
         let port = PublicPort::new(HttpSettings {
@@ -217,11 +172,13 @@ impl VolumeServer {
             read_mode: config.read_mode,
             max_needle_bytes: config.max_needle_bytes,
         })
-        .with_compression(!options.is_compression_off);
+        .with_compression(!config.options.is_compression_off);
         let requests = RequestMetrics::register(&metrics, "volume");
         tasks.spawn_loop("server directory", port.clone().follow_directory());
         let gateway_port = server.gateway_port.insert(port.for_gateways()).clone();
-        let port = server.routes.insert(port.with_access(options.s3_only, options.feed_token));
+        let port = server
+            .routes
+            .insert(port.with_access(config.options.s3_only, config.options.feed_token));
         server.metered_routes = Some(Metered::new(port.clone(), requests.clone(), clock.clone()));
         public.serve(port.clone(), requests, clock.clone(), tasks);
         let requests = RequestMetrics::register(&metrics, "volume_cluster");
@@ -235,19 +192,18 @@ impl VolumeServer {
     fn report(
         &self,
         config: &VolumeServerConfig,
-        options: VolumeOptions,
         replicator: &Replicator,
         maintenance: &Maintenance,
         tasks: &Tasks,
         acknowledge: watch::Sender<bool>,
     ) {
-        self.masters.is_own_opening.store(options.awaits_own_master, Ordering::Relaxed);
+        self.masters.is_own_opening.store(config.options.awaits_own_master, Ordering::Relaxed);
         let introduction = Introduction {
             incarnation: self.incarnation,
             public_url: self.public_url(config),
             url: self.url(config),
             cluster_url: self.cluster_url.clone(),
-            access: config.listening.access_with(options.s3_only),
+            access: config.listening.access_with(config.options.s3_only),
             data_center: config.data_center.clone(),
             rack: config.rack.clone(),
             large_volumes: config.large_volumes,
@@ -268,7 +224,7 @@ impl VolumeServer {
             tokens: TokenKeeper::new(self.store.clone()),
             redundancy: Arc::default(),
             upkeep: Arc::default(),
-            is_beside_master: options.is_beside_master,
+            is_beside_master: config.options.is_beside_master,
             repair_rate: config.repair_rate,
             is_draining: Arc::default(),
         };

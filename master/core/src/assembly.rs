@@ -12,9 +12,7 @@ use axum::{
     response::Response,
 };
 use dulse_master_raft::{
-    cluster_state::desired::DefaultReplication,
-    config::{MasterConfig, MasterOptions},
-    raft::Raft,
+    cluster_state::desired::DefaultReplication, config::MasterConfig, raft::Raft,
 };
 use dulse_protocol::call::CallClient;
 use dulse_shared::{
@@ -59,13 +57,13 @@ const APPLIED_PAUSE: Duration = Duration::from_millis(20);
 /// coding and convergence.
 pub fn serving(
     config: MasterConfig,
-    options: MasterOptions,
     raft: &Raft,
     peers: PeerClient,
     clock: Clock,
     metrics: Metrics,
     tasks: &Tasks,
 ) -> HttpState {
+    let options = config.options;
     let limit_bytes = config.volume_size_limit_bytes;
     let cluster = Arc::new(Cluster::new(Arc::new(raft.clone()), limit_bytes, clock));
     if let Some(tls) = &config.listening.tls {

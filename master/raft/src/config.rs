@@ -36,11 +36,11 @@ pub struct MasterConfig {
     pub repair_delay: Duration,
     /// The maximum size of a needle, in bytes.
     pub max_needle_bytes: u64,
+    pub options: MasterOptions,
 }
 
-/// Optional settings of a master. Start from the default and set fields.
+/// The settings of a master that have defaults.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct MasterOptions {
     /// The number of log entries between two snapshots. At least a fifth as many are kept from
     /// before the latest snapshot.

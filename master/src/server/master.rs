@@ -14,7 +14,7 @@ use dulse_master_core::{
     http::{HttpState, LocalServer, lookup::detour_route, public_router},
 };
 use dulse_master_raft::{
-    config::{MasterConfig, MasterOptions},
+    config::MasterConfig,
     raft::{DamagedMaster, Raft, RaftConfig},
 };
 use dulse_shared::{
@@ -87,12 +87,11 @@ impl BoundMaster {
     /// spawns, by the crate that awaits it.
     pub fn open(
         self,
-        options: MasterOptions,
         clock: Clock,
         metrics: Metrics,
         tasks: &Tasks,
     ) -> BoxFuture<'_, Result<Master, MasterStartError>> {
-        Box::pin(Master::assemble(self, options, clock, metrics, tasks))
+        Box::pin(Master::assemble(self, clock, metrics, tasks))
     }
 
     /// Starts the Raft node. If its database is damaged and it has peers, it starts as an empty one.
@@ -125,23 +124,11 @@ impl Master {
         metrics: Metrics,
         tasks: &Tasks,
     ) -> Result<Self, MasterStartError> {
-        Self::start_with(config, MasterOptions::default(), clock, metrics, tasks).await
-    }
-
-    /// Like [`Master::start`], with options.
-    pub async fn start_with(
-        config: MasterConfig,
-        options: MasterOptions,
-        clock: Clock,
-        metrics: Metrics,
-        tasks: &Tasks,
-    ) -> Result<Self, MasterStartError> {
-        BoundMaster::bind(config).await?.open(options, clock, metrics, tasks).await
+        BoundMaster::bind(config).await?.open(clock, metrics, tasks).await
     }
 
     async fn assemble(
         bound: BoundMaster,
-        options: MasterOptions,
         clock: Clock,
         metrics: Metrics,
         tasks: &Tasks,
@@ -153,7 +140,7 @@ impl Master {
             peers: bound.config.peers.clone(),
             client: client.clone(),
             beside: bound.config.beside.clone(),
-            options,
+            options: bound.config.options,
         };
         let (bound, raft) = bound.start_raft(raft_config, tasks).await?;
         let BoundMaster { config, public, cluster, .. } = bound;
@@ -161,7 +148,7 @@ impl Master {
         let cluster_address = cluster.address;
         let has_peers = config.peers.len() > 1;
         raft.register_metrics(&metrics);
-        let http = serving(config, options, &raft, client.clone(), clock, metrics, tasks);
+        let http = serving(config, &raft, client.clone(), clock, metrics, tasks);
         continuation::spawn(http.cluster.clone(), raft.clone(), client.clone(), tasks);
         let catalog =
             CatalogService::start(raft.clone(), http.cluster.clone(), client, has_peers, tasks);

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use dulse_master_core::testing::{foreign, heartbeat, report};
-use dulse_master_raft::config::MasterConfig;
+use dulse_master_raft::config::{MasterConfig, MasterOptions};
+use dulse_protocol::heartbeat::{HeartbeatReply, HeartbeatRequest, ROUTE, ServerFacts};
 use dulse_shared::{
     clock::Clock,
     net::{listening::Listening, metrics::Metrics, peer::PeerClient, tasks::Tasks},
@@ -31,6 +32,7 @@ fn config(dir: &std::path::Path) -> MasterConfig {
         volume_size_limit_bytes: Some(1 << 20),
         default_replication: "000".parse().unwrap(),
         repair_delay: Duration::from_secs(10),
+        options: MasterOptions::default(),
         max_needle_bytes: 1 << 20,
     }
 }
@@ -59,7 +61,10 @@ impl Running {
     async fn beat(&self, heartbeat: &Heartbeat) -> HeartbeatAnswer {
         let address = self.master.cluster_address().to_string();
         let limit = Duration::from_secs(5);
-        self.peers.post(&address, "/heartbeat", heartbeat, limit).await.unwrap()
+        let request = HeartbeatRequest { report: heartbeat.clone(), facts: ServerFacts::default() };
+        let reply: HeartbeatReply =
+            self.peers.post(&address, ROUTE, &request, limit).await.unwrap();
+        reply.unwrap().answer
     }
 }
 

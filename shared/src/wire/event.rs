@@ -20,7 +20,7 @@ pub struct ClusterEvent {
     pub text: String,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum EventKind {
     /// A volume server sent its first heartbeat since this master started.
@@ -33,9 +33,33 @@ pub enum EventKind {
     Restarted,
     /// A different master became the leader.
     LeaderChanged,
+    ReplicaMissing,
+    RepairStarted,
+    RepairFinished,
+    MoveStarted,
+    MoveEnded,
+    VolumeFull,
+    MasterJoined,
+    MasterLeft,
+    MasterReturned,
+    MasterRemoved,
+    /// An administrator has confirmed an action on the admin pages.
+    Action,
+    /// Several events of repairs, in one line of the cluster page.
+    Repairs,
+    Moves,
 }
 
 impl EventKind {
+    /// Whether the event is about a volume server's presence or the leader. All others are routine
+    /// activity.
+    pub const fn is_major(self) -> bool {
+        matches!(
+            self,
+            Self::Joined | Self::Left | Self::Returned | Self::Restarted | Self::LeaderChanged
+        )
+    }
+
     /// A short label for display.
     pub const fn words(self) -> &'static str {
         match self {
@@ -44,6 +68,19 @@ impl EventKind {
             Self::Returned => "returned",
             Self::Restarted => "restarted",
             Self::LeaderChanged => "leader changed",
+            Self::ReplicaMissing => "replica missing",
+            Self::RepairStarted => "repair started",
+            Self::RepairFinished => "repair finished",
+            Self::MoveStarted => "move started",
+            Self::MoveEnded => "move ended",
+            Self::VolumeFull => "volume full",
+            Self::MasterJoined => "master joined",
+            Self::MasterLeft => "master left",
+            Self::MasterReturned => "master returned",
+            Self::MasterRemoved => "master removed",
+            Self::Action => "action",
+            Self::Repairs => "repairs",
+            Self::Moves => "moves",
         }
     }
 }

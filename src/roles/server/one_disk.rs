@@ -55,10 +55,9 @@ impl OneDisk {
         let advertised = master.iter().map(|own| own.address.clone());
         let reachable: Vec<_> = masters.iter().cloned().chain(advertised).collect();
         let restore = restore.begin(&args.listen, &reachable, &args.s3.catalog).await?;
-        let config = plan.volume_config(dirs, &plan.volume, masters);
-        let mut options = plan.volume_options;
-        options.awaits_own_master = plan.has_master;
-        let volume = start_volume(config, options, metrics, tasks).await?;
+        let mut config = plan.volume_config(dirs, &plan.volume, masters);
+        config.options.awaits_own_master = plan.has_master;
+        let volume = start_volume(config, metrics, tasks).await?;
         let any_master = match &master {
             Some(_) if others.is_empty() => None,
             Some(own) => {

@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use dulse_master::{BoundMaster, Colocation, Master, MasterConfig, MasterOptions};
+use dulse_master::{BoundMaster, Colocation, Master, MasterConfig};
 use dulse_process::{Exit, one_line};
 use dulse_routing::local;
 use dulse_shared::{
@@ -65,13 +65,7 @@ impl OwnMaster {
             MasterPorts { public: bound.public_address(), cluster: bound.cluster_address() };
         let (failures, failure) = watch::channel(None);
         let opened = Arc::new(SetOnce::new());
-        let opening = Opening {
-            config,
-            options: plan.master_options()?,
-            metrics: metrics.clone(),
-            tasks: tasks.clone(),
-            failures,
-        };
+        let opening = Opening { config, metrics: metrics.clone(), tasks: tasks.clone(), failures };
         let cell = opened.clone();
         // A stop does not wait for the opening, which leaves the files as a crash would.
         tasks.spawn_loop("master start", async move {
@@ -139,7 +133,6 @@ impl OwnMaster {
 /// The background task that opens the master's files.
 struct Opening {
     config: MasterConfig,
-    options: MasterOptions,
     metrics: Metrics,
     tasks: Tasks,
     failures: watch::Sender<Option<String>>,
@@ -149,7 +142,7 @@ impl Opening {
     /// Fails with a cause that must end the process.
     async fn run(&self, mut bound: BoundMaster) -> Result<Master, String> {
         loop {
-            let opened = bound.open(self.options, Clock::System, self.metrics.clone(), &self.tasks);
+            let opened = bound.open(Clock::System, self.metrics.clone(), &self.tasks);
             let cause = match opened.await {
                 Err(error) if error.is_disk_failure() && self.config.peers.len() > 1 => {
                     one_line(&error)

@@ -10,7 +10,7 @@ use dulse_shared::{
     net::{address::ServerAddress, listening::Listening, tasks::Tasks},
     wire::DiskType,
 };
-use dulse_volume::{DirConfig, VolumeServerConfig, server::VolumeOptions};
+use dulse_volume::{DirConfig, VolumeOptions, VolumeServerConfig};
 
 use super::{master_dirs::MasterDirs, storage::MasterAccess};
 use crate::{
@@ -31,7 +31,8 @@ pub(super) struct ServerPlan<'a> {
     /// The master's advertised address. A port may still be 0, for the system to choose.
     pub(super) master: ServerAddress,
     pub(super) volume: ServerAddress,
-    pub(super) volume_options: VolumeOptions,
+    master_options: MasterOptions,
+    volume_options: VolumeOptions,
     /// The directories of `--master-dir`. `None` if the masters are in the data directories.
     pub(super) master_dirs: Option<MasterDirs>,
 }
@@ -53,7 +54,21 @@ impl<'a> ServerPlan<'a> {
         let volume = address(args.volume_port, args.volume_cluster_port, "volume")?;
         let mut volume_options = volume_options(args.fid_api, &args.store)?;
         volume_options.is_beside_master = has_master;
-        Ok(Self { args, listening, has_master, master, volume, volume_options, master_dirs: None })
+        let master_options = if has_master {
+            master_options(&args.cluster, args.fid_api)?
+        } else {
+            MasterOptions::default()
+        };
+        Ok(Self {
+            args,
+            listening,
+            has_master,
+            master,
+            volume,
+            master_options,
+            volume_options,
+            master_dirs: None,
+        })
     }
 
     pub(super) fn master_config(
@@ -62,7 +77,7 @@ impl<'a> ServerPlan<'a> {
         address: &ServerAddress,
         listening: &Listening,
     ) -> MasterConfig {
-        master_config(dir, address, listening, &self.args.cluster)
+        master_config(dir, address, listening, &self.args.cluster, self.master_options)
     }
 
     /// The masters in `--peers` that are not in this process.
@@ -86,10 +101,6 @@ impl<'a> ServerPlan<'a> {
         Ok((remote.catalog, remote.master))
     }
 
-    pub(super) fn master_options(&self) -> Result<MasterOptions, Exit> {
-        master_options(&self.args.cluster, self.args.fid_api)
-    }
-
     pub(super) fn volume_config(
         &self,
         dirs: Vec<DirConfig>,
@@ -97,8 +108,14 @@ impl<'a> ServerPlan<'a> {
         masters: Vec<ServerAddress>,
     ) -> VolumeServerConfig {
         // The public URL has the port of the process, which several disks share.
-        let config =
-            volume_config(dirs, &self.volume, masters, &self.listening, self.args.store.clone());
+        let config = volume_config(
+            dirs,
+            &self.volume,
+            masters,
+            &self.listening,
+            self.args.store.clone(),
+            self.volume_options,
+        );
         VolumeServerConfig { port: address.port, cluster_port: address.cluster_port, ..config }
     }
 }

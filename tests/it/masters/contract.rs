@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use dulse_catalog::{Catalog, CommitOutcome, FeatureLevel, MemoryCatalog, conformance, protocol};
-use dulse_master::{Master, MasterConfig};
+use dulse_master::{Master, MasterConfig, MasterOptions};
 use dulse_shared::{
     clock::Clock,
     net::{address::ServerAddress, listening::Listening, metrics::Metrics, tasks::Tasks},
@@ -36,6 +36,7 @@ fn embed_follower(quorum: &mut Quorum, tasks: &Tasks) -> Master {
         volume_size_limit_bytes: None,
         default_replication: "000".parse().unwrap(),
         repair_delay: Duration::from_secs(10),
+        options: MasterOptions::default(),
         max_needle_bytes: 1 << 20,
     };
     quorum.runtime.block_on(async {

@@ -78,6 +78,7 @@ impl SimulatedServer {
             },
             repair_rate: UNLIMITED,
             read_mode: ReadMode::Local,
+            options: VolumeOptions::default(),
         };
         let mut server = Self { disk: SimulatedDisk::new(seed), config, run: None };
         server.start();
@@ -109,10 +110,9 @@ impl SimulatedServer {
         let server = eventually("the previous run has closed its ports", LIMIT, || {
             let disk = Arc::new(self.disk.clone());
             let config = self.config.clone();
-            let options = VolumeOptions::default();
+
             let metrics = Metrics::default();
-            let start =
-                VolumeServer::start_on(disk, config, options, Clock::System, metrics, &tasks);
+            let start = VolumeServer::start(disk, config, Clock::System, metrics, &tasks);
             match runtime.block_on(start) {
                 Err(VolumeStartError::Bind(_)) => None,
                 started => Some(started.unwrap()),

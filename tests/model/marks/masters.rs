@@ -2,7 +2,7 @@
 
 use dulse_master::{
     cluster_state::{Command, NextEpoch, VolumeChange},
-    plan::replication::{CopyView, Room, VolumeView, plan_epoch_with_stale},
+    plan::replication::{CopyView, Room, VolumeView, plan_epoch},
 };
 use dulse_protocol::marks::{CommitReport, Mark, VolumeMark};
 use dulse_shared::wire::{Epoch, Incarnation, Member, VolumeConfig};
@@ -93,7 +93,7 @@ impl Masters {
             })
         };
         let stale: Vec<_> = (0..SERVERS).filter(is_stale).map(server_id).collect();
-        let change = plan_epoch_with_stale(&self.view(topology, polls, scenario), &stale)?;
+        let change = plan_epoch(&self.view(topology, polls, scenario), &stale)?;
         let mut next = self.clone();
         if change.to == NextEpoch::Open {
             let first = polls[usize::from(index_of(change.members[0].server))].unwrap();

@@ -22,7 +22,7 @@ use super::{
 /// A `Disk` that refuses changes below a locked directory once its path refers to a different
 /// directory, as after an unmount.
 #[derive(Debug, Default)]
-pub(crate) struct MountGuard {
+pub struct MountGuard {
     locked: RwLock<Vec<PinnedPath>>,
 }
 

@@ -3,15 +3,11 @@
 //! A browser would otherwise assume a legacy encoding. Only the response to a navigation changes, so
 //! programs get the type that they stored.
 
-use std::{io::Read, str};
-
 use axum::{
-    body::Body,
     http::{HeaderMap, HeaderValue, Method, StatusCode, header, request::Parts},
     response::Response,
 };
-use flate2::read::GzDecoder;
-use futures_util::{StreamExt, stream};
+use futures_util::StreamExt;
 
 use super::query::Query;
 

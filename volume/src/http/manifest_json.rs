@@ -3,7 +3,7 @@
 //! An upload must describe exactly one file. A stored manifest may come from SeaweedFS or from a
 //! release that checked nothing, so it is read wherever its meaning is clear.
 
-use std::{borrow::Cow, collections::BTreeSet, fmt};
+use std::{collections::BTreeSet, fmt};
 
 use axum::http::HeaderValue;
 use dulse_shared::{

@@ -6,7 +6,6 @@
 use std::borrow::Cow;
 
 use dulse_shared::wire::{Code, Problem, QueryFlag};
-use percent_encoding::percent_decode_str;
 
 /// The query of a request, undecoded.
 #[derive(Clone, Copy, Debug)]

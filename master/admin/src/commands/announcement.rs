@@ -5,11 +5,11 @@
 
 use std::time::Duration;
 
-use dulse_master_core::cluster::{Cluster, activity::Activity};
+use dulse_master_core::cluster::Cluster;
 use dulse_protocol::status::{CommandReport, LineDelivery, command_event};
 use dulse_shared::{
     net::{address::ServerAddress, peer::PeerClient},
-    wire::{Code, Problem, bounded_sentence},
+    wire::{Code, EventKind, Problem, bounded_sentence},
 };
 use futures_util::future::join_all;
 use tokio::time::timeout;
@@ -62,7 +62,7 @@ async fn announce(cluster: &Cluster, peers: &PeerClient, text: &str) {
 pub(crate) fn record(cluster: &Cluster, text: &str) -> String {
     let text = bounded_sentence(text).replace(char::is_control, " ");
     tracing::info!("{text}");
-    cluster.events.record_activity(Activity::Action, "", text.clone(), cluster.wall_ms());
+    cluster.events.record_activity(EventKind::Action, "", text.clone(), cluster.wall_ms());
     text
 }
 

@@ -8,10 +8,10 @@ use axum::{
     extract::{Request, State},
 };
 use dulse_master_core::{
-    cluster::{activity::Activity, forward::at_leader},
+    cluster::forward::at_leader,
     http::{cluster::JsonBody, params::bad_request, render::JsonReply, state::HttpState},
 };
-use dulse_shared::wire::{Code, Problem};
+use dulse_shared::wire::{Code, EventKind, Problem};
 
 use super::admin_auth::AdminCredential;
 use crate::commands::actions::{ActionOutcome, ActionRequest, Step, perform};
@@ -45,7 +45,7 @@ pub(super) async fn act(
         tracing::info!("confirmed with {credential}: {}", request.action);
         // Events are public, so they do not name the key.
         let text = format!("an administrator confirmed: {}", request.action);
-        cluster.events.record_activity(Activity::Action, "", text, cluster.wall_ms());
+        cluster.events.record_activity(EventKind::Action, "", text, cluster.wall_ms());
     }
     Ok(Json(outcome))
 }

@@ -181,7 +181,7 @@ impl CatalogService {
 
     pub(super) async fn export_here(&self, since: Option<u64>) -> Result<Body, Problem> {
         self.confirm().await?;
-        self.0.raft.catalog.send_since(since).await.map_err(|error| self.read_failed(&error))
+        self.0.raft.catalog.send(since).await.map_err(|error| self.read_failed(&error))
     }
 
     fn read_failed(&self, error: &io::Error) -> Problem {

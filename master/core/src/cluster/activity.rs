@@ -1,5 +1,4 @@
-//! Defines the event kinds that cannot be added to the released `EventKind`, and derives the events
-//! of volumes. Does no I/O.
+//! Derives the events of volumes. Does no I/O.
 //!
 //! Volumes that change together share one event.
 
@@ -8,85 +7,31 @@ use std::collections::BTreeMap;
 use dulse_master_raft::{cluster_state::ClusterState, finding::named};
 use dulse_shared::{
     id::{ServerId, VolumeId},
-    wire::{Condition, ReadOnlyReason, VolumeConfig, VolumeState},
+    wire::{Condition, EventKind, ReadOnlyReason, VolumeConfig, VolumeState},
 };
-use serde::Serialize;
 
 use crate::{
     topology::StagedCopies,
     volume_layout::{Layouts, VolumeStatus},
 };
 
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Activity {
-    ReplicaMissing,
-    RepairStarted,
-    RepairFinished,
-    MoveStarted,
-    MoveEnded,
-    VolumeFull,
-    MasterJoined,
-    MasterLeft,
-    MasterReturned,
-    MasterRemoved,
-    /// An administrator has confirmed an action on the admin pages.
-    Action,
-    /// Several events of repairs, in one line of the cluster page.
-    Repairs,
-    Moves,
-}
-
 /// The event of volumes that have changed together.
 pub(crate) struct VolumesEvent {
-    pub(crate) kind: Activity,
+    pub(crate) kind: EventKind,
     pub(crate) text: String,
     pub(crate) volumes: usize,
 }
 
-impl Activity {
-    pub const fn words(self) -> &'static str {
-        match self {
-            Self::ReplicaMissing => "replica missing",
-            Self::RepairStarted => "repair started",
-            Self::RepairFinished => "repair finished",
-            Self::MoveStarted => "move started",
-            Self::MoveEnded => "move ended",
-            Self::VolumeFull => "volume full",
-            Self::MasterJoined => "master joined",
-            Self::MasterLeft => "master left",
-            Self::MasterReturned => "master returned",
-            Self::MasterRemoved => "master removed",
-            Self::Action => "action",
-            Self::Repairs => "repairs",
-            Self::Moves => "moves",
-        }
-    }
-
-    /// The kind of the line in which the cluster page sums up several events of this kind, and the
-    /// label of their count there.
-    pub(crate) const fn batch(self) -> Option<(Self, &'static str)> {
-        match self {
-            Self::ReplicaMissing => Some((Self::Repairs, "lost a replica")),
-            Self::RepairStarted => Some((Self::Repairs, "began to be copied")),
-            Self::RepairFinished => Some((Self::Repairs, "regained all replicas")),
-            Self::MoveStarted => Some((Self::Moves, "began to move")),
-            Self::MoveEnded => Some((Self::Moves, "ended moving")),
-            _ => None,
-        }
-    }
-}
-
 /// An event's kind, and the text that precedes the list of volume ids.
-type VolumeEvent = (Activity, &'static str);
+type VolumeEvent = (EventKind, &'static str);
 
-const MISSING: VolumeEvent = (Activity::ReplicaMissing, "too few replicas for writes:");
-const COPYING: VolumeEvent = (Activity::RepairStarted, "copying a replica of");
-const REPAIRED: VolumeEvent = (Activity::RepairFinished, "all replicas are in sync:");
-const MOVING: VolumeEvent = (Activity::MoveStarted, "moving a replica of");
-const MOVED: VolumeEvent = (Activity::MoveEnded, "moved a replica of");
-const NOT_MOVED: VolumeEvent = (Activity::MoveEnded, "cancelled the move of");
-const FULL: VolumeEvent = (Activity::VolumeFull, "reached the size limit:");
+const MISSING: VolumeEvent = (EventKind::ReplicaMissing, "too few replicas for writes:");
+const COPYING: VolumeEvent = (EventKind::RepairStarted, "copying a replica of");
+const REPAIRED: VolumeEvent = (EventKind::RepairFinished, "all replicas are in sync:");
+const MOVING: VolumeEvent = (EventKind::MoveStarted, "moving a replica of");
+const MOVED: VolumeEvent = (EventKind::MoveEnded, "moved a replica of");
+const NOT_MOVED: VolumeEvent = (EventKind::MoveEnded, "cancelled the move of");
+const FULL: VolumeEvent = (EventKind::VolumeFull, "reached the size limit:");
 
 #[derive(Default)]
 pub(crate) struct VolumeObserver {

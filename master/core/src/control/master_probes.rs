@@ -4,10 +4,13 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use dulse_protocol::inventory::ProcessInfo;
-use dulse_shared::net::{address::ServerAddress, peer::PeerClient};
+use dulse_shared::{
+    net::{address::ServerAddress, peer::PeerClient},
+    wire::EventKind,
+};
 use futures_util::future::join_all;
 
-use crate::cluster::{Cluster, activity::Activity};
+use crate::cluster::Cluster;
 
 /// `GET` on a master's cluster port. Returns its [`ProcessInfo`].
 pub(crate) const PROCESS_ROUTE: &str = "/process";
@@ -73,7 +76,7 @@ impl Prober {
         }
         for address in before.keys() {
             self.cluster.masters.others.lock().remove(address);
-            self.record(Activity::MasterRemoved, address, "was removed from the cluster");
+            self.record(EventKind::MasterRemoved, address, "was removed from the cluster");
         }
     }
 
@@ -88,20 +91,20 @@ impl Prober {
         let Some(info) = info else {
             if misses == MAX_MISSES - 1 {
                 known.remove(address);
-                self.record(Activity::MasterLeft, address, "is unreachable");
+                self.record(EventKind::MasterLeft, address, "is unreachable");
             }
             return misses.saturating_add(1);
         };
         let is_new = known.insert(address.to_owned(), info).is_none();
         if misses >= MAX_MISSES {
-            self.record(Activity::MasterReturned, address, "is reachable again");
+            self.record(EventKind::MasterReturned, address, "is reachable again");
         } else if is_new {
-            self.record(Activity::MasterJoined, address, "joined");
+            self.record(EventKind::MasterJoined, address, "joined");
         }
         0
     }
 
-    fn record(&self, kind: Activity, address: &str, what: &str) {
+    fn record(&self, kind: EventKind, address: &str, what: &str) {
         let text = format!("master {address} {what}");
         self.cluster.events.record_activity(kind, address, text, self.cluster.wall_ms());
     }

@@ -27,7 +27,7 @@ pub(super) async fn events(State(state): State<HttpState>, params: Params) -> Re
         ))
     })?;
     let scope = match params.value("kinds") {
-        None => EventScope::Released,
+        None => EventScope::Major,
         Some("all") => EventScope::All,
         Some(kinds) => return Err(bad_request(format!("invalid kinds={kinds}: expected `all`"))),
     };

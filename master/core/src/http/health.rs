@@ -65,9 +65,7 @@ pub(super) async fn metrics(State(state): State<HttpState>) -> Response {
 
 /// Serves `/ui/status.json`: the data of the status pages.
 pub(super) async fn status_json(State(state): State<HttpState>, params: Params) -> Reply {
-    let view = StatusView {
-        volumes: all_volumes(&state),
-        ..status_view(&state, EventScope::Released).await
-    };
+    let view =
+        StatusView { volumes: all_volumes(&state), ..status_view(&state, EventScope::Major).await };
     params.reply(&view)
 }

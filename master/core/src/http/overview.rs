@@ -209,10 +209,9 @@ mod tests {
     }
 
     #[test]
-    fn sizes_in_a_message_get_a_space_but_names_and_commands_do_not() {
-        let found = spans("1.5 GB of 'a-2GB' (0 B): run `dulse x 3MB`");
+    fn commands_in_a_message_become_code() {
+        let found = spans("1.5 GB of 'a': run `dulse x 3MB`");
         let texts: Vec<_> = found.iter().map(|span| (span.text.as_str(), span.is_code)).collect();
-        let prose = "1.5 GB of 'a-2GB' (0 B): run ";
-        assert_eq!(texts, [(prose, false), ("dulse x 3MB", true), ("", false)]);
+        assert_eq!(texts, [("1.5 GB of 'a': run ", false), ("dulse x 3MB", true), ("", false)]);
     }
 }

@@ -16,7 +16,6 @@ use dulse_shared::{
     wire::{Code, DiskType, Problem, QueryFlag},
 };
 use http_body_util::{BodyExt, Limited};
-use percent_encoding::percent_decode;
 
 use super::state::HttpState;
 use crate::{assign::AssignRequest, placement::check_copies, volume_layout::LayoutKey};

@@ -77,14 +77,9 @@ impl<'a> Deref for View<'a> {
     }
 }
 
-/// The next epoch of a volume without stale replicas, if one is due.
-pub fn plan_epoch(view: &VolumeView<'_>) -> Option<VolumeChange> {
-    plan_epoch_with_stale(view, &[])
-}
-
 /// The next epoch of a volume, if one is due. `stale` lists the servers that have reported their
 /// replicas as stale.
-pub fn plan_epoch_with_stale(volume: &VolumeView<'_>, stale: &[ServerId]) -> Option<VolumeChange> {
+pub fn plan_epoch(volume: &VolumeView<'_>, stale: &[ServerId]) -> Option<VolumeChange> {
     let view = View { volume, stale };
     let is_writable = view.config.state == VolumeState::Writable;
     let next = if view.must_seal() {
@@ -373,7 +368,7 @@ mod tests {
             if let Some(is_ready) = self.is_copy_ready {
                 view.room = target_for_epoch(&view, is_ready);
             }
-            let change = plan_epoch(&view)?;
+            let change = plan_epoch(&view, &[])?;
             let next = change.members.iter().map(|member| member.server.as_u128()).collect();
             let planned = (change.to, next);
             self.state.apply(&Command::ChangeVolumes { volumes: vec![change] });

@@ -163,7 +163,7 @@ impl World {
         let is_made = |config: &&VolumeConfig| !state.unmade.contains(&config.id);
         let several = state.configs().filter(|config| config.is_shared());
         let views = several.filter(is_made).map(|config| view_of(config, topology));
-        let volumes: Vec<_> = views.filter_map(|view| plan_epoch(&view)).collect();
+        let volumes: Vec<_> = views.filter_map(|view| plan_epoch(&view, &[])).collect();
         let planned = volumes.len();
         if planned > 0 {
             self.commit(&Command::ChangeVolumes { volumes })?;

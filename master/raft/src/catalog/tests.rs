@@ -245,12 +245,12 @@ async fn a_transferred_catalog_has_all_rows_and_accepts_later_commits() {
     from.apply(7, &rows).unwrap();
     to.apply(3, &[put("of old".to_owned(), "gone")]).unwrap();
     from.flush().unwrap();
-    to.receive(from.send().await.unwrap(), 7).await.unwrap();
+    to.receive(from.send(None).await.unwrap(), 7).await.unwrap();
     assert_eq!(to.applied(), 7);
     let all = Scan { from: String::new(), to: "z".to_owned(), limit: 30_000, ..Scan::default() };
     assert!(to.scan(&all).unwrap() == from.scan(&all).unwrap());
     to.apply(8, &[put("later".to_owned(), "x")]).unwrap();
     // One that is behind changes nothing.
-    to.receive(from.send().await.unwrap(), 7).await.unwrap_err();
+    to.receive(from.send(None).await.unwrap(), 7).await.unwrap_err();
     assert!(to.rows(&["later".to_owned()]).unwrap()[0].is_some());
 }

@@ -60,14 +60,8 @@ impl Catalog {
         spawn_blocking(move || call(&catalog)).await?
     }
 
-    /// Streams the current state to a receiver that supports `level`.
-    pub async fn send(&self) -> io::Result<Body> {
-        self.send_since(None).await
-    }
-
-    /// Streams the catalog like `send`, or only what has changed since `segment` of the change log,
-    /// if one is given.
-    pub async fn send_since(&self, segment: Option<u64>) -> io::Result<Body> {
+    /// Streams the current state, or only what has changed since `segment` of the change log.
+    pub async fn send(&self, segment: Option<u64>) -> io::Result<Body> {
         let sender = self.blocking(move |catalog| catalog.sender(segment)).await?;
         Ok(Body::from_stream(stream::try_unfold(Some(sender), |sender| async move {
             let Some(sender) = sender else { return Ok(None) };

@@ -2,10 +2,10 @@
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
-use dulse_master::{MasterConfig, MasterOptions};
+use dulse_master::MasterConfig;
 use dulse_routing::disks::LiveRoles;
 use dulse_shared::net::{address::ServerAddress, metrics::Metrics};
-use dulse_volume::{VolumeServerConfig, server::VolumeOptions};
+use dulse_volume::VolumeServerConfig;
 use parking_lot::Mutex;
 
 use super::state::{DiskCondition, MachineState};
@@ -24,8 +24,6 @@ pub(super) struct Machine {
     pub(super) masters: Vec<MasterConfig>,
     /// The directories of `--master-dir`. With them, no master runs on a data disk.
     pub(super) master_dirs: Option<MasterDirs>,
-    pub(super) master_options: MasterOptions,
-    pub(super) volume_options: VolumeOptions,
     pub(super) metrics: Metrics,
     pub(super) state: Mutex<MachineState>,
     pub(super) live: Arc<LiveRoles>,

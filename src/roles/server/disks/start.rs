@@ -76,8 +76,6 @@ impl SeveralDisks {
             volumes,
             masters: plan.master_configs(),
             master_dirs: plan.server.master_dirs.clone(),
-            master_options: plan.server.master_options()?,
-            volume_options: plan.server.volume_options,
             metrics: metrics.clone(),
         });
         let supervisor = Supervisor::spawn(&machine, tasks);

@@ -155,10 +155,7 @@ async fn supervise_volume(machine: Arc<Machine>, disk: usize, supervisor: Tasks)
 async fn run_volume(run: &RoleRun<'_>, disk: usize) -> StopReason {
     let machine = run.machine;
     let config = machine.volumes[disk].clone();
-    let server = match run
-        .start(start_volume(config, machine.volume_options, &run.metrics, &run.tasks))
-        .await
-    {
+    let server = match run.start(start_volume(config, &run.metrics, &run.tasks)).await {
         Ok(server) => Arc::new(server),
         Err(reason) => return reason,
     };
@@ -304,7 +301,7 @@ async fn open_master(run: &RoleRun<'_>, index: usize, dir: PathBuf) -> Result<Ar
     let config = MasterConfig { dir, beside, ..machine.masters[index].clone() };
     // The status shows a failed start as the disk's trouble, but would not show a wait.
     let bound = bind_master(config).await?.without_waiting();
-    let opened = bound.open(machine.master_options, Clock::System, run.metrics.clone(), &run.tasks);
+    let opened = bound.open(Clock::System, run.metrics.clone(), &run.tasks);
     opened.await.map(Arc::new).map_err(failed)
 }
 

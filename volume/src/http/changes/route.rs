@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use axum::{
     Json,
-    http::{StatusCode, header, request::Parts},
+    http::{StatusCode, request::Parts},
     response::{IntoResponse, Response},
 };
 use dulse_shared::net::token::bearer_in;

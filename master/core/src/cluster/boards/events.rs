@@ -1,8 +1,8 @@
 //! The recent events of this master, oldest first.
 //!
 //! Timestamps increase strictly and identify the events, so a client can ask for those after its
-//! last one, even across a restart of the master. [`Activity`] is kept apart: released clients cannot
-//! parse it, and the thousands of volumes of one server would displace all other events.
+//! last one, even across a restart of the master. Routine activity is kept apart from
+//! the major events, which the thousands of volumes of one server would otherwise displace.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -16,34 +16,27 @@ use serde::Serialize;
 
 use crate::{
     cluster::{
-        activity::{Activity, VolumeObserver, VolumesEvent},
+        activity::{VolumeObserver, VolumesEvent},
         events::Observer,
     },
     topology::Topology,
 };
 
-/// The maximum number of events in each of the two lists, released events and activity.
+/// The maximum number of events in each of the two lists, major events and activity.
 const MAX_EVENTS: usize = 1_000;
 
 /// Which kinds of events a reader gets.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum EventScope {
-    Released,
+    Major,
     All,
 }
 
-#[derive(Clone, Copy, Serialize)]
-#[serde(untagged)]
-enum Kind {
-    Released(EventKind),
-    Activity(Activity),
-}
-
-/// An event in one of the lists. Its JSON is that of [`ClusterEvent`], with more kinds.
+/// An event in one of the lists. Its JSON is that of [`ClusterEvent`].
 #[derive(Clone, Serialize)]
 pub struct ListedEvent {
     pub(crate) at_ms: u64,
-    kind: Kind,
+    kind: EventKind,
     server: String,
     pub text: String,
     /// The number of volumes that the event is about.
@@ -52,35 +45,22 @@ pub struct ListedEvent {
 }
 
 impl ListedEvent {
-    fn batch(&self) -> Option<(Activity, &'static str)> {
-        match self.kind {
-            Kind::Activity(kind) => kind.batch(),
-            Kind::Released(_) => None,
-        }
-    }
-
     pub const fn kind_words(&self) -> &'static str {
-        match self.kind {
-            Kind::Released(kind) => kind.words(),
-            Kind::Activity(kind) => kind.words(),
-        }
+        self.kind.words()
     }
 }
 
 #[derive(Default)]
 struct Lists {
-    released: VecDeque<ListedEvent>,
+    major: VecDeque<ListedEvent>,
     activity: VecDeque<ListedEvent>,
     last_ms: u64,
 }
 
 impl Lists {
-    fn push(&mut self, kind: Kind, server: String, text: String, volumes: usize, at_ms: u64) {
+    fn push(&mut self, kind: EventKind, server: String, text: String, volumes: usize, at_ms: u64) {
         self.last_ms = at_ms.max(self.last_ms + 1);
-        let list = match kind {
-            Kind::Released(_) => &mut self.released,
-            Kind::Activity(_) => &mut self.activity,
-        };
+        let list = if kind.is_major() { &mut self.major } else { &mut self.activity };
         if list.len() >= MAX_EVENTS {
             list.pop_front();
         }
@@ -111,26 +91,25 @@ impl EventBoard {
         let mut lists = self.lists.lock();
         for event in new {
             log(&event);
-            lists.push(Kind::Released(event.kind), event.server, event.text, 0, at_ms);
+            lists.push(event.kind, event.server, event.text, 0, at_ms);
         }
     }
 
     /// Records an activity event without logging it, because the code that did the work has logged
     /// it. `server` may be empty.
-    pub fn record_activity(&self, kind: Activity, server: &str, text: String, at_ms: u64) {
-        self.lists.lock().push(Kind::Activity(kind), server.to_owned(), text, 0, at_ms);
+    pub fn record_activity(&self, kind: EventKind, server: &str, text: String, at_ms: u64) {
+        self.lists.lock().push(kind, server.to_owned(), text, 0, at_ms);
     }
 
     pub(crate) fn record_volumes(&self, event: VolumesEvent, at_ms: u64) {
         let VolumesEvent { kind, text, volumes } = event;
-        self.lists.lock().push(Kind::Activity(kind), String::new(), text, volumes, at_ms);
+        self.lists.lock().push(kind, String::new(), text, volumes, at_ms);
     }
 
     /// The events after `at_ms`, oldest first.
     pub fn since(&self, at_ms: u64, scope: EventScope) -> Vec<ListedEvent> {
         let lists = self.lists.lock();
-        let included =
-            [Some(&lists.released), (scope == EventScope::All).then_some(&lists.activity)];
+        let included = [Some(&lists.major), (scope == EventScope::All).then_some(&lists.activity)];
         let newer = included
             .into_iter()
             .flatten()
@@ -150,10 +129,10 @@ impl EventBoard {
     pub(crate) fn newest_batched(&self, count: usize, scope: EventScope) -> Vec<ListedEvent> {
         let all = self.newest(usize::MAX, scope);
         let mut lines = Vec::new();
-        for period in all.split_inclusive(|event| matches!(event.kind, Kind::Released(_))) {
-            let mut batches = BTreeMap::<Activity, Vec<&ListedEvent>>::new();
+        for period in all.split_inclusive(|event| event.kind.is_major()) {
+            let mut batches = BTreeMap::<EventKind, Vec<&ListedEvent>>::new();
             for event in period {
-                match event.batch() {
+                match batch(event.kind) {
                     Some((batch, _)) => batches.entry(batch).or_default().push(event),
                     None => lines.push(event.clone()),
                 }
@@ -166,14 +145,27 @@ impl EventBoard {
     }
 }
 
+/// The kind of the line in which the cluster page sums up several events of this kind, and the
+/// label of their count there.
+const fn batch(kind: EventKind) -> Option<(EventKind, &'static str)> {
+    match kind {
+        EventKind::ReplicaMissing => Some((EventKind::Repairs, "lost a replica")),
+        EventKind::RepairStarted => Some((EventKind::Repairs, "began to be copied")),
+        EventKind::RepairFinished => Some((EventKind::Repairs, "regained all replicas")),
+        EventKind::MoveStarted => Some((EventKind::Moves, "began to move")),
+        EventKind::MoveEnded => Some((EventKind::Moves, "ended moving")),
+        _ => None,
+    }
+}
+
 /// One line for `events`, which are newest first.
-fn sum_up(batch: Activity, events: &[&ListedEvent]) -> ListedEvent {
+fn sum_up(kind: EventKind, events: &[&ListedEvent]) -> ListedEvent {
     if let [only] = events {
         return (*only).clone();
     }
     let mut counts: Vec<(&str, usize)> = Vec::new();
     for event in events.iter().rev() {
-        let label = event.batch().map_or("", |(_, label)| label);
+        let label = batch(event.kind).map_or("", |(_, label)| label);
         match counts.iter_mut().find(|(known, _)| *known == label) {
             Some((_, count)) => *count += event.volumes,
             None => counts.push((label, event.volumes)),
@@ -181,7 +173,7 @@ fn sum_up(batch: Activity, events: &[&ListedEvent]) -> ListedEvent {
     }
     let parts = counts.iter().map(|(label, count)| format!("{} {label}", counted(count, "volume")));
     let text = parts.collect::<Vec<_>>().join(", ");
-    ListedEvent { kind: Kind::Activity(batch), text, ..events[0].clone() }
+    ListedEvent { kind, text, ..events[0].clone() }
 }
 
 fn log(ClusterEvent { kind, text, .. }: &ClusterEvent) {
@@ -217,7 +209,7 @@ mod tests {
         let board = EventBoard::default();
         let leader = Some("a:1".parse().unwrap());
         board.record(board.observe_leader(&Leadership { is_leader: false, term: 1, leader }), 7);
-        for kind in [Activity::RepairStarted, Activity::RepairFinished].repeat(20) {
+        for kind in [EventKind::RepairStarted, EventKind::RepairFinished].repeat(20) {
             board.record_volumes(VolumesEvent { kind, text: String::new(), volumes: 2 }, 7);
         }
         let lines = board.newest_batched(8, EventScope::All);
@@ -225,7 +217,7 @@ mod tests {
             lines[0].text,
             "40 volumes began to be copied, 40 volumes regained all replicas"
         );
-        assert!(matches!(lines[1..], [ListedEvent { kind: Kind::Released(_), .. }]));
+        assert!(matches!(lines[1..], [ListedEvent { kind: EventKind::LeaderChanged, .. }]));
     }
 
     #[test]
@@ -234,9 +226,9 @@ mod tests {
         let leader = Some("a:1".parse().unwrap());
         board.record(board.observe_leader(&Leadership { is_leader: false, term: 1, leader }), 7);
         for _ in 0..2 * MAX_EVENTS {
-            board.record_activity(Activity::VolumeFull, "", String::new(), 7);
+            board.record_activity(EventKind::VolumeFull, "", String::new(), 7);
         }
-        assert_eq!(board.since(0, EventScope::Released).len(), 1);
+        assert_eq!(board.since(0, EventScope::Major).len(), 1);
         assert_eq!(board.since(0, EventScope::All).len(), 1 + MAX_EVENTS);
     }
 }

@@ -1,6 +1,6 @@
 //! Tracks the volumes that are degraded or being moved, and plans their next epochs.
 //!
-//! [`plan_epoch_with_stale`] holds the safety rules, and knows no time. This file supplies what depends on
+//! [`plan_epoch`] holds the safety rules, and knows no time. This file supplies what depends on
 //! time and on other volumes: the repair delay, leases, the choice of a target, and targets that
 //! failed. It performs no I/O: [`super::ReplicationController`] sends its requests and commits its
 //! changes.
@@ -36,7 +36,7 @@ use crate::{
     cluster::Cluster,
     placement::{ReplicaTarget, TargetFinder},
     plan::{
-        replication::{CopyView, VolumeView, plan_epoch_with_stale},
+        replication::{CopyView, VolumeView, plan_epoch},
         staging::target_for_epoch,
     },
     topology::{
@@ -350,7 +350,7 @@ impl RepairPlanner {
             if is_staged(config) {
                 view.room = target_for_epoch(&view, self.staged.is_ready(config.id, topology));
             }
-            let Some(mut change) = plan_epoch_with_stale(&view, &degraded.stale_servers()) else {
+            let Some(mut change) = plan_epoch(&view, &degraded.stale_servers()) else {
                 let has_ended = state.moves.get(&config.id).is_some_and(|moved| {
                     is_move_complete(moved, config, state, topology)
                         || is_move_impossible(moved, config, state, replacement)

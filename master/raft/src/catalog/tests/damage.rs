@@ -235,7 +235,7 @@ async fn a_transfer_from_a_file_with_a_zeroed_page_fails_and_changes_nothing() {
         let to = target.open();
         from.apply(2, &[put("later", "")]).unwrap();
         source.zero_page("value-077");
-        to.receive(from.send().await.unwrap(), 2).await.unwrap_err();
+        to.receive(from.send(None).await.unwrap(), 2).await.unwrap_err();
         assert!(from.damage().is_some());
         assert!(all(&to).unwrap() == target.rows);
     }
@@ -245,7 +245,7 @@ async fn a_transfer_from_a_file_with_a_zeroed_page_fails_and_changes_nothing() {
 async fn a_truncated_or_altered_stream_is_refused() {
     let source = Stored::new(LEVEL);
     let target = Stored::new(LEVEL);
-    let sent = to_bytes(source.open().send().await.unwrap(), usize::MAX).await.unwrap();
+    let sent = to_bytes(source.open().send(None).await.unwrap(), usize::MAX).await.unwrap();
     let sent = str::from_utf8(&sent).unwrap();
     let lines: Vec<&str> = sent.split_inclusive('\n').collect();
     let to = target.open();
@@ -272,13 +272,13 @@ async fn a_repair_decides_the_entries_that_came_meanwhile() {
     let apply =
         |entry, commits: &[Commit]| [&healthy, &damaged].map(|c| c.apply(entry, commits).unwrap());
     assert_eq!(apply(2, &[put_if(("key-077", 1), "a")]), [vec![true], vec![]]);
-    let stream = healthy.send().await.unwrap();
+    let stream = healthy.send(None).await.unwrap();
     apply(3, &[put_if(("a", 2), "b"), put_if(("key-077", 0), "c")]);
     damaged.receive(stream, 0).await.unwrap();
     assert!(all(&damaged).unwrap() == all(&healthy).unwrap());
 
     damaged.apply_salvage_entry(4);
-    damaged.receive(healthy.send().await.unwrap(), 0).await.unwrap_err();
+    damaged.receive(healthy.send(None).await.unwrap(), 0).await.unwrap_err();
 }
 
 #[test]

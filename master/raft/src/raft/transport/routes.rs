@@ -52,7 +52,7 @@ use crate::{
 const MAX_SMALL_BYTES: usize = 64 << 10;
 /// The maximum body size of an append request, with room for the largest entries and their JSON
 /// overhead.
-const MAX_APPEND_BYTES: usize = 48 << 20;
+pub(in crate::raft) const MAX_APPEND_BYTES: usize = 48 << 20;
 /// The maximum body size of a snapshot, which is decoded in memory. It is enough for about half a
 /// million volumes.
 const MAX_SNAPSHOT_BYTES: usize = 256 << 20;
@@ -146,7 +146,10 @@ fn append_calls(raft: Raft, request: Request, tasks: &Tasks) -> Response {
     serve_calls(request, MAX_APPEND_BYTES, tasks, Arc::new(handler))
 }
 
-async fn append(State(raft): State<Raft>, body: Bytes) -> JsonResult<AppendResponseJson> {
+pub(in crate::raft) async fn append(
+    State(raft): State<Raft>,
+    body: Bytes,
+) -> JsonResult<AppendResponseJson> {
     let entries: AppendEntriesRequest<TypeConfig> = addressed_here(&raft, &body)?;
     check_term(&raft, &entries.vote)?;
     let status = &raft.status;
@@ -242,7 +245,7 @@ async fn catalog(
     Query(target): Query<TargetQuery>,
 ) -> Result<Body, Problem> {
     target.check(&raft)?;
-    let body = raft.catalog.send().await.map_err(|error| {
+    let body = raft.catalog.send(None).await.map_err(|error| {
         Problem::new(Code::NotReady, format!("this master cannot send its catalog: {error}"))
     })?;
     let retention = raft.retention.clone();

@@ -12,7 +12,7 @@ use dulse_s3_store::protocol::{
 use dulse_shared::net::conditional::parse_http_date;
 use percent_encoding::{percent_decode_str, percent_encode};
 use ring::hmac;
-use time::{Date, Month, OffsetDateTime, UtcDateTime, format_description::well_known::Iso8601};
+use time::{OffsetDateTime, UtcDateTime, format_description::well_known::Iso8601};
 
 use super::validity::{check_period, check_skew};
 use crate::api::{
