@@ -13,13 +13,16 @@ use std::{
 };
 
 use dulse_client::Client;
-use dulse_process::one_line;
-use dulse_protocol::status::{CommandReport, LineDelivery, command_event};
 use dulse_s3_gateway::{
     api::response::access_log::Entry,
     audit::{self, Action, Change, Kind, Outcome, Recorder, Source},
 };
-use dulse_shared::{platform, plural::counted};
+use dulse_shared::{
+    platform,
+    plural::counted,
+    process::one_line,
+    protocol::status::{CommandReport, LineDelivery, command_event},
+};
 use parking_lot::Mutex;
 use tokio::{sync::Notify, time::timeout};
 

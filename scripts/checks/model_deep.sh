@@ -7,4 +7,4 @@
 # shortest way to that is printed.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
-exec cargo test -p dulse-model -- --ignored --nocapture --test-threads 1 "$@"
+exec cargo test -p dulse-tests-model -- --ignored --nocapture --test-threads 1 "$@"

@@ -2,6 +2,7 @@
 //!
 //! - [`id`]: needle keys, fids, volume ids, replica placement and TTL.
 //! - [`wire`]: the JSON bodies of HTTP requests and responses.
+//! - [`protocol`]: the private messages between servers.
 //! - [`net`]: listeners, peer clients, background tasks and telemetry.
 //! - [`disk`]: durable creation and locking of directories.
 //! - [`traffic`] and [`history`]: request counters, and their time series for graphs.
@@ -14,6 +15,7 @@ pub mod backoff;
 pub mod capacity;
 pub mod clock;
 pub mod disk;
+pub mod form;
 pub mod history;
 pub mod id;
 pub mod memory;
@@ -22,6 +24,9 @@ pub mod net;
 pub mod pacer;
 pub mod platform;
 pub mod plural;
+#[cfg(feature = "process")]
+pub mod process;
+pub mod protocol;
 mod runtime;
 pub mod shell;
 pub mod size;

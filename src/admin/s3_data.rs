@@ -6,10 +6,13 @@ use std::sync::Arc;
 
 use dulse_catalog::Catalog;
 use dulse_client::{Client, S3Catalog};
-use dulse_process::{Exit, failed, request_failed};
 use dulse_routing::remote;
 use dulse_s3::{Admin, COLLECTION, Gateway, KeyFile, NeedleInfo, OrphanAction};
-use dulse_shared::{id::VolumeId, net::tasks::Tasks};
+use dulse_shared::{
+    id::VolumeId,
+    net::tasks::Tasks,
+    process::{Exit, failed, request_failed},
+};
 
 use super::progress::with_progress;
 use crate::flags::S3DataArgs;

@@ -3,8 +3,7 @@
 use std::ffi::OsString;
 
 use clap::CommandFactory;
-use dulse_process::Exit;
-use dulse_shared::net::telemetry;
+use dulse_shared::{net::telemetry, process::Exit};
 
 use super::{
     parser::{Cli, Command},

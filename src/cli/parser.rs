@@ -10,7 +10,7 @@ use clap::{
     ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand,
     error::{ContextKind, ErrorKind},
 };
-use dulse_process::Exit;
+use dulse_shared::process::Exit;
 
 use super::{
     config_file, defaults, help, hints,

@@ -4,7 +4,7 @@ use std::{io::ErrorKind, path::PathBuf, time::Duration};
 
 use clap::Args;
 use dulse_client::command::{self, ChangesRequest};
-use dulse_process::Exit;
+use dulse_shared::process::Exit;
 
 use super::runtime::SIGPIPE;
 use crate::flags::{ChangesTokenArgs, ClientArgs, parse_duration};

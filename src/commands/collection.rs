@@ -2,9 +2,9 @@
 
 use clap::Subcommand;
 use dulse_client::command;
-use dulse_process::Exit;
 use dulse_shared::{
     id::{Collection, ReplicaPlacement},
+    process::Exit,
     wire::{ChangeCluster, ChangeCopies},
 };
 

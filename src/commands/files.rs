@@ -4,8 +4,10 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use dulse_client::{AssignOptions, command};
-use dulse_process::{Exit, Signals};
-use dulse_shared::id::{Collection, Fid, ReplicaPlacement, Ttl};
+use dulse_shared::{
+    id::{Collection, Fid, ReplicaPlacement, Ttl},
+    process::{Exit, Signals},
+};
 
 use super::runtime::to_exit;
 use crate::flags::{ClientArgs, OutputArgs, parse_fid, parse_ttl};

@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 
 use dulse_client::{ClientError, command::Outcome};
-use dulse_process::{Exit, Signals, one_line};
+use dulse_shared::process::{Exit, Signals, one_line};
 
 use crate::command_log;
 

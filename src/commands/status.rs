@@ -2,7 +2,7 @@
 
 use clap::Args;
 use dulse_client::command;
-use dulse_process::Exit;
+use dulse_shared::process::Exit;
 
 use super::runtime::to_exit;
 use crate::flags::{ClientArgs, OutputArgs};

@@ -2,9 +2,9 @@
 
 use clap::{Args, Subcommand};
 use dulse_client::command;
-use dulse_process::Exit;
 use dulse_shared::{
     id::VolumeId,
+    process::Exit,
     wire::{ChangeCluster, ChangeCoding, ChangeCopies, ErasureCode},
 };
 

@@ -6,8 +6,7 @@ use std::{
 };
 
 use clap::Args;
-use dulse_process::Exit;
-use dulse_shared::net::admin_key::AdminKey;
+use dulse_shared::{net::admin_key::AdminKey, process::Exit};
 
 use super::secrets::read_file;
 

@@ -6,8 +6,7 @@ use clap::Args;
 use dulse_catalog::Catalog;
 use dulse_client::S3Catalog;
 use dulse_postgres::{Database, DatabaseUrl, PostgresCatalog, SelectedCatalog};
-use dulse_process::Exit;
-use dulse_shared::text_file;
+use dulse_shared::{process::Exit, text_file};
 
 use super::{AdminArgs, TokenArgs};
 use crate::command_log;

@@ -2,9 +2,9 @@
 
 use clap::Args;
 use dulse_client::Client;
-use dulse_process::{Exit, one_line};
-use dulse_shared::net::{
-    address::ServerAddress, cluster_identity::ClusterIdentity, peer::PeerClient,
+use dulse_shared::{
+    net::{address::ServerAddress, cluster_identity::ClusterIdentity, peer::PeerClient},
+    process::{Exit, one_line},
 };
 
 use super::{ListenArgs, secrets::SecretArgs, tls::CaArgs};

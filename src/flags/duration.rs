@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-
 const DAY_MS: u64 = 86_400_000;
 /// The longest duration, a hundred years, which cannot overflow when it is added to the current
 /// time.

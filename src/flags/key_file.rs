@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use dulse_process::Exit;
 use dulse_s3::KeyFile;
+use dulse_shared::process::Exit;
 
 use super::minio::minio_kms_key;
 

@@ -1,8 +1,7 @@
 //! The flag for the memory limit, which every role takes.
 
 use clap::Args;
-use dulse_process::Exit;
-use dulse_shared::{memory::MemoryLimit, size::ByteSize};
+use dulse_shared::{memory::MemoryLimit, process::Exit, size::ByteSize};
 
 use super::parse_bytes;
 

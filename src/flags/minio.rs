@@ -6,9 +6,11 @@ use std::{
     sync::LazyLock,
 };
 
-use dulse_process::{Exit, one_line};
 use dulse_s3_minio::KmsKey;
-use dulse_shared::net::public_tls::PublicTls;
+use dulse_shared::{
+    net::public_tls::PublicTls,
+    process::{Exit, one_line},
+};
 
 use super::root_key::read_minio_secret;
 

@@ -15,8 +15,7 @@ use clap::{
     Arg, Command,
     builder::{PathBufValueParser, TypedValueParser},
 };
-use dulse_process::Exit;
-use dulse_shared::text_file;
+use dulse_shared::{process::Exit, text_file};
 
 /// Reads a text file that a setting names. A failure is a usage error.
 pub(crate) fn read_text(path: &Path) -> Result<String, Exit> {

@@ -10,8 +10,8 @@ use std::{
 };
 
 use clap::Args;
-use dulse_process::Exit;
 use dulse_s3::Keys;
+use dulse_shared::process::Exit;
 
 use super::paths::read_text;
 

@@ -11,7 +11,6 @@ use std::{
 };
 
 use clap::Args;
-use dulse_process::{Exit, one_line};
 use dulse_shared::{
     net::{
         address::is_loopback,
@@ -19,6 +18,7 @@ use dulse_shared::{
         cluster_secret::{ClusterSecret, ParseSecretError},
         token::TokenKeys,
     },
+    process::{Exit, one_line},
     text_file,
 };
 

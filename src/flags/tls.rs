@@ -4,8 +4,10 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use dulse_process::{Exit, one_line};
-use dulse_shared::net::public_tls::{Authorities, CertificateError, PublicTls};
+use dulse_shared::{
+    net::public_tls::{Authorities, CertificateError, PublicTls},
+    process::{Exit, one_line},
+};
 
 /// The flag that names the CAs that a client trusts.
 #[derive(Clone, Debug, Default, Args)]

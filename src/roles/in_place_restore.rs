@@ -12,8 +12,11 @@ use std::{
 use dulse_backup_directory::{GENERATIONS, Generation};
 use dulse_backup_rounds::{Contents, Restore, await_served};
 use dulse_client::backup::{BackupDir, inventory};
-use dulse_process::{Exit, failed};
-use dulse_shared::{net::address::ServerAddress, plural::counted};
+use dulse_shared::{
+    net::address::ServerAddress,
+    plural::counted,
+    process::{Exit, failed},
+};
 use dulse_volume::DirConfig;
 use tokio::time::sleep;
 

@@ -9,14 +9,14 @@ use std::{
     time::Duration,
 };
 
-use dulse_process::{
-    Exit, Signals, background_runtime, connection_threads, listen_for, raise_open_files,
-    restrict_file_permissions,
-};
 use dulse_s3::AccessLog;
 use dulse_shared::{
     clock::Clock,
     net::{public_tls::PublicTls, tasks::Tasks},
+    process::{
+        Exit, Signals, background_runtime, connection_threads, listen_for, raise_open_files,
+        restrict_file_permissions,
+    },
 };
 use tokio::signal::unix::{Signal, SignalKind};
 

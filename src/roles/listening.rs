@@ -6,11 +6,13 @@ use std::{
     path::PathBuf,
 };
 
-use dulse_process::Exit;
-use dulse_shared::net::{
-    address::{ServerAddress, bare, default_cluster_port, is_loopback},
-    listening::Listening,
-    public_url::HOST_PLACEHOLDER,
+use dulse_shared::{
+    net::{
+        address::{ServerAddress, bare, default_cluster_port, is_loopback},
+        listening::Listening,
+        public_url::HOST_PLACEHOLDER,
+    },
+    process::Exit,
 };
 
 use super::ready::reachable_host;

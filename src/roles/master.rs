@@ -3,11 +3,11 @@
 use std::{num::NonZeroU64, path::PathBuf};
 
 use dulse_master::{BoundMaster, Master, MasterConfig, MasterOptions, MasterStartError};
-use dulse_process::{Exit, failed, one_line};
 use dulse_shared::{
     clock::Clock,
     id::ReplicaPlacement,
     net::{address::ServerAddress, listening::Listening, metrics::Metrics, tasks::Tasks},
+    process::{Exit, failed, one_line},
 };
 
 use super::{

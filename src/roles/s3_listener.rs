@@ -2,7 +2,6 @@
 
 use std::net::SocketAddr;
 
-use dulse_process::{Exit, one_line};
 use dulse_routing::starting_gateway::StartingGateway;
 use dulse_s3_gateway::api::WebsitePort;
 use dulse_shared::{
@@ -13,6 +12,7 @@ use dulse_shared::{
         port::Port,
         tasks::Tasks,
     },
+    process::{Exit, one_line},
 };
 
 use crate::flags::S3Settings;

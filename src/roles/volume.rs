@@ -2,10 +2,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use dulse_process::{Exit, failed};
 use dulse_shared::{
     clock::Clock,
     net::{address::ServerAddress, listening::Listening, metrics::Metrics, tasks::Tasks},
+    process::{Exit, failed},
     wire::DiskType,
 };
 use dulse_volume::{

@@ -107,7 +107,7 @@ mod tests {
             ("shared/routing/src/lib.rs", "", true),
             ("shared/routing/src/lib.rs", "no_run", true),
             ("shared/routing/src/lib.rs", "text", false),
-            ("codec/src/lib.rs", "", false),
+            ("shared/codec/src/lib.rs", "", false),
         ] {
             let text = format!("/// ```{language}\n/// a();\n/// ```\n");
             let file = TextFile { path: path.to_owned(), text };

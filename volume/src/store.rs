@@ -32,11 +32,11 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use dulse_protocol::replicas::SetAsideReplica;
 use dulse_shared::{
     capacity::Work,
     id::{ClusterId, ServerId, VolumeId},
     net::gateway::PLAIN_KEY_BIT,
+    protocol::replicas::SetAsideReplica,
     wire::{DirReport, UnservedVolume, VolumeConfig, VolumeReport, VolumeState},
 };
 use parking_lot::{Mutex, MutexGuard, RwLock};

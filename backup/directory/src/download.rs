@@ -12,11 +12,12 @@ use axum::{
     body::Body,
     http::{Request, header::CONTENT_TYPE},
 };
-use dulse_client_core::{files::client::Client, progress_bar::Bar};
+use dulse_client_core::files::client::Client;
 use dulse_shared::{
     disk::replace_file,
     id::VolumeId,
     net::peer::PeerError,
+    process::progress_bar::Bar,
     wire::{
         Epoch, FileDigest,
         mirror::{RowsHeader, TailHeader, TailRequest},

@@ -3,8 +3,11 @@
 use std::{io, path::PathBuf, time::Duration};
 
 use axum::body::{Body, Bytes};
-use dulse_client_core::{files::client::Client, progress_bar::Bar};
-use dulse_shared::wire::{VolumeUpload, route};
+use dulse_client_core::files::client::Client;
+use dulse_shared::{
+    process::progress_bar::Bar,
+    wire::{VolumeUpload, route},
+};
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use tokio::{sync::watch, task::spawn_blocking, time::timeout};
 

@@ -6,8 +6,10 @@ use std::{fs::File, io, path::Path};
 use dulse_backup_directory::{BackupWriter, CatalogEntry, progress};
 use dulse_catalog::Row;
 use dulse_catalog_changes::{CopyUpdate, Reader};
-use dulse_process::{Exit, failed};
-use dulse_shared::disk::DiskFailure;
+use dulse_shared::{
+    disk::DiskFailure,
+    process::{Exit, failed},
+};
 use futures_util::{StreamExt, future::join, stream};
 use tokio::{
     io::{AsyncSeekExt, AsyncWriteExt, BufWriter},

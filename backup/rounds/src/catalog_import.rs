@@ -8,13 +8,16 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use dulse_backup_directory::{CatalogFiles, Manifest, time_text};
 use dulse_catalog::{Catalog, Commit, CommitOutcome, Item, Row, Scan, lineage::marker_row};
-use dulse_process::{Exit, damaged, failed};
 use dulse_s3::backup::{
     RESTORE_KEY, RestorePhase, access_key_range, bucket_range, identity_ranges, restore_phase,
     restored_value,
 };
 use dulse_s3_store::metadata::keys::Table;
-use dulse_shared::{backoff::Backoff, clock::Clock};
+use dulse_shared::{
+    backoff::Backoff,
+    clock::Clock,
+    process::{Exit, damaged, failed},
+};
 use serde::{Deserialize, Serialize};
 
 use super::lifecycle_rules::with_rules_disabled;

@@ -3,8 +3,7 @@
 use std::io;
 
 use dulse_backup_directory::{CatalogFiles, Generation, GenerationState, Manifest, VolumeEntry};
-use dulse_process::Exit;
-use dulse_shared::{id::VolumeId, plural::counted, wire::RestoredSetting};
+use dulse_shared::{id::VolumeId, plural::counted, process::Exit, wire::RestoredSetting};
 
 use super::lifecycle_rules::EnabledRules;
 

@@ -4,7 +4,7 @@ use std::{path::Path, sync::Arc};
 
 use clap::Args;
 use dulse_backup_directory::{At, Generation, GenerationState, is_served, time_text};
-use dulse_process::{Exit, failed, raise_open_files};
+use dulse_shared::process::{Exit, failed, raise_open_files};
 
 /// Which generation a command reads.
 #[derive(Debug, Args)]

@@ -9,8 +9,8 @@ use std::{fs, path::Path, sync::Arc, time::Duration};
 
 use dulse_backup_directory::progress;
 use dulse_catalog::{Catalog, Problem};
-use dulse_process::{Exit, failed};
 use dulse_s3::backup::GcHold;
+use dulse_shared::process::{Exit, failed};
 use futures_util::future::try_join;
 use tokio::{sync::oneshot, time::timeout};
 

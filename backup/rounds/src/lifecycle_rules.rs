@@ -5,13 +5,13 @@ use std::{fmt, sync::Arc};
 
 use dulse_backup_directory::CatalogFiles;
 use dulse_catalog::Catalog;
-use dulse_process::{Exit, failed};
 use dulse_s3_store::metadata::{
     bucket::lifecycle,
     codec,
     keys::{self, Table},
     rows::Bucket,
 };
+use dulse_shared::process::{Exit, failed};
 
 /// The maximum number of rules that a message lists for one bucket, which may have a thousand.
 const MAX_NAMED: usize = 20;

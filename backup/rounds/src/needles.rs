@@ -4,8 +4,10 @@ use std::{collections::HashMap, io, path::Path};
 
 use dulse_backup_directory::progress;
 use dulse_client::backup::VolumeEntry;
-use dulse_process::one_line;
-use dulse_shared::id::{Fid, NeedleKey};
+use dulse_shared::{
+    id::{Fid, NeedleKey},
+    process::one_line,
+};
 use dulse_volume::{
     disk::read_exact_at,
     engine::{

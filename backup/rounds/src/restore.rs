@@ -8,11 +8,11 @@ use dulse_client::{
     Client,
     backup::{Manifest, inventory, reserve_ids, restore_settings},
 };
-use dulse_process::{Exit, failed};
 use dulse_s3::backup::is_catalog_empty;
 use dulse_shared::{
     clock::Clock,
     id::VolumeId,
+    process::{Exit, failed},
     wire::{FeatureLevel, Inventory, NextIds, RestoredSetting},
 };
 use tokio::time::sleep;

@@ -2,7 +2,7 @@
 
 use clap::{Args, value_parser};
 use dulse_backup_directory::Retention;
-use dulse_process::Exit;
+use dulse_shared::process::Exit;
 
 /// The maximum value of a `--keep` flag, because `backup.json` lists every generation and
 /// verification opens the files of all.

@@ -13,12 +13,17 @@ use dulse_backup_directory::{
 };
 use dulse_catalog::Catalog;
 use dulse_catalog_changes::{Reader, trim};
-use dulse_process::{Exit, failed};
 use dulse_s3::{
     KeyVersion,
     backup::{continue_series, is_catalog_outdated},
 };
-use dulse_shared::{clock::Clock, disk::DiskFailure, id::VolumeId, plural::counted};
+use dulse_shared::{
+    clock::Clock,
+    disk::DiskFailure,
+    id::VolumeId,
+    plural::counted,
+    process::{Exit, failed},
+};
 use futures_util::TryFutureExt;
 use tokio::task::spawn_blocking;
 

@@ -7,10 +7,10 @@ use axum::{
     http::{Method, Request, StatusCode},
     response::Response,
 };
-use dulse_protocol::needle_restore::{self, RestoreMode};
 use dulse_s3::HttpTransport;
 use dulse_shared::{
     id::Fid,
+    protocol::needle_restore::{self, RestoreMode},
     wire::{Code, Problem, ProblemBody},
 };
 

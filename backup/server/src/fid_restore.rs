@@ -15,10 +15,10 @@ use axum::{
     response::Response,
 };
 use dulse_backup_directory::Generation;
-use dulse_protocol::needle_restore::RestoreMode;
 use dulse_s3::HttpTransport;
 use dulse_shared::{
     id::{Fid, Ttl, VolumeId},
+    protocol::needle_restore::RestoreMode,
     size::ByteSize,
     wire::{Code, Problem},
 };

@@ -10,8 +10,7 @@ use std::{
 
 use axum::body::Bytes;
 use dulse_client::{AssignOptions, Client, ClientError, Source, UploadOptions};
-use dulse_process::one_line;
-use dulse_shared::{id::Fid, wire::Code};
+use dulse_shared::{id::Fid, process::one_line, wire::Code};
 
 use super::{
     payload::Verifier,

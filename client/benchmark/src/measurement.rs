@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use dulse_process::{Exit, Signals};
+use dulse_shared::process::{Exit, Signals};
 use tokio::{
     runtime::Runtime,
     signal::unix::{Signal, SignalKind, signal},

@@ -7,10 +7,10 @@ use std::{
 };
 
 use axum::body::{Body, Bytes, to_bytes};
-use dulse_process::one_line;
 use dulse_s3::{Keys, signed_request};
 use dulse_shared::{
     net::peer::{CallError, PeerClient, PeerError},
+    process::one_line,
     wire::bounded_sentence,
 };
 use futures_util::StreamExt;

@@ -5,6 +5,4 @@
 pub mod admin;
 pub mod error;
 pub mod files;
-#[cfg(feature = "commands")]
-pub mod progress_bar;
 pub mod retry;

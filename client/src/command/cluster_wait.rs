@@ -7,8 +7,7 @@ use dulse_client_core::{
     error::ClientError,
     files::client::Client,
 };
-use dulse_protocol::status::HealthState;
-use dulse_shared::wire::FindingCode;
+use dulse_shared::{protocol::status::HealthState, wire::FindingCode};
 use tokio::time::Instant;
 
 use super::Outcome;

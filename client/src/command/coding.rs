@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use dulse_client_core::{
-    error::ClientError, files::client::Client, progress_bar::Bar, retry::poll_progress,
-};
+use dulse_client_core::{error::ClientError, files::client::Client, retry::poll_progress};
 use dulse_shared::{
     id::VolumeId,
     plural::counted,
+    process::progress_bar::Bar,
     size::ByteSize,
     wire::{ChangeCoding, CodedVolume, CodingStage, CodingStatus, ErasureCode, ShardState},
 };

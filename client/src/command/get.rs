@@ -9,10 +9,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use dulse_client_core::{
-    error::ClientError, files::client::Client, progress_bar::Bar, retry::BACKOFF,
-};
-use dulse_shared::{disk, id::Fid};
+use dulse_client_core::{error::ClientError, files::client::Client, retry::BACKOFF};
+use dulse_shared::{disk, id::Fid, process::progress_bar::Bar};
 use tempfile::NamedTempFile;
 use tokio::io::{AsyncSeekExt, AsyncWrite};
 

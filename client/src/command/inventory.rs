@@ -1,8 +1,10 @@
 //! The disk usage, gateways and versions in `dulse status`.
 
 use dulse_client_core::admin::inventory::Inventory;
-use dulse_protocol::inventory::{DiskUsage, GatewayStatus, Process, ServerUsage, Usage};
-use dulse_shared::size::ByteSize;
+use dulse_shared::{
+    protocol::inventory::{DiskUsage, GatewayStatus, Process, ServerUsage, Usage},
+    size::ByteSize,
+};
 
 use super::{table::add_table, utc::to_minute};
 

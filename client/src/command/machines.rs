@@ -5,11 +5,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use dulse_client_core::admin::cluster_health::{HealthReport, HealthyServer};
-use dulse_protocol::{
-    inventory::ServerUsage,
-    server_state::{DEFAULT_DATA_CENTER, DEFAULT_RACK, ServerState},
+use dulse_shared::{
+    net::public_url::host_of,
+    plural::counted,
+    protocol::{
+        inventory::ServerUsage,
+        server_state::{DEFAULT_DATA_CENTER, DEFAULT_RACK, ServerState},
+    },
+    size::ByteSize,
+    wire::DirReport,
 };
-use dulse_shared::{net::public_url::host_of, plural::counted, size::ByteSize, wire::DirReport};
 
 use super::{masters::role_words, server_rows::shown_server_row, table::add_sparse_table};
 

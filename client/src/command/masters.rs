@@ -1,9 +1,9 @@
 //! `dulse cluster masters`: lists the masters, and changes their membership.
 
 use dulse_client_core::{admin::cluster_health, error::ClientError, files::client::Client};
-use dulse_protocol::status::is_silent;
 use dulse_shared::{
     net::pages::in_words,
+    protocol::status::is_silent,
     wire::{ChangeMasters, MasterReport, MasterRole},
 };
 

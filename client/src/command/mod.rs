@@ -42,7 +42,7 @@ pub use coding::{change_coding, shards};
 pub use collections::list_collections;
 pub use copies::{change_cluster, change_copies, repair};
 pub use delete::delete;
-pub use dulse_client_core::progress_bar::Bar;
+pub use dulse_shared::process::progress_bar::Bar;
 pub use finalize_upgrade::finalize_upgrade;
 pub use get::{GetRequest, get};
 pub use lookup::{LookupSubject, lookup, parse_subject};

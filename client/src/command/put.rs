@@ -15,8 +15,8 @@ use dulse_client_core::{
         source::Source,
         upload::{Stored, UploadOptions},
     },
-    progress_bar::Bar,
 };
+use dulse_shared::process::progress_bar::Bar;
 use futures_util::{StreamExt, stream};
 use serde::Serialize;
 

@@ -1,6 +1,6 @@
 //! A progress bar that counts requests, shown when stderr is a terminal.
 
-use dulse_client_core::progress_bar::styled;
+use dulse_shared::process::progress_bar::styled;
 use indicatif::ProgressBar;
 
 /// A progress bar that counts completed requests. It draws nothing unless stderr is a terminal.

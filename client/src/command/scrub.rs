@@ -5,10 +5,10 @@ use dulse_client_core::{
     error::ClientError,
     files::client::Client,
 };
-use dulse_protocol::corruption::fid_without_cookie;
 use dulse_shared::{
     id::VolumeId,
     plural::counted,
+    protocol::corruption::fid_without_cookie,
     size::ByteSize,
     wire::{ScrubFinding, VolumeScrub},
 };

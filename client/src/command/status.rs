@@ -5,12 +5,12 @@ use dulse_client_core::{
     error::ClientError,
     files::client::Client,
 };
-use dulse_protocol::{
-    pending_copies::PendingCopies,
-    status::{DestinationKind, DestinationStatus, FindingSummary, HealthState, Safety},
-};
 use dulse_shared::{
     plural::counted,
+    protocol::{
+        pending_copies::PendingCopies,
+        status::{DestinationKind, DestinationStatus, FindingSummary, HealthState, Safety},
+    },
     size::ByteSize,
     wire::{FindingCode, S3Status},
 };

@@ -5,7 +5,7 @@ use dulse_client_core::{
     error::ClientError,
     files::client::Client,
 };
-use dulse_protocol::status::HealthState;
+use dulse_shared::protocol::status::HealthState;
 
 use super::{Outcome, say, status::by_message};
 

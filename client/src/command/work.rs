@@ -5,8 +5,8 @@ use std::time::Duration;
 use dulse_client_core::{
     admin::volume_work::{VolumeWork, Work, WorkProgress},
     error::ClientError,
-    progress_bar::Bar,
 };
+use dulse_shared::process::progress_bar::Bar;
 use serde_json::json;
 
 use super::{Outcome, say};

@@ -14,7 +14,6 @@ use axum::{
 use dulse_master_raft::{
     cluster_state::desired::DefaultReplication, config::MasterConfig, raft::Raft,
 };
-use dulse_protocol::call::CallClient;
 use dulse_shared::{
     clock::Clock,
     history::{History, Look},
@@ -24,6 +23,7 @@ use dulse_shared::{
         port::Port,
         tasks::Tasks,
     },
+    protocol::call::CallClient,
 };
 
 use super::{

@@ -3,9 +3,9 @@
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use dulse_master_raft::finding::Finding;
-use dulse_protocol::{pending_copies::CopyFigures, status::DestinationStatus};
 use dulse_shared::{
     net::metrics::{Metrics, encode_family, encode_gauge},
+    protocol::{pending_copies::CopyFigures, status::DestinationStatus},
     wire::Condition,
 };
 use parking_lot::Mutex;

@@ -5,10 +5,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use dulse_protocol::disk_progress::DiskStatus;
 use dulse_shared::{
     id::ClusterId,
     net::address::ServerAddress,
+    protocol::disk_progress::DiskStatus,
     wire::{ChangeMasters, Code, FindingCode, MasterReport, Problem, Row, Timeline},
 };
 use futures_util::{FutureExt, future::BoxFuture};

@@ -3,11 +3,11 @@
 
 use std::borrow::Cow;
 
-use dulse_protocol::status::FindingSummary;
 pub use dulse_shared::shell::shell_word;
 use dulse_shared::{
     id::VolumeId,
     plural::listed,
+    protocol::status::FindingSummary,
     wire::{FindingCode, Severity},
 };
 use serde::{Deserialize, Serialize};

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use dulse_master_core::testing::{foreign, heartbeat, report};
 use dulse_master_raft::config::{MasterConfig, MasterOptions};
-use dulse_protocol::heartbeat::{HeartbeatReply, HeartbeatRequest, ROUTE, ServerFacts};
 use dulse_shared::{
     clock::Clock,
     net::{listening::Listening, metrics::Metrics, peer::PeerClient, tasks::Tasks},
+    protocol::heartbeat::{HeartbeatReply, HeartbeatRequest, ROUTE, ServerFacts},
     wire::{Code, Condition, ForeignVolume, Heartbeat, HeartbeatAnswer, ProblemBody, VolumeReport},
 };
 use serde_json::Value;

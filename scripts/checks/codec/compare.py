@@ -53,8 +53,8 @@ def compare(programs: tuple[str, str], arguments: list[str], rounds: int) -> lis
 
 def main() -> None:
     programs = build()
-    if subprocess.check_output([programs[1]]) not in (ROOT / "codec/FORMAT.md").read_bytes():
-        sys.exit("klauspost/reedsolomon contradicts the golden vectors in codec/FORMAT.md")
+    if subprocess.check_output([programs[1]]) not in (ROOT / "shared/codec/FORMAT.md").read_bytes():
+        sys.exit("klauspost/reedsolomon contradicts the golden vectors in shared/codec/FORMAT.md")
     print("| Kernel | Code | Workload | dulse | klauspost | Ratio |\n|---|---|---|---|---|---|")
     for kernel in subprocess.check_output([programs[0]], text=True).split():
         for k, m in (4, 2), (10, 4):

@@ -1,5 +1,5 @@
-// The workloads of codec/benches/throughput.rs with klauspost/reedsolomon.
-// Without arguments, it prints the golden vectors of codec/FORMAT.md.
+// The workloads of shared/codec/benches/throughput.rs with klauspost/reedsolomon.
+// Without arguments, it prints the golden vectors of shared/codec/FORMAT.md.
 package main
 
 import (

@@ -4,9 +4,8 @@ use std::sync::Arc;
 
 use dulse_catalog::Catalog;
 use dulse_master::Master;
-use dulse_process::Exit;
 use dulse_s3::{GatewayConfig, HttpTransport};
-use dulse_shared::net::gateway::LocalVolumes;
+use dulse_shared::{net::gateway::LocalVolumes, process::Exit};
 use dulse_volume::server::VolumeServer;
 
 /// Lets the master pass `/submit` uploads to the volume server in this process without a

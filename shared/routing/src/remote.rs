@@ -8,8 +8,6 @@ use axum::{
 };
 use dulse_catalog::Catalog;
 use dulse_client::{Client, ClusterHealth, S3Catalog};
-use dulse_process::{Exit, one_line};
-use dulse_protocol::status::GATEWAY_MASTER_SILENCE_MS;
 use dulse_s3::{GatewayConfig, HttpTransport};
 use dulse_shared::{
     net::{
@@ -17,6 +15,8 @@ use dulse_shared::{
         gateway::{GatewayClient, ServerPorts},
         tasks::Tasks,
     },
+    process::{Exit, one_line},
+    protocol::status::GATEWAY_MASTER_SILENCE_MS,
     wire::{Code, Problem},
 };
 use futures_util::future::BoxFuture;

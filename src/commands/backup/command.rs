@@ -1,7 +1,7 @@
 //! The subcommands of `dulse backup`.
 
 use clap::Subcommand;
-use dulse_process::Exit;
+use dulse_shared::process::Exit;
 
 use super::{
     create::BackupArgs,

@@ -15,9 +15,12 @@ use dulse_client::{
     backup::{BackupWriter, inventory},
     command::{Outcome, report_backup},
 };
-use dulse_process::{Exit, failed, restrict_file_permissions};
-use dulse_protocol::status::DestinationKind;
-use dulse_shared::{clock::Clock, wire::mirror::MirrorReport};
+use dulse_shared::{
+    clock::Clock,
+    process::{Exit, failed, restrict_file_permissions},
+    protocol::status::DestinationKind,
+    wire::mirror::MirrorReport,
+};
 
 use super::{destination, reporter::Reporter, run_record::StatusRecord};
 use crate::flags::{S3AdminArgs, parse_interval};

@@ -8,9 +8,7 @@ use std::{
     sync::atomic::{AtomicBool, Ordering},
 };
 
-use dulse_process::Exit;
-use dulse_protocol::status::FileSystem;
-use dulse_shared::platform;
+use dulse_shared::{platform, process::Exit, protocol::status::FileSystem};
 
 use crate::roles::{_disk, check_backup_disk};
 

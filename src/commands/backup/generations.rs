@@ -6,8 +6,10 @@ use clap::Args;
 use dulse_backup_directory::{ListedGeneration, Listing, forget_generations, time_text};
 use dulse_backup_rounds::prepare_to_read;
 use dulse_client::command::{Outcome, add_table};
-use dulse_process::{Exit, failed};
-use dulse_shared::size::ByteSize;
+use dulse_shared::{
+    process::{Exit, failed},
+    size::ByteSize,
+};
 
 use crate::flags::OutputArgs;
 

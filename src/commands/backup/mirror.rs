@@ -16,14 +16,14 @@ use dulse_client::{
     backup::{BackupDir, BackupWriter, report_mirror},
     command::Outcome,
 };
-use dulse_process::{Exit, failed, restrict_file_permissions};
-use dulse_protocol::status::DestinationKind;
 use dulse_s3::KeyVersion;
 use dulse_shared::{
     clock::Clock,
     disk::DiskFailure,
     platform,
     plural::counted,
+    process::{Exit, failed, restrict_file_permissions},
+    protocol::status::DestinationKind,
     size::ByteSize,
     wire::mirror::{MirrorEvent, MirrorReport},
 };

@@ -7,11 +7,11 @@ use std::{path::Path, time::Duration};
 
 use dulse_backup_rounds::Published;
 use dulse_client::{Client, backup::BackupWriter};
-use dulse_process::{Exit, failed};
-use dulse_protocol::status::{
-    BackupReport, DestinationKind, DestinationReport, FileSystem, SharedFileSystem,
-};
 use dulse_shared::{
+    process::{Exit, failed},
+    protocol::status::{
+        BackupReport, DestinationKind, DestinationReport, FileSystem, SharedFileSystem,
+    },
     size::ByteSize,
     wire::{
         mirror::{MirrorEvent, MirrorReport},

@@ -11,8 +11,11 @@ use dulse_backup_rounds::{
     await_served, open_volume,
 };
 use dulse_client::{Client, command::Outcome};
-use dulse_process::{Exit, failed};
-use dulse_shared::{id::ReplicaPlacement, wire::RestoreVolume};
+use dulse_shared::{
+    id::ReplicaPlacement,
+    process::{Exit, failed},
+    wire::RestoreVolume,
+};
 use tokio::task::spawn_blocking;
 
 use super::upload::{request_with, send_files, verified_files};

@@ -11,9 +11,9 @@ use dulse_client::{
     backup::{Manifest, VolumeEntry},
     command::Outcome,
 };
-use dulse_process::Exit;
 use dulse_shared::{
     id::VolumeId,
+    process::Exit,
     wire::{RestoreTarget, RestoreVolume},
 };
 

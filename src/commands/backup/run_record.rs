@@ -10,8 +10,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use dulse_protocol::status::DestinationKind;
-use dulse_shared::disk::{create_dir, parent, replace_file};
+use dulse_shared::{
+    disk::{create_dir, parent, replace_file},
+    protocol::status::DestinationKind,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::roles::backup_record_path;

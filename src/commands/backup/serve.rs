@@ -13,7 +13,6 @@ use clap::Args;
 use dulse_backup_rounds::GenerationArgs;
 use dulse_backup_server::{BackupPort, new_key};
 use dulse_client::command::Outcome;
-use dulse_process::{Exit, failed};
 use dulse_s3::Keys;
 use dulse_shared::{
     clock::Clock,
@@ -22,6 +21,7 @@ use dulse_shared::{
         port::Port,
         tasks::Tasks,
     },
+    process::{Exit, failed},
 };
 use tokio::task::spawn_blocking;
 

@@ -8,8 +8,10 @@ use dulse_client::{
     Client,
     backup::{VolumeEntry, assign_volume},
 };
-use dulse_process::{Exit, damaged, failed};
-use dulse_shared::wire::{RestoreTarget, RestoreVolume, VolumeSpec, VolumeUpload};
+use dulse_shared::{
+    process::{Exit, damaged, failed},
+    wire::{RestoreTarget, RestoreVolume, VolumeSpec, VolumeUpload},
+};
 use dulse_volume::format::Superblock;
 use tokio::task::spawn_blocking;
 

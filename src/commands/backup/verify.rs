@@ -8,7 +8,7 @@ use std::{
 use clap::Args;
 use dulse_backup_rounds::{Verification, prepare_to_read, require_inventory};
 use dulse_client::command::Outcome;
-use dulse_process::{Exit, failed};
+use dulse_shared::process::{Exit, failed};
 use tokio::{task::spawn_blocking, time::timeout};
 
 use super::{reporter::Reporter, run_record::RunRecord};

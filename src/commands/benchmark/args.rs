@@ -8,10 +8,10 @@ use dulse_benchmark::{
     workload::{MAX_OBJECTS, Plan},
 };
 use dulse_client::AssignOptions;
-use dulse_process::Exit;
 use dulse_s3::Keys;
 use dulse_shared::{
     id::{Collection, ReplicaPlacement},
+    process::Exit,
     size::ByteSize,
 };
 

@@ -5,8 +5,10 @@ use dulse_benchmark::{
     measurement::{measure_fids, measure_s3},
     s3_target::{Endpoint, S3Target},
 };
-use dulse_process::{Exit, raise_open_files};
-use dulse_shared::net::peer::PeerClient;
+use dulse_shared::{
+    net::peer::PeerClient,
+    process::{Exit, raise_open_files},
+};
 use tokio::runtime::Builder;
 
 use super::args::BenchmarkArgs;

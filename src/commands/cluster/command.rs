@@ -4,10 +4,10 @@ use std::{path::PathBuf, time::Duration};
 
 use clap::{Args, Subcommand};
 use dulse_client::command;
-use dulse_process::Exit;
 use dulse_shared::{
     id::ReplicaPlacement,
     net::address::{ServerAddress, master_address},
+    process::Exit,
     wire::{ChangeCluster, ChangeCopies, ChangeMasters, StartRecovery},
 };
 

@@ -9,10 +9,10 @@ use std::{
 };
 
 use clap::Args;
-use dulse_process::{Exit, failed};
 use dulse_shared::{
     disk::{fsync_dir, parent},
     net::cluster_secret::ClusterSecret,
+    process::{Exit, failed},
 };
 
 /// The mode of the secret's file: readable and writable only by its owner.

@@ -7,12 +7,12 @@ use std::{
 
 use clap::{ArgMatches, parser::ValueSource};
 use dulse_master::Survivor;
-use dulse_process::{Exit, failed};
 use dulse_shared::{
     net::{
         address::ServerAddress,
         peer::{PeerClient, PeerError},
     },
+    process::{Exit, failed},
     wire::{FeatureLevel, Masters, route},
 };
 

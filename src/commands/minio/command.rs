@@ -9,7 +9,7 @@ use std::{
 };
 
 use clap::Args;
-use dulse_process::Exit;
+use dulse_shared::process::Exit;
 
 use super::{
     arguments::{Arguments, parse_address},

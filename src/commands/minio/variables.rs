@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, env, path::Path};
 
-use dulse_process::Exit;
+use dulse_shared::process::Exit;
 
 use super::env_file;
 use crate::flags::{read_minio_secret, read_text};

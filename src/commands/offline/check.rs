@@ -5,8 +5,10 @@ use std::{path::PathBuf, sync::Arc};
 
 use clap::Args;
 use dulse_client::command::Bar;
-use dulse_process::{Exit, failed};
-use dulse_shared::clock::Clock;
+use dulse_shared::{
+    clock::Clock,
+    process::{Exit, failed},
+};
 use dulse_volume::{
     disk::{Disk, RealDisk},
     engine::check::Finding,

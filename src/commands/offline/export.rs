@@ -7,10 +7,10 @@ use std::{
 
 use clap::Args;
 use dulse_client::command::Bar;
-use dulse_process::{Exit, failed};
 use dulse_shared::{
     clock::Clock,
     id::{Collection, VolumeId},
+    process::{Exit, failed},
 };
 use dulse_volume::{
     disk::{Disk, RealDisk},

@@ -4,8 +4,10 @@ use std::path::PathBuf;
 
 use clap::Args;
 use dulse_client::command::Bar;
-use dulse_process::{Exit, failed, one_line};
-use dulse_shared::id::VolumeId;
+use dulse_shared::{
+    id::VolumeId,
+    process::{Exit, failed, one_line},
+};
 use dulse_volume::{
     disk::RealDisk,
     offline::seaweedfs_ec::{

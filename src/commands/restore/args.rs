@@ -4,10 +4,9 @@ use std::{collections::HashSet, path::PathBuf};
 
 use clap::Args;
 use dulse_backup_directory::At;
-use dulse_process::Exit;
 use dulse_s3::check_bucket_name;
 use dulse_s3_gateway::import::from_backup::{KeyScope, ObjectTarget};
-use dulse_shared::id::Fid;
+use dulse_shared::{id::Fid, process::Exit};
 
 use super::fid_list::read_fids;
 use crate::flags::{KeyFileArgs, OutputArgs, S3DataArgs, parse_fid};

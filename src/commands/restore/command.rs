@@ -1,7 +1,6 @@
 //! Runs `dulse restore`, and ends it with a summary and an exit code.
 
-use dulse_process::Exit;
-use dulse_shared::plural::counted;
+use dulse_shared::{plural::counted, process::Exit};
 
 use super::{
     args::{RestoreDataArgs, Target},

@@ -2,10 +2,13 @@
 
 use dulse_backup_rounds::{Kinship, require_inventory};
 use dulse_backup_server::{BackupFiles, FidRestore, NotRestored, Restored};
-use dulse_process::{Exit, failed};
 use dulse_routing::remote;
 use dulse_s3_gateway::import::from_backup::Outcome;
-use dulse_shared::{id::Fid, net::tasks::Tasks};
+use dulse_shared::{
+    id::Fid,
+    net::tasks::Tasks,
+    process::{Exit, failed},
+};
 
 use super::{args::RestoreDataArgs, report::Report, source::Source};
 

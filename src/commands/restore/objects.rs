@@ -5,12 +5,11 @@ use std::sync::Arc;
 use dulse_backup_directory::{Generation, GenerationInfo};
 use dulse_backup_rounds::Kinship;
 use dulse_backup_server::open_objects;
-use dulse_process::Exit;
 use dulse_s3::{Gateway, KeyFile};
 use dulse_s3_gateway::import::from_backup::{
     KeyScope, ObjectTarget, Presence, RestoreReport, RestoreRequest, presence, restore_objects,
 };
-use dulse_shared::{net::tasks::Tasks, shell::shell_word};
+use dulse_shared::{net::tasks::Tasks, process::Exit, shell::shell_word};
 use tokio::task::spawn_blocking;
 
 use super::{

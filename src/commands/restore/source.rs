@@ -4,8 +4,10 @@ use std::{path::Path, sync::Arc};
 
 use dulse_backup_directory::{At, Generation, GenerationInfo, Listing, time_text};
 use dulse_backup_rounds::{Kinship, kinship, prepare_to_read, require_inventory};
-use dulse_process::{Exit, failed};
-use dulse_shared::shell::shell_word;
+use dulse_shared::{
+    process::{Exit, failed},
+    shell::shell_word,
+};
 
 use crate::flags::S3DataArgs;
 

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use dulse_process::{Exit, request_failed};
 use dulse_s3::AccessAdmin;
+use dulse_shared::process::{Exit, request_failed};
 
 use super::output::print_line;
 use crate::flags::{DeclarationFile, KeyFileArgs, RootKeyArgs, S3AdminArgs};

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use dulse_postgres::test_database;
-use dulse_process::{Exit, request_failed};
+use dulse_shared::process::{Exit, request_failed};
 
 use super::output::print_line;
 use crate::flags::CatalogArgs;

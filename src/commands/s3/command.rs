@@ -1,7 +1,7 @@
 //! The arguments of `dulse s3`, and its list of subcommands.
 
 use clap::{Args, Subcommand};
-use dulse_process::Exit;
+use dulse_shared::process::Exit;
 
 use super::{
     apply::ApplyArgs,

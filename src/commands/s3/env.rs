@@ -8,11 +8,11 @@ use std::{
 
 use dulse_catalog::Catalog;
 use dulse_client_core::admin::cluster_health;
-use dulse_process::{Exit, request_failed};
 use dulse_s3::{AccessAdmin, KeyInfo, Keys, Permission, gc_lease_holder, list_access_keys};
 use dulse_shared::{
     clock::Clock,
     net::peer::{PeerClient, PeerError},
+    process::{Exit, request_failed},
     shell::shell_word,
 };
 use serde::de::IgnoredAny;

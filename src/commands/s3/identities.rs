@@ -7,11 +7,11 @@ use std::{
 };
 
 use clap::{ArgGroup, Args, Subcommand};
-use dulse_process::{Exit, request_failed};
 use dulse_s3::{
     AccessAdmin, Declaration, DeclaredGroup, DeclaredPolicy, DeclaredProvider, DeclaredRole,
     IdentityKind::{self, Group, Policy, Provider, Role, User},
 };
+use dulse_shared::process::{Exit, request_failed};
 use serde_json::Value;
 
 use super::{keys::connect, output::print_line};

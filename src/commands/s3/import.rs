@@ -4,13 +4,12 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, value_parser};
 use dulse_backup_server::is_key_of_served_backup;
-use dulse_process::Exit;
 use dulse_s3::{
     AccessAdmin, Import, ImportCounts, ImportFinding, ImportOptions, ImportSource, Keys,
     check_bucket_name,
 };
 use dulse_s3_gateway::import::{Source, describe_uploads, open_drive, refuse_unsupported};
-use dulse_shared::{net::tasks::Tasks, size::ByteSize};
+use dulse_shared::{net::tasks::Tasks, process::Exit, size::ByteSize};
 use serde_json::json;
 
 use super::output::print_line;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand, ValueEnum};
-use dulse_process::{Exit, request_failed};
 use dulse_s3::{AccessAdmin, KeyInfo, Permission, delete_access_key};
+use dulse_shared::process::{Exit, request_failed};
 use serde_json::json;
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 

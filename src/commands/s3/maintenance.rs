@@ -6,9 +6,13 @@ use clap::Args;
 use dulse_catalog::placement::DATA_LOSS_KEY;
 use dulse_catalog_changes::drop_all_slots;
 use dulse_client::backup::inventory;
-use dulse_process::{Exit, failed, request_failed};
 use dulse_s3::{OnConflict, OrphanAction, RebuildReport, check_bucket_name, check_rows};
-use dulse_shared::{id::VolumeId, size::ByteSize, wire::Commit};
+use dulse_shared::{
+    id::VolumeId,
+    process::{Exit, failed, request_failed},
+    size::ByteSize,
+    wire::Commit,
+};
 
 use super::output::print_line;
 use crate::{

@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use dulse_process::{Exit, request_failed};
 use dulse_s3::{
     DEFAULT_MASTER_KEY, KeyFile, KeyState, KeyStatus, forget_master_key, list_master_keys,
     replace_master_key,
 };
+use dulse_shared::process::{Exit, request_failed};
 use serde_json::json;
 
 use super::output::print_line;

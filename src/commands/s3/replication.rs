@@ -1,9 +1,11 @@
 //! The commands for bucket replication.
 
 use clap::{Args, Subcommand};
-use dulse_process::{Exit, request_failed};
 use dulse_s3::{ReplicationReport, TargetAdmin};
-use dulse_shared::plural::counted;
+use dulse_shared::{
+    plural::counted,
+    process::{Exit, request_failed},
+};
 use serde_json::json;
 
 use super::output::print_line;

@@ -4,8 +4,8 @@ use std::{num::NonZeroU64, path::PathBuf};
 
 use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 use dulse_client::command::add_table;
-use dulse_process::{Exit, request_failed};
 use dulse_s3::{S3Endpoint, TargetAdmin, TargetEndpoint, TargetInfo, TargetSettings};
+use dulse_shared::process::{Exit, request_failed};
 
 use super::output::print_line;
 use crate::flags::{KeyFileArgs, OutputArgs, S3AdminArgs, parse_bytes, read_text};

@@ -2,9 +2,11 @@
 
 use clap::{ArgGroup, Subcommand};
 use dulse_client::command::add_table;
-use dulse_process::{Exit, request_failed};
 use dulse_s3::{BucketUsage, Quota};
-use dulse_shared::size::ByteSize;
+use dulse_shared::{
+    process::{Exit, request_failed},
+    size::ByteSize,
+};
 use serde_json::json;
 
 use super::{keys::connect, output::print_line};

@@ -3,9 +3,11 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use dulse_process::{Exit, request_failed};
 use dulse_s3::{IdentityKind, Permission, Question, UserInfo};
-use dulse_shared::wire::Code;
+use dulse_shared::{
+    process::{Exit, request_failed},
+    wire::Code,
+};
 use serde_json::json;
 
 use super::{

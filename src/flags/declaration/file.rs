@@ -7,14 +7,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use dulse_process::Exit;
 use dulse_s3::{
     Declaration, DeclaredBucket, DeclaredGroup, DeclaredPolicy, DeclaredProvider, DeclaredRole,
     DeclaredUser, Keys, Permission, Quota,
 };
 use dulse_s3_admin::declaration::default_cors;
 use dulse_s3_gateway::api::DefaultCors;
-use dulse_shared::{size::ByteSize, text_file};
+use dulse_shared::{process::Exit, size::ByteSize, text_file};
 use serde::Deserialize;
 use serde_json::Value;
 

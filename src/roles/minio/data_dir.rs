@@ -8,8 +8,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use dulse_process::{Exit, restrict_file_permissions};
 use dulse_s3_minio::SYSTEM_DIR;
+use dulse_shared::process::{Exit, restrict_file_permissions};
 
 use super::{
     bucket_dirs::BucketDirs,

@@ -9,12 +9,14 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use dulse_process::background_runtime;
 use dulse_s3::{AccessAdmin, Gateway, Keys};
 use dulse_s3_admin::provisioning::Provisioning;
 use dulse_s3_gateway::import::{open_drive, refuse_unsupported};
 use dulse_s3_minio::{Changes, Drive, SYSTEM_DIR, Survey};
-use dulse_shared::{disk::create_dir, platform::space_at, plural::counted, size::ByteSize};
+use dulse_shared::{
+    disk::create_dir, platform::space_at, plural::counted, process::background_runtime,
+    size::ByteSize,
+};
 use dulse_volume::config::MinFreeSpace;
 
 use super::{

@@ -4,9 +4,9 @@
 use std::path::{Path, PathBuf};
 
 use dulse_client::backup::BackupDir;
-use dulse_process::Exit;
-use dulse_shared::net::{
-    address::ServerAddress, listening::Listening, metrics::Metrics, tasks::Tasks,
+use dulse_shared::{
+    net::{address::ServerAddress, listening::Listening, metrics::Metrics, tasks::Tasks},
+    process::Exit,
 };
 use dulse_volume::config::check_volume_size_limit;
 

@@ -6,8 +6,7 @@
 use std::path::{Path, PathBuf};
 
 use dulse_client::backup::BackupDir;
-use dulse_process::Exit;
-use dulse_shared::net::address::ServerAddress;
+use dulse_shared::{net::address::ServerAddress, process::Exit};
 use dulse_volume::disk::share_a_server;
 
 use super::{

@@ -4,10 +4,12 @@
 use std::sync::Arc;
 
 use dulse_master::Master;
-use dulse_process::Exit;
 use dulse_routing::{local, own_master::OwnMasterOrPeers};
 use dulse_s3::GatewayConfig;
-use dulse_shared::net::{metrics::Metrics, tasks::Tasks};
+use dulse_shared::{
+    net::{metrics::Metrics, tasks::Tasks},
+    process::Exit,
+};
 use dulse_volume::{config::DirConfig, server::VolumeServer};
 use parking_lot::Mutex;
 

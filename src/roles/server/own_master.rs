@@ -11,11 +11,11 @@ use std::{
 };
 
 use dulse_master::{BoundMaster, Colocation, Master, MasterConfig};
-use dulse_process::{Exit, one_line};
 use dulse_routing::local;
 use dulse_shared::{
     clock::Clock,
     net::{address::ServerAddress, metrics::Metrics, tasks::Tasks},
+    process::{Exit, one_line},
     wire::FindingCode,
 };
 use dulse_volume::{

@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 
 use dulse_master::{MasterConfig, MasterOptions, VolumesBeside};
-use dulse_process::Exit;
 use dulse_routing::remote::{remote_masters, wait_for_cluster};
 use dulse_shared::{
     id::ClusterId,
     net::{address::ServerAddress, listening::Listening, tasks::Tasks},
+    process::Exit,
     wire::DiskType,
 };
 use dulse_volume::{DirConfig, VolumeOptions, VolumeServerConfig};

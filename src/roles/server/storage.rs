@@ -3,8 +3,8 @@
 use std::{net::SocketAddr, sync::Arc};
 
 use dulse_catalog::Catalog;
-use dulse_process::Exit;
 use dulse_s3::{GatewayConfig, HttpTransport};
+use dulse_shared::process::Exit;
 
 use crate::roles::{lifetime::RunningRoles, ready::ReadyText};
 

@@ -7,8 +7,10 @@
 use std::{fs, io, os::unix::fs::MetadataExt, path::Path};
 
 use dulse_master::UnusedCluster;
-use dulse_process::{Exit, restrict_file_permissions};
-use dulse_shared::disk::{create_dir, fsync_dir, lock_dir};
+use dulse_shared::{
+    disk::{create_dir, fsync_dir, lock_dir},
+    process::{Exit, restrict_file_permissions},
+};
 use dulse_volume::disk::{IDENTITY_FILE, identity_of};
 use serde::Deserialize;
 

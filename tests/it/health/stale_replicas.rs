@@ -2,8 +2,7 @@
 
 use std::{fs, path::Path};
 
-use dulse_protocol::heartbeat;
-use dulse_shared::wire::FeatureLevel;
+use dulse_shared::{protocol::heartbeat, wire::FeatureLevel};
 use reqwest::Method;
 use rustix::process::Signal;
 use serde_json::json;

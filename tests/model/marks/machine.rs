@@ -1,8 +1,10 @@
 //! A volume server: its replica, if it has one, and the files that it has set aside. It calls the replica as the
 //! product's store does.
 
-use dulse_protocol::marks::{CommitReport, Position, VolumeMark};
-use dulse_shared::wire::{Epoch, Incarnation, LogReport, Member, VolumeState};
+use dulse_shared::{
+    protocol::marks::{CommitReport, Position, VolumeMark},
+    wire::{Epoch, Incarnation, LogReport, Member, VolumeState},
+};
 use dulse_volume::replica::{Disposal, Event, StoredStanding};
 
 use super::{

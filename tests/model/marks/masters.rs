@@ -4,8 +4,10 @@ use dulse_master::{
     cluster_state::{Command, NextEpoch, VolumeChange},
     plan::replication::{CopyView, Room, VolumeView, plan_epoch},
 };
-use dulse_protocol::marks::{CommitReport, Mark, VolumeMark};
-use dulse_shared::wire::{Epoch, Incarnation, Member, VolumeConfig};
+use dulse_shared::{
+    protocol::marks::{CommitReport, Mark, VolumeMark},
+    wire::{Epoch, Incarnation, Member, VolumeConfig},
+};
 
 use super::{
     machine::{Commit, Status},

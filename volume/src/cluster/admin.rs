@@ -8,10 +8,10 @@ use axum::{
     http::HeaderMap,
     routing::{get, post},
 };
-use dulse_protocol::json_request::JsonRequest;
 use dulse_shared::{
     id::VolumeId,
     net::feature_level::caller_level,
+    protocol::json_request::JsonRequest,
     wire::{
         Code, CreateVolume, FeatureLevel, HeldVolumes, Incarnation, LineageOffer, LineageReply,
         Problem, ScrubReport, ServerIdentity, ServerLevels, StartScrub, StartVacuum, VacuumReport,

@@ -13,12 +13,12 @@ use std::{
     time::Duration,
 };
 
-use dulse_protocol::heartbeat::{HeartbeatRequest, HeartbeatResponse, Orders, Refusal};
 use dulse_shared::{
     net::{
         address::ServerAddress,
         public_url::{HOST_PLACEHOLDER, host_of},
     },
+    protocol::heartbeat::{HeartbeatRequest, HeartbeatResponse, Orders, Refusal},
     wire::{FeatureLevel, Heartbeat, HeartbeatAnswer, Watch},
 };
 use tokio::sync::Notify;

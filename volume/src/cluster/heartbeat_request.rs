@@ -2,10 +2,10 @@
 
 use std::{sync::LazyLock, time::Duration};
 
-use dulse_protocol::heartbeat::{self, HeartbeatReply, HeartbeatRequest, ServerFacts};
 use dulse_shared::{
     net::{peer::PeerError, public_tls::PublicTls, public_url::HOST_PLACEHOLDER},
     platform,
+    protocol::heartbeat::{self, HeartbeatReply, HeartbeatRequest, ServerFacts},
     wire::{Heartbeat, JobKind},
 };
 

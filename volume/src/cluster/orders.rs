@@ -2,8 +2,7 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use dulse_protocol::marks::VolumeMark;
-use dulse_shared::{id::VolumeId, wire::HeartbeatAnswer};
+use dulse_shared::{id::VolumeId, protocol::marks::VolumeMark, wire::HeartbeatAnswer};
 use parking_lot::Mutex;
 
 use crate::{engine::marks::learn_mark, store::Store};

@@ -8,10 +8,10 @@ use std::{
     },
 };
 
-use dulse_protocol::verification::VerificationOrders;
 use dulse_shared::{
     id::VolumeId,
     net::{peer::PeerClient, public_tls::PublicTls, tasks::Tasks},
+    protocol::verification::VerificationOrders,
     traffic::TrafficCounter,
     wire::Incarnation,
 };

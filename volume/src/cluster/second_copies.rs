@@ -12,12 +12,12 @@ use axum::{
     extract::{Query, State},
     routing::{get, post},
 };
-use dulse_protocol::{
-    json_request::JsonRequest,
-    replicas::{Differences, SecondCopies},
-};
 use dulse_shared::{
     id::{Cookie, Fid, NeedleKey, VolumeId},
+    protocol::{
+        json_request::JsonRequest,
+        replicas::{Differences, SecondCopies},
+    },
     wire::{Code, Problem},
 };
 use serde::{Deserialize, Serialize};

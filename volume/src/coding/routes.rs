@@ -9,9 +9,9 @@ use axum::{
     routing::{get, post},
 };
 use bytes::Bytes;
-use dulse_protocol::{coding_poll::PollQuery, json_request::JsonRequest};
 use dulse_shared::{
     id::{ServerId, VolumeId},
+    protocol::{coding_poll::PollQuery, json_request::JsonRequest},
     wire::{
         Code, CodingOrder, CodingPoll, CodingReport, DiscardShards, DiskType, GenerationId,
         Problem, ShardId,

@@ -3,8 +3,8 @@
 
 use std::{io, ops::Range};
 
-use dulse_codec::Coder;
 use dulse_shared::wire::CodingOrder;
+use dulse_shared_codec::Coder;
 use futures_util::future::try_join_all;
 use tokio_util::task::AbortOnDropHandle;
 

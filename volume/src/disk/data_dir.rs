@@ -17,12 +17,12 @@ use std::{
     time::Duration,
 };
 
-use dulse_protocol::disk_progress::DiskProgress;
 use dulse_shared::{
     capacity::Work,
     clock::{BootTime, Clock},
     disk::DiskFailure,
     id::{ClusterId, ServerId},
+    protocol::disk_progress::DiskProgress,
     wire::{DiskType, FeatureLevel, Timeline, bounded_sentence},
 };
 use parking_lot::Mutex;

@@ -13,10 +13,10 @@ use std::{
     time::UNIX_EPOCH,
 };
 
-use dulse_protocol::disk_progress::DiskProgress;
 use dulse_shared::{
     disk::{create_dir, fsync_dir, lock_dir, parent},
     platform::{evict, space_at},
+    protocol::disk_progress::DiskProgress,
 };
 use rustix::io::pwritev;
 

@@ -3,11 +3,13 @@
 
 use std::{io, path::PathBuf};
 
-use dulse_protocol::{
-    marks::{CommitReport, Position, VolumeMark},
-    replicas::{ChosenReplica, ReplicaContents, ReplicaStatus},
+use dulse_shared::{
+    protocol::{
+        marks::{CommitReport, Position, VolumeMark},
+        replicas::{ChosenReplica, ReplicaContents, ReplicaStatus},
+    },
+    wire::{Condition, Epoch, LogReport, LogTip, VolumeState},
 };
-use dulse_shared::wire::{Condition, Epoch, LogReport, LogTip, VolumeState};
 
 use super::{
     base::base_of,

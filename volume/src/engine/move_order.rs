@@ -1,9 +1,9 @@
 //! The leader's order that another server stages a copy of a volume.
 
-use dulse_protocol::staging::ORDER_LIFETIME;
 use dulse_shared::{
     clock::{BootTime, Clock},
     id::ServerId,
+    protocol::staging::ORDER_LIFETIME,
 };
 use parking_lot::Mutex;
 

@@ -3,8 +3,8 @@
 use std::io;
 
 use bytes::Bytes;
-use dulse_codec::{Code, Coder};
 use dulse_shared::wire::{ErasureCode, ShardId};
+use dulse_shared_codec::{Code, Coder};
 
 use super::{BLOCK_PAGES, PAGE_BYTES, PAYLOAD_BYTES, ShardChecksum, page::seal};
 

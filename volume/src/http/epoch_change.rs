@@ -11,9 +11,9 @@ use axum::{
     body::Body,
     http::{header, request::Parts},
 };
-use dulse_protocol::body_custody::BodyCustody;
 use dulse_shared::{
     id::VolumeId,
+    protocol::body_custody::BodyCustody,
     wire::{Code, Epoch, Problem, VolumeConfig, VolumeState},
 };
 use tokio::time::{Instant, sleep};

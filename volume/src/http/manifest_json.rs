@@ -18,7 +18,7 @@ use serde::{
 use serde_json::value::RawValue;
 
 use crate::format::{MAX_MIME_LEN, MAX_NAME_LEN};
-use dulse_form::excerpt;
+use dulse_shared::form::excerpt;
 
 const FIELDS: [&str; 4] = ["name", "mime", "size", "chunks"];
 const CHUNK_FIELDS: [&str; 3] = ["fid", "offset", "size"];

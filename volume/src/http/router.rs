@@ -10,7 +10,6 @@ use axum::{
     http::{HeaderMap, HeaderValue, Method, StatusCode, header, request::Parts},
     response::{IntoResponse, Response},
 };
-use dulse_protocol::wrong_port::{is_s3_request, refuse_s3};
 use dulse_shared::{
     clock::BootTime,
     net::{
@@ -19,6 +18,7 @@ use dulse_shared::{
         incoming::Incoming,
         server::Answer,
     },
+    protocol::wrong_port::{is_s3_request, refuse_s3},
     wire::{Code, Problem},
 };
 use futures_util::FutureExt;

@@ -12,8 +12,12 @@ use axum::{
     routing::get,
 };
 use bytes::Bytes;
-use dulse_protocol::call::{decode, encode, serve_calls};
-use dulse_shared::{id::Fid, net::gateway::WholeNeedle, wire::Problem};
+use dulse_shared::{
+    id::Fid,
+    net::gateway::WholeNeedle,
+    protocol::call::{decode, encode, serve_calls},
+    wire::Problem,
+};
 use futures_util::FutureExt;
 
 use super::state::PublicPort;

@@ -4,7 +4,6 @@
 
 use std::sync::Arc;
 
-use dulse_protocol::call::CallClient;
 use dulse_shared::{
     clock::{BootTime, Clock},
     history::History,
@@ -16,6 +15,7 @@ use dulse_shared::{
         tasks::Tasks,
         token::TokenKeys,
     },
+    protocol::call::CallClient,
     traffic::TrafficCounter,
 };
 

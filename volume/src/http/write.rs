@@ -11,10 +11,10 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use bytes::Bytes;
-use dulse_protocol::needle_restore::{self, RestoreMode};
 use dulse_shared::{
     id::{Fid, Ttl},
     net::{body_budget::Charge, gateway::Caller, incoming::Incoming},
+    protocol::needle_restore::{self, RestoreMode},
     wire::{Code, Condition, Problem, UploadResponse},
 };
 use tokio::sync::oneshot;

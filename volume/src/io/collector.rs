@@ -5,8 +5,9 @@
 //! other goes into a spool file.
 
 use bytes::{Bytes, BytesMut};
-use dulse_protocol::body_custody::BodyCustody;
-use dulse_shared::{net::body_budget::BodyBudget, wire::Problem};
+use dulse_shared::{
+    net::body_budget::BodyBudget, protocol::body_custody::BodyCustody, wire::Problem,
+};
 use tokio::sync::Semaphore;
 
 use super::{

@@ -8,8 +8,7 @@
 use std::sync::LazyLock;
 
 use bytes::{Bytes, BytesMut};
-use dulse_protocol::body_custody::BodyCustody;
-use dulse_shared::memory::Pool;
+use dulse_shared::{memory::Pool, protocol::body_custody::BodyCustody};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 

@@ -3,11 +3,11 @@
 
 use std::{num::NonZeroU64, sync::Arc};
 
-use dulse_protocol::verification::Verification;
 use dulse_shared::{
     clock::Clock,
     id::VolumeId,
     net::{metrics::Metrics, tasks::Tasks},
+    protocol::verification::Verification,
     wire::{
         Epoch, JobKind, JobPhase, JobProgress, ScrubReport, StartVacuum, VacuumReport, VolumeJob,
         VolumeScrub, VolumeVacuum,

@@ -2,9 +2,9 @@
 
 use std::{num::NonZeroU64, sync::Arc};
 
-use dulse_protocol::verification::Verification;
 use dulse_shared::{
     id::VolumeId,
+    protocol::verification::Verification,
     wire::{Epoch, JobKind},
 };
 

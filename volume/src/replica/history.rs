@@ -4,9 +4,9 @@
 //! forever, and two logs that share a record are identical up to it, as with Raft's log matching
 //! property.
 
-use dulse_protocol::marks::Position;
 use dulse_shared::{
     id::LogIndex,
+    protocol::marks::Position,
     wire::{Epoch, Incarnation, LogTip},
 };
 use serde::{Deserialize, Serialize};

@@ -1,8 +1,8 @@
 //! The state machine of one member: its role, its log positions, and its reaction to each event.
 
-use dulse_protocol::marks::{Position, VolumeMark};
 use dulse_shared::{
     id::{LogIndex, ServerId},
+    protocol::marks::{Position, VolumeMark},
     wire::{Epoch, LogReport, Member, VolumeConfig, VolumeState},
 };
 
@@ -642,7 +642,7 @@ mod tests {
 
         let open = config(3, &[2]);
         let position = source.log().position_at(LogIndex(1));
-        let mark = dulse_protocol::marks::Mark { position, reset: Epoch(0) };
+        let mark = dulse_shared::protocol::marks::Mark { position, reset: Epoch(0) };
         target.learn_mark(VolumeMark { volume: open.id, epoch: open.epoch, mark });
         step(&mut target, Event::Configured(Box::new(open)));
         assert!(source.is_prefix_of(target.log()));

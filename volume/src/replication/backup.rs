@@ -9,8 +9,10 @@ use axum::{
     body::Body,
     extract::{Query, State},
 };
-use dulse_protocol::json_request::JsonRequest;
-use dulse_shared::wire::{Code, Problem, mirror::TailRequest};
+use dulse_shared::{
+    protocol::json_request::JsonRequest,
+    wire::{Code, Problem, mirror::TailRequest},
+};
 
 use super::{
     receive::find,

@@ -3,13 +3,13 @@
 use std::{io, time::Duration};
 
 use axum::{Json, extract::State};
-use dulse_protocol::{
-    heartbeat::Orders,
-    json_request::JsonRequest,
-    replicas::{ChosenReplica, NamedReplica, SurplusReplica},
-};
 use dulse_shared::{
     id::VolumeId,
+    protocol::{
+        heartbeat::Orders,
+        json_request::JsonRequest,
+        replicas::{ChosenReplica, NamedReplica, SurplusReplica},
+    },
     wire::{Code, Problem, VolumeScrub},
 };
 use tokio::time::timeout;

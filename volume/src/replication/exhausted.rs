@@ -6,8 +6,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use axum::{Json, extract::State};
-use dulse_protocol::json_request::JsonRequest;
-use dulse_shared::{id::VolumeId, wire::Condition};
+use dulse_shared::{id::VolumeId, protocol::json_request::JsonRequest, wire::Condition};
 use futures_util::future::join_all;
 
 use super::send::Replicator;

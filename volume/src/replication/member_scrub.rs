@@ -7,14 +7,14 @@
 
 use std::{collections::HashMap, io, time::Duration};
 
-use dulse_protocol::{
-    awaited_job::{AwaitedJob, JobStatus},
-    replicas::SurplusReplica,
-};
 use dulse_shared::{
     clock::{BootTime, Clock},
     id::VolumeId,
     net::peer::PeerClient,
+    protocol::{
+        awaited_job::{AwaitedJob, JobStatus},
+        replicas::SurplusReplica,
+    },
     wire::{ScrubReport, StartScrub, VolumeScrub, route},
 };
 

@@ -18,13 +18,13 @@ use axum::{
     response::Response,
     routing::{get, post},
 };
-use dulse_protocol::{
-    disk_progress::DiskStatus,
-    json_request::JsonRequest,
-    replicas::{ConfigureReplicas, NamedReplica, ReplicaStatus},
-};
 use dulse_shared::{
     id::{Fid, NeedleKey, ServerId, VolumeId},
+    protocol::{
+        disk_progress::DiskStatus,
+        json_request::JsonRequest,
+        replicas::{ConfigureReplicas, NamedReplica, ReplicaStatus},
+    },
     wire::{Code, CopyNeedles, DescribedNeedles, Discard, Epoch, Problem, route},
 };
 use futures_util::StreamExt;

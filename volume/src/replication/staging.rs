@@ -13,13 +13,13 @@ use axum::{
     body::Body,
     extract::{Query, State},
 };
-use dulse_protocol::{
-    replicas::ReplicaStatus,
-    staging::{StagingOrder, StagingProgress},
-};
 use dulse_shared::{
     id::{ClusterId, VolumeId},
     net::peer::PeerError,
+    protocol::{
+        replicas::ReplicaStatus,
+        staging::{StagingOrder, StagingProgress},
+    },
     wire::{Code, Epoch, LogReport, Problem, VolumeConfig},
 };
 use serde::Deserialize;

@@ -3,8 +3,9 @@
 
 use std::{collections::BTreeMap, fmt::Display, time::Duration};
 
-use dulse_protocol::pending_copies::CopyState;
-use dulse_shared::{clock::BootTime, id::VolumeId, wire::bounded_sentence};
+use dulse_shared::{
+    clock::BootTime, id::VolumeId, protocol::pending_copies::CopyState, wire::bounded_sentence,
+};
 use parking_lot::Mutex;
 
 use super::Store;

@@ -3,11 +3,11 @@
 
 use std::{io, sync::Arc};
 
-use dulse_protocol::replicas::{
-    ChosenReplica, Differences, NamedReplica, SetAsideReplica, SurplusReplica,
-};
 use dulse_shared::{
     id::VolumeId,
+    protocol::replicas::{
+        ChosenReplica, Differences, NamedReplica, SetAsideReplica, SurplusReplica,
+    },
     wire::{Epoch, VolumeScrub},
 };
 

@@ -7,9 +7,9 @@ use std::{
     sync::Arc,
 };
 
-use dulse_protocol::{marks::VolumeMark, replicas::ReplicaStatus};
 use dulse_shared::{
     id::{ClusterId, ServerId, VolumeId},
+    protocol::{marks::VolumeMark, replicas::ReplicaStatus},
     wire::{Condition, CopyReport, Epoch, LogReport, Neighbour, VolumeConfig, VolumeState},
 };
 use parking_lot::Mutex;

@@ -12,10 +12,10 @@ use std::{
     },
 };
 
-use dulse_protocol::staging::{ORDER_LIFETIME, StagingProgress};
 use dulse_shared::{
     clock::{BootTime, Clock},
     id::{ClusterId, VolumeId},
+    protocol::staging::{ORDER_LIFETIME, StagingProgress},
     wire::VolumeConfig,
 };
 use parking_lot::Mutex;

@@ -7,8 +7,8 @@ use std::{
 };
 
 use bytes::Bytes;
-use dulse_codec::Code;
 use dulse_shared::id::{Cookie, NeedleKey, Ts};
+use dulse_shared_codec::Code;
 use dulse_volume::{
     disk::{Disk, simulated::SimulatedDisk},
     format::{IndexRow, NeedleMeta, NewNeedle, Offset, OffsetWidth, RowSize, encode_tombstone},

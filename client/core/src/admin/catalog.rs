@@ -7,10 +7,10 @@ use dulse_catalog::{
     protocol::{self, MAX_REQUEST_BYTES, Salvage, may_be_applied},
     row_stream::read_export,
 };
-use dulse_protocol::call::CallClient;
 use dulse_shared::{
     id::{ClusterId, Collection, NeedleKey, VolumeId},
     net::peer::{CallError, PeerError},
+    protocol::call::CallClient,
     wire::{
         Code, Commit, DescribedNeedles, FeatureLevel, HeldVolumes, Page, Problem, Row, Scan, route,
     },

@@ -2,15 +2,15 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use dulse_protocol::{
-    pending_copies::PendingCopies,
-    server_state::ServerState,
-    status::{DestinationStatus, FindingSummary, HealthState, Safety, Space},
-};
 use dulse_shared::{
     net::{
         address::is_loopback,
         public_url::{host_of, with_host},
+    },
+    protocol::{
+        pending_copies::PendingCopies,
+        server_state::ServerState,
+        status::{DestinationStatus, FindingSummary, HealthState, Safety, Space},
     },
     wire::{
         CodingStatus, DirReport, EventTargetStatus, FeatureLevel, Location, MasterReport, S3Status,

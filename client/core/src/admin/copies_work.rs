@@ -2,10 +2,10 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use dulse_protocol::replicas::PROGRESS_ROUTE;
 use dulse_shared::{
     id::{NeedleKey, VolumeId},
     net::peer::PeerError,
+    protocol::replicas::PROGRESS_ROUTE,
     wire::{ChangeCluster, ChangeCopies, Code, Condition, CopiesChanged, CopyNeedles, route},
 };
 

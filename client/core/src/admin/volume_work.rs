@@ -5,10 +5,10 @@
 
 use std::{collections::BTreeMap, marker::PhantomData, time::Duration};
 
-use dulse_protocol::awaited_job::{AwaitedJob, JobStatus};
 use dulse_shared::{
     backoff::Backoff,
     id::VolumeId,
+    protocol::awaited_job::{AwaitedJob, JobStatus},
     wire::{
         FindingCode, JobReport, StartScrub, StartVacuum, VolumeJob, VolumeScrub, VolumeVacuum,
         route,

@@ -6,9 +6,9 @@
 use std::time::Duration;
 
 use dulse_master_core::cluster::Cluster;
-use dulse_protocol::status::{CommandReport, LineDelivery, command_event};
 use dulse_shared::{
     net::{address::ServerAddress, peer::PeerClient},
+    protocol::status::{CommandReport, LineDelivery, command_event},
     wire::{Code, EventKind, Problem, bounded_sentence},
 };
 use futures_util::future::join_all;

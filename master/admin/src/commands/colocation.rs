@@ -11,10 +11,10 @@ use dulse_master_core::cluster::{
     Cluster,
     boards::{Colocation, Colocations, MasterMovePermit},
 };
-use dulse_protocol::status::QUORUM_MASTER_SILENCE_MS;
 use dulse_shared::{
     id::ServerId,
     net::{address::ServerAddress, peer::PeerClient, public_url::host_of},
+    protocol::status::QUORUM_MASTER_SILENCE_MS,
     wire::{ChangeMasters, Code, FindingCode, MasterReport, MasterRole, Problem},
 };
 use futures_util::future::join_all;

@@ -21,10 +21,10 @@ use dulse_master_core::{
     volume_layout::former_replicas::{is_verifying_move, unrepaired_keys, verification},
 };
 use dulse_master_raft::cluster_state::{ClusterState, Command, Move, desired::DesiredChange};
-use dulse_protocol::verification::VerificationProgress;
 use dulse_shared::{
     id::{ServerId, VolumeId},
     plural::counted,
+    protocol::verification::VerificationProgress,
     wire::{Code, CopiesChanged, DiskType, Problem, ShardId, VolumeConfig, VolumeState},
 };
 

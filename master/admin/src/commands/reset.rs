@@ -22,10 +22,10 @@ use dulse_master_raft::cluster_state::{
     Outcome,
     marks::{MarkChange, Reset},
 };
-use dulse_protocol::replicas::{ChosenReplica, NamedReplica, ReplicaStatus};
 use dulse_shared::{
     id::{ServerId, VolumeId},
     net::peer::PeerClient,
+    protocol::replicas::{ChosenReplica, NamedReplica, ReplicaStatus},
     wire::{Code, Epoch, GenerationId, LEASE, Member, Problem, VolumeConfig, route},
 };
 use futures_util::future::join_all;

@@ -8,10 +8,10 @@ use dulse_master_core::{
     topology::replicas::{FoundReplica, find_replicas, needs_sidecar},
 };
 use dulse_master_raft::finding::shell_word;
-use dulse_protocol::replicas::NamedReplica;
 use dulse_shared::{
     id::VolumeId,
     net::peer::PeerClient,
+    protocol::replicas::NamedReplica,
     wire::{Code, Condition, Problem, RestoreVolume},
 };
 

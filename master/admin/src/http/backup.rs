@@ -18,9 +18,9 @@ use dulse_master_core::{
 use dulse_master_raft::cluster_state::{
     Command, Outcome, Recovery, RestoredVolume, desired::DesiredChange,
 };
-use dulse_protocol::status::{BackupReport, DestinationReport, FileSystem, SharedFileSystem};
 use dulse_shared::{
     id::VolumeId,
+    protocol::status::{BackupReport, DestinationReport, FileSystem, SharedFileSystem},
     wire::{
         ClusterIntent, ClusterSettings, Code, Inventory, NextIds, Problem, RestoreTarget,
         RestoreVolume, RestoredSetting, route,

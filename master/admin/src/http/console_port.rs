@@ -12,9 +12,9 @@ use axum::{
     response::Response,
     routing::get,
 };
-use dulse_protocol::wrong_port::{is_s3_request, refuse_s3};
 use dulse_shared::{
     net::pages::{PageFrame, page},
+    protocol::wrong_port::{is_s3_request, refuse_s3},
     wire::Problem,
 };
 

@@ -10,7 +10,7 @@ use dulse_master_core::{
 };
 use dulse_shared::net::table::{Column, Table};
 
-use dulse_protocol::server_state::ServerState;
+use dulse_shared::protocol::server_state::ServerState;
 
 use super::{master_list::MasterRow, server_list::ServerRow};
 

@@ -4,9 +4,9 @@ use dulse_master_core::{
     http::{state::HttpState, view::ClusterDetails},
     topology::host_of,
 };
-use dulse_protocol::server_state::ServerState;
 use dulse_shared::{
     net::address::ServerAddress,
+    protocol::server_state::ServerState,
     wire::{MasterReport, MasterRole},
 };
 

@@ -14,10 +14,12 @@ use dulse_master_core::http::{
     state::HttpState,
     view::{ClusterDetails, ServerView, health_view},
 };
-use dulse_protocol::{inventory::Usage, server_state::ServerState};
-use dulse_shared::net::{
-    pages::{PageFrame, page},
-    table::Table,
+use dulse_shared::{
+    net::{
+        pages::{PageFrame, page},
+        table::Table,
+    },
+    protocol::{inventory::Usage, server_state::ServerState},
 };
 
 use super::{

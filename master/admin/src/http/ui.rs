@@ -20,7 +20,6 @@ use dulse_master_core::{
     },
 };
 use dulse_master_raft::finding::Finding;
-use dulse_protocol::status::{AttentionLevel, HealthState, StatusLine};
 use dulse_shared::{
     history::Sample,
     net::{
@@ -28,6 +27,7 @@ use dulse_shared::{
         pages::{PageFrame, graphs, page},
         table::{Column, Table},
     },
+    protocol::status::{AttentionLevel, HealthState, StatusLine},
 };
 
 use super::{

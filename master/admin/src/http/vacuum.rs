@@ -12,9 +12,9 @@ use dulse_master_core::http::{
     state::HttpState,
     status::dir_status,
 };
-use dulse_protocol::awaited_job::{AwaitedJob, JobStatus};
 use dulse_shared::{
     net::peer::PeerError,
+    protocol::awaited_job::{AwaitedJob, JobStatus},
     wire::{Code, Problem, StartVacuum, VacuumReport, route},
 };
 use futures_util::future::join_all;

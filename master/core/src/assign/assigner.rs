@@ -13,10 +13,10 @@ use dulse_master_raft::{
     cluster_state::Command,
     key_range::{KeyRange, MAX_GRANT},
 };
-use dulse_protocol::disk_progress::DiskStatus;
 use dulse_shared::{
     clock::BootTime,
     id::{Cookie, Fid, NeedleKey, ServerId, VolumeId},
+    protocol::disk_progress::DiskStatus,
     wire::{Code, Problem},
 };
 use rand::RngExt;

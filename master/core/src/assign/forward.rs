@@ -5,10 +5,10 @@
 use std::{borrow::Cow, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use dulse_protocol::call::CallClient;
 use dulse_shared::{
     id::VolumeId,
     net::{address::ServerAddress, peer::PeerClient},
+    protocol::call::CallClient,
     wire::{Code, Problem},
 };
 use serde::{Deserialize, Serialize};

@@ -5,9 +5,9 @@
 
 use std::collections::HashSet;
 
-use dulse_protocol::disk_progress::DiskStatus;
 use dulse_shared::{
     id::VolumeId,
+    protocol::disk_progress::DiskStatus,
     wire::{Member, VolumeState},
 };
 

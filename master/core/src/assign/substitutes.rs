@@ -70,10 +70,10 @@ mod tests {
     use std::{collections::BTreeSet, sync::Arc};
 
     use dulse_master_raft::cluster_state::{Command, Move};
-    use dulse_protocol::heartbeat::ServerFacts;
     use dulse_shared::{
         clock::Clock,
         net::{peer::PeerClient, tasks::Tasks},
+        protocol::heartbeat::ServerFacts,
         wire::{Heartbeat, Incarnation},
     };
 

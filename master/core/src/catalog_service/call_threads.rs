@@ -11,8 +11,11 @@ use std::{
 
 use axum::{body::Bytes, extract::Request, response::Response};
 use dulse_catalog::protocol::MAX_REQUEST_BYTES;
-use dulse_protocol::{call::serve_calls, dedicated_runtime::DedicatedRuntime};
-use dulse_shared::{net::tasks::Tasks, wire::Problem};
+use dulse_shared::{
+    net::tasks::Tasks,
+    protocol::{call::serve_calls, dedicated_runtime::DedicatedRuntime},
+    wire::Problem,
+};
 use futures_util::future::BoxFuture;
 
 pub(super) struct CallThreads {

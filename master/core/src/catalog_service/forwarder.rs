@@ -6,9 +6,9 @@
 use std::{sync::Arc, time::Duration};
 
 use dulse_catalog::protocol::{self, COMMIT, MAX_REQUEST_BYTES, ROWS, SCAN, unknown_outcome};
-use dulse_protocol::call::{CallClient, decode, encode};
 use dulse_shared::{
     net::{address::ServerAddress, peer::PeerClient},
+    protocol::call::{CallClient, decode, encode},
     wire::{Code, Commit, Page, Problem, Row, Scan},
 };
 use serde::{Serialize, de::DeserializeOwned};

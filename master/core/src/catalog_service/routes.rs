@@ -11,13 +11,13 @@ use axum::{
 use dulse_catalog::protocol::{
     CHANGES, CLUSTER, COMMIT, EXPORT, LEVEL, MAX_REQUEST_BYTES, ROWS, SALVAGE, SCAN, Salvage,
 };
-use dulse_protocol::{
-    call::{decode, encode},
-    json_request::JsonRequest,
-};
 use dulse_shared::{
     id::ClusterId,
     net::feature_level::caller_level,
+    protocol::{
+        call::{decode, encode},
+        json_request::JsonRequest,
+    },
     wire::{Commit, FeatureLevel, Page, Problem, Row, Scan},
 };
 use futures_util::{FutureExt, future::ready};

@@ -5,10 +5,10 @@ use std::{
     time::Duration,
 };
 
-use dulse_protocol::coding_poll::{PollQuery, digest};
 use dulse_shared::{
     id::{ClusterId, ServerId},
     net::peer::PeerClient,
+    protocol::coding_poll::{PollQuery, digest},
     wire::{CodingPoll, CodingReport, Incarnation, Neighbour},
 };
 use futures_util::future::join_all;

@@ -13,9 +13,9 @@ use dulse_master_raft::{
     cluster_state::{ClusterState, Command, Outcome, marks::Marks},
     key_range::MAX_JUMP,
 };
-use dulse_protocol::heartbeat::{HeartbeatError, HeartbeatResponse, Orders, Refusal, ServerFacts};
 use dulse_shared::{
     id::{ClusterId, ServerId, VolumeId},
+    protocol::heartbeat::{HeartbeatError, HeartbeatResponse, Orders, Refusal, ServerFacts},
     wire::{
         Code, Condition, FeatureLevel, Heartbeat, HeartbeatAnswer, Member, Problem, RefusedVolume,
         VolumeConfig, VolumeReport,

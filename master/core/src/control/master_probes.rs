@@ -3,9 +3,9 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use dulse_protocol::inventory::ProcessInfo;
 use dulse_shared::{
     net::{address::ServerAddress, peer::PeerClient},
+    protocol::inventory::ProcessInfo,
     wire::EventKind,
 };
 use futures_util::future::join_all;

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use dulse_master_raft::cluster_state::{ClusterState, marks::Marks};
-use dulse_protocol::{
-    replicas::SurplusReplica,
-    verification::{VerificationOrders, VerificationProgress},
-};
 use dulse_shared::{
     id::{ServerId, VolumeId},
+    protocol::{
+        replicas::SurplusReplica,
+        verification::{VerificationOrders, VerificationProgress},
+    },
     wire::{Epoch, ForeignVolume, VolumeReport, VolumeState},
 };
 
@@ -136,8 +136,11 @@ mod tests {
     use std::sync::Arc;
 
     use dulse_master_raft::cluster_state::Command;
-    use dulse_protocol::{heartbeat::ServerFacts, verification::Verification};
-    use dulse_shared::{clock::Clock, wire::Incarnation};
+    use dulse_shared::{
+        clock::Clock,
+        protocol::{heartbeat::ServerFacts, verification::Verification},
+        wire::Incarnation,
+    };
     use futures_util::FutureExt;
 
     use super::*;

@@ -6,9 +6,9 @@ use dulse_master_raft::{
     cluster_state::{desired::DesiredState, marks::Marks},
     finding::{Finding, named},
 };
-use dulse_protocol::{pending_copies::PendingCopies, status::DestinationStatus};
 use dulse_shared::{
     id::VolumeId,
+    protocol::{pending_copies::PendingCopies, status::DestinationStatus},
     wire::{CodingStatus, EventTargetStatus, FindingCode, MasterReport, S3Status, VolumeConfig},
 };
 use serde::{Deserialize, Serialize};

@@ -3,9 +3,9 @@
 //! The masters cannot see the backup itself, so they do not know whether it still exists.
 
 use dulse_master_raft::{cluster_state::Command, finding::Finding};
-use dulse_protocol::status::{BackupReport, DestinationKind};
 use dulse_shared::{
     net::pages::in_words,
+    protocol::status::{BackupReport, DestinationKind},
     wire::{Code, Commit, FindingCode, Problem, bounded_sentence},
 };
 use serde::{Deserialize, Serialize};

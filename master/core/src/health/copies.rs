@@ -7,10 +7,10 @@ use dulse_master_raft::{
     cluster_state::marks::Marks,
     finding::{Finding, Verdict, move_aside, named, shell_word},
 };
-use dulse_protocol::replicas::{Differences, SetAsideReplica};
 use dulse_shared::{
     id::VolumeId,
     plural::counted,
+    protocol::replicas::{Differences, SetAsideReplica},
     wire::{CodingStatus, FindingCode, MasterReport, ShardState, bounded_sentence},
 };
 

@@ -6,9 +6,9 @@
 use std::collections::BTreeSet;
 
 use dulse_master_raft::finding::{Finding, Verdict, shell_word};
-use dulse_protocol::{disk_progress::SLOW_SYNC, replicas::UnservedCause};
 use dulse_shared::{
     id::{ServerId, VolumeId},
+    protocol::{disk_progress::SLOW_SYNC, replicas::UnservedCause},
     wire::{Condition, FindingCode, UnservedVolume, VolumeConfig, Warning, bounded_sentence},
 };
 

@@ -6,10 +6,12 @@
 use std::collections::BTreeMap;
 
 use dulse_master_raft::{cluster_state::Command, finding::Finding};
-use dulse_protocol::status::{DestinationKind, DestinationReport, DestinationStatus};
-use dulse_shared::wire::{
-    Code, Commit, FindingCode, Problem, bounded_sentence,
-    mirror::{MirrorEvent, MirrorReport, MirrorStatus},
+use dulse_shared::{
+    protocol::status::{DestinationKind, DestinationReport, DestinationStatus},
+    wire::{
+        Code, Commit, FindingCode, Problem, bounded_sentence,
+        mirror::{MirrorEvent, MirrorReport, MirrorStatus},
+    },
 };
 use serde::{Deserialize, Serialize};
 

@@ -6,9 +6,9 @@ use dulse_master_raft::{
     cluster_state::{Command, Move, NextEpoch, VolumeChange},
     finding::Verdict,
 };
-use dulse_protocol::{heartbeat::DiskState, status::HealthState};
-use dulse_shared::wire::{
-    Condition, DirReport, Heartbeat, Incarnation, Member, UnservedVolume, VolumeReport,
+use dulse_shared::{
+    protocol::{heartbeat::DiskState, status::HealthState},
+    wire::{Condition, DirReport, Heartbeat, Incarnation, Member, UnservedVolume, VolumeReport},
 };
 
 use super::{

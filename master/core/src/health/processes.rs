@@ -3,8 +3,12 @@
 
 use std::collections::BTreeMap;
 
-use dulse_protocol::inventory::{Process, ProcessInfo};
-use dulse_shared::{net::pages::in_words, plural::listed, wire::FindingCode};
+use dulse_shared::{
+    net::pages::in_words,
+    plural::listed,
+    protocol::inventory::{Process, ProcessInfo},
+    wire::FindingCode,
+};
 
 use super::Report;
 use crate::cluster::Cluster;

@@ -7,12 +7,12 @@ use dulse_master_raft::{
     cluster_state::{Command, Deletion, NextEpoch, VolumeChange, desired::DesiredChange},
     finding::Finding,
 };
-use dulse_protocol::{
-    heartbeat::DiskState,
-    pending_copies::{CopyState, PendingCopies},
-};
-use dulse_shared::wire::{
-    DirReport, DiskType, Heartbeat, Incarnation, Member, VolumeConfig, VolumeReport,
+use dulse_shared::{
+    protocol::{
+        heartbeat::DiskState,
+        pending_copies::{CopyState, PendingCopies},
+    },
+    wire::{DirReport, DiskType, Heartbeat, Incarnation, Member, VolumeConfig, VolumeReport},
 };
 
 use super::tests::{assessed, cluster_on};

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use dulse_master_raft::finding::{Finding, named, shell_word};
-use dulse_protocol::pending_copies::CopyFigures;
 use dulse_shared::{
     id::{ServerId, VolumeId},
     net::pages::in_words,
+    protocol::pending_copies::CopyFigures,
     wire::{DiskType, FindingCode, VolumeConfig, VolumeState},
 };
 

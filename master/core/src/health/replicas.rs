@@ -7,9 +7,9 @@ use dulse_master_raft::{
     cluster_state::marks::Marks,
     finding::{Finding, Verdict, named, shell_word},
 };
-use dulse_protocol::replicas::{HAS_GAP, UnservedCause};
 use dulse_shared::{
     id::VolumeId,
+    protocol::replicas::{HAS_GAP, UnservedCause},
     wire::{FindingCode, VolumeConfig},
 };
 

@@ -1,8 +1,10 @@
 //! The findings of an assessment, and the verdict that follows from them.
 
 use dulse_master_raft::finding::{Finding, Verdict};
-use dulse_protocol::{pending_copies::PendingCopies, status::HealthState};
-use dulse_shared::wire::{Condition, FindingCode};
+use dulse_shared::{
+    protocol::{pending_copies::PendingCopies, status::HealthState},
+    wire::{Condition, FindingCode},
+};
 use serde::{Deserialize, Serialize};
 
 use crate::volume_layout::VolumeStatus;

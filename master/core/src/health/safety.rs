@@ -5,10 +5,10 @@
 //! reported as unknown.
 
 use dulse_master_raft::finding::Verdict;
-use dulse_protocol::status::{AttentionLevel, DestinationStatus, HealthState, Safety, StatusLine};
 use dulse_shared::{
     net::pages::in_words,
     plural::counted,
+    protocol::status::{AttentionLevel, DestinationStatus, HealthState, Safety, StatusLine},
     wire::{FindingCode, MasterRole},
 };
 
@@ -248,8 +248,7 @@ fn protecting_backup(last: LastBackup) -> StatusLine {
 
 #[cfg(test)]
 mod tests {
-    use dulse_protocol::status::DestinationKind;
-    use dulse_shared::wire::mirror::MirrorStatus;
+    use dulse_shared::{protocol::status::DestinationKind, wire::mirror::MirrorStatus};
 
     use super::*;
 

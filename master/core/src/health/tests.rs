@@ -9,10 +9,10 @@ use dulse_master_raft::{
     },
     finding::{Verdict, named},
 };
-use dulse_protocol::heartbeat::ServerFacts;
 use dulse_shared::{
     clock::Clock,
     id::VolumeId,
+    protocol::heartbeat::ServerFacts,
     wire::{
         Condition, DirReport, Epoch, GatewayReport, Heartbeat, Incarnation, Member, VolumeReport,
     },

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use dulse_master_raft::finding::{Finding, named};
-use dulse_protocol::verification::VerificationProgress;
 use dulse_shared::{
     id::{ServerId, VolumeId},
+    protocol::verification::VerificationProgress,
     wire::{FindingCode, VolumeConfig},
 };
 

@@ -9,9 +9,9 @@ use std::{
 };
 
 use dulse_master_raft::finding::{Finding, named};
-use dulse_protocol::pending_copies::CopyFigures;
 use dulse_shared::{
     id::{ServerId, VolumeId},
+    protocol::pending_copies::CopyFigures,
     wire::{CodingStatus, Condition, FindingCode, VolumeConfig, VolumeState},
 };
 

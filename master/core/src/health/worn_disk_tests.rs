@@ -6,13 +6,13 @@ use dulse_master_raft::{
     cluster_state::Command,
     finding::{Finding, Verdict},
 };
-use dulse_protocol::{
-    corruption::CorruptReplica,
-    heartbeat::ServerFacts,
-    verification::{Verification, VerificationProgress},
-};
 use dulse_shared::{
     id::NeedleKey,
+    protocol::{
+        corruption::CorruptReplica,
+        heartbeat::ServerFacts,
+        verification::{Verification, VerificationProgress},
+    },
     wire::{FindingCode, Heartbeat, VolumeReport},
 };
 

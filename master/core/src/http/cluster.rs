@@ -13,9 +13,9 @@ use axum::{
     routing::{any, get, post},
 };
 use dulse_master_raft::cluster_state::desired::DefaultReplication;
-use dulse_protocol::{call::serve_calls, inventory::ProcessInfo, json_request::JsonRequest};
 use dulse_shared::{
     net::{address::ServerAddress, gateway::gateway_routes},
+    protocol::{call::serve_calls, inventory::ProcessInfo, json_request::JsonRequest},
     wire::{
         Code, FeatureLevel, GatewayOrders, GatewayReport, Masters, Problem, ServerLevels, Watch,
         WatchAnswer, route,
@@ -41,7 +41,7 @@ pub const MAX_SMALL_BYTES: usize = 64 << 10;
 pub fn cluster_routes(state: HttpState, administration: Router<HttpState>) -> Router {
     let for_gateways = lookup::detour_route().route("/dir/assign", any(super::assign::assign));
     let heartbeats = Router::new()
-        .route(dulse_protocol::heartbeat::ROUTE, post(heartbeat))
+        .route(dulse_shared::protocol::heartbeat::ROUTE, post(heartbeat))
         .layer(DefaultBodyLimit::max(MAX_HEARTBEAT_BYTES));
     Router::new()
         .route(ASSIGN, get(assign_calls))

@@ -1,14 +1,14 @@
 //! The heartbeat route of the cluster port.
 
 use axum::{Json, extract::State, http::HeaderMap};
-use dulse_protocol::{
-    heartbeat::{HeartbeatError, HeartbeatReply, HeartbeatRequest, HeartbeatResponse},
-    json_request::JsonRequest,
-};
 use dulse_shared::{
     net::{
         feature_level::caller_level,
         public_url::{HOST_PLACEHOLDER, with_host},
+    },
+    protocol::{
+        heartbeat::{HeartbeatError, HeartbeatReply, HeartbeatRequest, HeartbeatResponse},
+        json_request::JsonRequest,
     },
     wire::{Code, FindingCode, Problem},
 };

@@ -1,9 +1,9 @@
 //! Summarizes how much is stored and when the cluster will be full, for the cluster page and
 //! `dulse status`. Anything that was not observed is reported as unknown.
 
-use dulse_protocol::status::Space;
 use dulse_shared::{
     net::pages::{Frame, in_words},
+    protocol::status::Space,
     wire::{FindingCode, S3Totals},
 };
 

@@ -19,7 +19,6 @@ use axum::{
     http::{HeaderMap, HeaderName, HeaderValue, Request, header},
 };
 use bytes::Bytes;
-use dulse_protocol::disk_progress::DiskProgress;
 use dulse_shared::{
     id::Fid,
     memory::Pool,
@@ -27,6 +26,7 @@ use dulse_shared::{
         peer::{PeerClient, PeerError},
         public_tls::Authorities,
     },
+    protocol::disk_progress::DiskProgress,
     wire::{Code, Problem, SUBMIT_QUERY, UploadResponse},
 };
 use futures_util::{StreamExt, stream};

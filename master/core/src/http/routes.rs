@@ -9,9 +9,9 @@ use axum::{
     response::{Redirect, Response},
     routing::{any, get, post},
 };
-use dulse_protocol::wrong_port::{is_s3_request, refuse_s3};
 use dulse_shared::{
     net::origin::{refuse_other_pages, refuse_pages},
+    protocol::wrong_port::{is_s3_request, refuse_s3},
     wire::{Code, Problem},
 };
 

@@ -16,8 +16,9 @@ use std::{
 };
 
 use bytes::Bytes;
-use dulse_protocol::disk_progress::DiskProgress;
-use dulse_shared::{capacity::default_reserve, platform, wire::DirReport};
+use dulse_shared::{
+    capacity::default_reserve, platform, protocol::disk_progress::DiskProgress, wire::DirReport,
+};
 use futures_util::{Stream, stream};
 
 /// Limits the total size of all spools, which may take `1 / FREE_SPACE_DIVISOR` of the free space

@@ -6,7 +6,6 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use dulse_protocol::call::CallClient;
 use dulse_shared::{
     history::History,
     id::{NeedleKey, ReplicaPlacement, VolumeId},
@@ -18,6 +17,7 @@ use dulse_shared::{
         tasks::Tasks,
         token::TokenKeys,
     },
+    protocol::call::CallClient,
     wire::{Code, CodingStatus, DiskType, Problem},
 };
 

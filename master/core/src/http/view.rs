@@ -5,18 +5,18 @@ mod volumes;
 use std::collections::BTreeMap;
 
 use dulse_master_raft::{cluster_state::ClusterState, finding::Finding, raft::Leadership};
-use dulse_protocol::{
-    inventory::Process,
-    pending_copies::PendingCopies,
-    server_state::ServerState,
-    status::{DestinationStatus, Safety, Space},
-};
 use dulse_shared::{
     clock::Clock,
     id::{ClusterId, ServerId},
     net::{
         pages::in_words,
         public_url::{direct_address, is_proxy_location},
+    },
+    protocol::{
+        inventory::Process,
+        pending_copies::PendingCopies,
+        server_state::ServerState,
+        status::{DestinationStatus, Safety, Space},
     },
     wire::{
         CodingStatus, DirReport, EventTargetStatus, FeatureLevel, MasterReport, S3Status,

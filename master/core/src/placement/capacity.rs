@@ -9,10 +9,10 @@ use std::{
 };
 
 use dulse_master_raft::cluster_state::ClusterState;
-use dulse_protocol::disk_progress::DiskStatus;
 use dulse_shared::{
     capacity::Work,
     id::{ReplicaPlacement, ServerId, VolumeId},
+    protocol::disk_progress::DiskStatus,
     wire::{DirReport, DiskType, Incarnation},
 };
 

@@ -7,9 +7,9 @@
 //! gets volumes on every server: see `idle_server`. `newcomers` get theirs at once.
 
 use dulse_master_raft::cluster_state::ClusterState;
-use dulse_protocol::disk_progress::DiskStatus;
 use dulse_shared::{
     id::{Collection, ReplicaPlacement, VolumeId},
+    protocol::disk_progress::DiskStatus,
     wire::DiskType,
 };
 

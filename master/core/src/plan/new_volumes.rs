@@ -4,8 +4,10 @@
 use std::collections::HashSet;
 
 use dulse_master_raft::cluster_state::{ClusterState, Command};
-use dulse_protocol::disk_progress::DiskStatus;
-use dulse_shared::wire::{Code, Member, Problem};
+use dulse_shared::{
+    protocol::disk_progress::DiskStatus,
+    wire::{Code, Member, Problem},
+};
 use rand::Rng;
 
 use crate::{

@@ -4,10 +4,10 @@
 //! A replica that does not report a needle may have it intact. A request for a repair makes it
 //! verify the needle, and report it if it is corrupt too.
 
-use dulse_protocol::corruption::{CorruptReplica, fid_without_cookie};
 use dulse_shared::{
     id::{NeedleKey, VolumeId},
     plural::listed,
+    protocol::corruption::{CorruptReplica, fid_without_cookie},
     wire::VolumeConfig,
 };
 

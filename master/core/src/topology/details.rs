@@ -2,8 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use dulse_protocol::{pending_copies::CopyState, verification::Verification};
-use dulse_shared::id::VolumeId;
+use dulse_shared::{
+    id::VolumeId,
+    protocol::{pending_copies::CopyState, verification::Verification},
+};
 
 /// Facts about a volume server for the status. Earlier releases report none of them.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

@@ -1,10 +1,10 @@
 //! Tells a volume whose copy fails or does not advance from one that lacks a target. Another server
 //! would not help the first if its source is at fault. Does no I/O.
 
-use dulse_protocol::pending_copies::STALL_LIMIT;
 use dulse_shared::{
     id::ServerId,
     plural::listed,
+    protocol::pending_copies::STALL_LIMIT,
     wire::{FindingCode, VolumeConfig, bounded_sentence},
 };
 

@@ -8,10 +8,10 @@ use std::{
 };
 
 use dulse_master_raft::cluster_state::{ClusterState, marks::Marks};
-use dulse_protocol::replicas::{HAS_GAP, ReplicaContents, SetAsideReplica};
 use dulse_shared::{
     id::VolumeId,
     plural::counted,
+    protocol::replicas::{HAS_GAP, ReplicaContents, SetAsideReplica},
     wire::{Condition, Epoch, ForeignVolume, VolumeConfig, VolumeState},
 };
 

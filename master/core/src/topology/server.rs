@@ -10,12 +10,6 @@ use std::{
 };
 
 use dulse_master_raft::cluster_state::roster::{RosterEntry, TokenClaim};
-use dulse_protocol::{
-    corruption::CorruptReplica,
-    heartbeat::DiskState,
-    replicas::SetAsideReplica,
-    server_state::{DEFAULT_DATA_CENTER, DEFAULT_RACK},
-};
 use dulse_shared::{
     capacity::Work,
     clock::BootTime,
@@ -24,6 +18,12 @@ use dulse_shared::{
         address::ServerAddress,
         public_url::{HOST_PLACEHOLDER, host_of},
     },
+    protocol::{
+        corruption::CorruptReplica,
+        heartbeat::DiskState,
+        replicas::SetAsideReplica,
+        server_state::{DEFAULT_DATA_CENTER, DEFAULT_RACK},
+    },
     traffic::Traffic,
     wire::{
         Condition, DirReport, DiskType, Epoch, ForeignVolume, Heartbeat, Incarnation, MAX_UNSERVED,
@@ -31,8 +31,10 @@ use dulse_shared::{
     },
 };
 
-use super::change::TopologyChange;
-use super::details::{ServerDetails, VerificationFacts};
+use super::{
+    change::TopologyChange,
+    details::{ServerDetails, VerificationFacts},
+};
 
 /// The heartbeat timeout: four heartbeat intervals.
 pub(crate) const SILENCE_LIMIT: Duration = Duration::from_secs(2);

@@ -12,13 +12,13 @@ use std::{
 };
 
 use dulse_master_raft::cluster_state::{ClusterState, roster::Roster};
-use dulse_protocol::{
-    heartbeat::{DiskState, ServerFacts},
-    verification::VerificationProgress,
-};
 use dulse_shared::{
     clock::BootTime,
     id::{ServerId, VolumeId},
+    protocol::{
+        heartbeat::{DiskState, ServerFacts},
+        verification::VerificationProgress,
+    },
     wire::{DiskType, Heartbeat, Incarnation, Member, VolumeConfig, VolumeReport},
 };
 

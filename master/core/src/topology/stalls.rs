@@ -5,9 +5,9 @@
 //! replica's disk works. A slow disk is the last choice like a stalled one, and otherwise counts as
 //! working.
 
-use dulse_protocol::{disk_progress::DiskStatus, heartbeat::DiskState};
 use dulse_shared::{
     id::VolumeId,
+    protocol::{disk_progress::DiskStatus, heartbeat::DiskState},
     wire::{Condition, DiskType, VolumeConfig},
 };
 

@@ -7,9 +7,9 @@
 use std::{collections::HashMap, sync::Arc};
 
 use dulse_master_raft::cluster_state::ClusterState;
-use dulse_protocol::disk_progress::DiskStatus;
 use dulse_shared::{
     id::{Collection, ReplicaPlacement, ServerId, Ttl},
+    protocol::disk_progress::DiskStatus,
     wire::{Condition, DiskType, VolumeConfig, VolumeReport, VolumeState},
 };
 

@@ -9,9 +9,9 @@
 use std::collections::BTreeMap;
 
 use dulse_master_raft::cluster_state::ClusterState;
-use dulse_protocol::verification::VerificationProgress::{self, Corrupt, Intact, Running, Stalled};
 use dulse_shared::{
     id::{NeedleKey, ServerId, VolumeId},
+    protocol::verification::VerificationProgress::{self, Corrupt, Intact, Running, Stalled},
     wire::{Condition, VolumeConfig, VolumeReport, VolumeState},
 };
 

@@ -7,9 +7,9 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use dulse_protocol::marks::{CommitReport, Mark, Position, VolumeMark};
 use dulse_shared::{
     id::VolumeId,
+    protocol::marks::{CommitReport, Mark, Position, VolumeMark},
     wire::{Coding, Epoch, Member, VolumeConfig},
 };
 use serde::{Deserialize, Serialize};

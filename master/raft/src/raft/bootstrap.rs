@@ -11,8 +11,10 @@ use std::{
     time::Duration,
 };
 
-use dulse_protocol::dedicated_runtime::DedicatedRuntime;
-use dulse_shared::{disk::DiskFailure, id::ClusterId, net::address::ServerAddress};
+use dulse_shared::{
+    disk::DiskFailure, id::ClusterId, net::address::ServerAddress,
+    protocol::dedicated_runtime::DedicatedRuntime,
+};
 use openraft::{Config, SnapshotPolicy, errors::Fatal};
 use parking_lot::Mutex;
 use tokio::task::JoinError;

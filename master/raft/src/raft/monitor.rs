@@ -11,7 +11,6 @@ use std::{
     time::Duration,
 };
 
-use dulse_protocol::pending_copies::stall_limit;
 use dulse_shared::{
     clock::{BootTime, Clock},
     disk::parent,
@@ -19,6 +18,7 @@ use dulse_shared::{
         address::ServerAddress,
         peer::{PeerClient, PeerError},
     },
+    protocol::pending_copies::stall_limit,
     wire::{FindingCode, bounded_sentence},
 };
 use futures_util::future::join_all;

@@ -8,11 +8,11 @@ use std::{
 };
 
 use axum::Router;
-use dulse_protocol::{dedicated_runtime::DedicatedRuntime, disk_progress::DiskProgress};
 use dulse_shared::{
     clock::Clock,
     disk::parent,
     net::{address::ServerAddress, peer::PeerClient, tasks::Tasks},
+    protocol::{dedicated_runtime::DedicatedRuntime, disk_progress::DiskProgress},
     wire::{MasterReport, MasterRole},
 };
 use openraft::{LinearizerOption, async_runtime::watch::WatchReceiver};

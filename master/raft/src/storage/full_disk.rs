@@ -19,11 +19,13 @@ use std::{
     time::Duration,
 };
 
-use dulse_protocol::{
-    disk_probe::{DiskProbe, blames_disk},
-    disk_progress::DiskProgress,
+use dulse_shared::{
+    disk::DiskFailure,
+    protocol::{
+        disk_probe::{DiskProbe, blames_disk},
+        disk_progress::DiskProgress,
+    },
 };
-use dulse_shared::disk::DiskFailure;
 use parking_lot::Mutex;
 use redb::{BackendError, StorageBackend};
 

@@ -5,8 +5,7 @@ use std::{ops::Range, time::Duration};
 use async_trait::async_trait;
 use axum::body::Body;
 use bytes::Bytes;
-use dulse_protocol::body_custody::BodyCustody;
-use dulse_shared::{id::Fid, wire::ChunkList};
+use dulse_shared::{id::Fid, protocol::body_custody::BodyCustody, wire::ChunkList};
 use serde::{Deserialize, Serialize};
 
 use super::record::Record;

@@ -12,8 +12,8 @@ use std::{
 };
 
 use bytes::{Buf, Bytes};
-use dulse_codec::md5::compress;
 use dulse_shared::memory::Pool;
+use dulse_shared_codec::md5::compress;
 use parking_lot::Mutex;
 
 const BLOCK_BYTES: usize = 64;

@@ -11,8 +11,7 @@ use std::{
 };
 
 use dulse_client::backup::BackupDir;
-use dulse_process::Exit;
-use dulse_shared::{disk::lock_dir, id::ServerId};
+use dulse_shared::{disk::lock_dir, id::ServerId, process::Exit};
 use dulse_volume::disk::DataDirError;
 
 use super::{

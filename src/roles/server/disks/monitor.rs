@@ -8,8 +8,12 @@
 
 use std::{io, path::Path, sync::Arc, time::Duration};
 
-use dulse_protocol::disk_probe::{DiskProbe, blames_disk};
-use dulse_shared::{id::ServerId, net::tasks::Tasks, wire::FeatureLevel};
+use dulse_shared::{
+    id::ServerId,
+    net::tasks::Tasks,
+    protocol::disk_probe::{DiskProbe, blames_disk},
+    wire::FeatureLevel,
+};
 use dulse_volume::disk::IDENTITY_FILE;
 use tokio::{task::spawn_blocking, time::timeout};
 

@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 
 use dulse_master::{MasterConfig, MasterStartError};
-use dulse_process::{Exit, one_line};
 use dulse_shared::{
     id::ReplicaPlacement,
     net::{address::ServerAddress, listening::Listening},
+    process::{Exit, one_line},
 };
 use dulse_volume::VolumeServerConfig;
 

@@ -1,7 +1,9 @@
 //! The ports of each disk's roles, which are numbered upwards from the ports of the process.
 
-use dulse_process::{Exit, one_line};
-use dulse_shared::net::{address::ServerAddress, listening::Listening, port::Port};
+use dulse_shared::{
+    net::{address::ServerAddress, listening::Listening, port::Port},
+    process::{Exit, one_line},
+};
 
 /// The addresses of `count` roles, whose public and cluster ports count up from those of the
 /// process at `base`.

@@ -7,12 +7,12 @@ use std::{
     time::Duration,
 };
 
-use dulse_process::{Exit, one_line};
 use dulse_routing::disks::{self, LiveRoles, LocalDisks, LocalOrRemoteMaster};
 use dulse_s3::GatewayConfig;
 use dulse_shared::{
     id::ReplicaPlacement,
     net::{address::ServerAddress, metrics::Metrics, port::Port, tasks::Tasks},
+    process::{Exit, one_line},
 };
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};

@@ -11,12 +11,12 @@ use std::{
 };
 
 use dulse_master::{Master, MasterConfig, VolumesBeside};
-use dulse_process::{Exit, failed};
 use dulse_routing::disks::LiveVolume;
-use dulse_shared::backoff::doubled;
 use dulse_shared::{
+    backoff::doubled,
     clock::Clock,
     net::{address::ServerAddress, metrics::Metrics, tasks::Tasks},
+    process::{Exit, failed},
 };
 use dulse_volume::{VolumeServer, VolumeServerConfig};
 use tokio::{

@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use dulse_process::{Exit, failed};
+use dulse_shared::process::{Exit, failed};
 
 use super::record::{MASTER_DIR, MasterDir, MasterDirs, RecordError, has_state};
 use crate::{

@@ -13,11 +13,11 @@ use std::{
 };
 
 use bytes::Bytes;
-use dulse_protocol::marks::{Mark, Position, VolumeMark};
 use dulse_shared::{
     clock::Clock,
     id::{ClusterId, Collection, Cookie, LogIndex, NeedleKey, ReplicaPlacement, Ttl, VolumeId},
     net::metrics::Metrics,
+    protocol::marks::{Mark, Position, VolumeMark},
     wire::{
         Condition, DiskType, Epoch, Incarnation, LogTip, Member, VolumeConfig, VolumeReport,
         VolumeState,

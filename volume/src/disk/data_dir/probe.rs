@@ -6,8 +6,10 @@ use std::{
     time::Duration,
 };
 
-use dulse_protocol::disk_probe::{DiskProbe, TestFile};
-use dulse_shared::clock::Clock;
+use dulse_shared::{
+    clock::Clock,
+    protocol::disk_probe::{DiskProbe, TestFile},
+};
 use tokio::time::sleep;
 
 use super::{fail_while_serving, stall::DiskLiveness};

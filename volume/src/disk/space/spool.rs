@@ -6,11 +6,11 @@
 
 use std::{io, sync::Arc};
 
-use dulse_protocol::disk_progress::DiskProgress;
 use dulse_shared::{
     capacity::Work,
     disk::DiskFailure,
     net::gateway::SpoolSpace,
+    protocol::disk_progress::DiskProgress,
     wire::{Code, Problem},
 };
 use futures_util::future::BoxFuture;

@@ -9,8 +9,10 @@ use std::{
     sync::Arc,
 };
 
-use dulse_protocol::replicas::NOT_WRITABLE;
-use dulse_shared::disk::{DiskFailure, parent};
+use dulse_shared::{
+    disk::{DiskFailure, parent},
+    protocol::replicas::NOT_WRITABLE,
+};
 
 use super::{
     error::OpenError,

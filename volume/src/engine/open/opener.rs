@@ -7,13 +7,13 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use dulse_protocol::{
-    marks::{Mark, VolumeMark},
-    replicas::OF_OTHER_CLUSTER,
-};
 use dulse_shared::{
     disk::DiskFailure,
     id::{ClusterId, LogIndex},
+    protocol::{
+        marks::{Mark, VolumeMark},
+        replicas::OF_OTHER_CLUSTER,
+    },
     wire::{Condition, Epoch, FeatureLevel, Member, ReadOnlyReason, VolumeConfig, VolumeState},
 };
 use parking_lot::Mutex;

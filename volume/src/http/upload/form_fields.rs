@@ -6,8 +6,10 @@
 use std::borrow::Cow;
 
 use axum::http::{HeaderMap, request::Parts};
-use dulse_form::{Parameters, excerpt};
-use dulse_shared::wire::{Problem, SUBMIT_QUERY};
+use dulse_shared::{
+    form::{Parameters, excerpt},
+    wire::{Problem, SUBMIT_QUERY},
+};
 
 use super::headers::{has_type, invalid, single};
 use crate::http::{content_headers::OCTET_STREAM, query::Query};

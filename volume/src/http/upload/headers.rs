@@ -7,8 +7,10 @@ use std::collections::BTreeMap;
 
 use axum::http::{HeaderMap, HeaderValue};
 use bytes::Bytes;
-use dulse_form::{Parameters, base_name, excerpt, latin1};
-use dulse_shared::wire::{Code, Problem};
+use dulse_shared::{
+    form::{Parameters, base_name, excerpt, latin1},
+    wire::{Code, Problem},
+};
 use serde_json::Value;
 
 use crate::{

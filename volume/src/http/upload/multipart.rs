@@ -8,8 +8,8 @@ use std::cmp::Ordering;
 
 use axum::http::{HeaderMap, request::Parts};
 use bytes::Bytes;
-use dulse_form::{Event, FormError, FormParser, Parameters, excerpt};
 use dulse_shared::{
+    form::{Event, FormError, FormParser, Parameters, excerpt},
     net::incoming::{Incoming, Pace, max_body_bytes, too_large},
     wire::{Code, Problem},
 };

@@ -4,9 +4,9 @@
 //! the first byte, also to bodies of unknown length.
 
 use axum::http::HeaderMap;
-use dulse_protocol::body_custody::BodyCustody;
 use dulse_shared::{
     net::incoming::{Incoming, Pace, too_large},
+    protocol::body_custody::BodyCustody,
     wire::Problem,
 };
 

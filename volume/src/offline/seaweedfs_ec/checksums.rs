@@ -1,6 +1,6 @@
 //! Parses `.ecsum`, the checksums of a volume's shards. A file that parses covers every shard completely.
 
-use dulse_codec::Code;
+use dulse_shared_codec::Code;
 
 const MAGIC_AND_VERSION: &[u8] = b"ECSU\x00\x01";
 const CRC32C: u64 = 1;

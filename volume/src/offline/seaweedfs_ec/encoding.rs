@@ -4,7 +4,7 @@
 
 use std::path::Path;
 
-use dulse_codec::Code;
+use dulse_shared_codec::Code;
 use serde_json::Value;
 
 use super::{checksums::Checksums, layout::BlockSizes, sources::EcVolume};

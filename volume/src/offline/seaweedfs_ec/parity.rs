@@ -3,7 +3,7 @@
 //! With s spare shards, up to s/2 wrong bytes at one offset have exactly one explanation. No guess is
 //! made beyond that.
 
-use dulse_codec::{Code, CodecError};
+use dulse_shared_codec::{Code, CodecError};
 
 /// A shard's number, and its bytes in one stripe.
 pub(super) type Block<'a> = (usize, &'a [u8]);

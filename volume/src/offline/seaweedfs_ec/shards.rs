@@ -2,7 +2,7 @@
 
 use std::{io, path::PathBuf, sync::Arc};
 
-use dulse_codec::Code;
+use dulse_shared_codec::Code;
 
 use super::{encoding::Encoding, sources::EcVolume};
 use crate::{

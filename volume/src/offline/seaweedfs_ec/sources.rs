@@ -5,7 +5,7 @@ use std::{
     path::PathBuf,
 };
 
-use dulse_codec::MAX_SHARDS;
+use dulse_shared_codec::MAX_SHARDS;
 
 use crate::{
     disk::{Disk, VolumeName},

@@ -23,11 +23,11 @@ use dulse_master_raft::{
     cluster_state::{ClusterState, Command},
     finding::named,
 };
-use dulse_protocol::verification::VerificationProgress;
 use dulse_shared::{
     id::ServerId,
     net::peer::PeerClient,
     plural::counted,
+    protocol::verification::VerificationProgress,
     wire::{Code, CopiesChanged, Problem, VolumeConfig},
 };
 
@@ -363,10 +363,10 @@ fn is_narrowing(cluster: &Cluster, servers: &[ServerId]) -> bool {
 #[cfg(test)]
 mod tests {
     use dulse_master_core::testing::{heartbeat, plain_layout, report_of, server, volume};
-    use dulse_protocol::{corruption::CorruptReplica, heartbeat::ServerFacts};
     use dulse_shared::{
         clock::BootTime,
         id::NeedleKey,
+        protocol::{corruption::CorruptReplica, heartbeat::ServerFacts},
         wire::{Incarnation, VolumeReport},
     };
 

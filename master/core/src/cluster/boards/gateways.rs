@@ -6,9 +6,9 @@ use std::{
     time::Duration,
 };
 
-use dulse_protocol::inventory::{GatewayStatus, ProcessInfo};
 use dulse_shared::{
     clock::BootTime,
+    protocol::inventory::{GatewayStatus, ProcessInfo},
     traffic::Traffic,
     wire::{Code, GatewayReport, Problem, S3Totals, SignatureCheck, bounded_sentence},
 };

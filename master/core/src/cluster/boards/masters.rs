@@ -2,8 +2,9 @@
 
 use std::{collections::BTreeMap, sync::OnceLock};
 
-use dulse_protocol::inventory::ProcessInfo;
-use dulse_shared::{net::public_tls::PublicTls, version, wire::MasterReport};
+use dulse_shared::{
+    net::public_tls::PublicTls, protocol::inventory::ProcessInfo, version, wire::MasterReport,
+};
 use parking_lot::Mutex;
 
 #[derive(Default)]

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use dulse_protocol::pending_copies::PendingCopies;
-use dulse_shared::id::{ServerId, VolumeId};
+use dulse_shared::{
+    id::{ServerId, VolumeId},
+    protocol::pending_copies::PendingCopies,
+};
 use parking_lot::Mutex;
 
 #[derive(Default)]

@@ -7,8 +7,7 @@ use dulse_master_raft::{
     cluster_state::{Command, desired::DesiredChange},
     finding::named,
 };
-use dulse_protocol::replicas::SecondCopies;
-use dulse_shared::{net::peer::PeerClient, wire::Member};
+use dulse_shared::{net::peer::PeerClient, protocol::replicas::SecondCopies, wire::Member};
 use futures_util::future::join_all;
 
 use super::replaced::servers_to_forget;

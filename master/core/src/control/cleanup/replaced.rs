@@ -95,12 +95,12 @@ fn names(config: &VolumeConfig, server: &VolumeServer) -> bool {
 #[cfg(test)]
 mod tests {
     use dulse_master_raft::cluster_state::Command;
-    use dulse_protocol::{
-        heartbeat::ServerFacts,
-        replicas::{ReplicaContents, SetAsideReplica},
-    };
     use dulse_shared::{
         clock::BootTime,
+        protocol::{
+            heartbeat::ServerFacts,
+            replicas::{ReplicaContents, SetAsideReplica},
+        },
         wire::{Epoch, Heartbeat, Incarnation},
     };
 

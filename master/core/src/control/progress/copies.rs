@@ -6,10 +6,10 @@ use std::{
     time::Duration,
 };
 
-use dulse_protocol::pending_copies::{CopyFigures, PendingCopies, STALL_LIMIT, stall_limit};
 use dulse_shared::{
     clock::BootTime,
     id::{ServerId, VolumeId},
+    protocol::pending_copies::{CopyFigures, PendingCopies, STALL_LIMIT, stall_limit},
 };
 
 use super::needs::Need;

@@ -5,8 +5,9 @@ use std::{
     time::Duration,
 };
 
-use dulse_protocol::pending_copies::STALL_LIMIT;
-use dulse_shared::{clock::BootTime, id::ServerId, wire::Incarnation};
+use dulse_shared::{
+    clock::BootTime, id::ServerId, protocol::pending_copies::STALL_LIMIT, wire::Incarnation,
+};
 
 use crate::topology::{Topology, VolumeServer};
 

@@ -15,13 +15,13 @@ use dulse_master_raft::{
     cluster_state::{Command, NextEpoch, VolumeChange, marks::MarkChange},
     finding::named,
 };
-use dulse_protocol::replicas::ReplicaStatus;
 use dulse_shared::{
     id::{ClusterId, ServerId, VolumeId},
     net::{
         peer::{PeerClient, PeerError},
         tasks::Tasks,
     },
+    protocol::replicas::ReplicaStatus,
     wire::route,
 };
 use tokio::{task::JoinSet, time::timeout};

@@ -6,10 +6,10 @@ use std::{
     time::Duration,
 };
 
-use dulse_protocol::replicas::ReplicaStatus;
 use dulse_shared::{
     clock::BootTime,
     id::ServerId,
+    protocol::replicas::ReplicaStatus,
     wire::{Epoch, VolumeConfig, VolumeState},
 };
 

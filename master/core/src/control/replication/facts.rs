@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 
 use dulse_master_raft::cluster_state::{ClusterState, Move, marks::Marks};
-use dulse_protocol::replicas::ConfigureReplicas;
 use dulse_shared::{
     capacity::Work,
     id::{ClusterId, ServerId, VolumeId},
+    protocol::replicas::ConfigureReplicas,
     wire::{Condition, Member, Neighbour, VolumeConfig, VolumeState},
 };
 

@@ -12,14 +12,14 @@ use std::{
 };
 
 use dulse_master_raft::cluster_state::{ClusterState, NextEpoch, VolumeChange};
-use dulse_protocol::{
-    marks::{CommitReport, Position},
-    replicas::{ConfigureReplicas, ReplicaStatus},
-    staging::StagingProgress,
-};
 use dulse_shared::{
     clock::BootTime,
     id::{ClusterId, ServerId, VolumeId},
+    protocol::{
+        marks::{CommitReport, Position},
+        replicas::{ConfigureReplicas, ReplicaStatus},
+        staging::StagingProgress,
+    },
     wire::{Incarnation, LEASE, Member, VolumeConfig, VolumeState},
 };
 
@@ -483,8 +483,10 @@ mod tests {
     use dulse_shared::{clock::Clock, wire::VolumeReport};
 
     use super::*;
-    use crate::control::replication::degraded::REFUSAL_PAUSE;
-    use crate::testing::{InMemoryLog, LIMIT, heartbeat, plain_layout, report, server, volume};
+    use crate::{
+        control::replication::degraded::REFUSAL_PAUSE,
+        testing::{InMemoryLog, LIMIT, heartbeat, plain_layout, report, server, volume},
+    };
 
     #[test]
     fn the_repair_delay_begins_when_a_volume_is_lost_and_not_at_an_earlier_loss() {

@@ -9,13 +9,13 @@ use std::{
 };
 
 use dulse_master_raft::cluster_state::ClusterState;
-use dulse_protocol::{
-    replicas::ConfigureReplicas,
-    staging::{StagingOrder, StagingProgress},
-};
 use dulse_shared::{
     clock::BootTime,
     id::{ClusterId, ServerId, VolumeId},
+    protocol::{
+        replicas::ConfigureReplicas,
+        staging::{StagingOrder, StagingProgress},
+    },
     wire::{Incarnation, Member, VolumeConfig, VolumeState},
 };
 

@@ -6,10 +6,10 @@ use std::{
     ops::{Index, IndexMut},
 };
 
-use dulse_protocol::{replicas::ReplicaStatus, staging::StagingProgress};
 use dulse_shared::{
     capacity::Work,
     id::{LogIndex, ServerId, VolumeId},
+    protocol::{replicas::ReplicaStatus, staging::StagingProgress},
     wire::{
         CodingJob, CodingJobState, CodingOrder, CodingTask, Conversion, CopyReport, Epoch,
         Generation, GenerationId, LogReport, LogTip, ShardId, ShardReport, VolumeConfig,

@@ -16,11 +16,11 @@ use dulse_master_raft::{
     config::MasterOptions,
     finding::Verdict,
 };
-use dulse_protocol::{heartbeat::HeartbeatResponse, replicas::ReplicaStatus};
 use dulse_shared::{
     capacity::Work,
     clock::Clock,
     id::VolumeId,
+    protocol::{heartbeat::HeartbeatResponse, replicas::ReplicaStatus},
     wire::{CodingStage, ErasurePolicy, FeatureLevel},
 };
 use futures_util::FutureExt;

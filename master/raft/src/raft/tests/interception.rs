@@ -8,9 +8,9 @@ use axum::{
     extract::Request,
     routing::{get, post},
 };
-use dulse_protocol::call::serve_calls;
 use dulse_shared::{
     net::tasks::Tasks,
+    protocol::call::serve_calls,
     wire::{Problem, ProblemBody},
 };
 use futures_util::FutureExt;

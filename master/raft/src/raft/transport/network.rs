@@ -5,12 +5,12 @@
 
 use std::{future::Future, time::Duration};
 
-use dulse_protocol::call::CallClient;
 use dulse_shared::{
     net::{
         address::ServerAddress,
         peer::{PeerClient, PeerError},
     },
+    protocol::call::CallClient,
     wire::Code,
 };
 use futures_util::{Stream, StreamExt, future::BoxFuture, stream::BoxStream};

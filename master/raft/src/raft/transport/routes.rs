@@ -13,9 +13,9 @@ use axum::{
     response::Response,
     routing::{get, post},
 };
-use dulse_protocol::call::serve_calls;
 use dulse_shared::{
     net::{feature_level::caller_level, tasks::Tasks},
+    protocol::call::serve_calls,
     wire::{Code, Problem},
 };
 use futures_util::{FutureExt, StreamExt};

@@ -7,8 +7,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use dulse_form::{Event, FormError, FormParser, Parameters, base_name};
 use dulse_s3_store::metadata::xml::Element;
+use dulse_shared::form::{Event, FormError, FormParser, Parameters, base_name};
 use futures_util::{Stream, TryStreamExt, stream};
 use http::{HeaderMap, HeaderValue, Method, header};
 

@@ -1,0 +1,11 @@
+//! Parses `multipart/form-data`, for uploads by fid and for S3's POST uploads. It does no I/O.
+
+mod parameters;
+mod parser;
+#[cfg(test)]
+mod tests;
+mod text;
+
+pub use parameters::{InvalidFileName, Parameters, base_name};
+pub use parser::{Event, FormError, FormParser};
+pub use text::{excerpt, latin1};
