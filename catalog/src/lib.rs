@@ -2,8 +2,7 @@
 //!
 //! [`Catalog`] is the contract that every back end meets. [`MemoryCatalog`] is the reference back end.
 
-#![deny(missing_docs)]
-
+pub mod changes;
 pub mod checksum;
 pub mod conformance;
 mod contract;

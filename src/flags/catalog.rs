@@ -4,8 +4,8 @@ use std::{env, fmt, path::PathBuf, sync::Arc};
 
 use clap::Args;
 use dulse_catalog::Catalog;
+use dulse_catalog_postgres::{Database, DatabaseUrl, PostgresCatalog, SelectedCatalog};
 use dulse_client::S3Catalog;
-use dulse_postgres::{Database, DatabaseUrl, PostgresCatalog, SelectedCatalog};
 use dulse_shared::{process::Exit, text_file};
 
 use super::{AdminArgs, TokenArgs};

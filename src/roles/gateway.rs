@@ -3,8 +3,8 @@
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
+use dulse_catalog_postgres::SelectedCatalog;
 use dulse_client::Client;
-use dulse_postgres::SelectedCatalog;
 use dulse_routing::remote::wait_for_cluster;
 use dulse_s3::{AccessAdmin, Gateway, GatewayConfig, S3Port, check_spool_directory};
 use dulse_s3_admin::provisioning::Provisioning;

@@ -9,7 +9,7 @@ use std::{
 };
 
 use dulse_backup_directory::{CatalogEntry, CatalogState, Line, ReferenceSpool};
-use dulse_catalog_changes::Position;
+use dulse_catalog::changes::Position;
 use dulse_s3::{KeyVersion, backup::References};
 use dulse_shared::{clock::Clock, id::Fid};
 use serde::{Deserialize, Serialize};

@@ -4,8 +4,10 @@
 use std::{fs::File, io, path::Path};
 
 use dulse_backup_directory::{BackupWriter, CatalogEntry, progress};
-use dulse_catalog::Row;
-use dulse_catalog_changes::{CopyUpdate, Reader};
+use dulse_catalog::{
+    Row,
+    changes::{CopyUpdate, Reader},
+};
 use dulse_shared::{
     disk::DiskFailure,
     process::{Exit, failed},

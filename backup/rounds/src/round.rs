@@ -11,8 +11,10 @@ use dulse_backup_directory::{
     BackupWriter, CatalogEntry, CopyOptions, CopySummary, Manifest, RecordEngine, Retention,
     RetentionOutcome, Series, time_text,
 };
-use dulse_catalog::Catalog;
-use dulse_catalog_changes::{Reader, trim};
+use dulse_catalog::{
+    Catalog,
+    changes::{Reader, trim},
+};
 use dulse_s3::{
     KeyVersion,
     backup::{continue_series, is_catalog_outdated},

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use clap::{Subcommand, ValueEnum};
+use dulse_catalog_postgres::{Backend, CatalogStatus, DatabaseContent, Migration, Progress};
 use dulse_client::S3Catalog;
-use dulse_postgres::{Backend, CatalogStatus, DatabaseContent, Migration, Progress};
 use dulse_shared::process::{Exit, request_failed};
 
 use super::{catalog_test::TestArgs, migration_progress::MigrationProgress, output::print_line};

@@ -1,7 +1,7 @@
 //! `dulse s3 catalog test`, which tests whether a database can hold the catalog.
 
 use clap::Args;
-use dulse_postgres::test_database;
+use dulse_catalog_postgres::test_database;
 use dulse_shared::process::{Exit, request_failed};
 
 use super::output::print_line;

@@ -3,8 +3,7 @@
 use std::{collections::BTreeSet, slice};
 
 use clap::Args;
-use dulse_catalog::placement::DATA_LOSS_KEY;
-use dulse_catalog_changes::drop_all_slots;
+use dulse_catalog::{changes::drop_all_slots, placement::DATA_LOSS_KEY};
 use dulse_client::backup::inventory;
 use dulse_s3::{OnConflict, OrphanAction, RebuildReport, check_bucket_name, check_rows};
 use dulse_shared::{

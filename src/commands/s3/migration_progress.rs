@@ -2,8 +2,8 @@
 
 use std::io::{IsTerminal, stderr};
 
+use dulse_catalog_postgres::Progress;
 use dulse_client::command::RequestBar;
-use dulse_postgres::Progress;
 use parking_lot::Mutex;
 
 #[derive(Default)]

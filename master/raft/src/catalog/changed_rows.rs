@@ -3,7 +3,7 @@
 
 use std::io;
 
-use dulse_catalog_changes::{Step, Walk, log};
+use dulse_catalog::changes::{Step, Walk, log};
 
 use super::{
     file::KeyedRow,

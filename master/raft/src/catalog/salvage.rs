@@ -9,8 +9,7 @@ mod replay;
 
 use std::{fs, io, sync::Arc};
 
-use dulse_catalog::protocol::Salvage;
-use dulse_catalog_changes::log::SLOTS_KEY;
+use dulse_catalog::{changes::log::SLOTS_KEY, protocol::Salvage};
 use dulse_shared::wire::Row;
 
 use self::{

@@ -10,8 +10,10 @@ use std::{
     sync::Arc,
 };
 
-use dulse_catalog::counter;
-use dulse_catalog_changes::log::{self, SEGMENT_KEY};
+use dulse_catalog::{
+    changes::log::{self, SEGMENT_KEY},
+    counter,
+};
 use dulse_shared::wire::{Commit, Row};
 
 use super::{corruption::corrupt, file::Format, merge::UnflushedRows, view::View};

@@ -10,8 +10,7 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use dulse_catalog::{checksum::Digest, placement::PLACEMENT_KEY};
-use dulse_catalog_changes::log::SEGMENT_KEY;
+use dulse_catalog::{changes::log::SEGMENT_KEY, checksum::Digest, placement::PLACEMENT_KEY};
 use dulse_shared::wire::Row;
 
 use super::{
