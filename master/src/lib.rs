@@ -1,20 +1,25 @@
 //! The master: agrees with its peers on which volumes exist, who holds them and which ids are
 //! allocated, and tells clients where to write and read.
 //!
-//! This crate starts a master, and exports the stable names of the internal crates beneath it.
+//! `master/raft` replicates its state, and `master/core` plans and serves clients. This crate has the
+//! rest, top layer first:
+//!
+//! - `server`: starts and stops a master.
+//! - `http`: the pages, and the routes of the commands.
+//! - `recovery`: continues a cluster after its masters have lost their quorum.
+//! - `commands`: operator commands, such as drain, move and repair.
 
-pub mod cluster_state;
-pub mod plan;
+mod commands;
+mod http;
+mod recovery;
 mod server;
 
-pub use dulse_master_admin::http::console_routes;
+pub use crate::http::console_routes;
 pub use dulse_master_core::{
     catalog_service::CatalogService, cluster::boards::Colocation, placement::check_copies,
 };
-pub use dulse_master_raft::raft::UnusedCluster;
 pub use dulse_master_raft::{
     config::{MasterConfig, MasterOptions, VolumesBeside},
-    raft::{Survivor, SurvivorError},
+    raft::{Survivor, SurvivorError, UnusedCluster},
 };
-pub use server::BoundMaster;
-pub use server::{Master, MasterStartError};
+pub use server::{BoundMaster, Master, MasterStartError};

@@ -90,7 +90,7 @@ impl Visit<'_> for AxumRoutes {
 
 fn master_routes() -> BTreeSet<(String, String)> {
     let mut found = AxumRoutes::default();
-    for path in ["master/core/src/http/routes.rs", "master/admin/src/http/page_routes.rs"] {
+    for path in ["master/core/src/http/routes.rs", "master/src/http/page_routes.rs"] {
         let text = source(path);
         found.visit_file(&syn::parse_file(&text).unwrap());
         // That parameter is the second file's router.

@@ -13,10 +13,8 @@ use std::{
 };
 
 use bytes::Bytes;
-use dulse_master::{
-    cluster_state::{ClusterState, Command},
-    plan::replication::{CopyView, Room, VolumeView, plan_epoch},
-};
+use dulse_master_core::plan::replication::{CopyView, Room, VolumeView, plan_epoch};
+use dulse_master_raft::cluster_state::{ClusterState, Command};
 use dulse_shared::{
     clock::{BootTime, Clock},
     id::{ClusterId, Collection, Cookie, NeedleKey, ServerId, Ttl, VolumeId},

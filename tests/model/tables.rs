@@ -2,11 +2,11 @@
 
 use std::{collections::BTreeMap, rc::Rc};
 
-use dulse_master::{
-    cluster_state::{ClusterState, Command, VolumeChange},
-    plan::replication::{CopyView, Room, VolumeView, plan_epoch},
+use dulse_master_core::plan::{
+    replication::{CopyView, Room, VolumeView, plan_epoch},
+    staging::target_for_epoch,
 };
-use dulse_master_core::plan::staging::target_for_epoch;
+use dulse_master_raft::cluster_state::{ClusterState, Command, VolumeChange};
 use dulse_shared::{
     id::{Collection, LogIndex, ServerId, Ttl, VolumeId},
     wire::{DiskType, Epoch, Incarnation, LogReport, LogTip, VolumeConfig, VolumeState},

@@ -2,11 +2,11 @@
 
 use std::{net::SocketAddr, time::Duration};
 
-use axum::{Extension, Router};
-use dulse_master_admin::{
+use crate::{
     http::{operator_routes, page_routes},
     recovery::continuation,
 };
+use axum::{Extension, Router};
 use dulse_master_core::{
     assembly::{serve, serving, spawn_loops},
     catalog_service::CatalogService,

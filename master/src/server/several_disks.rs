@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::commands::colocation::{MOVE_MASTER, REQUEST_LIMIT};
 use axum::Router;
-use dulse_master_admin::commands::colocation::{MOVE_MASTER, REQUEST_LIMIT};
 use dulse_master_core::cluster::{boards::Colocation, forward::forwarding_error};
 use dulse_shared::{
     id::{Collection, ServerId},

@@ -1,7 +1,7 @@
 //! The key that signs the actions of the admin pages, so that no secret leaves the browser.
 //!
 //! The key is derived from the admin token or from an S3 secret key, and cannot sign S3 requests.
-//! `master/admin/assets/actions.js` derives it in the same way.
+//! `master/assets/actions.js` derives it in the same way.
 
 use std::fmt;
 

@@ -4,13 +4,11 @@
 
 use std::{cell::RefCell, collections::BTreeMap, rc::Rc};
 
-use dulse_master::{
-    cluster_state::Recoding,
-    plan::coding::{
-        CodingStep, CodingView, VolumeFacts, adopt_shard, begin_decoding, begin_encoding,
-        plan_coding, plan_discards,
-    },
+use dulse_master_core::plan::coding::{
+    CodingStep, CodingView, VolumeFacts, adopt_shard, begin_decoding, begin_encoding, plan_coding,
+    plan_discards,
 };
+use dulse_master_raft::cluster_state::Recoding;
 use dulse_shared::{
     id::ServerId,
     wire::{

@@ -1,6 +1,6 @@
 //! An abstract model of replication: writes, epochs, and how a server becomes a member.
 
-use dulse_master::cluster_state::NextEpoch;
+use dulse_master_raft::cluster_state::NextEpoch;
 use dulse_shared::wire::{Conversion, Member};
 
 use super::{

@@ -2,7 +2,7 @@
 
 use std::hash::{Hash, Hasher};
 
-use dulse_master::cluster_state::NextEpoch;
+use dulse_master_raft::cluster_state::NextEpoch;
 use dulse_shared::wire::{Coding, CodingStage};
 
 use super::{

@@ -2,7 +2,7 @@
 
 use std::{cell::RefCell, rc::Rc};
 
-use dulse_master::cluster_state::{ClusterState, Command, NextEpoch, Recoding, VolumeChange};
+use dulse_master_raft::cluster_state::{ClusterState, Command, NextEpoch, Recoding, VolumeChange};
 use dulse_shared::{
     id::{Collection, Ttl, VolumeId},
     wire::{DiskType, Generation, GenerationId, Incarnation, Member, VolumeConfig, VolumeState},

@@ -1,9 +1,7 @@
 //! The volume's state in Raft, and the commands that change it.
 
-use dulse_master::{
-    cluster_state::{Command, NextEpoch, VolumeChange},
-    plan::replication::{CopyView, Room, VolumeView, plan_epoch},
-};
+use dulse_master_core::plan::replication::{CopyView, Room, VolumeView, plan_epoch};
+use dulse_master_raft::cluster_state::{Command, NextEpoch, VolumeChange};
 use dulse_shared::{
     protocol::marks::{CommitReport, Mark, VolumeMark},
     wire::{Epoch, Incarnation, Member, VolumeConfig},

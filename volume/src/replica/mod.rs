@@ -26,7 +26,7 @@
 //! - **Marks.** A replica that lacks a position which the masters know to be committed is stale, and
 //!   counts as absent. Records that may be committed are set aside instead of truncated: see `standing`.
 //!
-//! The masters' part is `dulse_master::plan::replication`. `tests/model` drives both through every
+//! The masters' part is `dulse_master_core::plan::replication`. `tests/model` drives both through every
 //! order of events within bounds, and every change to a rule must pass it.
 
 mod event;

@@ -6,7 +6,7 @@ use super::snapshot::Names;
 
 const SOURCES: [&str; 10] = [
     "master/src",
-    "master/admin/src",
+    "master/src",
     "master/core/src",
     "master/raft/src",
     "s3/src",

@@ -11,10 +11,10 @@ use dulse_shared::{
 };
 use serde_json::{Map, Value};
 
-const MASTER: &str = include_str!("../../../openapi/master.json");
-const VOLUME: &str = include_str!("../../../openapi/volume.json");
+const MASTER: &str = include_str!("../../openapi/master.json");
+const VOLUME: &str = include_str!("../../openapi/volume.json");
 /// The OpenAPI components that both documents share, by kind and name.
-const COMMON: &str = include_str!("../../../openapi/common.json");
+const COMMON: &str = include_str!("../../openapi/common.json");
 
 /// Serves the master's OpenAPI document. Its server URL is relative, so it is also correct with TLS
 /// and behind a proxy.

@@ -24,6 +24,6 @@ pub(super) async fn assets(uri: Uri) -> Reply {
     let path = uri.path();
     asset(path)
         .or_else(|| asset_among(OWN_ASSETS, path))
-        .or_else(|| asset_among(dulse_s3_console::ASSETS, path))
+        .or_else(|| asset_among(super::console_assets::ASSETS, path))
         .ok_or_else(|| no_route(path))
 }

@@ -6,6 +6,7 @@ mod assets;
 mod backup;
 mod collection;
 mod collection_list;
+mod console_assets;
 mod console_port;
 mod file_metadata;
 mod file_pages;
