@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use crate::hook::ADMIN_API;
 use axum::{extract::Request, response::Response};
-use dulse_s3_admin::hook::ADMIN_API;
 use dulse_s3_gateway::{
     api::{GatewayPort, PortConfig, WebsitePort},
     gateway::Gateway,

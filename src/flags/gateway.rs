@@ -9,8 +9,10 @@ use std::{
 
 use clap::Args;
 use dulse_catalog_postgres::Database;
-use dulse_s3::{AccessLog, KeyFile, Keys, PortConfig, TrustedProxies, check_bucket_name};
-use dulse_s3_admin::provisioning::Provisioning;
+use dulse_s3::{
+    AccessLog, KeyFile, Keys, PortConfig, TrustedProxies, check_bucket_name,
+    provisioning::Provisioning,
+};
 use dulse_s3_gateway::api::{ConsoleLocation, WebsiteHosts};
 use dulse_shared::{net::address::DEFAULT_S3_PORT, process::Exit};
 

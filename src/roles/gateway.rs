@@ -6,8 +6,9 @@ use std::{pin::pin, sync::Arc, time::Duration};
 use dulse_catalog_postgres::SelectedCatalog;
 use dulse_client::Client;
 use dulse_routing::remote::wait_for_cluster;
-use dulse_s3::{AccessAdmin, Gateway, GatewayConfig, S3Port, check_spool_directory};
-use dulse_s3_admin::provisioning::Provisioning;
+use dulse_s3::{
+    AccessAdmin, Gateway, GatewayConfig, S3Port, check_spool_directory, provisioning::Provisioning,
+};
 use dulse_s3_gateway::audit::{self, Source};
 use dulse_shared::{
     net::{address::master_address, listening::Listening, metrics::Metrics, tasks::Tasks},

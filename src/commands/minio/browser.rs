@@ -1,6 +1,6 @@
 //! Translates MinIO's variables for browsers: which origins may call S3, and where the console is.
 
-use dulse_s3_admin::declaration::minio_webhook::parse_switch;
+use dulse_s3::declaration::minio_webhook::parse_switch;
 use serde_json::{Value, json};
 
 use super::variables::Variables;

@@ -5,8 +5,10 @@
 
 use std::process::Command;
 
-use dulse_s3::DeclaredTarget;
-use dulse_s3_admin::declaration::minio_webhook::{self, UNNAMED, parse_switch};
+use dulse_s3::{
+    DeclaredTarget,
+    declaration::minio_webhook::{self, UNNAMED, parse_switch},
+};
 use serde_json::{Value, json};
 
 use super::{browser, openid, variables::Variables};

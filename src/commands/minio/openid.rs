@@ -2,7 +2,7 @@
 //!
 //! A configuration that cannot be translated lets nobody sign in, and is named in a warning.
 
-use dulse_s3_admin::declaration::minio_webhook::parse_switch;
+use dulse_s3::declaration::minio_webhook::parse_switch;
 use serde_json::{Value, json};
 
 use super::variables::Variables;

@@ -1,7 +1,7 @@
 //! `dulse s3 dialect`: shows or changes whose behaviour the store follows where AWS and MinIO differ.
 
 use clap::{Args, ValueEnum};
-use dulse_s3_admin::dialect_admin::{self, Dialect};
+use dulse_s3::dialect_admin::{self, Dialect};
 use dulse_shared::process::{Exit, request_failed};
 
 use super::{keys::connect, output::print_line};

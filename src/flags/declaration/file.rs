@@ -9,9 +9,8 @@ use std::{
 
 use dulse_s3::{
     Declaration, DeclaredBucket, DeclaredGroup, DeclaredPolicy, DeclaredProvider, DeclaredRole,
-    DeclaredUser, Keys, Permission, Quota,
+    DeclaredUser, Keys, Permission, Quota, declaration::default_cors,
 };
-use dulse_s3_admin::declaration::default_cors;
 use dulse_s3_gateway::api::DefaultCors;
 use dulse_shared::{process::Exit, size::ByteSize, text_file};
 use serde::Deserialize;

@@ -3,8 +3,7 @@
 
 use std::env;
 
-use dulse_s3::Gateway;
-use dulse_s3_admin::provisioning::minio_dialect;
+use dulse_s3::{Gateway, provisioning::minio_dialect};
 
 use crate::flags::{AS_MINIO_VARIABLE, MINIO_UPLOAD_EXPIRY_VARIABLE, parse_duration};
 

@@ -9,8 +9,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use dulse_s3::{AccessAdmin, Gateway, Keys};
-use dulse_s3_admin::provisioning::Provisioning;
+use dulse_s3::{AccessAdmin, Gateway, Keys, provisioning::Provisioning};
 use dulse_s3_gateway::import::{open_drive, refuse_unsupported};
 use dulse_s3_minio::{Changes, Drive, SYSTEM_DIR, Survey};
 use dulse_shared::{

@@ -5,8 +5,10 @@
 
 use std::{env, mem::take, sync::Arc};
 
-use dulse_s3::{AccessAdmin, Gateway, Import, ImportFinding, ImportOptions, ImportSource, Keys};
-use dulse_s3_admin::{declaration::minio_webhook::parse_switch, provisioning::import_webhook};
+use dulse_s3::{
+    AccessAdmin, Gateway, Import, ImportFinding, ImportOptions, ImportSource, Keys,
+    declaration::minio_webhook::parse_switch, provisioning::import_webhook,
+};
 use dulse_s3_gateway::import::{Source, describe_uploads};
 use dulse_s3_minio::{Drive, Survey};
 use dulse_shared::size::ByteSize;

@@ -1,4 +1,4 @@
-//! The website port of a real server. `s3/admin/src/gateway_tests/website.rs` has the rules of its pages.
+//! The website port of a real server. `s3/src/gateway_tests/website.rs` has the rules of its pages.
 
 use std::{fs, time::Duration};
 

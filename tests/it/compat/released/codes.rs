@@ -10,7 +10,7 @@ const SOURCES: [&str; 10] = [
     "master/core/src",
     "master/raft/src",
     "s3/src",
-    "s3/admin/src",
+    "s3/src",
     "s3/gateway/src",
     "s3/store/src",
     "shared/src/wire",

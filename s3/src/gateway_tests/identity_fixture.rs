@@ -12,8 +12,7 @@ use super::{
     revocation::scene,
 };
 
-const FILE: &str =
-    concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/fixtures/s3-identities-1.json");
+const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/fixtures/s3-identities-1.json");
 
 #[derive(Serialize, Deserialize)]
 struct Fixture {

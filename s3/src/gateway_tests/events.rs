@@ -41,7 +41,7 @@ const EXPIRY: &str = "<LifecycleConfiguration><Rule><Filter/><Status>Enabled</St
     <Expiration><Date>2020-01-01T00:00:00Z</Date></Expiration></Rule></LifecycleConfiguration>";
 const CONFIGURE: &str = "PUT /bucket?notification";
 const LISTEN: &str = "GET /bucket?events=s3%3AObjectCreated%3A%2A&ping=3600";
-const FIXTURE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/fixtures/s3-events-1.json");
+const FIXTURE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/fixtures/s3-events-1.json");
 
 fn rules(rules: &[(&str, &str)]) -> String {
     let rule = |(arn, rest): &(&str, &str)| {

@@ -174,7 +174,7 @@ async fn a_key_that_the_destination_cannot_have_is_queued_once_and_leaves_with_i
 
 #[test]
 fn the_rows_of_level_4_keep_their_format() {
-    let text = include_str!("../../../../tests/fixtures/s3-rows-4.json");
+    let text = include_str!("../../../tests/fixtures/s3-rows-4.json");
     let rows: BTreeMap<String, String> = serde_json::from_str(text).unwrap();
     let target_key = Table::Targets.key("offsite");
     let bucket_key = keys::bucket("bucket");

@@ -19,8 +19,7 @@ use super::{
 };
 use crate::declaration::{Declaration, DeclaredBucket};
 
-const FIXTURE: &str =
-    concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/fixtures/s3-website-1.json");
+const FIXTURE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/fixtures/s3-website-1.json");
 const INDEX: &str = "<IndexDocument><Suffix>index.html</Suffix></IndexDocument>";
 const ERROR: &str = "<ErrorDocument><Key>404.html</Key></ErrorDocument>";
 const REDIRECT_ALL: &str = "<RedirectAllRequestsTo><HostName>www.example.org</HostName>\

@@ -43,7 +43,7 @@ const EXPIRY: &str = "<LifecycleConfiguration><Rule><Filter/><Status>Enabled</St
     <Expiration><Days>1</Days></Expiration><NoncurrentVersionExpiration><NoncurrentDays>1\
     </NoncurrentDays></NoncurrentVersionExpiration></Rule></LifecycleConfiguration>";
 const FIXTURE: &str =
-    concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/fixtures/s3-replication-1.json");
+    concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/fixtures/s3-replication-1.json");
 
 fn rules(fields: &[&str]) -> String {
     let destination = "<Destination><Bucket>arn:aws:s3:::copy</Bucket></Destination>";

@@ -19,7 +19,7 @@ use crate::{
     dialect_admin,
 };
 
-const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/fixtures/s3-dialect-1.json");
+const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/fixtures/s3-dialect-1.json");
 const HOUR: Duration = Duration::from_secs(3_600);
 const PUBLIC_BUT_ONE_FOLDER: [&str; 2] =
     ["Allow to * s3:GetObject,s3:PutObject bucket/*", "Deny to * s3:* bucket/private/*"];

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::memory_gateway::{FIRST_PART, MemoryGateway, caller};
 
-const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/fixtures/s3-access-1.json");
+const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/fixtures/s3-access-1.json");
 
 #[derive(Serialize, Deserialize)]
 struct Fixture {

@@ -11,8 +11,7 @@ use super::{
     memory_gateway::{MemoryGateway, caller, trusting},
 };
 
-const FILE: &str =
-    concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/fixtures/s3-identities-2.json");
+const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/fixtures/s3-identities-2.json");
 const ROLE: (&str, &str) = ("RoleArn", "arn:aws:iam::0:role/app");
 /// Only references to the user allow these.
 const GRANTED: [&str; 2] = ["GET /bucket", "GET /bucket/key?acl"];
