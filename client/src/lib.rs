@@ -1,4 +1,4 @@
-//! The client library: assign, upload, read, delete, look up; and the commands built on it.
+//! The client library: assign, upload, read, delete and look up.
 //!
 //! A [`Client`] needs only the addresses of masters. It asks them to assign fids and locate
 //! volumes, caches the locations, and transfers data directly to and from volume servers. Every
@@ -6,7 +6,7 @@
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), dulse_client::ClientError> {
-//! use dulse_client::{Client, Source, UploadOptions};
+//! use crate::{Client, Source, UploadOptions};
 //!
 //! let client = Client::new(&["127.0.0.1:9333"])?;
 //! let stored = client.upload(&Source::from("hello"), &UploadOptions::default()).await?;
@@ -15,21 +15,20 @@
 //! # Ok(())
 //! # }
 //! ```
-//!
-//! The default feature `commands` adds the command line's commands, the backup engine and the S3 catalog. A
-//! program that only stores and reads files can turn it off.
 
-#![deny(missing_docs)]
-
-#[cfg(feature = "commands")]
-pub mod backup;
-#[cfg(feature = "commands")]
-pub mod command;
+pub mod admin;
+pub mod error;
+pub mod files;
+pub mod retry;
 
 pub use bytes::Bytes;
-#[cfg(feature = "commands")]
-pub use dulse_client_core::admin::catalog::S3Catalog;
-pub use dulse_client_core::{
+pub use dulse_shared::{
+    id::{Collection, Fid, ParseFidError, ReplicaPlacement, Ttl, VolumeId},
+    net::{cluster_identity::ClusterIdentity, public_tls::Authorities},
+    wire::{AssignResponse, Code, Location},
+};
+
+pub use crate::{
     admin::{
         cluster_health::{ClusterHealth, Finding, HealthyServer},
         copies_work::Comparison,
@@ -44,9 +43,4 @@ pub use dulse_client_core::{
         timeouts::Timeouts,
         upload::{Stored, UploadOptions},
     },
-};
-pub use dulse_shared::{
-    id::{Collection, Fid, ParseFidError, ReplicaPlacement, Ttl, VolumeId},
-    net::{cluster_identity::ClusterIdentity, public_tls::Authorities},
-    wire::{AssignResponse, Code, Location},
 };

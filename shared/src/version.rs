@@ -2,14 +2,24 @@
 
 use std::sync::OnceLock;
 
-static VERSION: OnceLock<&'static str> = OnceLock::new();
+static BUILD: OnceLock<Build> = OnceLock::new();
+
+/// What only the program's own build knows.
+pub struct Build {
+    pub version: &'static str,
+    pub is_optimized: bool,
+}
 
 /// Sets the version that this process reports. Only the first call has an effect.
-pub fn set(version: &'static str) {
-    VERSION.get_or_init(|| version);
+pub fn set(build: Build) {
+    BUILD.get_or_init(|| build);
+}
+
+pub fn is_optimized() -> bool {
+    BUILD.get().is_none_or(|build| build.is_optimized)
 }
 
 /// The version that this process reports, for example `0.1.0 (1a2b3c4d)`.
 pub fn current() -> &'static str {
-    VERSION.get().copied().unwrap_or(env!("CARGO_PKG_VERSION"))
+    BUILD.get().map_or(env!("CARGO_PKG_VERSION"), |build| build.version)
 }

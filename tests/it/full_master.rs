@@ -10,7 +10,8 @@ use std::{
 };
 
 use dulse_catalog::{Catalog, Commit, CommitOutcome};
-use dulse_client::{Client, S3Catalog};
+use dulse_cli_roles::s3_catalog::S3Catalog;
+use dulse_client::Client;
 use reqwest::Method;
 use rustix::process::{Pid, Resource, getrlimit, prlimit};
 use tokio::runtime::Runtime;

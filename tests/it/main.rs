@@ -20,6 +20,7 @@ mod bad_starts;
 mod benchmark;
 mod capacity;
 mod change_feed;
+mod client_library;
 mod cluster_commands;
 mod cluster_port;
 mod cluster_secret;

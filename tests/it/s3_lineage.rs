@@ -3,7 +3,8 @@
 use std::{fs, path::Path};
 
 use dulse_catalog::{Commit, lineage::RENEWAL_KEY};
-use dulse_client::{Client, S3Catalog};
+use dulse_cli_roles::s3_catalog::S3Catalog;
+use dulse_client::Client;
 use dulse_shared::wire::{Lineage, LineageOffer};
 use reqwest::Method;
 use rustix::process::Signal;

@@ -1,6 +1,7 @@
 //! What a gateway publishes about its background work shows in health, status, metrics and the page.
 
-use dulse_client::{Client, S3Catalog};
+use dulse_cli_roles::s3_catalog::S3Catalog;
+use dulse_client::Client;
 use dulse_shared::wire::{Commit, GatewayReport, S3Status};
 use serde_json::json;
 

@@ -104,9 +104,9 @@ mod tests {
     #[test]
     fn an_example_in_a_crate_without_doctests_is_found() {
         for (path, language, is_found) in [
-            ("shared/routing/src/lib.rs", "", true),
-            ("shared/routing/src/lib.rs", "no_run", true),
-            ("shared/routing/src/lib.rs", "text", false),
+            ("cli/roles/src/routing/mod.rs", "", true),
+            ("cli/roles/src/routing/mod.rs", "no_run", true),
+            ("cli/roles/src/routing/mod.rs", "text", false),
             ("shared/codec/src/lib.rs", "", false),
         ] {
             let text = format!("/// ```{language}\n/// a();\n/// ```\n");

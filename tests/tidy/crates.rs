@@ -1,4 +1,4 @@
-//! The order of the crates, and which of them are internal.
+//! The order of the crates. No import runs upward, between top-level folders or within one.
 
 use std::collections::BTreeSet;
 
@@ -9,37 +9,23 @@ use crate::source::root;
 /// Each library's directory and those directly beneath it. A library may also depend on what is
 /// beneath those. The binary is above them all.
 pub(crate) const CRATES: &[(&str, &[&str])] = &[
-    ("shared/routing", &["master", "volume", "s3", "client", "shared/process"]),
-    ("backup/server", &["backup/rounds"]),
-    ("backup/rounds", &["volume", "s3", "client", "catalog/changes", "shared/process"]),
-    ("client/benchmark", &["s3", "client", "shared/process"]),
-    ("client", &["backup/directory"]),
-    ("backup/directory", &["client/core"]),
-    ("client/core", &["catalog", "shared/protocol"]),
-    ("master", &["master/admin"]),
-    ("master/admin", &["master/core", "s3/console"]),
+    ("cli/commands", &["cli/roles"]),
+    ("cli/roles", &["backup", "master", "catalog/postgres"]),
+    ("backup", &["volume", "s3", "client"]),
+    ("client", &["shared"]),
+    ("master", &["master/core"]),
     ("master/core", &["master/raft"]),
-    ("master/raft", &["catalog/changes", "shared/protocol"]),
-    ("s3", &["s3/admin"]),
-    ("s3/admin", &["s3/gateway"]),
-    ("s3/gateway", &["s3/store", "s3/minio", "shared/form"]),
+    ("master/raft", &["catalog"]),
+    ("s3", &["s3/gateway"]),
+    ("s3/gateway", &["s3/store", "s3/minio"]),
     ("s3/minio", &[]),
-    ("s3/store", &["catalog", "codec", "shared/protocol"]),
-    ("s3/console", &[]),
-    ("volume", &["codec", "shared/form", "shared/protocol"]),
-    ("postgres", &["catalog/changes"]),
-    ("catalog/changes", &["catalog"]),
+    ("s3/store", &["catalog", "shared/codec"]),
+    ("volume", &["shared", "shared/codec"]),
+    ("catalog/postgres", &["catalog"]),
     ("catalog", &["shared"]),
-    ("shared/form", &[]),
-    ("shared/process", &["shared"]),
-    ("shared/protocol", &["shared"]),
     ("shared", &[]),
-    ("codec", &[]),
+    ("shared/codec", &[]),
 ];
-
-/// The crates whose public names are stable. All others are internal.
-const RELEASED: [&str; 8] =
-    ["catalog", "client", "codec", "master", "postgres", "s3", "shared", "volume"];
 
 fn manifest(dir: &str) -> Table {
     std::fs::read_to_string(root().join(dir).join("Cargo.toml")).unwrap().parse().unwrap()
@@ -77,11 +63,11 @@ mod tests {
     fn a_dependency_on_a_higher_or_sibling_crate_is_found() {
         let bad = "[dependencies]
                    dulse-shared.workspace = true
-                   dulse-master-admin.workspace = true
+                   dulse-master-core.workspace = true
                    [dev-dependencies]
                    dulse-client.workspace = true";
         let found = |dir| wrong_dependencies(dir, &bad.parse().unwrap()).len();
-        assert_eq!(["shared/routing", "master", "master/core", "codec"].map(found), [0, 1, 2, 3]);
+        assert_eq!(["cli/roles", "master", "master/raft", "shared/codec"].map(found), [0, 1, 2, 3]);
     }
 
     #[test]
@@ -92,16 +78,10 @@ mod tests {
     }
 
     #[test]
-    fn every_internal_crate_says_so() {
+    fn every_package_is_named_by_its_path() {
         for (dir, _) in CRATES {
-            let package = &manifest(dir)["package"];
-            let description =
-                package.get("description").and_then(|it| it.as_str()).unwrap_or_default();
-            assert_eq!(
-                description.starts_with("Internal to dulse"),
-                !RELEASED.contains(dir),
-                "{dir}"
-            );
+            let expected = format!("dulse-{}", dir.replace('/', "-"));
+            assert_eq!(manifest(dir)["package"]["name"].as_str(), Some(&*expected));
         }
     }
 }

@@ -15,7 +15,7 @@ const EXEMPT: &[&str] = &[
     "master/raft/src/catalog/",
     "master/raft/src/cluster_state/",
     "master/raft/src/raft/",
-    "src/commands/s3/command.rs",
+    "cli/commands/src/s3/command.rs",
     "volume/src/coding/",
     "volume/src/disk/",
     "volume/src/engine/base.rs",
@@ -37,7 +37,7 @@ type Imports<'a> = BTreeMap<&'a str, BTreeSet<&'a str>>;
 
 pub(crate) fn violations(files: &[RustFile]) -> Vec<String> {
     let libraries = CRATES.iter().map(|(dir, _)| format!("{dir}/src/"));
-    libraries.chain(["src/".to_owned()]).flat_map(|root| cycles(&root, files)).collect()
+    libraries.chain(["cli/src/".to_owned()]).flat_map(|root| cycles(&root, files)).collect()
 }
 
 fn cycles(root: &str, files: &[RustFile]) -> Vec<String> {

@@ -11,10 +11,17 @@ use crate::{
 /// Each crate's source directory and its top-level modules, top layer first. `lib.rs` or `main.rs` is
 /// above them all. A crate that lists none is a single layer.
 const LAYERS: &[(&str, &[&str])] = &[
-    ("src/", &["cli", "commands", "roles", "admin", "flags", "command_log"]),
+    ("cli/src/", &[]),
+    ("cli/commands/src/", &[]),
+    (
+        "cli/roles/src/",
+        &["roles", "admin", "flags", "command_log", "routing", "s3_catalog", "complete_replicas"],
+    ),
+    ("backup/src/", &["server", "rounds", "directory"]),
     (
         "catalog/src/",
         &[
+            "changes",
             "conformance",
             "lineage",
             "memory",
@@ -26,105 +33,9 @@ const LAYERS: &[(&str, &[&str])] = &[
             "contract",
         ],
     ),
-    (
-        "catalog/changes/src/",
-        &["memory", "trim", "copy_update", "paged_read", "reader", "walk", "slots", "log"],
-    ),
-    ("client/src/", &["command", "backup"]),
-    (
-        "backup/directory/src/",
-        &[
-            "writer",
-            "publication",
-            "listing",
-            "preparation",
-            "checksums",
-            "generation",
-            "damage",
-            "selection",
-            "copier",
-            "volume_set",
-            "append",
-            "download",
-            "corrupt_records",
-            "upload",
-            "cluster_calls",
-            "catalog_state",
-            "catalog_file",
-            "layers",
-            "reference_spool",
-            "directory",
-            "older_files",
-            "published",
-            "manifest",
-            "history",
-            "retention",
-            "snapshot_header",
-            "backup_file",
-            "entry",
-            "digest",
-            "files",
-            "names",
-            "progress",
-        ],
-    ),
-    (
-        "backup/rounds/src/",
-        &[
-            "round",
-            "verification",
-            "salvage",
-            "restore",
-            "catalog_import",
-            "contents",
-            "lifecycle_rules",
-            "hold",
-            "catalog_export",
-            "suspects",
-            "catalog_copy",
-            "reference_index",
-            "references",
-            "overwritten",
-            "older_copy",
-            "corrupt_records",
-            "tail",
-            "needles",
-            "volume_files",
-            "retention_args",
-            "generation_args",
-        ],
-    ),
-    (
-        "backup/server/src/",
-        &[
-            "credential",
-            "port",
-            "objects",
-            "fid_restore",
-            "cluster_access",
-            "upload",
-            "volumes",
-            "catalog",
-        ],
-    ),
-    (
-        "client/benchmark/src/",
-        &[
-            "measurement",
-            "report",
-            "workload",
-            "fid_target",
-            "s3_target",
-            "target",
-            "statistics",
-            "histogram",
-            "payload",
-        ],
-    ),
-    ("client/core/src/", &["progress_bar", "admin", "files", "retry", "error"]),
-    ("codec/src/", &["code", "kernel", "error", "field", "md5"]),
-    ("master/src/", &["server", "plan", "cluster_state"]),
-    ("master/admin/src/", &["http", "recovery", "commands"]),
+    ("catalog/postgres/src/", &["migration", "selection", "database"]),
+    ("client/src/", &["admin", "files", "retry", "error"]),
+    ("master/src/", &["server", "http", "recovery", "commands"]),
     (
         "master/core/src/",
         &[
@@ -160,15 +71,10 @@ const LAYERS: &[(&str, &[&str])] = &[
             "config",
         ],
     ),
-    ("postgres/src/", &["migration", "selection", "database"]),
     (
-        "shared/routing/src/",
-        &["starting_gateway", "disks", "local", "own_master", "remote", "primaries"],
-    ),
-    ("s3/src/", &["port"]),
-    (
-        "s3/admin/src/",
+        "s3/src/",
         &[
+            "port",
             "hook",
             "minio_admin",
             "accounts",
@@ -181,7 +87,6 @@ const LAYERS: &[(&str, &[&str])] = &[
             "declaration",
         ],
     ),
-    ("s3/console/src/", &["assets"]),
     ("s3/gateway/src/", &["admin", "rebuild", "import", "api", "gateway", "workers"]),
     (
         "s3/minio/src/",
@@ -210,7 +115,10 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "shared/src/",
         &[
+            "process",
+            "protocol",
             "net",
+            "form",
             "history",
             "runtime",
             "wire",
@@ -232,33 +140,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "mount_table",
         ],
     ),
-    ("shared/form/src/", &["parser", "parameters", "text"]),
-    ("shared/process/src/", &["allocator", "error", "resources", "signals", "exit"]),
-    (
-        "shared/protocol/src/",
-        &[
-            "needle_restore",
-            "body_custody",
-            "coding_poll",
-            "call",
-            "dedicated_runtime",
-            "wrong_port",
-            "json_request",
-            "heartbeat",
-            "verification",
-            "pending_copies",
-            "corruption",
-            "replicas",
-            "staging",
-            "disk_probe",
-            "disk_progress",
-            "marks",
-            "awaited_job",
-            "inventory",
-            "server_state",
-            "status",
-        ],
-    ),
+    ("shared/codec/src/", &["code", "kernel", "error", "field", "md5"]),
     (
         "volume/src/",
         &[
@@ -449,7 +331,7 @@ mod tests {
     #[test]
     fn the_table_has_exactly_the_crates_of_the_product() {
         let dirs = CRATES.iter().map(|(dir, _)| format!("{dir}/src/"));
-        let present: BTreeSet<String> = dirs.chain(["src/".to_owned()]).collect();
+        let present: BTreeSet<String> = dirs.chain(["cli/src/".to_owned()]).collect();
         assert_eq!(present, LAYERS.iter().map(|(dir, _)| dir.to_string()).collect());
     }
 }

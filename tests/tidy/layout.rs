@@ -143,9 +143,7 @@ fn plain_statements(file: &RustFile) -> Vec<String> {
         }
     }
     let mut violations = Violations(Vec::new());
-    if !file.path.starts_with("client/examples/") {
-        file.items().for_each(|item| violations.visit_item(item));
-    }
+    file.items().for_each(|item| violations.visit_item(item));
     let describe =
         |(span, advice): (Span, &str)| format!("{}:{}: {advice}", file.path, span.start().line);
     violations.0.into_iter().map(describe).collect()

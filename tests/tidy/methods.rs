@@ -11,7 +11,7 @@ use crate::source::RustFile;
 const MAX_METHODS: usize = 40;
 /// The file and name of the only exempt type. It is the public API, whose released methods cannot
 /// be moved or removed.
-const EXEMPT: (&str, &str) = ("client/core/src/files/client.rs", "Client");
+const EXEMPT: (&str, &str) = ("client/src/files/client.rs", "Client");
 
 /// No type has more than [`MAX_METHODS`] methods over all its `impl` blocks; those of traits are not
 /// counted.
@@ -103,7 +103,7 @@ mod tests {
         let found = |path, name| {
             violations(&[parse(path, &format!("struct {name}; impl {name} {{ {methods} }}"))]).len()
         };
-        assert_eq!(found("client/core/src/files/client.rs", "Client"), 0);
+        assert_eq!(found("client/src/files/client.rs", "Client"), 0);
         assert_eq!(found("master/src/client.rs", "Client"), 1);
         assert_eq!(found("volume/src/replica/state.rs", "State"), 1);
     }

@@ -1,4 +1,4 @@
-//! The master's data path and control loops. Internal: it has no stable API.
+//! The master's data path and control loops.
 //!
 //! The layers, top first. Each imports only those below it.
 //!

@@ -1,4 +1,4 @@
-//! The masters' replicated log and state. This crate is internal, and has no stable API.
+//! The masters' replicated log and state.
 //!
 //! The layers, top first. Each imports only those below it.
 //!

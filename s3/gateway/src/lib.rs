@@ -1,4 +1,4 @@
-//! The S3 protocol, and the background work on all objects. Internal: it has no stable API.
+//! The S3 protocol, and the background work on all objects.
 //!
 //! The layers, top first. Each imports only those below it.
 //!

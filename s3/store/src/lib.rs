@@ -1,4 +1,4 @@
-//! S3's rows, needles and access decisions. Internal: it has no stable API.
+//! S3's rows, needles and access decisions.
 //!
 //! The layers, top first. Each imports only those below it.
 //!

@@ -7,7 +7,7 @@ use std::{
     path::Path,
 };
 
-use dulse_client::backup::BackupDir;
+use dulse_backup::directory::BackupDir;
 use reqwest::Method;
 
 use super::traced_disk::{Image, STRACE_FLAGS, TracedDisk, materialize};

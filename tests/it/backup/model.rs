@@ -12,7 +12,7 @@ use std::{
     time::UNIX_EPOCH,
 };
 
-use dulse_backup_directory::{AllGenerations, BackupDir};
+use dulse_backup::directory::{AllGenerations, BackupDir};
 use rand::{
     RngExt, SeedableRng,
     rngs::StdRng,

@@ -3,7 +3,8 @@
 use std::{fs, path::PathBuf, time::Duration};
 
 use dulse_catalog::{Catalog, Commit, CommitOutcome, Item, Problem, Scan};
-use dulse_client::{Client, S3Catalog};
+use dulse_cli_roles::s3_catalog::S3Catalog;
+use dulse_client::Client;
 use tokio::runtime::Runtime;
 
 use crate::{

@@ -1,4 +1,4 @@
-//! GET and HEAD of the needles in a backup, with the responses of the public port. Internal: it has no stable API.
+//! GET and HEAD of the needles in a backup, with the responses of the public port.
 //!
 //! The caller has authenticated the request. S3's needles are served only to a gateway, as on a server.
 

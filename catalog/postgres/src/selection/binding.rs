@@ -12,7 +12,7 @@ use super::{
     epoch_counter::EPOCH_KEY,
     lineage::Backends,
     placement::{PlacementRow, data_ranges, is_empty, placement_row},
-    refusal::{self},
+    refusal,
 };
 use crate::Database;
 

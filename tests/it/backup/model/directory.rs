@@ -8,7 +8,7 @@ use std::{
     sync::Arc,
 };
 
-use dulse_backup_directory::{At, Generation, Listing};
+use dulse_backup::directory::{At, Generation, Listing};
 use rand::{rngs::StdRng, seq::IteratorRandom};
 use tempfile::TempDir;
 

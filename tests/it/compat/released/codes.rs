@@ -4,12 +4,10 @@ use std::{fs, path::Path};
 
 use super::snapshot::Names;
 
-const SOURCES: [&str; 10] = [
-    "master/src",
+const SOURCES: [&str; 8] = [
     "master/src",
     "master/core/src",
     "master/raft/src",
-    "s3/src",
     "s3/src",
     "s3/gateway/src",
     "s3/store/src",

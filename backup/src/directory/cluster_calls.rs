@@ -1,0 +1,71 @@
+//! The calls that backup and restore make to the leader and to volume servers.
+
+use std::time::Duration;
+
+use dulse_client::{error::ClientError, files::client::Client};
+use dulse_shared::{
+    id::VolumeId,
+    net::peer::PeerError,
+    wire::{
+        ClusterIntent, Inventory, NextIds, Problem, RestoreTarget, RestoreVolume, RestoredSetting,
+        mirror::MirrorReport, route,
+    },
+};
+
+/// The timeout of one call, in which the leader commits a command, or a volume server reads a file
+/// for each of its volumes.
+const CALL_LIMIT: Duration = Duration::from_secs(60);
+
+/// Fetches the cluster's settings and volumes. Fails if its feature level is too low for this version.
+pub async fn inventory(client: &Client) -> Result<Inventory, ClientError> {
+    let route = route::INVENTORY;
+    let listed: Inventory = client.post_to_the_leader(route, &(), CALL_LIMIT).await?;
+    listed.settings.feature_level.require_lowest().map_err(|Problem { code, message }| {
+        PeerError::Refused {
+            url: route.to_owned(),
+            status: code.status(),
+            code: Some(code),
+            message,
+        }
+    })?;
+    Ok(listed)
+}
+
+/// Fetches the operator decisions that a restore must reproduce. `retained` lists the volumes that
+/// only the backup still has.
+pub(crate) async fn intent(
+    client: &Client,
+    retained: Vec<VolumeId>,
+) -> Result<ClusterIntent, ClientError> {
+    client.post_to_the_leader(route::INTENT, &retained, CALL_LIMIT).await
+}
+
+/// Commits a backup's settings as the cluster's desired state. The call is idempotent.
+pub async fn restore_settings(
+    client: &Client,
+    settings: &[RestoredSetting],
+) -> Result<(), ClientError> {
+    for batch in settings.chunks(RestoredSetting::MAX_PER_REQUEST) {
+        let () = client.post_to_the_leader(route::RESTORE_SETTINGS, &batch, CALL_LIMIT).await?;
+    }
+    Ok(())
+}
+
+/// Prevents the cluster from assigning volume ids and needle keys below `ids`.
+pub async fn reserve_ids(client: &Client, ids: NextIds) -> Result<(), ClientError> {
+    client.post_to_the_leader(route::RESERVE_IDS, &ids, CALL_LIMIT).await
+}
+
+/// Updates a mirror's entry in the cluster's status.
+pub async fn report_mirror(client: &Client, report: &MirrorReport) -> Result<(), ClientError> {
+    client.post_to_the_leader(route::MIRROR, report, CALL_LIMIT).await
+}
+
+/// Asks the leader to choose a server for a volume that is being restored, unless a server already
+/// has a replica.
+pub async fn assign_volume(
+    client: &Client,
+    request: &RestoreVolume,
+) -> Result<RestoreTarget, ClientError> {
+    client.post_to_the_leader(route::RESTORE_VOLUME, request, CALL_LIMIT).await
+}

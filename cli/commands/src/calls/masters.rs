@@ -1,0 +1,94 @@
+//! `dulse cluster masters`: lists the masters, and changes their membership.
+
+use dulse_client::{admin::cluster_health, error::ClientError, files::client::Client};
+use dulse_shared::{
+    net::pages::in_words,
+    protocol::status::is_silent,
+    wire::{ChangeMasters, MasterReport, MasterRole},
+};
+
+use super::{Outcome, say, table::add_table};
+
+/// Applies `change` if there is one, and prints the masters.
+pub async fn masters(
+    client: &Client,
+    change: Option<&ChangeMasters>,
+    json: bool,
+) -> Result<Outcome, ClientError> {
+    let masters = match change {
+        Some(change) => client.change_masters(change).await?,
+        None => client.list_masters().await?,
+    };
+    if json {
+        say::json(&masters)?;
+    } else {
+        let mut text = String::new();
+        let leader = masters.iter().find(|master| master.role == MasterRole::Leader);
+        let unreachable = match change {
+            // Right after a change, the leader may not have been in contact with every master yet.
+            Some(_) => Vec::new(),
+            None => find_unreachable(client, &masters).await,
+        };
+        add_masters(&mut text, &masters, &unreachable);
+        say::data(text.trim())?;
+        if let (Some(ChangeMasters::Transfer(_)), Some(leader)) = (change, leader) {
+            eprintln!("{} is now the leader", leader.address);
+        }
+    }
+    if masters.len() > 1 && masters.len().is_multiple_of(2) {
+        eprintln!(
+            "warning: {} masters tolerate no more failures than {}: use three or five",
+            masters.len(),
+            masters.len() - 1
+        );
+    }
+    Ok(Outcome::Done)
+}
+
+/// Returns the addresses of the unreachable masters. If `masters` came from a follower, which
+/// cannot tell, asks for the cluster's health.
+async fn find_unreachable(client: &Client, masters: &[MasterReport]) -> Vec<String> {
+    if masters.iter().any(|master| master.is_this_one && master.role == MasterRole::Leader) {
+        let silent = masters.iter().filter(|master| is_silent(master));
+        return silent.map(|master| master.address.clone()).collect();
+    }
+    match cluster_health::fetch(client).await {
+        Ok(status) => status.unreachable_masters,
+        Err(error) => {
+            eprintln!("warning: cannot tell which masters are unreachable: {error}");
+            Vec::new()
+        }
+    }
+}
+
+pub(super) fn add_masters(text: &mut String, masters: &[MasterReport], unreachable: &[String]) {
+    let head = ["MASTER", "ROLE", "ENTRIES BEHIND", "LAST SEEN", "NODE"];
+    let mut rows: Vec<_> = masters.iter().map(|master| row(master, unreachable)).collect();
+    rows.sort();
+    add_table(text, head, rows);
+}
+
+pub(super) fn role_words(master: &MasterReport, unreachable: &[String]) -> &'static str {
+    match master.role {
+        _ if unreachable.contains(&master.address) => "unreachable",
+        MasterRole::Leader => "leader",
+        MasterRole::Follower => "follower",
+        MasterRole::Learner => "learner",
+    }
+}
+
+fn row(master: &MasterReport, unreachable: &[String]) -> [String; 5] {
+    // Only the leader reports the lag and last contact of the others.
+    let or_dash = |value: Option<String>| value.unwrap_or_else(|| "-".to_owned());
+    let ago = |ms: u64| match ms / 1_000 {
+        0 => format!("{ms} ms ago"),
+        secs => format!("{} ago", in_words(secs)),
+    };
+    [
+        master.address.clone(),
+        role_words(master, unreachable).to_owned(),
+        or_dash(master.entries_behind.map(|entries| entries.to_string())),
+        or_dash(master.heard_ms.filter(|_| master.role != MasterRole::Leader).map(ago)),
+        master.node.clone(),
+    ]
+}

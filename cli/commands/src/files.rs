@@ -1,0 +1,163 @@
+//! The commands that upload, download, delete and look up files through the fid API.
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use dulse_cli_roles::flags::{ClientArgs, OutputArgs, parse_fid, parse_ttl};
+use dulse_client::AssignOptions;
+use dulse_shared::{
+    id::{Collection, Fid, ReplicaPlacement, Ttl},
+    process::{Exit, Signals},
+};
+
+use super::runtime::to_exit;
+use crate::calls;
+
+/// Upload files and print their fids.
+#[derive(Debug, Args)]
+#[command(before_help = "Examples:\n  \
+    dulse put photo.jpg\n  \
+    dulse put *.jpg --collection pictures --json\n  \
+    dulse put -r photos\n  \
+    tar c src | dulse put - --name src.tar")]
+pub struct PutArgs {
+    /// Files to upload; - is standard input.
+    #[arg(required = true, value_name = "FILE")]
+    files: Vec<PathBuf>,
+    /// Upload directories recursively.
+    #[arg(short, long)]
+    recursive: bool,
+    /// Target collection.
+    #[arg(long, env = "DULSE_COLLECTION")]
+    collection: Option<Collection>,
+    /// Replication [default: the master's --default-replication].
+    #[arg(long, value_name = "XYZ", env = "DULSE_REPLICATION")]
+    replication: Option<ReplicaPlacement>,
+    /// Time to live, such as 3d (units: m, h, d, w, M, y).
+    #[arg(long, env = "DULSE_TTL", value_parser = parse_ttl)]
+    ttl: Option<Ttl>,
+    /// Override the stored file name; for a single file only.
+    #[arg(long)]
+    name: Option<String>,
+    #[command(flatten)]
+    output: OutputArgs,
+    #[command(flatten)]
+    master: ClientArgs,
+}
+
+impl PutArgs {
+    /// Uploads the files, then deletes the chunks of incomplete uploads, even after a signal,
+    /// because only this client knows of them.
+    pub async fn run(&self, mut signals: Signals) -> Result<(), Exit> {
+        let client = self.master.connect(None)?;
+        let request = self.request()?;
+        let outcome = tokio::select! {
+            outcome = calls::put(&client, &request) => to_exit(outcome),
+            code = signals.next() => Err(Exit::Interrupted(code)),
+        };
+        let left = client.delete_leftovers().await;
+        if !left.is_empty() {
+            let fids: Vec<String> = left.iter().map(ToString::to_string).collect();
+            eprintln!(
+                "chunks of incomplete uploads remain; remove them with: dulse delete {}",
+                fids.join(" ")
+            );
+        }
+        outcome
+    }
+
+    fn request(&self) -> Result<calls::PutRequest, Exit> {
+        let is_url = |file: &PathBuf| file.to_string_lossy().starts_with("s3://") && !file.exists();
+        if self.files.iter().any(is_url) {
+            let reason =
+                "`dulse put` stores files by fid, outside S3: for a bucket, use `aws s3 cp`";
+            return Err(Exit::Usage(reason.to_owned()));
+        }
+        if self.name.is_some() && (self.files.len() > 1 || self.recursive) {
+            let reason = "--name applies to a single file: upload the files separately, or omit it";
+            return Err(Exit::Usage(reason.to_owned()));
+        }
+        Ok(calls::PutRequest {
+            files: self.files.clone(),
+            recursive: self.recursive,
+            name: self.name.clone(),
+            assign: AssignOptions {
+                collection: self.collection.clone().unwrap_or_default(),
+                replication: self.replication,
+                ttl: self.ttl.unwrap_or(Ttl::NONE),
+                ..AssignOptions::default()
+            },
+            json: self.output.json,
+        })
+    }
+}
+
+/// Download files by their fids.
+#[derive(Debug, Args)]
+#[command(before_help = "Examples:\n  \
+    dulse get 3,01637037d6 -o photo.jpg\n  \
+    dulse get 3,01637037d6 http://10.0.0.2:8080/4,02d6aab0c1 -o photos/\n  \
+    dulse get 3,01637037d6 | less")]
+pub struct GetArgs {
+    /// Fids to download, or URLs that end in a fid.
+    #[arg(required = true, value_name = "FID|URL", value_parser = parse_fid)]
+    fids: Vec<Fid>,
+    /// Output file, written atomically, or a directory for files named by fid; - is standard output.
+    #[arg(short, long, value_name = "FILE", default_value = "-")]
+    output: PathBuf,
+    #[command(flatten)]
+    master: ClientArgs,
+}
+
+impl GetArgs {
+    pub async fn run(&self) -> Result<(), Exit> {
+        to_exit(calls::get(&self.master.connect(None)?, &self.request()?).await)
+    }
+
+    fn request(&self) -> Result<calls::GetRequest, Exit> {
+        let output = self.output.clone();
+        if self.fids.len() > 1 && output != Path::new("-") && !output.is_dir() {
+            let reason = "--output must be an existing directory when downloading several files";
+            return Err(Exit::Usage(reason.to_owned()));
+        }
+        Ok(calls::GetRequest { fids: self.fids.clone(), output })
+    }
+}
+
+/// Delete files by their fids.
+#[derive(Debug, Args)]
+#[command(before_help = "Example:\n  dulse delete 3,01637037d6 3,02b4f1a2c9")]
+pub struct DeleteArgs {
+    /// Fids to delete, or URLs that end in a fid.
+    #[arg(required = true, value_name = "FID|URL", value_parser = parse_fid)]
+    fids: Vec<Fid>,
+    #[command(flatten)]
+    output: OutputArgs,
+    #[command(flatten)]
+    master: ClientArgs,
+}
+
+impl DeleteArgs {
+    pub async fn run(&self) -> Result<(), Exit> {
+        to_exit(Ok(calls::delete(&self.master.connect(None)?, &self.fids, self.output.json).await))
+    }
+}
+
+/// Show which servers hold a volume.
+#[derive(Debug, Args)]
+#[command(before_help = "Examples:\n  dulse lookup 3\n  dulse lookup 3,01637037d6")]
+pub struct LookupArgs {
+    /// A volume id or a fid.
+    #[arg(value_name = "VOLUME|FID", value_parser = calls::parse_subject)]
+    subject: calls::LookupSubject,
+    #[command(flatten)]
+    output: OutputArgs,
+    #[command(flatten)]
+    master: ClientArgs,
+}
+
+impl LookupArgs {
+    pub async fn run(&self) -> Result<(), Exit> {
+        to_exit(calls::lookup(&self.master.connect(None)?, &self.subject, self.output.json).await)
+    }
+}

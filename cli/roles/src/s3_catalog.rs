@@ -1,0 +1,208 @@
+//! Remote access to the embedded S3 catalog, through the masters' cluster ports.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use dulse_catalog::{
+    Catalog, CommitOutcome, Export,
+    protocol::{self, MAX_REQUEST_BYTES, Salvage, may_be_applied},
+    row_stream::read_export,
+};
+use dulse_client::{admin::masters_work::missed_leader, error::ClientError, files::client::Client};
+use dulse_shared::{
+    id::{ClusterId, Collection, NeedleKey, VolumeId},
+    net::peer::{CallError, PeerError},
+    protocol::call::CallClient,
+    wire::{
+        Code, Commit, DescribedNeedles, FeatureLevel, HeldVolumes, Page, Problem, Row, Scan, route,
+    },
+};
+use futures_util::future::BoxFuture;
+use serde::{Serialize, de::DeserializeOwned};
+
+use crate::complete_replicas::{Replica, complete_replicas};
+
+/// The timeout of a catalog read, for which a master reads one page of rows from disk.
+const READ_LIMIT: Duration = Duration::from_secs(5);
+/// The timeout of a catalog commit, which waits for earlier commits and for disk syncs.
+const COMMIT_LIMIT: Duration = Duration::from_secs(10);
+/// The timeout of a salvage, which rewrites the whole catalog.
+const SALVAGE_LIMIT: Duration = Duration::from_secs(3_600);
+
+/// The timeout for listing a server's volumes or a volume's needles. The server reads a file for
+/// each volume, or a record for each needle.
+const LIST_LIMIT: Duration = Duration::from_secs(60);
+
+/// A volume, and the cluster addresses of the servers that hold it.
+pub type VolumeHolders = (VolumeId, Vec<String>);
+
+/// A client for the S3 catalog that the masters store.
+#[derive(Clone, Debug)]
+pub struct S3Catalog {
+    client: Client,
+    reads: Arc<CallClient>,
+    scans: Arc<CallClient>,
+    commits: Arc<CallClient>,
+}
+
+impl From<Client> for S3Catalog {
+    fn from(client: Client) -> Self {
+        let calls = |route| Arc::new(CallClient::new(client.peers().clone(), route));
+        Self {
+            reads: calls(protocol::ROWS),
+            scans: calls(protocol::SCAN),
+            commits: calls(protocol::COMMIT),
+            client,
+        }
+    }
+}
+
+impl S3Catalog {
+    /// Reads the rows with these keys from one snapshot, in the order of `keys`.
+    pub async fn rows(&self, keys: &[String]) -> Result<Vec<Option<Row>>, ClientError> {
+        self.read(&self.reads, &keys).await
+    }
+
+    /// Reads one page of rows in key order.
+    pub async fn scan(&self, scan: &Scan) -> Result<Page, ClientError> {
+        self.read(&self.scans, scan).await
+    }
+
+    /// Sends a read to the leader. It is repeated if its connection breaks, which a commit is not.
+    async fn read<A: DeserializeOwned>(
+        &self,
+        calls: &CallClient,
+        request: &(impl Serialize + Sync),
+    ) -> Result<A, ClientError> {
+        let call = |address: String| async move {
+            calls.call_with(&address, request, MAX_REQUEST_BYTES, READ_LIMIT).await
+        };
+        let is_retryable = |error: &PeerError| {
+            missed_leader(error)
+                || matches!(error, PeerError::Unreachable { source: CallError::Broken(_), .. })
+        };
+        self.client.call_leader(call, is_retryable).await
+    }
+
+    /// Applies a commit if its conditions hold, and returns whether they did. The request is never
+    /// resent once it may have arrived. Use [`Catalog::commit`] to learn whether a commit that
+    /// returned an error may still be applied.
+    pub async fn commit(&self, commit: &Commit) -> Result<bool, ClientError> {
+        let message = &(&commit.expect, &commit.expect_none, &commit.rows);
+        let call = |address: String| async move {
+            let calls = &self.commits;
+            calls.call_with(&address, message, MAX_REQUEST_BYTES, COMMIT_LIMIT).await
+        };
+        self.client.call_leader(call, |error| missed_leader(error) && !may_be_applied(error)).await
+    }
+
+    /// Puts a corrupt catalog back into service with the rows that pass verification, if no master
+    /// has a healthy copy. Returns `None` if the catalog is healthy.
+    pub async fn salvage(&self) -> Result<Option<Salvage>, ClientError> {
+        self.client.post_to_the_leader(protocol::SALVAGE, &(), SALVAGE_LIMIT).await
+    }
+
+    /// Lists the volumes of a collection, each with the running servers that have a complete
+    /// replica.
+    pub async fn held_volumes(
+        &self,
+        collection: &Collection,
+    ) -> Result<Vec<VolumeHolders>, ClientError> {
+        let mut held: BTreeMap<VolumeId, Vec<Replica>> = BTreeMap::new();
+        for server in self.client.health().await?.servers {
+            if !server.is_alive() {
+                continue;
+            }
+            let address = server.cluster_url;
+            let path = route::VOLUMES;
+            let volumes: HeldVolumes =
+                self.client.peers().fetch(&address, path, LIST_LIMIT).await?;
+            for config in volumes.volumes.into_iter().filter(|c| c.collection == *collection) {
+                let replica = Replica { address: address.clone(), server: volumes.server, config };
+                held.entry(replica.config.id).or_default().push(replica);
+            }
+        }
+        let complete = held.iter().map(|(id, replicas)| (*id, complete_replicas(replicas)));
+        Ok(complete.filter(|(_, addresses)| !addresses.is_empty()).collect())
+    }
+
+    /// Fetches one page of a volume's needles with their metadata, starting at the key `first`.
+    /// Tries the volume's servers in turn.
+    pub async fn described_needles(
+        &self,
+        (volume, servers): &VolumeHolders,
+        first: Option<NeedleKey>,
+    ) -> Result<DescribedNeedles, ClientError> {
+        let first = first.map_or_else(String::new, |key| format!("&first={}", key.as_u64()));
+        let path = format!("/replica/described?volume={volume}{first}");
+        let mut last = ClientError::NoMasters;
+        for address in servers {
+            match self.client.peers().fetch(address, &path, LIST_LIMIT).await {
+                Ok(needles) => return Ok(needles),
+                Err(error) => last = error.into(),
+            }
+        }
+        Err(last)
+    }
+}
+
+impl Catalog for S3Catalog {
+    fn get<'a>(&'a self, keys: &'a [String]) -> BoxFuture<'a, Result<Vec<Option<Row>>, Problem>> {
+        Box::pin(async { self.rows(keys).await.map_err(problem) })
+    }
+
+    fn scan<'a>(&'a self, scan: &'a Scan) -> BoxFuture<'a, Result<Page, Problem>> {
+        Box::pin(async { Self::scan(self, scan).await.map_err(problem) })
+    }
+
+    fn commit<'a>(&'a self, commit: &'a Commit) -> BoxFuture<'a, Result<CommitOutcome, Problem>> {
+        Box::pin(async {
+            protocol::commit_outcome(Self::commit(self, commit).await.map_err(
+                |error| match error {
+                    ClientError::Peer(error) if may_be_applied(&error) => {
+                        protocol::unknown_outcome(error)
+                    }
+                    error => problem(error),
+                },
+            ))
+        })
+    }
+
+    fn export(&self) -> BoxFuture<'_, Result<Export, Problem>> {
+        self.export_changes(None)
+    }
+
+    fn logs_changes(&self) -> BoxFuture<'_, Result<bool, Problem>> {
+        Box::pin(async { Ok(true) })
+    }
+
+    fn export_changes(&self, since: Option<u64>) -> BoxFuture<'_, Result<Export, Problem>> {
+        Box::pin(async move {
+            let changes = since.map(|segment| format!("{}/{segment}", protocol::CHANGES));
+            let peers = self.client.peers();
+            let path = changes.as_deref().unwrap_or(protocol::EXPORT);
+            let download = |address: String| async move { peers.download(&address, path).await };
+            let body = self.client.call_leader(download, missed_leader).await.map_err(problem)?;
+            read_export(body.into_data_stream()).await
+        })
+    }
+
+    fn feature_level(&self) -> BoxFuture<'_, Result<FeatureLevel, Problem>> {
+        Box::pin(async {
+            let level = self.client.post_to_the_leader(protocol::LEVEL, &(), READ_LIMIT).await;
+            level.map_err(problem)
+        })
+    }
+
+    fn cluster_id(&self) -> BoxFuture<'_, Result<ClusterId, Problem>> {
+        Box::pin(async {
+            self.client
+                .post_to_the_leader(protocol::CLUSTER, &(), READ_LIMIT)
+                .await
+                .map_err(problem)
+        })
+    }
+}
+
+fn problem(error: ClientError) -> Problem {
+    Problem::new(error.code().unwrap_or(Code::NoLeader), error.to_string())
+}
