@@ -6,6 +6,7 @@ use axum::{
     body::Body,
     http::{HeaderMap, HeaderName, HeaderValue, header},
 };
+use dulse_shared::form::disposition;
 use dulse_volume::{
     format::NeedleMeta,
     io::reader::{Found, ReadError},
@@ -72,8 +73,8 @@ fn headers_of(meta: &NeedleMeta) -> HeaderMap {
     };
     // A server names an upload without a name after its fid. A path with an empty last segment prevents that.
     let name = meta.name.as_deref().filter(|name| !name.is_empty()).unwrap_or(b"/");
-    let name = percent_encode(name, NON_ALPHANUMERIC);
-    add("content-disposition", format!("inline; filename*=utf-8''{name}").as_bytes());
+
+    add("content-disposition", disposition("inline", name).as_bytes());
     if let Some(mime) = meta.mime.as_deref().filter(|mime| !mime.is_empty()) {
         add("content-type", mime);
     }

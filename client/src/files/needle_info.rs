@@ -4,7 +4,7 @@ use axum::http::{
     HeaderMap,
     header::{CONTENT_DISPOSITION, CONTENT_TYPE},
 };
-use dulse_shared::net::disposition::file_name;
+use dulse_shared::form::file_name;
 
 /// A needle's metadata.
 #[derive(Clone, PartialEq, Eq, Debug)]

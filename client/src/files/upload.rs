@@ -11,6 +11,7 @@ use axum::{
 };
 use bytes::Bytes;
 use dulse_shared::{
+    form::disposition,
     id::Fid,
     net::{
         peer::{CallError, PeerError},
@@ -178,7 +179,8 @@ impl Client {
             request = request.header(header::CONTENT_TYPE, mime.as_bytes());
         }
         if let Some(name) = &options.name {
-            request = request.header(header::CONTENT_DISPOSITION, disposition(name));
+            request = request
+                .header(header::CONTENT_DISPOSITION, disposition("attachment", name.as_bytes()));
         }
         let request = request.body(Body::from_stream(source.stream(attempt_state.clone())));
         let response = tokio::select! {
@@ -200,39 +202,5 @@ impl Client {
         }
         let name = options.name.clone().unwrap_or_default();
         Ok(Stored { fid: *fid, url, name, size: source.len(), etag })
-    }
-}
-
-/// The characters to percent-encode in an RFC 8187 value.
-const ATTRIBUTE: AsciiSet = NON_ALPHANUMERIC
-    .remove(b'.')
-    .remove(b'-')
-    .remove(b'_')
-    .remove(b'~')
-    .remove(b'!')
-    .remove(b'+')
-    .remove(b'$')
-    .remove(b'&')
-    .remove(b'#');
-
-/// The `Content-Disposition` for a file name: a quoted string if it needs no escaping, else the RFC 8187 form.
-fn disposition(name: &str) -> String {
-    let is_plain =
-        name.bytes().all(|byte| (b' '..0x7f).contains(&byte) && byte != b'"' && byte != b'\\');
-    if is_plain {
-        return format!("attachment; filename=\"{name}\"");
-    }
-    let escaped = utf8_percent_encode(name, &ATTRIBUTE);
-    format!("attachment; filename*=UTF-8''{escaped}")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_name_is_quoted_or_escaped() {
-        assert_eq!(disposition("a b.txt"), "attachment; filename=\"a b.txt\"");
-        assert_eq!(disposition("ü\"\n.txt"), "attachment; filename*=UTF-8''%C3%BC%22%0A.txt");
     }
 }

@@ -4,7 +4,7 @@
 //! No preview can run a stored script: SVG is shown as an image, and HTML as its source text.
 
 use axum::http::{HeaderMap, HeaderName, header};
-use dulse_shared::{net::disposition::file_name, wire::FILE_STORE};
+use dulse_shared::{form::file_name, wire::FILE_STORE};
 
 /// The maximum size of a previewed image. A browser loads an image whole, but other previews only
 /// in part.

@@ -9,7 +9,6 @@ pub mod cluster_secret;
 mod cluster_trust;
 pub mod conditional;
 pub mod connection_threads;
-pub mod disposition;
 pub mod feature_level;
 pub mod gateway;
 mod head_timer;

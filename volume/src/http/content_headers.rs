@@ -8,6 +8,7 @@ use std::borrow::Cow;
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 use dulse_shared::{
+    form::disposition,
     net::conditional::{Validators, http_date},
     wire::{Code, Problem},
 };
@@ -202,48 +203,6 @@ fn is_harmless(content_type: &HeaderValue) -> bool {
     HARMLESS.iter().any(|known| known.eq_ignore_ascii_case(essence))
 }
 
-/// Formats a `Content-Disposition` value such as `inline; filename=…`. The name is unquoted if it
-/// is a token, quoted if it is other ASCII, and otherwise percent-encoded.
-fn disposition(kind: &str, name: &[u8]) -> String {
-    // Space for quotes and a few escapes.
-    let mut text = String::with_capacity(kind.len() + name.len() + 24);
-    text.push_str(kind);
-    if !name.iter().all(|byte| matches!(byte, b' '..=b'~' | b'\t')) {
-        text.push_str("; filename*=utf-8''");
-        push_percent_encoded(&mut text, name);
-        return text;
-    }
-    text.push_str("; filename=");
-    let is_bare = name.iter().all(|byte| is_token(*byte));
-    if !is_bare {
-        text.push('"');
-    }
-    for byte in name {
-        if matches!(byte, b'"' | b'\\') {
-            text.push('\\');
-        }
-        text.push(char::from(*byte));
-    }
-    if !is_bare {
-        text.push('"');
-    }
-    text
-}
-
-fn is_token(byte: u8) -> bool {
-    byte.is_ascii_graphic() && !b"()<>@,;:\\\"/[]?=".contains(&byte)
-}
-
-fn push_percent_encoded(text: &mut String, name: &[u8]) {
-    for byte in name {
-        if is_token(*byte) && !b"*'%".contains(byte) {
-            text.push(char::from(*byte));
-        } else {
-            text.push_str(&format!("%{byte:02X}"));
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
@@ -314,9 +273,10 @@ mod tests {
             ("a \"b\\.txt", "inline; filename=\"a \\\"b\\\\.txt\""),
             (
                 "文件名 with space.jpg",
-                "inline; filename*=utf-8''%E6%96%87%E4%BB%B6%E5%90%8D%20with%20space.jpg",
+                "inline; filename=\"___ with space.jpg\"; \
+                 filename*=utf-8''%E6%96%87%E4%BB%B6%E5%90%8D%20with%20space.jpg",
             ),
-            ("a\r\nb", "inline; filename*=utf-8''a%0D%0Ab"),
+            ("a\r\nb", "inline; filename=a__b; filename*=utf-8''a%0D%0Ab"),
         ] {
             assert_eq!(disposition("inline", name.as_bytes()), value);
         }
