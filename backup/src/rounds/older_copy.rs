@@ -15,6 +15,7 @@ use dulse_volume::{
         map::NeedleMap,
         open::Files,
         records::{Scanned, Scanner},
+        salvage::version::{Evidence, Verdict},
     },
     format::HEADER_LEN,
 };
@@ -59,13 +60,8 @@ pub(super) fn take_from_older(
     for record in corrupt.iter().filter(|record| record.offset < later_from) {
         let Neighbours { before, after } =
             neighbours.get(&record.offset).copied().unwrap_or_default();
-        let Some(found) = live_record(&donor, &map, record.key, record.is_own)?.filter(|found| {
-            (found.size, found.len) == (record.size, record.len)
-                && record.ts.is_none_or(|ts| ts == found.ts)
-                && before.is_none_or(|before| before.ts <= found.ts)
-        }) else {
-            continue;
-        };
+        let found = live_record(&donor, &map, record.key, record.is_own)?;
+        let Some(found) = found.filter(|found| found.size == record.size) else { continue };
         // Records keep their order, so one is older than the copy if its successor is in there.
         let has_successor = match after {
             Some(next) => {
@@ -73,11 +69,13 @@ pub(super) fn take_from_older(
             }
             None => false,
         };
-        let is_proven = !record.is_own
-            || are_all_earlier
-            || has_successor
-            || stored_timestamp(&files, record)? == found.ts;
-        if !is_proven {
+        let earlier_ts = before.map(|before| before.ts);
+        let evidence = Evidence { key: record.key, len: record.len, ts: record.ts, earlier_ts };
+        let verdict = evidence.judge(&found, !record.is_own || are_all_earlier || has_successor);
+        if verdict == Verdict::Different {
+            continue;
+        }
+        if verdict == Verdict::Unproven && stored_timestamp(&files, record)? != found.ts {
             return Err(io::Error::other(format!(
                 "{} is corrupt in the cluster, and the backup's copy may be its last version, so the \
                  volume's previous copy stays; get the file back with `dulse restore`, or delete it",

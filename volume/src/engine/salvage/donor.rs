@@ -12,7 +12,10 @@ use std::{
 
 use dulse_shared::id::{LogIndex, NeedleKey, VolumeId};
 
-use super::landmarks::{Landmarks, Successor};
+use super::{
+    landmarks::{Landmarks, Successor},
+    version::{Evidence, Verdict},
+};
 use crate::{
     disk::{DataDir, OpenMode, Stub, TrashedVolume, VolumeFile, stub::is_damaged_header},
     engine::{
@@ -189,7 +192,8 @@ impl Donor {
             }
         };
         let range = record.offset..record.offset + record.len;
-        ((record.key, record.len) == (bad.key, bad.len))
+        let evidence = Evidence { key: bad.key, len: bad.len, ts: bad.ts, earlier_ts: None };
+        (evidence.judge(&record, bad.ts.is_none()) == Verdict::Same)
             .then(|| Records { dat: self.dat.clone(), range })
     }
 

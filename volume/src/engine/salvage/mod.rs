@@ -8,6 +8,7 @@
 mod donor;
 mod landmarks;
 mod staged;
+pub mod version;
 
 pub(crate) use donor::former_record;
 pub use donor::trashed_record;
