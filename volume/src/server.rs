@@ -329,11 +329,6 @@ impl VolumeServer {
         self.store.data_dirs().iter().any(|dir| dir.liveness().is_stalled())
     }
 
-    /// Whether the disk of a data directory has completed no operation for ten seconds.
-    pub fn has_hung_disk(&self) -> bool {
-        self.store.data_dirs().iter().any(|dir| dir.liveness().hangs())
-    }
-
     /// Commits the queued writes and closes every volume. Call it after the tasks have drained.
     pub async fn stop(&self) {
         let store = self.store.clone();

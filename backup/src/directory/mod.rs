@@ -55,5 +55,5 @@ pub use publication::RetentionOutcome;
 pub use reference_spool::ReferenceSpool;
 pub use retention::{Deferral, GenerationInfo, GenerationState, Retention, time_text};
 pub use selection::At;
-pub use upload::{upload_files, upload_volume};
+pub use upload::upload_files;
 pub use writer::{BackupWriter, CopySummary};

@@ -1,6 +1,6 @@
 //! Sends a backed-up volume to the server that a restore has assigned it to.
 
-use std::{io, path::PathBuf, time::Duration};
+use std::{io, time::Duration};
 
 use axum::body::{Body, Bytes};
 use dulse_client::files::client::Client;
@@ -16,22 +16,6 @@ use super::{backup_file::BackupFile, digest::BUFFER_BYTES};
 /// How long an upload may make no progress. After the last byte, the server syncs the volume and
 /// may have to read all of it.
 const UPLOAD_IDLE_LIMIT: Duration = Duration::from_secs(30 * 60);
-
-/// Sends a volume's files to the server that it was assigned to.
-pub async fn upload_volume(
-    client: &Client,
-    cluster_url: &str,
-    upload: &VolumeUpload,
-    [dat, idx, vif]: [PathBuf; 3],
-) -> io::Result<()> {
-    let [dat_digest, idx_digest, vif_digest] = upload.files;
-    let files = [
-        BackupFile::open(&dat, dat_digest.into())?,
-        BackupFile::open(&idx, idx_digest.into())?,
-        BackupFile::open(&vif, vif_digest.into())?,
-    ];
-    upload_files(client, cluster_url, upload, files).await
-}
 
 /// Like [`upload_volume`], with the files of a generation.
 pub async fn upload_files(

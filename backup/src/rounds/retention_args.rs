@@ -38,12 +38,6 @@ impl RetentionArgs {
         self.keep_last.and(self.keep_daily).and(self.keep_monthly).is_some()
     }
 
-    /// Whether the flags omit one of the three, and keep less than a directory's `stored` rules.
-    pub fn needs_deferral(&self, stored: Option<Retention>) -> bool {
-        !self.is_complete()
-            && stored.zip(self.retention()).is_some_and(|(old, new)| old.keeps_more_than(new))
-    }
-
     pub fn validate(&self) -> Result<(), Exit> {
         if self.retention() == Some(Retention::default()) {
             let message = "the --keep flags would keep nothing: to keep only the latest backup, pass \

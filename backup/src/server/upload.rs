@@ -11,7 +11,6 @@ use dulse_volume::{
     format::NeedleMeta,
     io::reader::{Found, ReadError},
 };
-use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 

@@ -21,7 +21,6 @@ use dulse_shared::{
     wire::AssignResponse,
 };
 use futures_util::{Stream, StreamExt, stream};
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
 
 use super::{

@@ -7,7 +7,7 @@ use crate::commands::colocation::{MOVE_MASTER, REQUEST_LIMIT};
 use axum::Router;
 use dulse_master_core::cluster::{boards::Colocation, forward::forwarding_error};
 use dulse_shared::{
-    id::{Collection, ServerId},
+    id::ServerId,
     net::address::ServerAddress,
     wire::{Code, MasterReport, MasterRole, Problem},
 };
@@ -84,13 +84,5 @@ impl Master {
             }
         }
         response
-    }
-
-    /// The collections that have volumes with a single replica.
-    pub fn unreplicated_collections(&self) -> BTreeSet<Collection> {
-        self.raft.applied.read(|state| {
-            let single = state.configs().filter(|config| config.placement.copies() == 1);
-            single.map(|config| config.collection.clone()).collect()
-        })
     }
 }

@@ -151,11 +151,6 @@ impl Admin {
         self.scan(OrphanAction::Quarantine, drop).finish_with(needles).await
     }
 
-    /// Like [`Self::quarantine`], but does not wait for uploads that seem to be in progress: they fail with 503.
-    pub async fn quarantine_for_rebuild(&self, needles: Vec<ListedNeedle>) -> Result<u64, Problem> {
-        self.scan(OrphanAction::QuarantineForRebuild, drop).finish_with(needles).await
-    }
-
     /// Calls `visit` for each needle in quarantine.
     pub async fn list_quarantine(&self, mut visit: impl FnMut(NeedleInfo)) -> Result<(), Problem> {
         let mut walk = self.0.store().walk(Table::Quarantine.prefix());

@@ -248,7 +248,7 @@ impl DataDir {
 
     /// Durably records the cluster's feature level, unless a higher one is recorded. A failed
     /// directory is skipped.
-    pub(crate) fn raise_level(&self, level: FeatureLevel) -> Result<(), DataDirError> {
+    pub fn raise_level(&self, level: FeatureLevel) -> Result<(), DataDirError> {
         self.update_identity(|file| file.identity.version = file.identity.version.max(level.0))
     }
 

@@ -205,11 +205,6 @@ impl Replica {
         self.role == Role::Primary && !self.has_failed && !self.is_stale()
     }
 
-    /// The former name of [`Replica::is_primary`], kept because it was released.
-    pub fn is_sequencer(&self) -> bool {
-        self.is_primary()
-    }
-
     /// Whether this replica is the primary and the only member, so that a local sync commits.
     pub fn is_alone(&self) -> bool {
         self.role == Role::Primary && self.members.len() == 1

@@ -72,6 +72,9 @@ async fn check(server: &Server, fid: &str, expected: &Value) {
         // Pairs keep the first word that they were stored with.
         let pair =
             answer.headers.get(format!("seaweed-{name}")).and_then(|pair| pair.to_str().ok());
+        let value = value.as_str().unwrap();
+        // Ours has an ASCII `filename` too.
+        let value = value.replace("; filename*=", "; filename=\"___ with space.jpg\"; filename*=");
         assert_eq!(pair.unwrap_or(answer.header(name)), value, "{fid}: {name}");
     }
     let head = server.head(&format!("/{fid}")).await;

@@ -17,7 +17,7 @@ use dulse_shared::{
         tasks::Tasks,
         token::TokenKeys,
     },
-    wire::{DiskType, Epoch, Incarnation, Member, VolumeConfig, VolumeState},
+    wire::{DiskType, Epoch, FeatureLevel, Incarnation, Member, VolumeConfig, VolumeState},
 };
 use dulse_volume::{
     Masters, Replicator,
@@ -91,6 +91,7 @@ pub fn open_store(dir: &Path, clock: Clock) -> Store {
     let dirs = [DirConfig::at(dir).with_limits(DirLimits::NONE)];
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
     let dirs = open_data_dirs(&disk, &dirs).unwrap();
+    dirs[0].raise_level(FeatureLevel::HIGHEST).unwrap();
     let shared = Shared {
         clock: clock.clone(),
         run: RUN,

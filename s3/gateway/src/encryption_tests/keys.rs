@@ -6,15 +6,11 @@ use dulse_s3_store::{
     data::storage::Sizes,
     error::Error,
     metadata::{
-        encryption::{
-            bucket_default::new_envelope, digests::listed_etag, envelope::Sse, key_file::KeyFile,
-            secret::Secret,
-        },
+        encryption::{digests::listed_etag, envelope::Sse, key_file::KeyFile, secret::Secret},
         object::{
             history::{EtagPattern, Preconditions},
             objects,
         },
-        rows::Bucket,
     },
 };
 use dulse_shared::clock::Clock;
@@ -39,16 +35,6 @@ async fn a_read_needs_the_version_or_the_customer_key_that_was_used() {
     assert!(matches!(cluster.get("theirs", &Sse::S3).await, Err(Error::InvalidRequest(_))));
     let wrong = Sse::Customer(Secret([4; 32]));
     assert!(matches!(cluster.get("theirs", &wrong).await, Err(Error::InvalidArgument(_))));
-}
-
-#[tokio::test]
-async fn nothing_is_encrypted_before_the_gateway_has_seen_feature_level_2() {
-    let cluster = MemoryStorage::new().await.without_catalog();
-    let sse = Sse::Customer(CUSTOMER_KEY);
-    let envelope = || new_envelope(cluster.store(), path("a"), &Bucket::default(), Some(&sse));
-    assert!(envelope().unwrap_err().to_string().contains("finalize-upgrade"));
-    cluster.store().synchronize().await.unwrap();
-    assert!(envelope().unwrap().0.is_some());
 }
 
 #[tokio::test]

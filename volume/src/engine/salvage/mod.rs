@@ -4,6 +4,7 @@
 //! - `staged`: verifies and repairs a received file before it is installed.
 //! - `donor`: a replica that records are taken from.
 //! - `landmarks`: identifies a record that has lost its timestamp.
+//! - `version`: whether an intact record is the corrupt one's version.
 
 mod donor;
 mod landmarks;
