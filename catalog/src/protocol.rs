@@ -69,7 +69,6 @@ pub fn commit_outcome(response: Result<bool, Problem>) -> Result<CommitOutcome, 
 
 /// What was recovered from a damaged catalog.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Salvage {
     /// The number of rows in the new catalog.
     pub rows_kept: u64,

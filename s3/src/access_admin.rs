@@ -47,7 +47,6 @@ use crate::declaration::{self, Declaration, MAX_PERMISSIONS};
 
 /// A user, without its keys.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct UserInfo {
     /// The user's name.
     pub name: String,
@@ -66,7 +65,6 @@ pub struct UserInfo {
 
 /// A stored access key.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct KeyInfo {
     /// The access key id.
     pub access_key: String,
@@ -92,7 +90,6 @@ pub struct KeyInfo {
 
 /// A hypothetical request, for which `can_i` reports the access decision.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Question {
     /// Who sends the request: a user's name, an access key, `role/NAME`, or the issuer of a token.
     /// None for an anonymous request.
@@ -110,7 +107,6 @@ pub struct Question {
 
 /// The answer to a [`Question`].
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Verdict {
     /// Whether the request would be allowed.
     pub is_allowed: bool,

@@ -36,7 +36,6 @@ use crate::declaration::validate_target;
 
 /// A target and its queue, without its token. It serializes as `dulse s3 target list --json` prints it.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct TargetInfo {
     /// The target's name, state and event counts.
     #[serde(flatten)]

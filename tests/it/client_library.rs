@@ -158,7 +158,7 @@ async fn write(
     if let Some(name) = headers.get(header::CONTENT_DISPOSITION) {
         kept.insert(header::CONTENT_DISPOSITION, name.clone());
     }
-    let etag = HeaderValue::from_str(&format!("\"{etag}\"")).unwrap();
+    let etag = HeaderValue::from_bytes(format!("\"{etag}\"").as_bytes()).unwrap();
     kept.insert(header::ETAG, etag.clone());
     let needle = Needle { body, headers: kept };
     script.needles.insert(fid, needle);

@@ -13,7 +13,10 @@ use std::{
 };
 
 use bytes::Bytes;
-use dulse_master_core::plan::replication::{CopyView, Room, VolumeView, plan_epoch};
+use dulse_master_core::{
+    placement::ReplicaTarget,
+    plan::replication::{CopyView, VolumeView, plan_epoch},
+};
 use dulse_master_raft::cluster_state::{ClusterState, Command};
 use dulse_shared::{
     clock::{BootTime, Clock},
@@ -433,9 +436,9 @@ impl World {
         let is_late = since.is_some_and(|since| now.since(since) >= Duration::from_secs(5));
         let spare = self.machines.iter().find(|m| m.reached().is_some() && m.volume().is_none());
         let room = match spare {
-            _ if !is_late => Room::Later,
-            Some(machine) => Room::On(machine.id),
-            None => Room::Nowhere,
+            _ if !is_late => ReplicaTarget::Later,
+            Some(machine) => ReplicaTarget::On(machine.id),
+            None => ReplicaTarget::Nowhere,
         };
         let copies = self.machines.iter().map(|machine| (machine.id, self.view(machine, now)));
         let copies = copies.collect();

@@ -2,9 +2,12 @@
 
 use std::{collections::BTreeMap, rc::Rc};
 
-use dulse_master_core::plan::{
-    replication::{CopyView, Room, VolumeView, plan_epoch},
-    staging::target_for_epoch,
+use dulse_master_core::{
+    placement::ReplicaTarget,
+    plan::{
+        replication::{CopyView, VolumeView, plan_epoch},
+        staging::target_for_epoch,
+    },
 };
 use dulse_master_raft::cluster_state::{ClusterState, Command, VolumeChange};
 use dulse_shared::{
@@ -412,11 +415,11 @@ impl Tables {
         };
         let spare = server_id(self.scenario.members);
         let room = match self.scenario.elsewhere {
-            Elsewhere::Later => Room::Later,
+            Elsewhere::Later => ReplicaTarget::Later,
             Elsewhere::Spare if !has(key.lost, spare) && !config.has_member(spare) => {
-                Room::On(spare)
+                ReplicaTarget::On(spare)
             }
-            Elsewhere::Nowhere | Elsewhere::Spare => Room::Nowhere,
+            Elsewhere::Nowhere | Elsewhere::Spare => ReplicaTarget::Nowhere,
         };
         let servers = (0..self.scenario.servers()).map(server_id);
         let known = servers.filter(|server| heard.contains_key(server) || config.names(*server));

@@ -9,7 +9,6 @@ use std::{
         Read, {self},
     },
     os::unix::fs::FileExt,
-    panic::RefUnwindSafe,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -37,10 +36,6 @@ pub(crate) struct OpenFile {
     /// verified.
     checksums: Option<Mutex<PrefixChecksums>>,
 }
-
-/// Keeps the released `CatalogRows`, which holds an `OpenFile`, unwind safe. The mutex in
-/// `checksums` is never present in the files that it holds.
-impl RefUnwindSafe for OpenFile {}
 
 /// The checksums of some prefixes of a file. They are computed from whatever is read in order, so that a scan of
 /// the needles and the checksums of all generations share one pass.

@@ -52,7 +52,6 @@ const CORRUPT_BACKOFF: u32 = 10;
 /// Options for how a backup run copies volumes. A mirror uses clones of one value for all its
 /// rounds, because clones share what is known of corrupt volumes.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct CopyOptions {
     /// The function that verifies and indexes appended records. If `None`, a volume that changed is
     /// copied in full.

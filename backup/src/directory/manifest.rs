@@ -114,7 +114,6 @@ pub type NeedleSet = BTreeMap<VolumeId, BTreeSet<u64>>;
 /// The decisions that operators have made about the cluster and its backup. Stored since backup
 /// format 4.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Decisions {
     /// The desired state that a restored cluster converges to.
     pub intent: ClusterIntent,

@@ -17,7 +17,7 @@ use super::{backup_file::BackupFile, digest::BUFFER_BYTES};
 /// may have to read all of it.
 const UPLOAD_IDLE_LIMIT: Duration = Duration::from_secs(30 * 60);
 
-/// Like [`upload_volume`], with the files of a generation.
+/// Sends a volume's files from a generation to the server at `cluster_url`.
 pub async fn upload_files(
     client: &Client,
     cluster_url: &str,

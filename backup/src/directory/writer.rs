@@ -61,7 +61,6 @@ pub struct BackupWriter {
 
 /// The volume counts of a backup run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct CopySummary {
     /// The number of volumes in the backup.
     pub total: usize,

@@ -36,10 +36,12 @@ pub struct ChangesArgs {
 
 impl ChangesArgs {
     pub async fn run(self) -> Result<(), Exit> {
-        let mut request = ChangesRequest::default();
-        request.token = self.token.read()?.ok_or_else(|| {
-            Exit::Usage("the change feed needs its token: pass --changes-token-file".to_owned())
-        })?;
+        let mut request = ChangesRequest {
+            token: self.token.read()?.ok_or_else(|| {
+                Exit::Usage("the change feed needs its token: pass --changes-token-file".to_owned())
+            })?,
+            ..ChangesRequest::default()
+        };
         (request.cursor_file, request.once) = (self.cursor_file, self.once);
         request.interval = self.interval;
         calls::changes(&self.master.connect(None)?, &request).await.map_err(|error| {

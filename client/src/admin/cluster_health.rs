@@ -75,7 +75,7 @@ pub struct HealthReport {
     pub mirrors: Vec<DestinationStatus>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub erasure_coding: Option<CodingStatus>,
-    /// An explanation of the health verdict. Older masters send neither this field nor `tolerance`.
+    /// An explanation of the health verdict.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -96,7 +96,7 @@ pub struct HealthReport {
     pub unreported_servers: Vec<String>,
     #[serde(flatten)]
     pub inventory: Inventory,
-    /// The findings and notices as the master sent them, with the fields that the released types lack.
+    /// The findings and notices as the master sent them, with all their fields.
     #[serde(skip)]
     pub verbatim: Map<String, Value>,
 }

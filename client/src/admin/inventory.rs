@@ -1,4 +1,4 @@
-//! The disk usage, gateways and versions in `/cluster/health`. Older masters send none of them.
+//! The disk usage, gateways and versions in `/cluster/health`.
 
 use dulse_shared::protocol::inventory::{DiskUsage, GatewayStatus, Process};
 use serde::{Deserialize, Serialize};

@@ -1,7 +1,7 @@
 //! `dulse volume repair`: an operator chooses the replica from which all others are rebuilt.
 //!
 //! This module discards the other replicas without comparing logs, because logs cannot tell
-//! diverged members apart. From feature level 5 on, every other kind of choice is a
+//! diverged members apart. Every other kind of choice is a
 //! [`super::reset`].
 
 use std::time::Duration;
@@ -61,7 +61,7 @@ pub(super) async fn keep_replica(
 }
 
 /// Keeps the replica on `server` and discards all others. Used where comparing logs does not help:
-/// below feature level 5, and when replicas differ although their logs agree.
+/// when replicas differ although their logs agree.
 async fn discard_others(
     cluster: &Cluster,
     peers: &PeerClient,

@@ -34,7 +34,6 @@ pub(super) async fn delete(State(state): State<HttpState>, request: Request) -> 
     let (head, body) = request.into_parts();
     let params = Params::read(head.uri.query(), &head.headers, body).await?;
     let collection = named(&params)?;
-    // The leader checks this too, but it may run an older version that does not.
     check_deletable(&collection)?;
     let asked = ChangeCopies::DeleteCollection { collection, is_sure: true };
     let cluster = &state.cluster;

@@ -27,7 +27,6 @@ pub type ListedNeedle = (Fid, u64, String);
 
 /// An unreferenced needle.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct NeedleInfo {
     /// The needle's file id.
     pub fid: Fid,
@@ -59,14 +58,12 @@ impl fmt::Display for NeedleInfo {
 
 /// What a scan does with the needles that the catalog does not know.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum OrphanAction {
-    /// Only reports them, like [`Admin::orphans`].
+    /// Only reports them.
     Report,
-    /// Quarantines them, like [`Admin::quarantine`].
+    /// Quarantines them.
     Quarantine,
-    /// Quarantines them without waiting for uploads in progress, like
-    /// [`Admin::quarantine_for_rebuild`].
+    /// Quarantines them without waiting for uploads in progress.
     QuarantineForRebuild,
 }
 
@@ -105,11 +102,6 @@ impl<F: FnMut(NeedleInfo)> OrphanScan<'_, F> {
         Ok(self.found)
     }
 
-    async fn finish_with(mut self, needles: Vec<ListedNeedle>) -> Result<u64, Problem> {
-        self.add(needles).await?;
-        self.finish().await
-    }
-
     async fn decide(&mut self) -> Result<()> {
         while let Some(orphans) = self.suspects.next_page(&self.gateway.storage).await? {
             self.found += orphans.len() as u64;
@@ -132,23 +124,10 @@ impl Admin {
         Self(gateway)
     }
 
-    /// Begins a search for orphans that calls `visit` for each one. Prefer this for many pages of
-    /// needles, because the single-page methods read the whole garbage queue on every call.
+    /// Begins a search for orphans that calls `visit` for each one. Needles that were not
+    /// written through S3 are ignored.
     pub fn scan<F: FnMut(NeedleInfo)>(&self, action: OrphanAction, visit: F) -> OrphanScan<'_, F> {
         OrphanScan { gateway: &self.0, action, visit, suspects: Suspects::default(), found: 0 }
-    }
-
-    /// Returns the needles that the catalog does not know at all. Needles that were not written
-    /// through S3 are ignored.
-    pub async fn orphans(&self, needles: Vec<ListedNeedle>) -> Result<Vec<NeedleInfo>, Problem> {
-        let mut orphans = Vec::new();
-        self.scan(OrphanAction::Report, |orphan| orphans.push(orphan)).finish_with(needles).await?;
-        Ok(orphans)
-    }
-
-    /// Quarantines the orphans among the needles, and returns their number.
-    pub async fn quarantine(&self, needles: Vec<ListedNeedle>) -> Result<u64, Problem> {
-        self.scan(OrphanAction::Quarantine, drop).finish_with(needles).await
     }
 
     /// Calls `visit` for each needle in quarantine.
@@ -162,13 +141,7 @@ impl Admin {
         Ok(retained::list(&self.0.storage, visit).await?)
     }
 
-    /// Turns quarantined needles back into objects, once all needles were passed to
-    /// [`Self::quarantine_for_rebuild`].
-    pub async fn rebuild(&self, on_conflict: OnConflict) -> Result<RebuildReport, Problem> {
-        self.finish_rebuild(&self.begin_rebuild(on_conflict).await?).await
-    }
-
-    /// Begins a rebuild with more options. Pass all needles to [`Self::quarantine_for_rebuild`] next.
+    /// Begins a rebuild. Scan all needles with [`OrphanAction::QuarantineForRebuild`] next.
     pub async fn begin_rebuild(&self, on_conflict: OnConflict) -> Result<RebuildRun, Problem> {
         Ok(RebuildRun::begin(self.0.store(), on_conflict).await?)
     }

@@ -41,7 +41,6 @@ const DEFAULT_GC_GRACE: Duration = Duration::from_secs(15 * 60);
 const START_LIMIT: Duration = Duration::from_secs(3);
 
 /// How a gateway reaches its cluster, and its settings.
-#[non_exhaustive]
 pub struct GatewayConfig {
     /// The catalog, which holds the metadata.
     pub catalog: Arc<dyn Catalog>,

@@ -45,7 +45,6 @@ const MAX_NAMED: usize = 10_000;
 
 /// The result of a rebuild.
 #[derive(Default, Debug)]
-#[non_exhaustive]
 pub struct RebuildReport {
     /// The number of object versions that were restored to the catalog.
     pub adopted: u64,

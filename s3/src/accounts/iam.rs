@@ -33,7 +33,6 @@ pub(super) async fn perform(call: &Call<'_>, action: Action) -> S3Result<Xml> {
         Role => roles::perform(call, action, name).await,
         Policy => managed_policies::perform(call, action, name).await,
         Provider => providers::perform(call, action, name).await,
-        _ => Err(unhandled(action).into()),
     };
     if action.changes_identities() {
         call.gateway.identities.forget(call.store());
@@ -58,7 +57,6 @@ fn subject<'a>(call: &'a Call<'_>, action: Action, kind: IdentityKind) -> S3Resu
         (_, Role) => call.required("RoleName"),
         (_, Policy) => call.named_by("PolicyArn", kind),
         (_, Provider) => call.named_by(PROVIDER, kind),
-        _ => Err(unhandled(action).into()),
     }
 }
 

@@ -13,7 +13,6 @@ use dulse_s3_store::metadata::{
 
 /// Buckets, identities and targets that must exist.
 #[derive(Clone, Default)]
-#[non_exhaustive]
 pub struct Declaration {
     /// The buckets. They are applied after the users, because bucket policies may name users.
     pub buckets: Vec<DeclaredBucket>,
@@ -35,7 +34,6 @@ pub struct Declaration {
 
 /// A bucket and its settings.
 #[derive(Clone, Default)]
-#[non_exhaustive]
 pub struct DeclaredBucket {
     /// The bucket's name.
     pub name: String,
@@ -64,7 +62,6 @@ pub struct DeclaredBucket {
 /// A target for events or replication. The declaration replaces all settings of an existing target,
 /// which keeps its queue, its subscriptions and its paused state.
 #[derive(Clone)]
-#[non_exhaustive]
 pub struct DeclaredTarget {
     /// The target's name.
     pub name: String,
@@ -83,7 +80,6 @@ impl DeclaredTarget {
 
 /// A user and its permissions.
 #[derive(Clone, Default)]
-#[non_exhaustive]
 pub struct DeclaredUser {
     /// The user's name.
     pub name: String,
@@ -101,7 +97,6 @@ pub struct DeclaredUser {
 
 /// A managed policy.
 #[derive(Clone, Default)]
-#[non_exhaustive]
 pub struct DeclaredPolicy {
     /// The policy's name.
     pub name: String,
@@ -111,7 +106,6 @@ pub struct DeclaredPolicy {
 
 /// A group and its policies. Membership is declared on the users.
 #[derive(Clone, Default)]
-#[non_exhaustive]
 pub struct DeclaredGroup {
     /// The group's name.
     pub name: String,
@@ -123,7 +117,6 @@ pub struct DeclaredGroup {
 
 /// A role and its policies.
 #[derive(Clone, Default)]
-#[non_exhaustive]
 pub struct DeclaredRole {
     /// The role's name.
     pub name: String,
@@ -145,7 +138,6 @@ pub struct DeclaredRole {
 
 /// An OpenID Connect provider. An empty string removes a setting.
 #[derive(Clone, Default)]
-#[non_exhaustive]
 pub struct DeclaredProvider {
     /// The provider's issuer URL, which is the `iss` claim of its tokens.
     pub url: String,

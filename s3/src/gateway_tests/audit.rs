@@ -78,8 +78,10 @@ struct Log(Receiver<String>);
 impl Log {
     fn of(cluster: &mut MemoryGateway) -> Self {
         let (sender, lines) = channel();
-        let mut config = PortConfig::default();
-        config.access_log = Some(AccessLog::writing_to(Output(sender)).unwrap());
+        let config = PortConfig {
+            access_log: Some(AccessLog::writing_to(Output(sender)).unwrap()),
+            ..PortConfig::default()
+        };
         cluster.port = GatewayPort::new(cluster.gateway.clone(), &ADMIN_API, config);
         Self(lines)
     }

@@ -105,7 +105,8 @@ async fn a_bucket_whose_row_was_lost_is_rebuilt_no_more_open() {
     cluster.set_policy(&["Deny to bob s3:* bucket"]).await;
     let loss = Commit { rows: vec![("bbucket".to_owned(), None)], ..Commit::default() };
     let _ = cluster.catalog.commit(&loss).await.unwrap();
-    Admin::new(cluster.gateway.clone()).rebuild(OnConflict::Keep).await.unwrap();
+    let admin = Admin::new(cluster.gateway.clone());
+    admin.finish_rebuild(&admin.begin_rebuild(OnConflict::Keep).await.unwrap()).await.unwrap();
     cluster.plain(&bob, "GET /bucket").await.denied();
     cluster.plain(&None, "GET /bucket/a").await.denied();
     assert_eq!(cluster.as_root("GET /bucket?usage", "").await.element("Objects"), "1");

@@ -24,8 +24,9 @@ use std::{
     time::Duration,
 };
 
-use crate::clock::{BootTime, Clock};
 use parking_lot::Mutex;
+
+use crate::clock::{BootTime, Clock};
 
 /// How long a disk may wait before it counts as stalled. This tolerates a sync of two seconds, and
 /// is short enough to send an upload elsewhere before its client gives up.
@@ -80,10 +81,6 @@ struct State {
     failed_tests: AtomicU64,
     judge: Mutex<TickState>,
 }
-
-/// A panic cannot leave the state inconsistent, because each field of a [`TickState`] is valid by
-/// itself.
-impl RefUnwindSafe for State {}
 
 /// The state that a disk's periodic evaluation keeps between ticks.
 #[derive(Debug, Default)]

@@ -1,25 +1,25 @@
 //! The leader's requests about single replicas, and what volume servers report about them.
 
+use serde::{Deserialize, Serialize};
+
 use crate::{
     id::{ClusterId, ServerId, VolumeId},
+    protocol::{
+        marks::{Position, VolumeMark},
+        staging::{StagingOrder, StagingProgress},
+    },
     wire::{
         Epoch, GenerationId, Incarnation, LogReport, Neighbour, UnservedVolume, VolumeConfig,
         VolumeReport,
     },
 };
-use serde::{Deserialize, Serialize};
-
-use crate::protocol::{
-    marks::{Position, VolumeMark},
-    staging::{StagingOrder, StagingProgress},
-};
 
 /// The route that reports the progress of a drain, a move or a balance, and never starts it again:
 /// `POST` on the leader's cluster port. Takes the `ChangeCopies` that started the operation, and
-/// returns a `CopiesChanged`. Releases up to 0.2.0 lack it.
+/// returns a `CopiesChanged`.
 pub const PROGRESS_ROUTE: &str = "/admin/copies/progress";
 
-/// The leader's request that a server accept volume configurations: the released `Configure`, plus
+/// The leader's request that a server accept volume configurations, with
 /// the volumes' marks and staging orders. The response has a [`ReplicaStatus`] for each replica and
 /// each staged copy.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -133,7 +133,7 @@ pub enum UnservedCause {
 }
 
 impl UnservedCause {
-    /// Reads the cause from the volume's message, which is all that released servers send.
+    /// Reads the cause from the volume's message, which is all that a report has.
     pub fn of(volume: &UnservedVolume) -> Self {
         if volume.reason.contains(OF_OTHER_CLUSTER) {
             Self::OtherCluster

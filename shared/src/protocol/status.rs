@@ -3,11 +3,12 @@
 //!
 //! Masters write the text of the summaries, so that the page and the command cannot disagree.
 
+use serde::{Deserialize, Serialize};
+
 use crate::wire::{
     FindingCode, MasterReport,
     mirror::{MirrorReport, MirrorStatus},
 };
-use serde::{Deserialize, Serialize};
 
 /// How long a master may fail to respond to the leader before it is reported as unreachable. This
 /// is the longest of the three limits, because a short delay must not alarm an operator.
@@ -178,8 +179,7 @@ pub struct BackupReport {
     /// The file system that holds the backup.
     #[serde(default)]
     pub file_system: Option<FileSystem>,
-    /// Whether the run found the backup damaged. Set only from feature level 6 on, because an older
-    /// leader would ignore it and record a complete backup.
+    /// Whether the run found the backup damaged.
     #[serde(default)]
     pub is_damaged: bool,
     /// The warning that changed `--keep` flags will expire generations. Only in the report of a
@@ -217,10 +217,8 @@ impl DestinationKind {
 }
 
 /// The report of a mirror or a named backup to the masters: `POST /admin/mirror` on the leader.
-/// Below feature level 6, the masters use only `report`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct DestinationReport {
-    /// The part of the report that earlier releases understand.
     #[serde(flatten)]
     pub report: MirrorReport,
     /// Whether a mirror or a named backup sends this report.
@@ -241,7 +239,6 @@ pub struct DestinationReport {
 /// The status of a mirror or a named backup: an element of `mirrors` in `/cluster/health`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct DestinationStatus {
-    /// The part of the status that earlier releases understand.
     #[serde(flatten)]
     pub status: MirrorStatus,
     /// The command that last wrote to the destination.

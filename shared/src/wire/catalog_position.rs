@@ -17,15 +17,3 @@ pub struct CatalogPosition {
     /// The index of the last Raft log entry that changed the catalog.
     pub index: u64,
 }
-
-/// A heartbeat response with the catalog position added beside its fields. Older builds ignore the
-/// position.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct WithPosition<T> {
-    /// The heartbeat response itself.
-    #[serde(flatten)]
-    pub message: T,
-    /// The catalog position, which the leader sends to servers that have S3 volumes.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub catalog_position: Option<CatalogPosition>,
-}

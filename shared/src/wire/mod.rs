@@ -42,7 +42,7 @@ pub use backup::{
     RestoredSetting, VolumeSpec, VolumeUpload,
 };
 pub use catalog::{Commit, Fold, Item, Page, Row, Scan, behind_all};
-pub use catalog_position::{CatalogPosition, OUTDATED_KEY, WithPosition};
+pub use catalog_position::{CatalogPosition, OUTDATED_KEY};
 pub use cluster::{DiskType, Epoch, LastWritable, ReadOnlyReason, VolumeConfig, VolumeState};
 pub use cluster_change::ChangeCluster;
 pub use coding::{

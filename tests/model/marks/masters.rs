@@ -1,6 +1,9 @@
 //! The volume's state in Raft, and the commands that change it.
 
-use dulse_master_core::plan::replication::{CopyView, Room, VolumeView, plan_epoch};
+use dulse_master_core::{
+    placement::ReplicaTarget,
+    plan::replication::{CopyView, VolumeView, plan_epoch},
+};
 use dulse_master_raft::cluster_state::{Command, NextEpoch, VolumeChange};
 use dulse_shared::{
     protocol::marks::{CommitReport, Mark, VolumeMark},
@@ -137,9 +140,9 @@ impl Masters {
                 && !config.has_member(server_id(*at))
         };
         let room = match servers.clone().find(is_free) {
-            _ if topology.waits => Room::Later,
-            Some(at) => Room::On(server_id(at)),
-            None => Room::Nowhere,
+            _ if topology.waits => ReplicaTarget::Later,
+            Some(at) => ReplicaTarget::On(server_id(at)),
+            None => ReplicaTarget::Nowhere,
         };
         let copies = servers.map(|at| (server_id(at), replica(at))).collect();
         VolumeView { config, copies, room, is_stuck: topology.is_stuck }

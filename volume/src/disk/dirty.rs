@@ -1,7 +1,7 @@
 //! The volumes of a directory that are *dirty*: their reports may have changed since the last
 //! heartbeat was built.
 
-use std::{collections::BTreeSet, panic::RefUnwindSafe, sync::Arc};
+use std::{collections::BTreeSet, sync::Arc};
 
 use dulse_shared::id::VolumeId;
 use parking_lot::Mutex;
@@ -9,9 +9,6 @@ use parking_lot::Mutex;
 /// The set of a directory's dirty volumes. No other lock is taken while its own is held.
 #[derive(Debug, Default)]
 pub(crate) struct DirtyVolumes(Mutex<BTreeSet<VolumeId>>);
-
-// A panic cannot leave the set inconsistent, and released types that hold it are unwind safe.
-impl RefUnwindSafe for DirtyVolumes {}
 
 impl DirtyVolumes {
     pub(crate) fn flag_of(self: &Arc<Self>, volume: VolumeId) -> DirtyFlag {

@@ -54,6 +54,7 @@ pub use file::{
 };
 pub(crate) use file::{begin_reading_only, read_exact_without_search, read_until_error};
 pub(crate) use json_file::JsonFile;
+pub use mount_guard::MountGuard;
 pub use names::VolumeName;
 pub(crate) use open_dirs::open_data_dirs_on;
 pub use open_dirs::{cluster_of, identity_of, open_data_dirs, share_a_server};
@@ -68,7 +69,3 @@ pub(crate) use stub::Stub;
 pub(crate) use test_dir::test_dir;
 pub use trash::{Trash, TrashedVolume};
 pub(crate) use zero_filled::ZeroFilled;
-
-// The former name of `Capacity`, kept because it was released.
-pub use self::file::Capacity as Room;
-pub use mount_guard::MountGuard;

@@ -32,7 +32,6 @@ const UNSYNCED_BYTES: u64 = 32 << 20;
 /// A file's inode, length and modification time, which identify the file and its contents without
 /// reading them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct FileStamp {
     inode: (u64, u64),
     len: u64,

@@ -12,7 +12,6 @@ use crate::engine::marks::stale_in;
 /// A server's role for a volume. The variants are ordered from the most to the least useful for
 /// serving a request.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-#[non_exhaustive]
 pub enum Holding {
     /// The server has a current replica, and orders the volume's writes itself.
     Primary,

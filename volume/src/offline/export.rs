@@ -83,19 +83,8 @@ impl ExportOptions {
 
 /// Writes the live needles of the directory `dir` into `out`. `progress` is called with the number
 /// of additional bytes read: each volume file counts once for the search, and once for its needles.
+/// The shards of erasure-coded volumes are also read from the directories in `shard_options`.
 pub fn export_dir(
-    disk: &Arc<dyn Disk>,
-    dir: &Path,
-    out: &Path,
-    options: &ExportOptions,
-    clock: &Clock,
-    progress: &mut dyn FnMut(u64),
-) -> Result<ExportReport, OfflineError> {
-    export_with_shards(disk, dir, out, options, &ShardOptions::default(), clock, progress)
-}
-
-/// Like `export_dir`, and also reads the shards of erasure-coded volumes from further directories.
-pub fn export_with_shards(
     disk: &Arc<dyn Disk>,
     dir: &Path,
     out: &Path,

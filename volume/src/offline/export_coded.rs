@@ -18,7 +18,6 @@ use crate::{
 
 /// Where an export finds shards.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct ShardOptions {
     /// Directories with shards, besides the exported one.
     pub dirs: Vec<PathBuf>,

@@ -39,6 +39,3 @@ pub use event::{Action, Event, Message, MessageBody};
 pub use history::{EpochHistory, LogExtent, Segment};
 pub use standing::{Disposal, StoredStanding};
 pub use state::{Reads, Replica};
-
-// Former names, kept because they were released.
-pub use self::{event::MessageBody as Word, history::Segment as Stretch};

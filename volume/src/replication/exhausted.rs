@@ -32,8 +32,7 @@ pub(crate) async fn warn_primaries(replicator: Replicator) {
         let posts = by_primary
             .iter()
             .map(|(address, ids)| replicator.peers.post::<_, ()>(address, ROUTE, ids, LIMIT));
-        // Errors are ignored: earlier releases lack the route, and the masters report an
-        // unreachable server.
+        // Errors are ignored, because the masters report an unreachable server.
         drop(join_all(posts).await);
         tokio::select! {
             () = tokio::time::sleep(replicator.store.shared().clock.until_tick(INTERVAL)) => {}

@@ -37,7 +37,7 @@ pub(super) struct RecordQuery {
     len: u64,
     ts: Option<Ts>,
     epoch: Epoch,
-    /// The record's [`Landmarks`]. Earlier releases neither send nor read them.
+    /// The record's [`Landmarks`].
     next_key: Option<NeedleKey>,
     next_ts: Option<Ts>,
     shared_end: Option<LogIndex>,

@@ -10,8 +10,10 @@ use bytes::Bytes;
 use dulse_shared::clock::Clock;
 use dulse_volume::{
     disk::{Disk, simulated::SimulatedDisk},
-    engine::log::{Write, close},
-    engine::needle_data::NeedleData,
+    engine::{
+        log::{Write, close},
+        needle_data::NeedleData,
+    },
     format::{NeedleMeta, NewNeedle},
     offline::{
         directory::OfflineError,
@@ -45,7 +47,15 @@ fn rig_with(disk: &SimulatedDisk, needles: Vec<NewNeedle<NeedleData>>) -> Rig {
 fn export(disk: &SimulatedDisk, options: &ExportOptions) -> Result<ExportReport, OfflineError> {
     let disk: Arc<dyn Disk> = Arc::new(disk.clone());
     let clock = Clock::manual(1_795_305_600_000_000_000 + 3600 * 1_000_000_000);
-    export_dir(&disk, Path::new(SIMULATED_DIR), Path::new(OUT), options, &clock, &mut |_| {})
+    export_dir(
+        &disk,
+        Path::new(SIMULATED_DIR),
+        Path::new(OUT),
+        options,
+        &Default::default(),
+        &clock,
+        &mut |_| {},
+    )
 }
 
 /// The exported files below the volume's directory.

@@ -96,7 +96,9 @@ impl Stored {
         let [dir, out] = [SIMULATED_DIR, "/out"].map(Path::new);
         let options = ExportOptions::default();
         let clock = Clock::manual(NOW_NS);
-        let report = export_dir(&self.files(), dir, out, &options, &clock, &mut |_| {}).unwrap();
+        let report =
+            export_dir(&self.files(), dir, out, &options, &Default::default(), &clock, &mut |_| {})
+                .unwrap();
         let mut keys = BTreeSet::new();
         for path in self.disk.paths().iter().filter(|path| path.starts_with(out)) {
             let data = self.disk.contents(path).unwrap();

@@ -162,6 +162,7 @@ fn old_formats_are_exported() {
             temp.path(),
             out.path(),
             &options,
+            &Default::default(),
             &Clock::System,
             &mut |_| {},
         );

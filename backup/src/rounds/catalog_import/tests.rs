@@ -56,8 +56,7 @@ async fn an_import_that_dies_at_any_commit_resumes_and_its_late_commits_conflict
     std::fs::write(dir.path().join("catalog.jsonl"), &text).unwrap();
     let file = FileEntry { bytes: text.len() as u64, crc32c: None };
     let export = CatalogEntry { file, rows: 11, references: 0, missing: 0 };
-    let mut manifest = Manifest::default();
-    manifest.catalog = Some(export);
+    let manifest = Manifest { catalog: Some(export), ..Manifest::default() };
     let files = CatalogFiles::open(dir.path(), &[file]).unwrap();
     let run = async |catalog: &dyn Catalog| {
         let import = CatalogImport {

@@ -20,7 +20,6 @@ use crate::selection::{EPOCH_KEY, PlacementRow, is_marked, is_online, resumable}
 /// Which back end holds a cluster's catalog, and the state of any migration.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct CatalogStatus {
     /// The back end that is current according to the masters.
     pub current: Backend,

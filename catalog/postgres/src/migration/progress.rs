@@ -9,7 +9,6 @@ pub(super) const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A progress event of a migration or a prune.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Progress {
     /// The migration resumes after this many rows, which an earlier run copied.
     Resumed(u64),
@@ -55,7 +54,6 @@ impl fmt::Display for Progress {
 /// A summary of the source's rows at the time of the switch. Each row was verified against the
 /// target.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Migrated {
     /// The number of rows.
     pub rows: u64,

@@ -170,7 +170,6 @@ impl Reporter {
     pub(super) async fn completed(&self, took: Duration) {
         let round_ms = took.as_millis() as u64;
         self.update_destination(MirrorEvent::Completed { round_ms }, false).await;
-        // Only a cluster at feature level 6 has generations, so its leader knows `is_damaged`.
         let is_damaged = self.vanished.is_some();
         let expiring = self.expiring.clone();
         self.update_shared_record(BackupReport {

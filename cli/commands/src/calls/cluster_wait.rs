@@ -103,8 +103,8 @@ impl Unmet {
     }
 }
 
-/// Counts the servers that send heartbeats, but to which the masters cannot connect. Released
-/// masters name such a server only in the message of its finding.
+/// Counts the servers that send heartbeats, but to which the masters cannot connect. Masters
+/// name such a server only in the message of its finding.
 fn unreachable(health: &ClusterHealth) -> usize {
     let findings =
         health.findings.iter().filter(|it| it.code == FindingCode::ServerUnreachable.as_str());

@@ -15,7 +15,7 @@ use dulse_volume::{
     disk::{Disk, RealDisk},
     offline::{
         check::{bytes_to_check, volumes_without_stub},
-        export::{ExportOptions, ShardOptions, export_with_shards},
+        export::{ExportOptions, ShardOptions, export_dir},
     },
 };
 
@@ -71,8 +71,7 @@ impl ExportArgs {
         (shards.dirs, shards.without_stubs) = (self.shards.clone(), self.may_lose);
         let dir = &self.dir;
         let to = &self.to;
-        let report =
-            export_with_shards(&disk, dir, to, &options, &shards, &Clock::System, &mut advance);
+        let report = export_dir(&disk, dir, to, &options, &shards, &Clock::System, &mut advance);
         bar.clear();
         let report = report.map_err(failed)?;
         for problem in report.problems.as_slice() {

@@ -184,8 +184,7 @@ impl GroupCommand {
         match self {
             Self::List(args) => args.print(Group).await,
             Self::Add(NameArgs { name, admin }) => {
-                let mut group = DeclaredGroup::default();
-                group.name = name;
+                let group = DeclaredGroup { name, ..DeclaredGroup::default() };
                 declare(connect(&admin)?, |all| all.groups.push(group)).await
             }
             Self::Delete(args) => args.delete(Group).await,
@@ -237,12 +236,14 @@ impl ProviderCommand {
         match self {
             Self::List(args) => args.print(Provider).await,
             Self::Set(args) => {
-                let mut provider = DeclaredProvider::default();
-                provider.url = args.url;
-                provider.audiences =
-                    (!args.audience.is_empty()).then(|| args.audience.into_iter().collect());
-                provider.certificates = read_optional(args.ca_file.as_deref())?;
-                provider.keys = read_optional(args.keys_file.as_deref())?;
+                let mut provider = DeclaredProvider {
+                    url: args.url,
+                    audiences: (!args.audience.is_empty())
+                        .then(|| args.audience.into_iter().collect()),
+                    certificates: read_optional(args.ca_file.as_deref())?,
+                    keys: read_optional(args.keys_file.as_deref())?,
+                    ..DeclaredProvider::default()
+                };
                 (provider.console_client_id, provider.console_role) =
                     (args.console_client_id, args.console_role);
                 declare(connect(&args.admin)?, |all| all.providers.push(provider)).await

@@ -81,9 +81,7 @@ impl MasterKeysArgs {
         }
         let keys = list_master_keys(&*catalog).await.map_err(request_failed)?;
         if keys.is_empty() {
-            eprintln!(
-                "no gateway has registered a master key: that needs --s3-key-file and feature level 2"
-            );
+            eprintln!("no gateway has registered a master key: that needs --s3-key-file");
         }
         for key in &keys {
             print_line(&if self.output.json { json!(key).to_string() } else { describe(key) });

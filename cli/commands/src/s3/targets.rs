@@ -140,13 +140,14 @@ struct ReplicationArgs {
 
 impl ReplicationArgs {
     fn endpoint(self) -> Option<TargetEndpoint> {
-        let mut endpoint = S3Endpoint::default();
-        endpoint.url = self.s3?;
-        endpoint.source_bucket = self.bucket.clone()?;
-        endpoint.bucket = self.destination_bucket.or(self.bucket)?;
-        endpoint.access_key = self.access_key?;
-        endpoint.region = self.region;
-        endpoint.rate = self.rate;
+        let endpoint = S3Endpoint {
+            url: self.s3?,
+            source_bucket: self.bucket.clone()?,
+            bucket: self.destination_bucket.or(self.bucket)?,
+            access_key: self.access_key?,
+            region: self.region,
+            rate: self.rate,
+        };
         Some(TargetEndpoint::S3(endpoint))
     }
 }

@@ -190,8 +190,10 @@ async fn set_permission(
 }
 
 pub(super) async fn can_i(args: CanIArgs) -> Result<(), Exit> {
-    let mut question = Question::default();
-    question.session_policy = args.session_policy.as_deref().map(read_text).transpose()?;
+    let mut question = Question {
+        session_policy: args.session_policy.as_deref().map(read_text).transpose()?,
+        ..Question::default()
+    };
     (question.caller, question.context) = (args.user, args.context);
     (question.action, question.target) = (args.action, args.resource);
     let verdict =

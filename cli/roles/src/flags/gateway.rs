@@ -171,8 +171,10 @@ impl S3Args {
         let buckets = read_list("--s3-buckets", &self.s3_buckets, |name| {
             check_bucket_name(name).map(|()| name.to_owned())
         })?;
-        let mut config = PortConfig::default();
-        config.domains = read_list("--s3-domain", &self.s3_domain, domain)?;
+        let mut config = PortConfig {
+            domains: read_list("--s3-domain", &self.s3_domain, domain)?,
+            ..PortConfig::default()
+        };
         if self.s3_domain == ["localhost"] {
             config.domains.extend(minio_domains());
         }

@@ -24,9 +24,8 @@ pub struct AssignRequest {
     /// How many volumes to create if the layout must grow. By default the plan decides.
     pub(crate) volumes_to_grow: Option<usize>,
     /// The address of the volume server in the uploading process, which is preferred as the
-    /// primary. Older leaders do not balance the disks, so it is sent as `local`, which they
-    /// ignore. Older followers send it as `near`.
-    #[serde(rename = "local", alias = "near", default, skip_serializing_if = "Option::is_none")]
+    /// primary.
+    #[serde(rename = "local", default, skip_serializing_if = "Option::is_none")]
     pub(crate) local_server: Option<String>,
 }
 

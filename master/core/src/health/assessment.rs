@@ -46,7 +46,7 @@ pub struct Assessment {
     /// The addresses of the masters that do not respond.
     #[serde(default)]
     pub unreachable_masters: Vec<String>,
-    /// The inputs for the statements on data safety. `None` if the leader runs an earlier release.
+    /// The inputs for the statements on data safety.
     #[serde(default)]
     pub(super) protection: Option<ProtectionFacts>,
     /// Whether the data survives the loss of a rack. `None` unless the leader knows several.

@@ -133,8 +133,7 @@ fn of_troubled_volumes(
     need: impl Fn(VolumeId) -> FileImportance,
 ) -> impl Iterator<Item = Finding> {
     let troubled = server.volumes.values().filter_map(move |report| {
-        // Skip a hung disk, which has one finding for all its volumes. Earlier releases report each
-        // volume.
+        // Skip a hung disk, which has one finding for all its volumes.
         let trouble = report.trouble.as_deref().filter(|_| !server.has_hung_replica(report.id))?;
         let is_damaged = report.condition == Condition::Damaged;
         let code = if is_damaged { FindingCode::VolumeDamaged } else { FindingCode::VolumeFailed };

@@ -31,7 +31,6 @@ use dulse_shared::{
 };
 
 use crate::placement::ReplicaTarget;
-pub use crate::placement::ReplicaTarget as Room;
 
 /// What the leader knows about a volume.
 #[derive(Clone, Debug)]

@@ -7,7 +7,7 @@ use dulse_shared::{
     protocol::{pending_copies::CopyState, verification::Verification},
 };
 
-/// Facts about a volume server for the status. Earlier releases report none of them.
+/// Facts about a volume server for the status.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct ServerDetails {
     /// The free bytes in each directory. Unlike in a `DirReport`, the trash does not count as

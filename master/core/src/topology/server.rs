@@ -85,8 +85,7 @@ pub struct VolumeServer {
     pub dirs: Vec<DirReport>,
     /// The device number of each directory's file system. Empty if the server does not report them.
     pub file_systems: Vec<u64>,
-    /// Whether each working directory's disk makes progress or is stalled. Earlier releases do not
-    /// report it.
+    /// Whether each working directory's disk makes progress or is stalled.
     pub(crate) disks: Vec<DiskState>,
     pub(crate) details: ServerDetails,
     pub volumes: BTreeMap<VolumeId, VolumeReport>,
@@ -94,11 +93,11 @@ pub struct VolumeServer {
     /// was found.
     pub(super) stale: BTreeMap<VolumeId, Epoch>,
     pub set_aside: Vec<SetAsideReplica>,
-    /// The corrupt needles of the server's replicas. Earlier releases do not report them.
+    /// The corrupt needles of the server's replicas.
     pub(crate) corrupt: BTreeMap<VolumeId, CorruptReplica>,
     /// The volumes whose replica here has a lasting read error, and so cannot be copied.
     pub unreadable: Vec<VolumeId>,
-    /// The volumes whose replica here is being vacuumed. Earlier releases do not report them.
+    /// The volumes whose replica here is being vacuumed.
     pub(crate) vacuumed: Vec<VolumeId>,
     pub(crate) verification: VerificationFacts,
     /// Volume files that belong to no cluster.

@@ -36,7 +36,6 @@ use crate::gateway::Gateway;
 const HOST_ID: HeaderName = HeaderName::from_static("x-amz-id-2");
 
 /// The settings of an `S3Port`.
-#[non_exhaustive]
 pub struct PortConfig {
     /// Lowercase host names under which `BUCKET.DOMAIN` addresses a bucket.
     pub domains: Vec<String>,

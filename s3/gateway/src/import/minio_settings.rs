@@ -124,8 +124,10 @@ pub(super) async fn copy_quota(job: &Job<'_>) -> ImportResult<()> {
         let Some(json) = job.source.subresource(job.bucket, "quota").await? else { return Ok(()) };
         let stored: Value = serde_json::from_slice(&json).map_err(|_| refused("it is invalid"))?;
         let mut limits = ["size", "quota"].into_iter().filter_map(|name| stored[name].as_u64());
-        let mut quota = Quota::default();
-        quota.max_bytes = limits.find(|bytes| *bytes > 0).filter(|_| stored["quotatype"] == "hard");
+        let quota = Quota {
+            max_bytes: limits.find(|bytes| *bytes > 0).filter(|_| stored["quotatype"] == "hard"),
+            ..Quota::default()
+        };
         let theirs = quota.max_bytes.is_some().then_some(quota);
         match buckets::find(job.store(), job.bucket).await?.quota {
             ours if ours == theirs => {}

@@ -28,7 +28,6 @@ impl ImportSource {
 
 /// The options of an import.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct ImportOptions {
     /// The user who owns the imported buckets. `None` for an administrator.
     pub owner: Option<String>,

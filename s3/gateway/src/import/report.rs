@@ -7,7 +7,6 @@ use serde::Serialize;
 
 /// The progress of an import. Delete markers count as versions.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
-#[non_exhaustive]
 pub struct ImportCounts {
     /// The number of versions that the source has listed.
     pub listed: u64,
@@ -33,7 +32,6 @@ pub struct ImportCounts {
 
 /// A warning or failure about something that the import did not reproduce exactly as in the source.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct ImportFinding {
     /// Whether the finding is a failure instead of a warning.
     pub is_failure: bool,

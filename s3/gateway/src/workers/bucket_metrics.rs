@@ -23,7 +23,6 @@ const MAX_COUNTED: usize = 10_000;
 
 /// A bucket's usage and quota. The usage figures are `None` while the bucket is being counted.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct BucketUsage {
     /// The bucket's name.
     pub bucket: String,

@@ -222,7 +222,6 @@ async fn next_groups(walk: &mut Walk<'_>) -> Result<Option<Vec<Quarantined>>> {
 
 /// The result of a purge.
 #[derive(Default, Debug)]
-#[non_exhaustive]
 pub struct PurgeReport {
     /// The number of needles that were released to the garbage collector.
     pub released: u64,

@@ -132,7 +132,7 @@ impl NeedleStore for HttpNeedles {
         let volume = fid.volume;
         loop {
             tokio::time::sleep(DETOUR_INTERVAL).await;
-            // On an error, as from a master of an earlier release, the write keeps waiting.
+            // On an error, the write keeps waiting.
             if may_leave() && self.has_detour(volume).await == Ok(true) && may_leave() {
                 let text = format!("volume {volume} stalled during the upload: try again");
                 return Problem::new(Code::VolumeUnavailable, text).into();

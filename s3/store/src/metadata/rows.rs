@@ -96,7 +96,6 @@ pub enum Metering {
 /// The limits on what a bucket may hold, including noncurrent versions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Quota {
     /// The maximum total size of the bucket's object versions, in bytes.
     pub max_bytes: Option<u64>,

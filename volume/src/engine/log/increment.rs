@@ -24,7 +24,7 @@ use crate::{
     format::{IndexRow, Version, record_len},
 };
 
-/// What a backup accepts besides intact bytes. Earlier releases accept neither.
+/// What a backup accepts besides intact bytes.
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct Tolerance {

@@ -40,7 +40,6 @@ mod validate;
 mod volume_log;
 mod write;
 
-pub(crate) use self::follow::{LogGap, LogPage, LogPosition, follow};
 pub use self::{
     append::RecordBytes,
     fill::end_of_data,
@@ -57,18 +56,11 @@ pub(in crate::engine) use self::{
     repair::overwrite_record, thread::enqueue_all, volume_log::Log,
 };
 pub(crate) use self::{
+    follow::{LogGap, LogPage, LogPosition, follow},
     increment::{Committed, Increment, Tolerance},
     index_file::surviving_rows,
     progress::report_receiving,
     repair::{is_current_for, locate_copy},
     thread::enqueue_restore,
     write::RestoreCondition,
-};
-
-// Former names, kept because they were released.
-pub use self::{
-    outbox::{Job as Errand, Outgoing as Parcel, SendQueue as Line},
-    queue::Incoming as Heard,
-    repair::{intact_record as sound_record, repair_record as mend},
-    thread::deliver as hear,
 };

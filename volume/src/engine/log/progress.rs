@@ -46,7 +46,7 @@ impl Progress {
 }
 
 /// The message with which a follower reports that a long message is still arriving. It acknowledges
-/// no record, so the protocol ignores it, and so do earlier releases.
+/// no record, so the protocol ignores it.
 const STILL_RECEIVING: MessageBody = MessageBody::Stored { end: LogIndex(0) };
 
 /// Tells server `to` that more bytes of its current message have arrived.

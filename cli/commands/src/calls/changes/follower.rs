@@ -41,7 +41,6 @@ const SILENCE_LIMIT: Duration = Duration::from_secs(1);
 
 /// The arguments of [`changes`].
 #[derive(Clone, Default)]
-#[non_exhaustive]
 pub struct ChangesRequest {
     /// The token that the volume servers read from their `--changes-token-file`.
     pub token: String,

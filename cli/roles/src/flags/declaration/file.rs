@@ -232,8 +232,7 @@ fn read_in(dir: &Path, file: PathBuf) -> Result<String, String> {
 }
 
 fn bucket(entry: BucketEntry) -> Result<DeclaredBucket, String> {
-    let mut bucket = DeclaredBucket::default();
-    bucket.name = entry.name;
+    let mut bucket = DeclaredBucket { name: entry.name, ..DeclaredBucket::default() };
     (bucket.versioning, bucket.object_lock) = (entry.versioning, entry.object_lock);
     bucket.policy = entry.policy.map(json_text);
     bucket.cors = entry.cors.map(json_text);
@@ -263,14 +262,16 @@ fn user(entry: UserEntry, dir: &Path) -> Result<DeclaredUser, String> {
         (Some(_), Some(_)) => return Err("give access-key or access-key-file, not both".to_owned()),
         (key, file) => file.map(read_key).transpose()?.or(key),
     };
-    let mut user = DeclaredUser::default();
-    user.key = match (access_key, entry.secret_key_file) {
-        (None, None) => None,
-        (Some(_), None) => return Err("an access key requires secret-key-file".to_owned()),
-        (access_key, Some(file)) => Some(Keys {
-            access_key: access_key.unwrap_or_else(|| entry.name.clone()),
-            secret_key: read_key(file)?,
-        }),
+    let mut user = DeclaredUser {
+        key: match (access_key, entry.secret_key_file) {
+            (None, None) => None,
+            (Some(_), None) => return Err("an access key requires secret-key-file".to_owned()),
+            (access_key, Some(file)) => Some(Keys {
+                access_key: access_key.unwrap_or_else(|| entry.name.clone()),
+                secret_key: read_key(file)?,
+            }),
+        },
+        ..DeclaredUser::default()
     };
     (user.name, user.permissions) = (entry.name, entry.permissions);
     (user.managed_policies, user.groups) = (entry.managed_policies, entry.groups);

@@ -86,12 +86,14 @@ impl TargetEntry {
         else {
             return Err("s3 requires bucket, access-key and secret-key-file".to_owned());
         };
-        let mut endpoint = S3Endpoint::default();
-        endpoint.url = url;
-        endpoint.source_bucket = bucket.clone();
-        endpoint.bucket = self.destination_bucket.as_ref().unwrap_or(bucket).clone();
-        endpoint.access_key = access_key.clone();
-        endpoint.region = self.region.clone();
+        let mut endpoint = S3Endpoint {
+            url,
+            source_bucket: bucket.clone(),
+            bucket: self.destination_bucket.as_ref().unwrap_or(bucket).clone(),
+            access_key: access_key.clone(),
+            region: self.region.clone(),
+            ..S3Endpoint::default()
+        };
         if let Some(warning) = self.rate.as_deref().and_then(|rate| missing_unit("rate", rate)) {
             tracing::warn!("{warning}");
         }

@@ -61,9 +61,11 @@ pub(super) async fn run(
     copy_users(admin, &source, &mut failures).await;
     name_uploads(drive).await?;
 
-    let mut options = ImportOptions::default();
-    options.accepts_empty_source = true;
-    options.precedes_cut_over = true;
+    let mut options = ImportOptions {
+        accepts_empty_source: true,
+        precedes_cut_over: true,
+        ..ImportOptions::default()
+    };
     // Verify before writing on a resumed import: a server in a restart loop would otherwise fill
     // its disk with parts of a corrupt object.
     options.reads_before_writing = is_resumed;

@@ -10,7 +10,6 @@ use serde::{Deserialize, Serialize};
 /// What a volume server shares with the masters of its process.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum Colocation {
     /// The volume server's disk can be removed without stopping a master.
     Separate,

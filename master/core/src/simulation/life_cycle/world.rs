@@ -96,9 +96,11 @@ impl Leader {
         default_replication: DefaultReplication,
     ) -> Self {
         let cluster = Arc::new(Cluster::new(log.clone(), Some(VOLUME_BYTES), clock.clone()));
-        let mut options = MasterOptions::default();
-        options.erasure_coding = Some(ErasurePolicy::Auto);
-        options.erasure_after = Duration::from_secs(1);
+        let options = MasterOptions {
+            erasure_coding: Some(ErasurePolicy::Auto),
+            erasure_after: Duration::from_secs(1),
+            ..MasterOptions::default()
+        };
         cluster.coding.configure(options.into());
         cluster.convergence.configure(ConvergenceSettings { default_replication, s3_only: false });
         let repair = RepairPlanner::new(cluster.clone(), REPAIR_DELAY);

@@ -24,7 +24,6 @@ use crate::{
 const MAX_ROWS: usize = 1_000;
 
 /// A cluster that has had only one master, and never a volume or a setting.
-#[non_exhaustive]
 pub struct UnusedCluster {
     pub id: ClusterId,
     /// The volume servers that have joined the cluster.

@@ -8,7 +8,6 @@ use std::{
     fs::{File, OpenOptions},
     io::{self, Write},
     os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt},
-    panic::RefUnwindSafe,
     path::{Path, PathBuf},
     sync::{
         Arc,
@@ -175,9 +174,6 @@ struct Shared {
     has_written: Condvar,
     progress: Mutex<()>,
 }
-
-// The released `AccessLog` is unwind safe, and the mutex guards no data.
-impl RefUnwindSafe for Shared {}
 
 impl LogWriter {
     pub(super) fn start(output: Output, dropped: Counter) -> io::Result<Self> {

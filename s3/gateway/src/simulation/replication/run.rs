@@ -82,8 +82,7 @@ impl ReplicationRun {
     }
 
     fn configure(&self) {
-        let mut endpoint = S3Endpoint::default();
-        endpoint.source_bucket = BUCKET.to_owned();
+        let endpoint = S3Endpoint { source_bucket: BUCKET.to_owned(), ..S3Endpoint::default() };
         let settings = TargetSettings::new(TargetEndpoint::S3(endpoint));
         finish(targets::put(self.store(), TARGET, &settings, None, false)).unwrap();
         let rule = ReplicationRule {

@@ -25,7 +25,6 @@ const CHUNK_ROWS: usize = 400;
 
 /// How many keys of a replicated bucket are in each state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
-#[non_exhaustive]
 pub struct ReplicationReport {
     /// The number of keys whose current version the destination has, or that are deleted at both
     /// ends.

@@ -30,7 +30,6 @@ pub const MAX_NAME_BYTES: usize = 255;
 
 /// The kinds of things that IAM manages.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum IdentityKind {
     /// A user, which signs requests with its access keys.
     User,

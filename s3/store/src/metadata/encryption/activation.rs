@@ -154,7 +154,6 @@ impl Registration {
 /// What a version of a master key is used for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum KeyState {
     /// New writes are encrypted with this version.
     Active,
@@ -166,7 +165,6 @@ pub enum KeyState {
 
 /// A version of a master key, as the cluster knows it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-#[non_exhaustive]
 pub struct KeyStatus {
     /// The version's key name and fingerprint.
     #[serde(flatten)]

@@ -32,7 +32,6 @@ const HEADING: &str = "# dulse master keys: NAME KEY FINGERPRINT, oldest first.\
 /// Identifies one version of a master key, without revealing anything about the key.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct KeyVersion {
     /// The master key's name, which SSE-KMS calls its key id.
     pub name: String,

@@ -30,7 +30,6 @@ const MAX_NAME_BYTES: usize = 40;
 /// The settings of an event target: where it is, who may use it, and how far it may fall behind.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct TargetSettings {
     /// Where and how the target's events are sent.
     pub endpoint: TargetEndpoint,
@@ -48,7 +47,6 @@ pub struct TargetSettings {
 /// The receiver of a target's events.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum TargetEndpoint {
     /// An HTTP server.
     Webhook {
@@ -73,7 +71,6 @@ pub enum TargetEndpoint {
 /// secret key.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct S3Endpoint {
     /// The only bucket of this cluster that may use the target.
     pub source_bucket: String,
