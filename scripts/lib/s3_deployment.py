@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from dulse_process import Admin, Dulse, new_secret
-from launcher import run, wait_until
+from launcher import wait_until
 from namespaces import Network
 from process import ScriptError
 from servers import get_json
@@ -67,9 +67,7 @@ class Deployment(contextlib.ExitStack):
         """Stops a process for an upgrade, as docs/reference/upgrades.md says. The body launches it again."""
         maintenance = ("cluster", "maintenance", host.volume)
         if has_volumes := host.role != "s3":
-            # The leader may still run the first binary.
-            if "prepare-stop" in run(self.first_binary, "cluster", "--help"):
-                self.admin("cluster", "prepare-stop", host.volume, "--timeout=5m")
+            self.admin("cluster", "prepare-stop", host.volume, "--timeout=5m")
             # On a busy machine, a restart can take longer than the repair delay.
             wait_until("the maintenance begins", lambda: self.admin(*maintenance, "--for=10m"))
         host.stop()

@@ -16,7 +16,7 @@ def check_upgrade(stores: FilledStores, backend: str) -> None:
     with stores.running(OBJECTS, backend, "released") as store:
         series = Series(store, OBJECTS)
         series.run("backup")
-        # Only commands use it until the restart, at which a single server finalizes the upgrade by itself.
+        # Only commands use it until the restart.
         store.server.binary = binary_of("current")
         _continue(series, "while the server is of the last release")
         run(binary_of("released"), "backup", "verify", series.directory)

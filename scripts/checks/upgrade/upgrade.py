@@ -13,8 +13,9 @@ made once. The first two scenarios are the default:
                     other. Before finalizing, one server is rolled back and upgraded again.
                     Afterwards, an old binary of a lower feature level must be refused, and one of the same level must
                     still work as a gateway.
-    shared-machine  The old binary has put both replicas of some volumes on the first machine. The final verdict and
-                    findings are only printed. It needs a release before 6194be87, since later ones move them apart.
+    raise-old-leader, raise-new-leader
+                    As spread, but release 0.3.0 (--founder BINARY) has founded the cluster, and nobody has finalized
+                    since. The first upgraded master has the feature level raised, as a follower or as the leader.
 
 Exit 1 if anything acknowledged is lost or changed, if the cluster is not healthy after a step, or if a volume moves or
 changes its replication or code, until --watch seconds after the last step.
@@ -26,7 +27,7 @@ from pathlib import Path
 
 from upgrade_mixed import MixedUpgrade
 from upgrade_procedure import Upgrade
-from upgrade_shared_machine import SharedMachineUpgrade
+from upgrade_unfinalized import RaiseByNewLeader, RaiseByOldLeader
 
 from entry import run_check
 from file_ledger import Violation
@@ -34,12 +35,18 @@ from release import released_binary
 from s3_deployment import Deployment
 from servers import say
 
-SCENARIOS: dict[str, type[Upgrade]] = {"spread": Upgrade, "mixed": MixedUpgrade, "shared-machine": SharedMachineUpgrade}
+SCENARIOS: dict[str, type[Upgrade]] = {
+    "spread": Upgrade,
+    "mixed": MixedUpgrade,
+    "raise-old-leader": RaiseByOldLeader,
+    "raise-new-leader": RaiseByNewLeader,
+}
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="scripts/check upgrade")
     parser.add_argument("--before", type=os.path.realpath, help="the binary to upgrade from")
+    parser.add_argument("--founder", type=os.path.realpath, help="release 0.3.0; by default it is built")
     parser.add_argument("--scenario", choices=SCENARIOS, action="append")
     parser.add_argument("--watch", type=float, default=30, help="seconds to watch for moves after the last step")
     parser.add_argument("--requests", type=int, default=60, help="of each load between two steps")

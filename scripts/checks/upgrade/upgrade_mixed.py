@@ -24,7 +24,6 @@ from servers import get_json, say
 GC_GRACE_S = 5
 # An old server that is admitted at all has joined by then.
 JOIN_S = 5
-CODING_LEVEL = 2
 # Volumes with one replica in collections whose default is two, as a server that grew into a cluster has them.
 SINGLE_REPLICA_QUERIES = ("replication=000", "replication=000&collection=s3", "replication=000&collection=single")
 
@@ -42,11 +41,8 @@ def add_volume_server(cluster: Deployment, label: str) -> None:
 
 
 def encode_volumes(cluster: Deployment) -> None:
-    """Codes every volume that holds data, if the old binary can."""
+    """Codes every volume that holds data."""
     view = get_json(cluster.leader().master, "/ui/status.json")
-    if view.get("feature_level", 1) < CODING_LEVEL:
-        say("the old binary has no erasure coding")
-        return
     cluster.admin("volume", "encode", *(str(volume["id"]) for volume in view["volumes"] if volume["live_needles"]))
 
 
