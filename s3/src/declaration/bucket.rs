@@ -59,7 +59,6 @@ pub(super) async fn plan(
             }
         }
     }
-    if documents::of(declared).any(|document| document.json.is_some()) {}
     let mut wanted = stored.clone();
     set_versioning_and_lock(&mut wanted, declared)?;
     set_documents(store, &mut wanted, declared)?;

@@ -23,7 +23,7 @@ WORKLOADS = [("encode", 1 << 20), ("reconstruct", 4096)]
 
 
 def build() -> tuple[str, str]:
-    command = ["cargo", "bench", "--locked", "-q", "-p", "dulse-codec", "--bench", "throughput", "--no-run"]
+    command = ["cargo", "bench", "--locked", "-q", "-p", "dulse-shared-codec", "--bench", "throughput", "--no-run"]
     messages = subprocess.check_output([*command, "--message-format=json"], cwd=ROOT).splitlines()
     ours = next(path for line in messages if (path := json.loads(line).get("executable")))
     peer = str(Path(os.environ["CHECK_CACHE"]) / "peer")

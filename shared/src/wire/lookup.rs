@@ -40,5 +40,19 @@ pub struct PeerLocation {
     #[serde(flatten)]
     pub public: Location,
     /// The `host:port` of the server's cluster port.
+    #[serde(rename = "clusterUrl")]
     pub cluster_url: String,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_peer_location_keeps_the_names_that_the_previous_release_uses() {
+        let text = r#"{"url":"a:8080","publicUrl":"b:80","dataCenter":"c","clusterUrl":"a:18080"}"#;
+        let location: PeerLocation = serde_json::from_str(text).unwrap();
+        assert_eq!(location.cluster_url, "a:18080");
+        assert_eq!(serde_json::to_value(location).unwrap()["clusterUrl"], "a:18080");
+    }
 }

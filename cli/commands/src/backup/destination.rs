@@ -8,7 +8,7 @@ use std::{
     sync::atomic::{AtomicBool, Ordering},
 };
 
-use dulse_cli_roles::roles::{_disk, check_backup_disk};
+use dulse_cli_roles::roles::{check_backup_disk, record_backup_disk};
 use dulse_shared::{platform, process::Exit, protocol::status::FileSystem};
 
 /// Refuses a backup directory that looks like a URL or a remote path. The error does not quote it,
@@ -50,7 +50,7 @@ pub(super) fn refuse_unmounted(dir: &Path) -> Result<(), Exit> {
 pub(super) fn remember_mount(dir: &Path) {
     // A mirror would repeat the note in every round.
     static HAS_FAILED: AtomicBool = AtomicBool::new(false);
-    if let Err(error) = _disk(dir)
+    if let Err(error) = record_backup_disk(dir)
         && !HAS_FAILED.swap(true, Ordering::Relaxed)
     {
         eprintln!(

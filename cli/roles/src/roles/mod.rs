@@ -16,8 +16,8 @@ pub use gateway::run_gateway;
 pub use listening::{is_this_machine, is_unspecified};
 pub use master::run_master;
 pub use mounts::{
-    _disk, MASTER_DATABASE, backup_record_path, check_backup_disk, has_volume_files,
-    is_initialized, is_unmounted,
+    MASTER_DATABASE, backup_record_path, check_backup_disk, has_volume_files, is_initialized,
+    is_unmounted, record_backup_disk,
 };
 pub use server::{MasterDirs, is_listed_on, run_server};
 pub use volume::run_volume;

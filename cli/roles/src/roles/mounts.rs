@@ -232,7 +232,7 @@ pub(super) fn complete_move(dir: &Path) {
 
 /// Records the mount point of a backup directory. One record covers all directories on that disk,
 /// such as one for each day.
-pub fn _disk(dir: &Path) -> Result<(), String> {
+pub fn record_backup_disk(dir: &Path) -> Result<(), String> {
     mount_point(dir).map_or(Ok(()), |point| try_record(&point))
 }
 
