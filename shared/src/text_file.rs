@@ -49,9 +49,19 @@ pub fn decode(bytes: &[u8]) -> Cow<'_, str> {
     UTF_8.decode_with_bom_removal(bytes).0
 }
 
+/// Strips all leading byte order marks. Stored policies can have several.
+pub fn without_marks(text: &str) -> &str {
+    text.trim_start_matches('\u{feff}')
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn several_leading_marks_are_stripped() {
+        assert_eq!(without_marks("\u{feff}\u{feff}{}"), "{}");
+    }
 
     fn read_of(bytes: &[u8]) -> io::Result<String> {
         let file = tempfile::NamedTempFile::new().unwrap();

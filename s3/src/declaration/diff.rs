@@ -1,7 +1,6 @@
 //! Computes the old and new values that a dry run shows for an existing entry. They never include a
 //! secret.
 
-use dulse_shared::text_file;
 use std::collections::{BTreeMap, BTreeSet};
 
 use dulse_s3_store::{
@@ -19,6 +18,7 @@ use dulse_s3_store::{
     },
     protocol::sha256::Sha256,
 };
+use dulse_shared::text_file;
 use serde::Serialize;
 use serde_json::Value;
 
@@ -43,7 +43,7 @@ impl Settings {
     }
 
     fn add_policy(&mut self, name: &str, text: &str) {
-        let mut document: Value = serde_json::from_str(&text_file::decode(text.as_bytes()))
+        let mut document: Value = serde_json::from_str(text_file::without_marks(text))
             .unwrap_or_else(|_| Value::from(text));
         let statements = match document.as_object_mut().and_then(|it| it.remove("Statement")) {
             Some(Value::Array(statements)) => statements,

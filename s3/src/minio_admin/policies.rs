@@ -1,6 +1,5 @@
 //! The routes of `mc admin policy`: documents and attachments.
 
-use dulse_shared::text_file;
 use std::collections::BTreeSet;
 
 use dulse_s3_gateway::api::{
@@ -20,6 +19,7 @@ use dulse_s3_store::{
         ManagedPolicy,
     },
 };
+use dulse_shared::text_file;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -102,7 +102,7 @@ pub(super) async fn list(request: &Request<'_>) -> S3Result<Reply> {
 }
 
 fn document(policy: &ManagedPolicy) -> Result<Value> {
-    serde_json::from_str(&text_file::decode(policy.document.as_bytes())).map_err(Error::internal)
+    serde_json::from_str(text_file::without_marks(&policy.document)).map_err(Error::internal)
 }
 
 #[derive(Deserialize)]

@@ -1,8 +1,8 @@
 //! Parses a policy's JSON strictly, so that no element is silently ignored.
 
-use dulse_shared::text_file;
 use std::{collections::BTreeMap, fmt};
 
+use dulse_shared::text_file;
 use serde::de::{self, Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 
 /// A JSON value in a policy. Numbers and booleans are converted to text, which means the same in a
@@ -46,7 +46,7 @@ impl Json {
 
 /// Parses a policy document into its members. A byte order mark is ignored.
 pub(super) fn parse_document(text: &str) -> Result<Members, String> {
-    let json = serde_json::from_str::<Json>(&text_file::decode(text.as_bytes()));
+    let json = serde_json::from_str::<Json>(text_file::without_marks(text));
     json.map_err(|error| error.to_string())?.into_object("a policy")
 }
 
