@@ -43,7 +43,7 @@ pub trait Catalog: Send + Sync {
     /// Streams all rows of one consistent state that existed during the call.
     fn export(&self) -> BoxFuture<'_, Result<Export, Problem>>;
 
-    /// Whether the back end can keep a change log, which the crate `dulse-catalog-changes` describes.
+    /// Whether the back end can keep a change log, which [`crate::changes`] describes.
     fn logs_changes(&self) -> BoxFuture<'_, Result<bool, Problem>> {
         Box::pin(async { Ok(false) })
     }

@@ -6,7 +6,7 @@
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), dulse_client::ClientError> {
-//! use crate::{Client, Source, UploadOptions};
+//! use dulse_client::{Client, Source, UploadOptions};
 //!
 //! let client = Client::new(&["127.0.0.1:9333"])?;
 //! let stored = client.upload(&Source::from("hello"), &UploadOptions::default()).await?;

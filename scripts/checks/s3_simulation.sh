@@ -17,8 +17,7 @@ case ${2:-all} in
 esac
 shards=$(nproc)
 # Only the crates that the simulation spends its time in are optimized, so the tests' build is reused.
-options=(--locked --quiet --package dulse --package dulse-s3-gateway --package dulse-catalog-changes --lib
-  --config profile.dev.package.dulse-catalog-changes.opt-level=3
+options=(--locked --quiet --package dulse --package dulse-s3-gateway --package dulse-catalog --lib
   --config profile.dev.package.dulse-s3-gateway.opt-level=3
   --config profile.dev.package.dulse-s3-store.opt-level=3
   --config profile.dev.package.dulse-catalog.opt-level=3)

@@ -314,8 +314,8 @@ fn invalid_input_is_rejected_before_any_request() {
     for (flags, message) in [
         ("--size=0", "greater than 0"),
         ("--size=big", "invalid size"),
-        ("--size=33MiB", "at most 32MB for the fid API"),
-        ("--s3 --size=1025MiB", "1GB with --s3"),
+        ("--size=33MiB", "at most 32 MB for the fid API"),
+        ("--s3 --size=1025MiB", "1 GB with --s3"),
         ("--count=0", "1..=10000000"),
         ("--count=10000001", "1..=10000000"),
         ("--concurrency=0", "1..=1024"),

@@ -353,7 +353,7 @@ fn the_free_space_of_a_disk_that_two_servers_share_counts_once() {
     });
     let line = |start| text.lines().find(|line| line.starts_with(start)).unwrap();
     let column = line("MACHINE").find("FREE").unwrap();
-    let shown = line("127.0.0.1")[column..].split(' ').next().unwrap();
+    let shown = line("127.0.0.1")[column..].split("  ").next().unwrap();
     let shown: dulse_shared::size::ByteSize = shown.parse().unwrap();
     // Other tests write to the same disk meanwhile.
     assert!(shown.0 < free_bytes / 2 * 3, "{free_bytes} bytes are free: {text}");

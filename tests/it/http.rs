@@ -81,7 +81,7 @@ pub(crate) fn attempt(
 ) -> Result<Answer, reqwest::Error> {
     let mut request = client().request(method, url).body(body);
     for (name, value) in headers {
-        request = request.header(*name, *value);
+        request = request.header(*name, value.as_bytes());
     }
     runtime().block_on(async {
         let response = request.send().await?;

@@ -1,4 +1,4 @@
-//! The policy of `mc anonymous set download` exposes one prefix. `dulse-s3-admin` tests each operation.
+//! The policy of `mc anonymous set download` exposes one prefix. `dulse-s3` tests each operation.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! Temporary credentials on a real clock. `dulse-s3-admin` tests what they may do.
+//! Temporary credentials on a real clock. `dulse-s3` tests what they may do.
 
 use std::time::Duration;
 

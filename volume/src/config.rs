@@ -9,9 +9,10 @@ use dulse_shared::{
     size::ByteSize,
     wire::DiskType,
 };
+use sha2::{Digest, Sha256};
 
 pub use self::dir_limits::{DirLimits, MinFreeSpace, parse_max_volumes};
-use crate::{format::OffsetWidth, http::FeedToken};
+use crate::format::OffsetWidth;
 
 /// The settings of a volume server.
 #[derive(Clone, Debug)]
@@ -64,6 +65,17 @@ impl VolumeOptions {
     /// Enables `/changes` for clients that present this bearer token.
     pub fn enable_change_feed(&mut self, token: &str) {
         self.feed_token = Some(FeedToken::new(token));
+    }
+}
+
+/// The SHA-256 digest of the change feed's token. Comparing digests keeps the comparison's timing
+/// from revealing the token.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct FeedToken([u8; 32]);
+
+impl FeedToken {
+    pub(crate) fn new(token: &str) -> Self {
+        Self(Sha256::digest(token).into())
     }
 }
 

@@ -176,9 +176,7 @@ impl VolumeServer {
         let requests = RequestMetrics::register(&metrics, "volume");
         tasks.spawn_loop("server directory", port.clone().follow_directory());
         let gateway_port = server.gateway_port.insert(port.for_gateways()).clone();
-        let port = server
-            .routes
-            .insert(port.with_access(config.options.s3_only, config.options.feed_token));
+        let port = server.routes.insert(port.with_access(config.options));
         server.metered_routes = Some(Metered::new(port.clone(), requests.clone(), clock.clone()));
         public.serve(port.clone(), requests, clock.clone(), tasks);
         let requests = RequestMetrics::register(&metrics, "volume_cluster");

@@ -5,7 +5,7 @@
 //! that changed during the previous one, until few enough remain for the last round, which is one
 //! snapshot.
 
-use crate::Problem;
+use dulse_shared::wire::Problem;
 
 use crate::changes::{
     paged_read::PagedRead,

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use crate::{Problem, placement};
-use dulse_shared::wire::Code;
+use dulse_shared::wire::{Code, Problem};
+
+use crate::placement;
 
 /// The key of the row that holds the number of the open segment. Without that row, no changes are
 /// logged.

@@ -1,15 +1,18 @@
 //! The reference back end with a change log.
 
-use crate::{
-    Catalog, Commit, CommitOutcome, Export, FeatureLevel, MemoryCatalog, Page, Problem, Row,
-    RowsAndPages, Scan,
-};
+use dulse_shared::wire::{Commit, FeatureLevel, Page, Problem, Row, Scan};
 use futures_util::{StreamExt, future::BoxFuture, stream};
 use parking_lot::Mutex;
 
-use crate::changes::{
-    log::{self, SEGMENT_KEY},
-    walk::{Step, Walk},
+use crate::{
+    changes::{
+        log::{
+            SEGMENT_KEY, {self},
+        },
+        walk::{Step, Walk},
+    },
+    contract::{Catalog, CommitOutcome, Export, RowsAndPages},
+    memory::MemoryCatalog,
 };
 
 /// An in-memory catalog with a change log, for single-threaded tests and simulations.

@@ -9,11 +9,12 @@ use std::{
     sync::Arc,
 };
 
-use crate::{Item, Page, Problem, Row, Scan};
-use dulse_shared::wire::Code;
+use dulse_shared::wire::{Code, Item, Page, Problem, Row, Scan};
 
 use crate::changes::{
-    log::{self, SLOTS_KEY},
+    log::{
+        SLOTS_KEY, {self},
+    },
     reader::{Change, Cut, Position, Reader, truncated},
     slots::{Slots, update},
     walk::{Step, Walk},

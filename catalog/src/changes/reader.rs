@@ -2,13 +2,17 @@
 
 use std::sync::Arc;
 
-use crate::{Catalog, Export, Problem};
-use dulse_shared::wire::Code;
+use dulse_shared::wire::{Code, Problem};
 use futures_util::{StreamExt, TryStreamExt, stream};
 
-use crate::changes::{
-    log::{self, SLOTS_KEY},
-    slots::{Slot, Slots, update},
+use crate::{
+    changes::{
+        log::{
+            SLOTS_KEY, {self},
+        },
+        slots::{Slot, Slots, update},
+    },
+    contract::{Catalog, Export},
 };
 
 /// The minimum amount of log that a slot may retain. The slot of a larger copy may retain as much

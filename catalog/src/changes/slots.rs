@@ -1,10 +1,14 @@
 //! The slots, which record how much of the change log each reader still needs.
 
-use crate::{Catalog, Commit, CommitOutcome, Problem};
-use dulse_shared::wire::Code;
+use dulse_shared::wire::{Code, Commit, Problem};
 use serde::{Deserialize, Serialize};
 
-use crate::changes::log::{self, SEGMENT_KEY, SLOTS_KEY, Write};
+use crate::{
+    changes::log::{
+        SEGMENT_KEY, SLOTS_KEY, Write, {self},
+    },
+    contract::{Catalog, CommitOutcome},
+};
 
 /// The maximum number of attempts to update the slots. An attempt fails only if another reader or
 /// gateway has changed them.

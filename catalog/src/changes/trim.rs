@@ -2,11 +2,14 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use crate::{Catalog, Item, Problem, Scan};
+use dulse_shared::wire::{Item, Problem, Scan};
 
-use crate::changes::{
-    log,
-    slots::{Slots, StoredSlots, update},
+use crate::{
+    changes::{
+        log,
+        slots::{Slots, StoredSlots, update},
+    },
+    contract::Catalog,
 };
 
 /// The number of log records per scan and per deleting commit. It is small enough for a database to
@@ -131,7 +134,7 @@ async fn page(
 
 #[cfg(test)]
 mod tests {
-    use crate::Commit;
+    use dulse_shared::wire::Commit;
     use futures_util::FutureExt;
 
     use super::*;

@@ -3,9 +3,11 @@
 
 use std::{collections::HashSet, sync::Arc};
 
-use crate::{Problem, Row};
+use dulse_shared::wire::{Problem, Row};
 
-use crate::changes::log::{self, SLOTS_KEY};
+use crate::changes::log::{
+    SLOTS_KEY, {self},
+};
 
 const ROWS_PER_STEP: usize = 500;
 /// The maximum number of keys that are remembered to avoid duplicates. A key that changes again

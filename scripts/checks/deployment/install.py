@@ -47,7 +47,7 @@ def install_wheel() -> Path:
 def hide_sources() -> None:
     """In the sandbox only."""
     crates = [manifest.parent for manifest in ROOT.glob("*/Cargo.toml")]
-    for directory in (*crates, ROOT / "docs", *Path(os.environ["CARGO_HOME"]).glob("git")):
+    for directory in (*crates, ROOT / "cli", ROOT / "docs", *Path(os.environ["CARGO_HOME"]).glob("git")):
         run("mount", "-t", "tmpfs", "tmpfs", directory)
 
 

@@ -174,11 +174,11 @@ def run_emulated(title: str, filters: tuple[str, ...]) -> bool:
 
 
 def check_arm() -> bool:
-    qemu, codec = emulator(), arm_build("test", "--no-run", "--package=dulse-codec")
+    qemu, codec = emulator(), arm_build("test", "--no-run", "--package=dulse-shared-codec")
     return all(
         [
             run_tests("arm, erasure code", [*qemu, codec["codec tests"]]),
-            run_tests("arm, MD5", [*qemu, codec["dulse_codec tests"]]),
+            run_tests("arm, MD5", [*qemu, codec["dulse_shared_codec tests"]]),
             run_emulated("arm, README and fixtures", SINGLE_SERVERS),
         ]
     )

@@ -53,7 +53,8 @@ fn an_old_server_that_runs_holds_up_the_raise_and_all_writes_but_no_reads() {
         unpacked.builder(&arguments).env(URL, NO_URL).spawn()
     };
     let old = MockServer::supporting(7, "127.0.89.3", 17_080);
-    let (mut master, mut first) = (spawn("master"), spawn("first"));
+    let mut master = spawn("master");
+    let mut first = spawn("first");
     let waiting = "waiting for volume server 127.0.89.3:7080 to be upgraded";
     eventually("the old server is named", LIMIT, || {
         master.stderr().contains(waiting).then_some(())
@@ -73,7 +74,9 @@ fn an_old_server_that_runs_holds_up_the_raise_and_all_writes_but_no_reads() {
         "{}",
         assignment.text()
     );
-    assert!(get(&format!("http://{MASTER}/cluster/health")).text().contains(waiting));
+    eventually("the status names it", LIMIT, || {
+        get(&format!("http://{MASTER}/cluster/health")).text().contains(waiting).then_some(())
+    });
     let mut backup = dulse();
     backup.args(["backup", "create", "backup", "--master", MASTER]).current_dir(unpacked.path());
     assert_eq!(run(&mut backup).status.code(), Some(1));

@@ -45,7 +45,6 @@ mod tokens;
 mod upload;
 mod write;
 
-pub(crate) use changes::FeedToken;
 pub use holding::Holding;
 pub(crate) use small_reads::routes as small_read_routes;
 pub use state::{HttpSettings, PublicPort};

@@ -20,12 +20,16 @@ use dulse_shared::{
 };
 
 use super::{
-    changes::FeedToken, directory::ServerDirectory, holders::HolderCache, small_reads,
-    startup::Startup, upload::UploadBudget,
+    directory::ServerDirectory, holders::HolderCache, small_reads, startup::Startup,
+    upload::UploadBudget,
 };
 use crate::{
-    cluster::masters::Masters, config::ReadMode, io::upload_metrics::UploadMetrics,
-    maintenance::Maintenance, replication::Replicator, store::Store,
+    cluster::masters::Masters,
+    config::{FeedToken, ReadMode, VolumeOptions},
+    io::upload_metrics::UploadMetrics,
+    maintenance::Maintenance,
+    replication::Replicator,
+    store::Store,
 };
 
 /// The dependencies of the public port.
@@ -123,7 +127,8 @@ impl PublicPort {
         Self { compresses, ..self }
     }
 
-    pub(crate) fn with_access(self, s3_only: bool, feed_token: Option<FeedToken>) -> Self {
+    pub(crate) fn with_access(self, options: VolumeOptions) -> Self {
+        let VolumeOptions { s3_only, feed_token, .. } = options;
         Self { s3_only, feed_token, ..self }
     }
 

@@ -2,7 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 
-use crate::Problem;
+use dulse_shared::wire::Problem;
 use futures_util::{FutureExt, future::LocalBoxFuture};
 
 use super::world::{Connection, Flaw, Rows, World, finish};

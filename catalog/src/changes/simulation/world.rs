@@ -2,10 +2,7 @@
 
 use std::{collections::BTreeMap, future::poll_fn, sync::Arc, task::Poll};
 
-use crate::{
-    Catalog, Commit, CommitOutcome, Export, FeatureLevel, Page, Problem, Row, RowsAndPages, Scan,
-};
-use dulse_shared::wire::Code;
+use dulse_shared::wire::{Code, Commit, FeatureLevel, Page, Problem, Row, Scan};
 use futures_util::{
     FutureExt, StreamExt, TryStreamExt,
     future::{BoxFuture, ready},
@@ -13,7 +10,10 @@ use futures_util::{
 use parking_lot::Mutex;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 
-use crate::changes::{LoggedCatalog, log};
+use crate::{
+    changes::{LoggedCatalog, log},
+    contract::{Catalog, CommitOutcome, Export, RowsAndPages},
+};
 
 pub(super) type Rows = BTreeMap<Arc<str>, Arc<str>>;
 

@@ -6,5 +6,4 @@ mod cursor;
 mod page;
 mod route;
 
-pub(crate) use route::FeedToken;
 pub(super) use route::serve;

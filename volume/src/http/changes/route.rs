@@ -10,20 +10,20 @@ use axum::{
     http::{StatusCode, request::Parts},
     response::{IntoResponse, Response},
 };
-use dulse_shared::net::token::bearer_in;
 use dulse_shared::{
     id::VolumeId,
-    net::gateway::fid_api_closed,
+    net::{gateway::fid_api_closed, token::bearer_in},
     wire::{Code, Inventory, Problem, route},
 };
 use serde_json::json;
-use sha2::{Digest, Sha256};
+use sha2::Digest;
 
 use super::{
     cursor::Cursor,
     page::{self, FeedError},
 };
 use crate::{
+    config::FeedToken,
     http::{error::volume_not_here, forward, query::Query, state::PublicPort},
     replica::Reads,
 };
@@ -32,17 +32,6 @@ use crate::{
 const INVENTORY_LIMIT: Duration = Duration::from_secs(3);
 /// The timeout for a page that is requested from the primary, which may need hundreds of seeks.
 const PAGE_LIMIT: Duration = Duration::from_secs(20);
-
-/// The SHA-256 digest of the change feed's token. Comparing digests keeps the comparison's timing
-/// from revealing the token.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct FeedToken([u8; 32]);
-
-impl FeedToken {
-    pub(crate) fn new(token: &str) -> Self {
-        Self(Sha256::digest(token).into())
-    }
-}
 
 pub(in crate::http) async fn serve(
     state: &PublicPort,

@@ -40,7 +40,7 @@ impl Master {
             options: Default::default(),
         };
         let raft = Raft::start(config, &tasks).await.unwrap();
-        let router = raft.routes(&tasks);
+        let router = super::interception::routes(&raft, &tasks);
         let stop = tasks.clone();
         tasks.spawn_contained(async move {
             tokio::select! {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::{
-    Router,
+    Json, Router,
     body::{Body, Bytes, to_bytes},
     extract::Request,
     routing::{get, post},
@@ -11,7 +11,7 @@ use axum::{
 use dulse_shared::{
     net::tasks::Tasks,
     protocol::call::serve_calls,
-    wire::{Problem, ProblemBody},
+    wire::{FeatureLevel, Problem, ProblemBody, ServerLevels},
 };
 use futures_util::FutureExt;
 use tower::ServiceExt;
@@ -24,6 +24,15 @@ use crate::raft::{
     },
 };
 
+/// The routes of `raft`, and the one that founders need from the rest of a master.
+pub(super) fn routes(raft: &Raft, tasks: &Tasks) -> Router {
+    let applied = raft.applied.clone();
+    let levels = async move || {
+        Json(ServerLevels { active: applied.feature_level(), supported: FeatureLevel::HIGHEST })
+    };
+    raft.routes(tasks).route(ServerLevels::ROUTE, get(levels))
+}
+
 /// The routes of `raft` behind the middleware that `intercept` adds. It sees each framed append as a
 /// request of its own.
 pub(super) fn intercepted(
@@ -31,12 +40,13 @@ pub(super) fn intercepted(
     tasks: &Tasks,
     intercept: impl FnOnce(Router) -> Router,
 ) -> Router {
-    let routes = intercept(raft.routes(tasks).route(APPEND, post(append).with_state(raft.clone())));
-    let inner = routes.clone();
+    let layered =
+        intercept(routes(raft, tasks).route(APPEND, post(append).with_state(raft.clone())));
+    let inner = layered.clone();
     let handler = Arc::new(move |body| post_append(inner.clone(), body).boxed());
     let tasks = tasks.clone();
     let calls = async move |request| serve_calls(request, MAX_APPEND_BYTES, &tasks, handler);
-    Router::new().route(APPEND, get(calls)).fallback_service(routes)
+    Router::new().route(APPEND, get(calls)).fallback_service(layered)
 }
 
 async fn post_append(routes: Router, body: Bytes) -> Result<Bytes, Problem> {

@@ -67,7 +67,7 @@ fn signed(
             .unwrap()
             .into_parts();
     let mut request = headers
-        .fold(Request::put(&url), |request, (name, value)| request.header(name, value))
+        .fold(Request::put(&url), |request, (name, value)| request.header(name, value.as_bytes()))
         .body(())
         .unwrap();
     instructions.apply_to_request_http1x(&mut request);

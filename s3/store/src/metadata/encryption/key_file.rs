@@ -208,8 +208,10 @@ mod tests {
     fn a_file_from_any_editor_is_read_and_extended() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("keys");
-        let text =
-            format!("# ours\r\n\r\n\tdefault  {} # old\r\ndefault {KEY}", KEY.to_uppercase());
+        let text = format!(
+            "\u{feff}# ours\r\n\r\n\tdefault  {} # old\r\ndefault {KEY}",
+            KEY.to_uppercase()
+        );
         let utf16 = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
         for bytes in [text.into_bytes(), utf16] {
             fs::write(&path, bytes).unwrap();
