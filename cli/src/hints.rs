@@ -50,6 +50,8 @@ const SYNONYMS: &[(&[&str], &[&str])] = &[
     (&["version"], &["dulse --version"]),
 ];
 
+const NOW_MAY_LOSE: [&str; 2] = ["--allow-missing", "--accept-loss"];
+
 /// The message for an unknown subcommand, if the word is a synonym of a command, or a command
 /// elsewhere.
 pub(super) fn for_unknown_command(
@@ -74,6 +76,23 @@ pub(super) fn for_unknown_command(
         return None;
     }
     Some(format!("unrecognized subcommand '{word}': did you mean `{}`?", commands.join("` or `")))
+}
+
+/// The message for a flag that an earlier release had under another name.
+pub(super) fn for_unknown_flag(error: &clap::Error) -> Option<String> {
+    let flag = error.get(ContextKind::InvalidArg)?.to_string();
+    (error.kind() == ErrorKind::UnknownArgument && NOW_MAY_LOSE.contains(&flag.as_str()))
+        .then(|| format!("unexpected argument '{flag}': did you mean `--may-lose`?"))
+}
+
+/// The variable `name` with its command's present name, if that was renamed.
+pub(super) fn renamed_variable(name: &str) -> Option<String> {
+    let prefix = |command: &str| format!("{}_", command.replace([' ', '-'], "_").to_uppercase());
+    SYNONYMS.iter().find_map(|(words, real)| {
+        let ([old], [new]) = (words, real) else { return None };
+        let flag = name.strip_prefix("DULSE_")?.strip_prefix(&prefix(old))?;
+        Some(prefix(new) + flag)
+    })
 }
 
 /// The words that name a group of commands, without the flags and values among them.
@@ -163,5 +182,14 @@ mod tests {
             let kind = Cli::command().try_get_matches_from(args).unwrap_err().kind();
             assert!(matches!(kind, ErrorKind::DisplayHelp | ErrorKind::DisplayVersion), "{real}");
         }
+    }
+
+    #[test]
+    fn a_former_flag_or_variable_leads_to_the_present_one() {
+        let error =
+            Command::new("dulse").try_get_matches_from(["dulse", "--accept-loss"]).unwrap_err();
+        assert!(for_unknown_flag(&error).unwrap().contains("`--may-lose`"));
+        let renamed = renamed_variable("DULSE_CLUSTER_BACKUP_KEEP_DAILY");
+        assert_eq!(renamed.unwrap(), "DULSE_BACKUP_CREATE_KEEP_DAILY");
     }
 }

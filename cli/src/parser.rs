@@ -152,7 +152,8 @@ impl Cli {
             }
             Err(error) => {
                 // The parser's own commands are hidden where the help lists them in groups.
-                let hint = hints::for_unknown_command(&Self::command(), &error, &args);
+                let hint = hints::for_unknown_command(&Self::command(), &error, &args)
+                    .or_else(|| hints::for_unknown_flag(&error));
                 return Err(hint.map_or_else(|| suggest_minio(error, &args), Exit::Usage));
             }
         };

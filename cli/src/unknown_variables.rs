@@ -11,6 +11,7 @@ use dulse_cli_roles::flags::{
 };
 
 use super::{
+    hints::renamed_variable,
     parser::Cli,
     service_links::belongs_to_link,
     settings::{flags_of, variables_of},
@@ -40,7 +41,8 @@ pub(super) fn warn() {
     let mut known = BTreeSet::from(WITHOUT_FLAG.map(str::to_owned));
     collect_variables("dulse", &Cli::command(), &mut known);
     for name in names.difference(&known) {
-        if let Some(nearest) = nearest(&name.to_ascii_uppercase(), &known) {
+        let upper = name.to_ascii_uppercase();
+        if let Some(nearest) = nearest(&renamed_variable(&upper).unwrap_or(upper), &known) {
             let name = name.escape_debug();
             tracing::warn!(
                 "ignoring the unknown environment variable {name}: did you mean {nearest}?"

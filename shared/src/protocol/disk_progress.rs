@@ -15,7 +15,6 @@ use std::{
     collections::BTreeMap,
     fs,
     os::unix::fs::MetadataExt,
-    panic::RefUnwindSafe,
     path::Path,
     sync::{
         Arc, Weak,

@@ -10,14 +10,14 @@ use super::{Outcome, say};
 pub async fn finalize_upgrade(client: &Client, json: bool) -> Result<Outcome, ClientError> {
     let finalized = client.finalize_upgrade().await?;
     let FinalizedUpgrade { previous_level, feature_level } = finalized;
+    let is_complete = feature_level >= FeatureLevel::HIGHEST;
     if json {
         say::json(&finalized)?;
-    } else if previous_level == feature_level {
-        say::data(&format!("the cluster is already at feature level {feature_level}"))?;
-    } else {
+    } else if previous_level != feature_level {
         say::data(&format!("raised the feature level from {previous_level} to {feature_level}"))?;
+    } else if is_complete {
+        say::data(&format!("the cluster is already at feature level {feature_level}"))?;
     }
-    let is_complete = feature_level >= FeatureLevel::HIGHEST;
     if !is_complete {
         eprintln!(
             "error: the leader runs an earlier release, which lacks feature level {}: upgrade every \

@@ -43,7 +43,8 @@ fn parse_list(text: &str) -> Result<Vec<Fid>, String> {
     let parse = |(line, number): (&str, u64)| {
         parse_entry(line).ok_or_else(|| {
             format!(
-                "line {number} is not one fid, such as 3,01637037d6: write one to a line, or give \
+                "line {number} is not one fid, such as 3,01637037d6: write one to a line with nothing else, \
+                 or give \
                  a table a first row with the column `{COLUMN}`"
             )
         })

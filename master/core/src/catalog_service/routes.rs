@@ -56,7 +56,7 @@ async fn refuse_outdated(
 /// Refuses a caller that does not support the cluster's feature level. Each framed call is checked
 /// too, because the level may have risen since its connection was opened.
 fn admit(service: &CatalogService, supported: FeatureLevel) -> Result<(), Problem> {
-    service.raft().applied.feature_level().admit("this S3 gateway", supported)
+    service.raft().applied.feature_level().admit("this gateway or command", supported)
 }
 
 /// Serves the framed calls on the connection of `request` with `execute`.

@@ -160,8 +160,8 @@ pub(crate) fn notice(state: &ClusterState) -> Option<Finding> {
     let highest = FeatureLevel::HIGHEST;
     (FeatureLevel::LOWEST..highest).contains(&level).then(|| {
         let sentence = format!(
-            "the cluster is at feature level {level} of {highest}, so this version's new features \
-             are off: once all servers and gateways run this version, run `dulse cluster finalize-upgrade`"
+            "the cluster is at feature level {level} of {highest}, so you can still roll back: once all \
+             servers and gateways run this version, run `dulse cluster finalize-upgrade`, which is final"
         );
         Finding::new(FindingCode::UpgradeNotFinalized, sentence)
     })
