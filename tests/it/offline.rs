@@ -1,6 +1,6 @@
 //! `dulse check`, `dulse export` and `dulse import-ec` on the directories of real servers.
 
-use std::{fs, path::Path};
+use std::{fs, os::unix::fs::MetadataExt, path::Path};
 
 use dulse_volume::engine::log::sidecar::{Found, Sidecar};
 use serde_json::Value;
@@ -177,6 +177,11 @@ fn what_was_stored_is_exported_and_damage_is_named() {
         contents
     };
     assert_eq!(files(&out), [b"one".to_vec(), b"three".to_vec(), b"two".to_vec()]);
+    let volume = fs::read_dir(&out).unwrap().next().unwrap().unwrap().path();
+    let file = fs::read_dir(&volume).unwrap().next().unwrap().unwrap().path();
+    for path in [&out, &volume, &file] {
+        assert_eq!(fs::metadata(path).unwrap().mode() & 0o027, 0, "others can use {path:?}");
+    }
     let again = run(dulse().arg("export").arg(server.dir()).arg("--to").arg(&out));
     assert_eq!(again.status.code(), Some(1));
     assert!(String::from_utf8_lossy(&again.stderr).contains("is not empty"));

@@ -9,7 +9,7 @@ use clap::Args;
 use dulse_shared::{
     clock::Clock,
     id::{Collection, VolumeId},
-    process::{Exit, failed},
+    process::{Exit, failed, restrict_file_permissions},
 };
 use dulse_volume::{
     disk::{Disk, RealDisk},
@@ -56,6 +56,7 @@ pub struct ExportArgs {
 impl ExportArgs {
     /// Exports the needles as files, and prints those that could not be exported.
     pub fn run(&self) -> Result<(), Exit> {
+        restrict_file_permissions();
         let disk: Arc<dyn Disk> = Arc::new(RealDisk);
         dulse_volume::offline::seaweedfs_ec::warn_about_shards(&*disk, &self.dir);
         let bytes = bytes_to_check(&*disk, &self.dir).map_err(failed)?;
