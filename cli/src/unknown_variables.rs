@@ -1,6 +1,6 @@
 //! Warns about each `DULSE_…` variable that no command reads, because a misspelled setting would
 //! silently get its default. This is not an error, since another version of dulse may share the
-//! environment.
+//! environment. A server refuses only a secret in place of its file, without which it would run open.
 
 use std::{collections::BTreeSet, env};
 
@@ -9,6 +9,7 @@ use dulse_cli_roles::flags::{
     AS_MINIO_VARIABLE, DECLARATION_VARIABLE, DEFAULTS_VARIABLE, IMPORT_MINIO_VARIABLE,
     MINIO_CERTS_VARIABLE,
 };
+use dulse_shared::process::Exit;
 
 use super::{
     hints::renamed_variable,
@@ -32,15 +33,22 @@ const DEVELOPMENT_PREFIXES: [&str; 4] = ["DULSE_AWS", "DULSE_COMMIT", "DULSE_RIG
 
 /// Logs each unknown `DULSE_…` variable with the nearest known name. It never logs a value, which
 /// may be a secret.
-pub(super) fn warn() {
+pub(super) fn check(is_server: bool) -> Result<(), Exit> {
     let names = env::vars_os().map(|(name, _)| name.to_string_lossy().into_owned());
     let names: BTreeSet<String> = names.filter(|name| is_meant_as_setting(name)).collect();
     if names.is_empty() {
-        return;
+        return Ok(());
     }
     let mut known = BTreeSet::from(WITHOUT_FLAG.map(str::to_owned));
     collect_variables("dulse", &Cli::command(), &mut known);
     for name in names.difference(&known) {
+        let of_file = format!("{name}_FILE");
+        if is_server && known.contains(&of_file) && is_set(name) && !is_set(&of_file) {
+            return Err(Exit::Usage(format!(
+                "{name} is not read, so this server would run without it: put the value in a file, \
+                 and set {of_file} to its path"
+            )));
+        }
         let upper = name.to_ascii_uppercase();
         if let Some(nearest) = nearest(&renamed_variable(&upper).unwrap_or(upper), &known) {
             let name = name.escape_debug();
@@ -49,6 +57,11 @@ pub(super) fn warn() {
             );
         }
     }
+    Ok(())
+}
+
+fn is_set(name: &str) -> bool {
+    env::var_os(name).is_some_and(|value| !value.is_empty())
 }
 
 fn is_meant_as_setting(name: &str) -> bool {

@@ -56,6 +56,16 @@ fn commands_find_the_cluster_by_the_configuration_file_of_its_server() {
 }
 
 #[test]
+fn a_secret_in_place_of_its_file_stops_the_start() {
+    for name in ["DULSE_JWT_READ_SIGNING_KEY", "DULSE_CLUSTER_SECRET", "DULSE_ADMIN_TOKEN"] {
+        let output = Server::builder().env(name, "the-secret").run_to_exit();
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(2), "{said}");
+        assert!(said.contains(&format!("{name}_FILE")) && !said.contains("the-secret"), "{said}");
+    }
+}
+
+#[test]
 fn only_an_open_fid_api_is_warned_about() {
     for is_closed in [false, true] {
         let server = Server::builder().flag("--bind=0.0.0.0").flag("--advertise=127.0.0.1");
