@@ -13,6 +13,7 @@ use dulse_shared::{
     clock::Clock,
     net::{
         gateway::{GatewayClient, ServerPorts},
+        listening::Listening,
         metrics::{Metrics, RequestMetrics},
         peer::PeerClient,
         port::Port,
@@ -43,18 +44,18 @@ pub struct MockServer {
 
 impl MockServer {
     fn start(routes: Router) -> Self {
-        Self::start_at("127.0.0.1", 0, routes)
+        Self::start_at(&Listening::default(), 0, routes)
     }
 
     /// A server whose release supports levels up to `level`.
-    pub fn supporting(level: u32, host: &str, port: u16) -> Self {
+    pub fn supporting(level: u32, at: &Listening, port: u16) -> Self {
         let levels = Json(json!({"active": level, "supported": level}));
-        Self::start_at(host, port, Router::new().route(ServerLevels::ROUTE, routing::get(levels)))
+        Self::start_at(at, port, Router::new().route(ServerLevels::ROUTE, routing::get(levels)))
     }
 
-    fn start_at(host: &str, port: u16, routes: Router) -> Self {
+    fn start_at(at: &Listening, port: u16, routes: Router) -> Self {
         runtime().block_on(async {
-            let port = Port::open(host, port, "mock").await.unwrap();
+            let port = Port::open_for_cluster(at, port, "mock").await.unwrap();
             let tasks = Tasks::new();
             let address = port.address.to_string();
             let metrics = RequestMetrics::register(&Metrics::default(), "mock");
@@ -235,7 +236,7 @@ fn scenario_finalizing_is_refused_while_a_server_is_unreachable_or_old() {
         eventually(&reason, LIMIT, || refused_for(&servers[0], &reason));
     }
     servers[2].restart();
-    let old = MockServer::supporting(LOWEST, "127.0.0.1", 0);
+    let old = MockServer::supporting(LOWEST, &Listening::default(), 0);
     eventually("the old server is named", LIMIT, || {
         servers.iter().for_each(|master| assert_eq!(old.heartbeat(master).status, 200));
         refused_for(&servers[0], &format!("volume server {} is still at level 8", old.address))

@@ -5,6 +5,7 @@
 
 use std::{collections::BTreeMap, fs, path::Path, thread::sleep};
 
+use dulse_shared::net::{cluster_identity::ClusterIdentity, listening::Listening};
 use reqwest::Method;
 use serde::Deserialize;
 use serde_json::Value;
@@ -14,7 +15,7 @@ use crate::{
         Expected, LIMIT, LOWEST_LEVEL, Unpacked, WATCH, crash, feature_level, send_to_fid,
     },
     feature_levels::MockServer,
-    harness::{dulse, eventually, run},
+    harness::eventually,
     http::{attempt, get, send},
     masters::try_submit,
     s3_postgres::{NO_URL, URL},
@@ -46,13 +47,11 @@ fn an_old_server_that_runs_holds_up_the_raise_and_all_writes_but_no_reads() {
     const MASTER: &str = "127.0.89.1:7333";
     let unpacked = Unpacked::new("26a5cf9d", "marks");
     let cluster: SmallCluster = unpacked.expected();
-    let spawn = |name: &str| {
-        // The mock has no certificate.
-        let mut arguments = cluster.commands[name].clone();
-        arguments.retain(|word| !word.starts_with("--cluster-secret"));
-        unpacked.builder(&arguments).env(URL, NO_URL).spawn()
-    };
-    let old = MockServer::supporting(7, "127.0.89.3", 17_080);
+    let spawn = |name: &str| unpacked.builder(&cluster.commands[name]).env(URL, NO_URL).spawn();
+    let secret = fs::read_to_string(unpacked.path().join("cluster.secret")).unwrap();
+    let identity = Some(ClusterIdentity::new(&secret.parse().unwrap()).unwrap());
+    let at = Listening { bind: "127.0.89.3".to_owned(), identity, ..Listening::default() };
+    let old = MockServer::supporting(7, &at, 17_080);
     let mut master = spawn("master");
     let mut first = spawn("first");
     let waiting = "waiting for volume server 127.0.89.3:7080 to be upgraded";
@@ -77,9 +76,9 @@ fn an_old_server_that_runs_holds_up_the_raise_and_all_writes_but_no_reads() {
     eventually("the status names it", LIMIT, || {
         get(&format!("http://{MASTER}/cluster/health")).text().contains(waiting).then_some(())
     });
-    let mut backup = dulse();
-    backup.args(["backup", "create", "backup", "--master", MASTER]).current_dir(unpacked.path());
-    assert_eq!(run(&mut backup).status.code(), Some(1));
+    let backup = unpacked.admin(MASTER, &["backup", "create", "backup"]);
+    assert_eq!(backup.status.code(), Some(1), "{backup:?}");
+    assert!(String::from_utf8_lossy(&backup.stderr).contains("feature level"), "{backup:?}");
     assert!(!unpacked.path().join("backup").exists());
     assert_eq!(stored_level(&unpacked.path().join("first")), 5);
 
