@@ -28,7 +28,8 @@ fn describe(dir: &Path) -> String {
 }
 
 #[test]
-fn every_fixture_replays_to_its_recorded_state() {
+#[ignore = "scenario"]
+fn scenario_every_fixture_replays_to_its_recorded_state() {
     let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/fixtures");
     let mut found = BTreeMap::new();
     for archive in files_in(&fixtures).iter().filter(|it| it.to_string_lossy().ends_with(".tar.gz"))
