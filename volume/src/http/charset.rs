@@ -7,7 +7,6 @@ use axum::{
     http::{HeaderMap, HeaderValue, Method, StatusCode, header, request::Parts},
     response::Response,
 };
-use futures_util::StreamExt;
 
 use super::query::Query;
 

@@ -17,7 +17,6 @@ use dulse_shared::{
         Condition, DirReport, Epoch, GatewayReport, Heartbeat, Incarnation, Member, VolumeReport,
     },
 };
-use futures_util::FutureExt;
 
 use super::*;
 use crate::{

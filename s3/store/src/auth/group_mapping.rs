@@ -3,8 +3,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use dulse_catalog::Catalog;
-
 use super::registry::{self, GROUPS_CLAIM_TAG, MAPPING_TAG, check_name};
 use crate::{
     error::Result,

@@ -4,8 +4,6 @@
 //! Any change that can add a row or a reference is conditional on the row `I`, and rewrites it. A
 //! deletion can therefore scan for references, and a creation can count rows, without an index.
 
-use dulse_catalog::Catalog;
-
 use crate::{
     error::{AccountFault, Error, Result},
     metadata::{

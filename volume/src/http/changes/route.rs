@@ -16,7 +16,6 @@ use dulse_shared::{
     wire::{Code, Inventory, Problem, route},
 };
 use serde_json::json;
-use sha2::Digest;
 
 use super::{
     cursor::Cursor,
