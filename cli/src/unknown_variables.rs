@@ -32,7 +32,7 @@ const WITHOUT_FLAG: [&str; 7] = [
 const DEVELOPMENT_PREFIXES: [&str; 4] = ["DULSE_AWS", "DULSE_COMMIT", "DULSE_RIG", "DULSE_TEST_"];
 
 /// Logs each unknown `DULSE_…` variable with the nearest known name. It never logs a value, which
-/// may be a secret.
+/// may be a secret. Fails for a server if a variable only lacks its `_FILE`.
 pub(super) fn check(is_server: bool) -> Result<(), Exit> {
     let names = env::vars_os().map(|(name, _)| name.to_string_lossy().into_owned());
     let names: BTreeSet<String> = names.filter(|name| is_meant_as_setting(name)).collect();

@@ -5,7 +5,7 @@ use rustls::pki_types::{
     pem::{Error, PemObject},
 };
 
-/// All certificates in `text`. Fails if there is none.
+/// Parses all certificates in `text`. Fails if it contains no certificate.
 pub fn certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, String> {
     let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&tidied(text)).collect();
     let chain = chain.map_err(|error| error.to_string())?;
