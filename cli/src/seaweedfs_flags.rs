@@ -46,6 +46,7 @@ const SPELLINGS: &[(&str, &str, ValueConversion)] = &[
     ("garbageThreshold", "garbage-threshold", ValueConversion::Same),
     ("dataCenter", "data-center", ValueConversion::Same),
     ("rack", "rack", ValueConversion::Same),
+    ("whiteList", "trusted-clients", ValueConversion::Same),
     ("readMode", "read-mode", ValueConversion::Same),
 ];
 

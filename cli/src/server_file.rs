@@ -4,8 +4,10 @@
 use std::net::IpAddr;
 
 use clap::Command;
-use dulse_cli_roles::roles::is_this_machine;
-use dulse_shared::net::address::{DEFAULT_MASTER_PORT, bare, is_loopback};
+use dulse_shared::net::{
+    address::{DEFAULT_MASTER_PORT, bare, is_loopback},
+    wildcard::is_this_machine,
+};
 use toml::Value;
 
 use super::settings::find_flag;

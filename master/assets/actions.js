@@ -49,28 +49,38 @@ function giveUp({ holder, session }, error) {
   return `The master refused ${holder}, who must be allowed admin:ManageCluster: ${error}`;
 }
 
-async function send(request) {
-  const used = credentials(), { access, key, token } = used;
-  const body = JSON.stringify(request), now = Math.floor(Date.now() / 1000);
+/// Whether the master takes this action from the user who runs it, without credentials.
+const isOwners = () => attempt.target.isOwner !== undefined;
+const maySend = () => isOwners() || Boolean(credentials());
+
+function signatureHeaders({ access, key, token }, body) {
+  const now = Math.floor(Date.now() / 1000);
   const signature = base64(hmac(Uint8Array.from(key), `${now}\n${base64(sha256(utf8(body)))}`));
-  const headers = { 'Content-Type': 'application/json', 'X-Dulse-Signature': `${now}:${signature}:${encodeURIComponent(access)}` };
+  const headers = { 'X-Dulse-Signature': `${now}:${signature}:${encodeURIComponent(access)}` };
   if (token) headers['X-Dulse-Session-Token'] = token;
+  return headers;
+}
+
+async function send(request) {
+  const { target } = attempt, used = isOwners() ? null : credentials(), body = JSON.stringify(request);
+  const headers = { 'Content-Type': 'application/json', ...(used && signatureHeaders(used, body)) };
   const response = await fetch(new URL('actions', import.meta.url), { method: 'POST', headers, body });
   if (response.ok) return response.json();
   // A proxy's error is not JSON.
   const { error } = await response.json().catch(() => ({ error: `status ${response.status}` }));
-  const message = response.status === 403 ? giveUp(used, error) : error;
+  if (response.status === 403) delete target.isOwner;
+  const message = response.status === 403 && used ? giveUp(used, error) : error;
   throw Object.assign(new Error(message), { status: response.status, isFinal: response.status < 500 });
 }
 
-function chosenAction({ action, server, volume }) {
+function chosenAction({ action, server, volume, fid }) {
   const { minutes, percent, code } = form.elements;
   const options = {
     maintenance: { secs: minutes.valueAsNumber * 60 },
     vacuum: { garbage_threshold: percent.valueAsNumber / 100 },
     encode: { code: code.value.trim() || null },
   };
-  return { do: action, server, volume: volume && Number(volume), ...options[action] };
+  return { do: action, server, fid, volume: volume && Number(volume), ...options[action] };
 }
 
 /// The browser does not validate the fields of a disabled group.
@@ -82,7 +92,7 @@ function offer(group, isOffered) {
 function show(stage, message = '') {
   const hasStarted = ['running', 'done', 'failed'].includes(stage);
   dialog.dataset.stage = stage;
-  offer(part('credentials'), !credentials() && !hasStarted);
+  offer(part('credentials'), !maySend() && !hasStarted);
   for (const text of form.querySelectorAll('[data-about]')) text.hidden = text.dataset.about !== attempt.target.action;
   for (const group of form.querySelectorAll('[data-method]')) {
     offer(group, group.dataset.method === form.elements.method.value);
@@ -135,6 +145,7 @@ async function start() {
     const { ticket } = outcome;
     while (attempt === mine) {
       showProgress(outcome);
+      if (outcome.state === 'done') document.dispatchEvent(new CustomEvent('action-done', { detail: outcome.message }));
       if (outcome.state !== 'running') return;
       await new Promise(resolve => setTimeout(resolve, POLL_MS));
       if (attempt !== mine) return;
@@ -159,14 +170,14 @@ document.addEventListener('click', event => {
   part('title').textContent = button.title;
   reset({ ...button.dataset });
   dialog.showModal();
-  if (credentials()) preview();
+  if (maySend()) preview();
 });
 
 form.addEventListener('submit', event => {
   event.preventDefault();
   if (dialog.dataset.stage === 'waiting') return;
   if (dialog.dataset.stage === 'preview') return void start();
-  if (!credentials()) signIn();
+  if (!maySend()) signIn();
   preview();
 });
 

@@ -10,7 +10,6 @@ use std::{
 };
 
 use dulse_master::{Master, MasterConfig, MasterOptions};
-use dulse_shared::net::server_verifier::crypto_provider;
 use dulse_shared::{
     clock::Clock,
     id::ReplicaPlacement,
@@ -20,6 +19,7 @@ use dulse_shared::{
         listening::Listening,
         metrics::Metrics,
         peer::{Distrust, PeerClient, PeerError},
+        server_verifier::crypto_provider,
         tasks::Tasks,
     },
 };
@@ -104,6 +104,7 @@ impl Store {
             volume_size_limit_bytes: None,
             default_replication: ReplicaPlacement::default(),
             repair_delay: Duration::from_secs(10),
+            trusted_clients: Default::default(),
             options: MasterOptions::default(),
             max_needle_bytes: 1 << 20,
         };

@@ -12,7 +12,7 @@ use dulse_catalog::protocol::{COMMIT, ROWS};
 use dulse_shared::{
     clock::Clock,
     net::{
-        gateway::{GatewayClient, ServerPorts},
+        gateway::{ClusterPortClient, ServerPorts},
         listening::Listening,
         metrics::{Metrics, RequestMetrics},
         peer::PeerClient,
@@ -269,6 +269,7 @@ fn a_gateway_never_takes_a_missing_route_for_a_missing_needle() {
     let other = MockServer::start(Router::new());
     let ports = ServerPorts { public: other.address.clone(), cluster: other.address.clone() };
     let request = Request::get("/3,01637037d6").body(Body::empty()).unwrap();
-    let read = runtime().block_on(GatewayClient::new(PeerClient::new(None)).send(&ports, request));
+    let read = runtime()
+        .block_on(ClusterPortClient::for_gateway(PeerClient::new(None)).send(&ports, request));
     assert!(read.unwrap_err().to_string().contains("gateway's request with status 404"));
 }

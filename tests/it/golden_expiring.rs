@@ -54,6 +54,7 @@ impl Store {
             volume_size_limit_bytes: None,
             default_replication: ReplicaPlacement::default(),
             repair_delay: Duration::from_secs(10),
+            trusted_clients: Default::default(),
             options: MasterOptions::default(),
             max_needle_bytes: MAX_NEEDLE_BYTES,
         };

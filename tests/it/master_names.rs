@@ -52,6 +52,7 @@ async fn start_master(
         volume_size_limit_bytes: None,
         default_replication: ReplicaPlacement::default(),
         repair_delay: Duration::from_secs(10),
+        trusted_clients: Default::default(),
         options: MasterOptions::default(),
         max_needle_bytes: 1 << 20,
     };

@@ -17,7 +17,7 @@ use dulse_shared::{
     clock::Clock,
     history::{History, Look},
     net::{
-        gateway::gateway_routes,
+        gateway::{gateway_routes, trusted_routes},
         metered::Metered,
         metrics::{Metrics, RequestMetrics},
         peer::PeerClient,
@@ -181,7 +181,7 @@ impl VolumeServer {
         public.serve(port.clone(), requests, clock.clone(), tasks);
         let requests = RequestMetrics::register(&metrics, "volume_cluster");
         let routes = cluster_routes(replicator, maintenance, server.masters.clone(), run);
-        let routes = routes.merge(coding::routes(coding)).merge(routes_for_gateways(gateway_port));
+        let routes = routes.merge(coding::routes(coding)).merge(fid_routes(gateway_port, port));
         cluster.serve_cluster(routes, requests, clock, tasks);
         Ok(server)
     }
@@ -222,6 +222,7 @@ impl VolumeServer {
             tokens: TokenKeeper::new(self.store.clone()),
             redundancy: Arc::default(),
             upkeep: Arc::default(),
+            admits_all_local_users: config.listening.admits_all_local_users(),
             is_beside_master: config.options.is_beside_master,
             repair_rate: config.repair_rate,
             is_draining: Arc::default(),
@@ -365,6 +366,9 @@ async fn open_store(
     Ok((opened.await??, jobs))
 }
 
-fn routes_for_gateways(port: PublicPort) -> axum::Router {
-    gateway_routes(port.clone()).merge(small_read_routes(port))
+/// The fid API of the cluster port, for gateways and for trusted clients.
+fn fid_routes(gateway_port: PublicPort, public_port: &PublicPort) -> axum::Router {
+    gateway_routes(gateway_port.clone())
+        .merge(small_read_routes(gateway_port))
+        .merge(trusted_routes(public_port.for_trusted_clients()))
 }

@@ -49,7 +49,7 @@ impl PutArgs {
     /// Uploads the files, then deletes the chunks of incomplete uploads, even after a signal,
     /// because only this client knows of them.
     pub async fn run(&self, mut signals: Signals) -> Result<(), Exit> {
-        let client = self.master.connect(None)?;
+        let client = self.master.connect_for_files()?;
         let request = self.request()?;
         let outcome = tokio::select! {
             outcome = calls::put(&client, &request) => to_exit(outcome),
@@ -111,7 +111,7 @@ pub struct GetArgs {
 
 impl GetArgs {
     pub async fn run(&self) -> Result<(), Exit> {
-        to_exit(calls::get(&self.master.connect(None)?, &self.request()?).await)
+        to_exit(calls::get(&self.master.connect_for_files()?, &self.request()?).await)
     }
 
     fn request(&self) -> Result<calls::GetRequest, Exit> {
@@ -139,7 +139,9 @@ pub struct DeleteArgs {
 
 impl DeleteArgs {
     pub async fn run(&self) -> Result<(), Exit> {
-        to_exit(Ok(calls::delete(&self.master.connect(None)?, &self.fids, self.output.json).await))
+        to_exit(Ok(
+            calls::delete(&self.master.connect_for_files()?, &self.fids, self.output.json).await
+        ))
     }
 }
 

@@ -16,6 +16,7 @@ use dulse_shared::{
     id::{Collection, Fid, ReplicaPlacement, Ttl, VolumeId},
     net::{
         cluster_identity::ClusterIdentity,
+        gateway::TRUSTED_PREFIX,
         peer::{PeerClient, PeerError},
         public_tls::Authorities,
         public_url::direct_address,
@@ -97,7 +98,7 @@ impl Client {
     }
 
     /// Like [`Self::new`], with credentials. `identity` is needed to administer a cluster that has
-    /// a secret. `authorities` enables TLS to public ports, and holds the CAs that verify their
+    /// a secret, and makes the client a trusted one there. `authorities` enables TLS to public ports, and holds the CAs that verify their
     /// certificates.
     pub fn with_trust<T: AsRef<str>>(
         masters: &[T],
@@ -166,10 +167,7 @@ impl Client {
         pairs.extend(data_bytes.map(|bytes| format!("dataSize={bytes}")));
         pairs.push(query.to_owned());
         pairs.retain(|pair| !pair.is_empty() && !pair.ends_with('='));
-        self.inner
-            .masters
-            .fetch(&format!("/dir/assign?{}", pairs.join("&")), self.timeouts.assign)
-            .await
+        self.fetch_trusted(&format!("/dir/assign?{}", pairs.join("&")), self.timeouts.assign).await
     }
 
     /// The volume servers that hold a volume, from the cache or from a master; never empty.
@@ -233,6 +231,12 @@ impl Client {
         let lost = &answer_was_lost;
         let deleted = self.at_each_location(fid.volume, |server| async move {
             let answer = self.ask_for(Method::DELETE, &server, fid, "", None).await;
+            let through_master = |master: String| async move {
+                let request =
+                    Request::delete(format!("{TRUSTED_PREFIX}/{fid}")).body(Body::empty());
+                Ok(self.peers().send(&master, request, self.timeouts.read).await?)
+            };
+            let answer = self.or_on_cluster_port(answer, through_master).await;
             let outcome_is_unknown = answer.as_ref().is_err_and(|error| match error {
                 ClientError::Peer(PeerError::Unreachable { source, .. }) => !source.is_connect(),
                 error => error.code() == Some(Code::WriteUnknown),
@@ -273,7 +277,7 @@ impl Client {
         }
         let purpose = if method == Method::DELETE { "" } else { "&read=yes" };
         let path = format!("/dir/lookup?fileId={fid}&verbose=true{purpose}");
-        let TokenResponse { auth } = self.inner.masters.fetch(&path, self.timeouts.lookup).await?;
+        let TokenResponse { auth } = self.fetch_trusted(&path, self.timeouts.lookup).await?;
         ask(&auth).await
     }
 

@@ -111,6 +111,15 @@ impl Masters {
         self.seeds.iter().map(ServerAddress::cluster)
     }
 
+    /// All known masters. One that was not configured is taken to have the default cluster port.
+    pub(super) fn with_cluster_ports(&self) -> Vec<ServerAddress> {
+        let with_port = |public: String| {
+            let seed = self.seeds.iter().find(|seed| seed.public() == public);
+            seed.cloned().or_else(|| public.parse().ok())
+        };
+        self.addresses().into_iter().filter_map(with_port).collect()
+    }
+
     pub(crate) fn describe(&self, error: ClientError) -> ClientError {
         match error {
             ClientError::Peer(PeerError::Unreachable { source, .. }) => {

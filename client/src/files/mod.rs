@@ -2,6 +2,7 @@
 
 pub(crate) mod chunks;
 pub mod client;
+mod cluster_port;
 pub mod download;
 pub(crate) mod location_cache;
 pub(crate) mod masters;

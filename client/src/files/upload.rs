@@ -14,11 +14,12 @@ use dulse_shared::{
     form::disposition,
     id::Fid,
     net::{
-        peer::{CallError, PeerError},
+        gateway::TRUSTED_PREFIX,
+        peer::{CallError, PeerClient, PeerError},
         public_url::direct_address,
         token::bearer,
     },
-    wire::AssignResponse,
+    wire::{AssignResponse, Code},
 };
 use futures_util::{Stream, StreamExt, stream};
 use serde::Serialize;
@@ -37,6 +38,9 @@ const SLOWEST_LINK: u64 = 128 << 10;
 /// The largest file that is uploaded as a single needle. Larger files are chunked, which allows
 /// concurrent transfers and cheaper range reads.
 pub(crate) const MAX_UNCHUNKED_BYTES: u64 = 32 << 20;
+
+/// The servers' size limit for a needle.
+const MAX_NEEDLE_BYTES: u64 = 256 << 20;
 
 /// The placement, metadata and progress callback of an upload.
 #[derive(Clone, Default)]
@@ -84,6 +88,16 @@ pub struct Stored {
     pub etag: String,
 }
 
+/// What one attempt sends.
+#[derive(Clone, Copy)]
+struct NeedleUpload<'a> {
+    fid: Fid,
+    /// The write token, or an empty text.
+    token: &'a str,
+    source: &'a Source,
+    options: &'a UploadOptions,
+}
+
 impl Client {
     /// Uploads data under a new fid, and retries transient errors with another. A large file is
     /// stored in chunks, but is read and deleted through its one fid.
@@ -95,7 +109,13 @@ impl Client {
         options: &UploadOptions,
     ) -> Result<Stored, ClientError> {
         if source.len() > MAX_UNCHUNKED_BYTES {
-            return self.upload_in_chunks(split(source), options).await;
+            match self.upload_in_chunks(split(source), options).await {
+                // Anyone may add a file that fits into one needle.
+                Err(error)
+                    if error.code() == Some(Code::Untrusted)
+                        && source.len() <= MAX_NEEDLE_BYTES => {}
+                stored => return stored,
+            }
         }
         self.upload_whole(source, options, "", |_| {}).await
     }
@@ -165,13 +185,32 @@ impl Client {
         options: &UploadOptions,
     ) -> Result<Stored, ClientError> {
         let AssignResponse { fid, url, public_url, auth, .. } = assigned;
+        let path = &format!("/{fid}?{query}");
+        let upload = NeedleUpload { fid: *fid, token: auth, source, options };
         let server = direct_address(url, public_url);
+        let sent = self.send_needle(self.http(), server, path, upload).await;
+        let through_master = |master: String| async move {
+            self.send_needle(self.peers(), &master, &format!("{TRUSTED_PREFIX}{path}"), upload)
+                .await
+        };
+        let etag = self.or_on_cluster_port(sent, through_master).await?;
+        let name = options.name.clone().unwrap_or_default();
+        Ok(Stored { fid: *fid, url: self.url_of(public_url, *fid), name, size: source.len(), etag })
+    }
+
+    /// Sends a needle to `path` at `server`, and returns its verified ETag.
+    async fn send_needle(
+        &self,
+        http: &PeerClient,
+        server: &str,
+        path: &str,
+        NeedleUpload { fid, token, source, options }: NeedleUpload<'_>,
+    ) -> Result<String, ClientError> {
         let attempt_state = Arc::new(AttemptState::new(options.progress.clone()));
         let limit =
             self.timeouts.upload.saturating_add(Duration::from_secs(source.len() / SLOWEST_LINK));
-        let mut request =
-            Request::put(format!("/{fid}?{query}")).header(header::CONTENT_LENGTH, source.len());
-        if let Some((name, value)) = bearer(auth) {
+        let mut request = Request::put(path).header(header::CONTENT_LENGTH, source.len());
+        if let Some((name, value)) = bearer(token) {
             request = request.header(name, value);
         }
         if let Some(mime) = &options.mime {
@@ -183,7 +222,7 @@ impl Client {
         }
         let request = request.body(Body::from_stream(source.stream(attempt_state.clone())));
         let response = tokio::select! {
-            response = self.http().send(server, request, Duration::MAX) => response,
+            response = http.send(server, request, Duration::MAX) => response,
             () = attempt_state.stalled(limit) => {
                 Err(PeerError::Unreachable { url: server.to_owned(), source: CallError::Slow(limit) })
             }
@@ -191,15 +230,16 @@ impl Client {
         if let Some(reason) = attempt_state.failure() {
             return Err(source.failed(reason));
         }
-        let url = self.url_of(public_url, *fid);
         let Some((etag, arrived)) = checksum(response?.headers()) else {
-            return Err(ClientError::unreadable(&url, "no checksum in the ETag header".to_owned()));
+            return Err(ClientError::unreadable(
+                &http.url(server, path),
+                "no checksum in the ETag header".to_owned(),
+            ));
         };
         // The ETag is the checksum of what the server stored, so a mismatch means corruption in transit.
         if arrived != attempt_state.crc() {
-            return Err(ClientError::Damaged { fid: *fid, stored: attempt_state.crc(), arrived });
+            return Err(ClientError::Damaged { fid, stored: attempt_state.crc(), arrived });
         }
-        let name = options.name.clone().unwrap_or_default();
-        Ok(Stored { fid: *fid, url, name, size: source.len(), etag })
+        Ok(etag)
     }
 }

@@ -1,6 +1,6 @@
-// The page of one file: its preview, and its deletion. Both go straight to the file's volume server.
+// The page of one file: its preview, straight from its volume server, and the outcome of its deletion.
 
-import { $, dateOf, say, whileChanging } from './dom.js';
+import { $, dateOf, say } from './dom.js';
 import { copiesLink } from './fid-copy.js';
 import { forget } from './fid-memory.js';
 import { showText, watchMedia } from './preview.js';
@@ -9,20 +9,12 @@ const { fid, isMissing } = $('fids').dataset;
 const link = $('file-url');
 const forgetThis = () => forget(upload => upload.fid === fid);
 
-async function send(url, options) {
+async function send(url) {
   try {
-    return await fetch(url, { cache: 'no-store', ...options });
+    return await fetch(url, { cache: 'no-store' });
   } catch {
     throw new Error(`this browser cannot reach ${new URL(url, location).origin}. Check that server's --public-url`);
   }
-}
-
-/// A proxy for downloads may refuse the method, which looks like no response if it has another origin.
-async function sendDeletion() {
-  const { directUrl } = $('delete').dataset, options = { method: 'DELETE' };
-  if (!directUrl) return send(link.href, options);
-  const response = await send(link.href, options).catch(() => null);
-  return response && ![403, 405].includes(response.status) ? response : send(directUrl, options);
 }
 
 /// A proxy's error is not JSON.
@@ -39,24 +31,13 @@ async function previewText(place, status) {
   }
 }
 
-async function remove() {
-  const response = await sendDeletion(), body = await bodyOf(response);
-  const wasGone = response.status === 404 && body.size === 0;
-  if (response.status !== 202 && !wasGone) throw errorOf(response, body);
+/// The dialog of actions.js has deleted the file.
+function showDeletion({ detail: message }) {
   forgetThis();
   $('file').remove();
   $('file-actions').remove();
-  say($('file-status'), wasGone ? 'The file was already deleted.' : 'The file is deleted.', 'good');
-}
-
-function offerDeletion(button) {
-  button.hidden = false;
-  button.addEventListener('click', async () => {
-    if (!confirm(`Permanently delete ${document.querySelector('h1').textContent}?`)) return;
-    button.disabled = true;
-    await whileChanging(remove).catch(error => say($('file-status'), `Cannot delete the file: ${error.message}.`, 'bad'));
-    button.disabled = false;
-  });
+  say($('file-status'), message, 'good');
+  $('action').close();
 }
 
 if (isMissing !== undefined) forgetThis();
@@ -66,6 +47,7 @@ if (link) {
   if (text) previewText(text, status);
   if (media) watchMedia(media, status);
   if ($('modified')) $('modified').textContent = dateOf($('modified').textContent);
-  if ($('delete')) offerDeletion($('delete'));
+  $('delete').hidden = false;
+  document.addEventListener('action-done', showDeletion);
   copiesLink($('copy'), link).hidden = false;
 }

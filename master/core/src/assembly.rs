@@ -69,6 +69,7 @@ pub fn serving(
     if let Some(tls) = &config.listening.tls {
         cluster.masters.own_tls.get_or_init(|| tls.clone());
     }
+    cluster.access.configure(config.trusted_clients, config.listening.admits_all_local_users());
     let default_replication = DefaultReplication {
         placement: config.default_replication,
         is_implicit: options.is_replication_implicit,

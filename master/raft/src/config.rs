@@ -4,7 +4,9 @@ use std::{num::NonZeroU32, ops::RangeInclusive, path::PathBuf, time::Duration};
 
 use dulse_shared::{
     id::{ClusterId, ReplicaPlacement},
-    net::{address::ServerAddress, admin_key::AdminKey, listening::Listening},
+    net::{
+        address::ServerAddress, admin_key::AdminKey, listening::Listening, trust::TrustedClients,
+    },
     wire::ErasurePolicy,
 };
 
@@ -36,6 +38,8 @@ pub struct MasterConfig {
     pub repair_delay: Duration,
     /// The maximum size of a needle, in bytes.
     pub max_needle_bytes: u64,
+    /// The clients of public ports that may change and delete files.
+    pub trusted_clients: TrustedClients,
     pub options: MasterOptions,
 }
 

@@ -13,7 +13,7 @@ use dulse_master_core::{
 };
 use dulse_shared::wire::{Code, EventKind, Problem};
 
-use super::admin_auth::AdminCredential;
+use super::admin_auth::{AdminCredential, unsigned};
 use crate::commands::actions::{ActionOutcome, ActionRequest, Step, perform};
 
 /// The route on the leader's cluster port to which followers forward actions.
@@ -28,19 +28,25 @@ pub(super) async fn act(
     State(state): State<HttpState>,
     request: Request,
 ) -> JsonReply<ActionOutcome> {
-    let claim = AdminCredential::of(&state, request.headers())?;
-    let body = tokio::time::timeout(LIMIT, to_bytes(request.into_body(), MAX_ACTION_BYTES)).await;
+    let (head, body) = request.into_parts();
+    let claim = AdminCredential::of(&state, &head)?;
+    let body = tokio::time::timeout(LIMIT, to_bytes(body, MAX_ACTION_BYTES)).await;
     let body = body
         .map_err(|_| Problem::new(Code::TooSlow, "the action's body did not arrive in time"))?
         .map_err(|error| bad_request(format!("cannot read an action of up to 2 MiB: {error}")))?;
+    let is_signed_in = !matches!(claim, AdminCredential::Owner);
     let credential = claim.verify(&state, &body).await?;
     let request: ActionRequest = serde_json::from_slice(&body).map_err(invalid)?;
 
     let cluster = &*state.cluster;
-    let peers = &state.peers;
-    let here = || perform(cluster, peers, &request);
-    let outcome = at_leader(cluster, peers, LEADER_ROUTE, || &request, LIMIT, here).await;
-    let outcome = outcome?;
+    let here = || perform(&state, &request);
+    let outcome = if !request.action.concerns_cluster() {
+        here().await?
+    } else if is_signed_in {
+        at_leader(cluster, &state.peers, LEADER_ROUTE, || &request, LIMIT, here).await?
+    } else {
+        return Err(unsigned());
+    };
     if request.step == Step::Start {
         tracing::info!("confirmed with {credential}: {}", request.action);
         // Events are public, so they do not name the key.
@@ -56,7 +62,7 @@ pub(super) async fn act_as_leader(
     body: JsonBody<ActionRequest>,
 ) -> JsonReply<ActionOutcome> {
     let Json(request) = body.map_err(invalid)?;
-    perform(&state.cluster, &state.peers, &request).await.map(Json)
+    perform(&state, &request).await.map(Json)
 }
 
 fn invalid(error: impl std::fmt::Display) -> Problem {

@@ -1,15 +1,15 @@
 //! Authenticates administrators on the public port, by the admin token or by a signature.
 //!
 //! Neither is a credential that a browser adds by itself, and no CORS preflight succeeds here. So a page of
-//! another origin cannot send one, whatever a proxy does to `Host`.
+//! another origin cannot send one, whatever a proxy does to `Host`. Without either, only the master's
+//! own pages in the browser of its own user are accepted.
 
 use std::time::Duration;
 
-use axum::http::{HeaderMap, header};
+use axum::http::{HeaderMap, header, request::Parts};
 use dulse_master_core::http::state::HandlerContext;
-use dulse_shared::net::token::bearer_in;
 use dulse_shared::{
-    net::admin_key::AdminKey,
+    net::{admin_key::AdminKey, token::bearer_in},
     wire::{Code, Problem, SignatureCheck},
 };
 use percent_encoding::percent_decode_str;
@@ -31,6 +31,8 @@ const VERIFICATION_LIMIT: Duration = Duration::from_secs(10);
 pub(super) enum AdminCredential {
     /// The admin token, sent as a bearer token and already verified.
     Token,
+    /// None, in a request from one of this master's pages in the browser of the trusted `owner`.
+    Owner,
     Signed {
         at_secs: u64,
         signature: String,
@@ -40,13 +42,17 @@ pub(super) enum AdminCredential {
 }
 
 impl AdminCredential {
-    pub(super) fn of(state: &HandlerContext, headers: &HeaderMap) -> Result<Self, Problem> {
+    pub(super) fn of(state: &HandlerContext, request: &Parts) -> Result<Self, Problem> {
+        let headers = &request.headers;
         if headers.get("sec-fetch-site").is_some_and(|site| site != "same-origin") {
             return Err(forbidden("actions from a page of another origin are forbidden"));
         }
         let Some(value) = headers.get(SIGNATURE) else {
+            if state.cluster.access.trusted_clients().is_owners_page(request) {
+                return Ok(Self::Owner);
+            }
             if headers.contains_key(header::ORIGIN) {
-                return Err(forbidden("an action from a web page must be signed"));
+                return Err(unsigned());
             }
             return check_token(state, headers).map(|()| Self::Token);
         };
@@ -82,6 +88,9 @@ impl AdminCredential {
         state: &HandlerContext,
         body: &[u8],
     ) -> Result<String, Problem> {
+        if let Self::Owner = self {
+            return Ok("the browser of the server's own user".to_owned());
+        }
         if let Self::Signed { at_secs, signature, access_key, session_token } = self {
             if state.cluster.clock.wall_secs().abs_diff(at_secs) > MAX_SKEW_SECS {
                 return Err(forbidden(
@@ -139,6 +148,10 @@ async fn ask_gateways(state: &HandlerContext, check: SignatureCheck) -> Result<(
             Err(Problem::new(Code::NotReady, message))
         }
     }
+}
+
+pub(super) fn unsigned() -> Problem {
+    forbidden("an action from a web page must be signed")
 }
 
 fn forbidden(message: &str) -> Problem {

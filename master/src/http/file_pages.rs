@@ -1,8 +1,8 @@
 //! The Files pages: `/ui/fids` uploads files, and `/ui/fids?fid=FID` shows one file.
 //!
-//! These pages can do only what any web page can do with the fid API. The master reads a file's
-//! headers from a public port without a token, and never reads its data. The browser previews and
-//! deletes the file at its `fileUrl`.
+//! These pages show only what any web page can see with the fid API. The master reads a file's
+//! headers from a public port without a token, and never reads its data. The browser previews the
+//! file at its `fileUrl`. A delete is an administrator's action.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use askama::Template;
 use axum::{
     body::Body,
     extract::State,
-    http::{HeaderMap, Request, StatusCode, Uri, header},
+    http::{HeaderMap, Request, StatusCode, header, request::Parts},
 };
 use dulse_master_core::http::{
     client_location::for_client, lookup::holders, params::Params, render::Reply, state::HttpState,
@@ -20,9 +20,8 @@ use dulse_shared::{
     net::{
         pages::{PageFrame, page},
         peer::PeerError,
-        public_url::is_proxy_location,
     },
-    wire::{Code, Location, Problem},
+    wire::{Code, Problem},
 };
 use percent_encoding::percent_decode_str;
 
@@ -64,7 +63,8 @@ struct UploadPage {
 #[template(path = "fid.html")]
 struct FilePage {
     frame: PageFrame,
-    access: Access,
+    /// Whether a delete needs no sign-in.
+    is_owner: bool,
     cluster: String,
     /// The requested fid, or the text as entered if it is not a valid fid.
     fid: String,
@@ -77,8 +77,6 @@ struct StoredFile {
     /// The file's URL without a scheme, like every address in the API. Behind a proxy, only the
     /// browser knows the scheme.
     url: String,
-    /// The file's URL on a volume server itself, if `url` is at a proxy that may refuse deletes.
-    direct_url: Option<String>,
     metadata: FileMetadata,
 }
 
@@ -95,10 +93,6 @@ impl Access {
     const fn may_read(self) -> bool {
         matches!(self, Self::Full | Self::ReadOnly)
     }
-
-    const fn may_write(self) -> bool {
-        matches!(self, Self::Full)
-    }
 }
 
 impl FilePage {
@@ -112,20 +106,16 @@ impl FilePage {
     }
 }
 
-pub(super) async fn files(
-    State(state): State<HttpState>,
-    uri: Uri,
-    params: Params,
-    headers: HeaderMap,
-) -> Reply {
-    let frame = frame("Files", &uri);
+pub(super) async fn files(State(state): State<HttpState>, params: Params, request: Parts) -> Reply {
+    let headers = &request.headers;
+    let frame = frame("Files", &request.uri);
     let access = Access::of(&state);
     let cluster = state.cluster.cluster_id().map(|id| id.to_string()).unwrap_or_default();
     let asked = params.value("fid");
     let (html, status) = if let Some(asked) = asked.filter(|_| access.may_read()) {
         let fid = fid_in(asked);
         let file = match fid {
-            Some(fid) => describe(&state, fid, &headers).await,
+            Some(fid) => describe(&state, fid, headers).await,
             None => Err(Problem::new(
                 Code::BadFid,
                 "this is neither a fid, such as 3,01637037d6, nor a fileUrl",
@@ -135,9 +125,10 @@ pub(super) async fn files(
         let detail = fid.and_then(|fid| detail_of(&state, fid.volume).ok());
         let fid = fid.map_or_else(|| asked.to_owned(), |fid| fid.to_string());
         let max_image_bytes = MAX_IMAGE_BYTES;
-        (FilePage { frame, access, cluster, fid, file, detail, max_image_bytes }.render(), status)
+        let is_owner = state.cluster.access.trusted_clients().is_owners_browser(&request);
+        (FilePage { frame, is_owner, cluster, fid, file, detail, max_image_bytes }.render(), status)
     } else {
-        let submit_url = state.relay.http.url(&own_address(&state, &headers), "/submit");
+        let submit_url = state.relay.http.url(&own_address(&state, headers), "/submit");
         let max_bytes = state.max_needle_bytes;
         let status = if asked.is_some() { Code::Forbidden.status() } else { 200 };
         (UploadPage { frame, access, cluster, max_bytes, submit_url }.render(), status)
@@ -174,10 +165,10 @@ async fn describe(state: &HttpState, fid: Fid, headers: &HeaderMap) -> Result<St
         let request = Request::head(format!("/{fid}")).body(Body::empty());
         match state.relay.http.send(&place.url, request, HEAD_LIMIT).await {
             Ok(response) => {
-                let Location { url, public_url } = for_client(place, headers);
+                let public_url = for_client(place, headers).public_url;
                 return Ok(StoredFile {
                     url: format!("{public_url}/{fid}"),
-                    direct_url: is_proxy_location(&public_url).then(|| format!("{url}/{fid}")),
+
                     metadata: FileMetadata::of(response.headers()),
                 });
             }

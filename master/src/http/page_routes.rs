@@ -3,7 +3,7 @@
 use axum::{
     Router,
     extract::{Request, State},
-    http::StatusCode,
+    http::{Method, StatusCode},
     middleware::{Next, from_fn, from_fn_with_state},
     response::Response,
     routing::{any, get, post},
@@ -53,25 +53,32 @@ pub fn page_routes(state: &HttpState) -> Router<HttpState> {
 }
 
 /// Guards the administrative routes. They are disabled if uploads need JWTs or S3 keys, and
-/// otherwise require the admin token if one is configured.
+/// otherwise require the admin token if one is configured, or else a trusted client.
 async fn refuse_administration(
     State(state): State<HttpState>,
     request: Request,
     next: Next,
 ) -> Result<Response, Problem> {
+    let (head, body) = request.into_parts();
+    // SeaweedFS's clients use GET, but a link checker's HEAD must change nothing.
+    if head.method.is_safe() && head.method != Method::GET {
+        let message = format!("{} requires GET or POST, not {}", head.uri.path(), head.method);
+        return Err(Problem::new(Code::MethodNotAllowed, message));
+    }
     let why = match state.tokens.write {
         _ if state.s3_only => "by --s3-only",
         Some(_) => "when uploads require a JWT",
         None => {
-            if state.admin_key.is_some() {
-                admin_auth::check_token(&state, request.headers())?;
+            match state.admin_key {
+                Some(_) => admin_auth::check_token(&state, &head.headers)?,
+                None => state.require_trust(&head, head.uri.path())?,
             }
-            return Ok(next.run(request).await);
+            return Ok(next.run(Request::from_parts(head, body)).await);
         }
     };
     let message = format!(
         "{} is disabled {why}: use the `dulse volume` and `dulse collection` commands",
-        request.uri().path()
+        head.uri.path()
     );
     Err(Problem::new(Code::Forbidden, message))
 }

@@ -32,7 +32,7 @@ use dulse_master_raft::cluster_state::{
 use dulse_shared::{
     clock::Clock,
     history::History,
-    net::{metrics::Metrics, peer::PeerClient, tasks::Tasks, token::TokenKeys},
+    net::{gateway::Caller, metrics::Metrics, peer::PeerClient, tasks::Tasks, token::TokenKeys},
     protocol::{
         call::CallClient,
         heartbeat::{HeartbeatReply, HeartbeatRequest, Refusal, ServerFacts},
@@ -270,7 +270,11 @@ impl Rig {
         Ok(self.reply(heartbeat).await?.unwrap().answer)
     }
 
-    async fn ask(&self, request: Request<Body>) -> Result<(StatusCode, HeaderMap, Bytes), Problem> {
+    async fn ask(
+        &self,
+        mut request: Request<Body>,
+    ) -> Result<(StatusCode, HeaderMap, Bytes), Problem> {
+        request.extensions_mut().insert(Caller::Trusted);
         read(self.public.clone().oneshot(request).await.unwrap()).await
     }
 

@@ -32,6 +32,7 @@ fn config(dir: &std::path::Path) -> MasterConfig {
         volume_size_limit_bytes: Some(1 << 20),
         default_replication: "000".parse().unwrap(),
         repair_delay: Duration::from_secs(10),
+        trusted_clients: Default::default(),
         options: MasterOptions::default(),
         max_needle_bytes: 1 << 20,
     }

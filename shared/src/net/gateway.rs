@@ -1,6 +1,7 @@
-//! Separates S3 gateways, which may access S3's needles, from clients of the public fid API.
+//! Separates the callers of the fid API: the public, trusted clients, and S3 gateways, which alone
+//! may access S3's needles.
 //!
-//! Gateways send the fid API's requests to cluster ports.
+//! Cluster ports serve the fid API to the latter two, each under a prefix of its own.
 
 use std::{path::Path, sync::Arc};
 
@@ -20,18 +21,22 @@ use crate::{
 
 /// The path prefix under which cluster ports serve the fid API to S3 gateways.
 const GATEWAY_PREFIX: &str = "/gateway";
+/// The path prefix under which cluster ports serve the fid API to trusted clients.
+pub const TRUSTED_PREFIX: &str = "/trusted";
 
 /// The needle key bit that is set for plain fid API files in the collection `s3`, and never for a
 /// gateway's needles. A volume server can therefore refuse public requests for a gateway's fids
 /// even before they are written.
 pub const PLAIN_KEY_BIT: u64 = 1 << 62;
 
-/// Whether a request comes from the public or from an S3 gateway. The port that received the
-/// request decides this, never its content.
+/// On whose behalf a request is served. The port that received the request decides this, or its
+/// connection, but never its content.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Caller {
     /// Any client of a public port.
     Public,
+    /// A client that may change and delete files, and needs no token.
+    Trusted,
     /// An S3 gateway, in this process or on a cluster port.
     Gateway,
 }
@@ -48,16 +53,26 @@ pub fn fid_api_closed() -> Problem {
     Problem::new(Code::Forbidden, "the fid API is disabled by --s3-only: use the S3 endpoint")
 }
 
-/// Returns the cluster port routes that pass the requests of a [`GatewayClient`] to `service`.
+/// Returns the cluster port routes that pass the requests of [`ClusterPortClient::for_gateway`] to
+/// `service`.
 pub fn gateway_routes(service: impl Answer) -> Router {
+    routes_under(GATEWAY_PREFIX, Caller::Gateway, service)
+}
+
+/// Returns the cluster port routes that pass the requests of trusted clients to `service`.
+pub fn trusted_routes(service: impl Answer) -> Router {
+    routes_under(TRUSTED_PREFIX, Caller::Trusted, service)
+}
+
+fn routes_under(prefix: &str, caller: Caller, service: impl Answer) -> Router {
     let service = Arc::new(service);
     let handler = async move |mut request: Request| {
-        request.extensions_mut().insert(Caller::Gateway);
+        request.extensions_mut().insert(caller);
         let mut response = service.answer(request).await;
         response.headers_mut().insert(LEVEL_HEADER, FeatureLevel::HIGHEST.0.into());
         response
     };
-    Router::new().nest_service(GATEWAY_PREFIX, any(handler))
+    Router::new().nest_service(prefix, any(handler))
 }
 
 /// Direct access to the volume server in an S3 gateway's own process.
@@ -112,16 +127,21 @@ pub struct ServerPorts {
     pub cluster: String,
 }
 
-/// Sends fid API requests on behalf of an S3 gateway. Cheap to clone.
+/// Sends fid API requests to cluster ports, on behalf of one kind of caller. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct GatewayClient {
+pub struct ClusterPortClient {
     cluster: PeerClient,
+    prefix: &'static str,
 }
 
-impl GatewayClient {
-    /// Creates a gateway client from the HTTP client for cluster ports.
-    pub fn new(cluster: PeerClient) -> Self {
-        Self { cluster }
+impl ClusterPortClient {
+    pub fn for_gateway(cluster: PeerClient) -> Self {
+        Self { cluster, prefix: GATEWAY_PREFIX }
+    }
+
+    /// Servers have the routes of trusted clients from [`FeatureLevel::TRUSTED_CLIENTS`] on.
+    pub fn for_trusted_clients(cluster: PeerClient) -> Self {
+        Self { cluster, prefix: TRUSTED_PREFIX }
     }
 
     /// Sends a request at most once, and returns the server's response, whatever its status.
@@ -132,7 +152,7 @@ impl GatewayClient {
     ) -> Result<Response, PeerError> {
         let address = &server.cluster;
         let path = request.uri().path_and_query().map_or("/", PathAndQuery::as_str);
-        let uri = Uri::try_from(format!("{GATEWAY_PREFIX}{path}"));
+        let uri = Uri::try_from(format!("{}{path}", self.prefix));
         *request.uri_mut() = uri.map_err(|error| not_delivered(address, error))?;
         request.headers_mut().remove(header::HOST);
         let response = self.cluster.forward(address, request).await?;
@@ -142,8 +162,8 @@ impl GatewayClient {
             return Err(not_delivered(
                 address,
                 format!(
-                    "the server rejected the S3 gateway's request with status {status}; check \
-                     that it runs the same dulse version"
+                    "the cluster port rejected the request with status {status}; check that the \
+                     server runs the same dulse version, and without a cluster secret, as the same user"
                 ),
             ));
         }

@@ -1,7 +1,9 @@
 //! The listener and authentication settings that masters and volume servers have in common.
 
 use super::{
+    address::is_loopback,
     cluster_identity::ClusterIdentity,
+    connection::can_identify_users,
     public_tls::PublicTls,
     token::{TokenKey, TokenKeys},
 };
@@ -12,8 +14,8 @@ pub struct Listening {
     pub bind: String,
     /// The host name or address that is advertised to other servers and clients.
     pub advertise: String,
-    /// The credentials for mutual TLS on the cluster port. Without them, that port is
-    /// unauthenticated and binds to loopback.
+    /// The credentials for mutual TLS on the cluster port. Without them, that port
+    /// binds to loopback.
     pub identity: Option<ClusterIdentity>,
     /// The keys of the JWTs that authorize access to needles.
     pub tokens: TokenKeys,
@@ -31,6 +33,11 @@ impl Listening {
             mark(&self.tokens.read),
             self.tls.is_some()
         )
+    }
+
+    /// Whether a port that is meant for the server's own user cannot tell the other users from it.
+    pub fn admits_all_local_users(&self) -> bool {
+        (self.identity.is_none() || is_loopback(&self.bind)) && !can_identify_users()
     }
 
     /// Like [`Self::access`], but the summary also includes the `--s3-only` setting.

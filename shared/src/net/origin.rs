@@ -38,11 +38,17 @@ fn is_cross_origin(headers: &HeaderMap) -> bool {
     let is_same = origin.split_once("://").map(|(_scheme, host)| host)
         == text(headers, &header::HOST)
         // Behind a proxy, `Origin` and `Host` can differ for a same-origin request.
-        || text(headers, &FETCH_SITE) == Some("same-origin");
+        || is_same_origin_page(headers);
     !is_same
 }
 
-fn is_of_page(headers: &HeaderMap) -> bool {
+/// Whether the browser says that a page of the request's own origin has sent it. No script can set
+/// that header.
+pub(super) fn is_same_origin_page(headers: &HeaderMap) -> bool {
+    text(headers, &FETCH_SITE) == Some("same-origin")
+}
+
+pub(super) fn is_of_page(headers: &HeaderMap) -> bool {
     // Browsers send `Sec-Fetch-Site` only to secure origins and may omit `Referer`, hence the `User-Agent` check.
     [&FETCH_SITE, &header::ORIGIN, &header::REFERER].iter().any(|name| headers.contains_key(*name))
         || text(headers, &header::USER_AGENT).is_some_and(is_browser)

@@ -23,12 +23,14 @@ use hyper_util::client::legacy;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::timeout;
 
-pub use self::error::{CallError, PeerError};
-pub use self::resolution::Resolution;
 use self::{
     connector::Connector,
     error::{innermost, unreachable},
     pools::{Destinations, Pools},
+};
+pub use self::{
+    error::{CallError, PeerError},
+    resolution::Resolution,
 };
 pub use super::cluster_trust::Distrust;
 use super::{cluster_identity::ClusterIdentity, cluster_trust::causes, public_tls::Authorities};
@@ -64,6 +66,11 @@ impl PeerClient {
     fn with(connector: Connector, is_secure: bool) -> Self {
         let http = Arc::new(Destinations::new(connector));
         Self { http, scheme: if is_secure { "https" } else { "http" } }
+    }
+
+    /// Whether this client uses TLS.
+    pub fn is_secure(&self) -> bool {
+        self.scheme == "https"
     }
 
     /// Returns the URL of `path` at `address`, with this client's scheme. `path` must be empty or
@@ -209,7 +216,7 @@ impl PeerClient {
         if let Some(error) = causes(error).find_map(|cause| cause.downcast_ref::<PeerError>()) {
             return error.clone();
         }
-        let judge = if self.scheme == "https" { Distrust::of_secure } else { Distrust::of_plain };
+        let judge = if self.is_secure() { Distrust::of_secure } else { Distrust::of_plain };
         match judge(error) {
             Some(distrust) => PeerError::Distrust { address: address.to_owned(), distrust },
             None => unreachable(address, CallError::Broken(innermost(error))),

@@ -1,15 +1,22 @@
 //! A server's listening ports: the public port for clients, and the cluster port for other servers.
 //!
 //! With a cluster secret, the cluster port binds to the same address as the public port and
-//! requires mutual TLS. Without one it is unauthenticated, so it binds to loopback only.
+//! requires mutual TLS. Without one it binds to loopback, and accepts only the server's own user and
+//! root.
 
 use std::{io, net::SocketAddr};
 
-use axum::{Router, middleware::from_fn};
+use axum::{
+    Router,
+    extract::Request,
+    middleware::{Next, from_fn},
+    response::Response,
+};
 use tokio::net::{TcpListener, TcpSocket, lookup_host};
 
 use super::{
     address::bare,
+    connection::{Connection, Listener, PeerUser, can_identify_users},
     listening::Listening,
     metrics::RequestMetrics,
     origin::refuse_browsers,
@@ -57,6 +64,8 @@ pub enum BindError {
 pub struct Port {
     listener: TcpListener,
     pub address: SocketAddr,
+    /// The host that the server advertises, if this is its public port.
+    advertised: Option<String>,
     secure: Option<SecureTransport>,
 }
 
@@ -72,7 +81,9 @@ impl Port {
                 _ => BindError::Other { address, flag, source },
             }
         })?;
-        Ok(Self { listener, address, secure: None })
+        // The test needs descriptors, which clients could use up later.
+        can_identify_users();
+        Ok(Self { listener, address, advertised: None, secure: None })
     }
 
     /// Opens the public port, with TLS if a certificate is configured.
@@ -84,7 +95,7 @@ impl Port {
         let secure = at.tls.as_ref().map(SecureTransport::with_clients);
         let port = Self::open(&at.bind, port, flag).await?;
         own_ports::register(&at.advertise, port.address);
-        Ok(Self { secure, ..port })
+        Ok(Self { secure, advertised: Some(at.advertise.clone()), ..port })
     }
 
     /// Opens the cluster port: with mutual TLS if there is a cluster identity, otherwise on loopback.
@@ -110,10 +121,18 @@ impl Port {
 
     /// Serves requests until `tasks` stop, then lets in-flight requests finish.
     pub fn serve(self, answer: impl Answer, metrics: RequestMetrics, clock: Clock, tasks: &Tasks) {
-        spawn_server(self.listener, self.secure, Box::new(answer), metrics, clock, tasks);
+        let addresses = Listener { address: self.address, advertised: self.advertised };
+        spawn_server(
+            (self.listener, addresses),
+            self.secure,
+            Box::new(answer),
+            metrics,
+            clock,
+            tasks,
+        );
     }
 
-    /// Like [`Self::serve`], for a cluster port. Without TLS, it also rejects requests from web pages.
+    /// Like [`Self::serve`], for a cluster port. Without TLS, it rejects other users and web pages.
     pub fn serve_cluster(
         self,
         routes: Router,
@@ -128,10 +147,20 @@ impl Port {
             )
         });
         if self.secure.is_none() {
-            router = router.layer(from_fn(refuse_browsers));
+            router = router.layer(from_fn(refuse_browsers)).layer(from_fn(refuse_other_users));
         }
         self.serve(router, metrics, clock, tasks);
     }
+}
+
+async fn refuse_other_users(request: Request, next: Next) -> Result<Response, Problem> {
+    let user = Connection::of(request.extensions()).and_then(Connection::user);
+    if matches!(user, Some(PeerUser::Own | PeerUser::Root)) {
+        return Ok(next.run(request).await);
+    }
+    let message = "without a cluster secret, the cluster port accepts only the server's own user and \
+                   root: use sudo, or give the servers and this command the same --cluster-secret-file";
+    Err(Problem::new(Code::Untrusted, message))
 }
 
 /// Listens on the first address of `host` that can be bound.

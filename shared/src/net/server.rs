@@ -28,8 +28,13 @@ use tokio_util::sync::CancellationToken;
 use tower::ServiceExt;
 
 use super::{
-    connection_threads::note_request, head_timer::HeadTimer, metrics::RequestMetrics,
-    paced_body::PacedBody, secure_transport::SecureTransport, tasks::Tasks,
+    connection::{Connection, Listener},
+    connection_threads::note_request,
+    head_timer::HeadTimer,
+    metrics::RequestMetrics,
+    paced_body::PacedBody,
+    secure_transport::SecureTransport,
+    tasks::Tasks,
     write_limit::WriteLimited,
 };
 use crate::{
@@ -97,6 +102,9 @@ pub trait Answer: Send + Sync + 'static {
     const MAX_HEAD_BYTES: usize = MAX_HEAD_BYTES;
     /// Whether to add a [`RequestInfo`] to each request, which costs allocations.
     const NEEDS_REQUEST_INFO: bool = false;
+    /// Whether a GET or HEAD may need a trusted client. If not, such a request saves the allocations
+    /// that identify its connection, and counts as untrusted.
+    const CHECKS_READERS: bool = true;
 
     /// Handles one request, and returns its response.
     ///
@@ -129,6 +137,7 @@ pub(super) struct HttpSettings {
     max_headers: Option<usize>,
     max_head_bytes: usize,
     needs_request_info: bool,
+    checks_readers: bool,
 }
 
 impl<A: Answer> Handler for A {
@@ -138,6 +147,7 @@ impl<A: Answer> Handler for A {
             max_headers: A::MAX_HEADERS,
             max_head_bytes: A::MAX_HEAD_BYTES,
             needs_request_info: A::NEEDS_REQUEST_INFO,
+            checks_readers: A::CHECKS_READERS,
         }
     }
 
@@ -148,6 +158,7 @@ impl<A: Answer> Handler for A {
 
 /// The state that all connections of a listener share.
 struct Shared {
+    addresses: Arc<Listener>,
     secure: Option<SecureTransport>,
     handler: Box<dyn Handler>,
     settings: HttpSettings,
@@ -158,7 +169,7 @@ struct Shared {
 
 /// Serves `listener` until `tasks` stop, then lets in-flight requests finish.
 pub(super) fn spawn_server(
-    listener: TcpListener,
+    (listener, addresses): (TcpListener, Listener),
     secure: Option<SecureTransport>,
     handler: Box<dyn Handler>,
     metrics: RequestMetrics,
@@ -167,7 +178,9 @@ pub(super) fn spawn_server(
 ) {
     let settings = handler.settings();
     let write_limit = WRITE_LIMIT;
-    let shared = Arc::new(Shared { secure, handler, settings, metrics, clock, write_limit });
+    let addresses = Arc::new(addresses);
+    let shared =
+        Arc::new(Shared { addresses, secure, handler, settings, metrics, clock, write_limit });
     tasks.spawn("port", accept_loop(listener, shared, tasks.clone()));
 }
 
@@ -179,8 +192,9 @@ async fn accept_loop(listener: TcpListener, shared: Arc<Shared>, tasks: Tasks) {
             () = tasks.stopped() => return,
         };
         match accepted {
-            Ok((stream, permit)) => {
-                let connection = serve_connection(stream, permit, shared.clone(), tasks.clone());
+            Ok((stream, peer, permit)) => {
+                let connection =
+                    serve_connection(stream, peer, permit, shared.clone(), tasks.clone());
                 tasks.spawn_connection(connection);
             }
             Err(error) => {
@@ -203,16 +217,17 @@ fn max_connections() -> usize {
 async fn accept(
     listener: &TcpListener,
     permits: &Arc<Semaphore>,
-) -> io::Result<(std::net::TcpStream, OwnedSemaphorePermit)> {
+) -> io::Result<(std::net::TcpStream, SocketAddr, OwnedSemaphorePermit)> {
     let permit = permits.clone().acquire_owned().await.map_err(io::Error::other)?;
-    let (stream, _) = listener.accept().await?;
+    let (stream, peer) = listener.accept().await?;
     // macOS refuses this once the peer has reset the connection, which must not pause the listener.
     let _ = stream.set_nodelay(true);
-    Ok((stream.into_std()?, permit))
+    Ok((stream.into_std()?, peer, permit))
 }
 
 async fn serve_connection(
     stream: std::net::TcpStream,
+    peer: SocketAddr,
     permit: OwnedSemaphorePermit,
     shared: Arc<Shared>,
     tasks: Tasks,
@@ -223,9 +238,7 @@ async fn serve_connection(
             return tracing::warn!("cannot set up the socket of an accepted connection: {error}");
         }
     };
-    let peer = shared.settings.needs_request_info.then(|| stream.peer_addr().ok()).flatten();
-    // A listener on `::` shows an IPv4 client as an IPv6 address.
-    let peer = peer.map(|peer| SocketAddr::new(peer.ip().to_canonical(), peer.port()));
+    let peer = Arc::new(Connection::new(shared.addresses.clone(), peer));
     // A child token, because polling the shared one would contend on its lock.
     let stopping = tasks.stopping();
     match &shared.secure {
@@ -250,14 +263,14 @@ async fn serve_connection(
 /// Serves requests until the peer disconnects or the server stops.
 async fn serve_http(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    peer: Option<SocketAddr>,
+    peer: Arc<Connection>,
     shared: &Arc<Shared>,
     stopping: &CancellationToken,
 ) {
     let id = rand::random();
     let service = service_fn(move |request| {
         note_request(id);
-        answer(request, peer, shared.clone())
+        answer(request, peer.clone(), shared.clone())
     });
     let mut builder = http1::Builder::new();
     if let Some(most) = shared.settings.max_headers {
@@ -288,13 +301,15 @@ async fn serve_http(
 
 async fn answer(
     mut request: hyper::Request<Incoming>,
-    peer: Option<SocketAddr>,
+    peer: Arc<Connection>,
     shared: Arc<Shared>,
 ) -> Result<Response<PacedBody>, Infallible> {
     let start = shared.clock.boot();
     let id = RequestId(rand::random());
     if shared.settings.needs_request_info {
-        request.extensions_mut().insert(RequestInfo { id, peer });
+        request.extensions_mut().insert(RequestInfo { id, peer: Some(peer.peer) });
+    } else if shared.settings.checks_readers || !request.method().is_safe() {
+        request.extensions_mut().insert(peer);
     }
     let verb = request.method().clone();
     // Called within the future, so that a panic in the call itself is caught too.
@@ -375,8 +390,12 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let permits = Arc::new(Semaphore::new(1));
-        let (stream, permit) = accept(&listener, &permits).await.unwrap();
+        let (stream, peer, permit) = accept(&listener, &permits).await.unwrap();
         let shared = Arc::new(Shared {
+            addresses: Arc::new(Listener {
+                address: listener.local_addr().unwrap(),
+                advertised: None,
+            }),
             secure: None,
             settings: router.settings(),
             handler: Box::new(router),
@@ -385,7 +404,7 @@ mod tests {
             write_limit: WRITE_LIMIT,
         });
         let tasks = Tasks::new();
-        tasks.spawn_contained(serve_connection(stream, permit, shared, tasks.clone()));
+        tasks.spawn_contained(serve_connection(stream, peer, permit, shared, tasks.clone()));
         (client, permits)
     }
 

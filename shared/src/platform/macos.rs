@@ -4,6 +4,7 @@ use std::{
     ffi::OsString,
     fs::File,
     io,
+    net::SocketAddr,
     os::unix::ffi::OsStringExt,
     path::{Path, PathBuf},
     process::Command,
@@ -46,6 +47,11 @@ pub fn is_bind_mount(_path: &Path) -> bool {
 /// Always empty, because macOS has no btrfs subvolumes.
 pub fn subvolume_mounts(_path: &Path) -> Vec<PathBuf> {
     Vec::new()
+}
+
+/// Always fails, because macOS tells the owner of a TCP socket only through private interfaces.
+pub(crate) fn socket_owner(_bound: SocketAddr, _peer: SocketAddr) -> io::Result<Option<u32>> {
+    Err(io::ErrorKind::Unsupported.into())
 }
 
 pub fn host_name() -> Option<String> {

@@ -1,6 +1,7 @@
 //! What differs between Linux and macOS, behind one set of names.
 //!
 //! - `linux`, `macos`: information about the system and its file systems.
+//! - `linux_sockets`: the owner of a socket.
 //! - `linux_io`: control over the page cache and sockets.
 //! - `portable_io`: the same functions as no-ops. The feature `portable-io` selects them on Linux
 //!   too, for tests.
@@ -11,6 +12,8 @@
 mod linux;
 #[cfg(all(target_os = "linux", not(feature = "portable-io")))]
 mod linux_io;
+#[cfg(target_os = "linux")]
+mod linux_sockets;
 #[cfg(target_os = "macos")]
 mod macos;
 #[cfg(any(not(target_os = "linux"), feature = "portable-io"))]
@@ -23,6 +26,8 @@ mod tests;
 pub use linux::*;
 #[cfg(all(target_os = "linux", not(feature = "portable-io")))]
 pub use linux_io::*;
+#[cfg(target_os = "linux")]
+pub(crate) use linux_sockets::socket_owner;
 #[cfg(target_os = "macos")]
 pub use macos::*;
 #[cfg(any(not(target_os = "linux"), feature = "portable-io"))]

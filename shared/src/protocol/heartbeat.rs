@@ -1,21 +1,23 @@
 //! The heartbeat that a volume server sends to every master, and its response.
 
+use serde::{Deserialize, Serialize};
+
 use crate::{
     id::VolumeId,
+    net::trust::TrustedClients,
+    protocol::{
+        access::AccessReport,
+        corruption::CorruptReplica,
+        disk_progress::DiskStatus,
+        marks::{CommitReport, VolumeMark},
+        pending_copies::CopyState,
+        replicas::{SetAsideReplica, SurplusReplica},
+        verification::{Verification, VerificationOrders},
+    },
     wire::{
         CatalogPosition, Epoch, FeatureLevel, Heartbeat, HeartbeatAnswer, Problem, RunToken,
         Timeline,
     },
-};
-use serde::{Deserialize, Serialize};
-
-use crate::protocol::{
-    corruption::CorruptReplica,
-    disk_progress::DiskStatus,
-    marks::{CommitReport, VolumeMark},
-    pending_copies::CopyState,
-    replicas::{SetAsideReplica, SurplusReplica},
-    verification::{Verification, VerificationOrders},
 };
 
 /// The heartbeat route: `POST` on a master's cluster port. Takes a [`HeartbeatRequest`], and
@@ -94,6 +96,8 @@ pub struct ServerFacts {
     pub follows_request_host: bool,
     /// The latest S3 catalog position that a leader has sent to the server.
     pub catalog_position: Option<CatalogPosition>,
+    #[serde(skip_serializing_if = "AccessReport::is_empty")]
+    pub access: AccessReport,
 }
 
 /// The [progress](crate::protocol::disk_progress) of one data directory's disk, as reported in a heartbeat.
@@ -165,6 +169,9 @@ pub struct Orders {
     /// The master's applied Raft index. A server that joins, moves or is forgotten changes it, so
     /// the list of servers need not be fetched while it stays.
     pub applied_index: Option<u64>,
+    /// The leader's `--trusted-clients`. Releases up to 0.4.0 send `None`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub trusted_clients: Option<TrustedClients>,
 }
 
 /// Why a master does not accept a volume server. Each variant holds a message with the remedy.

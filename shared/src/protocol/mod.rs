@@ -4,6 +4,7 @@
 //! Their JSON must stay readable during a rolling upgrade, so a new field needs a default, and a
 //! new variant needs a feature level.
 
+pub mod access;
 pub mod awaited_job;
 pub mod body_custody;
 pub mod call;

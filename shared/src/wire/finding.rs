@@ -107,7 +107,7 @@ finding_codes! {
         "Wait while it repairs itself from another master. If none is healthy, rebuild the \
          catalog";
     DefaultsDiffer = "DEFAULTS_DIFFER", Notice,
-        "Give all masters the same `--peers` and `--default-replication`";
+        "Give all masters the same `--peers`, `--default-replication` and `--trusted-clients`";
     CertificateExpiring = "CERTIFICATE_EXPIRING", Notice,
         "Renew it";
     CertificateExpired = "CERTIFICATE_EXPIRED", AtRisk,
@@ -298,4 +298,11 @@ finding_codes! {
     // Former replicas
     VolumeVerifying = "VOLUME_VERIFYING", AtRisk,
         "Wait, unless the message names a step";
+    // Access
+    UntrustedClients = "UNTRUSTED_CLIENTS", Notice,
+        "If one is your application, add its address to `--trusted-clients`, or give it the admin \
+         token";
+    LocalUsersTrusted = "LOCAL_USERS_TRUSTED", Notice,
+        "On Linux, allow the server `AF_NETLINK`. Otherwise use `--cluster-secret-file` and \
+         `--trusted-clients none` on a shared machine";
 }

@@ -6,6 +6,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::FeatureLevel;
 use crate::traffic::Traffic;
 
 /// An S3 gateway's periodic report of its state to a master.
@@ -19,6 +20,10 @@ pub struct GatewayReport {
     /// The gateway's advertised `host:port`.
     pub address: String,
     pub version: String,
+    /// The highest feature level that the gateway supports. The master takes it from the request's
+    /// header.
+    #[serde(skip)]
+    pub supported_level: FeatureLevel,
     /// When the gateway's TLS certificate expires, in Unix time. `None` without TLS.
     pub certificate_expires_at_secs: Option<u64>,
     /// The counters of S3 requests since the gateway started.

@@ -47,6 +47,8 @@ pub enum Code {
     Unauthorized,
     /// The request is not permitted (403).
     Forbidden,
+    /// The request needs a trusted client, and nothing was changed (403).
+    Untrusted,
     /// No such needle (404).
     NotFound,
     /// No such volume in the cluster (404).
@@ -92,7 +94,7 @@ impl Code {
         match self {
             Self::BadRequest | Self::BadFid | Self::BadMultipart | Self::Md5Mismatch => 400,
             Self::Unauthorized => 401,
-            Self::CookieMismatch | Self::Forbidden => 403,
+            Self::CookieMismatch | Self::Forbidden | Self::Untrusted => 403,
             Self::NotFound | Self::VolumeNotFound | Self::NoRoute => 404,
             Self::MethodNotAllowed => 405,
             Self::TooSlow => 408,

@@ -36,6 +36,7 @@ fn embed_follower(quorum: &mut Quorum, tasks: &Tasks) -> Master {
         volume_size_limit_bytes: None,
         default_replication: "000".parse().unwrap(),
         repair_delay: Duration::from_secs(10),
+        trusted_clients: Default::default(),
         options: MasterOptions::default(),
         max_needle_bytes: 1 << 20,
     };

@@ -272,6 +272,7 @@ impl Reporter {
         remove_surplus(&self.context.replicator, &orders);
         let is_ready = response.is_leader && orders.unreachable.is_none();
         if response.is_leader {
+            self.context.masters.trust(orders.trusted_clients.unwrap_or_default());
             self.context.redundancy.clear();
             self.context.numbers.note_received(response.acknowledged);
             *self.context.masters.applied_index.lock() = orders.applied_index;

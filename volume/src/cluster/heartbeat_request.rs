@@ -5,7 +5,10 @@ use std::{sync::LazyLock, time::Duration};
 use dulse_shared::{
     net::{peer::PeerError, public_tls::PublicTls, public_url::HOST_PLACEHOLDER},
     platform,
-    protocol::heartbeat::{self, HeartbeatReply, HeartbeatRequest, ServerFacts},
+    protocol::{
+        access::AccessReport,
+        heartbeat::{self, HeartbeatReply, HeartbeatRequest, ServerFacts},
+    },
     wire::{Heartbeat, JobKind},
 };
 
@@ -57,6 +60,10 @@ pub(super) fn facts(context: &ReportContext, heartbeat: &Heartbeat) -> ServerFac
         certificate_expires_at_secs: tls.as_ref().and_then(PublicTls::expires_at_secs),
         follows_request_host: introduction.public_url.contains(HOST_PLACEHOLDER),
         catalog_position: StoredCatalogPosition::of(store).latest(),
+        access: AccessReport {
+            refusals: context.masters.refusals.report(store.shared().clock.boot()),
+            admits_all_local_users: context.admits_all_local_users,
+        },
     }
 }
 

@@ -14,10 +14,10 @@ use std::{
 use dulse_shared::{
     clock::BootTime,
     id::VolumeId,
-    net::{address::ServerAddress, peer::PeerClient},
+    net::{address::ServerAddress, peer::PeerClient, refusals::Refusals, trust::TrustedClients},
     wire::{self, Code, HeartbeatAnswer, MasterReport, Problem, Warning, route},
 };
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 
 use crate::store::Store;
@@ -43,6 +43,11 @@ pub struct Masters {
     pub(crate) is_own_opening: AtomicBool,
     /// Warnings that heartbeats carry on behalf of the process that runs this server.
     pub(crate) process_warnings: Mutex<Vec<Warning>>,
+    /// The leader's `--trusted-clients`. `None` until a leader has responded, and so has confirmed
+    /// the feature level.
+    pub(crate) trusted_clients: RwLock<Option<TrustedClients>>,
+    /// The refusals of untrusted clients, which heartbeats report.
+    pub(crate) refusals: Refusals,
 }
 
 /// The outcome of the last report to an address.
@@ -95,7 +100,14 @@ impl Masters {
             applied_index: Mutex::default(),
             is_own_opening: false.into(),
             process_warnings: Mutex::default(),
+            trusted_clients: RwLock::default(),
+            refusals: Refusals::default(),
         }
+    }
+
+    /// Adopts the leader's list of trusted clients. The leader's feature level must be in effect.
+    pub fn trust(&self, clients: TrustedClients) {
+        *self.trusted_clients.write() = Some(clients);
     }
 
     /// Records that `master` acknowledged a report, and learns the masters that it lists.

@@ -64,6 +64,8 @@ pub(crate) struct ReportContext {
     pub(crate) tokens: Arc<TokenKeeper>,
     pub(crate) redundancy: Arc<RedundancyCheck>,
     pub(crate) upkeep: Arc<Upkeep>,
+    /// Whether a port takes every user of this machine for the server's own.
+    pub(crate) admits_all_local_users: bool,
     pub(crate) is_beside_master: bool,
     pub(crate) repair_rate: NonZeroU64,
     /// Whether the leader has last said that this server is being drained.

@@ -13,12 +13,13 @@ use axum::{
 };
 use dulse_shared::{
     id::VolumeId,
+    net::trust::FORWARDED,
     protocol::body_custody::BodyCustody,
     wire::{Code, Epoch, Problem, VolumeConfig, VolumeState},
 };
 use tokio::time::{Instant, sleep};
 
-use super::{forward::FORWARDED, state::PublicPort};
+use super::state::PublicPort;
 use crate::engine::{
     moving::{is_handing_over, move_target},
     volume::Volume,

@@ -76,6 +76,7 @@ pub(super) fn write_problem(fid: Fid, error: &WriteError) -> Problem {
     let code = match error {
         WriteError::NotFound => Code::NotFound,
         WriteError::CookieMismatch => Code::CookieMismatch,
+        WriteError::Exists => Code::Conflict,
         WriteError::Refused(Refusal { condition, .. }) => match condition {
             Condition::Full | Condition::NoRoom => Code::VolumeFull,
             Condition::Starting => Code::NotReady,

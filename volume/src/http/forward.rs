@@ -8,9 +8,7 @@ use std::{fmt::Display, time::Duration};
 
 use axum::{
     body::{Body, HttpBody},
-    http::{
-        HeaderName, HeaderValue, Request, StatusCode, header, request::Parts, uri::PathAndQuery,
-    },
+    http::{HeaderValue, Request, StatusCode, header, request::Parts, uri::PathAndQuery},
     response::{IntoResponse, Response},
 };
 use dulse_shared::{
@@ -19,8 +17,9 @@ use dulse_shared::{
         gateway::{Caller, ServerPorts},
         peer::{CallError, PeerError},
         public_url::{HOST_PLACEHOLDER, host_of, request_host},
+        trust::{FORWARDED, UntrustedClient},
     },
-    wire::{Code, Neighbour, PeerLocation, PeerLookup, Problem},
+    wire::{Code, FeatureLevel, Neighbour, PeerLocation, PeerLookup, Problem},
 };
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use http_body_util::BodyExt;
@@ -36,11 +35,10 @@ use super::{
     query::Query,
     read_retry::await_failover,
     state::PublicPort,
+    trust,
 };
 use crate::config::ReadMode;
 
-/// The header that counts how many times a request has been forwarded.
-pub(super) const FORWARDED: HeaderName = HeaderName::from_static("dulse-forwarded");
 /// The maximum number of times that a request is forwarded: once to a server that has the volume,
 /// from there to the primary, and from there to its successor if the volume has just moved.
 const MAX_FORWARDS: u8 = 3;
@@ -144,7 +142,11 @@ pub(super) async fn forward_write(
     // The timeout starts when the body is dropped, which happens once it is fully sent.
     let (sent, is_sent) = oneshot::channel::<()>();
     let body = Body::new(body.map_frame(move |frame| (frame, &sent).0));
-    let response = send(state, server, forwarded(request, body));
+    let mut forwarded = forwarded(request, body);
+    if state.caller == Caller::Public {
+        trust::client_of(request).describe_in(forwarded.headers_mut());
+    }
+    let response = send(state, server, forwarded);
     let deadline = async {
         drop(is_sent.await);
         // Keep waiting while the server is alive, because it ends the write itself if its volume
@@ -421,12 +423,22 @@ pub(super) async fn ask(
 async fn send(
     state: &PublicPort,
     server: &ServerPorts,
-    request: Request<Body>,
+    mut request: Request<Body>,
 ) -> Result<Response, PeerError> {
-    match state.caller {
+    let level = state.settings.store.level().active();
+    let cluster_ports = match state.caller {
+        Caller::Gateway => Some(&state.gateway),
+        Caller::Trusted if level >= FeatureLevel::TRUSTED_CLIENTS => Some(&state.trusted),
+        Caller::Trusted => {
+            UntrustedClient::UNPROVEN.describe_in(request.headers_mut());
+            None
+        }
+        Caller::Public => None,
+    };
+    match cluster_ports {
         // Boxed, or the future of every request would be as large.
-        Caller::Gateway => Box::pin(state.gateway.send(server, request)).await,
-        Caller::Public => Ok(state.http.forward(&server.public, request).await?.into_response()),
+        Some(client) => Box::pin(client.send(server, request)).await,
+        None => Ok(state.http.forward(&server.public, request).await?.into_response()),
     }
 }
 

@@ -42,6 +42,7 @@ mod status;
 #[cfg(test)]
 mod tests;
 mod tokens;
+mod trust;
 mod upload;
 mod write;
 

@@ -82,7 +82,7 @@ pub(super) async fn read(state: &PublicPort, request: &Parts) -> Result<Response
     // redirected client knows no other server.
     if matches!(found, Err(ReadError::NoLease(_) | ReadError::Undecided(_)))
         && reaches_others
-        && state.caller == Caller::Public
+        && state.caller != Caller::Gateway
         && let Some(response) = Box::pin(read_from_other_replica(state, request)).await
     {
         return Ok(response);

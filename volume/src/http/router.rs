@@ -30,13 +30,15 @@ use super::{
     read_retry::{self, read_around_failover},
     state::{HttpSettings, PublicPort},
     tokens::{check_token, with_new_token},
-    write,
+    trust, write,
 };
 
 /// The methods that CORS allows.
 const VERBS: HeaderValue = HeaderValue::from_static("PUT, POST, GET, DELETE, OPTIONS");
 
 impl Answer for PublicPort {
+    const CHECKS_READERS: bool = false;
+
     fn answer(&self, request: Request) -> impl Future<Output = Response> + Send {
         self.respond(request).boxed()
     }
@@ -44,8 +46,8 @@ impl Answer for PublicPort {
 
 impl PublicPort {
     async fn respond(&self, request: Request) -> Response {
-        let (parts, body) = request.into_parts();
-        let routed = route(self, &parts, body).await;
+        let (mut parts, body) = request.into_parts();
+        let routed = route(self, &mut parts, body).await;
         let mut response = if is_misdirected_s3(&parts, &routed) {
             refuse_s3("volume server", None)
         } else {
@@ -79,7 +81,7 @@ fn is_misdirected_s3(request: &Parts, routed: &Result<Response, Problem>) -> boo
     lacks_fid && is_s3_request(&request.headers)
 }
 
-async fn route(state: &PublicPort, request: &Parts, body: Body) -> Result<Response, Problem> {
+async fn route(state: &PublicPort, request: &mut Parts, body: Body) -> Result<Response, Problem> {
     if request.method == Method::OPTIONS {
         return Ok(options());
     }
@@ -97,12 +99,16 @@ async fn route(state: &PublicPort, request: &Parts, body: Body) -> Result<Respon
     let begun = state.settings.clock.boot();
     let permitted = match state.caller {
         Caller::Gateway => Ok(()),
-        Caller::Public if state.s3_only => Err(fid_api_closed()),
+        _ if state.s3_only => Err(fid_api_closed()),
+        Caller::Trusted => Ok(()),
         Caller::Public => {
             refuse_master_route(state, request).and_then(|()| check_token(state, request))
         }
     };
     let mut response = match permitted.and_then(|()| state.settings.masters.require_accepted()) {
+        Ok(()) if is_write(&request.method) && trust::is_untrusted(state) => {
+            Box::pin(change_as_client(state, request, body)).await
+        }
         Ok(()) => serve(state, request, body).await,
         Err(problem) => refuse(request, body, problem).await,
     };
@@ -181,9 +187,34 @@ pub(super) async fn serve(
     }
 }
 
+fn is_write(method: &Method) -> bool {
+    matches!(*method, Method::PUT | Method::POST | Method::DELETE)
+}
+
+/// Serves a write that has reached the public port, with the rights of its client.
+async fn change_as_client(
+    state: &PublicPort,
+    request: &mut Parts,
+    body: Body,
+) -> Result<Response, Problem> {
+    let trusted;
+    let state = match trust::decide(state, request) {
+        Ok(Some(client)) => {
+            request.extensions.insert(client);
+            state
+        }
+        Ok(None) => {
+            trusted = state.for_trusted_clients();
+            &trusted
+        }
+        Err(problem) => return refuse(request, body, problem).await,
+    };
+    change(state, request, body).await
+}
+
 async fn change(state: &PublicPort, request: &Parts, body: Body) -> Result<Response, Problem> {
     let method = &request.method;
-    if !matches!(*method, Method::PUT | Method::POST | Method::DELETE) {
+    if !is_write(method) {
         let text = format!("unsupported method {method}: use GET, HEAD, PUT, POST or DELETE");
         return Err(Problem::new(Code::BadRequest, text));
     }

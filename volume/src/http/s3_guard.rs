@@ -37,7 +37,7 @@ pub(super) struct S3Guard<'a> {
 impl<'a> S3Guard<'a> {
     /// Returns the guard for a request, or `None` if the request is unrestricted.
     pub(super) fn of(port: &PublicPort, volume: &'a Arc<Volume>, fid: Fid) -> Option<Self> {
-        (port.caller == Caller::Public && volume.collection().is_s3())
+        (port.caller != Caller::Gateway && volume.collection().is_s3())
             .then_some(Self { volume, fid })
     }
 

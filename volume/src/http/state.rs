@@ -8,7 +8,7 @@ use dulse_shared::{
     clock::{BootTime, Clock},
     history::History,
     net::{
-        gateway::{Caller, GatewayClient},
+        gateway::{Caller, ClusterPortClient},
         metrics::Metrics,
         peer::PeerClient,
         public_tls::Authorities,
@@ -78,13 +78,14 @@ pub struct PublicPort {
     /// The client for calls to other servers' public ports.
     pub(super) http: PeerClient,
     /// The client for calls to other servers on behalf of an S3 gateway.
-    pub(super) gateway: Arc<GatewayClient>,
+    pub(super) gateway: Arc<ClusterPortClient>,
+    /// The client for calls to other servers on behalf of a trusted client.
+    pub(super) trusted: Arc<ClusterPortClient>,
     pub(super) holders: Arc<HolderCache>,
     pub(super) small_reads: Arc<CallClient>,
     pub(super) directory: Arc<ServerDirectory>,
     pub(super) startup: Arc<Startup>,
-    /// Whether this instance serves public callers or S3 gateways. Requests for a manifest's chunks
-    /// inherit it.
+    /// On whose behalf this instance serves requests. Requests for a manifest's chunks inherit it.
     pub(super) caller: Caller,
     /// Whether public callers are denied all access to needles.
     pub(super) s3_only: bool,
@@ -99,7 +100,9 @@ impl PublicPort {
         let upload_metrics = Arc::new(UploadMetrics::register(&settings.metrics));
         let started = settings.clock.boot();
         let http = PeerClient::for_public_ports(settings.authorities.as_ref());
-        let gateway = Arc::new(GatewayClient::new(settings.links.peers.clone()));
+        let gateway = Arc::new(ClusterPortClient::for_gateway(settings.links.peers.clone()));
+        let trusted =
+            Arc::new(ClusterPortClient::for_trusted_clients(settings.links.peers.clone()));
         let small_reads =
             Arc::new(CallClient::new(settings.links.peers.clone(), small_reads::ROUTE));
         let holders = Arc::default();
@@ -113,6 +116,7 @@ impl PublicPort {
             started,
             http,
             gateway,
+            trusted,
             holders,
             small_reads,
             directory,
@@ -130,6 +134,11 @@ impl PublicPort {
     pub(crate) fn with_access(self, options: VolumeOptions) -> Self {
         let VolumeOptions { s3_only, feed_token, .. } = options;
         Self { s3_only, feed_token, ..self }
+    }
+
+    /// Returns a variant of this port for trusted clients.
+    pub(crate) fn for_trusted_clients(&self) -> Self {
+        Self { caller: Caller::Trusted, ..self.clone() }
     }
 
     /// Returns a variant of this port for S3 gateways, which need no tokens and follow no

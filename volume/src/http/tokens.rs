@@ -37,7 +37,10 @@ pub(super) fn check_token(port: &PublicPort, request: &Parts) -> Result<(), Prob
 /// upload, or during a wait for the volume. `None` if writes need no token.
 pub(super) fn with_new_token(port: &PublicPort, request: &Parts) -> Option<Box<Parts>> {
     let HttpSettings { tokens, clock, .. } = &port.settings;
-    let key = tokens.write.as_ref().filter(|_| port.caller == Caller::Public)?;
+    if port.caller == Caller::Gateway {
+        return None;
+    }
+    let key = tokens.write.as_ref()?;
     let query = request.uri.query();
     let may_list = Query::new(query).is_true("cm");
     let token = key.sign(Claim { may_list, ..fid_of(request)?.into() }, clock.wall_secs());

@@ -30,6 +30,7 @@ use super::{
     replaced::{check_cookie, intact_copy},
     s3_guard::S3Guard,
     state::PublicPort,
+    trust,
     upload::{self, Upload},
 };
 use crate::{
@@ -65,7 +66,7 @@ async fn store(
     let path = needle_path::decode(request.uri.path()).map_err(Problem::from)?;
     let (path, volume, options) = target(state, request, &path)?;
     check_access(state, &volume, path.fid, request).await?;
-    let mode = options.put_mode(&volume, path.fid).await?;
+    let mode = options.put_mode(state, &volume, path.fid).await?;
     let may_compress = state.compresses;
     let mut ahead =
         SendAhead::new(&state.settings.links, &volume, body.announced_len(), may_compress);
@@ -73,7 +74,7 @@ async fn store(
         upload::receive(&state.uploads, request, body, path.base, volume.dir(), &mut ahead).await?;
     let file_len = upload.inspect().await?;
     // A gateway's manifest lists chunks that it has just written, so it needs no check.
-    if options.is_chunk_manifest && state.caller == Caller::Public {
+    if options.is_chunk_manifest && state.caller != Caller::Gateway {
         Box::pin(manifest_upload::check(state, path.fid, &upload)).await?;
     }
     ahead.finish(&upload.data).await;
@@ -99,20 +100,31 @@ async fn store(
     let may_compress = may_compress && !ahead.was_received();
     let metrics = Some(state.upload_metrics.clone());
     let put = Put { mode, may_compress, metrics, abandoned: None };
+    let is_untrusted_overwrite = matches!(mode, PutMode::Upload { .. })
+        && trust::is_untrusted(state)
+        && volume.has_key(path.fid.key);
     let outcome = if needle.data.data_len() <= ATTACHED_BYTES {
         let data = needle.data.clone();
         put.store(&volume, needle).await.map_err(|error| (error, Some(data)))
     } else {
         put_detached(state, volume.clone(), needle, put, reservation.into_charge(), ahead).await
     };
-    match outcome.map_err(|(error, data)| failed(put_problem(path.fid, &error), data))? {
-        PutOutcome::Stored => Ok(stored(upload, file_len)?),
+    match outcome
+        .map_err(|(error, data)| failed(put_problem(state, request, path.fid, &error), data))?
+    {
+        PutOutcome::Stored => {
+            if is_untrusted_overwrite {
+                trust::count_overwrite(state, request);
+            }
+            Ok(stored(upload, file_len)?)
+        }
         PutOutcome::Unchanged => Ok(unchanged(&upload)),
     }
 }
 
-fn put_problem(fid: Fid, error: &WriteError) -> Problem {
+fn put_problem(state: &PublicPort, request: &Parts, fid: Fid, error: &WriteError) -> Problem {
     match error {
+        WriteError::Exists => trust::refuse_overwrite(state, request),
         // Only a restore is conditional on a version of the needle.
         WriteError::NotFound => restore_conflict(fid),
         _ => write_problem(fid, error),
@@ -196,7 +208,7 @@ fn target<'a>(
     // Only public callers may write past a volume's size limit, with fids that were assigned before
     // it filled. A gateway takes fids by the thousand and would use up that margin, so it retries
     // in another volume instead.
-    let is_promised = || state.caller == Caller::Public && is_within_margin(&volume);
+    let is_promised = || state.caller != Caller::Gateway && is_within_margin(&volume);
     let is_restorable = || {
         options.restore.is_some()
             && volume.condition() == Condition::Full
@@ -241,7 +253,7 @@ impl Options {
         query.flag("fsync")?;
         let restore = match state.caller {
             Caller::Gateway => query.parsed(needle_restore::PARAMETER)?,
-            Caller::Public => None,
+            Caller::Public | Caller::Trusted => None,
         };
         Ok(Self {
             restore,
@@ -251,9 +263,19 @@ impl Options {
         })
     }
 
-    async fn put_mode(&self, volume: &Arc<Volume>, fid: Fid) -> Result<PutMode, Problem> {
+    async fn put_mode(
+        &self,
+        state: &PublicPort,
+        volume: &Arc<Volume>,
+        fid: Fid,
+    ) -> Result<PutMode, Problem> {
         let Some(restore) = self.restore else {
-            return Ok(PutMode::Upload { is_time_given: self.ts.is_some() });
+            let is_time_given = self.ts.is_some();
+            return Ok(if trust::may_replace(state) {
+                PutMode::Upload { is_time_given }
+            } else {
+                PutMode::Create { is_time_given }
+            });
         };
         let may_replace = restore == RestoreMode::Replace;
         let condition = Box::pin(writer::prepare_restore(volume, fid.key, fid.cookie, may_replace));

@@ -116,21 +116,21 @@ impl LargeNeedle {
 
     /// Whether the needle's data equals `data`, whose checksum is `checksum`. It is read only if
     /// length and checksum match.
-    pub(crate) async fn has_data(self, data: &NeedleData, checksum: u32) -> bool {
+    pub(crate) async fn has_data(self, data: &NeedleData, checksum: u32) -> io::Result<bool> {
         if self.data_len() != data.data_len() || !self.has_checksum(checksum) {
-            return false;
+            return Ok(false);
         }
         let mut chunks = pin!(self.stream());
         let mut position = 0;
-        while let Ok(Some(chunk)) = chunks.try_next().await {
+        while let Some(chunk) = chunks.try_next().await? {
             let data = data.clone();
             let from = position;
             position += chunk.len() as u64;
-            if !matches!(on_blocking_pool(move || data.has_at(from, &chunk)).await, Ok(true)) {
-                return false;
+            if !on_blocking_pool(move || data.has_at(from, &chunk)).await? {
+                return Ok(false);
             }
         }
-        position == data.data_len()
+        Ok(position == data.data_len())
     }
 }
 

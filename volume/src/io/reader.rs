@@ -9,6 +9,7 @@ use bytes::Bytes;
 use dulse_shared::id::{Cookie, NeedleKey, Ts, VolumeId};
 
 use super::{
+    blocking::on_blocking_pool,
     decompression::decompress_whole,
     file_read::FileRead,
     large_needle::LargeNeedle,
@@ -24,8 +25,8 @@ use crate::{
     },
     erasure::LOST,
     format::{
-        BlockChecksums, GzipTable, HEAD_LEN, Head, Needle, NeedleMeta, NewNeedle, Tail, Version,
-        record_len,
+        BlockChecksums, DataLen, GzipTable, HEAD_LEN, Head, Needle, NeedleMeta, NewNeedle, Tail,
+        Version, record_len,
     },
     replica::Reads,
 };
@@ -247,29 +248,29 @@ async fn locate(
     }
 }
 
-/// Whether an identical needle is already stored. The modification time is compared only if the
-/// uploader gave one. Never true with a TTL on the needle or the volume, because a repeated upload
-/// then extends the needle's life.
-pub async fn is_unchanged(
+/// Whether an identical needle is stored. The modification time is compared only if the uploader gave
+/// one.
+pub(super) async fn is_stored(
     volume: &Arc<Volume>,
     new: &NewNeedle<NeedleData>,
     is_time_given: bool,
-) -> bool {
-    if !volume.ttl().is_none() || !new.meta.ttl.is_none() {
-        return false;
+) -> Result<bool, ReadError> {
+    let old = match read_needle(volume, new.key, new.cookie).await {
+        Err(ReadError::NotFound) => return Ok(false),
+        old => old?,
+    };
+    if !old.has_checksum(new.checksum) || !is_same_meta(old.meta(), &new.meta, is_time_given) {
+        return Ok(false);
     }
-    match read_needle(volume, new.key, new.cookie).await {
-        Ok(Found::Whole(old)) => {
-            old.checksum == new.checksum
-                && matches!(&new.data, NeedleData::Memory(data) if old.data == data)
-                && is_same_meta(&old.meta, &new.meta, is_time_given)
+    let is_equal = match (old, new.data.clone()) {
+        (Found::Whole(old), NeedleData::Memory(data)) => Ok(old.data == data),
+        (Found::Whole(old), data) => {
+            let has_same_len = data.data_len() == old.data.len() as u64;
+            on_blocking_pool(move || Ok(has_same_len && data.has_at(0, &old.data)?)).await
         }
-        Ok(Found::Large(old)) => {
-            is_same_meta(old.meta(), &new.meta, is_time_given)
-                && old.has_data(&new.data, new.checksum).await
-        }
-        Err(_) => false,
-    }
+        (Found::Large(old), data) => old.has_data(&data, new.checksum).await,
+    };
+    is_equal.map_err(|source| ReadError::Io { volume: volume.id(), key: new.key, source })
 }
 
 fn is_same_meta(old: &NeedleMeta, new: &NeedleMeta, is_time_given: bool) -> bool {

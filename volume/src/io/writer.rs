@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use dulse_shared::id::{Cookie, NeedleKey};
+use dulse_shared::{
+    id::{Cookie, NeedleKey},
+    wire::Condition,
+};
 use futures_util::future::OptionFuture;
 use tokio_util::sync::CancellationToken;
 
@@ -13,7 +16,7 @@ use super::{
 };
 use crate::{
     engine::{
-        log::{RestoreCondition, Write, WriteError, Written, enqueue, enqueue_restore},
+        log::{PutCondition, Write, WriteError, Written, enqueue, enqueue_if},
         needle_data::NeedleData,
         volume::Volume,
     },
@@ -45,8 +48,11 @@ pub async fn put(
 pub(crate) enum PutMode {
     /// As a client's upload, which is skipped if an identical needle exists.
     Upload { is_time_given: bool },
+    /// As an upload that changes no needle. It fails with [`WriteError::Exists`] if its key has been
+    /// used, unless for an identical needle.
+    Create { is_time_given: bool },
     /// As a needle from a backup, which a full volume accepts too.
-    Restore(RestoreCondition),
+    Restore(PutCondition),
 }
 
 /// The settings of one put.
@@ -63,17 +69,61 @@ impl Put {
     pub(crate) async fn store(
         self,
         volume: &Arc<Volume>,
-        mut needle: NewNeedle<NeedleData>,
+        needle: NewNeedle<NeedleData>,
     ) -> Result<PutOutcome, WriteError> {
-        if let PutMode::Upload { is_time_given } = self.mode
-            && volume.locate(needle.key).is_some()
-            && Box::pin(reader::is_unchanged(volume, &needle, is_time_given)).await
-        {
+        match self.mode {
+            PutMode::Upload { is_time_given } => {
+                // With a TTL, a repeated upload extends the needle's life.
+                if volume.locate(needle.key).is_some()
+                    && volume.ttl().is_none()
+                    && needle.meta.ttl.is_none()
+                    && let Ok(true) =
+                        Box::pin(reader::is_stored(volume, &needle, is_time_given)).await
+                {
+                    return Ok(PutOutcome::Unchanged);
+                }
+                self.append(volume, needle, None).await
+            }
+            PutMode::Create { is_time_given } => self.create(volume, needle, is_time_given).await,
+            PutMode::Restore(condition) => self.append(volume, needle, Some(condition)).await,
+        }
+    }
+
+    async fn create(
+        self,
+        volume: &Arc<Volume>,
+        needle: NewNeedle<NeedleData>,
+        is_time_given: bool,
+    ) -> Result<PutOutcome, WriteError> {
+        let is_stored = async || {
+            let is_stored = Box::pin(reader::is_stored(volume, &needle, is_time_given)).await;
+            is_stored.map_err(|error| match error {
+                ReadError::Corrupt { .. } | ReadError::NotFound => WriteError::Exists,
+                ReadError::Io { source, .. } => WriteError::Unreadable(source),
+                ReadError::NoLease(_) | ReadError::Undecided(_) => {
+                    volume.refusal(Condition::Starting).into()
+                }
+            })
+        };
+        if volume.locate(needle.key).is_some() && is_stored().await? {
             return Ok(PutOutcome::Unchanged);
         }
+        match self.append(volume, needle.clone(), Some(PutCondition::Absent)).await {
+            // A repeat can meet its own first attempt, which has committed by the time of the refusal.
+            Err(WriteError::Exists) if is_stored().await? => Ok(PutOutcome::Unchanged),
+            outcome => outcome,
+        }
+    }
+
+    async fn append(
+        self,
+        volume: &Arc<Volume>,
+        mut needle: NewNeedle<NeedleData>,
+        required: Option<PutCondition>,
+    ) -> Result<PutOutcome, WriteError> {
         needle.body_size()?;
         let condition = volume.condition();
-        if matches!(self.mode, PutMode::Upload { .. }) && !condition.takes_begun_uploads() {
+        if !matches!(self.mode, PutMode::Restore(_)) && !condition.takes_begun_uploads() {
             return Err(volume.refusal(condition).into());
         }
         let received_bytes = needle.data.data_len();
@@ -87,12 +137,7 @@ impl Put {
             needle = compressed.unwrap_or(needle);
         }
         let stored_bytes = needle.data.data_len();
-        match self.mode {
-            PutMode::Upload { .. } => enqueue(volume, Write::Put(needle)).await?,
-            PutMode::Restore(condition) => {
-                Box::pin(enqueue_restore(volume, Write::Put(needle), condition)).await?
-            }
-        };
+        enqueue_if(volume, Write::Put(needle), required).await?;
         if let Some(metrics) = &self.metrics {
             metrics.received_bytes.inc_by(received_bytes);
             metrics.stored_bytes.inc_by(stored_bytes);
@@ -108,13 +153,13 @@ pub(crate) async fn prepare_restore(
     key: NeedleKey,
     cookie: Cookie,
     may_replace: bool,
-) -> Option<RestoreCondition> {
+) -> Option<PutCondition> {
     let seen = volume.locate(key).map(|located| located.place());
     // An expired needle keeps its record until a vacuum.
     let is_free = may_replace
         || seen.is_none()
         || matches!(reader::read_needle(volume, key, cookie).await, Err(ReadError::NotFound));
-    is_free.then_some(RestoreCondition { seen })
+    is_free.then_some(PutCondition::Restore { seen })
 }
 
 /// Deletes a needle. Returns the size of its body, which is never 0.

@@ -16,6 +16,7 @@ use dulse_shared::{
         port::Port,
         tasks::Tasks,
         token::TokenKeys,
+        trust::TrustedClients,
     },
     wire::{DiskType, Epoch, FeatureLevel, Incarnation, Member, VolumeConfig, VolumeState},
 };
@@ -152,6 +153,8 @@ impl Server {
         };
         let maintenance = Maintenance::new(store.clone(), routine, &clock, &metrics);
         maintenance.spawn(&tasks);
+        let masters = Masters::new(vec!["127.0.0.1:1.2".parse().unwrap()]);
+        masters.trust(TrustedClients::default());
         let port = PublicPort::new(HttpSettings {
             store: store.clone(),
             links: Replicator::new(
@@ -166,7 +169,7 @@ impl Server {
             traffic: Arc::default(),
             history: Arc::default(),
             tasks: tasks.clone(),
-            masters: Arc::new(Masters::new(vec!["127.0.0.1:1.2".parse().unwrap()])),
+            masters: Arc::new(masters),
             tokens: TokenKeys::default(),
             authorities: None,
             read_mode: ReadMode::default(),

@@ -15,8 +15,8 @@ const LENGTHS: RangeInclusive<usize> = 16..=1_024;
 
 #[derive(Clone, Debug, Args)]
 pub struct AdminTokenArgs {
-    /// File containing a token for the actions of the admin pages, the same on every master; /vol/grow,
-    /// /vol/vacuum and /col/delete then require it [default: actions need an administrator's S3 key].
+    /// File containing a token that makes its sender a trusted client, and an administrator of the admin pages;
+    /// /vol/grow, /vol/vacuum and /col/delete then require it. Use the same on every master.
     #[arg(long, value_name = "FILE", env = "DULSE_ADMIN_TOKEN_FILE")]
     admin_token_file: Option<PathBuf>,
 }

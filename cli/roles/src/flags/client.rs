@@ -24,7 +24,7 @@ pub struct ClientArgs {
     #[command(flatten)]
     pub tls: CaArgs,
     // Every command takes the secret's flag, so that one set of flags serves all. Only commands
-    // that call cluster ports read the file, because the users of other commands may not be allowed
+    // that may call cluster ports read the file, because the users of other commands may not be allowed
     // to.
     #[command(flatten)]
     secret: SecretArgs,
@@ -37,6 +37,15 @@ impl ClientArgs {
         let authorities = self.tls.authorities()?;
         let client = Client::with_trust(&self.master, identity, authorities.as_ref());
         client.map_err(|error| Exit::Usage(one_line(&error)))
+    }
+
+    /// Creates a client for files, which uses the cluster ports if a public port does not trust it.
+    /// Anyone may add and read files, so a secret that this user cannot open is no error.
+    pub fn connect_for_files(&self) -> Result<Client, Exit> {
+        let path = self.secret.cluster_secret_file.as_ref();
+        let is_readable = path.is_some_and(|path| std::fs::File::open(path).is_ok());
+        let identity = if is_readable { self.secret.identity()? } else { None };
+        self.connect(identity.as_ref())
     }
 }
 

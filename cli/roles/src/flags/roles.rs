@@ -8,7 +8,11 @@ use clap::{
 };
 use dulse_shared::{
     id::ReplicaPlacement,
-    net::address::{ServerAddress, master_address},
+    net::{
+        address::{ServerAddress, master_address},
+        trust::TrustedClients,
+    },
+    process::Exit,
 };
 use dulse_volume::config::{MinFreeSpace, ReadMode, parse_max_volumes};
 
@@ -190,12 +194,30 @@ pub struct ClusterArgs {
     /// On a machine that is not listed, `dulse server` runs no master [default: a single master].
     #[arg(long, value_name = "HOST[:PORT[.CLUSTERPORT]]", env = "DULSE_PEERS", value_delimiter = ',', value_parser = master_address)]
     pub peers: Vec<ServerAddress>,
+    /// Comma-separated clients that may change and delete files by fid, the same on every master: IP
+    /// addresses, CIDR blocks, none, or owner, which is the server's own user while it listens only on
+    /// loopback.
+    #[arg(
+        long,
+        value_name = "LIST",
+        env = "DULSE_TRUSTED_CLIENTS",
+        default_value = "owner",
+        value_delimiter = ','
+    )]
+    trusted_clients: Vec<String>,
     #[command(flatten)]
     pub coding: CodingArgs,
     #[command(flatten)]
     pub raft: RaftArgs,
     #[command(flatten)]
     pub(crate) admin_token: AdminTokenArgs,
+}
+
+impl ClusterArgs {
+    pub(crate) fn trusted_clients(&self) -> Result<TrustedClients, Exit> {
+        let parsed = self.trusted_clients.join(",").parse();
+        parsed.map_err(|error| Exit::Usage(format!("--trusted-clients: {error}")))
+    }
 }
 
 /// The volume server's flags for storing and maintaining its volumes.

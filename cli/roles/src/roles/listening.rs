@@ -11,6 +11,7 @@ use dulse_shared::{
         address::{ServerAddress, bare, default_cluster_port, is_loopback},
         listening::Listening,
         public_url::HOST_PLACEHOLDER,
+        wildcard::is_this_machine,
     },
     process::Exit,
 };
@@ -122,11 +123,11 @@ fn build(bind: &str, advertise: &str, args: &ListenArgs) -> Result<Listening, Ex
     Ok(Listening { bind: bind.to_owned(), advertise: bracketed(advertise), identity, tokens, tls })
 }
 
-/// Warns if a role's fid API accepts unauthenticated writes from other machines.
+/// Warns if anyone on other machines can store files through a role's fid API.
 pub(super) fn warn_of_open_writes(at: &Listening, fid_api: FidApiArgs) {
     if !fid_api.s3_only && at.tokens.write.is_none() && !is_loopback(&at.bind) {
         tracing::warn!(
-            "the fid API on {} accepts unauthenticated writes: pass --s3-only or \
+            "anyone who reaches {} can store new files: pass --s3-only or \
              --jwt-signing-key-file, or restrict network access",
             at.bind
         );
@@ -148,12 +149,6 @@ pub fn url(at: &Listening, public: SocketAddr) -> String {
         Some(_) => format!("https://{}:{}", at.advertise, public.port()),
         None => format!("http://{}:{}", reachable_host(public), public.port()),
     }
-}
-
-/// Whether `host` resolves to an address of this machine, which is tested by binding it.
-pub fn is_this_machine(host: &str) -> bool {
-    let addresses = (bare(host), 0).to_socket_addrs();
-    addresses.is_ok_and(|mut addresses| addresses.any(|to| UdpSocket::bind(to).is_ok()))
 }
 
 /// The addresses of `host`. There are none if it does not resolve.

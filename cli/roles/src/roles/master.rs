@@ -6,7 +6,10 @@ use dulse_master::{BoundMaster, Master, MasterConfig, MasterOptions, MasterStart
 use dulse_shared::{
     clock::Clock,
     id::ReplicaPlacement,
-    net::{address::ServerAddress, listening::Listening, metrics::Metrics, tasks::Tasks},
+    net::{
+        address::ServerAddress, listening::Listening, metrics::Metrics, tasks::Tasks,
+        trust::TrustedClients,
+    },
     process::{Exit, failed, one_line},
 };
 
@@ -34,7 +37,8 @@ pub fn run_master(args: MasterArgs) -> Result<(), Exit> {
     let address =
         ServerAddress { host: listening.advertise.clone(), port: args.port, cluster_port };
     let options = master_options(&args.cluster, args.fid_api)?;
-    let config = master_config(dir, &address, &listening, &args.cluster, options);
+    let trusted = args.cluster.trusted_clients()?;
+    let config = master_config(dir, &address, &listening, &args.cluster, options, trusted);
     lifetime::run(listening.tls.clone(), None, async |tasks| start(config, &listening, tasks).await)
 }
 
@@ -73,6 +77,7 @@ pub(super) fn master_config(
     listening: &Listening,
     args: &ClusterArgs,
     options: MasterOptions,
+    trusted_clients: TrustedClients,
 ) -> MasterConfig {
     MasterConfig {
         dir,
@@ -85,6 +90,7 @@ pub(super) fn master_config(
         default_replication: replication(args),
         repair_delay: args.repair_delay,
         max_needle_bytes: MAX_NEEDLE_BYTES,
+        trusted_clients,
         options,
     }
 }

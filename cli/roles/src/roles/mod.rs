@@ -13,7 +13,7 @@ mod server;
 mod volume;
 
 pub use gateway::run_gateway;
-pub use listening::{is_this_machine, is_unspecified};
+pub use listening::is_unspecified;
 pub use master::run_master;
 pub use mounts::{
     MASTER_DATABASE, backup_record_path, check_backup_disk, has_volume_files, is_initialized,

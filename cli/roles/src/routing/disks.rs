@@ -79,7 +79,7 @@ impl LiveVolume {
 
     fn port(&self, caller: Caller) -> &PublicPort {
         match caller {
-            Caller::Public => &self.public,
+            Caller::Public | Caller::Trusted => &self.public,
             Caller::Gateway => &self.gateway,
         }
     }
@@ -269,6 +269,8 @@ impl VolumeProxy {
 }
 
 impl Answer for VolumeProxy {
+    const CHECKS_READERS: bool = PublicPort::CHECKS_READERS;
+
     async fn answer(&self, request: Request) -> Response {
         if request.uri().path() == "/startupz" {
             return Box::pin(self.probe_startup(request)).await;

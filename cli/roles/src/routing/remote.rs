@@ -12,7 +12,7 @@ use dulse_s3::{GatewayConfig, HttpTransport};
 use dulse_shared::{
     net::{
         address::{ServerAddress, master_address},
-        gateway::{GatewayClient, ServerPorts},
+        gateway::{ClusterPortClient, ServerPorts},
         tasks::Tasks,
     },
     process::{Exit, one_line},
@@ -38,7 +38,7 @@ const OVERDUE_INTERVAL: Duration = Duration::from_millis(250);
 /// A pool of servers that can each serve or forward any request. A volume's primary is tried first
 /// if it is known. Otherwise the first server is used until it is unreachable.
 struct ServerPool {
-    http: GatewayClient,
+    http: ClusterPortClient,
     addresses: Mutex<Vec<ServerPorts>>,
     /// The cluster ports of the servers that were dead at the last refresh.
     dead: Mutex<Vec<String>>,
@@ -49,7 +49,7 @@ struct ServerPool {
 }
 
 impl ServerPool {
-    fn new(http: GatewayClient, addresses: Vec<ServerPorts>) -> Self {
+    fn new(http: ClusterPortClient, addresses: Vec<ServerPorts>) -> Self {
         let addresses = Mutex::new(addresses);
         Self { http, addresses, dead: Mutex::default(), overdue: Notify::new(), primaries: None }
     }
@@ -137,7 +137,7 @@ fn connect(
     health: &ClusterHealth,
     tasks: Option<&Tasks>,
 ) -> GatewayConfig {
-    let http = GatewayClient::new(client.peers().clone());
+    let http = ClusterPortClient::for_gateway(client.peers().clone());
     let master = Arc::new(ServerPool::new(http.clone(), master_ports(&masters, health)));
     let masters_pool = master.clone();
     let first_master = move || Some(masters_pool.addresses.lock().first()?.cluster.clone());
@@ -159,7 +159,7 @@ pub fn remote_masters(
     client: Client,
     masters: &[ServerAddress],
 ) -> (Arc<dyn Catalog>, Arc<dyn HttpTransport>) {
-    let http = GatewayClient::new(client.peers().clone());
+    let http = ClusterPortClient::for_gateway(client.peers().clone());
     let ports = |at: &ServerAddress| ServerPorts { public: at.public(), cluster: at.cluster() };
     let pool = ServerPool::new(http, masters.iter().map(ports).collect());
     (Arc::new(S3Catalog::from(client)), Arc::new(pool))

@@ -58,6 +58,20 @@ pub async fn finalize(cluster: &Cluster, peers: &PeerClient) -> Result<Finalized
     Ok(FinalizedUpgrade { previous_level, feature_level })
 }
 
+/// Fails while a gateway runs that could no longer reach the catalog at `level`.
+fn require_upgraded_gateways(cluster: &Cluster, level: FeatureLevel) -> Result<(), Problem> {
+    let old = cluster.gateways.below(level, cluster.clock.boot());
+    if old.is_empty() {
+        return Ok(());
+    }
+    let message = format!(
+        "cannot raise the feature level to {level}: the S3 gateway at {} runs an earlier release. \
+         Upgrade it, or stop it",
+        listed(&old, MAX_NAMED, ", ")
+    );
+    Err(Problem::new(Code::Conflict, message))
+}
+
 /// Has a cluster below [`FeatureLevel::LOWEST`] raised to that level. It is never raised further, so
 /// that a rollback to the previous release stays possible.
 pub(crate) async fn keep_at_lowest(cluster: Arc<Cluster>, raft: Raft, peers: PeerClient) {
@@ -160,8 +174,8 @@ pub(crate) fn notice(state: &ClusterState) -> Option<Finding> {
     let highest = FeatureLevel::HIGHEST;
     (FeatureLevel::LOWEST..highest).contains(&level).then(|| {
         let sentence = format!(
-            "the cluster is at feature level {level} of {highest}, so you can still roll back: once all \
-             servers and gateways run this version, run `dulse cluster finalize-upgrade`, which is final"
+            "the cluster is at feature level {level} of {highest}, so you can still roll back, and anyone \
+             who has a file's link can still delete it: once all servers and gateways run this version, run `dulse cluster finalize-upgrade`, which is final"
         );
         Finding::new(FindingCode::UpgradeNotFinalized, sentence)
     })
@@ -186,6 +200,7 @@ async fn raise(
         );
         return Err(Problem::new(Code::Conflict, message));
     }
+    require_upgraded_gateways(cluster, level)?;
     propose(cluster, level).await
 }
 

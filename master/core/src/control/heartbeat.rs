@@ -107,6 +107,7 @@ pub(crate) async fn receive(
     };
     let answer = build_response(cluster, cluster_id, server, is_leader, received, foreign);
     let mut response = HeartbeatResponse { answer, orders: orders_for(cluster, server) };
+    response.orders.trusted_clients = is_leader.then(|| cluster.access.trusted_clients().clone());
     add_volume_orders(cluster, server, is_full, &mut response);
     Ok(response)
 }
@@ -154,9 +155,15 @@ fn add_volume_orders(
 
 fn note_facts(topology: &mut Topology, server: ServerId, facts: ServerFacts) -> TopologyChange {
     let ServerFacts { free_bytes, trash_bytes, certificate_expires_at_secs, boot_id, .. } = facts;
-    let copies = facts.copies;
-    let details =
-        ServerDetails { free_bytes, trash_bytes, certificate_expires_at_secs, boot_id, copies };
+    let ServerFacts { copies, access, .. } = facts;
+    let details = ServerDetails {
+        free_bytes,
+        trash_bytes,
+        certificate_expires_at_secs,
+        boot_id,
+        copies,
+        access,
+    };
     topology.note_details(server, details);
     let change = topology.note_disks(server, facts.disks);
     change.max(topology.note_file_systems(server, facts.file_systems))

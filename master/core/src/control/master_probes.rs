@@ -1,18 +1,17 @@
-//! Asks the other masters for their version and certificate, and records their arrivals and failures
+//! Asks the other masters about their processes, and records their arrivals and failures
 //! as events. Raft cannot tell a follower about other followers, and no decision depends on this.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use dulse_shared::{
     net::{address::ServerAddress, peer::PeerClient},
-    protocol::inventory::ProcessInfo,
     wire::EventKind,
 };
 use futures_util::future::join_all;
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, boards::MasterProbe};
 
-/// `GET` on a master's cluster port. Returns its [`ProcessInfo`].
+/// `GET` on a master's cluster port. Returns its [`MasterProbe`].
 pub(crate) const PROCESS_ROUTE: &str = "/process";
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The number of rounds between probes while all masters respond, and nothing suggests a change.
@@ -80,13 +79,13 @@ impl Prober {
         }
     }
 
-    async fn probe(&self, address: &str) -> Option<ProcessInfo> {
+    async fn probe(&self, address: &str) -> Option<MasterProbe> {
         let address = address.parse::<ServerAddress>().ok()?.cluster();
         self.peers.fetch(&address, PROCESS_ROUTE, LIMIT).await.ok()
     }
 
     /// Records the result of probing a master, and returns its new number of consecutive failures.
-    fn note(&self, address: &str, info: Option<ProcessInfo>, misses: u32) -> u32 {
+    fn note(&self, address: &str, info: Option<MasterProbe>, misses: u32) -> u32 {
         let mut known = self.cluster.masters.others.lock();
         let Some(info) = info else {
             if misses == MAX_MISSES - 1 {

@@ -14,10 +14,10 @@ use dulse_shared::{
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Health, Report, backups, copies, disks, event_targets, machines, masters, mirrors, outages,
-    processes, progress, protection::ProtectionFacts, rack_loss::RackLoss, racks, repairs::Repairs,
-    replicas, report::Redundancy, role::AssessorRole, s3_status, servers, tolerance::Tolerance,
-    unreadable, uploads, verifications, volumes,
+    Health, Report, access, backups, copies, disks, event_targets, machines, masters, mirrors,
+    outages, processes, progress, protection::ProtectionFacts, rack_loss::RackLoss, racks,
+    repairs::Repairs, replicas, report::Redundancy, role::AssessorRole, s3_status, servers,
+    tolerance::Tolerance, unreadable, uploads, verifications, volumes,
 };
 use crate::{
     cluster::{Cluster, upgrade},
@@ -234,7 +234,7 @@ fn examine_outages(
     outages::examine(report, cluster_view, masters, &gone_masters, has_leader);
 }
 
-/// Adds the findings about the processes, Raft, S3, erasure coding and the targets of events. Returns
+/// Adds the findings about the processes, their clients, Raft, S3, erasure coding and the targets of events. Returns
 /// the status of those targets.
 fn examine_services(
     report: &mut Report,
@@ -243,6 +243,7 @@ fn examine_services(
     erasure_coding: &CodingStatus,
 ) -> Vec<EventTargetStatus> {
     processes::examine(report, &processes::list(cluster), cluster.clock.wall_secs());
+    access::examine(report, cluster);
     report.extend(cluster.log.findings());
     report.extend(s3_status::findings(cluster, s3));
     report.extend(s3_status::log_notice(cluster));

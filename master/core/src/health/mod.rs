@@ -20,6 +20,7 @@
 //! - `forecast`: when the cluster will be full. It does not affect the verdict.
 
 pub mod absences;
+mod access;
 mod assessment;
 mod assessor;
 pub mod backups;

@@ -26,6 +26,11 @@ pub(super) async fn assign(State(state): State<HttpState>, request: Request) -> 
     state.check_fid_api(caller)?;
     let params = Params::read(head.uri.query(), &head.headers, body).await?;
     let may_list = params.flag("cm")?;
+    if may_list {
+        state.require_trust(&head, "storing a chunk manifest")?;
+    } else {
+        state.require_uploader(&head)?;
+    }
     let mut wanted = params.assign_request(&state)?;
     if caller == Caller::Gateway {
         wanted.local_server = params.value("near").map(str::to_owned);
@@ -37,7 +42,7 @@ pub(super) async fn assign(State(state): State<HttpState>, request: Request) -> 
     let auth = state.tokens.write.as_ref().map(|key| key.sign(claim, now_secs)).unwrap_or_default();
     let shown = bearer(&auth);
     let Location { url, public_url } = match caller {
-        Caller::Public => for_client(&assignment.place, &head.headers),
+        Caller::Public | Caller::Trusted => for_client(&assignment.place, &head.headers),
         Caller::Gateway => for_client(&assignment.place, &HeaderMap::new()),
     };
     let body =

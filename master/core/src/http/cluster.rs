@@ -8,14 +8,18 @@ use axum::{
         DefaultBodyLimit, Query, Request, State,
         rejection::{JsonRejection, QueryRejection},
     },
-    http::Uri,
+    http::{HeaderMap, Uri},
     response::Response,
-    routing::{any, get, post},
+    routing::{any, delete, get, post},
 };
 use dulse_master_raft::cluster_state::desired::DefaultReplication;
 use dulse_shared::{
-    net::{address::ServerAddress, gateway::gateway_routes},
-    protocol::{call::serve_calls, inventory::ProcessInfo, json_request::JsonRequest},
+    net::{
+        address::ServerAddress,
+        feature_level::caller_level,
+        gateway::{gateway_routes, trusted_routes},
+    },
+    protocol::{call::serve_calls, json_request::JsonRequest},
     wire::{
         Code, FeatureLevel, GatewayOrders, GatewayReport, Masters, Problem, ServerLevels, Watch,
         WatchAnswer, route,
@@ -23,9 +27,10 @@ use dulse_shared::{
 };
 use futures_util::FutureExt;
 
-use super::{heartbeat::heartbeat, lookup, render::JsonReply, state::HttpState};
+use super::{fid_writes, heartbeat::heartbeat, lookup, render::JsonReply, state::HttpState};
 use crate::{
     assign::forward::{self, ASSIGN, GROW, GrowCall, Grown},
+    cluster::boards::MasterProbe,
     control::master_probes::PROCESS_ROUTE,
     convergence::DEFAULT_REPLICATION_ROUTE,
     health::{ASSESSMENT_ROUTE, Assessment, ROUTINE_QUERY},
@@ -40,6 +45,10 @@ pub const MAX_SMALL_BYTES: usize = 64 << 10;
 /// The routes of the cluster port that are not Raft's.
 pub fn cluster_routes(state: HttpState, administration: Router<HttpState>) -> Router {
     let for_gateways = lookup::detour_route().route("/dir/assign", any(super::assign::assign));
+    let for_trusted_clients = Router::new()
+        .route("/dir/assign", any(super::assign::assign))
+        .route("/dir/lookup", any(lookup::lookup))
+        .route("/{fid}", delete(fid_writes::relay).put(fid_writes::relay));
     let heartbeats = Router::new()
         .route(dulse_shared::protocol::heartbeat::ROUTE, post(heartbeat))
         .layer(DefaultBodyLimit::max(MAX_HEARTBEAT_BYTES));
@@ -59,7 +68,8 @@ pub fn cluster_routes(state: HttpState, administration: Router<HttpState>) -> Ro
         .merge(administration)
         .merge(heartbeats)
         .with_state(state.clone())
-        .merge(gateway_routes(for_gateways.with_state::<()>(state)))
+        .merge(gateway_routes(for_gateways.with_state::<()>(state.clone())))
+        .merge(trusted_routes(for_trusted_clients.with_state::<()>(state)))
 }
 
 async fn assign_calls(State(state): State<HttpState>, request: Request) -> Response {
@@ -87,14 +97,21 @@ async fn default_replication(State(state): State<HttpState>) -> Json<DefaultRepl
     Json(state.cluster.convergence.settings().default_replication)
 }
 
-async fn process(State(state): State<HttpState>) -> Json<ProcessInfo> {
-    Json(state.cluster.masters.own())
+async fn process(State(state): State<HttpState>) -> Json<MasterProbe> {
+    let cluster = &state.cluster;
+    Json(MasterProbe {
+        process: cluster.masters.own(),
+        access: cluster.access.report(cluster.clock.boot()),
+        trusted_clients: Some(cluster.access.trusted_clients().clone()),
+    })
 }
 
 async fn gateway_report(
     State(state): State<HttpState>,
-    JsonRequest(report): JsonRequest<GatewayReport>,
+    headers: HeaderMap,
+    JsonRequest(mut report): JsonRequest<GatewayReport>,
 ) -> JsonReply<GatewayOrders> {
+    report.supported_level = caller_level(&headers);
     let cluster = &state.cluster;
     let others =
         cluster.log.other_masters().filter_map(|it| it.address.parse::<ServerAddress>().ok());

@@ -45,8 +45,8 @@ async fn respond(
     }
     if !heartbeat.access.is_empty() && heartbeat.access != state.access {
         let sentence = "the --jwt-*, --tls-* or --s3-only settings differ from this master's, so \
-                        clients may be rejected or admitted without a token: use the same \
-                        settings on all servers";
+                        clients may be rejected or admitted without a token, and an empty server \
+                        gets no volumes: use the same settings on all servers";
         heartbeat.warnings.push(FindingCode::OtherAccess.warning(sentence));
     }
     heartbeat::check_cluster(&state.cluster, &heartbeat)?;

@@ -6,7 +6,7 @@ use axum::{
     Json, Router,
     body::Body,
     extract::{Request, State},
-    http::{HeaderMap, HeaderValue, StatusCode, Uri, header, uri::PathAndQuery},
+    http::{HeaderMap, HeaderValue, StatusCode, Uri, header, request::Parts, uri::PathAndQuery},
     response::Response,
     routing::get,
 };
@@ -69,18 +69,12 @@ struct VerboseLocation {
 pub(super) async fn lookup(State(state): State<HttpState>, request: Request) -> Reply {
     let (head, body) = request.into_parts();
     let params = Params::read(head.uri.query(), &head.headers, body).await?;
-    let asked = subject(&params)?;
-    let id = volume_of(asked)?;
+    let id = volume_of(subject(&params)?)?;
     let layouts = layouts_with(&state.cluster, id).await;
     let volume = available(&state.cluster, &layouts, id)?;
     let mut holders: Vec<&ServerLocation> = volume.holders.iter().map(AsRef::as_ref).collect();
     holders.shuffle(&mut rand::rng());
-    let TokenKeys { write, read } = &state.tokens;
-    let key = if params.flag("read")? { read } else { write };
-    // A volume id alone gets no token.
-    let signed = key.as_ref().zip(asked.parse::<Fid>().ok());
-    let now_secs = state.cluster.clock.wall_secs();
-    let auth = signed.map(|(key, fid)| key.sign(fid, now_secs)).unwrap_or_default();
+    let auth = token_for(&state, &head, &params)?;
     if params.flag("verbose")? {
         return params.reply(&verbose(id, volume, &holders, &head.headers, auth));
     }
@@ -100,19 +94,44 @@ pub(super) async fn lookup_for_peer(
 ) -> JsonReply<PeerLookup> {
     let params = Params::from_query(uri.query());
     let id = volume_of(subject(&params)?)?;
-    let layouts = layouts_with(&state.cluster, id).await;
-    let holders = &available(&state.cluster, &layouts, id)?.holders;
-    let mut locations: Vec<PeerLocation> = state.cluster.read(|_, topology| {
+    let mut locations = peer_locations(&state.cluster, id).await?;
+    if !params.flag("write")? {
+        locations.shuffle(&mut rand::rng());
+    }
+    Ok(Json(PeerLookup { volume_id: id.to_string(), locations }))
+}
+
+/// The addresses of a volume's live members, the primary first.
+pub(super) async fn peer_locations(
+    cluster: &Cluster,
+    id: VolumeId,
+) -> Result<Vec<PeerLocation>, Problem> {
+    let holders = holders(cluster, id).await?;
+    Ok(cluster.read(|_, topology| {
         let peer = |place: &Arc<ServerLocation>| {
             let cluster_url = topology.server(place.server)?.cluster_url.clone();
             Some(PeerLocation { public: for_peer(place), cluster_url })
         };
         holders.iter().filter_map(peer).collect()
-    });
-    if !params.flag("write")? {
-        locations.shuffle(&mut rand::rng());
+    }))
+}
+
+/// The token of a lookup, or an empty text if it has none. Only a trusted client gets one. Any other
+/// is refused if it has asked for the token, and else gets the locations alone.
+fn token_for(state: &HttpState, head: &Parts, params: &Params) -> Result<String, Problem> {
+    let TokenKeys { write, read } = &state.tokens;
+    let is_for_read = params.flag("read")?;
+    let key = if is_for_read { read } else { write };
+    // A volume id alone gets no token.
+    let Some((key, fid)) = key.as_ref().zip(subject(params)?.parse::<Fid>().ok()) else {
+        return Ok(String::new());
+    };
+    if is_for_read || params.flag("verbose")? {
+        state.require_trust(head, "getting a token for a stored file")?;
+    } else if !state.is_trusted(head) {
+        return Ok(String::new());
     }
-    Ok(Json(PeerLookup { volume_id: id.to_string(), locations }))
+    Ok(key.sign(fid, state.cluster.clock.wall_secs()))
 }
 
 /// Returns the router for [`route::DETOUR`], where a gateway asks whether to restart an upload to a
@@ -134,11 +153,7 @@ pub(super) async fn volume_servers(State(state): State<HttpState>) -> Json<Vec<N
 
 /// Redirects a request for a fid, with any method, to a live member's public address. The path and
 /// query are preserved.
-pub(super) async fn redirect(
-    State(state): State<HttpState>,
-    uri: Uri,
-    headers: HeaderMap,
-) -> Reply {
+pub(super) async fn redirect(state: &HttpState, uri: &Uri, headers: &HeaderMap) -> Reply {
     let path = uri.path();
     let fid = fid_in(path)?;
     state.check_fid_api(Caller::Public)?;
@@ -147,7 +162,7 @@ pub(super) async fn redirect(
     let place = volume.holders.choose(&mut rand::rng());
     let place = place.ok_or_else(|| unavailable(&state.cluster, fid.volume))?;
     let asked = uri.path_and_query().map_or(path, PathAndQuery::as_str);
-    let Location { url, public_url } = for_client(place, &headers);
+    let Location { url, public_url } = for_client(place, headers);
     let target = state.relay.http.url(direct_address(&url, &public_url), asked);
     let target = HeaderValue::from_bytes(target.as_bytes()).map_err(|_| {
         let message = format!(
@@ -171,7 +186,7 @@ pub async fn holders(cluster: &Cluster, id: VolumeId) -> Result<Vec<Arc<ServerLo
 
 /// Parses the fid in a request path. A path without a comma is reported as an unknown route rather
 /// than an invalid fid.
-fn fid_in(path: &str) -> Result<Fid, Problem> {
+pub(super) fn fid_in(path: &str) -> Result<Fid, Problem> {
     let decoded = percent_encoding::percent_decode_str(path).decode_utf8_lossy();
     let name = decoded.trim_start_matches('/');
     if !name.contains(',') {

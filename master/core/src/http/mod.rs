@@ -11,6 +11,7 @@ pub mod cluster;
 pub mod css;
 pub mod disk_usage;
 mod events;
+pub mod fid_writes;
 mod health;
 mod heartbeat;
 mod local_server;
@@ -25,6 +26,7 @@ mod spool;
 pub mod state;
 pub mod status;
 mod submit;
+mod trust;
 pub mod view;
 
 pub use cluster::cluster_routes;

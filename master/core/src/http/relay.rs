@@ -249,7 +249,7 @@ impl Target<'_> {
 
 /// Whether a header describes the file, and so is passed on. Other headers concern the connection
 /// or this server.
-fn is_relayed(name: &HeaderName) -> bool {
+pub(super) fn is_relayed(name: &HeaderName) -> bool {
     let is_about_body = name.as_str().starts_with("content-") && *name != header::CONTENT_LENGTH;
     is_about_body || name.as_str().starts_with("seaweed-")
 }

@@ -15,7 +15,9 @@ use dulse_shared::{
     wire::{Code, Problem},
 };
 
-use super::{assign, events, health, lookup, render::no_route, state::HttpState, status, submit};
+use super::{
+    assign, events, fid_writes, health, lookup, render::no_route, state::HttpState, status, submit,
+};
 
 pub fn public_router(state: HttpState, administration: Router<HttpState>) -> Router {
     let for_s3_clients = from_fn_with_state(state.clone(), name_s3_port);
@@ -35,7 +37,7 @@ pub fn public_router(state: HttpState, administration: Router<HttpState>) -> Rou
         .route("/readyz", get(health::readyz))
         .route("/cluster/healthz", get(health::readyz))
         .route("/metrics", get(health::metrics))
-        .route("/{fid}", any(lookup::redirect).layer(for_s3_clients.clone()))
+        .route("/{fid}", any(fid_writes::relay_or_redirect).layer(for_s3_clients.clone()))
         .fallback(unknown_route.layer(for_s3_clients))
         .method_not_allowed_fallback(wrong_method)
         // Handlers that read a body limit it themselves.

@@ -78,9 +78,9 @@ impl HandlerContext {
         !self.needs_tokens() && !self.s3_only
     }
 
-    /// Refuses public callers of the fid API under `--s3-only`.
+    /// Refuses all callers of the fid API but gateways under `--s3-only`.
     pub(super) fn check_fid_api(&self, caller: Caller) -> Result<(), Problem> {
-        if self.s3_only && caller == Caller::Public { Err(fid_api_closed()) } else { Ok(()) }
+        if self.s3_only && caller != Caller::Gateway { Err(fid_api_closed()) } else { Ok(()) }
     }
 
     /// The disk type for an assignment that specifies none.
@@ -116,7 +116,7 @@ impl HandlerContext {
             self.cluster.convergence.note_refusal();
         }
         let mut assignment = assigned?;
-        if caller == Caller::Public
+        if caller != Caller::Gateway
             && request.key.collection.is_s3()
             && let Some(key) = NeedleKey::new(assignment.fid.key.as_u64() | PLAIN_KEY_BIT)
         {

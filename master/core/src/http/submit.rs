@@ -7,8 +7,8 @@ use axum::{
     http::{StatusCode, request::Parts},
     response::Response,
 };
-use dulse_shared::backoff::doubled;
 use dulse_shared::{
+    backoff::doubled,
     id::VolumeId,
     net::{gateway::Caller, incoming::Incoming},
     wire::{Code, Problem, SubmitResponse, UploadResponse},
@@ -59,6 +59,7 @@ async fn assign_and_send(
 ) -> Result<Response, Problem> {
     // The upload goes to a public port, whoever submitted it.
     state.check_fid_api(Caller::Public)?;
+    state.require_uploader(head)?;
     let params = Params::from_query(head.uri.query());
     // Deleting a manifest deletes whatever it lists, and this route asks for no token.
     if params.flag("cm")? {

@@ -88,7 +88,7 @@ impl ServerCapacity {
 
 /// Whether a server may get new volumes, regardless of its capacity.
 pub fn takes_volumes(state: &ClusterState, server: &VolumeServer) -> bool {
-    server.takes_writes() && !state.leaving.contains(&server.id)
+    server.takes_replicas() && !state.leaving.contains(&server.id)
 }
 
 /// Whether an operator has given up a server that is not running.

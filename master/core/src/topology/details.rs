@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use dulse_shared::{
     id::VolumeId,
-    protocol::{pending_copies::CopyState, verification::Verification},
+    protocol::{access::AccessReport, pending_copies::CopyState, verification::Verification},
 };
 
 /// Facts about a volume server for the status.
@@ -19,6 +19,7 @@ pub(crate) struct ServerDetails {
     pub(crate) boot_id: Option<String>,
     /// The copies that the server receives, or that have recently failed there.
     pub(crate) copies: Option<Vec<CopyState>>,
+    pub(crate) access: AccessReport,
 }
 
 impl ServerDetails {

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fmt};
 
 use dulse_shared::{
-    id::{ServerId, VolumeId},
+    id::{Fid, ServerId, VolumeId},
     wire::{CopiesChanged, ErasureCode},
 };
 use serde::{Deserialize, Serialize};
@@ -57,6 +57,18 @@ pub(crate) enum Action {
         volume: VolumeId,
         code: Option<ErasureCode>,
     },
+    /// Deletes a file.
+    Delete {
+        fid: Fid,
+    },
+}
+
+impl Action {
+    /// Whether the action concerns the cluster. Otherwise it concerns a file, which any master can
+    /// reach, and which the server's own user may change without signing in.
+    pub(crate) fn concerns_cluster(&self) -> bool {
+        !matches!(self, Self::Delete { .. })
+    }
 }
 
 impl fmt::Display for Action {
@@ -72,6 +84,8 @@ impl fmt::Display for Action {
             Self::Scrub { volume: Some(id) } => write!(f, "scrub volume {id}"),
             Self::Scrub { volume: None } => f.write_str("scrub all volumes"),
             Self::Encode { volume, .. } => write!(f, "encode volume {volume}"),
+            // Events are public, and a fid is as good as a link.
+            Self::Delete { fid } => write!(f, "delete a file of volume {}", fid.volume),
         }
     }
 }

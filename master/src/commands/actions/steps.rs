@@ -1,6 +1,10 @@
 //! Maps each step of an action to the code behind the command of the same name.
 
-use dulse_master_core::{cluster::Cluster, topology::addresses::find_servers};
+use dulse_master_core::{
+    cluster::Cluster,
+    http::{fid_writes, state::HttpState},
+    topology::addresses::find_servers,
+};
 use dulse_shared::{
     net::{pages::in_words, peer::PeerClient},
     wire::{Code, Problem, StartScrub, StartVacuum, VolumeScrub, VolumeVacuum},
@@ -12,17 +16,20 @@ use super::{
 };
 use crate::commands::{maintenance, moves, removal};
 
-/// Performs one step of an action on the leader. The caller must have authenticated the request.
+/// Performs one step of an action. The caller must have authenticated the request.
 pub(crate) async fn perform(
-    cluster: &Cluster,
-    peers: &PeerClient,
+    state: &HttpState,
     request: &ActionRequest,
 ) -> Result<ActionOutcome, Problem> {
-    cluster.log.require_leadership()?;
+    let cluster = &*state.cluster;
+    let peers = &state.peers;
+    if request.action.concerns_cluster() {
+        cluster.log.require_leadership()?;
+    }
     let ActionRequest { step, action, accepted_loss, ticket } = request;
     match step {
         Step::Preview => preview(cluster, action).await,
-        Step::Start => start(cluster, peers, action, accepted_loss.as_deref()).await,
+        Step::Start => start(state, action, accepted_loss.as_deref()).await,
         Step::Progress => progress(cluster, peers, action, ticket.as_ref()).await,
     }
 }
@@ -42,6 +49,9 @@ async fn preview(cluster: &Cluster, action: &Action) -> Result<ActionOutcome, Pr
         }
         Action::Scrub { volume } => jobs::preview_scrub(cluster, *volume)?,
         Action::Encode { volume, code } => encoding::preview(cluster, *volume, *code)?,
+        Action::Delete { fid } => {
+            format!("The file {fid} will be deleted, and its links will stop working.")
+        }
     };
     Ok(ActionOutcome::new(State::Preview, message))
 }
@@ -67,11 +77,12 @@ fn preview_forget(cluster: &Cluster, server: &str) -> Result<ActionOutcome, Prob
 }
 
 async fn start(
-    cluster: &Cluster,
-    peers: &PeerClient,
+    state: &HttpState,
     action: &Action,
     accepted_loss: Option<&str>,
 ) -> Result<ActionOutcome, Problem> {
+    let cluster = &*state.cluster;
+    let peers = &state.peers;
     Ok(match action {
         Action::Drain { server } => removal::drain(cluster, peers, server).await?.into(),
         Action::CancelDrain { server } => removal::cancel_drain(cluster, server).await?.into(),
@@ -90,6 +101,12 @@ async fn start(
             jobs::start::<VolumeScrub>(cluster, peers, volume, &StartScrub { volume }).await?
         }
         Action::Encode { volume, code } => encoding::start(cluster, *volume, *code).await?,
+        Action::Delete { fid } => {
+            let existed = fid_writes::delete(state, *fid).await?;
+            let message =
+                if existed { "The file is deleted." } else { "The file was already deleted." };
+            ActionOutcome::new(State::Done, message.to_owned())
+        }
     })
 }
 
@@ -129,7 +146,10 @@ async fn progress(
         Action::Vacuum { .. } => jobs::progress::<VolumeVacuum>(cluster, peers, ticket?).await,
         Action::Scrub { .. } => jobs::progress::<VolumeScrub>(cluster, peers, ticket?).await,
         Action::Encode { volume, .. } => Ok(encoding::progress(cluster, *volume, ticket?.code)),
-        Action::CancelDrain { .. } | Action::Maintenance { .. } | Action::Forget { .. } => {
+        Action::CancelDrain { .. }
+        | Action::Maintenance { .. }
+        | Action::Forget { .. }
+        | Action::Delete { .. } => {
             Err(invalid("this action has no progress: its start completes it"))
         }
     }

@@ -127,7 +127,7 @@ mod tests {
         let meta = NeedleMeta::default();
         let needle = NewNeedle { key, cookie: Cookie(1), data, checksum: 0, meta };
         let (client, _) = Client::new(None);
-        QueuedWrite { write: Write::Put(needle), restore: None, client, at: BootTime::default() }
+        QueuedWrite { write: Write::Put(needle), condition: None, client, at: BootTime::default() }
     }
 
     fn keys(batch: &[QueuedWrite]) -> Vec<u64> {

@@ -16,7 +16,6 @@ use dulse_shared::{
     net::reply::send_all,
     wire::{Condition, VolumeState},
 };
-
 use tokio::sync::oneshot;
 
 use super::{
@@ -78,7 +77,7 @@ impl Volume {
         let at = self.clock().boot();
         let queued = writes.into_iter().zip(clients);
         let queued = queued
-            .map(|(write, client)| QueuedWrite { write, restore: None, client, at })
+            .map(|(write, client)| QueuedWrite { write, condition: None, client, at })
             .collect();
         let responses = self.log().commit_batch(self, queued);
         send_all(responses);
@@ -101,7 +100,7 @@ impl Log {
         writes: Vec<QueuedWrite>,
     ) -> Vec<(Client, Outcome)> {
         let (writes, clients): (Vec<_>, Vec<Client>) =
-            writes.into_iter().map(|it| ((it.write, it.restore), it.client)).unzip();
+            writes.into_iter().map(|it| ((it.write, it.condition), it.client)).unzip();
         self.probe_files_if_due(volume);
         skip_bad_last_sector(self, volume);
         let (batch, mut outcomes) = Batch::validate(volume, self, writes);
@@ -279,12 +278,14 @@ fn needs_files(message: &Message) -> bool {
     }
 }
 
-/// Replaces "not found" and cookie mismatch outcomes by a refusal. A replica that may not serve
+/// Replaces the outcomes that describe a needle by a refusal. A replica that may not serve
 /// reads must not report them, because another replica may have a newer version by now.
 fn refuse_stale_outcomes(volume: &Volume, batch: &Batch, outcomes: &mut [Outcome]) {
     for (index, outcome) in outcomes.iter_mut().enumerate() {
-        let depends_on_state =
-            matches!(outcome, Err(WriteError::NotFound | WriteError::CookieMismatch));
+        let depends_on_state = matches!(
+            outcome,
+            Err(WriteError::NotFound | WriteError::CookieMismatch | WriteError::Exists)
+        );
         if depends_on_state && !batch.waits(index) {
             *outcome = Err(volume.refusal(Condition::Starting).into());
         }

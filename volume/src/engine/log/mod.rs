@@ -61,6 +61,6 @@ pub(crate) use self::{
     index_file::surviving_rows,
     progress::report_receiving,
     repair::{is_current_for, locate_copy},
-    thread::enqueue_restore,
-    write::RestoreCondition,
+    thread::enqueue_if,
+    write::PutCondition,
 };

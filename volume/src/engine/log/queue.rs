@@ -8,7 +8,7 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 use super::{
     append::RecordBytes,
     batching::{AppendWindow, QueuedWrites},
-    write::{RestoreCondition, Write, WriteError, Written},
+    write::{PutCondition, Write, WriteError, Written},
 };
 use crate::replica::Message;
 
@@ -44,7 +44,7 @@ struct QueueState {
 #[derive(Debug)]
 pub(super) struct QueuedWrite {
     pub(super) write: Write,
-    pub(super) restore: Option<RestoreCondition>,
+    pub(super) condition: Option<PutCondition>,
     pub(super) client: Client,
     pub(super) at: BootTime,
 }

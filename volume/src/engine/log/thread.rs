@@ -30,7 +30,7 @@ use super::{
     progress::{CHECK_INTERVAL, StallTimer, note_message},
     queue::{Client, Incoming, NextWork, NotQueued, Outcome, QueuedWrite},
     volume_log::Log,
-    write::{RestoreCondition, Write, WriteError, Written},
+    write::{PutCondition, Write, WriteError, Written},
 };
 use crate::engine::volume::Volume;
 
@@ -66,31 +66,29 @@ const PAUSE: Duration = Duration::from_millis(1);
 const IDLE: Duration = Duration::from_secs(10);
 
 /// Queues a write for the volume's writer thread, and waits for its outcome.
+pub async fn enqueue(volume: &Arc<Volume>, write: Write) -> Result<Written, WriteError> {
+    enqueue_if(volume, write, None).await
+}
+
+/// Like [`enqueue`], with the condition of a put.
 ///
 /// A small write to an idle, unreplicated volume commits inline if its connection has the calling
 /// thread to itself: waking the writer thread and being woken by it can take as long as the sync.
 /// The price is that a hung disk blocks the calling thread and its idle connections. The writer
 /// thread keeps running, and still trims and checkpoints when idle.
-pub async fn enqueue(volume: &Arc<Volume>, write: Write) -> Result<Written, WriteError> {
+pub(crate) async fn enqueue_if(
+    volume: &Arc<Volume>,
+    write: Write,
+    condition: Option<PutCondition>,
+) -> Result<Written, WriteError> {
     let is_only_replica = volume.config().members.len() == 1;
     let may_commit_inline =
         is_only_replica && !write.is_large() && is_alone() && !volume.dir.liveness().is_stalled();
     let receiver = if may_commit_inline && volume.queue.is_idle() {
-        block_alone(|| commit_inline(volume, write))
+        block_alone(|| commit_inline(volume, write, condition))
     } else {
-        push(volume, write, None, Some(Handle::current()))
+        push(volume, write, condition, Some(Handle::current()))
     }?;
-    await_outcome(volume, receiver, is_only_replica).await
-}
-
-/// Like [`enqueue`], for a put that restores a needle from a backup.
-pub(crate) async fn enqueue_restore(
-    volume: &Arc<Volume>,
-    put: Write,
-    condition: RestoreCondition,
-) -> Result<Written, WriteError> {
-    let is_only_replica = volume.config().members.len() == 1;
-    let receiver = push(volume, put, Some(condition), Some(Handle::current()))?;
     await_outcome(volume, receiver, is_only_replica).await
 }
 
@@ -127,16 +125,16 @@ async fn await_while_progressing(
 fn commit_inline(
     volume: &Arc<Volume>,
     write: Write,
+    condition: Option<PutCondition>,
 ) -> Result<oneshot::Receiver<Outcome>, WriteError> {
     let is_free = |log: &MutexGuard<'_, Log>| !log.is_checkpoint_due(volume);
     let Some(mut log) = volume.log.try_lock().filter(is_free) else {
-        return push(volume, write, None, Some(Handle::current()));
+        return push(volume, write, condition, Some(Handle::current()));
     };
     let _panic_guard = PanicGuard(volume);
     let (client, receiver) = Client::new(None);
     let at = volume.clock().boot();
-    let responses =
-        log.commit_batch(volume, vec![QueuedWrite { write, restore: None, client, at }]);
+    let responses = log.commit_batch(volume, vec![QueuedWrite { write, condition, client, at }]);
     drop(log);
     send_all(responses);
     Ok(receiver)
@@ -164,11 +162,11 @@ pub(in crate::engine) fn enqueue_all(
 fn push(
     volume: &Arc<Volume>,
     write: Write,
-    restore: Option<RestoreCondition>,
+    condition: Option<PutCondition>,
     runtime: Option<Handle>,
 ) -> Result<oneshot::Receiver<Outcome>, WriteError> {
     let (client, receiver) = Client::new(runtime);
-    let queued = QueuedWrite { write, restore, client, at: volume.clock().boot() };
+    let queued = QueuedWrite { write, condition, client, at: volume.clock().boot() };
     let pushed = volume.queue.push(queued, || spawn_thread(volume.clone()));
     if pushed.is_err() {
         volume.check_takes_deletes()?;

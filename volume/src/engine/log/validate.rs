@@ -15,10 +15,10 @@ use super::{
     existing::ExistingVersion,
     pending::NewRecord,
     volume_log::Log,
-    write::{RestoreCondition, Write, WriteError, Written},
+    write::{PutCondition, Write, WriteError, Written},
 };
 use crate::{
-    engine::{moving::is_handing_over, space::are_uploads_paused, volume::Volume},
+    engine::{moving::is_handing_over, space::are_uploads_paused, verified::Place, volume::Volume},
     format::{
         CURRENT_VERSION, IndexRow, Offset, RowSize, TOMBSTONE_LEN, encode_tombstone, record_len,
         stamp_after,
@@ -50,7 +50,7 @@ impl Batch {
     pub(super) fn validate(
         volume: &Volume,
         log: &mut Log,
-        writes: Vec<(Write, Option<RestoreCondition>)>,
+        writes: Vec<(Write, Option<PutCondition>)>,
     ) -> (Self, Vec<Result<Written, WriteError>>) {
         let mut batch = Self {
             end: log.end,
@@ -61,7 +61,7 @@ impl Batch {
         let least = if is_handing_over(volume) { Condition::Sealed } else { Condition::Writable };
         let condition = volume.condition().max(least);
         let validate =
-            |(index, (write, restore))| batch.add(volume, log, condition, index, write, restore);
+            |(index, (write, required))| batch.add(volume, log, condition, index, write, required);
         let outcomes = writes.into_iter().enumerate().map(validate).collect();
         (batch, outcomes)
     }
@@ -78,7 +78,7 @@ impl Batch {
         condition: Condition,
         index: usize,
         write: Write,
-        restore: Option<RestoreCondition>,
+        required: Option<PutCondition>,
     ) -> Result<Written, WriteError> {
         // A coded volume refuses even uploads that began earlier: the shards would lack them.
         if log.config.coding.is_some() && matches!(write, Write::Put(_)) {
@@ -99,13 +99,18 @@ impl Batch {
                 if existing.is_some_and(|existing| existing.cookie != needle.cookie) {
                     return Err(WriteError::CookieMismatch);
                 }
-                if let Some(restore) = restore {
-                    check_restore(volume, key, existing, restore)?;
-                } else if !condition.takes_uploads()
-                    && existing.is_some_and(|existing| !is_corrupt(volume, key, existing))
-                {
+                match (required, existing) {
+                    (Some(PutCondition::Absent), Some(_)) => return Err(WriteError::Exists),
+                    (Some(PutCondition::Restore { seen }), _) => {
+                        check_restore(volume, key, existing, seen)?;
+                    }
                     // Otherwise clients' overwrites could grow a full volume without limit.
-                    return Err(volume.refusal(condition).into());
+                    (None, Some(existing))
+                        if !condition.takes_uploads() && !is_corrupt(volume, key, existing) =>
+                    {
+                        return Err(volume.refusal(condition).into());
+                    }
+                    _ => {}
                 }
                 let record = needle.encode(ts)?;
                 let checksum = needle.checksum;
@@ -145,10 +150,10 @@ fn check_restore(
     volume: &Volume,
     key: NeedleKey,
     existing: Option<ExistingVersion>,
-    restore: RestoreCondition,
+    seen: Option<Place>,
 ) -> Result<(), WriteError> {
     let is_unchanged = existing.is_none_or(|existing| existing.is_committed)
-        && volume.locate(key).map(|located| located.place()) == restore.seen;
+        && volume.locate(key).map(|located| located.place()) == seen;
     if is_unchanged { Ok(()) } else { Err(WriteError::NotFound) }
 }
 

@@ -67,12 +67,17 @@ impl Write {
     }
 }
 
-/// Marks a put as a restore from a backup, which a full volume accepts. It fails with
-/// [`WriteError::NotFound`] unless the needle is still as the restore saw it.
+/// What a put requires of the needle that it would replace.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct RestoreCondition {
-    /// The place of the needle's live record, or `None` if it had none.
-    pub(crate) seen: Option<Place>,
+pub(crate) enum PutCondition {
+    /// The key has no record and no tombstone. Otherwise the put fails with [`WriteError::Exists`].
+    Absent,
+    /// The needle is still as a restore from a backup saw it. Otherwise the put fails with
+    /// [`WriteError::NotFound`]. A full volume accepts such a put.
+    Restore {
+        /// The place of the needle's live record, or `None` if it had none.
+        seen: Option<Place>,
+    },
 }
 
 /// The result of a successful write.
@@ -93,6 +98,9 @@ pub enum WriteError {
     /// The stored needle has a different cookie.
     #[error("the fid's cookie does not match the stored needle")]
     CookieMismatch,
+    /// The put was for a new needle, and the key has a record or a tombstone.
+    #[error("the fid has been used")]
+    Exists,
     /// The volume's condition does not allow this write.
     #[error(transparent)]
     Refused(#[from] Refusal),

@@ -6,7 +6,10 @@
 use std::path::{Path, PathBuf};
 
 use dulse_backup::directory::BackupDir;
-use dulse_shared::{net::address::ServerAddress, process::Exit};
+use dulse_shared::{
+    net::{address::ServerAddress, wildcard::is_this_machine},
+    process::Exit,
+};
 use dulse_volume::disk::share_a_server;
 
 use super::{
@@ -17,9 +20,7 @@ use super::{
 use crate::{
     flags::ListenArgs,
     roles::{
-        listening::{
-            explicit_host, is_this_machine, require_secret, resolve, resolves_to_loopback,
-        },
+        listening::{explicit_host, require_secret, resolve, resolves_to_loopback},
         mounts::MASTER_DATABASE,
     },
 };

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use dulse_master::{MasterConfig, MasterOptions, VolumesBeside};
 use dulse_shared::{
     id::ClusterId,
-    net::{address::ServerAddress, listening::Listening, tasks::Tasks},
+    net::{address::ServerAddress, listening::Listening, tasks::Tasks, trust::TrustedClients},
     process::Exit,
     wire::DiskType,
 };
@@ -32,6 +32,7 @@ pub(super) struct ServerPlan<'a> {
     pub(super) master: ServerAddress,
     pub(super) volume: ServerAddress,
     master_options: MasterOptions,
+    trusted_clients: TrustedClients,
     volume_options: VolumeOptions,
     /// The directories of `--master-dir`. `None` if the masters are in the data directories.
     pub(super) master_dirs: Option<MasterDirs>,
@@ -60,6 +61,7 @@ impl<'a> ServerPlan<'a> {
             MasterOptions::default()
         };
         Ok(Self {
+            trusted_clients: args.cluster.trusted_clients()?,
             args,
             listening,
             has_master,
@@ -77,7 +79,14 @@ impl<'a> ServerPlan<'a> {
         address: &ServerAddress,
         listening: &Listening,
     ) -> MasterConfig {
-        master_config(dir, address, listening, &self.args.cluster, self.master_options)
+        master_config(
+            dir,
+            address,
+            listening,
+            &self.args.cluster,
+            self.master_options,
+            self.trusted_clients.clone(),
+        )
     }
 
     /// The masters in `--peers` that are not in this process.

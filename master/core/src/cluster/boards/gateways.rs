@@ -10,7 +10,9 @@ use dulse_shared::{
     clock::BootTime,
     protocol::inventory::{GatewayStatus, ProcessInfo},
     traffic::Traffic,
-    wire::{Code, GatewayReport, Problem, S3Totals, SignatureCheck, bounded_sentence},
+    wire::{
+        Code, FeatureLevel, GatewayReport, Problem, S3Totals, SignatureCheck, bounded_sentence,
+    },
 };
 use parking_lot::Mutex;
 use serde::Serialize;
@@ -142,6 +144,15 @@ impl GatewayBoard {
         let reports = self.reports.lock();
         let live = reports.values().filter(|(_, heard)| now.since(*heard) < SILENCE_LIMIT);
         live.map(|(report, _)| report.run).collect()
+    }
+
+    /// The addresses of the running gateways that do not support `level`.
+    pub(crate) fn below(&self, level: FeatureLevel, now: BootTime) -> Vec<String> {
+        let reports = self.reports.lock();
+        let old = reports.values().filter(|(report, heard)| {
+            report.supported_level < level && now.since(*heard) < SILENCE_LIMIT
+        });
+        old.map(|(report, _)| bounded_sentence(&report.address)).collect()
     }
 
     /// The addresses of the running gateways whose access logs drop lines.

@@ -1,17 +1,32 @@
-//! Tracks the version and the certificate expiry that each master last reported to this one.
+//! Tracks what each master last reported about its process to this one.
 
 use std::{collections::BTreeMap, sync::OnceLock};
 
 use dulse_shared::{
-    net::public_tls::PublicTls, protocol::inventory::ProcessInfo, version, wire::MasterReport,
+    net::{public_tls::PublicTls, trust::TrustedClients},
+    protocol::{access::AccessReport, inventory::ProcessInfo},
+    version,
+    wire::MasterReport,
 };
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+
+/// A master's response to another master's probe.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct MasterProbe {
+    #[serde(flatten)]
+    pub(crate) process: ProcessInfo,
+    #[serde(default)]
+    pub(crate) access: AccessReport,
+    /// `None` from releases up to 0.4.0.
+    pub(crate) trusted_clients: Option<TrustedClients>,
+}
 
 #[derive(Default)]
 pub struct MasterBoard {
     pub(crate) own_tls: OnceLock<PublicTls>,
     /// The other masters that respond, by address.
-    pub others: Mutex<BTreeMap<String, ProcessInfo>>,
+    pub(crate) others: Mutex<BTreeMap<String, MasterProbe>>,
 }
 
 impl MasterBoard {
@@ -26,6 +41,10 @@ impl MasterBoard {
         if master.is_this_one {
             return self.own();
         }
-        self.others.lock().get(&master.address).cloned().unwrap_or_default()
+        self.others
+            .lock()
+            .get(&master.address)
+            .map(|probe| probe.process.clone())
+            .unwrap_or_default()
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! A board holds data and queries on it. The work is done in the layer of the same name.
 
+mod access;
 mod coding;
 mod colocation;
 mod command_lines;
@@ -15,6 +16,7 @@ mod onsets;
 mod progress;
 mod stop_turn;
 
+pub(crate) use access::AccessBoard;
 pub(crate) use coding::{CodingBoard, CodingSettings, CodingSurvey, is_rebuilding, spare_shards};
 pub(crate) use colocation::ColocationBoard;
 pub use colocation::{Colocation, Colocations, MasterMovePermit};
@@ -25,7 +27,7 @@ pub use events::EventScope;
 pub(crate) use events::{EventBoard, ListedEvent};
 pub(crate) use gateways::GatewayBoard;
 pub use gateways::GatewayView;
-pub(crate) use masters::MasterBoard;
+pub(crate) use masters::{MasterBoard, MasterProbe};
 pub(crate) use onsets::{Awaited, OnsetBoard};
 pub(crate) use progress::ProgressBoard;
 pub(crate) use stop_turn::{StopTurn, StopTurns};

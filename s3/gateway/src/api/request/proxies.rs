@@ -3,12 +3,9 @@
 
 use std::net::{IpAddr, SocketAddr};
 
+use dulse_shared::net::networks::Networks;
 use http::HeaderMap;
-use ipnet::IpNet;
 
-/// The maximum number of trusted addresses and CIDR blocks, because each is compared with every hop
-/// of every request.
-const MAX_NETWORKS: usize = 1_000;
 /// The maximum number of consecutive trusted proxies in `X-Forwarded-For`.
 const MAX_HOPS: usize = 32;
 /// The maximum length of a DNS name.
@@ -16,7 +13,7 @@ const MAX_HOST_BYTES: usize = 253;
 
 /// The peers whose `X-Forwarded-For` and `X-Forwarded-Proto` describe the client. By default there are none.
 #[derive(Clone, Debug, Default)]
-pub struct TrustedProxies(Vec<IpNet>);
+pub struct TrustedProxies(Networks);
 
 /// The IP address of a client or peer, and whether it connected with TLS.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -28,15 +25,11 @@ pub(crate) struct Client {
 impl TrustedProxies {
     /// Parses a list of IP addresses and CIDR blocks.
     pub fn parse<'a>(entries: impl IntoIterator<Item = &'a str>) -> Result<Self, String> {
-        let networks = entries.into_iter().map(parse_network).collect::<Result<Vec<_>, _>>()?;
-        match networks.len() {
-            0..=MAX_NETWORKS => Ok(Self(networks)),
-            _ => Err(format!("at most {MAX_NETWORKS} addresses and CIDR blocks can be trusted")),
-        }
+        Networks::parse(entries).map(Self)
     }
 
     fn contains(&self, address: IpAddr) -> bool {
-        self.0.iter().any(|network| network.contains(&address))
+        self.0.contains(address)
     }
 
     /// Finds the client of a request from `peer`. Each proxy appends its own peer to
@@ -76,25 +69,6 @@ impl TrustedProxies {
         let is_name = (1..=MAX_HOST_BYTES).contains(&name.len())
             && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-".contains(&byte));
         (is_name && self.contains(peer.to_canonical())).then(|| name.to_owned())
-    }
-}
-
-fn parse_network(text: &str) -> Result<IpNet, String> {
-    let network = text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
-    let network = network.map_err(|_| {
-        format!("invalid proxy {text:?}: expected an IP address or a CIDR block such as 10.0.0.0/8")
-    })?;
-    match network.addr().to_canonical() {
-        address if address != network.addr() => {
-            Err(format!("invalid proxy {text:?}: write an IPv4 address as {address}"))
-        }
-        // It is unclear whether one host or the whole network is meant.
-        _ if network.trunc() != network => Err(format!(
-            "invalid proxy {text:?}: write {} for the network, or {} for one host",
-            network.trunc(),
-            network.addr()
-        )),
-        _ => Ok(network),
     }
 }
 

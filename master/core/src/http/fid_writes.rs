@@ -1,0 +1,154 @@
+//! Passes a delete or a chunk manifest to a volume server, for a client that only a master can tell to
+//! be trusted. The volume server never gets that client's credentials.
+
+use std::time::Duration;
+
+use axum::{
+    body::{Body, to_bytes},
+    extract::{Request, State},
+    http::{HeaderMap, Method, StatusCode, Uri},
+    response::{IntoResponse, Response},
+};
+use bytes::Bytes;
+use dulse_shared::{
+    id::Fid,
+    net::{
+        gateway::{Caller, ClusterPortClient, ServerPorts},
+        peer::PeerError,
+        token::{Claim, bearer_in},
+        trust::UntrustedClient,
+    },
+    wire::{Code, FeatureLevel, PeerLocation, Problem, ProblemBody},
+};
+
+use super::{
+    lookup::{self, fid_in},
+    params::bad_request,
+    relay::is_relayed,
+    render::Reply,
+    state::HttpState,
+};
+
+/// The maximum size of a relayed body, which is that of a chunk manifest.
+const MAX_BODY_BYTES: usize = 1 << 20;
+/// The maximum size of the response to a delete.
+const MAX_RESPONSE_BYTES: usize = 64 << 10;
+/// The timeout of a relayed write. Deleting a large file takes a request for each chunk.
+const LIMIT: Duration = Duration::from_secs(120);
+
+/// Serves `/{fid}` on the public port. A DELETE with the admin token is relayed, and any other request
+/// is redirected.
+pub(super) async fn relay_or_redirect(State(state): State<HttpState>, request: Request) -> Reply {
+    let is_delete = request.method() == Method::DELETE;
+    if is_delete && state.has_admin_token(request.headers()) {
+        return relay(State(state), request).await;
+    }
+    let (head, _) = request.into_parts();
+    // Without a write key, a bearer token can only be meant as the admin token. A client that does
+    // not follow the redirect could take it for a success.
+    if is_delete && state.tokens.write.is_none() && bearer_in(&head.headers).is_some() {
+        let action = match state.admin_key {
+            Some(_) => "the admin token is wrong, so deleting a file",
+            None => "this master has no --admin-token-file, so deleting a file",
+        };
+        state.require_trust(&head, action)?;
+    }
+    lookup::redirect(&state, &head.uri, &head.headers).await
+}
+
+/// Relays the DELETE or PUT of a trusted client, and returns the volume server's response.
+pub(super) async fn relay(State(state): State<HttpState>, request: Request) -> Reply {
+    let (head, body) = request.into_parts();
+    let fid = fid_in(head.uri.path())?;
+    let body = to_bytes(body, MAX_BODY_BYTES).await;
+    let body =
+        body.map_err(|error| bad_request(format!("cannot read a body of up to 1 MiB: {error}")))?;
+    let relayed = head
+        .headers
+        .iter()
+        .filter(|(name, _)| is_relayed(name) || name.as_str().starts_with("if-"));
+    let headers = relayed.map(|(name, value)| (name.clone(), value.clone())).collect();
+    let write = FidWrite { fid, method: head.method, uri: head.uri, headers, body };
+    write.send(&state).await
+}
+
+/// Deletes a file for an administrator. Returns whether it existed.
+pub async fn delete(state: &HttpState, fid: Fid) -> Result<bool, Problem> {
+    let uri = Uri::try_from(format!("/{fid}")).map_err(|error| bad_request(error.to_string()))?;
+    let write = FidWrite {
+        fid,
+        method: Method::DELETE,
+        uri,
+        headers: HeaderMap::new(),
+        body: Bytes::new(),
+    };
+    let response = write.send(state).await?;
+    let status = response.status();
+    let body = to_bytes(response.into_body(), MAX_RESPONSE_BYTES).await.unwrap_or_default();
+    match (status, serde_json::from_slice::<ProblemBody>(&body)) {
+        (_, Ok(problem)) => Err(Problem::new(problem.code, problem.error)),
+        (StatusCode::ACCEPTED, _) => Ok(true),
+        (StatusCode::NOT_FOUND, _) => Ok(false),
+        _ => Err(unknown_outcome(format_args!("the volume server returned status {status}"))),
+    }
+}
+
+struct FidWrite {
+    fid: Fid,
+    method: Method,
+    uri: Uri,
+    headers: HeaderMap,
+    body: Bytes,
+}
+
+impl FidWrite {
+    /// Sends the write to the first replica that accepts a connection.
+    async fn send(&self, state: &HttpState) -> Reply {
+        state.check_fid_api(Caller::Trusted)?;
+        let mut failures = Vec::new();
+        for server in lookup::peer_locations(&state.cluster, self.fid.volume).await? {
+            let sent = tokio::time::timeout(LIMIT, self.send_to(state, server)).await;
+            match sent.map_err(|_| unknown_outcome("the volume server did not respond in time"))? {
+                Ok(response) => return Ok(response),
+                Err(PeerError::Unreachable { url, source }) if source.is_connect() => {
+                    failures.push(format!("{url}: {source}"));
+                }
+                Err(error) => return Err(unknown_outcome(error)),
+            }
+        }
+        let message = format!(
+            "no replica of volume {} is reachable ({}); nothing was changed: try again",
+            self.fid.volume,
+            failures.join("; ")
+        );
+        Err(Problem::new(Code::VolumeUnavailable, message))
+    }
+
+    async fn send_to(
+        &self,
+        state: &HttpState,
+        server: PeerLocation,
+    ) -> Result<Response, PeerError> {
+        let mut request = Request::new(Body::from(self.body.clone()));
+        *request.method_mut() = self.method.clone();
+        *request.uri_mut() = self.uri.clone();
+        *request.headers_mut() = self.headers.clone();
+        let server = ServerPorts { public: server.public.url, cluster: server.cluster_url };
+        if state.cluster.feature_level() >= FeatureLevel::TRUSTED_CLIENTS {
+            let client = ClusterPortClient::for_trusted_clients(state.peers.clone());
+            return client.send(&server, request).await;
+        }
+        // A server of the previous release has only its public port for this.
+        let claim = Claim { may_list: true, ..self.fid.into() };
+        let now_secs = state.cluster.clock.wall_secs();
+        let token = state.tokens.write.as_ref().and_then(|key| key.header(claim, now_secs));
+        request.headers_mut().extend(token);
+        UntrustedClient::UNPROVEN.describe_in(request.headers_mut());
+        Ok(state.relay.http.forward(&server.public, request).await?.into_response())
+    }
+}
+
+fn unknown_outcome(cause: impl std::fmt::Display) -> Problem {
+    let message = format!("{cause}, so the outcome is unknown: repeat the request");
+    Problem::new(Code::WriteUnknown, message)
+}
