@@ -97,8 +97,9 @@ fn translate(
     {
         dulse.envs(variables.take(name).map(|value| (name, value)));
     }
-    if !is_set("s3-access-key", &arguments.others) {
-        let [access, secret] = variables.take_root_key()?;
+    if !is_set("s3-access-key", &arguments.others)
+        && let Some([access, secret]) = variables.take_root_key()?
+    {
         dulse.env("MINIO_ROOT_USER", access).env_remove("MINIO_ROOT_USER_FILE");
         dulse.env("MINIO_ROOT_PASSWORD", secret).env_remove("MINIO_ROOT_PASSWORD_FILE");
     }

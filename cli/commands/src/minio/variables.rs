@@ -8,8 +8,6 @@ use dulse_shared::process::Exit;
 
 use super::env_file;
 
-/// The access key and secret key that MinIO uses for its root user if none is set.
-const DEFAULT_KEY: &str = "minioadmin";
 /// The default `MINIO_CONFIG_ENV_FILE` of MinIO's image, which does not contain the file.
 const DEFAULT_FILE: &str = "config.env";
 /// The variables for the root access key and secret key: first the current pair, then the
@@ -129,22 +127,18 @@ impl Variables {
         suffixes.filter(|it| it.is_empty() || it.starts_with('_')).map(str::to_owned).collect()
     }
 
-    /// Takes the root access key and secret key, or returns MinIO's well-known default with a
-    /// warning.
-    pub(super) fn take_root_key(&mut self) -> Result<[String; 2], Exit> {
+    /// Takes the root access key and secret key, if they are set.
+    pub(super) fn take_root_key(&mut self) -> Result<Option<[String; 2]>, Exit> {
         for [access, secret] in KEY_NAMES {
             match (self.take_secret(access)?, self.take_secret(secret)?) {
-                (Some(access), Some(secret)) => return Ok([access, secret]),
+                (Some(access), Some(secret)) => return Ok(Some([access, secret])),
                 (None, None) => {}
                 _ => {
                     return Err(Exit::Usage(format!("{access} and {secret} must be set together")));
                 }
             }
         }
-        tracing::warn!(
-            "the S3 root key is MinIO's well-known default: set MINIO_ROOT_USER and MINIO_ROOT_PASSWORD"
-        );
-        Ok([DEFAULT_KEY; 2].map(str::to_owned))
+        Ok(None)
     }
 
     fn take_secret(&mut self, name: &str) -> Result<Option<String>, Exit> {

@@ -38,7 +38,7 @@ pub struct S3Args {
     #[arg(long, value_name = "DOMAIN", env = "DULSE_S3_WEBSITE_DOMAIN", value_delimiter = ',')]
     s3_website_domain: Vec<String>,
     #[command(flatten)]
-    root_key: RootKeyArgs,
+    pub(crate) root_key: RootKeyArgs,
     #[command(flatten)]
     key_file: KeyFileArgs,
     #[command(flatten)]
@@ -73,7 +73,7 @@ pub struct S3Args {
     #[arg(long, value_name = "TIME", env = "DULSE_S3_GC_GRACE", default_value = "15m", value_parser = parse_grace)]
     s3_gc_grace: Duration,
     /// Whether /metrics includes each bucket's name, usage and quota [default: true, but false for
-    /// `dulse s3`].
+    /// `dulse s3` and `dulse minio`].
     #[arg(
         long,
         value_name = "BOOL",

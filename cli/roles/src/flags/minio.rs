@@ -59,3 +59,8 @@ fn read_kms_key() -> Option<KmsKey> {
     }
     key
 }
+
+/// Whether `dulse minio` has started this server.
+pub(crate) fn is_minio() -> bool {
+    std::env::var_os(AS_MINIO_VARIABLE).is_some()
+}

@@ -31,11 +31,11 @@ pub(crate) use gateway::S3Settings;
 pub use gateway::parse_console_url;
 pub use key_file::KeyFileArgs;
 pub(crate) use listen::ListenArgs;
-pub(crate) use minio::minio_tls;
 pub use minio::{
     AS_MINIO_VARIABLE, IMPORT_MINIO_VARIABLE, MINIO_CERT_FILE, MINIO_CERTS_VARIABLE,
     MINIO_KMS_VARIABLES, MINIO_UPLOAD_EXPIRY_VARIABLE, minio_kms_key,
 };
+pub(crate) use minio::{is_minio, minio_tls};
 pub(crate) use paths::data_dir;
 pub use paths::{expand_in, read_text, server_dirs};
 pub(crate) use roles::{ClusterArgs, StoreArgs};

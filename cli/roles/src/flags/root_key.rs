@@ -13,7 +13,10 @@ use clap::Args;
 use dulse_s3::Keys;
 use dulse_shared::process::Exit;
 
-use super::paths::read_text;
+use super::{minio::is_minio, paths::read_text};
+
+/// The access key and secret key that MinIO uses for its root user if none is set.
+const MINIO_DEFAULT_KEY: &str = "minioadmin";
 
 #[derive(Debug, Args)]
 pub struct RootKeyArgs {
@@ -27,7 +30,32 @@ pub struct RootKeyArgs {
 }
 
 impl RootKeyArgs {
+    /// The root key. `dulse minio` has MinIO's default if none is given.
     pub fn read(&self) -> Result<Option<Keys>, Exit> {
+        let default = || Keys {
+            access_key: MINIO_DEFAULT_KEY.to_owned(),
+            secret_key: MINIO_DEFAULT_KEY.to_owned(),
+        };
+        Ok(self.read_given()?.or_else(|| is_minio().then(default)))
+    }
+
+    /// Fails if the root key would be MinIO's default, unless only this machine can connect.
+    pub(crate) fn check_default(&self, is_loopback_only: bool) -> Result<(), Exit> {
+        if !is_minio() || self.read_given()?.is_some() {
+            return Ok(());
+        }
+        let remedy = "set MINIO_ROOT_USER and MINIO_ROOT_PASSWORD";
+        if !is_loopback_only {
+            return Err(Exit::Usage(format!(
+                "no root key is set, and with MinIO's well-known default anyone could read the store: \
+                 {remedy}. An empty variable counts as unset"
+            )));
+        }
+        tracing::warn!("the S3 root key is MinIO's well-known default: {remedy}");
+        Ok(())
+    }
+
+    fn read_given(&self) -> Result<Option<Keys>, Exit> {
         let secret_key = match &self.s3_secret_key_file {
             Some(file) => Some(read_file(file)?),
             None => variable("DULSE_S3_SECRET_KEY")?,

@@ -18,7 +18,7 @@ use super::{
     takeover::{Takeover, consent},
 };
 use crate::{
-    flags::{AS_MINIO_VARIABLE, IMPORT_MINIO_VARIABLE, ServerArgs},
+    flags::{IMPORT_MINIO_VARIABLE, ServerArgs, is_minio},
     roles::mounts::is_initialized,
 };
 
@@ -40,7 +40,7 @@ impl MinioDirs {
     /// Examines the data directories, and replaces one that has MinIO's data by its `.dulse`
     /// subdirectory in `dirs`. Nothing is written to disk.
     pub(in crate::roles) fn examine(dirs: &mut [PathBuf], args: &ServerArgs) -> Result<Self, Exit> {
-        if env::var_os(AS_MINIO_VARIABLE).is_none() {
+        if !is_minio() {
             return refuse(dirs).map(|()| Self::default());
         }
         let given = dirs.to_vec();

@@ -5,11 +5,7 @@ use std::env;
 
 use dulse_s3::{Gateway, provisioning::minio_dialect};
 
-use crate::flags::{AS_MINIO_VARIABLE, MINIO_UPLOAD_EXPIRY_VARIABLE, parse_duration};
-
-fn is_minio() -> bool {
-    env::var_os(AS_MINIO_VARIABLE).is_some()
-}
+use crate::flags::{MINIO_UPLOAD_EXPIRY_VARIABLE, is_minio, parse_duration};
 
 /// Under `dulse minio`, asks that a new store use MinIO's dialect. Call this before the gateway's
 /// workers start.

@@ -5,7 +5,12 @@ use std::path::{Path, PathBuf};
 
 use dulse_backup::directory::BackupDir;
 use dulse_shared::{
-    net::{address::ServerAddress, listening::Listening, metrics::Metrics, tasks::Tasks},
+    net::{
+        address::{ServerAddress, is_loopback},
+        listening::Listening,
+        metrics::Metrics,
+        tasks::Tasks,
+    },
     process::Exit,
 };
 use dulse_volume::config::check_volume_size_limit;
@@ -40,6 +45,8 @@ pub fn run_server(args: ServerArgs) -> Result<(), Exit> {
         check_volume_size_limit(limit.get(), MAX_NEEDLE_BYTES, args.store.large_volumes)
             .map_err(Exit::Usage)?;
     }
+    let bind = args.listen.bind.as_deref().or(args.listen.ip.as_deref());
+    args.s3.root_key.check_default(bind.map_or(args.cluster.peers.is_empty(), is_loopback))?;
     let mut dirs = await_data_dirs(&args)?;
     let given_dirs = dirs.clone();
     let minio = MinioDirs::examine(&mut dirs, &args)?;
