@@ -8,8 +8,8 @@ use crate::directory::Retention;
 /// The maximum value of a `--keep` flag, because `backup.json` lists every generation and
 /// verification opens the files of all.
 const MAX_KEPT: i64 = 1_000;
-/// The default retention of a named backup.
-pub(crate) const NAMED_DEFAULT: Retention =
+/// The default retention of a new or named backup.
+pub(crate) const DEFAULT_RETENTION: Retention =
     Retention { keep_last: 3, keep_daily: 7, keep_monthly: 0 };
 
 /// The `--keep` flags, which the backup directory remembers. A run that gives any of them replaces

@@ -35,7 +35,7 @@ use super::{
     older_copy::take_from_older,
     overwritten::drops_overwritten_object,
     references::ReferenceReport,
-    retention_args::{NAMED_DEFAULT, RetentionArgs},
+    retention_args::{DEFAULT_RETENTION, RetentionArgs},
     suspects::CopiedVolumes,
     tail::{append_rows, index_tail},
 };
@@ -152,10 +152,10 @@ impl Rounds {
         }
     }
 
-    /// Sets the retention of generations. Without flags, a named
-    /// backup gets a default retention.
-    pub fn keeping(self, flags: &RetentionArgs, is_named_backup: bool) -> Self {
-        let default_retention = is_named_backup.then_some(NAMED_DEFAULT);
+    /// Sets the retention of generations. Without flags, a directory that has none gets the default,
+    /// if `has_default`.
+    pub fn keeping(self, flags: &RetentionArgs, has_default: bool) -> Self {
+        let default_retention = has_default.then_some(DEFAULT_RETENTION);
         let is_retention_immediate = flags.is_complete();
         Self { retention: flags.retention(), is_retention_immediate, default_retention, ..self }
     }

@@ -27,7 +27,8 @@ use crate::calls::{Outcome, report_backup};
 ///
 /// The backup holds its volumes, S3 catalog and access keys. Run it again with the same directory,
 /// and only what has changed is copied. A run that fails or is interrupted leaves the previous
-/// backup restorable.
+/// backup restorable. A new or named backup keeps the last 3 and 7 daily generations, unless the
+/// directory was given --keep flags.
 #[derive(Debug, Args)]
 #[command(before_help = "Examples:\n  \
     dulse backup create /mnt/backup/dulse --name nightly --max-age 2d\n  \
@@ -36,8 +37,7 @@ pub struct BackupArgs {
     /// The local backup directory; it is created if needed.
     #[arg(value_name = "DIR")]
     dir: PathBuf,
-    /// Show the backup and its failures in the cluster's status under this name. A named backup
-    /// keeps the last 3 and 7 daily generations, unless the directory was given --keep flags.
+    /// Show the backup and its failures in the cluster's status under this name.
     #[arg(long, value_name = "NAME", value_parser = MirrorReport::parse_name)]
     name: Option<String>,
     /// Age above which the cluster reports the named backup as late.
@@ -82,8 +82,10 @@ impl BackupArgs {
         let mut writer = BackupWriter::open(client, &self.dir).await.map_err(failed)?;
         reporter.opened(&self.dir, &mut writer).await?;
         let begun = Clock::System.boot();
-        let mut rounds =
-            Rounds::new(catalog, &self.losses, true).keeping(&self.retention, self.name.is_some());
+        // An unnamed directory with a single backup keeps its format, and the space that it needs.
+        let has_default_retention = self.name.is_some() || writer.previous().is_none();
+        let mut rounds = Rounds::new(catalog, &self.losses, true)
+            .keeping(&self.retention, has_default_retention);
         rounds.begin(&mut writer).await?;
         if writer.previous().is_none() {
             rounds.prefetch(&mut writer).await?;
