@@ -161,12 +161,12 @@ impl Call<'_> {
     ) -> S3Result<()> {
         match self.decide(action, resource) {
             Decision::NotAllowed => Ok(()),
-            decision => enforce(decision, &self.principal, action, resource),
+            decision => enforce(decision, &self.principal, action, resource, self.work()),
         }
     }
 
     pub(crate) fn require(&self, action: Action, resource: Resource<'_>) -> S3Result<()> {
-        enforce(self.decide(action, resource), &self.principal, action, resource)
+        enforce(self.decide(action, resource), &self.principal, action, resource, self.work())
     }
 }
 

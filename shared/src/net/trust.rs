@@ -24,7 +24,7 @@ pub const FORWARDED: HeaderName = HeaderName::from_static("dulse-forwarded");
 /// serves only messages and counts.
 pub(super) const CLIENT: HeaderName = HeaderName::from_static("dulse-client");
 /// The headers of a reverse proxy. `Via` is not among them, because some client libraries send it.
-const PROXY_HEADERS: [&str; 3] = ["forwarded", "x-forwarded-for", "x-real-ip"];
+pub const PROXY_HEADERS: [&str; 3] = ["forwarded", "x-forwarded-for", "x-real-ip"];
 
 const OWNER: &str = "owner";
 const NONE: &str = "none";

@@ -168,7 +168,13 @@ impl Pipeline {
 
     fn origin(&self, entry: &Entry) -> RequestOrigin {
         let now_secs = self.gateway.store().clock.wall_secs();
-        RequestOrigin { remote: entry.remote, is_tls: entry.is_tls, now_secs, signing: None }
+        RequestOrigin {
+            remote: entry.remote,
+            is_behind_proxy: entry.is_behind_proxy,
+            is_tls: entry.is_tls,
+            now_secs,
+            signing: None,
+        }
     }
 
     pub(super) async fn admit(

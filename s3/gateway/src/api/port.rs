@@ -125,7 +125,8 @@ impl GatewayPort {
         headers: &HeaderMap,
     ) -> Result<Option<Client>, String> {
         let peer = connection.get::<RequestInfo>().and_then(|info| info.peer);
-        let peer = peer.map(|peer| Client { address: peer.ip(), is_tls: self.is_tls });
+        let peer =
+            peer.map(|peer| Client { address: peer.ip(), is_tls: self.is_tls, is_proxy: false });
         peer.map(|peer| self.trusted_proxies.client(peer, headers)).transpose()
     }
 
@@ -145,6 +146,7 @@ impl GatewayPort {
     ) -> S3Result<()> {
         let client = client.map_err(|cause| s3_error!(InvalidRequest, "{cause}"))?;
         entry.remote = client.map(|client| client.address);
+        entry.is_behind_proxy = client.is_some_and(|client| client.is_proxy);
         entry.is_tls = client.map_or(self.is_tls, |client| client.is_tls);
         Ok(())
     }

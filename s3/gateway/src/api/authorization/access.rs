@@ -23,8 +23,7 @@ use dulse_s3_store::{
             upload_rows::UploadRows,
             uploads,
         },
-        rows::WEBSITE_SETTING,
-        rows::{Bucket, Object, ObjectMetadata},
+        rows::{Bucket, Object, ObjectMetadata, WEBSITE_SETTING},
     },
 };
 use http::Method;
@@ -448,7 +447,8 @@ fn require_with(
     resource: Resource<'_>,
     keys: &RequestKeys<'_>,
 ) -> S3Result<()> {
-    enforce(authorize(&cx.principal, action, resource, keys), &cx.principal, action, resource)
+    let decision = authorize(&cx.principal, action, resource, keys);
+    enforce(decision, &cx.principal, action, resource, &cx.auth_state.work)
 }
 
 fn require_implied(

@@ -3,7 +3,7 @@
 use dulse_s3_store::auth::{
     authorize::Resource,
     decision::{Decision, NO_SHARING, NOT_FOR_SESSIONS, Source},
-    policy::{action::Action, minio_actions::OnMinio},
+    policy::{action::Action, minio_actions::OnMinio, work::Work},
     principals::Principal,
 };
 
@@ -13,6 +13,9 @@ use crate::api::errors::{S3Error, S3Result};
 /// DeleteObjects returns up to a thousand denials.
 const MAX_QUOTED_ARN_BYTES: usize = 256;
 
+const UNKNOWN_ADDRESS: &str = ". The client's address is unknown, because the request came through a \
+                               proxy that --trusted-proxies does not list";
+
 /// Turns a denial into an AccessDenied error. The message names no policy statement, because the
 /// caller may not be allowed to read the policy.
 pub fn enforce(
@@ -20,6 +23,7 @@ pub fn enforce(
     caller: &Principal,
     action: Action,
     resource: Resource<'_>,
+    work: &Work,
 ) -> S3Result<()> {
     let cause = match decision {
         Decision::Allowed(_) => return Ok(()),
@@ -53,5 +57,6 @@ pub fn enforce(
     if arn.len() > MAX_QUOTED_ARN_BYTES {
         arn.replace_range(arn.floor_char_boundary(MAX_QUOTED_ARN_BYTES).., "…");
     }
-    Err(S3Error::denied(format!("{caller} may not {action} on {arn}: {cause}")))
+    let hint = if work.lacks_address() { UNKNOWN_ADDRESS } else { "" };
+    Err(S3Error::denied(format!("{caller} may not {action} on {arn}: {cause}{hint}")))
 }

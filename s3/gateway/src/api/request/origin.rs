@@ -16,6 +16,8 @@ pub const LOOKUP_STEPS: usize = 150;
 pub struct RequestOrigin {
     /// The client's IP address, taking trusted proxies into account.
     pub(crate) remote: Option<IpAddr>,
+    /// Whether `remote` is an unlisted proxy, so that the client's address is unknown.
+    pub(crate) is_behind_proxy: bool,
     pub(crate) is_tls: bool,
     pub now_secs: u64,
     pub signing: Option<Signing>,
@@ -39,6 +41,10 @@ impl RequestOrigin {
             Some(Cow::from(value))
         };
         match key {
+            Key::SourceIp if self.is_behind_proxy => {
+                work.note_unknown_address();
+                None
+            }
             Key::SourceIp => Some(self.remote?.to_canonical().to_string().into()),
             Key::SecureTransport => Some(if self.is_tls { "true" } else { "false" }.into()),
             Key::EpochTime => Some(self.now_secs.to_string().into()),

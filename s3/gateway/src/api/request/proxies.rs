@@ -3,7 +3,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use dulse_shared::net::networks::Networks;
+use dulse_shared::net::{networks::Networks, trust::PROXY_HEADERS};
 use http::HeaderMap;
 
 /// The maximum number of consecutive trusted proxies in `X-Forwarded-For`.
@@ -20,6 +20,9 @@ pub struct TrustedProxies(Networks);
 pub(crate) struct Client {
     pub(crate) address: IpAddr,
     pub(crate) is_tls: bool,
+    /// Whether this is a nearby proxy that is not listed. Its address must not pass for its client's,
+    /// which a policy would then take for a local one.
+    pub(crate) is_proxy: bool,
 }
 
 impl TrustedProxies {
@@ -41,9 +44,11 @@ impl TrustedProxies {
     pub(crate) fn client(&self, peer: Client, headers: &HeaderMap) -> Result<Client, String> {
         let mut address = peer.address.to_canonical();
         if !self.contains(address) {
-            return Ok(Client { address, ..peer });
+            let forwards = PROXY_HEADERS.iter().any(|name| headers.contains_key(*name));
+            return Ok(Client { address, is_proxy: forwards && is_private(address), ..peer });
         }
-        for (count, hop) in list(headers, "x-forwarded-for").rev().enumerate() {
+        let mut hops = list(headers, "x-forwarded-for").rev();
+        for (count, hop) in hops.by_ref().enumerate() {
             if count == MAX_HOPS {
                 return Err(format!("X-Forwarded-For names more than {MAX_HOPS} trusted proxies"));
             }
@@ -58,7 +63,8 @@ impl TrustedProxies {
         // `https` but cannot remove `http`.
         let schemes = list(headers, "x-forwarded-proto");
         let is_tls = schemes.map(|it| it.eq_ignore_ascii_case(b"https")).reduce(|a, b| a && b);
-        Ok(Client { address, is_tls: is_tls.unwrap_or(peer.is_tls) })
+        let is_proxy = hops.next().is_some() && is_private(address);
+        Ok(Client { address, is_tls: is_tls.unwrap_or(peer.is_tls), is_proxy })
     }
 
     /// The host name, without its port, in the last `X-Forwarded-Host` of a trusted `peer`. `None`
@@ -69,6 +75,20 @@ impl TrustedProxies {
         let is_name = (1..=MAX_HOST_BYTES).contains(&name.len())
             && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-".contains(&byte));
         (is_name && self.contains(peer.to_canonical())).then(|| name.to_owned())
+    }
+}
+
+/// Whether an address is of this machine or of a private network.
+fn is_private(address: IpAddr) -> bool {
+    match address {
+        IpAddr::V4(address) => {
+            // 100.64.0.0/10, which some container networks and VPNs use.
+            let is_shared = matches!(address.octets(), [100, 64..128, ..]);
+            address.is_loopback() || address.is_private() || address.is_link_local() || is_shared
+        }
+        IpAddr::V6(address) => {
+            address.is_loopback() || address.is_unique_local() || address.is_unicast_link_local()
+        }
     }
 }
 
@@ -97,8 +117,10 @@ mod tests {
         }
         headers.insert("x-forwarded-proto", scheme.parse().unwrap());
         let proxies = TrustedProxies::parse(["10.0.0.0/8", "::1"]).unwrap();
-        let client =
-            proxies.client(Client { address: peer.parse().unwrap(), is_tls: false }, &headers)?;
+        let client = proxies.client(
+            Client { address: peer.parse().unwrap(), is_tls: false, is_proxy: false },
+            &headers,
+        )?;
         Ok((client.address.to_string(), client.is_tls))
     }
 

@@ -32,6 +32,8 @@ pub struct Entry {
     pub request_id: String,
     /// The client's IP address, taking trusted proxies into account.
     pub(crate) remote: Option<std::net::IpAddr>,
+    /// Whether `remote` is a proxy that `--trusted-proxies` does not list.
+    pub(crate) is_behind_proxy: bool,
     /// Whether the client connected with TLS.
     #[serde(skip)]
     pub(crate) is_tls: bool,

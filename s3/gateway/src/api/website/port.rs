@@ -178,7 +178,12 @@ impl GatewayPort {
         let visit =
             Visit { host, forwarded_host: None, is_tls, key: String::new(), query: String::new() };
         let head = head_of(&visit, Method::HEAD, Uri::default(), HeaderMap::new());
-        let mut entry = Entry { remote: request.remote, is_tls, ..Entry::default() };
+        let mut entry = Entry {
+            remote: request.remote,
+            is_behind_proxy: request.is_behind_proxy,
+            is_tls,
+            ..Entry::default()
+        };
         let status = match self.serve_visit(head, &visit, &mut entry).await {
             Ok(response) => response.status(),
             Err(error) => error.status(),

@@ -29,6 +29,7 @@ pub(super) struct Condition {
     pub(super) key_name: String,
     test: Test,
     is_negated: bool,
+    is_in_allow: bool,
     /// The result if the request lacks the key.
     pub(super) if_absent: bool,
     /// Whether all values of a multivalued key must pass the test, instead of at least one.
@@ -82,6 +83,7 @@ impl Condition {
             key_name: key.to_owned(),
             test,
             is_negated,
+            is_in_allow,
             if_absent,
             needs_all: quantifier == "ForAllValues"
                 || (quantifier.is_empty() && needs_all_by_default),
@@ -138,6 +140,8 @@ impl Condition {
         let passes = |value: &str| self.test.matches(value, query) != self.is_negated;
         let mut values = values.peekable();
         match values.peek() {
+            // An unknown address may be any: it is never allowed, and always denied.
+            None if self.key == Key::SourceIp && query.work.lacks_address() => !self.is_in_allow,
             None => self.if_absent,
             Some(_) if self.needs_all => values.all(passes),
             Some(_) => values.any(passes),

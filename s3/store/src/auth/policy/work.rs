@@ -9,7 +9,7 @@ use std::{
     fmt,
     sync::{
         OnceLock,
-        atomic::{AtomicUsize, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
 };
 
@@ -37,6 +37,7 @@ pub enum Abort {
 pub struct Work {
     steps: AtomicUsize,
     cause: OnceLock<Abort>,
+    lacks_address: AtomicBool,
     /// The cached results of conditions that are constant for the whole request, by digest.
     results: Mutex<BTreeMap<u128, bool>>,
 }
@@ -55,6 +56,15 @@ impl Work {
     /// Charges the cost of comparing this many bytes. Returns false once the limit is exceeded.
     pub(super) fn spend_comparing(&self, bytes: usize) -> bool {
         self.spend(6 + bytes / 16)
+    }
+
+    /// Records that a policy has asked for the client's address, which an unlisted proxy hides.
+    pub fn note_unknown_address(&self) {
+        self.lacks_address.store(true, Relaxed);
+    }
+
+    pub fn lacks_address(&self) -> bool {
+        self.lacks_address.load(Relaxed)
     }
 
     pub(super) fn steps(&self) -> usize {
