@@ -52,14 +52,18 @@ pub(super) async fn assume_role(call: &Call<'_>) -> S3Result<Xml> {
     let Some(parent) = call.principal.credential().filter(|it| it.session.is_none()) else {
         return Err(S3Error::denied("temporary credentials cannot ask for further ones"));
     };
-    let (name, role) =
-        match find_role(call.store(), call.optional("RoleArn").unwrap_or_default()).await? {
-            RequestedRole::Role(name, role) => (name, role),
-            RequestedRole::Placeholder => return assume_own_permissions(call, parent).await,
-            RequestedRole::Missing(cause) => {
-                return Err(S3Error::denied(cause));
-            }
-        };
+    let (name, role) = match find_role(call.store(), call.optional("RoleArn").unwrap_or_default())
+        .await?
+    {
+        RequestedRole::Role(name, role) => (name, role),
+        RequestedRole::Placeholder => return assume_own_permissions(call, parent).await,
+        RequestedRole::Doubtful(_) if call.optional("Policy").is_some_and(|it| !it.is_empty()) => {
+            return assume_own_permissions(call, parent).await;
+        }
+        RequestedRole::Doubtful(cause) | RequestedRole::Missing(cause) => {
+            return Err(S3Error::denied(cause));
+        }
+    };
     let resource = Resource::identity(Role, &name);
     match trust_in_key(&name, &role, &call.principal, call)? {
         Trust::Named => call.require_unless_unmentioned(Action::AssumeRole, resource)?,
@@ -165,7 +169,7 @@ async fn role_for<'a>(
     let mut requested =
         find_role(call.store(), call.optional("RoleArn").unwrap_or_default()).await?;
     let asked = match (&requested, &identity.provider.policy_claim) {
-        (RequestedRole::Placeholder, Some(claim)) => {
+        (RequestedRole::Placeholder | RequestedRole::Doubtful(_), Some(claim)) => {
             requested = find_role(call.store(), &iam_arn(Role, &claim.role)).await?;
             &claim.role
         }

@@ -36,6 +36,9 @@ pub enum RequestedRole {
     /// The ARN is only a placeholder. As on MinIO, applications send an arbitrary ARN to get a
     /// session with their own permissions.
     Placeholder,
+    /// The ARN names a missing role of another account, in a store that has roles. It may be a
+    /// placeholder or a typing error, and comes with a message that says so.
+    Doubtful(String),
     /// The ARN names a role that is missing or ambiguous, with a message that says so. It must not
     /// count as a placeholder, because the role's permissions may be far fewer than the caller's
     /// own.
@@ -63,8 +66,13 @@ pub async fn find_role(store: &Store, arn: &str) -> Result<RequestedRole> {
             Some(found) => return Ok(found),
             None => "was deleted",
         },
-        [] if roles.is_empty() || !before.contains(ACCOUNT) => {
-            return Ok(RequestedRole::Placeholder);
+        [] if roles.is_empty() => return Ok(RequestedRole::Placeholder),
+        [] if !before.contains(ACCOUNT) => {
+            return Ok(RequestedRole::Doubtful(format!(
+                "the role {} does not exist: correct its name, or for a session with the caller's own \
+                 permissions, send a session policy",
+                name.escape_debug()
+            )));
         }
         [] => "does not exist",
         _ => "could be one of several whose names differ only in case",

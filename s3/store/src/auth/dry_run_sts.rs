@@ -50,7 +50,9 @@ pub async fn by_key(
     keys.assume_usual_keys(caller, store.clock.wall_secs())?;
     let requested = requested(store, target).await?;
     let (resource, trust, grant) = match &requested {
-        RequestedRole::Missing(cause) => return Ok((false, format!("denied: {cause}"))),
+        RequestedRole::Doubtful(cause) | RequestedRole::Missing(cause) => {
+            return Ok((false, format!("denied: {cause}")));
+        }
         RequestedRole::Placeholder => (
             Resource::user(&user.name),
             Trust::Named,
