@@ -49,6 +49,7 @@ pub(super) async fn plan(
         // As on AWS, a public access block refuses only new policies, not the one already stored.
         if wanted_policy != policy {
             admission::check_public_access_block(&parsed, &stored)?;
+            admission::check_denials(store, text).await?;
         }
         for name in parsed.denied_users() {
             let is_role = |role: &String| split_principal(name) == (IdentityKind::Role, role);

@@ -1,6 +1,6 @@
 //! Parses and validates a new policy before it is stored, whatever it will be attached to.
 
-use super::policy::{document::Policy, validation::validate};
+use super::policy::{document::Policy, minio_bucket::refuse_ignored_denials, validation::validate};
 use crate::{
     error::{Error, Result},
     metadata::{
@@ -39,4 +39,13 @@ pub fn check_public_access_block(policy: &Policy, bucket: &Bucket) -> Result<()>
 
 fn validated(parsed: std::result::Result<Policy, String>) -> Result<Policy> {
     parsed.and_then(|policy| validate(&policy).map(|()| policy)).map_err(Error::MalformedPolicy)
+}
+
+/// Fails if a bucket policy that a user has written has a Deny that the store's dialect ignores. An
+/// import keeps such a policy, which had no effect in MinIO either.
+pub async fn check_denials(store: &Store, text: &str) -> Result<()> {
+    match dialect::read(store).await? {
+        Dialect::Aws => Ok(()),
+        Dialect::Minio => refuse_ignored_denials(text).map_err(Error::MalformedPolicy),
+    }
 }

@@ -41,6 +41,7 @@ pub(in crate::api) async fn put_policy(cx: &Context, body: Vec<u8>) -> S3Result<
     let text = String::from_utf8(body).map_err(|_| "it is not UTF-8".to_owned());
     let text = text.map_err(Error::MalformedPolicy)?;
     let (policy, mut row) = admission::for_bucket(cx.store(), &text, &cx.head.bucket).await?;
+    admission::check_denials(cx.store(), &text).await?;
     for name in policy.denied_users() {
         cx.gateway.identities.require_denied_user(cx.store(), name).await?;
     }

@@ -28,11 +28,32 @@ pub(super) fn translate(mut members: Members) -> Result<Option<Members>, String>
 /// The labels of a valid bucket policy's statements that have no effect, because they name only
 /// callers who sign their requests.
 pub fn ignored_statements(text: &str) -> Result<Vec<String>, String> {
+    labels_of_ignored(text, |_| true)
+}
+
+/// Fails if a valid bucket policy denies named users, who would keep their access.
+pub(in crate::auth) fn refuse_ignored_denials(text: &str) -> Result<(), String> {
+    let denies = |members: &Members| matches!(members.get("Effect"), Some(Json::Text(effect)) if effect == "Deny");
+    match labels_of_ignored(text, denies)?.first() {
+        Some(label) => Err(format!(
+            "statement {label} would deny nothing, because in MinIO's dialect a bucket policy applies \
+             only to anonymous requests: put it in the user's policy"
+        )),
+        None => Ok(()),
+    }
+}
+
+fn labels_of_ignored(
+    text: &str,
+    is_wanted: impl Fn(&Members) -> bool,
+) -> Result<Vec<String>, String> {
     let statements = statement_list(parse_document(text)?.remove("Statement"))?;
     let mut labels = Vec::new();
     for (statement, position) in statements.into_iter().zip(1..) {
         let mut members = statement.into_object("a statement")?;
-        if members.get("Principal").is_some_and(|principal| !names_everyone(principal)) {
+        if is_wanted(&members)
+            && members.get("Principal").is_some_and(|principal| !names_everyone(principal))
+        {
             labels.push(take_label(&mut members, position)?);
         }
     }
