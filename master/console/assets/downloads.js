@@ -3,7 +3,7 @@
 import { typeByName } from './content-types.js';
 import { element } from './dom.js';
 import { checkPath, pathOf } from './s3.js';
-import { endpoint, link, uriEncode } from './signing.js';
+import { link, uriEncode } from './signing.js';
 
 const DAY_SECS = 24 * 3600;
 
@@ -20,8 +20,6 @@ function urlOf(object, query, seconds) {
 export function objectLink(object, name) {
   const query = {
     'response-content-type': typeByName(object.key) === 'text/plain' ? 'text/plain; charset=utf-8' : null,
-    // A proxy may give S3 the console's origin, in which a stored page must not run.
-    'response-content-disposition': endpoint().origin === location.origin ? attachment(object) : null,
   };
   return element('a', { href: urlOf(object, query, DAY_SECS), ...NEW_TAB }, name);
 }

@@ -14,7 +14,12 @@ const FIELDS = ['address', 'access', 'secret', 'token'];
 function endpointOf(address) {
   const url = address.includes('://') ? address : `${location.protocol}//${address}`;
   if (!URL.canParse(url)) throw new Error('The endpoint must be HOST:PORT or a URL.');
-  return new URL(url);
+  const endpoint = new URL(url);
+  if (endpoint.origin === location.origin) {
+    throw new Error('The endpoint has the origin of this page, so a stored web page could read your secret key. '
+      + 'Serve S3 under another host name or port, and enter that.');
+  }
+  return endpoint;
 }
 
 /// Only an admin page of this origin, because anyone can write the link.

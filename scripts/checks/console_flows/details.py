@@ -3,7 +3,7 @@
 import gzip
 import hashlib
 from base64 import b64encode
-from urllib.parse import parse_qs, urlsplit
+from urllib.parse import urlsplit
 
 from servers import request
 
@@ -47,12 +47,6 @@ STORED_PAGES = {
     "page.html": ("text/html", SCRIPT),
     "picture.svg": ("image/svg+xml", f'<svg xmlns="http://www.w3.org/2000/svg" width="9" height="9">{SCRIPT}</svg>'),
 }
-LINK_BEHIND_PROXY = """
-return Promise.all([import('/ui/signing.js'), import('/ui/downloads.js')]).then(([signing, downloads]) => {
-  signing.useCredentials({ endpoint: new URL(location.origin), access: 'access', secret: 'secret' });
-  return downloads.objectLink({ bucket: 'bucket', key: 'page.html' }, 'page.html').href;
-});
-"""
 
 Sections = dict[str, dict[str, str] | str]
 
@@ -152,8 +146,6 @@ def stored_pages(page: Page, gateway: Gateway) -> None:
     expected = {f"{bucket}/{name}": text.encode() for name, (_, text) in STORED_PAGES.items()}
     gateway.expect("the archive", contents(download_archive(page, ".selection")), expected)
     urls = page.browser.run("return [...document.querySelectorAll('#rows a')].map(anchor => anchor.href)")
-    query = parse_qs(urlsplit(page.browser.run(LINK_BEHIND_PROXY)).query)
-    gateway.expect("a page in the console's origin", query["response-content-disposition"][0][:10], "attachment")
     for url in urls:
         page.browser.open(url)
         gateway.expect("where an opened page runs", page.browser.run("return localStorage.ran"), page.endpoint)
