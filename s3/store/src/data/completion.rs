@@ -194,6 +194,7 @@ async fn assemble(
         || request.parts.iter().any(|part| !part.checksums.is_empty());
     encrypted::reveal_parts(&mut uploaded, key.as_ref(), needs_checksums)?;
     let (mut parts, unlisted) = select(uploaded, &request.parts, storage.sizes.min_part_bytes)?;
+    encrypted::check_parts(&parts, &closed.value)?;
     let checksums = checksums_of(storage, request, &closed.value, &mut parts, key.as_ref()).await?;
     let mut object =
         Object { stamp, is_versioned, metadata, checksums, ..describe(upload_id, &parts) };

@@ -166,7 +166,12 @@ pub async fn put_part(
                 digests::reveal_part(&mut part, key.as_ref())?;
                 return Ok(part);
             }
-            (_, previous) = read_part(&mut txn, path, upload_id, number).await?;
+            let current;
+            (current, previous) = read_part(&mut txn, path, upload_id, number).await?;
+            // The upload may have inherited the encryption of a copied part meanwhile.
+            if current.encryption.is_some() != key.is_some() {
+                return Err(Error::Contention);
+            }
         }
     };
     release_on_error(storage, stored.await, Vec::new()).await

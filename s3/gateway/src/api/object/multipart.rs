@@ -152,6 +152,9 @@ pub(in crate::api) async fn copy_part(cx: &Context) -> S3Result<Response> {
         return Err(s3_error!(InvalidRequest, "a multipart upload part must not exceed 5 GiB"));
     }
     quota::check_part(cx, size).await?;
+    if let Some(sse) = source.encryption.as_ref().and_then(|envelope| envelope.managed_mode()) {
+        uploads::inherit_encryption(cx.store(), cx.path(), cx.upload_id(), &sse).await?;
+    }
     let sse = encryption::continue_upload(cx, cx.upload_id()).await?;
     let storage = &cx.gateway.storage;
     let body = read_plaintext(storage, named.path(), &source, key.as_ref(), range).await?;

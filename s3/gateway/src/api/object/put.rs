@@ -152,9 +152,7 @@ async fn copy_payload(
 ) -> S3Result<Payload> {
     let body = read_plaintext(&cx.gateway.storage, from, source, key, 0..source.size).await?;
     let mut payload = Payload::new(body, source.size);
-    if from == cx.path() {
-        payload.sse = inherited_sse(cx, source)?;
-    }
+    payload.sse = inherited_sse(cx, source)?;
     payload.algorithms = match cx.declared_header("x-amz-checksum-algorithm") {
         Some(algorithm) => vec![parse_algorithm(algorithm)?],
         None => source.checksums.keys().cloned().collect(),
@@ -162,8 +160,8 @@ async fn copy_payload(
     Ok(payload)
 }
 
-/// The encryption that a copy onto itself keeps, because changing an object's metadata must not
-/// decrypt it. `None` if the bucket's default encryption applies instead.
+/// The encryption that a copy keeps, because copying an object must not decrypt it.
+/// `None` if the bucket's default encryption applies instead.
 fn inherited_sse(cx: &Context, source: &Object) -> S3Result<Option<Sse>> {
     Ok(match bucket_default::of(&cx.auth_state.rules.bucket)? {
         Some(_) => None,

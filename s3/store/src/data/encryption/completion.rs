@@ -73,3 +73,14 @@ pub(crate) fn conceal(
     }
     Ok(Some(table))
 }
+
+/// Fails if a part was stored in plaintext just as its upload inherited an encryption.
+pub(crate) fn check_parts(parts: &Parts, upload: &Upload) -> Result<()> {
+    match parts.iter().find(|(_, part)| upload.encryption.is_some() && part.encryption.is_none()) {
+        Some((&number, _)) => Err(Error::InvalidPart {
+            number,
+            cause: "it is not encrypted like its upload: upload it again",
+        }),
+        None => Ok(()),
+    }
+}

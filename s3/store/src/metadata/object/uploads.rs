@@ -11,7 +11,10 @@ use crate::{
     metadata::{
         clock::Time,
         codec::{self, Stored},
-        encryption::{bucket_default, envelope::Sse},
+        encryption::{
+            bucket_default,
+            envelope::{Envelope, Sse},
+        },
         gc::garbage::Garbage,
         keys::{self, ObjectPath},
         rows::{Bucket, Part, Upload},
@@ -52,6 +55,33 @@ pub async fn create(
         txn.writes.put(keys::upload(path, &id), &upload)?;
         if txn.commit().await? {
             return Ok((id, upload));
+        }
+    }
+}
+
+/// Encrypts an upload that has neither encryption nor parts yet, because its first part is copied from
+/// an encrypted object. Clients copy large objects in parts, and do not name their encryption.
+pub async fn inherit_encryption(
+    store: &Store,
+    path: ObjectPath<'_>,
+    id: &str,
+    sse: &Sse,
+) -> Result<()> {
+    let mut txn = store.begin();
+    loop {
+        let upload = find(store, path, id).await?;
+        if upload.value.encryption.is_some()
+            || upload.value.closed_by.is_some()
+            || !txn.first::<Part>(keys::parts(id), 1).await?.is_empty()
+        {
+            return Ok(());
+        }
+        let (envelope, _) = Envelope::new(&store.keyring, path, sse)?;
+        txn.require(&upload);
+        txn.writes
+            .put(upload.key, &Upload { encryption: Some(Box::new(envelope)), ..upload.value })?;
+        if txn.commit().await? {
+            return Ok(());
         }
     }
 }
