@@ -153,6 +153,7 @@ impl Reader {
         let server = self.with_flags(server.no_dir(), &words);
         let data_home = self.checkout.path("data-home");
         let server = server.env("XDG_DATA_HOME", data_home.to_str().unwrap());
+        let server = server.env("HOME", self.checkout.path("home").to_str().unwrap());
         self.servers.push(server.start());
     }
 
@@ -166,7 +167,9 @@ impl Reader {
                     assert!(value.parse::<u16>().is_ok());
                     server
                 }
-                "--dir" => server.flag(format!("--dir={}", self.checkout.path(value).display())),
+                // `git clean` would delete a directory in the clone.
+                "--dir" if value.starts_with("~/") => server.flag(format!("--dir={value}")),
+                "--dir" => panic!("{value} is not in the reader's home directory"),
                 other => server.flag(format!("{other}={value}")),
             };
         }

@@ -18,7 +18,7 @@ use crate::calls;
 #[command(
     before_help = "Examples:\n  \
         dulse volume --dir /srv/disk1 --dir /srv/disk2:ssd --master 127.0.0.1:9333\n  \
-        dulse volume --dir ./second --port 8081\n  \
+        dulse volume --dir ~/dulse-second --port 8081\n  \
         dulse volume scrub --volume 3",
     args_conflicts_with_subcommands = true
 )]

@@ -49,7 +49,10 @@ impl Machine {
         let arguments = server_arguments(block).unwrap();
         let arguments = arguments.split_whitespace().map(str::to_owned).collect();
         let text = |name| self.checkout.path(name).display().to_string();
-        let envs = vec![("XDG_DATA_HOME".to_owned(), text("data-home"))];
+        let envs = vec![
+            ("XDG_DATA_HOME".to_owned(), text("data-home")),
+            ("HOME".to_owned(), text("home")),
+        ];
         let enter =
             vec!["nsenter".to_owned(), self.namespace_flag(), format!("--wd={}", text("."))];
         let mut server = process(tempfile::tempdir().unwrap(), arguments, envs).run_by(enter);
