@@ -131,6 +131,11 @@ impl AccessAdmin {
         self
     }
 
+    /// Deletes an access key, and returns whether it existed.
+    pub async fn delete_key(&self, access_key: &str) -> Result<bool, Problem> {
+        access_keys::delete_access_key(self.0.catalog(), &self.0.keyring, access_key).await
+    }
+
     /// Creates or updates the declared entries, and calls `report` with a line for each. An invalid
     /// declaration changes nothing. In a dry run, each report also lists the old and new values on
     /// further lines.
@@ -140,7 +145,7 @@ impl AccessAdmin {
         is_dry_run: bool,
         mut report: impl FnMut(String) + Send,
     ) -> Result<(), Problem> {
-        declaration::apply(&self.0, declaration, is_dry_run, &mut report).await
+        declaration::apply_file(&self.0, declaration.clone(), is_dry_run, &mut report).await
     }
 
     /// Lists all users, sorted by name.

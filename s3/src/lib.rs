@@ -23,14 +23,6 @@ pub mod provisioning;
 pub mod target_admin;
 mod user_import;
 
-pub use crate::{
-    access_admin::{AccessAdmin, KeyInfo, Question, UserInfo, Verdict},
-    declaration::{
-        Declaration, DeclaredBucket, DeclaredGroup, DeclaredPolicy, DeclaredProvider, DeclaredRole,
-        DeclaredTarget, DeclaredUser,
-    },
-    target_admin::{TargetAdmin, TargetInfo},
-};
 pub use dulse_s3_gateway::{
     admin::{Admin, NeedleInfo, OrphanAction, OrphanScan, check_rows, gc_lease_holder},
     api::{AccessLog, PortConfig, TrustedProxies, check_bucket_name},
@@ -49,7 +41,7 @@ pub use dulse_s3_store::{
     },
     metadata::{
         access::{
-            access_keys::{Identity, Keys, delete_access_key, list_access_keys, put_access_key},
+            access_keys::{Identity, Keys, list_access_keys, put_access_key},
             identity::IdentityKind,
             permissions::Permission,
         },
@@ -65,3 +57,12 @@ pub use dulse_s3_store::{
     remote::request::signed_request,
 };
 pub use port::S3Port;
+
+pub use crate::{
+    access_admin::{AccessAdmin, KeyInfo, Question, UserInfo, Verdict},
+    declaration::{
+        Declaration, DeclaredBucket, DeclaredGroup, DeclaredPolicy, DeclaredProvider, DeclaredRole,
+        DeclaredTarget, DeclaredUser,
+    },
+    target_admin::{TargetAdmin, TargetInfo},
+};

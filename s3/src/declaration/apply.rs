@@ -18,6 +18,7 @@ use super::{
     diff,
     entity::EntryPlan,
     origins, user,
+    withdrawal::Withdrawal,
 };
 
 #[derive(Clone, Copy)]
@@ -103,11 +104,32 @@ impl<'a> Entry<'a> {
     }
 }
 
+/// Like [`apply`], for a file, which also takes back the policies that it no longer has.
+pub(crate) async fn apply_file(
+    store: &Store,
+    mut file: Declaration,
+    is_dry_run: bool,
+    report: &mut (dyn FnMut(String) + Send),
+) -> Result<(), Problem> {
+    let withdrawal = Withdrawal::add_to(store, &mut file).await?;
+    apply_entries(store, &file, &withdrawal, is_dry_run, report).await
+}
+
 /// Validates the whole declaration, applies each entry, and calls `report` with one line for each.
 /// A dry run changes nothing, and adds the old and new values on further lines.
 pub(crate) async fn apply(
     store: &Store,
     declaration: &Declaration,
+    is_dry_run: bool,
+    report: &mut (dyn FnMut(String) + Send),
+) -> Result<(), Problem> {
+    apply_entries(store, declaration, &Withdrawal::default(), is_dry_run, report).await
+}
+
+async fn apply_entries(
+    store: &Store,
+    declaration: &Declaration,
+    withdrawal: &Withdrawal,
     is_dry_run: bool,
     report: &mut (dyn FnMut(String) + Send),
 ) -> Result<(), Problem> {
@@ -123,11 +145,15 @@ pub(crate) async fn apply(
         // A gateway creates the administrator's key only while there is no key at all.
         access_keys::ensure_first(store.catalog(), &store.keyring).await?;
     }
-    for (entry, (changes, notes)) in entries.iter().zip(plans) {
+    for (entry, (changes, mut notes)) in entries.iter().zip(plans) {
         let (kind, name) = entry.subject();
         if !is_dry_run && !changes.is_empty() {
             entry.apply(store, &identities).await.map_err(about(kind, name))?;
         }
+        if !is_dry_run {
+            withdrawal.record(store, kind, name).await.map_err(about(kind, name))?;
+        }
+        notes.extend(withdrawal.kept(kind, name));
         let mut line = summary(kind, name, &changes, &notes);
         if let Entry::Bucket(declared) = entry {
             if let Some(rules) = &declared.cors {

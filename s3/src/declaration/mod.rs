@@ -15,8 +15,9 @@ mod origins;
 mod provider;
 mod target;
 mod user;
+mod withdrawal;
 
-pub(crate) use apply::{apply, apply_and_log};
+pub(crate) use apply::{apply, apply_and_log, apply_file};
 pub(crate) use bucket::adapt_to_start;
 pub use declared::{
     Declaration, DeclaredBucket, DeclaredGroup, DeclaredPolicy, DeclaredProvider, DeclaredRole,

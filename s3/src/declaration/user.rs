@@ -15,6 +15,7 @@ use dulse_s3_store::{
             access_keys::{self, AccessKey, Keys},
             identity::{self, Entity, IdentityKind::User},
             permissions::{ALL_BUCKETS, Rights},
+            revoked_secrets,
         },
         keys::Table,
         store::Store,
@@ -60,12 +61,21 @@ pub(super) async fn plan(
     let keys = accounts::keys_of(store, name).await?;
     let (declared_keys, others): (Vec<_>, Vec<_>) =
         keys.iter().partition(|(id, _)| key.as_ref().is_some_and(|key| key.access_key == *id));
+    let mut undeclared = Vec::new();
     if let Some(key) = key {
         check_form(key)?;
         let change = if declared_keys.is_empty() { "create access key" } else { "set secret key" };
-        changes.extend(stage_key(store, &mut store.begin(), name, key).await?.then_some(change));
+        match stage_key(store, &mut store.begin(), name, key).await? {
+            StagedKey::Changed => changes.push(change),
+            StagedKey::Unchanged => {}
+            StagedKey::Revoked => {
+                let id = &key.access_key;
+                undeclared
+                    .push(format!("the revocation of key {id}; declare another key to replace it"));
+            }
+        }
     }
-    let mut undeclared: Vec<_> = others.iter().map(|(id, _)| format!("key {id}")).collect();
+    undeclared.extend(others.iter().map(|(id, _)| format!("key {id}")));
     undeclared
         .extend((permissions.is_none() && stored.rights.is_some()).then(|| "permissions".into()));
     undeclared.extend(undeclared_access);
@@ -95,7 +105,7 @@ pub(super) async fn apply(store: &Store, declared: &DeclaredUser) -> Result<()> 
     entities::edit(store, User, name, |user| set_access(user, declared)).await?;
     let Some(key) = &declared.key else { return Ok(()) };
     let mut txn = store.begin();
-    while stage_key(store, &mut txn, name, key).await? {
+    while stage_key(store, &mut txn, name, key).await? == StagedKey::Changed {
         if txn.get::<AccessKey>(Table::AccessKeys.key(&key.access_key)).await?.is_none() {
             accounts::stage_member(store, &mut txn, name).await?;
         }
@@ -122,22 +132,29 @@ fn set_access(user: &mut Entity, declared: &DeclaredUser) -> Result<()> {
     Ok(())
 }
 
-/// Adds the declared key to `txn` if it is new or its secret differs, and returns whether it did.
-/// An existing key keeps its deactivation and expiry, because a repeated run must not undo a
-/// revocation.
+#[derive(PartialEq, Eq)]
+enum StagedKey {
+    Changed,
+    Unchanged,
+    /// The declared secret was deleted or replaced, and is left out.
+    Revoked,
+}
+
+/// Adds the declared key to `txn` if it is new or its secret differs. A repeated run must not undo a
+/// revocation, so a revoked secret is skipped, and an existing key keeps its deactivation and expiry.
 async fn stage_key(
     store: &Store,
     txn: &mut Transaction<'_>,
     user: &str,
     key: &Keys,
-) -> Result<bool> {
+) -> Result<StagedKey> {
     let Keys { access_key, secret_key } = key;
     let [stored, namesake] =
         txn.lookup([Table::AccessKeys.key(access_key), Table::Users.key(access_key)]).await?;
     let row = match stored.decode::<AccessKey>()?.map(|row| row.value) {
         Some(row) if row.user.as_deref() == Some(user) => {
             if row.secret(&store.keyring, access_key)? == *secret_key {
-                return Ok(false);
+                return Ok(StagedKey::Unchanged);
             }
             row
         }
@@ -150,9 +167,12 @@ async fn stage_key(
             return Err(Error::Account(AccountFault::Exists, message));
         }
     };
+    if revoked_secrets::contains(store.catalog(), access_key, secret_key).await? {
+        return Ok(StagedKey::Revoked);
+    }
     let row = AccessKey { secret_key: secret_key.clone(), ..row };
     access_keys::stage_with_secret(txn, &store.keyring, access_key, row).await?;
-    Ok(true)
+    Ok(StagedKey::Changed)
 }
 
 fn check_form(Keys { access_key, secret_key }: &Keys) -> Result<()> {

@@ -40,11 +40,13 @@ use crate::{
 };
 
 /// The tables that only dulse itself reads. A part is named by its request, and is not visible before its upload ends.
-const BOOKKEEPING: [Table; 13] = [
+const BOOKKEEPING: [Table; 15] = [
     Table::Usage,
     Table::IdentityChanges,
     Table::Generations,
     Table::RootKeys,
+    Table::RevokedSecrets,
+    Table::DeclaredPolicies,
     Table::SealedBatches,
     Table::OpenBatches,
     Table::Slots,

@@ -24,9 +24,13 @@ async fn a_rotated_key_hands_its_buckets_to_its_successor_and_expires() {
     cluster.clock.advance(2 * grace);
     cluster.plain(&old, "GET /mine/a").await.refused(403, "InvalidAccessKeyId");
     assert!(
-        dulse_s3_store::metadata::access::access_keys::delete_access_key(&*cluster.catalog, id)
-            .await
-            .unwrap()
+        dulse_s3_store::metadata::access::access_keys::delete_access_key(
+            &*cluster.catalog,
+            &Default::default(),
+            id
+        )
+        .await
+        .unwrap()
     );
     cluster.plain(&new, "GET /mine/a").await.ok();
     cluster.plain(&new, "PUT /another").await.ok();

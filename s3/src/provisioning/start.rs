@@ -13,7 +13,7 @@ use super::{
     retry::{MAX_CONFLICTS, retry_transient},
     variables,
 };
-use crate::declaration::{self, Declaration, DeclaredBucket, adapt_to_start, apply_and_log};
+use crate::declaration::{self, Declaration, DeclaredBucket, adapt_to_start};
 
 pub struct Provisioning {
     /// The declaration from the `--s3-apply` file. The gateway fails to start if it cannot be
@@ -73,5 +73,5 @@ async fn apply_file(store: &Store, mut file: Declaration) -> Result<(), Problem>
     for bucket in &mut file.buckets {
         adapt_to_start(store, bucket).await?;
     }
-    apply_and_log(store, &file).await
+    declaration::apply_file(store, file, false, &mut |line| tracing::info!("S3: {line}")).await
 }

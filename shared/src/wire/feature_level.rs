@@ -19,7 +19,7 @@ use super::{Code, Problem};
 /// | 6 | 8950cd8d | Generations of backups, MinIO's dialect, websites |
 /// | 7 | 0.3.0 | Staged moves, placements as the least separation, stored page checksums |
 /// | 8 | 0.4.0 | Compression, counts of bad sectors, editable disk types and placements |
-/// | 9 | 0.5.0 | Trusted clients, deleted secret keys, the origin of declared policies |
+/// | 9 | 0.5.0 | Trusted clients, revoked secret keys, the origin of declared policies |
 ///
 /// This build runs a cluster from [`Self::LOWEST`] on. It reads the data of every level, and raises a
 /// lower one by itself. The names of lower levels serve only those readers.
@@ -45,6 +45,8 @@ impl FeatureLevel {
     pub const STORED_PAGE_CHECKSUMS: Self = Self(7);
     /// The level from which only trusted clients may change and delete files.
     pub const TRUSTED_CLIENTS: Self = Self(9);
+    /// The level from which the catalog records revoked secret keys, and declared policies.
+    pub const DECLARATION_RECORDS: Self = Self(9);
     /// The lowest level at which this build takes writes, which is the previous release's highest.
     pub const LOWEST: Self = Self(8);
     /// The highest level that this build supports.

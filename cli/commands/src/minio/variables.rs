@@ -181,7 +181,7 @@ mod tests {
         let text =
             "# keys\r\nexport MINIO_ROOT_USER=\"a b\"\r\n\r\nMINIO_ROOT_PASSWORD = 'c=#d'\nOTHER=1";
         variables.add_lines(text).unwrap();
-        assert_eq!(variables.take_root_key().unwrap(), ["a b", "c=#d"]);
+        assert_eq!(variables.take_root_key().unwrap().unwrap(), ["a b", "c=#d"]);
         assert!(variables.0.is_empty());
         assert_eq!(variables.add_lines("\nsecret"), Err(2));
     }

@@ -6,7 +6,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use dulse_cli_roles::flags::{
     KeyFileArgs, OutputArgs, S3AdminArgs, parse_duration, parse_interval,
 };
-use dulse_s3::{AccessAdmin, KeyInfo, Permission, delete_access_key};
+use dulse_s3::{AccessAdmin, KeyInfo, Permission};
 use dulse_shared::process::{Exit, request_failed};
 use serde_json::json;
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
@@ -83,6 +83,8 @@ pub struct DeleteKeyArgs {
     #[arg(value_name = "ACCESS KEY")]
     access_key: String,
     #[command(flatten)]
+    key_file: KeyFileArgs,
+    #[command(flatten)]
     admin: S3AdminArgs,
 }
 
@@ -157,9 +159,10 @@ pub(super) async fn run(command: KeyCommand) -> Result<(), Exit> {
             let key = common.connect()?.rotate_key(&access_key, grace, expires_in).await;
             print_key(&key.map_err(request_failed)?, common.output.json);
         }
-        KeyCommand::Delete(DeleteKeyArgs { access_key, admin }) => {
-            let catalog = admin.catalog()?;
-            if !delete_access_key(&*catalog, &access_key).await.map_err(request_failed)? {
+        KeyCommand::Delete(DeleteKeyArgs { access_key, key_file, admin }) => {
+            // The file only tells which secret is revoked, so its loss must not keep a leaked key alive.
+            let admin = connect(&admin)?.with_key_file(key_file.read().unwrap_or_default());
+            if !admin.delete_key(&access_key).await.map_err(request_failed)? {
                 return Err(Exit::Failed(format!(
                     "access key {access_key} not found: see `dulse s3 key list`"
                 )));

@@ -200,7 +200,9 @@ impl History {
                     .await?
             }
             Interface::Command | Interface::Apply => {
-                delete_access_key(&*cluster.catalog, key).await.map_err(|it| it.message)?;
+                delete_access_key(&*cluster.catalog, &Default::default(), key)
+                    .await
+                    .map_err(|it| it.message)?;
             }
         }
         self.ledger.keys.remove(&id);

@@ -89,8 +89,10 @@ pub async fn delete_user(store: &Store, name: &str, dependents: Dependents) -> R
                 format!("the user {name} has access keys, policies or groups: remove them first");
             return fault(AccountFault::InUse, message);
         }
-        keys.iter()
-            .for_each(|(access_key, _)| txn.writes.delete(Table::AccessKeys.key(access_key)));
+        for (access_key, key) in &keys {
+            access_keys::stage_revocation(&mut txn, &store.keyring, access_key, key).await?;
+            txn.writes.delete(Table::AccessKeys.key(access_key));
+        }
         generations::stage_next(&mut txn, name).await?;
         txn.writes.delete(user.key);
         if txn.commit().await? {
@@ -162,7 +164,7 @@ pub async fn stage_member(store: &Store, txn: &mut Transaction<'_>, name: &str) 
             let message = format!("a user can have at most {MAX_KEYS_PER_USER} access keys");
             return fault(AccountFault::OverLimit, message);
         };
-        access_keys::stage_deletion(txn, access_key, key).await?;
+        access_keys::stage_deletion(txn, &store.keyring, access_key, key).await?;
     }
     Ok(name.to_owned())
 }
@@ -219,7 +221,9 @@ pub async fn change_key(
             KeyChange::Deactivate => {
                 txn.writes.put(key, &AccessKey { is_inactive: true, ..value })?
             }
-            KeyChange::Delete => access_keys::stage_deletion(&mut txn, access_key, &value).await?,
+            KeyChange::Delete => {
+                access_keys::stage_deletion(&mut txn, &store.keyring, access_key, &value).await?
+            }
         }
         if txn.commit().await? {
             return Ok(());

@@ -170,11 +170,20 @@ pub async fn edit(
             .filter(|key| key.holder(access_key) == holder)
             .ok_or_else(|| no_such_key(access_key))?;
         match change(found.clone()) {
-            None => access_keys::stage_deletion(&mut txn, access_key, &found).await?,
+            None => {
+                access_keys::stage_deletion(&mut txn, &store.keyring, access_key, &found).await?
+            }
             Some(key) => {
                 check_settings(&key)?;
                 match secret_key.map(str::to_owned) {
                     Some(secret_key) => {
+                        access_keys::stage_replacement(
+                            &mut txn,
+                            &store.keyring,
+                            (access_key, &found),
+                            &secret_key,
+                        )
+                        .await?;
                         let key = AccessKey { secret_key, ..key };
                         access_keys::stage_with_secret(&mut txn, &store.keyring, access_key, key)
                             .await?;
@@ -249,6 +258,10 @@ pub async fn put_user(
         let mut user = before.clone();
         change(&mut user);
         entities::stage(&mut txn, (User, name), &before, &user).await?;
+        if let Some(key) = &key {
+            access_keys::stage_replacement(&mut txn, &store.keyring, (name, key), secret_key)
+                .await?;
+        }
         let key = key.unwrap_or_else(|| draft(store, name, false, String::new()));
         let key = with_secret(store, name, key, secret_key)?;
         access_keys::stage_with_secret(&mut txn, &store.keyring, name, key).await?;

@@ -23,6 +23,7 @@ pub(crate) const LISTENER: &str = "~";
 pub enum Table {
     Usage = dulse_catalog::counter::PREFIX,
     FromVariables = b'D',
+    DeclaredPolicies = b'E',
     Groups = b'G',
     IdentityChanges = b'I',
     RootKeys = b'K',
@@ -31,6 +32,7 @@ pub enum Table {
     Providers = b'O',
     ManagedPolicies = b'P',
     Roles = b'R',
+    RevokedSecrets = b'X',
     AccessKeys = b'a',
     Buckets = b'b',
     MasterKeys = b'c',

@@ -3,10 +3,7 @@
 //! The files never go beside MinIO's buckets: the server would look like a MinIO that has lost
 //! every object, and its directories would become buckets if MinIO ran there again.
 
-use std::{
-    env,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
 use dulse_s3_minio::SYSTEM_DIR;
 use dulse_shared::process::{Exit, restrict_file_permissions};

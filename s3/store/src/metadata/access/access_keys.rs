@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     generations, identity,
     permissions::{ALL_BUCKETS, Permission, Rights},
+    revoked_secrets,
 };
 use crate::{
     error::{Error, Result},
@@ -202,11 +203,36 @@ pub async fn stage_with_secret(
     txn.writes.put(Table::AccessKeys.key(access_key), &row)
 }
 
-pub(crate) async fn stage_deletion(
+/// Adds the revocation of the secret in an access key's `row` to the transaction.
+pub(crate) async fn stage_revocation(
     txn: &mut Transaction<'_>,
+    keyring: &Keyring,
     access_key: &str,
     row: &AccessKey,
 ) -> Result<()> {
+    revoked_secrets::stage(txn, access_key, row.secret(keyring, access_key).ok().as_deref()).await
+}
+
+/// Like [`stage_revocation`], unless `successor` is the same secret.
+pub(crate) async fn stage_replacement(
+    txn: &mut Transaction<'_>,
+    keyring: &Keyring,
+    (access_key, row): (&str, &AccessKey),
+    successor: &str,
+) -> Result<()> {
+    if row.secret(keyring, access_key).is_ok_and(|secret| secret == successor) {
+        return Ok(());
+    }
+    stage_revocation(txn, keyring, access_key, row).await
+}
+
+pub(crate) async fn stage_deletion(
+    txn: &mut Transaction<'_>,
+    keyring: &Keyring,
+    access_key: &str,
+    row: &AccessKey,
+) -> Result<()> {
+    stage_revocation(txn, keyring, access_key, row).await?;
     if row.user.is_none() {
         generations::stage_next(txn, access_key).await?;
     } else if row.root.is_some() {
@@ -276,10 +302,14 @@ pub async fn put_access_key(
 }
 
 /// Deletes an access key, and returns whether it existed. Its buckets remain.
-pub async fn delete_access_key(catalog: &dyn Catalog, access_key: &str) -> Result<bool, Problem> {
+pub async fn delete_access_key(
+    catalog: &dyn Catalog,
+    keyring: &Keyring,
+    access_key: &str,
+) -> Result<bool, Problem> {
     let mut txn = Transaction::new(catalog);
     while let Some(row) = txn.get::<AccessKey>(Table::AccessKeys.key(access_key)).await? {
-        stage_deletion(&mut txn, access_key, &row.value).await?;
+        stage_deletion(&mut txn, keyring, access_key, &row.value).await?;
         if txn.commit().await? {
             return Ok(true);
         }
