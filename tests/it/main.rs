@@ -67,6 +67,7 @@ mod master_names;
 mod masters;
 mod missing_dirs;
 mod needles;
+mod nginx;
 mod offline;
 mod openapi;
 mod ports;
@@ -104,6 +105,7 @@ mod s3_replication;
 mod s3_sessions;
 mod s3_status;
 mod s3_validation;
+mod safe_defaults;
 mod scrubs;
 #[cfg(target_os = "linux")]
 mod send_ahead;
@@ -117,6 +119,8 @@ mod strangers;
 mod survivor;
 mod test_database;
 mod tls;
+#[cfg(target_os = "linux")]
+mod trust;
 mod under_load;
 mod unmount;
 mod watching;

@@ -88,7 +88,8 @@ impl Visit<'_> for AxumRoutes {
     }
 }
 
-fn master_routes() -> BTreeSet<(String, String)> {
+/// The paths and methods of the master's public port.
+pub fn master_routes() -> BTreeSet<(String, String)> {
     let mut found = AxumRoutes::default();
     for path in ["master/core/src/http/routes.rs", "master/src/http/page_routes.rs"] {
         let text = source(path);
@@ -98,7 +99,7 @@ fn master_routes() -> BTreeSet<(String, String)> {
             assert!(text.contains(&format!("fn {name}(")), "move the routes of {name} to {path}");
         }
     }
-    found.routes.into_iter().filter(|(path, _)| !is_page(path)).collect()
+    found.routes
 }
 
 /// The paths that code matches or compares with: the volume server has no router.
@@ -119,18 +120,19 @@ impl Visit<'_> for ComparedPaths {
     }
 }
 
-fn volume_paths() -> BTreeSet<String> {
+pub fn volume_paths() -> BTreeSet<String> {
     let mut found = ComparedPaths::default();
     for file in ["volume/src/http/router.rs", "volume/src/http/pages.rs"] {
         found.visit_file(&syn::parse_file(&source(file)).unwrap());
     }
-    found.0.into_iter().filter(|path| path.starts_with('/') && !is_page(path)).collect()
+    found.0.into_iter().filter(|path| path.starts_with('/')).collect()
 }
 
 #[test]
 fn the_master_has_exactly_the_described_routes() {
     let described = operations(&description(&Server::builder().start(), MASTER));
-    let routes = master_routes();
+    let mut routes = master_routes();
+    routes.retain(|(path, _)| !is_page(path));
     let serves = |route: &(String, String), operation: &(String, String)| {
         route.0 == operation.0 && (route.1 == "any" || route.1 == operation.1)
     };
@@ -156,7 +158,12 @@ fn the_volume_server_has_exactly_the_described_routes() {
     };
     // Every path accepts OPTIONS and HEAD, and the other forms of a fid all its methods. They are described once.
     let forms = ["/{volumeId}/{needle}", "/{volumeId}/{needle}/{name}", "/{volumeId}/{needle}/a/b"];
-    let paths = volume_paths().into_iter().chain(forms.map(str::to_owned));
+    let paths = volume_paths()
+        .into_iter()
+        .filter(|path| !is_page(path))
+        .collect::<BTreeSet<_>>()
+        .into_iter()
+        .chain(forms.map(str::to_owned));
     let candidates = paths
         .map(|path| (path, "get".to_owned()))
         .chain(METHODS.map(|method| ("/{fid}".to_owned(), method.to_owned())));

@@ -4,6 +4,8 @@
 //! user requests them from any master, then writes, reads, overwrites and deletes its needles on
 //! the volume servers. An ambiguous response is recorded as unknown, never as failed.
 
+mod visitor;
+
 use std::{
     sync::{
         Arc,
@@ -63,7 +65,7 @@ pub struct Client {
 }
 
 impl Clients {
-    /// Starts one asker for each master, `users` users, and the clients of a [`Race`].
+    /// Starts one asker for each master, `users` users, a visitor, and the clients of a [`Race`].
     pub fn start(cluster: &Cluster, stopwatch: &Stopwatch, seed: u64, users: u64) -> Self {
         let mut clients = Self::users(cluster, stopwatch, seed, users, FULL_LOAD);
         for master in cluster.masters() {
@@ -73,6 +75,9 @@ impl Clients {
                 client.assign(&master);
             });
         }
+        let mut rng = StdRng::seed_from_u64(seed);
+        let client = Client::new("visitor".to_owned(), cluster, stopwatch);
+        clients.spawn(client, RACE_PAUSE, move |client| visitor::upload(client, &mut rng));
         let race = Arc::new(Race::default());
         let turns = [Race::write, Race::write, Race::read, Race::read];
         for (n, turn) in turns.into_iter().enumerate() {

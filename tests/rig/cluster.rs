@@ -166,7 +166,7 @@ impl Cluster {
             .into_iter()
             .map(|(name, role)| (name.clone(), role, network.add(&name)))
             .collect();
-        network.add(CLIENT);
+        let trusted = format!("--trusted-clients={}", network.add(CLIENT));
         let masters = members.iter().filter(|(_, role, _)| role.is_master());
         let peers: Vec<&str> = masters.map(|(_, _, address)| address.as_str()).collect();
         let secret = format!("--cluster-secret-file={}", secret.display());
@@ -182,6 +182,7 @@ impl Cluster {
             args.extend((*role != Role::Gateway).then_some(dir_flag));
             if role.is_master() {
                 args.extend(COPIES.map(str::to_owned));
+                args.push(trusted.clone());
             }
             if role.has_volumes() {
                 args.extend(VOLUMES.map(str::to_owned));

@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// The variable with which [`minio`] listens as by default, and not on loopback alone.
-const DEFAULT_BIND: (&str, &str) = ("DULSE_BIND", "");
+pub const DEFAULT_BIND: (&str, &str) = ("DULSE_BIND", "");
 
 /// Starts `dulse minio` on free ports. `words` may set the S3 port.
 pub(super) fn minio(words: &[&str], variables: &[(&str, &str)]) -> Process {
@@ -34,13 +34,13 @@ pub(super) fn minio(words: &[&str], variables: &[(&str, &str)]) -> Process {
     minio
 }
 
-pub(super) fn started(words: &[&str], variables: &[(&str, &str)]) -> Process {
+pub fn started(words: &[&str], variables: &[(&str, &str)]) -> Process {
     let mut minio = minio(words, variables);
     minio.await_ready();
     minio
 }
 
-pub(super) fn refusal(words: &[&str], variables: &[(&str, &str)]) -> String {
+pub fn refusal(words: &[&str], variables: &[(&str, &str)]) -> String {
     let mut minio = minio(words, variables);
     assert_eq!(minio.wait_for_exit().code(), Some(2), "{}", minio.stderr());
     minio.stderr()
@@ -52,7 +52,7 @@ pub fn url(minio: &Process, name: &str) -> String {
     line.split_whitespace().find(|word| word.contains("://")).unwrap().to_owned()
 }
 
-pub(super) fn caller(minio: &Process, access_key: &str, secret_key: &str) -> Caller {
+pub fn caller(minio: &Process, access_key: &str, secret_key: &str) -> Caller {
     Caller::at(&url(minio, "S3"), &json!({"access_key": access_key, "secret_key": secret_key}))
 }
 
@@ -106,7 +106,10 @@ fn it_listens_on_ipv6_too_as_minio_does() {
         return println!("skipped: this machine has no IPv6");
     }
     let dir = tempfile::tempdir().unwrap();
-    let minio = started(&["server", text(dir.path())], &[DEFAULT_BIND]);
+    let minio = started(
+        &["server", text(dir.path())],
+        &[DEFAULT_BIND, ("MINIO_ROOT_USER", "minioadmin"), ("MINIO_ROOT_PASSWORD", "minioadmin")],
+    );
     let root = caller(&minio, "minioadmin", "minioadmin");
     assert_eq!(root.get("/").status, 200);
     let host = root.host.replace("127.0.0.1", "[::1]");

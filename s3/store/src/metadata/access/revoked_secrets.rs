@@ -33,6 +33,12 @@ impl RowValue for RevokedSecrets {
     const NEWEST_FORMAT: u32 = 9;
 }
 
+impl RevokedSecrets {
+    pub fn contains(&self, access_key: &str, secret_key: &str) -> bool {
+        self.has_unknown || self.digests.contains(&digest(access_key, secret_key))
+    }
+}
+
 /// Adds the revocation of an access key's secret to the transaction. `secret_key` is `None` if it
 /// cannot be decrypted.
 pub(crate) async fn stage(
@@ -60,8 +66,7 @@ pub(crate) async fn stage(
 /// Whether this secret of the access key was revoked, or may have been.
 pub async fn contains(catalog: &dyn Catalog, access_key: &str, secret_key: &str) -> Result<bool> {
     let row = codec::get::<RevokedSecrets>(catalog, Table::RevokedSecrets.key(access_key)).await?;
-    let digest = digest(access_key, secret_key);
-    Ok(row.is_some_and(|row| row.value.has_unknown || row.value.digests.contains(&digest)))
+    Ok(row.is_some_and(|row| row.value.contains(access_key, secret_key)))
 }
 
 fn digest(access_key: &str, secret_key: &str) -> String {

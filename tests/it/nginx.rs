@@ -1,0 +1,59 @@
+//! A real nginx as a reverse proxy.
+
+use std::{
+    fs,
+    net::TcpStream,
+    process::{Child, Command},
+    time::Duration,
+};
+
+use rustix::process::{Pid, Signal, kill_process};
+use tempfile::TempDir;
+
+use crate::{
+    harness::{eventually, free_port},
+    prerequisites::skip,
+};
+
+pub struct Nginx {
+    pub url: String,
+    master: Child,
+    _dir: TempDir,
+}
+
+impl Nginx {
+    /// Proxies every request to `upstream`, with further `directives`. Started by root, its workers run
+    /// as another user. Skips the test if nginx is not installed.
+    pub fn start(upstream: &str, directives: &str) -> Option<Self> {
+        let dir = tempfile::tempdir().unwrap();
+        let address = format!("127.0.0.1:{}", free_port());
+        let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
+        let temporary = temporary.map(|name| format!("{name}_temp_path {name};")).concat();
+        let config = format!(
+            "daemon off; pid pid; events {{}}
+            http {{
+                access_log off; {temporary}
+                server {{ listen {address}; location / {{ proxy_pass {upstream}; {directives} }} }}
+            }}"
+        );
+        fs::write(dir.path().join("conf"), config).unwrap();
+        let spawn = |program| {
+            Command::new(program).args(["-e", "stderr", "-c", "conf", "-p"]).arg(dir.path()).spawn()
+        };
+        let Ok(master) = spawn("nginx").or_else(|_| spawn("/usr/sbin/nginx")) else {
+            skip("nginx");
+            return None;
+        };
+        let nginx = Self { url: format!("http://{address}"), master, _dir: dir };
+        eventually("nginx listens", Duration::from_secs(30), || TcpStream::connect(&address).ok());
+        Some(nginx)
+    }
+}
+
+impl Drop for Nginx {
+    fn drop(&mut self) {
+        // SIGKILL would leave the workers running.
+        kill_process(Pid::from_child(&self.master), Signal::TERM).unwrap();
+        self.master.wait().unwrap();
+    }
+}

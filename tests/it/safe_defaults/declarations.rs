@@ -1,0 +1,136 @@
+//! A declaration neither revives a revoked secret, nor keeps a policy that it no longer has.
+
+use std::{collections::BTreeMap, fs};
+
+use dulse_s3::backup::restore_phase;
+use dulse_s3_store::metadata::{
+    access::{
+        declared_policies::{DeclaredPolicies, HeldPolicy},
+        revoked_secrets::RevokedSecrets,
+    },
+    codec,
+    keys::Table,
+};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use super::{LIMIT, policy, reads};
+use crate::{
+    harness::{Server, eventually},
+    s3_client::{Caller, s3},
+    s3_protocol::store::Store,
+};
+
+/// Writes a declaration, and returns its path.
+fn declare(dir: &TempDir, declaration: &Value) -> String {
+    let path = dir.path().join("s3.json");
+    fs::write(&path, declaration.to_string()).unwrap();
+    path.display().to_string()
+}
+
+#[track_caller]
+fn succeed(server: &Server, words: &[&str]) -> String {
+    let (is_done, output) = s3(server, words);
+    assert!(is_done, "{output}");
+    output
+}
+
+/// The status of a request, once the gateway has started.
+fn status_of(caller: &Caller, target: &str) -> u16 {
+    eventually("S3 is ready", LIMIT, || Some(caller.get(target).status).filter(|it| *it != 503))
+}
+
+#[test]
+fn a_deleted_secret_stays_deleted_after_a_restart() {
+    let dir = tempfile::tempdir().unwrap();
+    let set_secret = |secret: &str| fs::write(dir.path().join("secret"), secret).unwrap();
+    set_secret("the-leaked-secret");
+    let user =
+        json!({ "name": "app", "secret-key-file": "secret", "permissions": { "*": "read" } });
+    let file = declare(&dir, &json!({ "buckets": [{ "name": "bucket" }], "users": [user] }));
+    let mut server = Server::builder().flag(format!("--s3-apply={file}")).start();
+    let [leaked, renewed] = ["the-leaked-secret", "the-new-secret"]
+        .map(|secret| Caller::new(&server, &json!({ "access_key": "app", "secret_key": secret })));
+    assert_eq!(status_of(&leaked, "/bucket"), 200);
+
+    succeed(&server, &["key", "delete", "app"]);
+    server.restart();
+    assert_eq!(status_of(&leaked, "/bucket"), 403);
+    let report = succeed(&server, &["apply", &file]);
+    assert!(report.contains("the revocation of key app"), "{report}");
+
+    set_secret("the-new-secret");
+    succeed(&server, &["apply", &file]);
+    eventually("the new secret", LIMIT, || (renewed.get("/bucket").status == 200).then_some(()));
+    set_secret("the-leaked-secret");
+    server.restart();
+    assert_eq!([&leaked, &renewed].map(|caller| status_of(caller, "/bucket")), [403, 200]);
+}
+
+#[test]
+fn a_bucket_policy_leaves_with_its_declaration_unless_it_denies_or_came_from_elsewhere() {
+    let store = Store::start();
+    let dir = tempfile::tempdir().unwrap();
+    let apply = |bucket: Value, flags: &[&str]| {
+        let file = declare(&dir, &json!({ "buckets": [bucket] }));
+        succeed(&store.server, &[&["apply", &file], flags].concat())
+    };
+    let bare = json!({ "name": "bucket" });
+    let has_policy = || store.signed("GET /bucket?policy", &[], "").status == 200;
+    let public = policy(&[reads("Allow", json!("*"))]);
+
+    apply(json!({ "name": "bucket", "policy": public }), &[]);
+    assert!(apply(bare.clone(), &["--dry-run"]).contains("- policy"));
+    assert!(has_policy());
+    apply(bare.clone(), &[]);
+    assert!(!has_policy());
+
+    store.ok("PUT /bucket?policy", &[], &public);
+    assert!(apply(bare.clone(), &[]).contains("kept: policy"));
+    let denying = policy(&[reads("Allow", json!("*")), reads("Deny", json!("*"))]);
+    apply(json!({ "name": "bucket", "policy": denying }), &[]);
+    assert!(apply(bare, &[]).contains("kept: policy"));
+    assert!(has_policy());
+}
+
+#[test]
+fn a_users_policies_leave_with_their_declaration_unless_they_deny() {
+    let server = Server::builder().start();
+    let dir = tempfile::tempdir().unwrap();
+    let apply = |user: Value| {
+        let file = declare(&dir, &json!({ "users": [user] }));
+        succeed(&server, &["apply", &file])
+    };
+    let of = |effect| policy(&[json!({ "Effect": effect, "Action": "s3:*", "Resource": "*" })]);
+    let policies = json!({ "granting": of("Allow"), "denying": of("Deny") });
+    apply(json!({ "name": "app", "policies": policies, "managed-policies": ["readwrite"] }));
+    assert_eq!(
+        apply(json!({ "name": "app" })),
+        "user app: set policies, set managed policies (undeclared, and kept: policies)\n"
+    );
+    let users = succeed(&server, &["user", "list", "--json"]);
+    assert!(users.contains("denying") && !users.contains("granting"), "{users}");
+    assert!(!users.contains("readwrite"), "{users}");
+}
+
+#[test]
+fn the_rows_keep_their_format() {
+    let fixture: BTreeMap<String, String> =
+        serde_json::from_str(include_str!("../../fixtures/s3-declarations-1.json")).unwrap();
+    let text = &fixture[&Table::RevokedSecrets.key("app")];
+    let revoked: RevokedSecrets = codec::decode("", text).unwrap();
+    assert_eq!(*codec::encode(&revoked).unwrap(), **text);
+    assert!(revoked.contains("app", "the-leaked-secret") && !revoked.contains("app", "another"));
+
+    let held = [HeldPolicy::Inline { name: "a", text: "{}" }, HeldPolicy::Attached { name: "b" }];
+    for (holder, policies) in [
+        ("user/app", DeclaredPolicies::from_iter(held)),
+        ("bucket/photos", DeclaredPolicies::from_iter([HeldPolicy::Bucket { text: "{}" }])),
+    ] {
+        assert_eq!(
+            *codec::encode(&policies).unwrap(),
+            fixture[&Table::DeclaredPolicies.key(holder)]
+        );
+    }
+    assert!(fixture.keys().all(|key| restore_phase(key).is_some()));
+}

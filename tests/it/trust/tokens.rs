@@ -1,0 +1,55 @@
+//! A key protects files without a firewall.
+
+use super::{ADMIN_TOKEN, Files, LIMIT, OWNER, OWNERS_PROXY, fid_of};
+use crate::{
+    harness::{Server, eventually},
+    http::get,
+};
+
+#[test]
+fn only_a_trusted_client_gets_a_token() {
+    let files = Files::new();
+    let server = Server::builder()
+        .flag(files.flag("jwt-signing-key-file", "write"))
+        .flag(files.flag("jwt-read-signing-key-file", "read"))
+        .flag(files.flag("admin-token-file", ADMIN_TOKEN))
+        .start();
+    let master = server.master_url();
+    let url = OWNER.submit(&server, "", "photo");
+    let lookup = format!("{master}/dir/lookup?fileId={}", fid_of(&url));
+
+    let plain = OWNERS_PROXY.send("GET", &lookup, "");
+    assert_eq!((plain.status, plain.header("authorization")), (200, None));
+    let bearer = format!("Bearer {ADMIN_TOKEN}");
+    for target in [
+        format!("{lookup}&verbose=true"),
+        format!("{lookup}&read=yes"),
+        format!("{master}/dir/assign"),
+        format!("{master}/submit"),
+    ] {
+        OWNERS_PROXY.send("POST", &target, "").error(403, "untrusted");
+        let signed_in = OWNERS_PROXY.send_with("POST", &target, &[("Authorization", &bearer)], "");
+        assert!(signed_in.status < 300, "{target}: {}", signed_in.text());
+    }
+
+    let token = OWNER.send("GET", &lookup, "").header("authorization").unwrap();
+    assert_eq!(
+        OWNERS_PROXY.send_with("DELETE", &url, &[("Authorization", &token)], "").status,
+        202
+    );
+}
+
+#[test]
+fn an_added_volume_server_without_the_read_key_gets_no_files() {
+    let files = Files::new();
+    let server = Server::builder().flag(files.flag("jwt-read-signing-key-file", "read")).start();
+    let _keyless = server.volume_server().start();
+    eventually("the finding", LIMIT, || {
+        let health = get(&format!("{}/cluster/health", server.master_url()));
+        health.text().contains("OTHER_ACCESS").then_some(())
+    });
+    for number in 0..8 {
+        let url = OWNER.submit(&server, &format!("collection=c{number}"), "secret");
+        assert_eq!(get(&url).status, 401, "{url}");
+    }
+}
