@@ -30,6 +30,14 @@ def check_cluster() -> None:
     run("podman", "exec", SERVERS[0], "dulse", "put", "/etc/passwd")
     passed("compose.yml serves other containers")
 
+    link = _upload()
+    token = run("podman", "exec", SERVERS[0], "cat", "/secret/admin.token").strip()
+    status = ["curl", "-s", "-o", "/dev/null", "-w", "%{http_code}", "-X", "DELETE"]
+    expect("the status of a delete by a link", run(*status, link), "403")
+    on_master = "http://127.0.0.1:9333/" + link.rpartition("/")[2]
+    expect("the status with the admin token", run(*status, "-H", f"Authorization: Bearer {token}", on_master), "202")
+    passed("only the admin token deletes a file")
+
     urls = [_upload() for _ in range(30)]
     for index, server in enumerate(SERVERS):
         run("podman", "stop", "--time=0", server)

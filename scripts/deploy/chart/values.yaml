@@ -13,7 +13,7 @@ clusterDomain: cluster.local
 
 # Flags for all pods, without the leading dashes.
 settings:
-  # The fid API is unauthenticated.
+  # With `false`, any pod may add files by fid, and read them by their links. Deletes need `adminToken`.
   s3-only: true
   public-url: "{host}:8080"
 
@@ -88,7 +88,7 @@ rootKey:
   # With the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Generated if empty.
   existingSecret: ""
 adminToken:
-  # With the key admin.token, for --admin-token-file.
+  # With the key admin.token, for --admin-token-file. An application sends it to delete files by fid.
   existingSecret: ""
 changesToken:
   # With the key changes.token, for --changes-token-file.
@@ -136,7 +136,7 @@ accessLog:
   changeFiles: 20
 
 service:
-  # Of the S3 Service. The unauthenticated ports have a ClusterIP Service of their own.
+  # Of the S3 Service. The ports of the fid API and the pages have a ClusterIP Service of their own.
   type: ClusterIP
   annotations: {}
 
