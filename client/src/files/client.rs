@@ -98,8 +98,8 @@ impl Client {
     }
 
     /// Like [`Self::new`], with credentials. `identity` is needed to administer a cluster that has
-    /// a secret, and makes the client a trusted one there. `authorities` enables TLS to public ports, and holds the CAs that verify their
-    /// certificates.
+    /// a secret, and makes the client a trusted one there. `authorities` enables TLS to public
+    /// ports, and holds the CAs that verify their certificates.
     pub fn with_trust<T: AsRef<str>>(
         masters: &[T],
         identity: Option<&ClusterIdentity>,

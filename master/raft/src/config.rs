@@ -60,7 +60,7 @@ pub struct MasterOptions {
     /// Whether the scrub interval is a default instead of set by a flag. It then grows with the
     /// catalog, up to a week.
     pub is_scrub_interval_implicit: bool,
-    /// Whether the unauthenticated fid API is disabled, so that only S3 is served.
+    /// Whether the fid API is disabled, so that only S3 is served.
     pub s3_only: bool,
     /// The policy that chooses the erasure code for full volumes. `None` means `auto` in a new
     /// cluster, and `off` in an upgraded one.

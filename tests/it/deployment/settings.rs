@@ -70,7 +70,7 @@ fn only_an_open_fid_api_is_warned_about() {
     for is_closed in [false, true] {
         let server = Server::builder().flag("--bind=0.0.0.0").flag("--advertise=127.0.0.1");
         let server = server.flag(format!("--s3-only={is_closed}")).start();
-        assert_eq!(server.stderr().contains("unauthenticated writes"), !is_closed);
+        assert_eq!(server.stderr().contains("can store new files"), !is_closed);
     }
 }
 

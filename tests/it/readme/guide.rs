@@ -238,10 +238,11 @@ fn scenario_minios_command_serves_minios_data_with_dulse_before_it() {
     let [_, command] = &blocks[..] else { panic!("the page's blocks have changed: {blocks:?}") };
     let drive = root().join("tests/fixtures/minio-drives/minio-1.tar.gz");
     let unpack = format!("mkdir /mnt/data; tar -xzf '{}' -C /mnt/data", drive.display());
-    // The drive's MinIO had this webhook.
+    // The drive's MinIO had this webhook, and this root key.
     let webhook = "echo 'pid /run/nginx.pid; events {} http { server { listen 8000; return 200; } }' \
             > /etc/nginx/nginx.conf
         nginx
+        export MINIO_ROOT_USER=minioadmin MINIO_ROOT_PASSWORD=minioadmin
         export MINIO_NOTIFY_WEBHOOK_ENABLE_HOOK=on MINIO_NOTIFY_WEBHOOK_ENDPOINT_HOOK=http://127.0.0.1:8000";
     let start = format!(
         "({command}) >server.log 2>&1 & until grep -qsx ready server.log; do kill -0 $!; sleep 0.1; done"

@@ -4,7 +4,7 @@ use clap::Args;
 
 #[derive(Clone, Copy, Debug, Args)]
 pub struct FidApiArgs {
-    /// Close the unauthenticated fid API, so that data is reachable only through S3; set it on
+    /// Close the fid API, so that data is reachable only through S3; set it on
     /// every master and volume server.
     #[arg(
         long,
