@@ -271,5 +271,5 @@ fn a_gateway_never_takes_a_missing_route_for_a_missing_needle() {
     let request = Request::get("/3,01637037d6").body(Body::empty()).unwrap();
     let read = runtime()
         .block_on(ClusterPortClient::for_gateway(PeerClient::new(None)).send(&ports, request));
-    assert!(read.unwrap_err().to_string().contains("gateway's request with status 404"));
+    assert!(read.unwrap_err().to_string().contains("the request with status 404"));
 }

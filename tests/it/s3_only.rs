@@ -1,13 +1,18 @@
 //! `--s3-only` closes the fid API and nothing else.
 
+use std::time::Duration;
+
 use reqwest::Method;
 
 use crate::{
     harness::{Role, Server, dulse, run},
     http::{get, send},
     needles::{Needles, body},
+    process::eventually,
     s3_client::Caller,
 };
+
+const LIMIT: Duration = Duration::from_secs(60);
 
 #[test]
 #[ignore = "scenario"]
@@ -54,7 +59,9 @@ fn scenario_the_fid_api_is_closed_while_s3_and_administration_work() {
 fn a_volume_server_that_lacks_the_flag_is_a_finding() {
     let master = Server::builder().role(Role::Master).flag("--s3-only").start();
     let _volume = master.volume_server().start();
-    let findings =
-        get(&format!("{}/cluster/health", master.master_url())).json()["findings"].to_string();
-    assert!(findings.contains("OTHER_ACCESS") && findings.contains("--s3-only"), "{findings}");
+    eventually("the finding names the flag", LIMIT, || {
+        let health = get(&format!("{}/cluster/health", master.master_url())).json();
+        let findings = health["findings"].to_string();
+        (findings.contains("OTHER_ACCESS") && findings.contains("--s3-only")).then_some(())
+    });
 }

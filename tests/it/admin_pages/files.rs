@@ -72,7 +72,7 @@ fn tokens_and_s3_only_close_the_pages_as_they_close_the_api() {
             eventually(&flag, LIMIT, || Some(open(&server, &fid)).filter(|it| it.status != 503));
         assert_eq!(page.status, status, "{flag}");
         assert_eq!(page.text().contains(">10 B<"), status == 200, "{flag}");
-        assert!(!page.text().contains("id=\"delete\""), "{flag}");
+        assert_eq!(page.text().contains("id=\"delete\""), status == 200, "{flag}");
         assert!(!fetch(&server, "/ui/fids").text().contains("/submit"), "{flag}");
         assert!(server.terminate().success());
     }

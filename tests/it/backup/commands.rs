@@ -148,6 +148,14 @@ pub fn back_up(server: &Server) -> TempDir {
     dir
 }
 
+/// A directory that keeps no generations, as an unnamed backup of release 0.4.0 does.
+#[track_caller]
+pub fn back_up_without_generations(server: &Server) -> TempDir {
+    let dir = tempfile::tempdir().unwrap();
+    succeeds(server, "backup mirror --once", dir.path());
+    dir
+}
+
 /// Creates a bucket with the object `/photos/cat`.
 pub fn store_cat(server: &Server, data: &[u8]) -> Caller {
     let root = Caller::of(server);

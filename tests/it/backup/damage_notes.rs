@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 use crate::{
     backup::{
         commands::{
-            administer, assert_failure, assert_intact, back_up, fails, find, flip, published_files,
-            store_cat, succeeds, verify, volume_with,
+            administer, assert_failure, assert_intact, back_up, back_up_without_generations, fails,
+            find, flip, published_files, store_cat, succeeds, verify, volume_with,
         },
         generations::states,
     },
@@ -30,7 +30,7 @@ fn hard_links_to(dir: &Path) -> tempfile::TempDir {
 fn the_next_run_copies_again_what_verification_found_damaged() {
     let server = Server::builder().start();
     store_cat(&server, b"the cat's bytes");
-    let dir = back_up(&server);
+    let dir = back_up_without_generations(&server);
     flip(&find(dir.path(), b"the cat's bytes"));
     flip(&find(dir.path(), b"secret_key"));
     let mut before = published_files(dir.path());

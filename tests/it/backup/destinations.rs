@@ -77,7 +77,7 @@ fn one_destination_s_success_does_not_hide_another_s_failure() {
 
     administer(&server, "backup retire offsite");
     let output = succeeds(&server, "backup create", &disk.path().join("unnamed"));
-    assert!(output.contains("to keep more, pass --name"), "{output}");
+    assert!(output.contains("--keep-last 3 --keep-daily 7"), "{output}");
     let health = eventually("no warning is left", LIMIT, || {
         Some(ask(&server, "/cluster/health")).filter(|it| it["safety"]["backup"]["level"] == "info")
     });

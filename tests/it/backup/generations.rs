@@ -6,11 +6,13 @@ use reqwest::Method;
 use serde_json::{Value, json};
 
 use crate::{
-    backup::commands::{
-        administer, assert_failure, assert_intact, at, back_up, command, copy_of, fails,
-        give_up_history, run_by, store_cat, succeeds, volume_with,
+    backup::{
+        commands::{
+            administer, assert_failure, assert_intact, at, back_up_without_generations,
+            command, copy_of, fails, give_up_history, run_by, store_cat, succeeds, volume_with,
+        },
+        volume_of,
     },
-    backup::volume_of,
     capacity::mount_point,
     harness::{Server, dulse, run},
     http::send,
@@ -93,10 +95,10 @@ fn the_state_before_a_mistake_is_restored_after_the_next_run_with_its_lifecycle_
 }
 
 #[test]
-fn a_directory_keeps_one_generation_until_it_is_given_flags_and_then_remembers_them() {
+fn an_older_directory_keeps_one_generation_until_it_is_given_flags_and_then_remembers_them() {
     let server = Server::builder().start();
     let root = store_cat(&server, b"meow");
-    let dir = back_up(&server);
+    let dir = back_up_without_generations(&server);
     assert!(succeeds(&server, "backup create", dir.path()).contains("--keep-"));
     assert_eq!(listing(dir.path())["retention"], Value::Null);
     assert!(!has_history(dir.path()));

@@ -6,8 +6,8 @@ use reqwest::Method;
 
 use crate::{
     backup::commands::{
-        administer, assert_failure, assert_intact, back_up, copy_of, fails, find, flip, store_cat,
-        succeeds, verify, volume_with,
+        administer, assert_failure, assert_intact, back_up, back_up_without_generations, copy_of,
+        fails, find, flip, store_cat, succeeds, verify, volume_with,
     },
     harness::Server,
     http::send,
@@ -19,7 +19,7 @@ use crate::{
 fn a_flipped_bit_or_a_missing_file_is_found_offline() {
     let server = Server::builder().start();
     store_cat(&server, b"the cat's bytes");
-    let dir = back_up(&server);
+    let dir = back_up_without_generations(&server);
     drop(server);
     let (dat, _) = find(dir.path(), b"the cat's bytes");
     for (place, message) in [
@@ -46,7 +46,7 @@ fn a_flipped_bit_or_a_missing_file_is_found_offline() {
 fn a_run_that_lacks_a_referenced_needle_is_published_only_on_request() {
     let server = Server::builder().start();
     let root = store_cat(&server, b"first cat");
-    let dir = back_up(&server);
+    let dir = back_up_without_generations(&server);
     root.put("/photos/cat", "second cat".into());
     damage(&server, b"second cat");
     fails(&server, "backup create", dir.path(), "the previous backup is kept");

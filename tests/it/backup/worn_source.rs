@@ -10,8 +10,8 @@ use reqwest::Method;
 
 use crate::{
     backup::commands::{
-        ROUND, administer, assert_failure, assert_intact, at, back_up, command, copy_of, fails,
-        find, store_cat, succeeds, verify,
+        ROUND, administer, assert_failure, assert_intact, at, back_up, back_up_without_generations,
+        command, copy_of, fails, find, store_cat, succeeds, verify,
     },
     copies::cluster,
     harness::{Server, run},
@@ -99,7 +99,7 @@ fn rot_in_new_records_costs_only_their_files_until_they_are_intact_again() {
     let [garbage, deleted] = [1, 2].map(|seed| files.put(&server, &body(seed, 100)));
     files.put(&server, &body(3, 5000));
     delete(&mut files, &garbage);
-    let dir = back_up(&server);
+    let dir = back_up_without_generations(&server);
     let before = inode(dir.path());
     // From here on, the server's offsets differ from the backup's.
     administer(&server, VACUUM);

@@ -74,7 +74,8 @@ fn a_stop_does_not_wait_for_a_large_write_whose_client_has_gone() {
     secondary.signal(Signal::STOP);
     let data = body(1, 200 << 10);
     let mut stream = TcpStream::connect(primary.volume_url().replace("http://", "")).unwrap();
-    write!(stream, "PUT /{fid} HTTP/1.1\r\nhost: x\r\ncontent-type: image/png\r\n").unwrap();
+    write!(stream, "PUT /{fid} HTTP/1.1\r\nhost: localhost\r\ncontent-type: image/png\r\n")
+        .unwrap();
     write!(stream, "content-length: {}\r\n\r\n", data.len()).unwrap();
     stream.write_all(&data).unwrap();
     let is_appended = || fs::metadata(&data_file).unwrap().len() > data.len() as u64;

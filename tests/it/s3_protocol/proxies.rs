@@ -58,5 +58,5 @@ fn an_invalid_proxy_is_refused_at_the_start() {
     let output = Server::builder().flag("--trusted-proxies=127.0.0.1,nginx").run_to_exit();
     let text = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(2), "{text}");
-    assert!(text.contains("--trusted-proxies: invalid proxy \"nginx\""), "{text}");
+    assert!(text.contains("--trusted-proxies: invalid entry \"nginx\""), "{text}");
 }

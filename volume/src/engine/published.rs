@@ -162,6 +162,11 @@ impl Published {
         (piece.entries.into_iter().map(|(key, _)| key).collect(), piece.next)
     }
 
+    /// Whether `key` has a committed record or tombstone.
+    pub(crate) fn has_key(&self, key: NeedleKey) -> bool {
+        self.locate(key).is_some()
+    }
+
     pub(super) fn locate(&self, key: NeedleKey) -> Option<Located> {
         let Entry { offset, size } = self.map.lookup(key)?;
         Some(self.record_at(offset, size))

@@ -237,11 +237,6 @@ impl Volume {
         self.published().locate(key).filter(|located| located.size != RowSize::Tombstone)
     }
 
-    /// Whether `key` has a committed record or tombstone.
-    pub(crate) fn has_key(&self, key: NeedleKey) -> bool {
-        self.published().locate(key).is_some()
-    }
-
     /// What a read may return now. `is_confirmed` stands in for the lease: all other replicas have
     /// just confirmed that they know no newer epoch.
     pub fn reads(&self, is_confirmed: bool) -> Reads {

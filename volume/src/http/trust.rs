@@ -38,6 +38,7 @@ pub(super) fn decide(
     };
     // A mistyped path gets its own error.
     NeedlePath::parse(&needle_path::decode(request.uri.path())?)?;
+    port.settings.store.level().active().require_lowest()?;
     let level = confirmed_level(port);
     let untrusted = UntrustedRequest { client, action, headers: &request.headers, level };
     masters.refusals.admit(&untrusted, port.settings.clock.boot())?;

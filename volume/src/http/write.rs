@@ -102,7 +102,7 @@ async fn store(
     let put = Put { mode, may_compress, metrics, abandoned: None };
     let is_untrusted_overwrite = matches!(mode, PutMode::Upload { .. })
         && trust::is_untrusted(state)
-        && volume.has_key(path.fid.key);
+        && volume.published().has_key(path.fid.key);
     let outcome = if needle.data.data_len() <= ATTACHED_BYTES {
         let data = needle.data.clone();
         put.store(&volume, needle).await.map_err(|error| (error, Some(data)))

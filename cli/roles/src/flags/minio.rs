@@ -14,8 +14,6 @@ use dulse_shared::{
 
 use super::root_key::read_minio_secret;
 
-/// The variable that `dulse minio` sets to tell the server that it replaces MinIO.
-pub const AS_MINIO_VARIABLE: &str = "DULSE_AS_MINIO";
 /// The variable with which an operator allows the import of MinIO's data.
 pub const IMPORT_MINIO_VARIABLE: &str = "DULSE_IMPORT_MINIO";
 /// The variable in which `dulse minio` passes the directory of MinIO's TLS certificate to the
@@ -58,9 +56,4 @@ fn read_kms_key() -> Option<KmsKey> {
         tracing::warn!("ignoring {name}: it must give a name, a colon, and 32 bytes in base64");
     }
     key
-}
-
-/// Whether `dulse minio` has started this server.
-pub(crate) fn is_minio() -> bool {
-    std::env::var_os(AS_MINIO_VARIABLE).is_some()
 }

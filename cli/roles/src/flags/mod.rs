@@ -3,6 +3,7 @@
 //! Doc comments on clap's items are the text of `--help`.
 
 mod admin_token;
+mod as_minio;
 mod catalog;
 mod client;
 mod coding;
@@ -22,6 +23,8 @@ mod secrets;
 mod tls;
 mod values;
 
+pub use as_minio::AS_MINIO_VARIABLE;
+pub(crate) use as_minio::is_minio;
 pub use catalog::{CatalogArgs, S3AdminArgs, S3DataArgs};
 pub use client::{AdminArgs, ClientArgs, ConfirmArgs, OutputArgs};
 pub use declaration::{DECLARATION_VARIABLE, DeclarationFile};
@@ -31,11 +34,11 @@ pub(crate) use gateway::S3Settings;
 pub use gateway::parse_console_url;
 pub use key_file::KeyFileArgs;
 pub(crate) use listen::ListenArgs;
+pub(crate) use minio::minio_tls;
 pub use minio::{
-    AS_MINIO_VARIABLE, IMPORT_MINIO_VARIABLE, MINIO_CERT_FILE, MINIO_CERTS_VARIABLE,
-    MINIO_KMS_VARIABLES, MINIO_UPLOAD_EXPIRY_VARIABLE, minio_kms_key,
+    IMPORT_MINIO_VARIABLE, MINIO_CERT_FILE, MINIO_CERTS_VARIABLE, MINIO_KMS_VARIABLES,
+    MINIO_UPLOAD_EXPIRY_VARIABLE, minio_kms_key,
 };
-pub(crate) use minio::{is_minio, minio_tls};
 pub(crate) use paths::data_dir;
 pub use paths::{expand_in, read_text, server_dirs};
 pub(crate) use roles::{ClusterArgs, StoreArgs};

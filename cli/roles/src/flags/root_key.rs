@@ -13,7 +13,7 @@ use clap::Args;
 use dulse_s3::Keys;
 use dulse_shared::process::Exit;
 
-use super::{minio::is_minio, paths::read_text};
+use super::{as_minio::is_minio, paths::read_text};
 
 /// The access key and secret key that MinIO uses for its root user if none is set.
 const MINIO_DEFAULT_KEY: &str = "minioadmin";

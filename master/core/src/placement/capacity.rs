@@ -13,7 +13,7 @@ use dulse_shared::{
     capacity::Work,
     id::{ReplicaPlacement, ServerId, VolumeId},
     protocol::disk_progress::DiskStatus,
-    wire::{DirReport, DiskType, Incarnation},
+    wire::{DirReport, DiskType, FindingCode, Incarnation},
 };
 
 use super::{
@@ -88,7 +88,7 @@ impl ServerCapacity {
 
 /// Whether a server may get new volumes, regardless of its capacity.
 pub fn takes_volumes(state: &ClusterState, server: &VolumeServer) -> bool {
-    server.takes_replicas() && !state.leaving.contains(&server.id)
+    takes_replicas(server) && !state.leaving.contains(&server.id)
 }
 
 /// Whether an operator has given up a server that is not running.
@@ -239,4 +239,12 @@ fn reserved_slots(
         }
     }
     reserved
+}
+
+/// Whether a server may be given replicas. An empty one may not while its access settings differ from
+/// the master's, because it might serve them without a token.
+pub fn takes_replicas(server: &VolumeServer) -> bool {
+    let has_other_access =
+        || server.warnings.iter().any(|it| it.code == FindingCode::OtherAccess.as_str());
+    server.takes_writes() && !(server.volumes.is_empty() && has_other_access())
 }

@@ -19,7 +19,8 @@ pub(crate) use capacity::{
     MIN_VOLUME_SPACE_BYTES, all_capacities, is_staying, machine_count, rack_sizes,
 };
 pub use capacity::{
-    ServerCapacity, capacities, default_disk, has_left, is_forgotten, server_count, takes_volumes,
+    ServerCapacity, capacities, default_disk, has_left, is_forgotten, server_count, takes_replicas,
+    takes_volumes,
 };
 pub use choice::place_replica;
 pub(crate) use choice::{choose_server, place_moved_replica};

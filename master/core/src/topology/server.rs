@@ -26,9 +26,8 @@ use dulse_shared::{
     },
     traffic::Traffic,
     wire::{
-        Condition, DirReport, DiskType, Epoch, FindingCode, ForeignVolume, Heartbeat, Incarnation,
-        MAX_UNSERVED, Neighbour, UnservedVolume, VolumeConfig, VolumeReport, Warning,
-        bounded_sentence,
+        Condition, DirReport, DiskType, Epoch, ForeignVolume, Heartbeat, Incarnation, MAX_UNSERVED,
+        Neighbour, UnservedVolume, VolumeConfig, VolumeReport, Warning, bounded_sentence,
     },
 };
 
@@ -363,14 +362,6 @@ impl VolumeServer {
     /// Whether new volumes and writes may be sent to this server.
     pub(crate) fn takes_writes(&self) -> bool {
         self.is_alive && !self.stopping && !self.is_avoided
-    }
-
-    /// Whether this server may be given replicas. An empty one may not while its access settings differ
-    /// from the master's, because it might serve them without a token.
-    pub(crate) fn takes_replicas(&self) -> bool {
-        let has_other_access =
-            || self.warnings.iter().any(|it| it.code == FindingCode::OtherAccess.as_str());
-        self.takes_writes() && !(self.volumes.is_empty() && has_other_access())
     }
 
     /// Whether this server and `other` are known to share a file system.

@@ -14,7 +14,7 @@ use serde::Serialize;
 
 use super::{LayoutKey, VolumeLayout};
 use crate::{
-    placement::{RackSizes, Site, eligible_servers, rack_sizes, takes_volumes},
+    placement::{RackSizes, Site, eligible_servers, rack_sizes, takes_replicas, takes_volumes},
     topology::{Topology, VolumeServer, host_of, usable_bytes},
 };
 
@@ -40,10 +40,10 @@ impl Capacity {
         for server in topology.alive() {
             capacity.max_volumes = capacity.max_volumes.saturating_add(server.max_volumes());
         }
-        for server in topology.alive().filter(|server| server.takes_replicas()) {
+        for server in topology.alive().filter(|server| takes_replicas(server)) {
             capacity.free_slots = capacity.free_slots.saturating_add(server.empty_slots(None));
         }
-        let free = free_bytes(topology.alive().filter(|server| server.takes_replicas()), None);
+        let free = free_bytes(topology.alive().filter(|server| takes_replicas(server)), None);
         capacity.free_disk_bytes =
             free.iter().map(|(_, bytes)| *bytes).fold(0, u64::saturating_add);
         for layout in layouts.values() {
