@@ -126,8 +126,9 @@ class Visitor:
 
     def delete(self, is_confirmed: bool = True) -> None:
         self.browser.wait("Delete is offered", "return !document.querySelector('#delete').hidden")
-        self.browser.run("window.confirm = () => arguments[0]", is_confirmed)
         self.browser.click("#delete")
+        self.browser.wait("a preview", "return document.getElementById('action').dataset.stage === 'preview'")
+        self.browser.click("#action-next" if is_confirmed else "#action-close")
         if is_confirmed:
             self.await_text("#file-status", "is deleted")
 

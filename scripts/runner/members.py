@@ -54,6 +54,7 @@ SOAK_SEEDED = (
 SOAK_ONCE = (
     "admin-pages",
     "applications listings",
+    "browser-trust",
     "catalog-failover",
     "catalog-migration --builds current",
     "catalog-migration --kills activate never --objects 10000 --builds current --prune",

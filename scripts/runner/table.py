@@ -150,6 +150,7 @@ GROUPS = {
         "files-page": Check(
             "checks/files_page.py", Small("--look phone --flow files --flow one-origin"), "chromedriver npm openssl"
         ),
+        "browser-trust": Check("checks/browser_trust.py", Small(), "chromedriver nginx"),
         "console": Check("checks/console.py", Small("--scheme light --flow buckets"), "chromedriver npm"),
         "page-tour": Check("checks/page_tour/page_tour.py", Small("--minutes 1 --look phone"), "chromedriver"),
         "sso": Check(

@@ -4,6 +4,7 @@ import math
 import random
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
+from dataclasses import replace
 
 from measurement import TIMEOUT_S, Delivery, Load, measure, measure_each, send, wait_until_idle
 from results import MIB, Round
@@ -192,3 +193,10 @@ class SubmitClient(Client):
             address, _, fid = url.removeprefix("http://").partition("/")
             shares.setdefault(address, []).append(fid)
         return shares
+
+
+class ReconnectingClient(SubmitClient):
+    """Opens a connection for each request, as curl does."""
+
+    def loads(self, method: str, names: list[str], seconds: float, once: bool = False) -> list[Load]:
+        return [replace(load, reconnects=True) for load in super().loads(method, names, seconds, once)]

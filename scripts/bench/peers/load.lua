@@ -46,6 +46,9 @@ function init()
   end
   math.randomseed(nonce)
   headers = " HTTP/1.1\r\nHost: " .. os.getenv("HOST") .. "\r\n"
+  if os.getenv("RECONNECT") == "1" then
+    headers = headers .. "Connection: close\r\n"
+  end
   if method == "PUT" then
     body = io.open(os.getenv("BODY"), "rb"):read(size)
     headers = headers .. "Content-Type: application/octet-stream\r\nContent-Length: " .. size .. "\r\n"

@@ -49,6 +49,8 @@ class Load:
     marker: str = ""
     # The Host header, if it is not the address.
     host: str = ""
+    # Whether each request has a connection of its own.
+    reconnects: bool = False
 
 
 @dataclass
@@ -171,6 +173,7 @@ def _run_wrk(body: Path, load: Load, number: int) -> Any:
     settings = {
         "METHOD": load.method,
         "HOST": load.host or load.address,
+        "RECONNECT": int(load.reconnects),
         "PATHS": paths,
         "BODY": body,
         "REPORT": report,

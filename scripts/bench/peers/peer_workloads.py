@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from beside_large import compare_fetches, compare_submits
-from clients import FidClient, LoneClient, S3Client, SubmitClient
+from clients import FidClient, LoneClient, ReconnectingClient, S3Client, SubmitClient
 from cold_ranges import RANGE_BYTES, ColdRanges
 from cold_reads import read_cold
 from counted_uploads import TLS_CASE, CountedUploads
@@ -57,7 +57,7 @@ def _s3(selection: Selection, workload: str) -> None:
                     info.background_cpu_seconds += store.cpu_seconds() - start - store.counted_cpu_seconds
 
 
-def _submit(selection: Selection, workload: str) -> None:
+def _submit(client: type[SubmitClient], selection: Selection, workload: str) -> None:
     schedule = selection.schedule
     for servers in selection.servers:
         if not (puts := [Case(workload, servers, "PUT", size) for size in selection.sizes if size < MIB]):
@@ -65,7 +65,7 @@ def _submit(selection: Selection, workload: str) -> None:
         with schedule.deployed(FID_STORES, [case for put in puts for case in schedule.cases(put)]) as stores:
             limit = schedule.round_limit_bytes(len(stores) * min(servers, 2))
             for put in puts:
-                schedule.compare([SubmitClient(store, put.size_bytes, limit) for store in stores], put)
+                schedule.compare([client(store, put.size_bytes, limit) for store in stores], put)
 
 
 def _fid(size_bytes: int, selection: Selection, workload: str) -> None:
@@ -177,7 +177,8 @@ def run_workloads(selection: Selection, names: Sequence[str]) -> None:
 
 
 WORKLOADS: dict[str, Callable[[Selection, str], None]] = {
-    "submit": _submit,
+    "submit": partial(_submit, SubmitClient),
+    "submit-reconnect": partial(_submit, ReconnectingClient),
     "s3": _s3,
     "single": _single,
     "sse": _sse,

@@ -19,6 +19,7 @@
     --profile DIR         run `perf record` on dulse, during one extra round of each figure
 
     submit           uploads of 1 KiB and 128 KiB to /submit, and warm GETs of their fileUrl
+    submit-reconnect the same, with a new connection for each request
     s3               PUT and warm GET
     single           PUT and warm GET of 16 MiB on one connection
     sse              PUT and warm GET of 16 MiB with SSE-S3, on dulse and MinIO

@@ -94,9 +94,10 @@ class Case(NamedTuple):
         return f"{self.operation} {size_label(self.size_bytes)}" if self.size_bytes else self.operation
 
     def __str__(self) -> str:
-        if self.workload == "submit":
+        if self.workload in ("submit", "submit-reconnect"):
             request = "/submit" if self.operation == "PUT" else "GET of a fileUrl"
-            return f"{request} {size_label(self.size_bytes)}, {servers_label(self.servers)}"
+            connections = "" if self.workload == "submit" else ", a connection for each"
+            return f"{request} {size_label(self.size_bytes)}, {servers_label(self.servers)}{connections}"
         if self.is_idle:
             return f"Idle, {IDLE_SUBJECTS[self.workload]}"
         if self.workload == "scrub":

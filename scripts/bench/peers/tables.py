@@ -112,6 +112,7 @@ def _title(workload: str, servers: int) -> str:
     lone = "S3, one connection, at each of three servers in turn"
     return {
         "submit": f"Uploads to /submit and reads of their fileUrl, {servers_label(servers)}",
+        "submit-reconnect": f"/submit and fileUrl, a connection for each request, {servers_label(servers)}",
         "s3": f"S3, {servers_label(servers)}",
         "fid": f"Fid API, {fid_connections(KIB)} connections",
         "fid-large": f"Fid API, {fid_connections(MIB)} connections",

@@ -13,6 +13,8 @@ made once. The first two scenarios are the default:
                     other. Before finalizing, one server is rolled back and upgraded again.
                     Afterwards, an old binary of a lower feature level must be refused, and one of the same level must
                     still work as a gateway.
+    deletes, tokens As spread, but the application is no trusted client, and in the second it uses a write key. The
+                    status must name its address, which is then listed. None of its requests may be refused.
     raise-old-leader, raise-new-leader
                     As spread, but release 0.3.0 (--founder BINARY) has founded the cluster, and nobody has finalized
                     since. The first upgraded master has the feature level raised, as a follower or as the leader.
@@ -27,6 +29,7 @@ from pathlib import Path
 
 from upgrade_mixed import MixedUpgrade
 from upgrade_procedure import Upgrade
+from upgrade_trust import UnlistedDeletes, UnlistedTokens
 from upgrade_unfinalized import RaiseByNewLeader, RaiseByOldLeader
 
 from entry import run_check
@@ -38,6 +41,8 @@ from servers import say
 SCENARIOS: dict[str, type[Upgrade]] = {
     "spread": Upgrade,
     "mixed": MixedUpgrade,
+    "deletes": UnlistedDeletes,
+    "tokens": UnlistedTokens,
     "raise-old-leader": RaiseByOldLeader,
     "raise-new-leader": RaiseByNewLeader,
 }
