@@ -80,6 +80,9 @@ impl Client {
         for (name, value) in self.headers.iter().chain(headers) {
             request += &format!("{name}: {value}\r\n");
         }
+        if !body.is_empty() && !request.contains("Content-Type") {
+            request += "Content-Type: text/plain\r\n";
+        }
         request += &format!("Content-Length: {}\r\n\r\n{body}", body.len());
         stream.write_all(request.as_bytes()).unwrap();
         let mut response = Vec::new();

@@ -139,7 +139,7 @@ async fn a_bucket_policy_applies_only_to_anonymous_requests() {
     let stranger = cluster.user("stranger", &[]).await;
     let others = [
         "Allow to stranger s3:* bucket/*",
-        "Deny to arn:aws:iam::123456789012:root s3:* bucket/*",
+        "Allow to arn:aws:iam::123456789012:root s3:* bucket/*",
         "Allow to * s3:DeleteObject bucket/${aws:userid}/*",
     ];
     cluster.set_policy(&[&PUBLIC_BUT_ONE_FOLDER[..], &others[..]].concat()).await;
@@ -163,7 +163,7 @@ async fn a_bucket_policy_applies_only_to_anonymous_requests() {
 
 #[tokio::test]
 async fn a_declaration_names_each_statement_of_a_bucket_policy_that_has_no_effect() {
-    let statements = ["Allow to * s3:GetObject bucket/*", "Deny to app s3:* bucket/*"];
+    let statements = ["Allow to * s3:GetObject bucket/*", "Allow to app s3:* bucket/*"];
     for (cluster, is_ignored) in
         [(MemoryGateway::new().await, false), (MemoryGateway::as_minio().await, true)]
     {
@@ -274,7 +274,7 @@ async fn a_change_of_the_dialect_is_reviewed_and_reaches_a_running_gateway() {
     dialect::set(&cluster.admin.0, Dialect::Minio).await.unwrap();
     cluster.clock.advance(dialect::MAX_CACHE_AGE);
     cluster.as_root("GET /bucket//private/key", "").await;
-    cluster.set_policy(&["Deny to arn:aws:iam::123456789012:root s3:* bucket/*"]).await;
+    cluster.set_policy(&["Allow to arn:aws:iam::123456789012:root s3:* bucket/*"]).await;
     let back = dialect_admin::review(&cluster.admin, Dialect::Aws).await.unwrap();
     assert!(back.obstacles[0].contains("change its policy"), "{back:?}");
 }

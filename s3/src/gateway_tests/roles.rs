@@ -21,8 +21,7 @@ async fn a_named_user_needs_no_permission_but_one_of_the_account_does() {
     let session = assume(&bob, &named).await.session();
     cluster.plain(&session, "GET /bucket").await.ok();
     cluster.plain(&session, "PUT /bucket/key").await.denied();
-    let own = assume(&bob, "arn:aws:iam::1:role/unknown").await.session();
-    cluster.plain(&own, "PUT /bucket/key").await.ok();
+    assume(&bob, "arn:aws:iam::1:role/unknown").await.denied();
     let too_long = [("RoleArn", &*named), ("DurationSeconds", "3601")];
     cluster.call(&bob, "AssumeRole", &too_long).await.refused(400, "ValidationError");
 

@@ -39,7 +39,7 @@ async fn no_spelling_of_a_role_gives_more_than_the_role() {
         cluster.plain(&session, "PUT /bucket/key").await.denied();
     }
     assume("000000000000:role/unknown").await.denied();
-    assume("123456789012:role/unknown").await.ok();
+    assume("123456789012:role/unknown").await.denied();
 }
 
 #[tokio::test]

@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 use crate::{
     backup::{
         commands::{
-            administer, assert_failure, assert_intact, at, back_up_without_generations,
-            command, copy_of, fails, give_up_history, run_by, store_cat, succeeds, volume_with,
+            administer, assert_failure, assert_intact, at, back_up_without_generations, command,
+            copy_of, fails, give_up_history, run_by, store_cat, succeeds, volume_with,
         },
         volume_of,
     },

@@ -54,6 +54,7 @@ fn a_deleted_secret_stays_deleted_after_a_restart() {
     assert_eq!(status_of(&leaked, "/bucket"), 200);
 
     succeed(&server, &["key", "delete", "app"]);
+    server.kill9();
     server.restart();
     assert_eq!(status_of(&leaked, "/bucket"), 403);
     let report = succeed(&server, &["apply", &file]);
@@ -63,6 +64,7 @@ fn a_deleted_secret_stays_deleted_after_a_restart() {
     succeed(&server, &["apply", &file]);
     eventually("the new secret", LIMIT, || (renewed.get("/bucket").status == 200).then_some(()));
     set_secret("the-leaked-secret");
+    server.kill9();
     server.restart();
     assert_eq!([&leaked, &renewed].map(|caller| status_of(caller, "/bucket")), [403, 200]);
 }

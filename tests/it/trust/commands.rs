@@ -30,10 +30,11 @@ fn as_other_user(files: &Files, server: &Server, words: &[&str]) -> Output {
     run(command.args(words).args(["--master", &server.master_address()]))
 }
 
+/// The first word that a successful command has printed.
 #[track_caller]
 fn printed(output: Output) -> String {
     assert!(output.status.success(), "{output:?}");
-    String::from_utf8(output.stdout).unwrap().trim().to_owned()
+    String::from_utf8(output.stdout).unwrap().split_whitespace().next().unwrap().to_owned()
 }
 
 #[test]

@@ -170,8 +170,8 @@ impl Site {
                 let target = placeholder
                     .zip(fid.as_ref())
                     .map_or(target.to_owned(), |(it, fid)| target.replace(it, fid));
-                let body =
-                    if UPLOADS.contains(method) { r#"{"size": 0, "chunks": []}"# } else { "" };
+                let is_upload = UPLOADS.contains(method) && ["/{fid}", "/submit"].contains(&route);
+                let body = if is_upload { r#"{"size": 0, "chunks": []}"# } else { "" };
                 let response = client.send(method, &format!("{base}{target}"), body);
 
                 let case = format!("{method} {base}{target} of {client:?}: {}", response.text());
