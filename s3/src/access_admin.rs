@@ -148,6 +148,15 @@ impl AccessAdmin {
         declaration::apply_file(&self.0, declaration.clone(), is_dry_run, &mut report).await
     }
 
+    /// Like [`Self::apply`], for a command: whatever the entries omit stays as it is.
+    pub async fn update(
+        &self,
+        entries: &Declaration,
+        mut report: impl FnMut(String) + Send,
+    ) -> Result<(), Problem> {
+        declaration::apply(&self.0, entries, false, &mut report).await
+    }
+
     /// Lists all users, sorted by name.
     pub async fn users(&self) -> Result<Vec<UserInfo>, Problem> {
         let info = registry::all::<Entity>(&self.0, User).await?.into_iter().map(|(name, user)| {

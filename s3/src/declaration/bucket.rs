@@ -71,7 +71,11 @@ pub(super) async fn plan(
             "enable object lock",
         ),
         (quota_of(declared, stored.quota) != stored.quota, "set quota"),
-        (declared.policy.is_some() && wanted_policy != policy, "set policy"),
+        (
+            declared.policy.is_some() && wanted_policy.is_some() && wanted_policy != policy,
+            "set policy",
+        ),
+        (declared.policy.is_some() && wanted_policy.is_none() && policy.is_some(), "remove policy"),
     ]));
     let mut undeclared = Vec::new();
     if declared.policy.is_none() && policy.is_some() {

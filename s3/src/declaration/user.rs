@@ -71,7 +71,7 @@ pub(super) async fn plan(
             StagedKey::Revoked => {
                 let id = &key.access_key;
                 undeclared
-                    .push(format!("the revocation of key {id}; declare another key to replace it"));
+                    .push(format!("the revocation of key {id}, until its secret file changes"));
             }
         }
     }
@@ -167,7 +167,7 @@ async fn stage_key(
             return Err(Error::Account(AccountFault::Exists, message));
         }
     };
-    if revoked_secrets::contains(store.catalog(), access_key, secret_key).await? {
+    if revoked_secrets::contains(store.catalog(), &store.keyring, access_key, secret_key).await? {
         return Ok(StagedKey::Revoked);
     }
     let row = AccessKey { secret_key: secret_key.clone(), ..row };

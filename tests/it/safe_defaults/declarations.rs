@@ -9,6 +9,7 @@ use dulse_s3_store::metadata::{
         revoked_secrets::RevokedSecrets,
     },
     codec,
+    encryption::keyring::Keyring,
     keys::Table,
 };
 use serde_json::{Value, json};
@@ -16,7 +17,7 @@ use tempfile::TempDir;
 
 use super::{LIMIT, policy, reads};
 use crate::{
-    harness::{Server, eventually},
+    harness::{Server, dulse, eventually, run},
     s3_client::{Caller, s3},
     s3_protocol::store::Store,
 };
@@ -116,13 +117,45 @@ fn a_users_policies_leave_with_their_declaration_unless_they_deny() {
 }
 
 #[test]
+fn a_key_that_was_deleted_without_its_master_key_takes_a_new_secret() {
+    let dir = tempfile::tempdir().unwrap();
+    let keys = format!("--s3-key-file={}", dir.path().join("keys").display());
+    let added = run(dulse().args(["s3", "master-key", "add", &keys.replace("s3-", "")]));
+    assert!(added.status.success(), "{added:?}");
+    let server = Server::builder().flag(&keys).start();
+    let file = declare(&dir, &json!({ "users": [{ "name": "app", "secret-key-file": "secret" }] }));
+    let apply = |secret: &str| {
+        fs::write(dir.path().join("secret"), secret).unwrap();
+        succeed(&server, &["apply", &file, &keys])
+    };
+    apply("the-leaked-secret");
+    eventually("the secret is encrypted", LIMIT, || {
+        (!s3(&server, &["key", "list"]).1.contains("the-leaked-secret")).then_some(())
+    });
+    succeed(&server, &["user", "delete", "app"]);
+    assert!(apply("the-leaked-secret").contains("revocation"));
+    assert!(!apply("the-new-secret").contains("revocation"));
+}
+
+#[test]
+fn a_command_keeps_the_declared_policies_that_it_does_not_name() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::builder().start();
+    let group = json!({ "name": "staff", "managed-policies": ["AmazonS3ReadOnlyAccess"] });
+    succeed(&server, &["apply", &declare(&dir, &json!({ "groups": [group] }))]);
+    succeed(&server, &["group", "add", "staff"]);
+    assert!(succeed(&server, &["group", "list"]).contains("AmazonS3ReadOnlyAccess"));
+}
+
+#[test]
 fn the_rows_keep_their_format() {
     let fixture: BTreeMap<String, String> =
         serde_json::from_str(include_str!("../../fixtures/s3-declarations-1.json")).unwrap();
     let text = &fixture[&Table::RevokedSecrets.key("app")];
     let revoked: RevokedSecrets = codec::decode("", text).unwrap();
     assert_eq!(*codec::encode(&revoked).unwrap(), **text);
-    assert!(revoked.contains("app", "the-leaked-secret") && !revoked.contains("app", "another"));
+    let contains = |secret| revoked.contains(&Keyring::default(), "app", secret);
+    assert!(contains("the-leaked-secret") && !contains("another"));
 
     let held = [HeldPolicy::Inline { name: "a", text: "{}" }, HeldPolicy::Attached { name: "b" }];
     for (holder, policies) in [

@@ -275,7 +275,7 @@ fn read_optional(path: Option<&Path>) -> Result<Option<String>, Exit> {
 async fn declare(admin: AccessAdmin, add: impl FnOnce(&mut Declaration)) -> Result<(), Exit> {
     let mut declaration = Declaration::default();
     add(&mut declaration);
-    admin.apply(&declaration, false, |line| print_line(&line)).await.map_err(request_failed)
+    admin.update(&declaration, |line| print_line(&line)).await.map_err(request_failed)
 }
 
 impl NameArgs {

@@ -19,7 +19,7 @@ use crate::{
         codec::{self, RowValue},
         encryption::{
             keyring::Keyring,
-            secret_keys::{self, SealedSecret},
+            secret_keys::{self, SealedSecret, StoredSecret},
         },
         keys::{self, Table},
         transaction::Transaction,
@@ -210,7 +210,13 @@ pub(crate) async fn stage_revocation(
     access_key: &str,
     row: &AccessKey,
 ) -> Result<()> {
-    revoked_secrets::stage(txn, access_key, row.secret(keyring, access_key).ok().as_deref()).await
+    let secret = match &row.sealed_secret {
+        Some(sealed) => sealed
+            .open(keyring, access_key)
+            .map_or_else(|_| StoredSecret::Sealed(sealed.clone()), StoredSecret::Plain),
+        None => StoredSecret::Plain(row.secret_key.clone()),
+    };
+    revoked_secrets::stage(txn, access_key, secret).await
 }
 
 /// Like [`stage_revocation`], unless `successor` is the same secret.

@@ -9,6 +9,10 @@ use crate::{
     error::Result,
     metadata::{
         codec::{self, RowValue},
+        encryption::{
+            keyring::Keyring,
+            secret_keys::{SealedSecret, StoredSecret},
+        },
         keys::Table,
         transaction::Transaction,
     },
@@ -16,17 +20,16 @@ use crate::{
 };
 
 /// The maximum number of secrets that are remembered for one access key. The oldest is forgotten.
-const MAX_DIGESTS: usize = 32;
+const MAX_SECRETS: usize = 32;
 
 /// The revoked secrets of one access key.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RevokedSecrets {
     digests: Vec<String>,
-    /// Whether a secret was revoked without the master key that encrypted it. Any secret may be that
-    /// one.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    has_unknown: bool,
+    /// The secrets that were revoked without the master key that had encrypted them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    sealed: Vec<SealedSecret>,
 }
 
 impl RowValue for RevokedSecrets {
@@ -34,17 +37,20 @@ impl RowValue for RevokedSecrets {
 }
 
 impl RevokedSecrets {
-    pub fn contains(&self, access_key: &str, secret_key: &str) -> bool {
-        self.has_unknown || self.digests.contains(&digest(access_key, secret_key))
+    /// A secret that cannot be decrypted may be this one.
+    pub fn contains(&self, keyring: &Keyring, access_key: &str, secret_key: &str) -> bool {
+        let may_be_it = |sealed: &SealedSecret| {
+            sealed.open(keyring, access_key).ok().is_none_or(|revoked| revoked == secret_key)
+        };
+        self.digests.contains(&digest(access_key, secret_key)) || self.sealed.iter().any(may_be_it)
     }
 }
 
-/// Adds the revocation of an access key's secret to the transaction. `secret_key` is `None` if it
-/// cannot be decrypted.
+/// Adds the revocation of an access key's secret to the transaction.
 pub(crate) async fn stage(
     txn: &mut Transaction<'_>,
     access_key: &str,
-    secret_key: Option<&str>,
+    secret: StoredSecret,
 ) -> Result<()> {
     if txn.catalog.feature_level().await? < FeatureLevel::DECLARATION_RECORDS {
         return Ok(());
@@ -52,21 +58,30 @@ pub(crate) async fn stage(
     let key = Table::RevokedSecrets.key(access_key);
     let stored = txn.get::<RevokedSecrets>(key.clone()).await?;
     let mut revoked = stored.map(|row| row.value).unwrap_or_default();
-    match secret_key.map(|secret_key| digest(access_key, secret_key)) {
-        Some(digest) => {
-            revoked.digests.retain(|known| *known != digest);
-            revoked.digests.insert(0, digest);
-            revoked.digests.truncate(MAX_DIGESTS);
+    match secret {
+        StoredSecret::Plain(secret_key) => {
+            remember(&mut revoked.digests, digest(access_key, &secret_key));
         }
-        None => revoked.has_unknown = true,
+        StoredSecret::Sealed(sealed) => remember(&mut revoked.sealed, sealed),
     }
     txn.writes.put(key, &revoked)
 }
 
+fn remember<T: PartialEq>(known: &mut Vec<T>, secret: T) {
+    known.retain(|other| *other != secret);
+    known.insert(0, secret);
+    known.truncate(MAX_SECRETS);
+}
+
 /// Whether this secret of the access key was revoked, or may have been.
-pub async fn contains(catalog: &dyn Catalog, access_key: &str, secret_key: &str) -> Result<bool> {
+pub async fn contains(
+    catalog: &dyn Catalog,
+    keyring: &Keyring,
+    access_key: &str,
+    secret_key: &str,
+) -> Result<bool> {
     let row = codec::get::<RevokedSecrets>(catalog, Table::RevokedSecrets.key(access_key)).await?;
-    Ok(row.is_some_and(|row| row.value.contains(access_key, secret_key)))
+    Ok(row.is_some_and(|row| row.value.contains(keyring, access_key, secret_key)))
 }
 
 fn digest(access_key: &str, secret_key: &str) -> String {
