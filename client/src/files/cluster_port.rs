@@ -16,11 +16,18 @@ use dulse_shared::{
 };
 use serde::de::DeserializeOwned;
 
-use super::client::Client;
-use crate::error::ClientError;
+use super::{client::Client, masters::is_worth_repeating};
+use crate::{error::ClientError, retry::BACKOFF};
 
 /// The only address of a cluster port without a secret.
 const LOOPBACK: &str = "127.0.0.1";
+
+/// Whether a request may be sent again after it has failed with an unknown outcome.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Repeat {
+    Safe,
+    LeftToCaller,
+}
 
 impl Client {
     /// Sends `GET path` to a master, as a trusted client if that is needed.
@@ -33,7 +40,7 @@ impl Client {
         let path = &format!("{TRUSTED_PREFIX}{path}");
         let fetch =
             |master: String| async move { Ok(self.peers().fetch(&master, path, limit).await?) };
-        self.or_on_cluster_port(response, fetch).await
+        self.or_on_cluster_port(response, Repeat::Safe, fetch).await
     }
 
     /// Returns `response`, unless it is the refusal of an untrusted client. Then `call` gets the
@@ -41,6 +48,7 @@ impl Client {
     pub(super) async fn or_on_cluster_port<T, F: Future<Output = Result<T, ClientError>>>(
         &self,
         response: Result<T, ClientError>,
+        repeat: Repeat,
         call: impl Fn(String) -> F,
     ) -> Result<T, ClientError> {
         let (url, status, refusal) = match response {
@@ -52,18 +60,35 @@ impl Client {
             })) => (url, status, message),
             response => return response,
         };
+        let mut backoff = BACKOFF;
         let mut failures = Vec::new();
-        for master in self.masters().with_cluster_ports() {
-            let mut response = call(master.cluster()).await;
-            if nobody_listens(&response) && self.may_be_on_loopback(&master).await {
-                response = call(format!("{LOOPBACK}:{}", master.cluster_port)).await;
+        loop {
+            let mut passing = None;
+            failures.clear();
+            for master in self.masters().with_cluster_ports() {
+                let mut response = call(master.cluster()).await;
+                if nobody_listens(&response) && self.may_be_on_loopback(&master).await {
+                    response = call(format!("{LOOPBACK}:{}", master.cluster_port)).await;
+                }
+                match response {
+                    Err(error) if is_not_admitted(&error) => failures.push(error.to_string()),
+                    Err(error) if repeat == Repeat::Safe && is_worth_repeating(&error) => {
+                        passing = Some(error);
+                    }
+                    response => return response,
+                }
             }
-            match response {
-                Err(error) if is_not_admitted(&error) => failures.push(error.to_string()),
-                response => return response,
+            match passing {
+                Some(_) if backoff.pause().await => {}
+                Some(error) => return Err(error),
+                None => break,
             }
         }
-        let message = format!("{refusal}. The cluster port failed too: {}", failures.join("; "));
+        let message = format!(
+            "{refusal}. The cluster port failed too, which from another machine needs the cluster \
+             secret: {}",
+            failures.join("; ")
+        );
         Err(PeerError::Refused { url, status, code: Some(Code::Untrusted), message }.into())
     }
 

@@ -73,7 +73,13 @@ impl Masters {
                         self.discover(&address).await;
                         return Ok(answer);
                     }
-                    Err(error) if !is_worth_repeating(&error) => return Err(error),
+                    Err(error) if !is_worth_repeating(&error) => {
+                        // The request goes on to the cluster ports, this master's first.
+                        if error.code() == Some(Code::Untrusted) {
+                            self.discover(&address).await;
+                        }
+                        return Err(error);
+                    }
                     // Keep an earlier error, which is at least as informative as an unreachable master.
                     Err(ClientError::Peer(PeerError::Unreachable { .. }))
                         if !matches!(last_error, ClientError::NoMasters) => {}
@@ -134,7 +140,7 @@ impl Masters {
 /// Whether to retry a request after `error`. An unknown volume is final, because all masters share
 /// one view of the volumes. So is a lack of writable volumes, because the master has already waited
 /// for free space.
-fn is_worth_repeating(error: &ClientError) -> bool {
+pub(super) fn is_worth_repeating(error: &ClientError) -> bool {
     let is_final = matches!(error.code(), Some(Code::NoWritableVolume | Code::VolumeNotFound));
     error.is_passing() && !is_final
 }

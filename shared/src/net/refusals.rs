@@ -80,9 +80,14 @@ impl Refusals {
         if !is_own_client {
             self.count(client, now);
         }
+        let other_ways = if is_own_client {
+            ""
+        } else {
+            ". To delete, you can also send the admin token to a master, or run `dulse delete`"
+        };
         let message = format!(
-            "{action} needs a trusted client, and {client} is not one; nothing was changed: {}, \
-             send the admin token to a master, or use the dulse commands, such as `dulse delete`",
+            "{action} needs a trusted client, and {client} is not one; nothing was changed: \
+             {}{other_ways}",
             remedy(client.cause)
         );
         Problem::new(Code::Untrusted, message)

@@ -103,7 +103,9 @@ fn a_master_deletes_for_the_admin_token() {
             "",
         )
     };
-    assert!(delete("another-token").error(403, "untrusted").contains("admin token is wrong"));
+    for wrong in ["another-token", ""] {
+        assert!(delete(wrong).error(403, "untrusted").contains("admin token is wrong"));
+    }
     assert_eq!(get(&url).text(), "photo");
     assert_eq!(delete(ADMIN_TOKEN).status, 202);
     assert_eq!([get(&url).status, delete(ADMIN_TOKEN).status], [404; 2]);

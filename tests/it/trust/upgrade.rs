@@ -31,7 +31,7 @@ fn scenario_untrusted_deletes_are_counted_until_the_upgrade_is_finalized_and_the
     await_notice(&servers[0], "UPGRADE_NOT_FINALIZED", "can still delete");
     let notice =
         await_notice(&servers[0], "UNTRUSTED_CLIENTS", "from a proxy at 127.0.0.1 (6 requests):");
-    assert!(notice.contains("will be refused"), "{notice}");
+    assert!(notice.contains("are refused once"), "{notice}");
 
     let finalized = unpacked.admin(&servers[0].master_address(), &["cluster", "finalize-upgrade"]);
     assert!(finalized.status.success(), "{finalized:?}");
@@ -41,6 +41,6 @@ fn scenario_untrusted_deletes_are_counted_until_the_upgrade_is_finalized_and_the
     await_notice(
         &servers[0],
         "UNTRUSTED_CLIENTS",
-        "were refused. They came from a proxy at 127.0.0.1 (12 ",
+        "are refused. They came from a proxy at 127.0.0.1 (12 ",
     );
 }

@@ -75,8 +75,16 @@ fn describe_refusals<'a>(
             && client.address.is_some_and(|address| trusted.lists(address))
     };
     let mut counts = BTreeMap::<UntrustedClient, u64>::new();
-    for refusal in refusals.filter(|refusal| !is_listed_now(refusal.client)) {
-        *counts.entry(refusal.client).or_default() += refusal.count;
+    // A server of the previous release does not say for whom it forwards, and must not be listed.
+    let is_old_server =
+        |client: UntrustedClient| is_counted_only && client.cause == Cause::Forwarded;
+    for refusal in refusals.filter(|it| !is_listed_now(it.client) && !is_old_server(it.client)) {
+        let mut client = refusal.client;
+        if client.cause == Cause::ForeignHost {
+            // Both causes are described alike.
+            client.cause = Cause::Proxy;
+        }
+        *counts.entry(client).or_default() += refusal.count;
     }
     if counts.is_empty() {
         return None;
@@ -85,14 +93,11 @@ fn describe_refusals<'a>(
     counts.sort_by_key(|(_, count)| Reverse(*count));
     let name = |(client, count): &(_, u64)| format!("{client} ({})", counted(count, "request"));
     let clients = listed(&counts.iter().map(name).collect::<Vec<_>>(), MAX_NAMED, ", ");
-    let fate = if is_counted_only {
-        "will be refused once the upgrade is finalized"
-    } else {
-        "were refused"
-    };
+    let fate =
+        if is_counted_only { "are refused once the upgrade is finalized" } else { "are refused" };
     Some(format!(
         "requests that need a trusted client, such as deletes, {fate}. They came from {clients}: if one \
-         is your application, add its address to the masters' --trusted-clients, or give it the admin \
-         token"
+         is your application, give it the admin token, or unless it is a proxy or a page, add its \
+         address to the masters' --trusted-clients"
     ))
 }

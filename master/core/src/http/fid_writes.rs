@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::{
     body::{Body, to_bytes},
     extract::{Request, State},
-    http::{HeaderMap, Method, StatusCode, Uri},
+    http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header},
     response::{IntoResponse, Response},
 };
 use bytes::Bytes;
@@ -40,20 +40,24 @@ const LIMIT: Duration = Duration::from_secs(120);
 /// is redirected.
 pub(super) async fn relay_or_redirect(State(state): State<HttpState>, request: Request) -> Reply {
     let is_delete = request.method() == Method::DELETE;
-    if is_delete && state.has_admin_token(request.headers()) {
-        return relay(State(state), request).await;
+    let (head, body) = request.into_parts();
+    // A client that means to send the admin token expects no redirect, and could take one for a success.
+    let is_jwt = |token: &str| state.tokens.write.is_some() && token.matches('.').count() == 2;
+    // A shell turns an unset variable into the scheme alone.
+    let is_empty =
+        |value: &HeaderValue| value.as_bytes().trim_ascii().eq_ignore_ascii_case(b"bearer");
+    let means_admin_token = state.has_admin_token(&head.headers)
+        || bearer_in(&head.headers).is_some_and(|token| !is_jwt(token))
+        || head.headers.get(header::AUTHORIZATION).is_some_and(is_empty);
+    if !(is_delete && means_admin_token) {
+        return lookup::redirect(&state, &head.uri, &head.headers).await;
     }
-    let (head, _) = request.into_parts();
-    // Without a write key, a bearer token can only be meant as the admin token. A client that does
-    // not follow the redirect could take it for a success.
-    if is_delete && state.tokens.write.is_none() && bearer_in(&head.headers).is_some() {
-        let action = match state.admin_key {
-            Some(_) => "the admin token is wrong, so deleting a file",
-            None => "this master has no --admin-token-file, so deleting a file",
-        };
-        state.require_trust(&head, action)?;
-    }
-    lookup::redirect(&state, &head.uri, &head.headers).await
+    let action = match state.admin_key {
+        Some(_) => "the admin token is wrong, so deleting a file",
+        None => "this master has no --admin-token-file, so deleting a file",
+    };
+    state.require_trust(&head, action)?;
+    relay(State(state), Request::from_parts(head, body)).await
 }
 
 /// Relays the DELETE or PUT of a trusted client, and returns the volume server's response.
