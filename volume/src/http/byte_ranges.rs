@@ -9,10 +9,8 @@ use axum::{
     http::{HeaderMap, HeaderValue, header},
 };
 use bytes::Bytes;
-use dulse_shared::net::range::content_range;
+use dulse_shared::{form::OCTET_STREAM, net::range::content_range};
 use futures_util::stream;
-
-use super::content_headers::OCTET_STREAM;
 
 /// Builds the `multipart/byteranges` body for `ranges`, which must lie within `data`. Sets the
 /// content type and length in `headers`.

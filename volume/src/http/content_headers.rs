@@ -8,7 +8,7 @@ use std::borrow::Cow;
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 use dulse_shared::{
-    form::disposition,
+    form::{OCTET_STREAM, disposition, type_of_extension},
     net::conditional::{Validators, http_date},
     wire::{Code, Problem},
 };
@@ -16,8 +16,6 @@ use dulse_shared::{
 use super::{needle_path::NeedlePath, pair_headers::add_pairs, query::Query};
 use crate::format::NeedleMeta;
 
-/// The default content type.
-pub(super) const OCTET_STREAM: &str = "application/octet-stream";
 /// The initial capacity of a header map, enough for a typical response.
 const USUAL_HEADERS: usize = 16;
 
@@ -184,15 +182,6 @@ impl HeaderInputs<'_> {
             }
         }
     }
-}
-
-/// The content type for a file name's extension. `None` if there is no extension, or it maps to no
-/// specific type. Text is declared as UTF-8, or browsers would assume a legacy encoding.
-pub(super) fn type_of_extension(name: &str) -> Option<String> {
-    let (_, extension) = name.rsplit_once('.')?;
-    let mime = mime_guess::from_ext(extension).first_raw().filter(|mime| *mime != OCTET_STREAM)?;
-    let charset = if mime.starts_with("text/") { "; charset=utf-8" } else { "" };
-    Some(format!("{mime}{charset}"))
 }
 
 /// Whether browsers only display content of this type, and never execute it. A value with several

@@ -13,6 +13,7 @@ use axum::{
     http::{HeaderMap, HeaderValue, Request},
 };
 use dulse_shared::{
+    form::FileInfo,
     net::incoming::Incoming,
     wire::{ChunkList, Code},
 };
@@ -25,7 +26,7 @@ use super::{
     content_headers, manifest_json,
     query::Query,
     tests::edited,
-    upload::{FileInfo, UploadBudget, pairs, receive},
+    upload::{UploadBudget, pairs, receive},
 };
 use crate::{
     disk::test_dir,

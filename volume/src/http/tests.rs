@@ -11,6 +11,7 @@ use axum::{
 };
 use bytes::Bytes;
 use dulse_shared::{
+    form::OCTET_STREAM,
     id::{Fid, Ttl},
     net::{conditional::Validators, incoming::Incoming, range::select, token::TokenKeys},
 };
@@ -19,7 +20,7 @@ use proptest::{collection::vec, prelude::*, sample::Index};
 use tokio::runtime::{Builder, Runtime};
 
 use super::{
-    content_headers::{HeaderInputs, OCTET_STREAM},
+    content_headers::HeaderInputs,
     manifest::Manifest,
     needle_path::{self, NeedlePath},
     query::Query,

@@ -2,10 +2,12 @@
 //!
 //! Data that is declared as gzip but is not is never stored. Long work runs on the blocking pool.
 
-use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
 use std::io;
 
-use dulse_shared::wire::{Code, Problem};
+use dulse_shared::{
+    form::check_md5,
+    wire::{Code, Problem},
+};
 use md5::{Digest, Md5};
 
 use super::Upload;
@@ -76,18 +78,10 @@ fn inspect(data: &NeedleData, is_gzipped: bool, expected: Option<&str>) -> Resul
         let mut writer = Md5Writer(&mut hasher);
         io::copy(&mut data.reader(), &mut writer).map_err(|error| unreadable(&error))?
     };
-    let Some(expected) = expected else {
-        return Ok(len);
-    };
-    let found = BASE64.encode(hasher.finalize());
-    if found == expected.trim() {
-        return Ok(len);
+    if let Some(expected) = expected {
+        check_md5(&hasher.finalize(), expected)?;
     }
-    let text = format!(
-        "Content-MD5 did not match md5 of the data: expected {expected}, computed {found}; \
-         nothing was stored"
-    );
-    Err(Problem::new(Code::Md5Mismatch, text))
+    Ok(len)
 }
 
 fn unreadable(error: &io::Error) -> Problem {

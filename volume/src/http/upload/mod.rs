@@ -5,17 +5,14 @@
 //! to store it.
 
 mod budget;
-mod form_fields;
-mod headers;
 mod inspect;
 mod multipart;
+mod pairs;
 mod raw;
 mod receive;
 mod replay;
 
-#[cfg(test)]
-pub(super) use self::headers::FileInfo;
 pub(super) use budget::UploadBudget;
-pub(super) use headers::pairs;
+pub(super) use pairs::pairs;
 pub(super) use receive::{Upload, receive};
 pub(super) use replay::replay;

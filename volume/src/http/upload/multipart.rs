@@ -1,35 +1,19 @@
 //! Receives an upload that is a file in a multipart form.
 //!
-//! The file is the part that most clearly looks like one, whatever its field is called. A form in
-//! which two parts could be the file is refused. The form is read to its end, so a truncated form
-//! stores nothing.
-
-use std::cmp::Ordering;
+//! The form is read to its end, so a truncated form stores nothing.
 
 use axum::http::{HeaderMap, request::Parts};
-use bytes::Bytes;
 use dulse_shared::{
-    form::{Event, FormError, FormParser, Parameters, excerpt},
+    form::{FileEvent, FileInfo, FileReader, FormFields},
     net::incoming::{Incoming, Pace, max_body_bytes, too_large},
-    wire::{Code, Problem},
+    wire::{Problem, SUBMIT_QUERY},
 };
 
 use super::{
     budget::{Reservation, UploadBudget},
-    form_fields::{FileLikelihood, FormFields, MAX_PARAMETER_BYTES, PartRole},
-    headers::{self, FileInfo},
     receive::Upload,
 };
-use crate::{
-    disk::DataDir,
-    engine::needle_data::NeedleData,
-    format::{BlockChecksums, DataLen},
-    replication::SendAhead,
-};
-
-/// The maximum number of parts in a form. An upload has one file, plus the other fields of a web
-/// form.
-const MAX_PARTS: usize = 500;
+use crate::{disk::DataDir, format::DataLen, replication::SendAhead};
 
 pub(super) async fn receive<'a>(
     budget: &'a UploadBudget,
@@ -38,52 +22,58 @@ pub(super) async fn receive<'a>(
     dir: &'a DataDir,
     ahead: &mut SendAhead,
 ) -> Result<(Upload, Reservation<'a>), Problem> {
-    let boundary = boundary(&request.headers).ok_or_else(|| {
-        bad_form(format!(
-            "invalid Content-Type {:?}: expected multipart/form-data with a boundary (curl -F \
-             file=@FILE), or the file's own type for a raw upload",
-            excerpt(headers::content_type(&request.headers))
-        ))
-    })?;
-    headers::check_form(&request.headers)?;
+    let reader = FileReader::new(&request.headers, fields_of(request))?;
     let expected = body.announced_len();
     if expected.is_some_and(|len| len > max_body_bytes(budget.max_needle_bytes)) {
         return Err(too_large(budget.max_needle_bytes));
     }
     let mut form = Form {
         body,
-        ahead,
-        parser: FormParser::new(&boundary),
+        reader,
         received_bytes: 0,
         pace: Pace::with_patience(budget.patience),
         budget,
         reservation: budget.admit(expected, dir).await?,
     };
-    let File { headers, data, checksums } = form.file(&FormFields::of(request)).await?;
-    let info = FileInfo::of_part(&headers, &request.headers)?;
-    form.reservation.shrink_to(data.data_len());
-    Ok((Upload { data, checksums, info, part: Some(Box::new(headers)) }, form.reservation))
-}
 
-/// The boundary of a multipart form. `None` unless the content type is `multipart/form-data` and
-/// has a boundary.
-pub(super) fn boundary(request: &HeaderMap) -> Option<Vec<u8>> {
-    if !headers::has_type(request, "multipart/form-data") {
-        return None;
+    let mut part = HeaderMap::new();
+    let mut collector = form.reservation.collector();
+    while let Some(event) = form.next_event().await? {
+        match event {
+            FileEvent::Candidate(headers) => {
+                ahead.begin();
+                (part, collector) = (headers, form.reservation.collector());
+            }
+            FileEvent::Data(chunk) => {
+                form.reservation
+                    .grow_to(collector.len().saturating_add(chunk.len() as u64))
+                    .await?;
+                ahead.push(&chunk).await;
+                collector.push(chunk).await?;
+            }
+        }
     }
-    Parameters::parse(headers::content_type(request)).boundary().map(<[u8]>::to_vec)
+    let (data, checksums) = collector.finish().await?;
+    let info = FileInfo::of_part(&part, &request.headers)?;
+    form.reservation.shrink_to(data.data_len());
+    Ok((Upload { data, checksums, info, part: Some(Box::new(part)) }, form.reservation))
 }
 
-struct File {
-    headers: HeaderMap,
-    data: NeedleData,
-    checksums: BlockChecksums,
+/// A master that relays a form sends its client's query in a header.
+fn fields_of(request: &Parts) -> FormFields {
+    match request.headers.get(SUBMIT_QUERY) {
+        Some(query) => {
+            FormFields { query: String::from_utf8_lossy(query.as_bytes()).into(), is_submit: true }
+        }
+        None => {
+            FormFields { query: request.uri.query().unwrap_or_default().into(), is_submit: false }
+        }
+    }
 }
 
 struct Form<'a, 'b> {
     body: &'b mut Incoming,
-    ahead: &'b mut SendAhead,
-    parser: FormParser,
+    reader: FileReader,
     received_bytes: u64,
     pace: Pace,
     budget: &'a UploadBudget,
@@ -91,136 +81,32 @@ struct Form<'a, 'b> {
 }
 
 impl Form<'_, '_> {
-    async fn file(&mut self, fields: &FormFields<'_>) -> Result<File, Problem> {
-        let mut file = None;
-        let mut best_rank = None;
-        let mut is_tied = false;
-        let mut count = 0;
-        let mut has_field = false;
-        while let Some(part) = self.next_part().await? {
-            count += 1;
-            if count > MAX_PARTS {
-                return Err(bad_form(format!(
-                    "the multipart form has more than {MAX_PARTS} parts"
-                )));
-            }
-            let rank = match fields.role(&part)? {
-                PartRole::Candidate(rank) => rank,
-                PartRole::Parameter(name) => {
-                    fields.check_parameter(name, &self.parameter().await?)?;
-                    continue;
-                }
-            };
-            has_field |= rank == FileLikelihood::Field;
-            match Some(rank).cmp(&best_rank) {
-                Ordering::Greater => {
-                    // Drop the previous candidate first, because memory is reserved for only one.
-                    drop(file.take());
-                    (file, best_rank, is_tied) =
-                        (Some(self.collect(part).await?), Some(rank), false);
-                }
-                Ordering::Equal if rank == FileLikelihood::NamedFile => {
-                    return Err(bad_form(
-                        "the multipart form has several files; nothing was stored: send one file \
-                         per request",
-                    ));
-                }
-                Ordering::Equal => is_tied = true,
-                Ordering::Less => {}
-            }
-        }
-        // A browser sends an unused file input as an empty unnamed file, and the content may then
-        // be in a field.
-        let is_unused_input = best_rank == Some(FileLikelihood::UnnamedFile)
-            && file.as_ref().is_some_and(|file| file.data.data_len() == 0);
-        if is_tied || (is_unused_input && has_field) {
-            return Err(bad_form(
-                "several parts of the multipart form could be the file; nothing was stored: give \
-                 the file's part a filename",
-            ));
-        }
-        file.ok_or_else(|| bad_form("the multipart form has no file: send one"))
-    }
-
-    /// Returns the parser's next event, reading more of the body as needed. `None` at the end of a
-    /// complete form.
-    async fn next_event(&mut self) -> Result<Option<Event>, Problem> {
+    /// Returns the next event, reading more of the body as needed. `None` at the end of a valid form.
+    async fn next_event(&mut self) -> Result<Option<FileEvent>, Problem> {
         loop {
-            if let Some(event) = self.parser.next_event().map_err(unreadable)? {
+            if let Some(event) = self.reader.next_event()? {
                 return Ok(Some(event));
             }
             let Some(piece) = self.reservation.wait(self.pace.next_chunk(self.body)).await? else {
-                return self.parser.finish().map(|()| None).map_err(unreadable);
+                return self.reader.finish().map(|()| None);
             };
             self.received_bytes += piece.len() as u64;
             if self.received_bytes > max_body_bytes(self.budget.max_needle_bytes) {
                 return Err(too_large(self.budget.max_needle_bytes));
             }
-            self.parser.push(&piece);
+            self.reader.push(&piece);
         }
     }
-
-    /// Skips the rest of the current part, and returns the headers of the next one. `None` at the
-    /// end of the form.
-    async fn next_part(&mut self) -> Result<Option<HeaderMap>, Problem> {
-        while let Some(event) = self.next_event().await? {
-            if let Event::Part(headers) = event {
-                return Ok(Some(headers));
-            }
-        }
-        Ok(None)
-    }
-
-    /// Returns the next chunk of the current part's data, or `None` at the end of the part.
-    async fn next_chunk(&mut self) -> Result<Option<Bytes>, Problem> {
-        Ok(match self.next_event().await? {
-            Some(Event::Data(chunk)) => Some(chunk),
-            Some(Event::PartEnd | Event::Part(_)) | None => None,
-        })
-    }
-
-    /// The value of the current part, or enough of it to see that it is invalid.
-    async fn parameter(&mut self) -> Result<Vec<u8>, Problem> {
-        let mut value = Vec::new();
-        while value.len() <= MAX_PARAMETER_BYTES
-            && let Some(chunk) = self.next_chunk().await?
-        {
-            value.extend_from_slice(&chunk);
-        }
-        Ok(value)
-    }
-
-    async fn collect(&mut self, headers: HeaderMap) -> Result<File, Problem> {
-        self.ahead.begin();
-        let mut collector = self.reservation.collector();
-        while let Some(chunk) = self.next_chunk().await? {
-            self.reservation.grow_to(collector.len().saturating_add(chunk.len() as u64)).await?;
-            self.ahead.push(&chunk).await;
-            collector.push(chunk).await?;
-        }
-        let (data, checksums) = collector.finish().await?;
-        Ok(File { headers, data, checksums })
-    }
-}
-
-fn bad_form(message: impl Into<String>) -> Problem {
-    Problem::new(Code::BadMultipart, message)
-}
-
-fn unreadable(cause: FormError) -> Problem {
-    bad_form(format!(
-        "invalid multipart form: {cause}; nothing was stored: correct the form, or PUT the raw \
-         file"
-    ))
 }
 
 #[cfg(test)]
 mod tests {
     use axum::{body::Body, http::Request};
+    use dulse_shared::wire::Code;
     use futures_util::stream;
 
     use super::*;
-    use crate::disk::test_dir;
+    use crate::{disk::test_dir, engine::needle_data::NeedleData};
 
     async fn send_as(kind: &str, body: &str) -> Result<Upload, Problem> {
         // In pieces of seven bytes, so that boundaries are cut.
@@ -300,7 +186,7 @@ mod tests {
         let unused_input = "--XX\nContent-Disposition: form-data; name=\"f\"; filename=\"\"\n\n\n";
         let error = send(&format!("{}{unused_input}--XX--\n", part("text"))).await.unwrap_err();
         assert!(error.message.contains("could be the file"));
-        let many = part("file") + &part("x").repeat(MAX_PARTS);
+        let many = part("file") + &part("x").repeat(500);
         let error = send(&format!("{many}--XX--\n")).await.unwrap_err();
         assert_eq!(error.code, Code::BadMultipart);
     }

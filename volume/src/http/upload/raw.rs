@@ -5,6 +5,7 @@
 
 use axum::http::HeaderMap;
 use dulse_shared::{
+    form::FileInfo,
     net::incoming::{Incoming, Pace, too_large},
     protocol::body_custody::BodyCustody,
     wire::Problem,
@@ -12,7 +13,6 @@ use dulse_shared::{
 
 use super::{
     budget::{Reservation, UploadBudget},
-    headers::FileInfo,
     receive::Upload,
 };
 use crate::{disk::DataDir, replication::SendAhead};

@@ -2,12 +2,15 @@
 //!
 //! A refused body is left unread: the caller discards the rest.
 
-use axum::http::{HeaderMap, Method, request::Parts};
-use dulse_shared::{net::incoming::Incoming, wire::Problem};
+use axum::http::{HeaderMap, request::Parts};
+use dulse_shared::{
+    form::{FileInfo, is_form},
+    net::incoming::Incoming,
+    wire::Problem,
+};
 
 use super::{
     budget::{Reservation, UploadBudget},
-    headers::{self, FileInfo},
     multipart, raw,
 };
 use crate::{
@@ -41,21 +44,4 @@ pub(in crate::http) async fn receive<'a>(
     } else {
         raw::receive(budget, &parts.headers, body, parts.extensions.get(), base, dir, ahead).await
     }
-}
-
-/// Whether the body is a multipart form. Only a POST can be one, and a POST without a content type
-/// is assumed to be.
-fn is_form(parts: &Parts) -> Result<bool, Problem> {
-    let kind = headers::content_type(&parts.headers);
-    if parts.method == Method::POST {
-        let kind = kind.to_ascii_lowercase();
-        return Ok(kind.is_empty() || memchr::memmem::find(&kind, b"form-data").is_some());
-    }
-    // A PUT of a form is ambiguous: the sender may mean the file in it, or the form itself.
-    if multipart::boundary(&parts.headers).is_some() {
-        let why = "a PUT stores its body as it is: send a multipart form with POST, or give the \
-                   body another type";
-        return Err(headers::invalid("Content-Type", why));
-    }
-    Ok(false)
 }

@@ -7,9 +7,9 @@ use std::io;
 
 use axum::{body::Body, http::HeaderMap};
 use bytes::Bytes;
+use dulse_shared::form::boundary;
 use futures_util::{StreamExt, stream};
 
-use super::multipart::boundary;
 use crate::{engine::needle_data::NeedleData, format::DataLen, io::blocking::on_blocking_pool};
 
 /// The size of the pieces in which spooled data is read.

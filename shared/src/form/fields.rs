@@ -3,16 +3,13 @@
 //! Parameters decide where and how a file is stored before its form is read, so they belong in the
 //! query. A field that would set one is refused, unless the query says the same.
 
-use std::borrow::Cow;
+use http::HeaderMap;
 
-use axum::http::{HeaderMap, request::Parts};
-use dulse_shared::{
-    form::{Parameters, excerpt},
-    wire::{Problem, SUBMIT_QUERY},
+use super::{
+    OCTET_STREAM, Parameters, excerpt,
+    file_info::{has_type, invalid, single},
 };
-
-use super::headers::{has_type, invalid, single};
-use crate::http::{content_headers::OCTET_STREAM, query::Query};
+use crate::wire::Problem;
 
 const UPLOAD_PARAMETERS: [&str; 3] = ["ttl", "ts", "cm"];
 /// The parameters that choose a volume. They matter only to `/submit`, which also assigns the fid.
@@ -41,23 +38,13 @@ pub(super) enum PartRole {
 /// Classifies a form's parts, and checks its parameter fields against the query that the client
 /// sent.
 #[derive(Debug)]
-pub(super) struct FormFields<'a> {
-    query: Cow<'a, str>,
-    is_submit: bool,
+pub struct FormFields {
+    pub query: String,
+    /// Whether the client has sent the form to `/submit`.
+    pub is_submit: bool,
 }
 
-impl<'a> FormFields<'a> {
-    pub(super) fn of(request: &'a Parts) -> Self {
-        match request.headers.get(SUBMIT_QUERY) {
-            Some(query) => {
-                Self { query: String::from_utf8_lossy(query.as_bytes()), is_submit: true }
-            }
-            None => {
-                Self { query: request.uri.query().unwrap_or_default().into(), is_submit: false }
-            }
-        }
-    }
-
+impl FormFields {
     pub(super) fn role(&self, part: &HeaderMap) -> Result<PartRole, Problem> {
         let disposition = Parameters::parse(single(part, "Content-Disposition")?);
         if disposition.names_a_file() {
@@ -80,7 +67,9 @@ impl<'a> FormFields<'a> {
     }
 
     pub(super) fn check_parameter(&self, name: &str, value: &[u8]) -> Result<(), Problem> {
-        let in_query = Query::new(Some(&self.query)).value(name).unwrap_or_default();
+        let mut pairs = form_urlencoded::parse(self.query.as_bytes());
+        let (_, in_query) =
+            pairs.find(|(key, _)| key.eq_ignore_ascii_case(name)).unwrap_or_default();
         if value.is_empty() || value == in_query.as_bytes() {
             return Ok(());
         }

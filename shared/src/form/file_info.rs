@@ -1,26 +1,18 @@
 //! Reads a file's metadata from the headers of an upload, or of a form's part. Pure.
 //!
-//! A header is honoured, or refused with a message that names it. The result fits the format's
-//! limits, except for the pairs, which are checked as a whole when the needle is encoded.
+//! A header is honoured, or refused with a message that names it. The result fits a needle.
 
-use std::collections::BTreeMap;
-
-use axum::http::{HeaderMap, HeaderValue};
+use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
 use bytes::Bytes;
-use dulse_shared::{
-    form::{Parameters, base_name, excerpt, latin1},
-    wire::{Code, Problem},
-};
-use serde_json::Value;
+use http::{HeaderMap, HeaderValue};
 
-use crate::{
-    format::{MAX_MIME_LEN, MAX_NAME_LEN},
-    http::content_headers::{OCTET_STREAM, type_of_extension},
-};
+use super::{Parameters, base_name, excerpt};
+use crate::wire::{Code, Problem};
 
-/// The prefix of request headers that are stored with the needle as pairs. The prefix itself is not
-/// stored.
-const PAIR_PREFIX: &str = "seaweed-";
+/// The default content type.
+pub const OCTET_STREAM: &str = "application/octet-stream";
+/// The maximum length of a file's name and of its type, which is what a needle can store.
+const MAX_TEXT_BYTES: usize = 255;
 /// The content codings that leave the bytes unchanged. Java clients often give their charset as the
 /// coding.
 const IDENTITY_CODINGS: [&str; 8] =
@@ -28,20 +20,20 @@ const IDENTITY_CODINGS: [&str; 8] =
 
 /// The metadata of an uploaded file, taken from its headers.
 #[derive(Debug)]
-pub(in crate::http) struct FileInfo {
+pub struct FileInfo {
     /// The file name without a path, which may not be UTF-8. Empty if there is none.
-    pub(in crate::http) name: Bytes,
+    pub name: Bytes,
     /// The content type to store. Empty if there is none.
-    pub(in crate::http) mime: Bytes,
-    pub(in crate::http) is_gzipped: bool,
+    pub mime: Bytes,
+    pub is_gzipped: bool,
     /// The MD5 that the client says the file has.
-    pub(in crate::http) content_md5: Option<String>,
+    pub content_md5: Option<String>,
 }
 
 impl FileInfo {
     /// Reads the metadata of a raw upload from the request's headers. `base` is the name to use if
     /// they give none.
-    pub(in crate::http) fn of_body(request: &HeaderMap, base: &str) -> Result<Self, Problem> {
+    pub fn of_body(request: &HeaderMap, base: &str) -> Result<Self, Problem> {
         check_whole(request)?;
         let disposition = Parameters::parse(single(request, "Content-Disposition")?);
         let file_name = file_name(&disposition)?;
@@ -51,7 +43,7 @@ impl FileInfo {
     }
 
     /// Reads the metadata of the file in a form, from the headers of its part and of the request.
-    pub(super) fn of_part(part: &HeaderMap, request: &HeaderMap) -> Result<Self, Problem> {
+    pub fn of_part(part: &HeaderMap, request: &HeaderMap) -> Result<Self, Problem> {
         let name = file_name(&Parameters::parse(single(part, "Content-Disposition")?))?;
         // Ignore `application/octet-stream`: clients declare it for every file, so the extension
         // says more.
@@ -70,8 +62,8 @@ impl FileInfo {
 
     fn new(headers: &HeaderMap, path: &[u8], declared_type: &[u8]) -> Result<Self, Problem> {
         let name = base_name(path);
-        check_len("file name", name, MAX_NAME_LEN)?;
-        check_len("Content-Type", declared_type, MAX_MIME_LEN)?;
+        check_len("file name", name, MAX_TEXT_BYTES)?;
+        check_len("Content-Type", declared_type, MAX_TEXT_BYTES)?;
         if let Some(coding) = codings(headers, "Content-Transfer-Encoding").next() {
             let why = format!("{coding:?} is not supported: send the file's bytes unencoded");
             return Err(invalid("Content-Transfer-Encoding", &why));
@@ -87,6 +79,28 @@ impl FileInfo {
             content_md5: content_md5(headers)?,
         })
     }
+}
+
+/// The content type for a file name's extension. `None` if there is no extension, or it maps to no
+/// specific type. Text is declared as UTF-8, or browsers would assume a legacy encoding.
+pub fn type_of_extension(name: &str) -> Option<String> {
+    let (_, extension) = name.rsplit_once('.')?;
+    let mime = mime_guess::from_ext(extension).first_raw().filter(|mime| *mime != OCTET_STREAM)?;
+    let charset = if mime.starts_with("text/") { "; charset=utf-8" } else { "" };
+    Some(format!("{mime}{charset}"))
+}
+
+/// Fails unless `digest`, the MD5 of a file, is the `Content-MD5` that the client has sent.
+pub fn check_md5(digest: &[u8], expected: &str) -> Result<(), Problem> {
+    let found = BASE64.encode(digest);
+    if found == expected.trim() {
+        return Ok(());
+    }
+    let text = format!(
+        "Content-MD5 did not match md5 of the data: expected {expected}, computed {found}; nothing \
+         was stored"
+    );
+    Err(Problem::new(Code::Md5Mismatch, text))
 }
 
 /// Checks the request headers of a form, before its body is read.
@@ -179,36 +193,6 @@ fn file_name(disposition: &Parameters<'_>) -> Result<Vec<u8>, Problem> {
     disposition.file_name().map_err(|cause| invalid("Content-Disposition", &cause.to_string()))
 }
 
-/// Encodes a request's `Seaweed-` headers as JSON pairs, or as no bytes if it has none. A value
-/// that is not UTF-8 is read as Latin-1, in which Python and Node.js send headers. Repeated headers
-/// are joined as a list, as in HTTP.
-pub(in crate::http) fn pairs(headers: &HeaderMap) -> Bytes {
-    let mut pairs = BTreeMap::<String, Vec<String>>::new();
-    for (name, value) in headers {
-        if let Some(name) = name.as_str().strip_prefix(PAIR_PREFIX) {
-            let value = value.as_bytes();
-            let text = std::str::from_utf8(value).map_or_else(|_| latin1(value), str::to_owned);
-            pairs.entry(canonical(name)).or_default().push(text);
-        }
-    }
-    if pairs.is_empty() {
-        return Bytes::new();
-    }
-    let joined = pairs.into_iter().map(|(name, values)| (name, values.join(", ")));
-    joined.collect::<Value>().to_string().into()
-}
-
-/// Capitalizes a header name, such as `round-shape` to `Round-Shape`, because names arrive in lower
-/// case.
-fn canonical(name: &str) -> String {
-    let words = name.split('-').map(|word| {
-        let mut characters = word.chars();
-        let first = characters.next().map(|first| first.to_ascii_uppercase());
-        first.into_iter().chain(characters).collect::<String>()
-    });
-    words.collect::<Vec<_>>().join("-")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -241,7 +225,7 @@ mod tests {
 
     #[test]
     fn a_body_is_named_after_its_file_or_field_or_path() {
-        let longest = "x".repeat(MAX_NAME_LEN);
+        let longest = "x".repeat(MAX_TEXT_BYTES);
         for (disposition, name) in [
             ("form-data; name=field; filename=a", "a"),
             ("form-data; name=field", "field"),
@@ -251,16 +235,5 @@ mod tests {
             let headers = headers(&[("content-disposition", disposition.as_bytes())]);
             assert_eq!(FileInfo::of_body(&headers, "base").unwrap().name, name);
         }
-    }
-
-    #[test]
-    fn pairs_are_stored_without_prefix_in_canonical_case() {
-        assert!(pairs(&headers(&[("host", b"x")])).is_empty());
-        let headers = headers(&[
-            ("seaweed-shape", b"round"),
-            ("seaweed-shape", b"caf\xe9"),
-            ("seaweed-big-color", "grün".as_bytes()),
-        ]);
-        assert_eq!(pairs(&headers), r#"{"Big-Color":"grün","Shape":"round, café"}"#);
     }
 }
