@@ -87,13 +87,13 @@ fn a_wrong_cookie_is_404_on_read_403_on_write_400_on_delete() {
 
 #[test]
 #[ignore = "exhaustive"]
-fn exhaustive_a_body_larger_than_a_needle_is_a_413_before_it_is_sent() {
+fn exhaustive_a_body_above_its_limit_is_a_413_before_it_is_sent() {
     let (server, needles) = server_with_needle();
     let target = assign(&server);
     let head = |verb: &str, path: &str, kind: &str| {
         format!(
             "{verb} {path} HTTP/1.1\r\nhost: x\r\ncontent-type: {kind}\r\ncontent-length: {}\r\n\r\n",
-            2 * MAX_NEEDLE_BYTES
+            if path == "/submit" { 2_000 * MAX_NEEDLE_BYTES } else { 2 * MAX_NEEDLE_BYTES }
         )
     };
     let path = format!("/{}", target.fid);

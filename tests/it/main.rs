@@ -59,6 +59,7 @@ mod http;
 mod joining;
 mod large;
 mod large_ranges;
+mod large_submit;
 mod leaving;
 mod live_dir;
 mod lost_master;

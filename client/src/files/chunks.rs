@@ -54,8 +54,6 @@ impl Client {
         parts: Parts<'_>,
         options: &UploadOptions,
     ) -> Result<Stored, ClientError> {
-        // An untrusted client could store the chunks, but neither list nor delete them.
-        self.assign_for(&options.assign, "cm=true").await?;
         let written = OrphanGuard { client: self, fids: Mutex::default() };
         let uploaded = self.upload_chunks(parts, options, &written.fids).await;
         if uploaded.is_ok() {

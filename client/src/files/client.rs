@@ -91,6 +91,20 @@ pub struct AssignOptions {
     pub data_bytes: Option<u64>,
 }
 
+impl AssignOptions {
+    /// The query that asks a master for these options, and for `more`.
+    pub(super) fn query_with(&self, more: &str) -> String {
+        let Self { collection, replication, ttl, data_bytes } = self;
+        let collection = utf8_percent_encode(collection.as_str(), NON_ALPHANUMERIC);
+        let mut pairs = vec![format!("collection={collection}"), format!("ttl={ttl}")];
+        pairs.extend(replication.map(|replication| format!("replication={replication}")));
+        pairs.extend(data_bytes.map(|bytes| format!("dataSize={bytes}")));
+        pairs.push(more.to_owned());
+        pairs.retain(|pair| !pair.is_empty() && !pair.ends_with('='));
+        pairs.join("&")
+    }
+}
+
 impl Client {
     /// Creates a client from master addresses, each `host:port`. The other masters are discovered
     /// from the first that responds. No connection is opened yet.
@@ -161,14 +175,8 @@ impl Client {
         options: &AssignOptions,
         query: &str,
     ) -> Result<AssignResponse, ClientError> {
-        let AssignOptions { collection, replication, ttl, data_bytes } = options;
-        let collection = utf8_percent_encode(collection.as_str(), NON_ALPHANUMERIC);
-        let mut pairs = vec![format!("collection={collection}"), format!("ttl={ttl}")];
-        pairs.extend(replication.map(|replication| format!("replication={replication}")));
-        pairs.extend(data_bytes.map(|bytes| format!("dataSize={bytes}")));
-        pairs.push(query.to_owned());
-        pairs.retain(|pair| !pair.is_empty() && !pair.ends_with('='));
-        self.fetch_trusted(&format!("/dir/assign?{}", pairs.join("&")), self.timeouts.assign).await
+        let path = format!("/dir/assign?{}", options.query_with(query));
+        self.fetch_trusted(&path, self.timeouts.assign).await
     }
 
     /// The volume servers that hold a volume, from the cache or from a master; never empty.

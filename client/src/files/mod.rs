@@ -10,5 +10,6 @@ pub mod needle_info;
 mod partial_read;
 mod parts;
 pub mod source;
+mod submit;
 pub mod timeouts;
 pub mod upload;

@@ -7,7 +7,7 @@ use std::{error::Error, fmt, sync::Arc, time::Duration};
 
 use axum::{
     body::Body,
-    http::{Request, header},
+    http::{Request, header, request::Builder},
 };
 use bytes::Bytes;
 use dulse_shared::{
@@ -61,6 +61,18 @@ impl UploadOptions {
     pub(crate) fn new(assign: &AssignOptions) -> Self {
         Self { assign: assign.clone(), ..Self::default() }
     }
+
+    /// Adds the headers that give the file's name and type.
+    pub(super) fn describe(&self, mut request: Builder) -> Builder {
+        if let Some(mime) = &self.mime {
+            request = request.header(header::CONTENT_TYPE, mime.as_bytes());
+        }
+        if let Some(name) = &self.name {
+            request = request
+                .header(header::CONTENT_DISPOSITION, disposition("attachment", name.as_bytes()));
+        }
+        request
+    }
 }
 
 impl fmt::Debug for UploadOptions {
@@ -110,12 +122,11 @@ impl Client {
         options: &UploadOptions,
     ) -> Result<Stored, ClientError> {
         if source.len() > MAX_UNCHUNKED_BYTES {
-            match self.upload_in_chunks(split(source), options).await {
-                // Anyone may add a file that fits into one needle.
-                Err(error)
-                    if error.code() == Some(Code::Untrusted)
-                        && source.len() <= MAX_NEEDLE_BYTES => {}
-                stored => return stored,
+            if self.may_store_manifest(options).await? {
+                return self.upload_in_chunks(split(source), options).await;
+            }
+            if source.len() > MAX_NEEDLE_BYTES {
+                return self.submit(split(source), Some(source.len()), options).await;
             }
         }
         self.upload_whole(source, options, "", |_| {}).await
@@ -141,7 +152,19 @@ impl Client {
             return self.upload(&first, options).await;
         }
         let parts = stream::iter([Ok(first)]).chain(reader.into_parts());
-        self.upload_in_chunks(parts.boxed(), options).await
+        if self.may_store_manifest(options).await? {
+            self.upload_in_chunks(parts.boxed(), options).await
+        } else {
+            self.submit(parts.boxed(), None, options).await
+        }
+    }
+
+    /// An untrusted client could store chunks, but neither list nor delete them.
+    async fn may_store_manifest(&self, options: &UploadOptions) -> Result<bool, ClientError> {
+        match self.assign_for(&options.assign, "cm=true").await {
+            Err(error) if error.code() == Some(Code::Untrusted) => Ok(false),
+            assigned => assigned.map(|_| true),
+        }
     }
 
     /// Stores the source as one needle, never in chunks, and retries like [`Client::upload`].
@@ -214,13 +237,7 @@ impl Client {
         if let Some((name, value)) = bearer(token) {
             request = request.header(name, value);
         }
-        if let Some(mime) = &options.mime {
-            request = request.header(header::CONTENT_TYPE, mime.as_bytes());
-        }
-        if let Some(name) = &options.name {
-            request = request
-                .header(header::CONTENT_DISPOSITION, disposition("attachment", name.as_bytes()));
-        }
+        let request = options.describe(request);
         let request = request.body(Body::from_stream(source.stream(attempt_state.clone())));
         let response = tokio::select! {
             response = http.send(server, request, Duration::MAX) => response,

@@ -956,7 +956,7 @@ async fn a_refused_stream_is_sent_again() {
 async fn a_body_beyond_the_limit_is_refused_at_once_or_in_the_middle() {
     let rig = Rig::new().await;
     rig.join(20).await;
-    let told = [("content-length", "99999999")];
+    let told = [("content-length", "99999999999")];
     let problem = rig.submit_with("/submit", &told, "x").await.unwrap_err();
     assert_eq!(problem.code, Code::TooLarge);
     let chunk = || Ok::<_, std::io::Error>(vec![7; 1 << 20]);
@@ -966,7 +966,9 @@ async fn a_body_beyond_the_limit_is_refused_at_once_or_in_the_middle() {
         counted.fetch_add(1, Ordering::SeqCst);
         chunk()
     }));
-    let problem = rig.submit(Body::from_stream(long)).await.unwrap_err();
+    // A gzip body cannot be split.
+    let gzip = [("content-type", "text/plain"), ("content-encoding", "gzip")];
+    let problem = rig.submit_with("/submit", &gzip, Body::from_stream(long)).await.unwrap_err();
     assert_eq!(problem.code, Code::TooLarge);
     assert_eq!(read.swap(0, Ordering::SeqCst), 40, "read on, so that the client sees the answer");
     assert!(rig.fake.arrived.lock().is_empty(), "nothing arrived whole");

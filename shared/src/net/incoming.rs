@@ -4,6 +4,7 @@
 //! server was not reading. Content and size limits are enforced by the caller.
 
 use std::{
+    io,
     pin::{Pin, pin},
     task::{Context, Poll, ready},
     time::Duration,
@@ -11,9 +12,9 @@ use std::{
 
 use axum::body::{Body, HttpBody};
 use bytes::Bytes;
-use futures_util::{Stream, StreamExt, poll};
+use futures_util::{Stream, StreamExt, poll, stream};
 use http::{HeaderMap, header};
-use tokio::time::Instant;
+use tokio::{sync::mpsc, time::Instant};
 
 use crate::{
     size::ByteSize,
@@ -150,6 +151,17 @@ impl Pace {
     }
 }
 
+/// Builds a body from a channel of chunks, in which `None` marks the end. The body fails if the
+/// sender is dropped earlier, so that a partial upload is never taken for a complete one.
+pub fn piped(mut receiver: mpsc::Receiver<Option<Bytes>>) -> Body {
+    Body::from_stream(stream::poll_fn(move |context| {
+        receiver.poll_recv(context).map(|message| match message {
+            Some(chunk) => chunk.map(Ok),
+            None => Some(Err(io::Error::other("the upload was cancelled"))),
+        })
+    }))
+}
+
 /// The size limit of a request body, including multipart overhead.
 pub fn max_body_bytes(max_needle_bytes: u64) -> u64 {
     max_needle_bytes.saturating_add(FORM_BYTES)
@@ -158,8 +170,8 @@ pub fn max_body_bytes(max_needle_bytes: u64) -> u64 {
 /// The error for an upload that exceeds the needle size limit.
 pub fn too_large(max_needle_bytes: u64) -> Problem {
     let text = format!(
-        "the upload exceeds the fixed needle size limit of {}; nothing was stored: upload the \
-         file with `dulse put`, which splits it into chunks",
+        "the upload exceeds the fixed needle size limit of {}; nothing was stored: send the \
+         file to a master's /submit without gzip, or use `dulse put`; both split it into chunks",
         ByteSize(max_needle_bytes)
     );
     Problem::new(Code::TooLarge, text)

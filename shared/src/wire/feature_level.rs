@@ -47,6 +47,8 @@ impl FeatureLevel {
     pub const TRUSTED_CLIENTS: Self = Self(9);
     /// The level from which the catalog records revoked secret keys, and declared policies.
     pub const DECLARATION_RECORDS: Self = Self(9);
+    /// The level from which a master stores a large upload in chunks.
+    pub const CHUNKED_SUBMIT: Self = Self(9);
     /// The lowest level at which this build takes writes, which is the previous release's highest.
     pub const LOWEST: Self = Self(8);
     /// The highest level that this build supports.

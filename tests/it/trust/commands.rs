@@ -2,14 +2,16 @@
 
 use std::{
     fs,
-    os::unix::process::CommandExt,
+    os::unix::{fs::FileExt, process::CommandExt},
     process::{Command, Output},
 };
+
+use reqwest::Method;
 
 use super::{Files, NOBODY, OWNER, fid_of, has_other_users};
 use crate::{
     harness::{Server, dulse, run},
-    http::get,
+    http::{get, send},
     needles::body,
     process::program,
     s3_client::Caller,
@@ -68,6 +70,24 @@ fn scenario_another_user_adds_a_large_file_as_one_needle() {
     let path = files.write("film", &content);
     let fid = printed(as_other_user(&files, &server, &["put", path.to_str().unwrap()]));
     assert!(get(&format!("{}/{fid}?cm=false", server.volume_url())).body == content);
+}
+
+#[test]
+#[ignore = "scenario"]
+fn scenario_another_user_adds_a_file_above_the_largest_needle_through_the_master() {
+    if !has_other_users() {
+        return;
+    }
+    let files = Files::new();
+    let server = Server::builder().start();
+    let path = files.write("film.mp4", b"");
+    let file = fs::File::options().write(true).open(&path).unwrap();
+    file.write_all_at(b"the end", 256 << 20).unwrap();
+    let fid = printed(as_other_user(&files, &server, &["put", path.to_str().unwrap()]));
+    let url = format!("{}/{fid}", server.volume_url());
+    let end = send(Method::GET, &url, &[("range", "bytes=268435456-")], Vec::new());
+    assert_eq!(end.text(), "the end");
+    assert_eq!(end.headers["content-type"], "video/mp4");
 }
 
 #[test]

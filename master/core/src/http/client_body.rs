@@ -49,12 +49,17 @@ impl ClientBody {
         }
     }
 
-    /// Returns the length from `Content-Length`, if any. Fails if it exceeds the size limit.
+    /// Returns the length from `Content-Length`, if any. Fails if it is too large for one needle.
     pub(super) fn length(&self) -> Result<Option<u64>, Problem> {
         if self.length.is_some_and(|length| length > max_body_bytes(self.max_needle_bytes)) {
             return Err(too_large(self.max_needle_bytes));
         }
         Ok(self.length)
+    }
+
+    /// The length from `Content-Length`, however large.
+    pub(super) fn announced_length(&self) -> Option<u64> {
+        self.length
     }
 
     /// Reads and discards the rest of the body for a limited time, so that the client can read the
@@ -100,7 +105,25 @@ impl ClientBody {
             let Some(chunk) = body.receive().await? else { return Ok(None) };
             body.uncopied = Some(chunk.clone());
             body.copy_last_chunk().await;
+            // Checked only now, so that the copy is complete if the body is then split.
+            if body.received_bytes > max_body_bytes(body.max_needle_bytes) {
+                return Err(too_large(body.max_needle_bytes));
+            }
             Ok(Some((chunk, body)))
+        });
+        copied.map_err(|error| unreadable_spool(&error)).chain(arriving)
+    }
+
+    /// Like [`Self::chunks`], for the last time: the rest is not copied, and has no size limit.
+    pub(super) fn last_pass(&mut self) -> impl Stream<Item = Result<Bytes, Problem>> {
+        // The copy frees its space once it has been read.
+        let copied = stream::iter(self.copy.take()).flat_map(|copy| {
+            copy.read().inspect(move |_| {
+                let _until_the_end = &copy;
+            })
+        });
+        let arriving = stream::try_unfold(self, async |body| {
+            Ok(body.receive().await?.map(|chunk| (chunk, body)))
         });
         copied.map_err(|error| unreadable_spool(&error)).chain(arriving)
     }
@@ -114,9 +137,6 @@ impl ClientBody {
             return Ok(None);
         };
         self.received_bytes = self.received_bytes.saturating_add(chunk.len() as u64);
-        if self.received_bytes > max_body_bytes(self.max_needle_bytes) {
-            return Err(too_large(self.max_needle_bytes));
-        }
         Ok(Some(chunk))
     }
 

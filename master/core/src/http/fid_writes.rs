@@ -1,5 +1,5 @@
-//! Passes a delete or a chunk manifest to a volume server, for a client that only a master can tell to
-//! be trusted. The volume server never gets that client's credentials.
+//! Passes a delete or a chunk manifest to a volume server, for the master itself or for a client that
+//! only a master can tell to be trusted. The volume server never gets that client's credentials.
 
 use std::time::Duration;
 
@@ -18,8 +18,9 @@ use dulse_shared::{
         token::{Claim, bearer_in},
         trust::UntrustedClient,
     },
-    wire::{Code, FeatureLevel, PeerLocation, Problem, ProblemBody},
+    wire::{Code, FeatureLevel, PeerLocation, Problem, ProblemBody, UploadResponse},
 };
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::{
     lookup::{self, fid_in},
@@ -31,7 +32,7 @@ use super::{
 
 /// The maximum size of a relayed body, which is that of a chunk manifest.
 const MAX_BODY_BYTES: usize = 1 << 20;
-/// The maximum size of the response to a delete.
+/// The maximum size of the response to a write.
 const MAX_RESPONSE_BYTES: usize = 64 << 10;
 /// The timeout of a relayed write. Deleting a large file takes a request for each chunk.
 const LIMIT: Duration = Duration::from_secs(120);
@@ -78,23 +79,41 @@ pub(super) async fn relay(State(state): State<HttpState>, request: Request) -> R
 
 /// Deletes a file for an administrator. Returns whether it existed.
 pub async fn delete(state: &HttpState, fid: Fid) -> Result<bool, Problem> {
-    let uri = Uri::try_from(format!("/{fid}")).map_err(|error| bad_request(error.to_string()))?;
-    let write = FidWrite {
-        fid,
-        method: Method::DELETE,
-        uri,
-        headers: HeaderMap::new(),
-        body: Bytes::new(),
-    };
-    let response = write.send(state).await?;
-    let status = response.status();
-    let body = to_bytes(response.into_body(), MAX_RESPONSE_BYTES).await.unwrap_or_default();
-    match (status, serde_json::from_slice::<ProblemBody>(&body)) {
-        (_, Ok(problem)) => Err(Problem::new(problem.code, problem.error)),
-        (StatusCode::ACCEPTED, _) => Ok(true),
-        (StatusCode::NOT_FOUND, _) => Ok(false),
-        _ => Err(unknown_outcome(format_args!("the volume server returned status {status}"))),
+    delete_with(state, fid, "").await
+}
+
+/// Like [`delete`], but leaves the chunks of a manifest.
+pub(super) async fn delete_needle(state: &HttpState, fid: Fid) -> Result<bool, Problem> {
+    delete_with(state, fid, "cm=false").await
+}
+
+async fn delete_with(state: &HttpState, fid: Fid, query: &str) -> Result<bool, Problem> {
+    let (headers, body) = Default::default();
+    let write = FidWrite { fid, method: Method::DELETE, uri: uri_of(fid, query)?, headers, body };
+    match write.outcome(state).await?.0 {
+        StatusCode::ACCEPTED => Ok(true),
+        StatusCode::NOT_FOUND => Ok(false),
+        status => Err(unknown_outcome(format_args!("the volume server returned status {status}"))),
     }
+}
+
+/// Stores a chunk manifest that this master has made. `stamp` is the parameter `ts`.
+pub(super) async fn put_manifest(
+    state: &HttpState,
+    fid: Fid,
+    stamp: Option<&str>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Result<UploadResponse, Problem> {
+    let stamp = utf8_percent_encode(stamp.unwrap_or_default(), NON_ALPHANUMERIC);
+    let uri = uri_of(fid, &format!("cm=true&ts={stamp}"))?;
+    let (_, body) =
+        FidWrite { fid, method: Method::PUT, uri, headers, body }.outcome(state).await?;
+    serde_json::from_slice(&body).map_err(unknown_outcome)
+}
+
+fn uri_of(fid: Fid, query: &str) -> Result<Uri, Problem> {
+    Uri::try_from(format!("/{fid}?{query}")).map_err(|error| bad_request(error.to_string()))
 }
 
 struct FidWrite {
@@ -106,6 +125,17 @@ struct FidWrite {
 }
 
 impl FidWrite {
+    /// Sends the write, and returns the status and body of the response, unless that is an error.
+    async fn outcome(&self, state: &HttpState) -> Result<(StatusCode, Bytes), Problem> {
+        let response = self.send(state).await?;
+        let status = response.status();
+        let body = to_bytes(response.into_body(), MAX_RESPONSE_BYTES).await.unwrap_or_default();
+        match serde_json::from_slice::<ProblemBody>(&body) {
+            Ok(problem) => Err(Problem::new(problem.code, problem.error)),
+            Err(_) => Ok((status, body)),
+        }
+    }
+
     /// Sends the write to the first replica that accepts a connection.
     async fn send(&self, state: &HttpState) -> Reply {
         state.check_fid_api(Caller::Trusted)?;

@@ -7,7 +7,6 @@
 //! not need are boxed.
 
 use std::{
-    io,
     path::PathBuf,
     pin::pin,
     sync::{Arc, OnceLock},
@@ -23,13 +22,14 @@ use dulse_shared::{
     id::Fid,
     memory::Pool,
     net::{
+        incoming::piped,
         peer::{PeerClient, PeerError},
         public_tls::Authorities,
     },
     protocol::disk_progress::DiskProgress,
     wire::{Code, Problem, SUBMIT_QUERY, UploadResponse},
 };
-use futures_util::{StreamExt, stream};
+use futures_util::StreamExt;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::{
     sync::{Semaphore, SemaphorePermit, mpsc},
@@ -201,17 +201,6 @@ impl Relay {
             return stalled(url, self.stall_limit);
         }
     }
-}
-
-/// Builds a body from a channel of chunks, in which `None` marks the end. The body fails if the
-/// sender is dropped earlier, so that a partial upload is never taken for a complete one.
-fn piped(mut receiver: mpsc::Receiver<Option<Bytes>>) -> Body {
-    Body::from_stream(stream::poll_fn(move |context| {
-        receiver.poll_recv(context).map(|message| match message {
-            Some(chunk) => chunk.map(Ok),
-            None => Some(Err(io::Error::other("the upload was cancelled"))),
-        })
-    }))
 }
 
 /// The destination and metadata of an upload.

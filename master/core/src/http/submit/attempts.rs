@@ -1,99 +1,59 @@
-//! `/submit`: assign and upload in one request.
+//! Stores one needle for `/submit`, in one volume after another.
 
 use std::time::Duration;
 
-use axum::{
-    extract::{Request, State},
-    http::{StatusCode, request::Parts},
-    response::Response,
-};
+use axum::http::HeaderMap;
 use dulse_shared::{
     backoff::doubled,
-    id::VolumeId,
-    net::{gateway::Caller, incoming::Incoming},
-    wire::{Code, Problem, SubmitResponse, UploadResponse},
+    id::{Fid, VolumeId},
+    net::gateway::Caller,
+    wire::{Code, Problem, UploadResponse},
 };
 
-use super::{
-    client_body::ClientBody,
-    client_location::for_client,
-    location_filter::require_known_servers,
-    params::{Params, bad_request},
-    relay::{Target, Upload},
-    render::json,
-    state::HttpState,
-};
 use crate::{
     assign::{AssignRequest, Assignment, has_detour},
     cluster::deaths::member_dies,
+    http::{
+        relay::{Target, Upload},
+        state::HttpState,
+    },
 };
 
 /// The maximum number of volumes that one upload is offered to. When a server dies, half of all
 /// volumes may refuse writes until the masters notice.
-const MAX_VOLUMES_TRIED: usize = 7;
+pub(super) const MAX_VOLUMES_TRIED: usize = 7;
 /// The pause before the second volume is tried. It doubles each time, to 0.6 s in total.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
 /// How often an unfinished upload checks whether it should leave a stalled disk.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Stores the body, multipart or raw, under a new fid. Parameters come from the query alone: the
-/// volume server, which reads the form, refuses a field that would set one.
-pub(super) async fn submit(
-    State(state): State<HttpState>,
-    request: Request,
-) -> Result<Response, Problem> {
-    let (head, body) = request.into_parts();
-    let incoming = Incoming::new(&head.headers, body);
-    let mut body = ClientBody::new(&head.headers, incoming, state.max_needle_bytes);
-    let result = assign_and_send(&state, &head, &mut body).await;
-    if result.is_err() {
-        Box::pin(body.discard()).await;
-    }
-    result
-}
-
-async fn assign_and_send(
-    state: &HttpState,
-    head: &Parts,
-    body: &mut ClientBody,
-) -> Result<Response, Problem> {
-    // The upload goes to a public port, whoever submitted it.
-    state.check_fid_api(Caller::Public)?;
-    state.require_uploader(head)?;
-    let params = Params::from_query(head.uri.query());
-    // Deleting a manifest deletes whatever it lists, and this route asks for no token.
-    if params.flag("cm")? {
-        return Err(bad_request(
-            "/submit does not store chunk manifests (cm=true): get a fid from /dir/assign?cm=true \
-             and upload the manifest to it",
-        ));
-    }
-    let wanted = params.assign_request(state)?;
-    require_known_servers(state, &params)?;
-    let mut upload = state.relay.receive(body).await?;
-    let data_bytes = upload.length().unwrap_or(wanted.data_bytes);
-    let can_balance = upload.length().is_some();
-    let local_server = state.relay.local_url().filter(|_| can_balance && wanted.location.is_none());
-    let wanted = AssignRequest { data_bytes, local_server, ..wanted };
-    let stamp = params.value("ts");
-    let (assignment, stored) = send_to_any(state, &wanted, head, stamp, &mut upload).await?;
-    json(StatusCode::CREATED, &params, &response_body(&assignment, head, stored))
+/// What a client has asked for, apart from the body.
+#[derive(Clone, Copy)]
+pub(super) struct Submission<'a> {
+    pub(super) state: &'a HttpState,
+    pub(super) wanted: &'a AssignRequest,
+    pub(super) headers: &'a HeaderMap,
+    pub(super) query: &'a str,
+    /// The parameter `ts`.
+    pub(super) stamp: Option<&'a str>,
 }
 
 /// Sends an upload to one volume after another until one stores it. The client never learns the fid
 /// of a failed attempt, so it does no harm if that write took effect.
-async fn send_to_any(
-    state: &HttpState,
-    wanted: &AssignRequest,
-    head: &Parts,
-    stamp: Option<&str>,
+///
+/// `note` is called with each fid before it is written.
+pub(super) async fn send_to_any(
+    submission: Submission<'_>,
     upload: &mut Upload<'_>,
+    note: impl Fn(Fid),
 ) -> Result<(Assignment, UploadResponse), Problem> {
+    let Submission { state, wanted, .. } = submission;
     let mut failed = Vec::new();
     let mut assignment = assign(state, wanted, &failed).await?;
     loop {
         let volume = assignment.fid.volume;
-        let target = target(state, &assignment, head, stamp);
+        note(assignment.fid);
+        let target = target(submission, &assignment);
         let is_last = failed.len() + 1 == MAX_VOLUMES_TRIED;
         let can_rewind = upload.rewind_test();
         let detour = async {
@@ -119,7 +79,7 @@ async fn send_to_any(
         if !upload.rewind().await {
             return Err(not_spooled(problem));
         }
-        tokio::time::sleep(doubled(FIRST_PAUSE, failed.len() as u32, Duration::MAX)).await;
+        pause_after(&failed).await;
         failed.push(volume);
         // The local server may be the one that fails.
         let anywhere = AssignRequest { local_server: None, ..wanted.clone() };
@@ -132,9 +92,13 @@ async fn send_to_any(
     }
 }
 
+pub(super) async fn pause_after(failed: &[VolumeId]) {
+    tokio::time::sleep(doubled(FIRST_PAUSE, failed.len() as u32, Duration::MAX)).await;
+}
+
 /// Assigns a fid for `/submit`. It waits for a leader twice as long as `/dir/assign` does, because
 /// a retry costs the client a whole upload.
-async fn assign(
+pub(super) async fn assign(
     state: &HttpState,
     wanted: &AssignRequest,
     avoid: &[VolumeId],
@@ -168,7 +132,7 @@ fn not_spooled(Problem { code, message }: Problem) -> Problem {
 }
 
 /// Whether another volume may accept an upload that failed this way.
-fn may_be_sent_again(problem: &Problem) -> bool {
+pub(super) fn may_be_sent_again(problem: &Problem) -> bool {
     matches!(
         problem.code,
         Code::VolumeReadOnly
@@ -179,26 +143,10 @@ fn may_be_sent_again(problem: &Problem) -> bool {
     )
 }
 
-fn target<'a>(
-    state: &HttpState,
-    assignment: &'a Assignment,
-    head: &'a Parts,
-    stamp: Option<&'a str>,
-) -> Target<'a> {
+fn target<'a>(submission: Submission<'a>, assignment: &'a Assignment) -> Target<'a> {
+    let Submission { state, headers, query, stamp, .. } = submission;
     let fid = assignment.fid;
     let now_secs = state.cluster.clock.wall_secs();
     let token = state.tokens.write.as_ref().and_then(|key| key.header(fid, now_secs));
-    let query = head.uri.query().unwrap_or_default();
-    Target { place: &assignment.place, fid, stamp, query, headers: &head.headers, token }
-}
-
-fn response_body(assignment: &Assignment, head: &Parts, stored: UploadResponse) -> SubmitResponse {
-    let server = for_client(&assignment.place, &head.headers).public_url;
-    SubmitResponse {
-        etag: stored.etag,
-        fid: assignment.fid.to_string(),
-        file_name: stored.name,
-        file_url: format!("{server}/{}", assignment.fid),
-        size: stored.size,
-    }
+    Target { place: &assignment.place, fid, stamp, query, headers, token }
 }

@@ -1,0 +1,171 @@
+//! Stores an upload that is too large for one needle, as chunks and a manifest.
+//!
+//! Each chunk is relayed, spooled and retried like an upload of its own, so the master never holds or
+//! assigns more than two chunks. The manifest is written last, so a partial file is never visible.
+
+use std::future::pending;
+
+use axum::http::{HeaderMap, HeaderValue, header, request::Parts};
+use bytes::Bytes;
+use dulse_shared::{
+    form::{FileInfo, OCTET_STREAM, disposition},
+    net::incoming::{Incoming, max_body_bytes, piped, too_large},
+    wire::{Chunk, ChunkList, Code, Problem, UploadResponse},
+};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use tokio::sync::mpsc;
+
+use super::{
+    attempts::{
+        MAX_VOLUMES_TRIED, Submission, assign, may_be_sent_again, pause_after, send_to_any,
+    },
+    file_stream::{FileStream, exceeds},
+    leftovers::Leftovers,
+};
+use crate::{
+    assign::{AssignRequest, Assignment},
+    http::{client_body::ClientBody, fid_writes, params::bad_request},
+};
+
+/// A chunk is an eighth of the largest needle, which makes 32 MiB.
+const CHUNKS_PER_NEEDLE: u64 = 8;
+/// The most chunks of one file. Their list must fit the servers' limit for a manifest.
+const MAX_CHUNKS: u64 = 10_000;
+/// One chunk arrives while the one before it is written to disk.
+const CONCURRENCY: usize = 2;
+
+/// The pieces of one chunk, which `None` ends.
+type Pieces = mpsc::Receiver<Option<Bytes>>;
+
+pub(super) async fn store(
+    submission: Submission<'_>,
+    request: &Parts,
+    body: &mut ClientBody,
+) -> Result<(Assignment, UploadResponse), Problem> {
+    let state = submission.state;
+    let chunk_bytes = state.max_needle_bytes / CHUNKS_PER_NEEDLE;
+    let max_file_bytes = chunk_bytes * MAX_CHUNKS;
+    if body.announced_length().is_some_and(|length| length > max_body_bytes(max_file_bytes)) {
+        return Err(exceeds(max_file_bytes));
+    }
+    let mut file = FileStream::open(request, body.last_pass().boxed(), max_file_bytes).await?;
+    if file.info.is_gzipped {
+        return Err(too_large(state.max_needle_bytes));
+    }
+
+    // The chunks carry the metadata too, so the first one already shows whether it is valid.
+    let mut headers = custom_metadata(submission.headers);
+    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(OCTET_STREAM));
+    let wanted = &AssignRequest { data_bytes: chunk_bytes, ..submission.wanted.clone() };
+    let of_chunk = Submission { wanted, headers: &headers, ..submission };
+    let leftovers = Leftovers::new(state);
+    let (sender, mut receiver) = mpsc::channel(1);
+    let stored = stream::poll_fn(|context| receiver.poll_recv(context))
+        .map(|pieces| store_chunk(of_chunk, pieces, &leftovers))
+        .buffered(CONCURRENCY)
+        .try_collect::<Vec<Chunk>>();
+    let ((), chunks) = tokio::try_join!(cut(&mut file, chunk_bytes, sender), stored)?;
+
+    let list = list_of(chunks, &file.info);
+    let (assignment, stored) = store_manifest(submission, &list, &file.info, &leftovers).await?;
+    leftovers.keep(list.chunks.iter().flatten().map(|chunk| chunk.fid).chain([assignment.fid]));
+    Ok((assignment, UploadResponse { size: list.size, ..stored }))
+}
+
+/// Cuts the file into chunks, and passes on each as it arrives. If a receiver has gone, its own error
+/// ends the upload.
+async fn cut(
+    file: &mut FileStream<'_>,
+    chunk_bytes: u64,
+    chunks: mpsc::Sender<Pieces>,
+) -> Result<(), Problem> {
+    let mut next = file.next_piece().await?;
+    while next.is_some() {
+        let (pieces, receiver) = mpsc::channel(1);
+        send_or_wait(&chunks, receiver).await;
+        let mut room = usize::try_from(chunk_bytes).unwrap_or(usize::MAX);
+        while room > 0
+            && let Some(mut piece) = next.take()
+        {
+            let rest = piece.split_off(room.min(piece.len()));
+            room -= piece.len();
+            send_or_wait(&pieces, Some(piece)).await;
+            next = if rest.is_empty() { file.next_piece().await? } else { Some(rest) };
+        }
+        send_or_wait(&pieces, None).await;
+    }
+    Ok(())
+}
+
+async fn send_or_wait<T>(sender: &mpsc::Sender<T>, item: T) {
+    if sender.send(item).await.is_err() {
+        pending::<()>().await;
+    }
+}
+
+/// Returns the chunk without its offset.
+async fn store_chunk(
+    submission: Submission<'_>,
+    pieces: Pieces,
+    leftovers: &Leftovers<'_>,
+) -> Result<Chunk, Problem> {
+    let state = submission.state;
+    let no_headers = HeaderMap::new();
+    let incoming = Incoming::new(&no_headers, piped(pieces));
+    let mut body = ClientBody::new(&no_headers, incoming, state.max_needle_bytes);
+    let mut upload = state.relay.receive(&mut body).await?;
+    let (assignment, stored) =
+        send_to_any(submission, &mut upload, |fid| leftovers.note(fid)).await?;
+    Ok(Chunk { fid: assignment.fid, offset: 0, size: stored.size })
+}
+
+fn list_of(mut chunks: Vec<Chunk>, info: &FileInfo) -> ChunkList {
+    let mut size = 0;
+    for chunk in &mut chunks {
+        chunk.offset = size;
+        size += chunk.size;
+    }
+    // The needle itself keeps a name that is not UTF-8.
+    let text = |bytes: &Bytes| Some(str::from_utf8(bytes).unwrap_or_default().to_owned());
+    ChunkList { name: text(&info.name), mime: text(&info.mime), size, chunks: Some(chunks) }
+}
+
+async fn store_manifest(
+    submission: Submission<'_>,
+    list: &ChunkList,
+    info: &FileInfo,
+    leftovers: &Leftovers<'_>,
+) -> Result<(Assignment, UploadResponse), Problem> {
+    let Submission { state, stamp, .. } = submission;
+    let json = serde_json::to_vec(list);
+    let json = Bytes::from(json.map_err(|error| Problem::new(Code::Internal, error.to_string()))?);
+    let mut headers = custom_metadata(submission.headers);
+    if !info.mime.is_empty() {
+        let mime = HeaderValue::from_maybe_shared(info.mime.clone());
+        headers.insert(header::CONTENT_TYPE, mime.map_err(|error| bad_request(error.to_string()))?);
+    }
+    if !info.name.is_empty() {
+        let named = HeaderValue::try_from(disposition("attachment", &info.name));
+        let named = named.map_err(|error| bad_request(error.to_string()))?;
+        headers.insert(header::CONTENT_DISPOSITION, named);
+    }
+    let wanted = AssignRequest { data_bytes: json.len() as u64, ..submission.wanted.clone() };
+    let mut failed = Vec::new();
+    loop {
+        let assignment = assign(state, &wanted, &failed).await?;
+        let fid = assignment.fid;
+        leftovers.note(fid);
+        match fid_writes::put_manifest(state, fid, stamp, headers.clone(), json.clone()).await {
+            Err(problem) if may_be_sent_again(&problem) && failed.len() + 1 < MAX_VOLUMES_TRIED => {
+            }
+            stored => return Ok((assignment, stored?)),
+        }
+        pause_after(&failed).await;
+        failed.push(fid.volume);
+    }
+}
+
+fn custom_metadata(headers: &HeaderMap) -> HeaderMap {
+    let custom = headers.iter().filter(|(name, _)| name.as_str().starts_with("seaweed-"));
+    custom.map(|(name, value)| (name.clone(), value.clone())).collect()
+}
