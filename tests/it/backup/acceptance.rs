@@ -8,8 +8,8 @@ use serde_json::json;
 use crate::{
     backup::{
         commands::{
-            ROUND, administer, assert_intact, back_up, call_master, fails, find, run_by, store_cat,
-            succeeds, volume_with,
+            ROUND, administer, assert_intact, back_up, back_up_without_generations, call_master,
+            fails, find, run_by, store_cat, succeeds, volume_with,
         },
         promotion::submit_to,
     },
@@ -70,7 +70,7 @@ fn scenario_pruning_frees_the_space_that_the_round_needs() {
     let server = Server::builder().start();
     let root = store_cat(&server, b"meow");
     (0..4).for_each(|_| drop(submit_to(&server, "large")));
-    let dir = back_up(&server);
+    let dir = back_up_without_generations(&server);
     root.put("/photos/dog", body(7, 2 << 20));
     administer(&server, "collection delete large --yes");
     let script = r#"set -e

@@ -8,8 +8,8 @@ use tempfile::TempDir;
 
 use crate::{
     backup::commands::{
-        administer, assert_failure, assert_intact, at, back_up, call_master, command, copy_of,
-        fails, flip, store_cat, succeeds, verify, volume_with,
+        administer, assert_failure, assert_intact, at, back_up, back_up_without_generations,
+        call_master, command, copy_of, fails, flip, store_cat, succeeds, verify, volume_with,
     },
     harness::{Role, Server, eventually, run},
     s3_client::Caller,
@@ -25,7 +25,7 @@ fn backed_up() -> (Server, Caller, TempDir) {
         root.put(&format!("/photos/{}{number}", "long".repeat(200)), "other".into());
     }
     root.put("/photos/dog", "woof".into());
-    let dir = back_up(&server);
+    let dir = back_up_without_generations(&server);
     (server, root, dir)
 }
 

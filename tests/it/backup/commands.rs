@@ -148,6 +148,15 @@ pub fn back_up(server: &Server) -> TempDir {
     dir
 }
 
+/// A copy of a backup without its older generations, on which a server can start.
+pub fn copy_of_latest(dir: &Path) -> TempDir {
+    let copy = copy_of(dir);
+    if copy.path().join("backup.generations").exists() {
+        give_up_history(copy.path());
+    }
+    copy
+}
+
 /// A directory that keeps no generations, as an unnamed backup of release 0.4.0 does.
 #[track_caller]
 pub fn back_up_without_generations(server: &Server) -> TempDir {

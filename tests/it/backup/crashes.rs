@@ -14,8 +14,8 @@ use super::traced_disk::{Image, STRACE_FLAGS, TracedDisk, materialize};
 use crate::{
     backup::{
         commands::{
-            ROUND, administer, assert_intact, at, back_up, copy_of, published_files, run_by,
-            store_cat, succeeds,
+            ROUND, administer, assert_intact, at, back_up_without_generations, copy_of,
+            published_files, run_by, store_cat, succeeds,
         },
         volume_of,
     },
@@ -72,7 +72,7 @@ fn scenario_every_state_of_a_round_restores() {
         put(&mut old, file, "old");
     }
     let root = store_cat(&server, b"old");
-    let dir = back_up(&server);
+    let dir = back_up_without_generations(&server);
     let previous = copy_of(dir.path());
 
     root.put("/photos/cat", "new".into());

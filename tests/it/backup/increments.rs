@@ -9,8 +9,8 @@ use tempfile::TempDir;
 
 use crate::{
     backup::commands::{
-        ROUND, administer, assert_intact, back_up, command, copy_of, fails, published_files,
-        store_cat, succeeds,
+        ROUND, administer, assert_intact, back_up, command, copy_of, copy_of_latest, fails,
+        published_files, store_cat, succeeds,
     },
     copies::{LIMIT, cluster, copies, lose},
     harness::{Server, eventually, run},
@@ -44,7 +44,7 @@ fn overwrite(files: &mut Needles, file: &Assigned, data: &[u8]) {
 
 fn assert_restores(dir: &TempDir, files: &Needles) {
     assert_intact(dir.path());
-    files.assert_kept(&Server::builder().dir(copy_of(dir.path()).path()).start());
+    files.assert_kept(&Server::builder().dir(copy_of_latest(dir.path()).path()).start());
 }
 
 /// Replaces the files of volume 1 by the older ones in `from`, if any, and restarts the server.

@@ -6,8 +6,8 @@ use serde_json::json;
 
 use crate::{
     backup::commands::{
-        Background, assert_failure, assert_intact, at, await_file, back_up, call_master, copy_of,
-        store_cat, succeeds, verify,
+        Background, assert_failure, assert_intact, at, await_file, back_up, call_master,
+        copy_of_latest, store_cat, succeeds, verify,
     },
     harness::Server,
     needles::{Needles, body, try_assign},
@@ -25,7 +25,7 @@ fn add_ballast(server: &Server) {
 }
 
 fn cat_in(backup: &Path, root: &Caller) -> String {
-    let copy = copy_of(backup);
+    let copy = copy_of_latest(backup);
     let server = Server::builder().dir(copy.path()).start();
     assert_intact(backup);
     at(&server, root).get("/photos/cat").text()

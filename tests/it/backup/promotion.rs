@@ -5,7 +5,8 @@ use serde_json::{Value, json};
 use crate::{
     backup::{
         commands::{
-            ROUND, administer, at, back_up, call_master, copy_of, store_cat, succeeds, volume_with,
+            ROUND, administer, at, back_up, call_master, copy_of, copy_of_latest, store_cat,
+            succeeds, volume_with,
         },
         volume_of,
     },
@@ -98,7 +99,7 @@ fn scenario_a_deleted_collection_stays_deleted_and_a_volume_that_was_given_up_re
     );
     succeeds(&source, ROUND, dir.path());
 
-    let copy = copy_of(dir.path());
+    let copy = copy_of_latest(dir.path());
     let promoted = Server::builder().dir(copy.path()).start();
     let uploaded = Server::builder().start();
     assert!(

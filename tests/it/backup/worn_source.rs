@@ -11,7 +11,7 @@ use reqwest::Method;
 use crate::{
     backup::commands::{
         ROUND, administer, assert_failure, assert_intact, at, back_up, back_up_without_generations,
-        command, copy_of, fails, find, give_up_history, store_cat, succeeds, verify,
+        command, copy_of_latest, fails, find, store_cat, succeeds, verify,
     },
     copies::cluster,
     harness::{Server, run},
@@ -77,11 +77,7 @@ fn inode(dir: &Path) -> u64 {
 #[track_caller]
 fn assert_has(dir: &Path, files: &Needles) {
     assert_intact(dir);
-    let copy = copy_of(dir);
-    if copy.path().join("backup.generations").exists() {
-        give_up_history(copy.path());
-    }
-    files.assert_kept(&Server::builder().dir(copy.path()).start());
+    files.assert_kept(&Server::builder().dir(copy_of_latest(dir).path()).start());
 }
 
 /// Restores an incomplete backup into a new server.

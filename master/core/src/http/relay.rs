@@ -276,6 +276,7 @@ mod tests {
 
     use axum::{Json, Router, http::StatusCode, routing::post};
     use dulse_shared::net::{incoming::Incoming, tasks::Tasks};
+    use futures_util::stream;
     use http_body_util::BodyExt;
 
     use super::*;
