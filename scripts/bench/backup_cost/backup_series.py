@@ -35,7 +35,10 @@ class Series:
         self._random = random.Random(0)
 
     def run(self, command: str) -> None:
-        self.store.admin(*COMMANDS[command], self.directory)
+        # Only a mirror begins a directory without generations.
+        is_first_backup = command == "backup" and not self.directory.exists()
+        words = ("backup", "mirror", "--once") if is_first_backup else COMMANDS[command]
+        self.store.admin(*words, self.directory)
 
     def change(self) -> None:
         """Adds, overwrites and deletes keys all over the bucket."""
