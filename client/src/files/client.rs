@@ -31,7 +31,6 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, de::DeserializeOwned};
 
 use super::{
-    cluster_port::Repeat,
     download::Download,
     location_cache::{LocationCache, Locations},
     masters::Masters,
@@ -245,8 +244,7 @@ impl Client {
                     Request::delete(format!("{TRUSTED_PREFIX}/{fid}")).body(Body::empty());
                 Ok(self.peers().send(&master, request, self.timeouts.read).await?)
             };
-            let answer =
-                self.or_on_cluster_port(answer, Repeat::LeftToCaller, through_master).await;
+            let answer = self.or_on_cluster_port(answer, through_master).await;
             let outcome_is_unknown = answer.as_ref().is_err_and(|error| match error {
                 ClientError::Peer(PeerError::Unreachable { source, .. }) => !source.is_connect(),
                 error => error.code() == Some(Code::WriteUnknown),

@@ -24,7 +24,7 @@ const LOOPBACK: &str = "127.0.0.1";
 
 /// Whether a request may be sent again after it has failed with an unknown outcome.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Repeat {
+enum Repeat {
     Safe,
     LeftToCaller,
 }
@@ -40,12 +40,20 @@ impl Client {
         let path = &format!("{TRUSTED_PREFIX}{path}");
         let fetch =
             |master: String| async move { Ok(self.peers().fetch(&master, path, limit).await?) };
-        self.or_on_cluster_port(response, Repeat::Safe, fetch).await
+        self.call_if_refused(response, Repeat::Safe, fetch).await
     }
 
     /// Returns `response`, unless it is the refusal of an untrusted client. Then `call` gets the
     /// masters' cluster ports in turn, until one serves it.
     pub(super) async fn or_on_cluster_port<T, F: Future<Output = Result<T, ClientError>>>(
+        &self,
+        response: Result<T, ClientError>,
+        call: impl Fn(String) -> F,
+    ) -> Result<T, ClientError> {
+        self.call_if_refused(response, Repeat::LeftToCaller, call).await
+    }
+
+    async fn call_if_refused<T, F: Future<Output = Result<T, ClientError>>>(
         &self,
         response: Result<T, ClientError>,
         repeat: Repeat,

@@ -26,7 +26,6 @@ use serde::Serialize;
 
 use super::{
     client::{AssignOptions, Client},
-    cluster_port::Repeat,
     download::checksum,
     parts::{PartReader, split},
     source::{AttemptState, Progress, Source},
@@ -217,7 +216,7 @@ impl Client {
             self.send_needle(self.peers(), &master, &format!("{TRUSTED_PREFIX}{path}"), upload)
                 .await
         };
-        let etag = self.or_on_cluster_port(sent, Repeat::LeftToCaller, through_master).await?;
+        let etag = self.or_on_cluster_port(sent, through_master).await?;
         let name = options.name.clone().unwrap_or_default();
         Ok(Stored { fid: *fid, url: self.url_of(public_url, *fid), name, size: source.len(), etag })
     }

@@ -129,6 +129,6 @@ fn the_owners_own_page_deletes_a_file_without_a_sign_in_and_does_nothing_else() 
 
     assert_eq!(OWNER.send_with("POST", &actions, &own_page, &deletion).json()["state"], "done");
     assert_eq!(get(&url).status, 404);
-    let events = get(&format!("{}/cluster/events", server.master_url())).text();
+    let events = get(&format!("{}/cluster/events?kinds=all", server.master_url())).text();
     assert!(events.contains("delete a file") && !events.contains(fid_of(&url)), "{events}");
 }

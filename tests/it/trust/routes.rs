@@ -79,6 +79,7 @@ const VOLUME: &[Row] = &[
     ("/{fid}", "/STORED", &["DELETE"], Trusted),
     ("/{fid}", "/STORED?cm=false", &["DELETE"], Trusted),
     ("/changes", "", &["GET"], Credentials),
+    ("/startupz", "", &["TRACE"], Anyone),
 ];
 
 const VOLUME_READS: &str = "/ /favicon.ico /healthz /metrics /readyz /startupz /status /ui /ui/ \

@@ -28,7 +28,8 @@ fn only_a_trusted_client_gets_a_token() {
         format!("{master}/submit"),
     ] {
         OWNERS_PROXY.send("POST", &target, "").error(403, "untrusted");
-        let signed_in = OWNERS_PROXY.send_with("POST", &target, &[("Authorization", &bearer)], "");
+        let headers = [("Authorization", &*bearer), ("Content-Type", "text/plain")];
+        let signed_in = OWNERS_PROXY.send_with("POST", &target, &headers, "");
         assert!(signed_in.status < 300, "{target}: {}", signed_in.text());
     }
 
