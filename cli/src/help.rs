@@ -20,7 +20,7 @@ const COMMAND_GROUPS: [CommandGroups; 5] = [
     CommandGroups {
         parent: "dulse",
         common: &[
-            "server", "status", "s3", "put", "get", "delete", "lookup", "backup", "cluster",
+            "server", "status", "s3", "put", "get", "delete", "ls", "lookup", "backup", "cluster",
             "volume", "minio",
         ],
         recovery: &["restore", "check", "export"],

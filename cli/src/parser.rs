@@ -12,7 +12,7 @@ use clap::{
 };
 use dulse_cli_commands::{
     BackupCommand, ChangesArgs, CheckArgs, ClusterCommand, CollectionCommand, DeleteArgs,
-    ExportArgs, GetArgs, ImportEcArgs, LookupArgs, MinioArgs, PutArgs, RestoreDataArgs,
+    ExportArgs, GetArgs, ImportEcArgs, LookupArgs, LsArgs, MinioArgs, PutArgs, RestoreDataArgs,
     S3GatewayArgs, StatusArgs, VolumeArgs, benchmark::BenchmarkArgs, refuse_master_flag,
 };
 use dulse_cli_roles::flags::{DEFAULTS_VARIABLE, MasterArgs, ServerArgs, expand_in};
@@ -75,6 +75,7 @@ pub(crate) enum Command {
     Put(PutArgs),
     Get(GetArgs),
     Delete(DeleteArgs),
+    Ls(LsArgs),
     Lookup(LookupArgs),
     Changes(ChangesArgs),
     Status(StatusArgs),

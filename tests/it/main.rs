@@ -63,6 +63,7 @@ mod large_submit;
 mod leaving;
 mod live_dir;
 mod lost_master;
+mod ls;
 mod master_dir;
 mod master_names;
 mod masters;

@@ -53,7 +53,7 @@ use crate::{
         open::Opener,
         volume::Shared,
     },
-    http::{HttpSettings, PublicPort, small_read_routes},
+    http::{HttpSettings, PublicPort, listing_routes, small_read_routes},
     io::blocking::on_blocking_pool,
     maintenance::{Maintenance, purge},
     replication::{Replicator, warn_primaries},
@@ -369,6 +369,7 @@ async fn open_store(
 /// The fid API of the cluster port, for gateways and for trusted clients.
 fn fid_routes(gateway_port: PublicPort, public_port: &PublicPort) -> axum::Router {
     gateway_routes(gateway_port.clone())
+        .merge(listing_routes(gateway_port.clone()))
         .merge(small_read_routes(gateway_port))
         .merge(trusted_routes(public_port.for_trusted_clients()))
 }

@@ -16,6 +16,7 @@ pub mod disk_progress;
 pub mod heartbeat;
 pub mod inventory;
 pub mod json_request;
+pub mod listing;
 pub mod marks;
 pub mod needle_restore;
 pub mod pending_copies;

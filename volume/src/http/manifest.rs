@@ -38,7 +38,7 @@ use crate::{
 
 /// The maximum size of a stored chunk manifest that is read. It far exceeds the upload limit,
 /// because earlier releases and SeaweedFS stored any length.
-const MAX_STORED_BYTES: usize = 16 << 20;
+pub(super) const MAX_STORED_BYTES: usize = 16 << 20;
 /// The number of chunks that are deleted concurrently.
 const DELETED_AT_ONCE: usize = 8;
 /// The maximum size of an error about a chunk, and of the response to its deletion.
@@ -162,7 +162,12 @@ fn decompressed(meta: &NeedleMeta, data: &Bytes) -> Result<Bytes, Problem> {
 /// The chunks that a stored manifest names, even if it is invalid in other ways.
 pub(super) async fn listed_fids(needle: LargeNeedle) -> Result<Vec<Fid>, Problem> {
     let meta = needle.meta().clone();
-    Ok(manifest_json::listed_fids(&decompressed(&meta, &read_data(needle).await?)?))
+    fids_in(&meta, &read_data(needle).await?)
+}
+
+/// Like [`listed_fids`], for a manifest's stored data.
+pub(super) fn fids_in(meta: &NeedleMeta, data: &Bytes) -> Result<Vec<Fid>, Problem> {
+    Ok(manifest_json::listed_fids(&decompressed(meta, data)?))
 }
 
 /// Deletes the chunks that the manifest `own` lists. A chunk that is already gone is not an error.

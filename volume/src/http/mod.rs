@@ -19,6 +19,7 @@ mod holders;
 mod holding;
 mod hung_disk;
 mod image;
+mod listing;
 mod local;
 mod manifest;
 mod manifest_json;
@@ -47,5 +48,6 @@ mod upload;
 mod write;
 
 pub use holding::Holding;
+pub(crate) use listing::routes as listing_routes;
 pub(crate) use small_reads::routes as small_read_routes;
 pub use state::{HttpSettings, PublicPort};

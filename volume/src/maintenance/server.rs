@@ -35,6 +35,7 @@ use crate::{
 pub struct Maintenance {
     store: Store,
     workers: Arc<[Arc<Worker>]>,
+    scrub_bytes_per_sec: NonZeroU64,
 }
 
 impl Maintenance {
@@ -43,7 +44,12 @@ impl Maintenance {
         let metrics = (ScrubMetrics::register(metrics), VacuumMetrics::register(metrics));
         let worker = |dir| Worker::new(dir, store.clone(), routine, clock.clone(), metrics.clone());
         let workers = store.data_dirs().iter().cloned().map(worker).map(Arc::new).collect();
-        Self { store, workers }
+        Self { store, workers, scrub_bytes_per_sec: routine.scrub_bytes_per_sec }
+    }
+
+    /// The rate at which background work reads one disk, in bytes per second.
+    pub(crate) fn scrub_rate(&self) -> NonZeroU64 {
+        self.scrub_bytes_per_sec
     }
 
     /// Starts the workers. They end when the tasks are asked to stop.

@@ -104,7 +104,7 @@ fn is_comment(row: &StringRecord) -> bool {
 }
 
 /// Parses a fid or a file's URL, unless the text may hold more than one.
-fn parse_entry(text: &str) -> Option<Fid> {
+pub(crate) fn parse_entry(text: &str) -> Option<Fid> {
     let is_single = text.matches(',').count() == 1 && !text.contains(char::is_whitespace);
     if is_single { parse_fid(text).ok() } else { None }
 }

@@ -9,3 +9,4 @@ mod report;
 mod source;
 
 pub use args::RestoreDataArgs;
+pub(crate) use fid_list::parse_entry;

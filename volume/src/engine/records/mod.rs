@@ -1,8 +1,10 @@
 //! Iterates over the records of a volume file.
 
+mod describe;
 mod live;
 mod scan;
 
+pub(crate) use describe::{Described, NeedleVisitor, describe_live};
 pub(in crate::engine) use live::{LiveEntry, live_entries, live_entries_touching, visit_live};
 pub(in crate::engine) use scan::ON_BAD_SECTOR;
 pub use scan::{Scanned, Scanner};

@@ -1,0 +1,104 @@
+//! The flags and the steps of `dulse ls`.
+
+use std::{
+    path::PathBuf,
+    time::{Duration, SystemTime},
+};
+
+use clap::Args;
+use dulse_cli_roles::flags::{AdminArgs, OutputArgs, parse_duration};
+use dulse_shared::{id::Collection, process::Exit};
+use time::{OffsetDateTime, format_description::well_known::Rfc3339};
+
+use super::{
+    errors::{blocking, failure},
+    fetch,
+    join::Join,
+    output::Output,
+    wanted::Wanted,
+};
+
+/// List the files that are stored by fid, or compare them with your database.
+///
+/// Each line has the fid, the size, the time of the upload, the type and the name, separated by tabs.
+/// The order is unspecified. S3's objects and the chunks of large files are left out.
+#[derive(Debug, Args)]
+#[command(before_help = "Examples:\n  \
+    dulse ls --collection uploads --since 2h --json\n  \
+    psql -Atc 'select fid from files' | dulse ls --compare -")]
+pub struct LsArgs {
+    /// List only this collection; "" is the unnamed one.
+    #[arg(long)]
+    collection: Option<Collection>,
+    /// List only files that were uploaded since then: an age such as 2h, or a time in RFC 3339.
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    since: Option<SystemTime>,
+    /// List only files that were uploaded before then.
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    until: Option<SystemTime>,
+    /// Compare with a list of all the fids that you use, one to a line; - is standard input. Each line of
+    /// the output then begins with orphan, missing or missing-chunk.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["collection", "since", "until"])]
+    compare: Option<PathBuf>,
+    /// How much older than the list an orphan must be. It must exceed the time from the start of an upload
+    /// until its fid is in your database.
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "2d", requires = "compare")]
+    older_than: Duration,
+    #[command(flatten)]
+    output: OutputArgs,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+impl LsArgs {
+    pub async fn run(self) -> Result<(), Exit> {
+        let client = self.admin.connect()?;
+        let spool_dir = tempfile::tempdir().map_err(failure)?;
+        let dir = spool_dir.path().to_owned();
+        // The list comes first, so that each of its files is stored before its volume is read.
+        let wanted = match self.compare {
+            Some(path) => {
+                let dir = dir.clone();
+                Some(blocking(move || Wanted::read(&path, &dir)).await?)
+            }
+            None => None,
+        };
+        let listing = fetch::fetch_all(&client, self.collection.as_ref(), &dir).await?;
+        let problems = listing.problems.clone();
+        let is_comparison = wanted.is_some();
+        blocking(move || {
+            let mut output = Output::new(self.output.json);
+            let join = Join::new(listing);
+            match wanted {
+                Some(wanted) => {
+                    let counts = join.compare(&wanted, self.older_than, &mut output)?;
+                    output.finish()?;
+                    eprintln!("{counts}");
+                    Ok(())
+                }
+                None => {
+                    join.list(self.since, self.until, &mut output)?;
+                    output.finish()
+                }
+            }
+        })
+        .await?;
+        if problems.is_empty() {
+            return Ok(());
+        }
+        for problem in problems {
+            eprintln!("{problem}");
+        }
+        let consequence = if is_comparison { ", so no orphan is printed" } else { "" };
+        Err(Exit::Failed(format!("the listing is incomplete{consequence}: see `dulse status`")))
+    }
+}
+
+fn parse_time(text: &str) -> Result<SystemTime, String> {
+    if let Ok(time) = OffsetDateTime::parse(text, &Rfc3339) {
+        return Ok(time.into());
+    }
+    let expected = |_| "expected an age such as 2h, or a time such as 2027-01-05T12:00:00Z";
+    let age = parse_duration(text).map_err(expected)?;
+    Ok(SystemTime::now().checked_sub(age).unwrap_or(SystemTime::UNIX_EPOCH))
+}

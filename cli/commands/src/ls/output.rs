@@ -1,0 +1,89 @@
+//! Prints one line for each file: columns that tabs separate, or JSON.
+
+use std::{
+    collections::BTreeMap,
+    io::{self, BufWriter, StdoutLock, Write},
+};
+
+use dulse_backup::directory::time_text;
+use dulse_shared::{
+    id::{Collection, Fid},
+    protocol::listing::ListedNeedle,
+};
+use serde::Serialize;
+use serde_json::json;
+
+/// How a file differs from an application's list.
+#[derive(Clone, Copy)]
+pub(super) enum Difference {
+    Orphan,
+    MissingChunk,
+}
+
+pub(super) struct Output {
+    stdout: BufWriter<StdoutLock<'static>>,
+    is_json: bool,
+}
+
+#[derive(Serialize)]
+struct FileJson<'a> {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    state: Option<&'static str>,
+    fid: Fid,
+    collection: &'a str,
+    size: u64,
+    written_ms: u64,
+    name: &'a str,
+    mime: &'a str,
+    metadata: &'a BTreeMap<String, String>,
+    chunks: &'a [Fid],
+}
+
+impl Output {
+    pub(super) fn new(is_json: bool) -> Self {
+        Self { stdout: BufWriter::new(io::stdout().lock()), is_json }
+    }
+
+    pub(super) fn file(
+        &mut self,
+        difference: Option<Difference>,
+        collection: &Collection,
+        needle: &ListedNeedle,
+    ) -> io::Result<()> {
+        let ListedNeedle { fid, size, stamp, name, mime, metadata, chunks, .. } = needle;
+        let state = difference.map(|difference| match difference {
+            Difference::Orphan => "orphan",
+            Difference::MissingChunk => "missing-chunk",
+        });
+        let (fid, size, written_ms) = (*fid, *size, stamp.0 / 1_000_000);
+        if self.is_json {
+            let collection = collection.as_str();
+            let file =
+                FileJson { state, fid, collection, size, written_ms, name, mime, metadata, chunks };
+            serde_json::to_writer(&mut self.stdout, &file)?;
+            return writeln!(self.stdout);
+        }
+        if let Some(state) = state {
+            write!(self.stdout, "{state}\t")?;
+        }
+        let (time, mime, name) = (time_text(written_ms), as_column(mime), as_column(name));
+        writeln!(self.stdout, "{fid}\t{size}\t{time}\t{mime}\t{name}")
+    }
+
+    pub(super) fn missing(&mut self, fid: Fid) -> io::Result<()> {
+        if self.is_json {
+            writeln!(self.stdout, "{}", json!({ "state": "missing", "fid": fid }))
+        } else {
+            writeln!(self.stdout, "missing\t{fid}")
+        }
+    }
+
+    pub(super) fn finish(mut self) -> io::Result<()> {
+        self.stdout.flush()
+    }
+}
+
+/// Anyone can choose a file's name, so it must not begin a line or a column, or control the terminal.
+fn as_column(text: &str) -> String {
+    text.replace(char::is_control, "\u{fffd}")
+}

@@ -1,0 +1,44 @@
+//! `GET /admin/files?volume=ID` on a volume server's cluster port: the live needles of one volume.
+//!
+//! The response has one [`ListingLine`] of JSON on each line. It is complete only if the last one is
+//! [`ListingLine::End`]. A needle that is live throughout is listed, at least once.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::id::{Fid, Ts};
+
+pub const ROUTE: &str = "/admin/files";
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ListingLine {
+    Needle(ListedNeedle),
+    /// A record cannot be read, for this reason. The listing goes on.
+    Unreadable(String),
+    /// The listing has stopped, for this reason.
+    Failed(String),
+    End,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ListedNeedle {
+    pub fid: Fid,
+    /// The length of the file as it was uploaded, with all its chunks.
+    pub size: u64,
+    /// The time of the write. It is 0 in a volume that does not record it.
+    pub stamp: Ts,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub name: String,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub mime: String,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub metadata: BTreeMap<String, String>,
+    /// The needles that a delete of this one would delete too.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub chunks: Vec<Fid>,
+    /// Whether it was written after the listing began. An earlier line may then have its key.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_late: bool,
+}
